@@ -79,6 +79,9 @@ fn a_lost_leaf_of_a_run_shows_no_older_value_and_goes_with_its_table() {
     assert_eq!(store.get(NOTES, 300).unwrap_err().kind(), ErrorKind::Damaged);
     write(&store, &notes(900..901, "more", 20));
     assert_eq!(store.wait_freed().unwrap_err().kind(), ErrorKind::Damaged);
+    let other = quorate::Table::<u64, u64>::new("other");
+    (0..2).for_each(|key| store.insert(other, key, key).unwrap().wait().unwrap());
+    store.load(other, [(2, 2)]).unwrap().wait().unwrap();
     [0, 700, 900].into_iter().for_each(|key| assert!(store.get(NOTES, key).unwrap().is_some()));
     store.update(|txn| txn.remove_table("notes")).unwrap().1.wait().unwrap();
     until(|| stuck(&store).is_none());

@@ -42,12 +42,14 @@ pub(crate) enum MergeDepth {
 struct MergeWork {
     journal: Option<JournalMerge>,
     runs: RunMerger,
+    /// The last step of a journal has failed. Runs that cannot be merged hold up no journal.
+    is_stuck: bool,
 }
 
 impl MergeWork {
     /// Journals go first, as long as the merges of runs keep up with them. A close leaves the runs to the next writer.
     fn step(&mut self, merger: &Merger, before: Lsn, depth: MergeDepth) -> Result<MergeStep, StoreError> {
-        let MergeWork { journal, runs } = self;
+        let MergeWork { journal, runs, is_stuck } = self;
         runs.rules = if merger.is_eager.load(Ordering::Relaxed) { RunRules::EAGER } else { RunRules::USUAL };
         let with_runs = before.is_none() && merger.is_left.get().is_none();
         if with_runs && runs.is_behind() && runs.step(before)? {
@@ -55,7 +57,9 @@ impl MergeWork {
         }
         let done = journal.as_ref().map_or(0, |merge| merge.done);
         let is_newer = journal.as_ref().is_some_and(|merge| !before.is_none() && merge.made_at >= before);
-        let step = if is_newer { MergeStep::Idle } else { merger.worker.step(journal, before, runs.rules)? };
+        let step = if is_newer { Ok(MergeStep::Idle) } else { merger.worker.step(journal, before, runs.rules) };
+        *is_stuck = step.is_err();
+        let step = step?;
         runs.owe(journal.as_ref().filter(|_| with_runs).map_or(0, |merge| merge.done.saturating_sub(done)));
         let goes_on = matches!(step, MergeStep::Idle) && (with_runs || depth == MergeDepth::IntoTrees);
         Ok(if goes_on && runs.step(before)? { MergeStep::Moved } else { step })
@@ -107,7 +111,7 @@ impl Merger {
             worker,
             is_eager: AtomicBool::default(),
             moved: Condvar::new(),
-            work: Mutex::new(MergeWork { journal: None, runs }),
+            work: Mutex::new(MergeWork { journal: None, runs, is_stuck: false }),
             sleeper: Arc::new(Parked::new()),
             ended: Mutex::default(),
             trouble: Mutex::default(),
@@ -159,7 +163,7 @@ impl Merger {
         let step = work.step(self, before, depth);
         let mut state = self.locks.lock_newest();
         if !matches!(step, Ok(MergeStep::Idle)) {
-            state.journals.iter_mut().for_each(|journals| journals.is_stuck = step.is_err());
+            state.journals.iter_mut().for_each(|journals| journals.is_stuck = work.is_stuck);
             self.moved.notify_all();
         }
         drop(self.report_merge(&state, |trouble| match &step {
@@ -205,12 +209,22 @@ impl Merger {
             let has_removed_keys = self.has_removed_keys.swap(false, Ordering::SeqCst);
             let is_stuck = !has_removed_keys && self.trouble.lock().is_unchanged(self.removals());
             // Its error becomes the condition.
-            drop((!is_stuck).then(|| self.merge_all(MergeDepth::IntoTrees)));
+            drop((!is_stuck).then(|| self.merge_for_space(steps)));
             // After an error the volume is still full, which the commit reports.
             self.freeing.has_freed_space(steps)
                 || matches!(self.worker.shrinker.gain_space(), Ok(true))
                 || self.freeing.steps() != steps
         }
+    }
+
+    /// Merges all journals, and then runs only until pages are freed.
+    fn merge_for_space(&self, steps: u64) -> Result<(), StoreError> {
+        let before = self.volume.appended();
+        self.merge_all(MergeDepth::OutOfJournals)?;
+        while self.freeing.steps() == steps
+            && !matches!(self.step_and_report(before, MergeDepth::IntoTrees)?, MergeStep::Idle)
+        {}
+        Ok(())
     }
 
     /// Calls `write` again as long as it finds the volume full, and freeing or a merge gains space. The caller has no lock.
@@ -239,6 +253,10 @@ impl Merger {
     fn merge_or_free(&self, before: Lsn, purpose: FreeingFor) -> bool {
         let is_close = purpose == FreeingFor::Close;
         let is_left = is_close && *self.is_left.get_or_init(|| self.worker.is_worth_leaving());
+        if is_close {
+            // After an error the next writer repeats a few steps.
+            drop(self.locks.check_here().and_then(|()| self.work.lock().runs.save_progress()));
+        }
         let depth = if is_close { MergeDepth::OutOfJournals } else { MergeDepth::IntoTrees };
         !is_left && matches!(self.step_and_report(before, depth), Ok(MergeStep::Moved | MergeStep::Ended(_)))
             || matches!(self.freeing.free_some(), Ok(true))
@@ -374,7 +392,7 @@ impl MergerThread {
         let may_be_empty = state.journals.is_none();
         drop(state);
         let step = merger.step_and_report(before, MergeDepth::OutOfJournals);
-        self.has_failed = step.is_err();
+        self.has_failed = step.is_err() && (may_be_empty || merger.work.lock().is_stuck);
         match step {
             // A state without a catalogue has no journal.
             Ok(MergeStep::Idle) if may_be_empty => drop(merger.locks.lock_newest().journals(&merger.volume)),

@@ -194,9 +194,12 @@ impl RunMerger {
                 oldest_journal: oldest.filter(|_| !is_awaited),
             });
             let Some(plan) = plan else { continue };
+            if let Some(same) = schedule.merges.iter_mut().find(|merge| merge.table == table && merge.plan == plan) {
+                same.is_awaited |= is_awaited;
+                continue;
+            }
             if plan.target.is_none() {
                 schedule.merges.retain(|merge| merge.table != table);
-                registry.run_waste.reset(table);
             }
             schedule.merges.push(RunMerge { catalogue, table, plan, from: Vec::new(), steps: 0, is_awaited });
         }
@@ -206,15 +209,30 @@ impl RunMerger {
         Ok(())
     }
 
-    /// A merge that fails is given up. A later plan has it again.
+    /// A merge that fails lets all others go first, and then tries the same step again.
     fn step_of_next(&mut self, mtr: &Mtr, before: Lsn) -> Result<bool, StoreError> {
         let next = self.schedule.merges.iter().rposition(|merge| before.is_none() || merge.is_awaited);
         let Some(at) = next else { return Ok(false) };
         let mut merge = self.schedule.merges.remove(at);
-        if self.step_of(&mut merge, mtr).inspect_err(|_| self.schedule.awaited_below = Lsn::NONE)? {
-            self.schedule.merges.insert(at, merge);
+        let goes_on = self.step_of(&mut merge, mtr);
+        match goes_on {
+            Ok(true) => self.schedule.merges.insert(at, merge),
+            Ok(false) if merge.plan.target.is_none() => {
+                BufferRegistry::of(&self.volume.newest()).run_waste.reset(merge.table)
+            }
+            Ok(false) => (),
+            Err(_) => self.schedule.merges.insert(0, merge),
         }
-        Ok(true)
+        goes_on.map(|_| true)
+    }
+
+    /// Ends all merges so that the next writer goes on where they are.
+    pub fn save_progress(&mut self) -> Result<(), StoreError> {
+        let mtr = self.volume.begin();
+        let schedule = std::mem::take(&mut self.schedule);
+        let mut begun =
+            schedule.merges.into_iter().filter(|merge| merge.steps > 0 && schedule.timeline == mtr.timeline());
+        begun.try_for_each(|mut merge| self.trim(&mut merge, &mtr, false))
     }
 
     /// Returns whether the merge goes on.

@@ -55,6 +55,8 @@ pub(crate) fn buffered_growth(
     }
     let mut of_runs = TreeUnion::new(runs.iter().map(|run| run.tree), keys);
     let layers = table.layers(pages)?.unwrap_or_default();
+    // In a forked child the lock that leads to the registry may be held for ever.
+    pages.view.state().reads().check_here()?;
     let registry = BufferRegistry::of(&pages.view);
     let mut growth = 0;
     let mut leaf: Option<(LeafPath, Option<LeafFilter>)> = None;

@@ -375,7 +375,13 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         if table.is_merged(&self.pages)? {
             return Ok(true);
         }
-        self.txn.store.inner.merger.merge_all(MergeDepth::IntoTrees)?;
+        let has_runs = !table.runs(&self.pages)?.is_empty();
+        let depth = if has_runs { MergeDepth::IntoTrees } else { MergeDepth::OutOfJournals };
+        match self.txn.store.inner.merger.merge_all(depth) {
+            // It may be another table's. The load reads all runs that are left of its own.
+            Err(e) if has_runs && e.is_damage() => (),
+            merged => merged?,
+        }
         self.read.pages = self.txn.newest_unchanged()?;
         table.is_merged(&self.pages)
     }
