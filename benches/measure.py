@@ -87,8 +87,9 @@ def arguments() -> argparse.Namespace:
     use = "for mirrors: take the side quorate or release from DIR, and do not build it"
     parser.add_argument("--use", type=finished_build, action="append", default=[], metavar="SIDE=DIR", help=use)
     args = parser.parse_args()
-    if "quorate" in dict(args.use) and any(SUBJECTS[name].group != mirrors.GROUP for name in args.only or SUBJECTS):
-        parser.error("--use quorate=DIR needs --only with rows of mirrors")
+    others = [name for name in args.only or SUBJECTS if SUBJECTS[name].group != mirrors.GROUP and name != "endpoint"]
+    if "quorate" in dict(args.use) and others:
+        parser.error("--use quorate=DIR needs --only with rows of mirrors, or endpoint")
     return args
 
 

@@ -15,11 +15,11 @@ from measuring.subject import Job
 # For all three disks together. A volume zeroes space in bursts, so the KB vary by a third between runs.
 # `.ci/servers -k disk_counts -rP` prints the counts.
 LIMITS = {
-    "pgbench, KB written for a lone commit": 90,
+    "pgbench, KB written for a lone commit": 14,
     "pgbench, operations for a lone commit": 13,
-    "MariaDB, KB written for a lone commit": 120,
+    "MariaDB, KB written for a lone commit": 60,
     "MariaDB, operations for a lone commit": 13,
-    "MariaDB, reads for a cold page": 4,
+    "MariaDB, reads for a cold page": 2,
 }
 
 

@@ -146,7 +146,8 @@ def compare(job: Job, work: Work, sides: list[Side]) -> dict[str, Any]:
                 raise job.runner.too_late()
             for contender in random.sample(contenders, len(contenders)):
                 contender.run_slice()
-            rewritten = [stopping.rewrites(contender.logs) for contender in contenders if contender.logs]
+            # The last release would take much longer, and cleaning that it puts off counts in its favour.
+            rewritten = [stopping.rewrites(one.logs) for one in contenders if one.logs and one.place.side.name != "release"]
             job.runner.note(f"round ended at {time.monotonic() - begun:.0f} s; logs rewritten: {rewritten}")
         if "stall" in job.sizes:
             for contender in contenders:

@@ -58,7 +58,7 @@ LONE_SYSBENCH = Work("MariaDB, 1 client", Mariadb, ONE_CLIENT | SYSBENCH, MARIAD
 
 
 def headline(label: str, database: Callable[[Place], Database], sizes: SizePairs, needs: tuple[str, ...]) -> Work:
-    return Work(f"{label}, 16 clients", database, LONG | sizes, needs, MODELLED, seconds=360)
+    return Work(f"{label}, 16 clients", database, LONG | sizes, needs, MODELLED, seconds=660)
 
 
 def on_model(work: Work) -> Work:
@@ -72,7 +72,10 @@ WORKS = {
     ),
     # PostgreSQL allows no smaller WAL. It writes little log, so the volumes need more of the time.
     "pgcheckpoints": headline(
-        "pgbench with checkpoints", Postgres, PGBENCH | {"buffers": (21, 4), "wal": (32, 32), "share": (6, 1)}, POSTGRES
+        "pgbench with checkpoints",
+        Postgres,
+        PGBENCH | {"buffers": (21, 4), "wal": (32, 32), "share": (6, 1), "patience": (1500, 1)},
+        POSTGRES,
     ),
     "mariacold": headline(
         "MariaDB with cold data", UNIFORM, {"rows": (500_000, 60_000), "buffers": (64, 9), "cache": (8, 1), "redo": (48, 8)}, MARIADB
