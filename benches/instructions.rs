@@ -56,8 +56,8 @@ fn append() {
 }
 
 /// Makes a volume with `pages` pages, which are in the page table.
-fn with_pages(pages: usize) -> (Alone, Vec<PageId>) {
-    let alone = Alone::new(options());
+fn with_pages(pages: usize, options: quorate::Options) -> (Alone, Vec<PageId>) {
+    let alone = Alone::new(options);
     let (volume, _background) = alone.open();
     let ids = (0..pages).map(|_| fill_one(&volume)).collect();
     volume.close().unwrap();
@@ -65,7 +65,7 @@ fn with_pages(pages: usize) -> (Alone, Vec<PageId>) {
 }
 
 fn commit() {
-    let (alone, _) = with_pages(0);
+    let (alone, _) = with_pages(0, options());
     let (volume, _background) = alone.open();
     measured(&mut || {
         for _ in 0..1000 {
@@ -77,7 +77,8 @@ fn commit() {
 }
 
 fn commit_pages() {
-    let (alone, ids) = with_pages(8);
+    // With zeroing, a third of the count would be the stand-in for the disks.
+    let (alone, ids) = with_pages(8, options().zero_ahead(false));
     let (volume, _background) = alone.open();
     let image = bytes::Bytes::from(vec![3; PAGE]);
     measured(&mut || {
@@ -92,14 +93,14 @@ fn commit_pages() {
 }
 
 fn read() {
-    let (alone, ids) = with_pages(100);
+    let (alone, ids) = with_pages(100, options());
     let (volume, _background) = alone.open();
     ids.iter().for_each(|p| drop(volume.read(*p).unwrap()));
     measured(&mut || (0..10).for_each(|_| ids.iter().for_each(|p| drop(black_box(volume.read(*p).unwrap())))));
 }
 
 fn lookup() {
-    let (alone, _) = with_pages(100);
+    let (alone, _) = with_pages(100, options());
     let (volume, _background) = alone.open();
     // Page 1500 does not exist, so a read visits two nodes of the page table and reads no page.
     measured(&mut || (0..1000).for_each(|_| assert!(volume.read(black_box(PageId(1500))).is_err())));

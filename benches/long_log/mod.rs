@@ -20,7 +20,8 @@ pub fn fill_one(volume: &Volume) -> PageId {
 
 /// Makes a volume with 16 MiB of log above the last checkpoint.
 pub fn long_log() -> Alone {
-    let alone = Alone::new(options());
+    // A scan would also count the zeros behind the log.
+    let alone = Alone::new(options().zero_ahead(false));
     let (volume, _background) = alone.open();
     volume.close().unwrap();
     let (volume, _background) = alone.open();

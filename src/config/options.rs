@@ -373,7 +373,7 @@ impl Options {
 
     /// Zeroes space ahead of the log on ext4 and xfs; on by default. Small commits then take half the time or less,
     /// because the file system need not change its metadata for them, and their blocks are written twice. A bulk load
-    /// is not zeroed: a log that goes on to grow by more than 48 MiB a second, or by groups of more than 192 KiB.
+    /// is not zeroed: a log that goes on to grow by more than 48 MiB a second, or by groups of more than 96 KiB.
     #[doc(alias = "prezero_log")]
     pub fn zero_ahead(mut self, zero: bool) -> Options {
         self.zero_chunk = if zero { ZERO_CHUNK } else { 0 };

@@ -25,7 +25,7 @@ use std::time::Duration;
 /// A log that goes on to grow faster, in bytes a second, is a bulk load.
 const GROWTH_MAX: u64 = 48 << 20;
 /// So is one with longer groups on average. Their zeros would take longer than the file system's journal.
-const GROUP_MAX: u64 = 192 << 10;
+const GROUP_MAX: u64 = 96 << 10;
 /// The bytes by which a burst may exceed these two.
 const BURST: u64 = 8 << 20;
 /// A writer with fewer groups and less than a quarter of a chunk zeroes nothing: that would take longer than its commits.
@@ -167,9 +167,9 @@ mod tests {
         let rows = [
             ("lone commits", 100, 4, 1000, Some(512)),
             ("a checkpoint", 6, 1024, 1000, Some(6544)),
-            ("long groups", 1000, 128, 4000, Some(8192)),
+            ("long groups", 1000, 64, 4000, Some(8192)),
             ("a load on a slow disk", 20, 1024, 100_000, None),
-            ("commits behind it", 12, 4, 1000, Some(512)),
+            ("commits behind it", 24, 4, 1000, Some(512)),
             ("a load on a fast disk", 400, 64, 100, None),
             ("a commit after a pause", 1, 4, 100_000, Some(512)),
         ];
