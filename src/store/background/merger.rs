@@ -208,23 +208,18 @@ impl Merger {
         self.freeing.has_freed_space(steps) || {
             let has_removed_keys = self.has_removed_keys.swap(false, Ordering::SeqCst);
             let is_stuck = !has_removed_keys && self.trouble.lock().is_unchanged(self.removals());
-            // Its error becomes the condition.
-            drop((!is_stuck).then(|| self.merge_for_space(steps)));
+            let before = self.volume.appended();
+            // Runs are merged only until pages are freed. An error becomes the condition.
+            let mut goes_on = !is_stuck && self.merge_all(MergeDepth::OutOfJournals).is_ok();
+            while goes_on && self.freeing.steps() == steps {
+                let step = self.step_and_report(before, MergeDepth::IntoTrees);
+                goes_on = matches!(step, Ok(MergeStep::Moved | MergeStep::Ended(_)));
+            }
             // After an error the volume is still full, which the commit reports.
             self.freeing.has_freed_space(steps)
                 || matches!(self.worker.shrinker.gain_space(), Ok(true))
                 || self.freeing.steps() != steps
         }
-    }
-
-    /// Merges all journals, and then runs only until pages are freed.
-    fn merge_for_space(&self, steps: u64) -> Result<(), StoreError> {
-        let before = self.volume.appended();
-        self.merge_all(MergeDepth::OutOfJournals)?;
-        while self.freeing.steps() == steps
-            && !matches!(self.step_and_report(before, MergeDepth::IntoTrees)?, MergeStep::Idle)
-        {}
-        Ok(())
     }
 
     /// Calls `write` again as long as it finds the volume full, and freeing or a merge gains space. The caller has no lock.
