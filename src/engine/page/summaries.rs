@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The memory that the two maps and the allocator take for an entry.
 const ENTRY_OVERHEAD: usize = 96;
 
-/// What is known of a page's bytes.
+/// The facts that are kept about a page's bytes.
 #[derive(Clone)]
 pub enum PageSummary {
     Digest {

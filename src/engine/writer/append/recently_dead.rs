@@ -15,7 +15,7 @@ const DIED_MAX: usize = 16 << 10;
 pub struct RecentlyDead(Mutex<Vec<Lsn>>);
 
 impl RecentlyDead {
-    /// An MTR replaced the versions in `before`. `is_image` tells of a folded page whether its record is an image.
+    /// An MTR replaced the versions in `before`. For a folded page, `is_image` returns whether its record is an image.
     pub fn record(
         &self,
         content: &MtrContent,
