@@ -164,6 +164,13 @@ impl RangeSet {
     }
 }
 
+/// The first eight bytes of a key, filled up with zeros. They decide most comparisons.
+#[inline]
+pub(crate) fn first_word(key: &[u8]) -> u64 {
+    let padded = || std::array::from_fn(|at| key.get(at).copied().unwrap_or(0));
+    u64::from_be_bytes(key.first_chunk().copied().unwrap_or_else(padded))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -11,31 +11,23 @@ use std::cmp::Ordering;
 /// The entries within a range that were not returned yet. Of the trees that have a key, the last one gives its value.
 pub(crate) enum TreeUnion {
     One(Entries),
-    Many(Vec<UnionPart>),
+    Many(ManyTrees),
 }
 
-pub(crate) struct UnionPart {
+pub(crate) struct ManyTrees {
+    parts: Vec<UnionPart>,
+    /// The end that was read last.
+    end: RangeEnd,
+    /// The parts with an entry that is peeked at that end, and the first word of its key. The next one is last.
+    queue: Vec<(u64, usize)>,
+    /// The other parts, unless they are known to be empty.
+    unread: Vec<usize>,
+}
+
+struct UnionPart {
     entries: Entries,
     /// The entry that was read at either end.
-    peeked: [Option<PeekedEntry>; 2],
-}
-
-struct PeekedEntry {
-    /// The first bytes of the key. They decide most comparisons.
-    head: u64,
-    entry: SharedEntry,
-}
-
-impl PeekedEntry {
-    fn new(entry: SharedEntry) -> PeekedEntry {
-        let padded = || std::array::from_fn(|at| entry.0.get(at).copied().unwrap_or(0));
-        PeekedEntry { head: u64::from_be_bytes(entry.0.first_chunk().copied().unwrap_or_else(padded)), entry }
-    }
-
-    #[inline]
-    fn order(&self, other: &PeekedEntry) -> Ordering {
-        self.head.cmp(&other.head).then_with(|| self.entry.0.cmp(&other.entry.0))
-    }
+    peeked: [Option<SharedEntry>; 2],
 }
 
 #[inline]
@@ -43,28 +35,59 @@ fn next_of(entries: &mut Entries, end: RangeEnd, pages: &impl ReadPages) -> Resu
     if end == RangeEnd::Front { entries.next(pages) } else { entries.next_back(pages) }
 }
 
-fn next_of_many(
-    parts: &mut Vec<UnionPart>,
-    end: RangeEnd,
-    pages: &impl ReadPages,
-) -> Result<Option<SharedEntry>, StoreError> {
-    let side = end as usize;
-    let mut has_ended = false;
-    for part in parts.iter_mut().filter(|part| part.peeked[side].is_none()) {
-        let next = next_of(&mut part.entries, end, pages)?.map(PeekedEntry::new);
-        part.peeked[side] = next.or_else(|| part.peeked[end.other() as usize].take());
-        has_ended |= part.peeked[side].is_none();
+impl ManyTrees {
+    fn new(trees: impl Iterator<Item = Entries>) -> ManyTrees {
+        let parts: Vec<_> = trees.map(|entries| UnionPart { entries, peeked: [None, None] }).collect();
+        ManyTrees { unread: (0..parts.len()).collect(), parts, end: RangeEnd::Front, queue: Vec::new() }
     }
-    if has_ended {
-        parts.retain(|part| part.peeked[side].is_some());
+
+    fn empty_queue(&mut self) {
+        self.unread.extend(self.queue.drain(..).map(|(_, part)| part));
     }
-    let last_first = parts.iter().enumerate().rev().filter_map(|(at, part)| Some((at, part.peeked[side].as_ref()?)));
-    let at = last_first.min_by(|a, b| end.order(a.1.order(b.1))).map(|(at, _)| at);
-    let Some((at, next)) = at.and_then(|at| Some((at, parts[at].peeked[side].take()?))) else { return Ok(None) };
-    for part in &mut parts[..at] {
-        part.peeked[side].take_if(|own| own.order(&next).is_eq());
+
+    /// Compares the keys of two members of the queue.
+    #[inline]
+    fn order(&self, a: (u64, usize), b: (u64, usize)) -> Ordering {
+        let key = |part: usize| self.parts[part].peeked[self.end as usize].as_ref().map(|(key, _)| &key[..]);
+        self.end.order(a.0.cmp(&b.0).then_with(|| key(a.1).cmp(&key(b.1))))
     }
-    Ok(Some(next.entry))
+
+    #[inline]
+    fn enqueue(&mut self, part: usize, pages: &impl ReadPages) -> Result<(), StoreError> {
+        let end = self.end;
+        let UnionPart { entries, peeked } = &mut self.parts[part];
+        if peeked[end as usize].is_none() {
+            peeked[end as usize] = next_of(entries, end, pages)?.or_else(|| peeked[end.other() as usize].take());
+        }
+        let Some((key, _)) = &peeked[end as usize] else { return Ok(()) };
+        let new = (ranges::first_word(key), part);
+        // Most entries are of the largest trees, whose turn comes again soon.
+        let mut at = self.queue.len();
+        self.queue.push(new);
+        while at > 0 && self.order(self.queue[at - 1], new).then(part.cmp(&self.queue[at - 1].1)).is_lt() {
+            self.queue.swap(at - 1, at);
+            at -= 1;
+        }
+        Ok(())
+    }
+
+    fn next(&mut self, end: RangeEnd, pages: &impl ReadPages) -> Result<Option<SharedEntry>, StoreError> {
+        if std::mem::replace(&mut self.end, end) != end {
+            self.empty_queue();
+        }
+        while let Some(&part) = self.unread.last() {
+            self.enqueue(part, pages)?;
+            self.unread.pop();
+        }
+        let Some(next) = self.queue.pop() else { return Ok(None) };
+        while let Some(&(_, replaced)) = self.queue.last().filter(|other| self.order(**other, next).is_eq()) {
+            self.queue.pop();
+            self.parts[replaced].peeked[end as usize] = None;
+            self.unread.push(replaced);
+        }
+        self.unread.push(next.1);
+        Ok(self.parts[next.1].peeked[end as usize].take())
+    }
 }
 
 impl TreeUnion {
@@ -73,10 +96,7 @@ impl TreeUnion {
         let mut all = trees.map(|tree| Entries::new(tree, from, to));
         match (all.next(), all.next()) {
             (Some(only), None) => TreeUnion::One(only),
-            (first, second) => {
-                let all = first.into_iter().chain(second).chain(all);
-                TreeUnion::Many(all.map(|entries| UnionPart { entries, peeked: [None, None] }).collect())
-            }
+            (first, second) => TreeUnion::Many(ManyTrees::new(first.into_iter().chain(second).chain(all))),
         }
     }
 
@@ -85,7 +105,7 @@ impl TreeUnion {
     pub fn next(&mut self, end: RangeEnd, pages: &impl ReadPages) -> Result<Option<SharedEntry>, StoreError> {
         match self {
             TreeUnion::One(entries) => next_of(entries, end, pages),
-            TreeUnion::Many(parts) => next_of_many(parts, end, pages),
+            TreeUnion::Many(trees) => trees.next(end, pages),
         }
     }
 
@@ -94,10 +114,13 @@ impl TreeUnion {
         let seek = if end == RangeEnd::Front { Entries::seek } else { Entries::seek_back };
         match self {
             TreeUnion::One(entries) => seek(entries, key),
-            TreeUnion::Many(parts) => parts.iter_mut().try_for_each(|part| {
-                part.peeked.iter_mut().for_each(|peeked| drop(peeked.take_if(|own| end.cuts_off(key, &own.entry.0))));
-                seek(&mut part.entries, key)
-            }),
+            TreeUnion::Many(trees) => {
+                trees.empty_queue();
+                trees.parts.iter_mut().try_for_each(|part| {
+                    part.peeked.iter_mut().for_each(|peeked| drop(peeked.take_if(|own| end.cuts_off(key, &own.0))));
+                    seek(&mut part.entries, key)
+                })
+            }
         }
     }
 
