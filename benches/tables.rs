@@ -1,12 +1,15 @@
 //! Costs of tables that should not grow with their size: a `len` and a close after many inserts, and idle watches.
 //!
 //! `cargo bench --bench tables -- close [--rows=N] [--value=BYTES] [--ordered=1] [--reads=1]`, or `-- watches [--rounds=N]`
+//!
+//! With `--beside=N` each transaction of inserts is followed by reads, N of them of cached keys.
 #![allow(clippy::unwrap_used, missing_docs, reason = "a benchmark that fails shows the line")]
 
 #[path = "common/flags.rs"]
 mod flags;
 
 use quorate::{Options, ReadTxn, Store, StoreError, Table};
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::time::{Duration, Instant};
 
@@ -46,6 +49,30 @@ fn reads(state: &str, txn: &ReadTxn, key: impl Fn(u64) -> u64) -> Result<(), Sto
     timed(&format!("{state}, a scan"), || table.iter().try_for_each(|entry| entry.map(drop)))
 }
 
+/// The time and the number of each kind of read.
+#[derive(Default)]
+struct ReadTimes(BTreeMap<&'static str, (Duration, u64)>);
+
+impl ReadTimes {
+    /// Reads of a table that has at least the keys of the numbers below `rows`.
+    fn add(&mut self, txn: &ReadTxn, rows: u64, cached: u64, key: fn(u64) -> u64) -> Result<(), StoreError> {
+        let table = txn.table(ROWS)?;
+        let mut time = |name, count, read: &dyn Fn(u64) -> Result<(), StoreError>| {
+            let begun = Instant::now();
+            (0..count).try_for_each(read)?;
+            let sum = self.0.entry(name).or_default();
+            *sum = (sum.0 + begun.elapsed(), sum.1 + count);
+            Ok(())
+        };
+        let any = |n| key(scattered(rows + n) % rows);
+        let get = |key| table.get(key).map(|value| assert!(value.is_some()));
+        time("a cached key", cached, &|n| get(key(n % 100)))?;
+        time("a random key", 10, &|n| get(any(n)))?;
+        time("a range of 100", 1, &|_| table.range(any(10)..).take(100).try_for_each(|entry| entry.map(drop)))?;
+        time("a scan", rows.is_multiple_of(1_000_000).into(), &|_| table.iter().try_for_each(|entry| entry.map(drop)))
+    }
+}
+
 fn close() -> Result<(), Box<dyn Error>> {
     let rows = flags::number("rows", 10_000_000);
     let words = flags::number("value", 8) / 8;
@@ -53,16 +80,25 @@ fn close() -> Result<(), Box<dyn Error>> {
     let value = |n: u64| (0..words).flat_map(|word| scattered(!n ^ word << 40).to_le_bytes()).collect::<Vec<u8>>();
     let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
     let store = Store::create(dir.path(), &Options::default())?;
+    let beside = flags::number("beside", 0);
+    let mut times = ReadTimes::default();
     timed("inserts", || {
         for from in (0..rows).step_by(1000) {
             let txn = store.write()?;
             let mut table = txn.table(ROWS)?;
             (from..rows.min(from + 1000)).try_for_each(|n| table.insert(key(n), &value(n)[..]))?;
             drop(table);
-            drop(txn.commit()?);
+            let commit = txn.commit()?;
+            if beside > 0 {
+                commit.wait()?;
+                times.add(&store.read()?, rows.min(from + 1000), beside, key)?;
+            }
         }
         Ok::<_, StoreError>(store.volume().sync().wait()?)
     })?;
+    for (name, (time, count)) in times.0.into_iter().filter(|(_, sum)| sum.1 > 0) {
+        println!("beside the inserts, {name}: {:.2?}", time.div_f64(count as f64));
+    }
     println!("log: {} bytes an insert", store.read()?.lsn().0 / rows);
     // The merge goes on meanwhile, so the reads are measured later, in this state.
     let unmerged = (flags::number("reads", 0) == 1).then(|| store.read()).transpose()?;

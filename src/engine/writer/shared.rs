@@ -134,7 +134,8 @@ impl WriterCore {
         let overlay = 4 * self.options.overlay_bytes;
         // Those of the newest state, of the past state that was read last, and of all other states.
         let write_buffers = 3 * self.options.write_buffer();
-        let key_filters = self.options.write_buffer() / 2;
+        // Those of leaves, and those of sorted runs.
+        let key_filters = self.options.write_buffer() / 2 + cache / 4;
         (used, ring + cache + write_buffers + key_filters + overlay)
     }
 

@@ -21,6 +21,7 @@ pub(crate) mod lost;
 mod memory;
 pub(crate) mod pace;
 pub(crate) mod registry;
+pub(crate) mod run_filters;
 pub(crate) mod runs;
 pub(crate) mod snapshot;
 pub(crate) mod sorted;

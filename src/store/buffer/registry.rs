@@ -8,6 +8,7 @@ use crate::store::buffer::holders::{BufferHolder, BufferHolders, HeldBuffers};
 use crate::store::buffer::index::{BufferFiller, WriteBuffer};
 use crate::store::buffer::journal::{JournalPage, JournalPages};
 use crate::store::buffer::layers::{BufferLayer, BufferLayers};
+use crate::store::buffer::run_filters::RunFilters;
 use crate::store::buffer::runs::RunWaste;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalogue::journals::Journal;
@@ -25,6 +26,7 @@ pub(crate) type KeptBuffers = Arc<Vec<Arc<WriteBuffer>>>;
 pub(crate) struct BufferRegistry {
     buffers: Mutex<RegisteredBuffers>,
     pub filters: LeafFilters,
+    pub run_filters: RunFilters,
     pub run_waste: RunWaste,
 }
 
@@ -54,7 +56,7 @@ fn buffers_of(layers: &BufferLayers) -> KeptBuffers {
 impl SharedStructure for BufferRegistry {
     fn memory(&self) -> u64 {
         let buffers: u64 = self.buffers.lock().all.iter().filter_map(Weak::upgrade).map(|buffer| buffer.memory()).sum();
-        buffers + self.filters.memory()
+        buffers + self.filters.memory() + self.run_filters.memory()
     }
 
     fn relocated(&self, page: PageId, from: Lsn, to: Lsn) {

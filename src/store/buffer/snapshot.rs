@@ -4,6 +4,8 @@ use crate::base::lsn::{Lsn, PageId};
 use crate::store::buffer::holders::BufferHolder;
 use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::registry::BufferRegistry;
+use crate::store::buffer::run_filters::{self, FilterVersion};
+use crate::store::buffer::runs;
 use crate::store::catalogue::runs::SortedRun;
 use crate::store::catalogue::{Catalogue, TableEntry};
 use crate::store::error::StoreError;
@@ -41,7 +43,7 @@ pub(crate) struct ViewState {
     /// With it, whether any table has a sorted run.
     catalogue: OnceLock<Option<(Catalogue, bool)>>,
     /// The runs of the tables that were read first.
-    runs: OnceLock<Box<[KeptRuns; TABLES_MAX]>>,
+    runs: OnceLock<Box<[OnceLock<KeptRuns>; TABLES_MAX]>>,
     tables: [OnceLock<(Box<str>, TableEntry)>; TABLES_MAX],
     /// The numbers of the tables that were counted first, and their lengths.
     lens: [OnceLock<(u32, u64)>; TABLES_MAX],
@@ -54,7 +56,13 @@ pub(crate) struct ViewState {
     branches: OnceLock<Box<[KeptBranch]>>,
 }
 
-type KeptRuns = OnceLock<(u32, Vec<SortedRun>)>;
+struct KeptRuns {
+    table: u32,
+    runs: Vec<SortedRun>,
+    /// For reads of single keys: the owner of the copied filters, and the version of each run's.
+    filters: OnceLock<(Arc<BufferRegistry>, Vec<FilterVersion>)>,
+}
+
 type KeptBranch = OnceLock<(PageId, Bytes)>;
 
 /// The place of a branch.
@@ -125,13 +133,36 @@ impl TxnSnapshot {
     }
 
     fn find_runs(&self, catalogue: Catalogue, table: u32) -> Result<Cow<'_, [SortedRun]>, StoreError> {
-        let kept = self.runs.get_or_init(Box::default);
-        if let Some((_, runs)) = kept.iter().map_while(OnceLock::get).find(|(known, _)| *known == table) {
-            return Ok(Cow::Borrowed(runs));
+        if let Some(kept) = self.kept_runs(table) {
+            return Ok(Cow::Borrowed(&kept.runs));
         }
         let runs = catalogue.runs(self, table)?;
-        kept.iter().find(|place| place.get().is_none()).inspect(|place| _ = place.set((table, runs.clone())));
+        let free = self.runs.get_or_init(Box::default).iter().find(|place| place.get().is_none());
+        free.inspect(|place| _ = place.set(KeptRuns { table, runs: runs.clone(), filters: OnceLock::new() }));
         Ok(Cow::Owned(runs))
+    }
+
+    fn kept_runs(&self, table: u32) -> Option<&KeptRuns> {
+        self.runs.get()?.iter().map_while(OnceLock::get).find(|kept| kept.table == table)
+    }
+
+    /// The value of a key in the newest of a table's runs that has it.
+    pub fn get_from_runs(&self, table: u32, key: &[u8]) -> Result<Option<Stored>, StoreError> {
+        // In a forked child the locks of the registry may be held for ever.
+        self.view.state().reads().check_here()?;
+        let Some(KeptRuns { runs, filters, .. }) = self.kept_runs(table) else {
+            // For a state's only read the versions would cost as much as they save.
+            let runs = self.runs(table)?;
+            BufferRegistry::of(&self.view).run_waste.add(table, runs.len() as u64);
+            return runs::get(self, &runs, key);
+        };
+        if runs.is_empty() {
+            return Ok(None);
+        }
+        let versions = || runs.iter().map(|run| run_filters::version(self, run)).collect();
+        let (registry, versions) = once(filters, || Ok((BufferRegistry::of(&self.view), versions())))?;
+        registry.run_waste.add(table, runs.len() as u64);
+        registry.run_filters.get(self, runs, versions, key)
     }
 
     pub fn table(&self, name: &str) -> Result<Option<Cow<'_, TableEntry>>, StoreError> {

@@ -4,7 +4,7 @@ use crate::store::buffer::cursor::BufferCursor;
 use crate::store::buffer::journal::JournalEntry;
 use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::registry::BufferRegistry;
-use crate::store::buffer::runs::{self, RunWaste};
+use crate::store::buffer::runs::RunWaste;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalogue::runs::SortedRun;
 use crate::store::catalogue::{TableEntry, is_users};
@@ -64,12 +64,11 @@ impl StoredTable {
     /// The value of a key that the write buffer does not tell.
     #[inline]
     pub fn get_unbuffered(&self, pages: &TxnSnapshot, key: &[u8]) -> Result<Option<Stored>, StoreError> {
-        if self.is_buffered && pages.catalogue_of_runs()?.is_some() {
-            let runs = self.runs(pages)?;
-            self.note_waste(pages, runs.len() as u64);
-            if let Some(value) = runs::get(pages, &runs, key)? {
-                return Ok(Some(value));
-            }
+        if self.is_buffered
+            && pages.catalogue_of_runs()?.is_some()
+            && let Some(value) = pages.get_from_runs(self.number, key)?
+        {
+            return Ok(Some(value));
         }
         self.tree.get(pages, key)
     }

@@ -254,6 +254,10 @@ impl Tree {
         Ok(Entries::new(*self, Bound::Included(key), Bound::Unbounded).next(pages)?.map(|(_, value)| value))
     }
 
+    pub fn last_leaf(&self, pages: &impl ReadPages) -> Result<PageId, StoreError> {
+        Ok(self.leaf_of(pages, |node| Ok(node.len()))?.0)
+    }
+
     /// The first leaf that may have keys behind `from`, or the last one that may have keys before `to`.
     fn leaf(&self, pages: &impl ReadPages, from: &Cut, to: Option<&Cut>, forward: bool) -> Result<Leaf, StoreError> {
         let mut border = None;

@@ -51,6 +51,31 @@ fn the_log_of_an_insert_grows_slowly_with_its_table() {
 }
 
 #[test]
+fn copied_filters_miss_no_key_of_a_run_that_grows_or_of_an_older_state() {
+    let store = without_merger(&options());
+    store.make_runs_eagerly();
+    let mut states = Vec::new();
+    for end in (50..=600).step_by(50) {
+        let write = |txn: &crate::WriteTxn| {
+            (end - 50..end).try_for_each(|n| txn.table(TABLE)?.insert(scattered(n), &[7; 200][..]))
+        };
+        drop(store.update(write).unwrap());
+        while store.inner.merger.merge_some(Lsn::NONE).unwrap() {
+            store.volume().sync().wait().unwrap();
+            states.push((end, store.read().unwrap()));
+        }
+    }
+    for (end, txn) in states.iter().chain(states.iter().rev()) {
+        let table = txn.table(TABLE).unwrap();
+        (0..610)
+            .step_by(7)
+            .for_each(|n| assert_eq!(table.get(scattered(n)).unwrap().is_some(), n < *end, "{n} of {end}"));
+    }
+    let copied = crate::store::buffer::registry::BufferRegistry::of(&store.volume().view()).run_filters.memory();
+    assert!((1..=SMALL_CACHE / 4).contains(&copied), "{copied}");
+}
+
+#[test]
 fn ordered_keys_make_no_run_and_readers_end_those_of_scattered_ones() {
     let store = without_merger(&options());
     insert(&store, 0..1200, |n| n * (u32::MAX / 1200));

@@ -1,0 +1,159 @@
+//! Copies of the Bloom filters of sorted runs. With them a read passes over a run without a search in any of its pages.
+//!
+//! A copy belongs to one version of the last leaf of the filters. Each append to the run changes that leaf, so no later change
+//! and no rewind can make a copy wrong: it just stops being found.
+
+use crate::base::lsn::{Lsn, PageId};
+use crate::store::buffer::runs;
+use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::catalogue::runs::SortedRun;
+use crate::store::collections::bloom::{BYTES_A_KEY, BloomKey};
+use crate::store::collections::ranges::first_word;
+use crate::store::error::StoreError;
+use crate::store::tree::Stored;
+use crate::store::tree::node::CellValue;
+use crate::store::tree::range::Entries;
+use parking_lot::RwLock;
+use std::collections::HashMap;
+use std::ops::Bound;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// One search in the pages takes longer than copying the filters of so many keys.
+const KEYS_A_SEARCH: u64 = 64;
+
+/// The version of a run's filters. None if they cannot be read.
+pub(crate) type FilterVersion = Option<Lsn>;
+
+pub(crate) fn version(pages: &TxnSnapshot, run: &SortedRun) -> FilterVersion {
+    // Without a version each read searches the pages, and meets the error there.
+    let leaf = run.filters.last_leaf(pages).ok()?;
+    pages.view.read(leaf).ok().map(|page| page.lsn())
+}
+
+/// The filters of one run, in order.
+#[derive(Default)]
+struct FilterCopy {
+    /// The first word of each filter's last key.
+    heads: Vec<u64>,
+    /// For each filter: where its last key begins in `bytes`, where its bits begin, and where they end.
+    places: Vec<[usize; 3]>,
+    bytes: Vec<u8>,
+}
+
+impl FilterCopy {
+    /// None if it would take more memory than `most`, or a page cannot be read.
+    fn read(pages: &TxnSnapshot, run: &SortedRun, most: u64) -> Option<FilterCopy> {
+        let mut copy = FilterCopy::default();
+        let read = Entries::new(run.filters, Bound::Unbounded, Bound::Unbounded).visit(pages, |last, value| {
+            // A filter without bits may have any key.
+            copy.push(last, if let CellValue::Inline(bits) = value { bits } else { &[] });
+            Ok(copy.memory() <= most)
+        });
+        copy.heads.shrink_to_fit();
+        copy.places.shrink_to_fit();
+        copy.bytes.shrink_to_fit();
+        (read.is_ok() && copy.memory() <= most).then_some(copy)
+    }
+
+    fn push(&mut self, last: &[u8], bits: &[u8]) {
+        let begin = self.bytes.len();
+        self.bytes.extend_from_slice(last);
+        self.bytes.extend_from_slice(bits);
+        self.heads.push(first_word(last));
+        self.places.push([begin, begin + last.len(), self.bytes.len()]);
+    }
+
+    fn memory(&self) -> u64 {
+        (size_of::<Self>() + size_of_val(&self.heads[..]) + size_of_val(&self.places[..]) + self.bytes.len()) as u64
+    }
+
+    fn may_have(&self, key: &[u8], hash: BloomKey) -> bool {
+        let head = first_word(key);
+        let mut at = self.heads.partition_point(|last| *last < head);
+        if self.heads.get(at) == Some(&head) {
+            at += self.places[at..].partition_point(|&[last, bits, _]| self.bytes[last..bits] < *key);
+        }
+        self.places.get(at).is_some_and(|&[_, bits, end]| hash.may_be_in(&self.bytes[bits..end]))
+    }
+}
+
+/// The copies of a volume. They take at most a quarter as much memory as its cache.
+#[derive(Default)]
+pub(crate) struct RunFilters {
+    /// By the root of the filters.
+    copies: RwLock<HashMap<PageId, (FilterVersion, FilterCopy), foldhash::fast::FixedState>>,
+    /// The searches in pages that no copy has been made for yet.
+    searches: AtomicU64,
+}
+
+impl RunFilters {
+    /// The value of a key in the newest run that has it. `versions` are those of the runs' filters.
+    pub fn get(
+        &self,
+        pages: &TxnSnapshot,
+        runs: &[SortedRun],
+        versions: &[FilterVersion],
+        key: &[u8],
+    ) -> Result<Option<Stored>, StoreError> {
+        let hash = BloomKey::of(key);
+        let mut newest_first = runs.iter().zip(versions).rev();
+        loop {
+            let copies = self.copies.read();
+            let next = newest_first.find_map(|(run, version)| {
+                let copy = copies.get(&run.filters.root).filter(|(copied, _)| copied == version);
+                copy.is_none_or(|(_, copy)| copy.may_have(key, hash)).then_some((run, *version, copy.is_some()))
+            });
+            drop(copies);
+            let value = match next {
+                None => return Ok(None),
+                Some((run, _, true)) => run.tree.get(pages, key)?,
+                Some((run, version, false)) => {
+                    self.count_search(pages, run, version);
+                    runs::get(pages, std::slice::from_ref(run), key)?
+                }
+            };
+            if value.is_some() {
+                return Ok(value);
+            }
+        }
+    }
+
+    /// Copies a run's filters once the searches have cost more than that will. So a few reads copy nothing.
+    fn count_search(&self, pages: &TxnSnapshot, run: &SortedRun, version: FilterVersion) {
+        let most = pages.view.state().reads().pages.cache_max() / 4;
+        if version.is_none()
+            || run.entries > most / BYTES_A_KEY as u64
+            || self.searches.fetch_add(1, Ordering::Relaxed) < run.entries / KEYS_A_SEARCH
+        {
+            return;
+        }
+        self.searches.store(0, Ordering::Relaxed);
+        let Some(copy) = FilterCopy::read(pages, run, most) else { return };
+        let mut copies = self.copies.write();
+        // Many are of runs that were merged since. The others are copied again.
+        if copies.values().map(|(_, other)| other.memory()).sum::<u64>() + copy.memory() > most {
+            copies.clear();
+        }
+        copies.insert(run.filters.root, (version, copy));
+    }
+
+    pub fn memory(&self) -> u64 {
+        self.copies.read().values().map(|(_, copy)| copy.memory()).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_looked_up_in_the_first_filter_that_does_not_end_below_it() {
+        let mut copy = FilterCopy::default();
+        for (last, bits) in [("b", 0xff), ("b\0", 0), ("the same 1", 0xff), ("the same 3", 0), ("x", 0xff)] {
+            copy.push(last.as_bytes(), &[bits]);
+        }
+        let may_have = |key: &str| copy.may_have(key.as_bytes(), BloomKey::of(key.as_bytes()));
+        assert_eq!(["", "b", "c", "the same", "the same 1", "the same 4", "x"].map(may_have), [true; 7]);
+        assert_eq!(["b\0", "the same 2", "the same 3", "x\0", "y"].map(may_have), [false; 5]);
+    }
+}
