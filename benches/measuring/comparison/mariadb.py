@@ -34,6 +34,15 @@ class Mariadb(Server):
         # This also brings the table and its index into the buffers.
         self.loaded = self.contents()
         self.catch_up()
+        # Otherwise the pages of the load count for the transactions of some sides, and not of others.
+        for port in self.ports:
+            self.flush_pages(port)
+
+    def flush_pages(self, port: int) -> None:
+        dirty = "SHOW GLOBAL STATUS LIKE 'Innodb_buffer_pool_pages_dirty'"
+        self.sql("SET GLOBAL innodb_max_dirty_pages_pct = 0, GLOBAL innodb_io_capacity = 2000", port)
+        wait_for(self.job, "the loaded pages were written", lambda: self.sql(dirty, port).split()[1] == "0")
+        self.sql("SET GLOBAL innodb_max_dirty_pages_pct = DEFAULT, GLOBAL innodb_io_capacity = DEFAULT", port)
 
     def client(self, port: int | None = None) -> tuple[object, ...]:
         return ("mariadb", "--no-defaults", "-h127.0.0.1", f"-P{port or self.ports[0]}", "-uroot", "--skip-column-names")
