@@ -74,6 +74,8 @@ pub struct AzHealth {
     pub direct_io: bool,
     /// Its contents do not survive a restart.
     pub volatile: bool,
+    /// Its disk takes [small blocks](crate::Options::small_blocks).
+    pub small_sectors: bool,
 }
 
 /// How log writes are made durable: with `RWF_DSYNC`, or by a flush that the slots of one ext4 share.

@@ -23,10 +23,11 @@ fn small_blocks_follow_the_sectors_of_replaced_disks() {
             std::fs::create_dir(&path).unwrap();
             path
         };
-        assert_eq!(Volume::create(new(&large, "other"), &options).unwrap().health().block_size, 4096);
+        let blocks = |health: quorate::Health| (health.block_size, health.azs[0].small_sectors);
+        assert_eq!(blocks(Volume::create(new(&large, "other"), &options).unwrap().health()), (4096, false));
         let at = new(&small, "volume");
         let mut volume = Volume::create(&at, &options).unwrap();
-        assert_eq!(volume.health().block_size, 512);
+        assert_eq!(blocks(volume.health()), (512, true));
         for (disk, block) in [(&large, 4096), (&small, 512)] {
             // The new disk joins in the middle of one of its sectors.
             until(|| {

@@ -53,6 +53,8 @@ pub(crate) struct Probe {
     pub cached: bool,
     /// Its contents do not survive a restart.
     pub volatile: bool,
+    /// It takes small blocks.
+    small_sectors: bool,
 }
 
 /// The mode of a superblock's file in an AZ. Links are not followed, because they may lead to a disk that hangs.
@@ -208,12 +210,8 @@ impl Azs {
 
     /// The block of a new volume.
     pub fn new_block(&self, wants_small: bool) -> u32 {
-        let small = format::SMALL_BLOCK as u32;
-        let allows = |(path, probe): (&PathBuf, &Option<Probe>)| {
-            probe.as_ref().is_some_and(|probe| probe.direct == Some(small))
-                && fs::File::open(path).is_ok_and(os::file_system::has_small_sectors)
-        };
-        if wants_small && self.paths.iter().zip(&self.probes).all(allows) { small } else { self.block() }
+        let allows = |probe: &Option<Probe>| probe.as_ref().is_some_and(|probe| probe.small_sectors);
+        if wants_small && self.probes.iter().all(allows) { format::SMALL_BLOCK as u32 } else { self.block() }
     }
 
     /// Whether an AZ refuses direct I/O, so that the volume uses the page cache.
@@ -266,7 +264,9 @@ pub(crate) fn probe(path: &Path, allow_volatile: bool, allow_remote: bool) -> Re
     let direct_io = direct_io_below(path).unwrap_or(DirectIo::Unknown);
     let block = if let DirectIo::Aligned(block) = direct_io { block } else { format::BLOCK_MIN as u32 };
     let (disks, cached) = (os::file_system::disks(&dir).map_err(sys)?, direct_io == DirectIo::Cached);
-    Ok(Probe { disks, file_system: kind, direct: (!volatile).then_some(block), cached, volatile })
+    let direct = (!volatile).then_some(block);
+    let small_sectors = direct == Some(format::SMALL_BLOCK as u32) && os::file_system::has_small_sectors(&dir);
+    Ok(Probe { disks, file_system: kind, direct, cached, volatile, small_sectors })
 }
 
 /// How direct I/O works in an AZ. Any file in a slot's directory is asked, because a reader may make none.
@@ -366,6 +366,7 @@ pub(crate) fn az_health(azs: &Azs) -> Vec<AzHealth> {
         file_system: probe.as_ref().map_or("", |p| p.file_system),
         direct_io: probe.as_ref().is_some_and(|p| p.direct.is_some() && !p.cached),
         volatile: probe.as_ref().is_some_and(|p| p.volatile),
+        small_sectors: probe.as_ref().is_some_and(|p| p.small_sectors),
     };
     azs.paths.iter().zip(&azs.probes).map(health).collect()
 }

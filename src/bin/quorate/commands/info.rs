@@ -93,7 +93,7 @@ fn print_as_text(ctx: &Context, reader: &Reader, health: &Health) -> Result<(), 
     }
     forks::info_line(reader).map_or(Ok(()), |text| line("forks", text))?;
     for (i, az) in health.azs.iter().enumerate() {
-        line(&format!("AZ {i}"), format!("{}  {}", az.path.display(), render_az(az)))?;
+        line(&format!("AZ {i}"), format!("{}  {}", az.path.display(), render_az(az, health.block_size)))?;
     }
     if let Some(shared) = render::shared_device(&health.shared_devices) {
         line("shared device", shared)?;
@@ -114,14 +114,15 @@ pub fn print_labelled(ctx: &Context, label: &str, text: impl std::fmt::Display) 
     ctx.print_text(format_args!("{label:<14}{text}"))
 }
 
-fn render_az(az: &AzHealth) -> String {
+fn render_az(az: &AzHealth, block_size: u32) -> String {
     if !az.present {
         return format!("missing: mount its disk; on a new disk with other files: mkdir {}", az.path.display());
     }
     let io = if az.direct_io { "direct" } else { "buffered" };
     let volatile = if az.volatile { ", does not survive a restart" } else { "" };
     let target = link_target(&az.path).map_or(String::new(), |target| format!("  in {target}"));
-    format!("{}, {io} I/O{volatile}{target}", az.file_system)
+    let blocks = if block_size == 512 && !az.small_sectors { ", no small blocks: commits take 4 KiB" } else { "" };
+    format!("{}, {io} I/O{volatile}{blocks}{target}", az.file_system)
 }
 
 /// How much repair is left, as the superblocks record it.
