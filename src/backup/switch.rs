@@ -14,8 +14,16 @@ use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::backup_files;
 use crate::engine::writer::lifecycle::locking::refusal;
 use crate::error::RemoteError;
+use crate::volume::Volume;
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 use uuid::Uuid;
+
+/// A switch ships this often, because the volume's own backup may take the term from it.
+const SHIPS_MAX: usize = 4;
+/// It leaves the work to that backup until this has made no progress for so long.
+const PROGRESS_MAX: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Gives a volume up for a standby, without the loss of a commit. A running writer turns read-only, later opens for
 /// writing are refused, and the rest of the log is shipped. The same happens to its named forks, except those without a
@@ -45,7 +53,7 @@ struct Switch<'a> {
 impl Switch<'_> {
     fn run(mut self) -> Outcome<Lsn> {
         // Most of the log goes while commits go on, and a bucket that does not work stops nothing.
-        let shipped = self.ship(Lsn::NONE, BTreeMap::new())?;
+        let shipped = self.ship_most()?;
         let azs = azs_of(self.at, self.options)?;
         let root = FamilyPlace::root(&azs);
         check_answers(&azs)?;
@@ -73,7 +81,45 @@ impl Switch<'_> {
     }
 
     fn ship(&self, least: Lsn, of_forks: BTreeMap<Uuid, Lsn>) -> Outcome<Lsn> {
-        ship_up_to(self.at.clone(), self.backup, self.options, &|| true, least, of_forks)
+        let ship = || ship_up_to(self.at.clone(), self.backup, self.options, &|| true, least, of_forks.clone());
+        for _ in 1..SHIPS_MAX {
+            match ship() {
+                // The next try finds nothing left, and so claims no term.
+                Err(BackupError::Remote(RemoteError::Outbid { term, .. })) => _ = self.wait_for_backup(term, least)?,
+                shipped => return shipped,
+            }
+        }
+        ship()
+    }
+
+    /// Ships while commits go on. A running backup that takes the term back does that as well.
+    fn ship_most(&self) -> Outcome<Lsn> {
+        let durable = Volume::open_read_only(self.at.clone(), self.options)?.settled();
+        match ship_up_to(self.at.clone(), self.backup, self.options, &|| true, Lsn::NONE, BTreeMap::new()) {
+            Err(BackupError::Remote(RemoteError::Outbid { term, .. })) => {
+                self.wait_for_backup(term, durable)?.map_or_else(|| self.ship(Lsn::NONE, BTreeMap::new()), Ok)
+            }
+            shipped => shipped,
+        }
+    }
+
+    /// Waits until another process has shipped this volume up to `least`, in `term` or a later one. Returns its newest state,
+    /// or none if it makes no progress.
+    fn wait_for_backup(&self, term: u64, least: Lsn) -> Outcome<Option<Lsn>> {
+        let mut position = Lsn::NONE;
+        let mut moved_at = Instant::now();
+        while moved_at.elapsed() < PROGRESS_MAX {
+            let note = azs_of(self.at, self.options)?.backup.note;
+            if let Some(note) = note.filter(|note| note.bucket == self.backup.bucket.name() && note.term >= term) {
+                if !note.shipped.is_none() && note.shipped >= least {
+                    return Ok(Some(note.shipped));
+                } else if std::mem::replace(&mut position, note.position) < note.position {
+                    moved_at = Instant::now();
+                }
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        Ok(None)
     }
 
     /// Stops all commits, and ships them.
