@@ -38,7 +38,11 @@ impl Drop for RoleWatch {
     }
 }
 
-pub fn watch(member: Member, driver: Sender<DriverMessage>) -> Result<RoleWatch, ClusterError> {
+pub fn watch(
+    member: Member,
+    driver: Sender<DriverMessage>,
+    why_not_primary: impl Fn() -> Option<String> + Send + 'static,
+) -> Result<RoleWatch, ClusterError> {
     let is_over = Arc::<AtomicBool>::default();
     let watch = RoleWatch(is_over.clone());
     crate::cluster::spawn("role", move || {
@@ -68,6 +72,12 @@ pub fn watch(member: Member, driver: Sender<DriverMessage>) -> Result<RoleWatch,
                 return tell(RoleNews::Hopeless(stuck.to_string()));
             }
             if health.trouble != last_trouble {
+                if !has_writer
+                    && health.trouble.is_some()
+                    && let Some(why) = why_not_primary()
+                {
+                    return tell(RoleNews::Hopeless(format!("this site is no longer the primary: {why}")));
+                }
                 last_trouble = health.trouble.clone();
                 health.trouble.into_iter().map(RoleNews::Trouble).for_each(tell);
             }

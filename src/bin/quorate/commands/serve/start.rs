@@ -3,6 +3,7 @@
 
 mod owner;
 mod plan;
+mod primary;
 mod reset;
 mod services;
 mod sockets;
@@ -51,7 +52,9 @@ pub fn run(mut ctx: Context, arguments: &ServeArguments) -> Result<(), CliError>
     let has_new_settings = chosen != stored;
     plan::enter_server_flags(arguments, &mut chosen)?;
     ctx.options = ctx.options.cache_bytes(plan::cache(&chosen));
-    let mut process = configure(&ctx, arguments, (&stored, &chosen), &passed, &messages)?;
+    let Some(mut process) = configure(&ctx, arguments, (&stored, &chosen), &passed, &messages, &inbox)? else {
+        return Ok(());
+    };
     let member = process.join(arguments.silent_after)?;
     if has_new_settings && let Err(e) = settings::change(&ctx, path, |settings| plan::enter_flags(arguments, settings))
     {
@@ -113,7 +116,10 @@ impl ServeProcess {
             let policy = plan::policy(&owner.settings.lock().chosen, owner.reader.is_some());
             let _candidate = candidate::watch(self.config.clone(), member.clone(), self.volume.clone())?;
             let _watch = settings::watch(ctx, path, move |now| owner.follow(now))?;
-            let _role = role::watch(member.clone(), messages.clone())?;
+            let owner = self.owner.clone();
+            // The member reports a volume that cannot be read.
+            let why_not_primary = move || primary::why_not_primary(&owner.ctx, &owner.path).ok().flatten();
+            let _role = role::watch(member.clone(), messages.clone(), why_not_primary)?;
             let driver = ClusterDriver::new(self.config.clone(), policy, messages.clone())?;
             Ok(change.into_iter().fold(driver, ClusterDriver::resuming).run(DriverMessage::Poll, inbox)?)
         };
@@ -128,13 +134,15 @@ impl ServeProcess {
     }
 }
 
+/// Checks the arguments, waits until the volume can be written, and opens the ports. None if the process is stopped first.
 fn configure(
     ctx: &Context,
     arguments: &ServeArguments,
     (stored, settings): (&Settings, &Settings),
     passed: &[TcpListener],
     driver: &Sender<DriverMessage>,
-) -> Result<ServeProcess, CliError> {
+    inbox: &Receiver<DriverMessage>,
+) -> Result<Option<ServeProcess>, CliError> {
     let path = arguments.volume.clone();
     let reader = ctx.open_reader(&path)?;
     let volume = reader.own_health().volume.to_string();
@@ -167,6 +175,10 @@ fn configure(
     if reader.is_none() && arguments.readers.is_some() && settings.readers() != Some(0..=0) {
         return Err(CliError::usage("replicas need a reader endpoint: add --reader-port"));
     }
+    let locale = arguments.access.locale_for(kind)?;
+    if !primary::wait_until_primary(ctx, &path, !passed.is_empty(), inbox)? {
+        return Ok(None);
+    }
     let mut sockets =
         ProcessSockets { volume: &volume, engine, directory: settings.parsed(Setting::SocketDir), shared: Vec::new() };
     let of_writer = sockets.open(writer, passed.first(), "--port")?;
@@ -195,13 +207,13 @@ fn configure(
         account,
         role: ServerRole::Own,
         isolation,
-        locale: arguments.access.locale_for(kind)?,
+        locale,
         allows_network,
         notes,
         access: ClientAccess::Endpoints(Box::new(access)),
         owner: Box::new(owner.clone()),
     };
-    Ok(ServeProcess { config: Arc::new(config), owner, sockets: sockets.shared, volume })
+    Ok(Some(ServeProcess { config: Arc::new(config), owner, sockets: sockets.shared, volume }))
 }
 
 /// A second signal to stop ends the process at once, whatever it waits for. Its servers die with it.
