@@ -80,9 +80,16 @@ impl Backup {
     }
 
     /// A process that has claimed the backup, and has not begun after this time, counts as dead: 60 s by default. The
-    /// time decides only who goes on, and never what is kept.
+    /// time decides only who goes on, and never what is kept. For the claim of a standby it is at most half of
+    /// [`stall_max`](crate::Options::stall_max), because commits wait meanwhile.
     pub fn claim_wait(self, time: Duration) -> Backup {
         Backup { claim_wait: time.min(NEVER), ..self }
+    }
+
+    /// The longest wait for a standby that has claimed the backup.
+    #[cfg(feature = "backup")]
+    pub(crate) fn promotion_wait(&self, stall_max: Duration) -> Duration {
+        self.claim_wait.min(stall_max / 2)
     }
 
     /// Lets pages that are not encrypted leave this machine. A directory takes them without it.

@@ -295,7 +295,8 @@ fn more_forks_than_stay_open_take_turns_and_make_no_requests_while_idle() {
     let requests = Arc::new(AtomicUsize::new(0));
     let counted = requests.clone();
     let bucket = tap(&site.store, move |request, store| {
-        counted.fetch_add(1, Ordering::SeqCst);
+        let is_check_of_root = matches!(&request, Request::Read(name, _) if name.starts_with("claim/"));
+        counted.fetch_add(usize::from(!is_check_of_root), Ordering::SeqCst);
         request.send(store)
     });
     let volume =

@@ -90,7 +90,7 @@ fn a_restore_opens_before_its_pages_have_come_and_goes_on_after_a_close() {
 }
 
 #[test]
-fn a_lone_commit_costs_one_create_and_two_reads_and_an_idle_volume_nothing() {
+fn a_lone_commit_costs_one_create_and_two_reads_and_an_idle_volume_a_read_in_each_rpo() {
     let site = Site::new(3);
     let volume = Volume::create(
         site.dir("a"),
@@ -110,11 +110,14 @@ fn a_lone_commit_costs_one_create_and_two_reads_and_an_idle_volume_nothing() {
 
     let volume = site.open("a", site.backup());
     write_shipped(&volume, 51);
-    // The witness behind the last piece is the last request.
+    // The witness behind the last piece is the last upload.
     until(|| volume.health().backup.unwrap().bytes_left == 0);
     let mut last = (site.store.calls(), Instant::now());
     until(|| {
-        last = if site.store.calls() == last.0 { last } else { (site.store.calls(), Instant::now()) };
+        let now = site.store.calls();
+        let is_idle = now.reads - last.0.reads <= last.1.elapsed().as_secs() + 1
+            && (now.creates, now.lists, now.removes) == (last.0.creates, last.0.lists, last.0.removes);
+        last = if is_idle { last } else { (now, Instant::now()) };
         last.1.elapsed() > 4 * SECOND
     });
     assert_eq!(volume.health().backup.unwrap().lag, Duration::ZERO);

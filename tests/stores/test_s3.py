@@ -162,7 +162,7 @@ class S3(StoreCase):
         self.quorate("follow", volume, "--from", url, "--once")
         self.assertEqual(sql(volume, "PRAGMA integrity_check; SELECT count(*) FROM t").split(), ["ok", "3"])
 
-    def test_an_idle_volume_makes_no_request(self):
+    def test_an_idle_volume_only_checks_for_a_promotion(self):
         volume, relay = self.volume(), self.relay()
         self.quorate("put", volume, "t", "k", "v")
         self.fails(["--plain"], "backup", "run", volume, self.url, "--once")
@@ -172,7 +172,8 @@ class S3(StoreCase):
         def is_quiet():
             before = len(relay.requests)
             time.sleep(3)
-            return len(relay.requests) == before
+            new = relay.requests[before:]
+            return 1 <= len(new) <= 4 and all(request.command == "GET" and "/claim/" in request.path for request in new)
 
         until(is_quiet)
         self.assertEqual(self.quorate("get", self.url, "t", "k"), "v")

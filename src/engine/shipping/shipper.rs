@@ -4,6 +4,7 @@
 mod fork_list;
 mod free_space;
 mod presence;
+mod promotions;
 mod term;
 
 pub use term::first_line;
@@ -71,6 +72,7 @@ pub struct Shipper<'a> {
     counted_piece: Option<PieceName>,
     owner: Option<Owner>,
     term: term::Rivals,
+    promotions: promotions::PromotionWatch,
     cutter: Cutter,
     /// A piece whose upload has failed. It may have arrived, so no other one may take its name.
     pending: Option<CutPiece>,
@@ -113,6 +115,7 @@ impl<'a> Shipper<'a> {
             counted_piece: None,
             owner: None,
             term: term::Rivals::default(),
+            promotions: promotions::PromotionWatch::new(),
             cutter: Cutter::default(),
             pending: None,
             age: (0, Instant::now()),
@@ -190,8 +193,13 @@ impl<'a> Shipper<'a> {
             return Ok(true);
         } else if bytes == 0 && self.uncounted.is_none() {
             self.list_forks()?;
-            self.idle(durable)?;
-            *since = Some(Instant::now());
+            // Log that comes during a slow check is older than its end.
+            *since = Some(now);
+            let next_check = self.watch_promotions()?;
+            if self.origin.durable()? == durable {
+                self.idle(durable, next_check)?;
+                *since = Some(Instant::now());
+            }
         } else if left.is_zero() || wanted > end || self.do_forks_wait() {
             self.ship(durable, true)?;
             self.list_forks()?;
@@ -199,17 +207,18 @@ impl<'a> Shipper<'a> {
         } else if bytes >= LOG_MAX {
             self.ship(durable, false)?;
         } else {
-            self.origin.rest(wanted, order, left.min(SECOND / 10));
+            let next_check = self.watch_promotions()?;
+            self.origin.rest(wanted, order, left.min(next_check).min(SECOND / 10));
         }
         Ok(false)
     }
 
-    fn idle(&mut self, durable: Lsn) -> Outcome<()> {
+    fn idle(&mut self, durable: Lsn, next_check: Duration) -> Outcome<()> {
         let quiet = self.backup.rpo.clamp(2 * SECOND, 10 * SECOND);
         match self.unmarked.map(|since| quiet.saturating_sub(since.elapsed())) {
             Some(Duration::ZERO) => self.write_end_marker()?,
             left => {
-                let left = left.unwrap_or(if self.chores.is_empty() { NEVER } else { SECOND });
+                let left = left.unwrap_or(if self.chores.is_empty() { NEVER } else { SECOND }).min(next_check);
                 let has_forks = self.forks.listed.iter().any(|fork| fork.is_carried());
                 self.origin.wait_for_log(durable, if has_forks { left.min(FORK_CHECK) } else { left })
             }
@@ -329,6 +338,7 @@ impl<'a> Shipper<'a> {
     fn count(&mut self) -> Outcome<()> {
         let (Some(owner), Some((position, _))) = (&self.owner, self.uncounted) else { return Ok(()) };
         owner.check_fence()?;
+        self.promotions.checked = Instant::now();
         self.check_piece(self.counted_piece)?;
         self.counted_piece = self.sent_piece;
         (self.position, self.uncounted) = (Some(position), None);

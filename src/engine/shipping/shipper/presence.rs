@@ -39,7 +39,7 @@ impl Shipper<'_> {
         if is_directory || has_paused { self.check_piece(self.sent_piece) } else { Ok(()) }
     }
 
-    /// Fails unless a reader finds all that was shipped. An idle backup has not asked its bucket for a long time.
+    /// Fails unless a reader finds all that was shipped. An idle backup has not checked its log for a long time.
     pub(super) fn read_back(&self) -> Outcome<()> {
         let Some(position) = self.position.filter(|position| !position.end.is_none()) else { return Ok(()) };
         let bucket = self.calls.name();

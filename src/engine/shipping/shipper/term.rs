@@ -28,6 +28,8 @@ const PASSING_MAX: Duration = Duration::from_secs(2);
 pub(super) struct Rivals {
     /// The terms above this one are those of others. None before this process has claimed one.
     own_up_to: Option<u64>,
+    /// The last claim that was waited for, and since when. An error of the bucket does not begin the wait again.
+    awaited: Option<(u64, Instant)>,
     /// Another process has written a line, so this one ends.
     pub has_lost: bool,
     /// A note could not be written, and that was reported.
@@ -333,7 +335,6 @@ impl Shipper<'_> {
 
     /// Waits while another process has claimed a term and not written its line. Returns the highest term.
     fn give_way(&mut self) -> Outcome<u64> {
-        let mut waited = None::<(u64, Instant)>;
         let mut backoff = Backoff::new(RETRY.0, 2 * SECOND);
         loop {
             let written = log::highest(&self.calls, LINES)?;
@@ -368,9 +369,15 @@ impl Shipper<'_> {
             let Some(claim) = claim.filter(|claim| is_pending && claim.promotes() || is_rivals(highest)) else {
                 return Ok(highest);
             };
-            let (_, since) =
-                *waited.insert(waited.filter(|(term, _)| *term == highest).unwrap_or((highest, Instant::now())));
-            let most = if is_passing(&claim) { PASSING_MAX.min(self.backup.rpo / 2) } else { self.backup.claim_wait };
+            let known = self.term.awaited.filter(|(term, _)| *term == highest);
+            let (_, since) = *self.term.awaited.insert(known.unwrap_or((highest, Instant::now())));
+            let most = if claim.promotes() {
+                self.backup.promotion_wait(self.origin.options().stall_max)
+            } else if is_passing(&claim) {
+                PASSING_MAX.min(self.backup.rpo / 2)
+            } else {
+                self.backup.claim_wait
+            };
             if since.elapsed() >= most || !is_pending && !is_passing(&claim) {
                 return Ok(highest);
             } else if self.origin.order() == Order::Quit {
@@ -379,7 +386,7 @@ impl Shipper<'_> {
             if claim.promotes() && !std::mem::replace(&mut self.note.is_paused, true) {
                 self.tell();
             }
-            std::thread::sleep(backoff.advance());
+            std::thread::sleep(backoff.advance().min(most.saturating_sub(since.elapsed())));
         }
     }
 }

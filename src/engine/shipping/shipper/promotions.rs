@@ -1,0 +1,60 @@
+//! How a shipper that uploads nothing learns that a standby was promoted.
+
+use super::Shipper;
+use crate::base::time::NEVER;
+use crate::engine::remote::objects::LINES;
+use crate::engine::remote::{log, owner};
+use crate::engine::shipping::Outcome;
+use std::time::{Duration, Instant};
+
+pub(super) struct PromotionWatch {
+    /// The time of the last fence check.
+    pub checked: Instant,
+    /// The claims up to this term have not replaced the volume.
+    passed: u64,
+    has_failed: bool,
+}
+
+impl PromotionWatch {
+    pub fn new() -> PromotionWatch {
+        PromotionWatch { checked: Instant::now(), passed: 0, has_failed: false }
+    }
+}
+
+impl Shipper<'_> {
+    /// Checks the fence if no upload has done so within `rpo`. Returns the time until the next check.
+    pub(super) fn watch_promotions(&mut self) -> Outcome<Duration> {
+        // Forks are fenced with their root.
+        if self.note.term == 0 || self.origin.reader().geometry().is_fork {
+            return Ok(NEVER);
+        }
+        if self.promotions.checked.elapsed() >= self.backup.rpo {
+            let had_failed = std::mem::replace(&mut self.promotions.has_failed, true);
+            self.check_next_claim()?;
+            self.promotions.has_failed = false;
+            if had_failed {
+                self.note.trouble = self.chore_trouble();
+                self.tell();
+            }
+        }
+        Ok(self.backup.rpo.saturating_sub(self.promotions.checked.elapsed()))
+    }
+
+    /// It takes a term only after a promotion that has not succeeded, so that idle shippers do not outbid each other.
+    fn check_next_claim(&mut self) -> Outcome<()> {
+        let next = self.note.term.max(self.promotions.passed) + 1;
+        let Some(claim) = owner::read_claim(&self.calls, next)? else {
+            self.promotions.checked = Instant::now();
+            return Ok(());
+        };
+        if claim.promotes() {
+            if self.note.is_paused || log::highest(&self.calls, LINES)? < next {
+                self.take_term()?;
+            } else {
+                self.footing()?;
+            }
+        }
+        self.promotions.passed = next;
+        Ok(())
+    }
+}
