@@ -17,7 +17,7 @@ use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::followers::{ForkFollowers, claim_family};
 use crate::engine::shipping::forks::place::FamilyPlace;
-use crate::engine::shipping::standby::Following;
+use crate::engine::shipping::standby::{Following, Promotion};
 use crate::error::ErrorKind;
 use crate::error::refusal::Refusal;
 use crate::error::{NO_BACKUP_OF_FORK, OpenError};
@@ -216,23 +216,32 @@ impl Standby {
     }
 
     /// Makes the standby the volume's writer. It has every commit that counted as shipped, and the old writer is fenced
-    /// when it next ships. `end` is the state that [`switch_over`](super::switch_over) has returned, if there was a
-    /// switch. Its named forks are promoted with it.
+    /// within its [`rpo`](Backup::rpo). `end` is the state that [`switch_over`](super::switch_over) has returned, if
+    /// there was a switch. Its named forks are promoted with it.
     ///
     /// The volume goes on with the backup, by [`Options::backup`]. Without that it has the default settings.
     ///
     /// # Errors
-    /// Those of the bucket and of [`Volume::open`]. Follow and promote again then.
-    pub fn promote(mut self, end: Option<Lsn>) -> Result<Volume, BackupError> {
+    /// [`OtherPromoted`](crate::RemoteError::OtherPromoted) if another standby was promoted after this one's last poll, or
+    /// after `end`. Follow that one then. After the errors of the bucket and of [`Volume::open`], follow and promote again.
+    pub fn promote(self, end: Option<Lsn>) -> Result<Volume, BackupError> {
+        self.promote_as_of(None, end)
+    }
+
+    /// The same for `quorate promote`. `seen` is what the standby had followed when the command began.
+    #[doc(hidden)]
+    pub fn promote_as_of(mut self, seen: Option<Upstream>, end: Option<Lsn>) -> Result<Volume, BackupError> {
         let calls = Calls(self.bucket.clone());
         let mut following = self.end().map_or_else(|| Following::start(&self.at, &calls, &self.options), Ok)?;
         let options = Options { upstream: Some(self.bucket.clone()), caretaker: false, ..self.options.clone() };
         // A wrong key must not fence the old writer.
         let is_plain = Volume::open_read_only(self.at.clone(), &options)?.own_health().sealing.is_none();
         let backup = options.backup.clone().unwrap_or_else(|| Backup::to(self.bucket.clone()).plain(is_plain));
+        let watched = seen.map_or(following.log.line.term, |seen| seen.term);
+        let decided = Promotion { end, watched, claim_wait: backup.promotion_wait(options.stall_max) };
         let options = options.backup(backup);
         Volume::check_backup(&options, !is_plain)?;
-        claim_family(&mut following, end)?;
+        claim_family(&mut following, decided)?;
         let kind = if end.is_some() { HistoryBreak::Switch } else { HistoryBreak::Promotion };
         promotion::open_forks(&FamilyPlace::root(&following.mirror.azs), &options, kind)?;
         drop(following);

@@ -70,6 +70,12 @@ pub enum RemoteError {
     /// Another process has claimed the backup.
     #[error("{bucket}: {by} has claimed the backup (term {term}); run only one backup of a volume")]
     Outbid { bucket: String, term: u64, by: String },
+    /// A promotion was refused, because another standby has been promoted in the meantime.
+    #[error(
+        "{bucket}: another standby was promoted first, by {by}; run `quorate follow` to stay a standby; only to replace \
+         that one too, run `quorate promote` again, without --end"
+    )]
+    OtherPromoted { bucket: String, by: String },
     /// A standby was promoted, or is about to be.
     #[error(
         "{GIVEN_UP}: it was given up for a standby of {bucket}, which has all up to LSN {shipped}; \

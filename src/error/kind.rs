@@ -371,7 +371,9 @@ impl RemoteError {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Seeding { .. } | Self::Late { .. } => Retry,
-            Self::Outbid { .. } | Self::Fenced { .. } | Self::Switching { .. } => NotWriter,
+            Self::Outbid { .. } | Self::Fenced { .. } | Self::Switching { .. } | Self::OtherPromoted { .. } => {
+                NotWriter
+            }
             Self::Unavailable { .. } if self.is_full() => Full,
             Self::Lost { .. } | Self::Damaged { .. } => Damaged,
             Self::NoBackup { .. } => NotFound,

@@ -8,6 +8,7 @@ mod faulty_store;
 mod forks;
 mod known_failures;
 mod owners;
+mod promotions;
 mod pruning;
 mod refusals;
 mod shipping;

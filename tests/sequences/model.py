@@ -75,6 +75,8 @@ class Family:
     peer: str | None = None
     # Copies with the same lineage can follow each other.
     lineage: str | None = None
+    # The promotions in a bucket, or those that a standby has seen for certain.
+    promotions: int = 0
     # The disk that may lack something, and whether it is unplugged.
     weak_disk: int | None = None
     is_disk_away: bool = False

@@ -1,6 +1,10 @@
 //! A volume that follows a bucket: it finds its place in the bucket's log, asks for the next piece, and can take the
 //! backup over.
 
+mod claim;
+
+pub use claim::Promotion;
+
 use crate::base::cold::Cold;
 use crate::base::lsn::{Lsn, SlotSet};
 use crate::config::options::Options;
@@ -12,10 +16,9 @@ use crate::engine::recovery::recover::recover;
 use crate::engine::recovery::survey::Survey;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log::{self, RemoteLog};
-use crate::engine::remote::objects::{CLAIMS, LINES, MARK, PieceName, Purpose, end_of_term, numbered};
-use crate::engine::remote::owner::{self, Claimed};
+use crate::engine::remote::objects::{LINES, MARK, PieceName, end_of_term, numbered};
+use crate::engine::remote::owner;
 use crate::engine::remote::piece::{BYTES_MAX, Piece, PieceHeader};
-use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::former_writer;
 use crate::engine::shipping::mirror::{Mirror, Target};
 use crate::engine::shipping::states::StoredState;
@@ -36,9 +39,6 @@ use uuid::Uuid;
 const FENCE_CHECK_EVERY: u64 = 60;
 /// So does a poll that comes this much too late. The next piece may have come and been lost meanwhile.
 const LATE: Duration = Duration::from_secs(1);
-
-/// A promotion claims this often, because the last owner may just be taking a term.
-const CLAIMS_MAX: usize = 4;
 
 pub struct Following<F = Workers> {
     pub mirror: Mirror<F>,
@@ -419,47 +419,5 @@ impl<F: VolumeAccess> Following<F> {
             self.next = self.next.filter(|_| filled.is_ok());
         }
         filled
-    }
-
-    /// Catches up before a claim, which stops the owner's commits and all standbys. `end` is a state that must be there.
-    pub fn prepare_claim(&mut self, end: Option<Lsn>) -> Outcome<()> {
-        let calls = self.log.calls.clone();
-        let log = RemoteLog::open(&calls)?;
-        let shipped = log.head.as_ref().map_or(Lsn::NONE, |head| head.position.whole);
-        if let Some(end) = end.filter(|end| *end > shipped) {
-            let why = format!("the switch has ended at LSN {end}; check that this is its bucket");
-            return Err(RemoteError::Late { bucket: calls.name(), shipped, why }.into());
-        }
-        if log::is_newest(&calls, log.line.term)? {
-            (self.log, self.next) = (log, None);
-            self.catch_up(self.log.line.term)?;
-        }
-        Ok(())
-    }
-
-    /// Takes the backup over: from then on nothing more of the last owner counts.
-    pub fn claim(&mut self, end: Option<Lsn>) -> Outcome<()> {
-        (1..CLAIMS_MAX).fold(self.claim_once(end), |claimed, _| match claimed {
-            Err(BackupError::Remote(RemoteError::Outbid { .. })) => self.claim_once(end),
-            claimed => claimed,
-        })
-    }
-
-    fn claim_once(&mut self, end: Option<Lsn>) -> Outcome<()> {
-        self.prepare_claim(end)?;
-        let calls = self.log.calls.clone();
-        let (geometry, epoch) = (self.mirror.shown.geometry, self.mirror.shown.number);
-        let highest = log::highest(&calls, CLAIMS)?.max(self.log.line.term);
-        let claimed = Claimed::after(&calls, highest, geometry.volume, epoch, Purpose::Promote)?;
-        self.log = RemoteLog::open(&calls)?;
-        self.mirror.check_slots()?;
-        self.catch_up(highest + 1)?;
-        while self.mirror.fill(self.mirror.shown.redo, &self.log)? {}
-        self.mirror.publish()?;
-        let own = (&self.mirror.shown.history, self.mirror.end);
-        let has = |piece: &PieceHeader| piece.name.term <= self.mirror.term() && judge::holds(own, piece);
-        let last = owner::last_common(&self.log, has)?;
-        let line = claimed.line(Some(&self.log), last.as_deref(), super::shipper::first_line(geometry));
-        Ok(claimed.own(line, Some(&self.log)).map(drop)?)
     }
 }

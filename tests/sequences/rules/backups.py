@@ -142,7 +142,7 @@ def follow(call, target):
     else:
         call.start("follow", family.argument, family=name, bucket=call.step.family)
     family.copy_from(bucket)
-    vars(family).update(role="standby", peer=call.step.family)
+    vars(family).update(role="standby", peer=call.step.family, promotions=bucket.promotions)
     world.families[name] = family
 
 
@@ -179,9 +179,13 @@ def promote(call):
         skip_if("END" not in bucket.volumes[""].points)
         call.flags["--end"] = bucket.volumes[""].points["END"][0]
     call.must_fail_if(call.flags.get("--end") == "99999999999", "the bucket lacks that state")
+    # A standby that another one has overtaken stops following, catches up, and then refuses.
+    is_overtaken = bucket.promotions > (0 if "--end" in call.flags else call.family.promotions)
+    skip_if(is_overtaken and "--force" not in call.flags)
     call.may_fail_if(bucket.lineage != call.family.lineage)
     call.run(call.path)
     world.end(world.running("follow", family=call.step.family))
     call.family.role = "primary"
     if "--force" not in call.flags:
+        bucket.promotions += 1
         call.family.copy_from(take_over(call, call.family.peer))

@@ -11,7 +11,7 @@ use crate::engine::remote::log;
 use crate::engine::remote::objects::PieceName;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
-use crate::engine::shipping::standby::Following;
+use crate::engine::shipping::standby::{Following, Promotion};
 use crate::engine::slot::fork_places;
 use crate::error::{OpenError, RemoteError};
 use std::collections::{BTreeMap, BTreeSet};
@@ -120,13 +120,13 @@ impl Parent {
 }
 
 /// Takes over the backups of a standby and its forks. All that can fail without a claim comes first.
-pub fn claim_family(root: &mut Following, end: Option<Lsn>) -> Outcome<()> {
+pub fn claim_family(root: &mut Following, promotion: Promotion) -> Outcome<()> {
     if log::newest_line(&root.log.calls)?.is_some_and(|line| !line.forks.is_empty()) {
-        root.prepare_claim(end)?;
-        Parent::root(root).complete(&|fork| fork.prepare_claim(None))?;
+        root.prepare_claim(promotion)?;
+        Parent::root(root).complete(&|fork| fork.prepare_claim(Promotion::OF_FORK))?;
     }
-    root.claim(end)?;
-    Parent::root(root).complete(&|fork| fork.claim(None))
+    root.claim(promotion)?;
+    Parent::root(root).complete(&|fork| fork.claim(Promotion::OF_FORK))
 }
 
 #[derive(Default)]

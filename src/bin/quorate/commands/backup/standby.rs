@@ -99,6 +99,7 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     if reader.is_fork() {
         return Err(CliError::usage("a fork is promoted with its parent: leave --fork out"));
     }
+    let seen = reader.own_health().upstream;
     if let Some(following) = reader.running_writer() {
         // Nor must a bucket that is out of reach, or lacks the state.
         let newest = (!alone).then(|| Archive::open(bucket(url)?, &options)?.find(None).map_err(CliError::from));
@@ -124,7 +125,7 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     }
     let volume = match alone {
         true => Volume::promote_alone(path.0.clone(), &options)?,
-        false => Volume::follow(path.0.clone(), bucket(url)?, &options)?.promote(end)?,
+        false => Volume::follow(path.0.clone(), bucket(url)?, &options)?.promote_as_of(seen, end)?,
     };
     let epoch = volume.own_health().epoch;
     let stays_here = url.starts_with("file://");

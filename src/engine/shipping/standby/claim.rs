@@ -1,0 +1,129 @@
+//! How a standby takes the backup over. Of several that try at the same time, one succeeds.
+
+use super::Following;
+use crate::base::backoff::Backoff;
+use crate::base::lsn::Lsn;
+use crate::engine::remote::log::{self, RemoteLog};
+use crate::engine::remote::objects::{CLAIMS, Purpose, end_of_term};
+use crate::engine::remote::owner::{self, Claimed};
+use crate::engine::remote::piece::PieceHeader;
+use crate::engine::shipping::error::BackupError;
+use crate::engine::shipping::shipper::first_line;
+use crate::engine::shipping::{Outcome, judge};
+use crate::engine::slot::access::VolumeAccess;
+use crate::error::RemoteError;
+use std::time::{Duration, Instant};
+
+/// A promotion claims this often, because the last owner may just be taking a term.
+const CLAIMS_MAX: usize = 4;
+/// The first and the longest pause while another standby's claim has no line.
+const RIVAL_POLL: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+
+/// What was known when a promotion was decided.
+#[derive(Clone, Copy)]
+pub struct Promotion {
+    /// The last state of a switch. It must be in the bucket.
+    pub end: Option<Lsn>,
+    /// The newest term that the standby had seen.
+    pub watched: u64,
+    /// After this time without a line, the claim of another standby counts as dead.
+    pub claim_wait: Duration,
+}
+
+impl Promotion {
+    /// The promotion of its root has decided who gets a fork.
+    pub const OF_FORK: Promotion = Promotion { end: None, watched: u64::MAX, claim_wait: Duration::ZERO };
+
+    /// Whether the writer that it is meant to replace has been replaced already.
+    fn is_overtaken(&self, log: &RemoteLog) -> bool {
+        let Some(before) = log.line.promoted.checked_sub(1) else { return false };
+        self.end.map_or(self.watched <= before, |end| end <= end_of_term(&log.spans, before))
+    }
+}
+
+impl<F: VolumeAccess> Following<F> {
+    /// Catches up before a claim, which stops the owner's commits and all standbys.
+    pub fn prepare_claim(&mut self, promotion: Promotion) -> Outcome<()> {
+        let calls = self.log.calls.clone();
+        let log = RemoteLog::open(&calls)?;
+        let shipped = log.head.as_ref().map_or(Lsn::NONE, |head| head.position.whole);
+        if let Some(end) = promotion.end.filter(|end| *end > shipped) {
+            let why = format!("the switch has ended at LSN {end}; check that this is its bucket");
+            return Err(RemoteError::Late { bucket: calls.name(), shipped, why }.into());
+        }
+        if log::is_newest(&calls, log.line.term)? {
+            self.log = log;
+            self.next = None;
+            if self.catch_up(self.log.line.term)? {
+                while self.mirror.fill(self.mirror.shown.redo, &self.log)? {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the backup over: from then on nothing more of the last owner counts.
+    pub fn claim(&mut self, promotion: Promotion) -> Outcome<()> {
+        (1..CLAIMS_MAX).fold(self.claim_once(promotion), |claimed, _| match claimed {
+            Err(BackupError::Remote(RemoteError::Outbid { .. })) => self.claim_once(promotion),
+            claimed => claimed,
+        })
+    }
+
+    fn claim_once(&mut self, promotion: Promotion) -> Outcome<()> {
+        self.prepare_claim(promotion)?;
+        let calls = self.log.calls.clone();
+        let geometry = self.mirror.shown.geometry;
+        let highest = self.wait_for_rival(promotion)?;
+        let claimed = Claimed::after(&calls, highest, geometry.volume, self.mirror.shown.number, Purpose::Promote)?;
+        self.log = RemoteLog::open(&calls)?;
+        // A rival that counted as dead may have written its line just before the claim.
+        self.check_is_first(promotion, highest + 1)?;
+        self.mirror.check_slots()?;
+        self.catch_up(highest + 1)?;
+        while self.mirror.fill(self.mirror.shown.redo, &self.log)? {}
+        self.mirror.publish()?;
+        let own = (&self.mirror.shown.history, self.mirror.end);
+        let has = |piece: &PieceHeader| piece.name.term <= self.mirror.term() && judge::holds(own, piece);
+        let last = owner::last_common(&self.log, has)?;
+        let line = claimed.line(Some(&self.log), last.as_deref(), first_line(geometry));
+        Ok(claimed.own(line, Some(&self.log)).map(drop)?)
+    }
+
+    /// Waits while another standby has claimed a term, and not written its line. Returns the highest term.
+    fn wait_for_rival(&mut self, promotion: Promotion) -> Outcome<u64> {
+        let calls = self.log.calls.clone();
+        let own = self.mirror.shown.geometry.volume;
+        let begun = Instant::now();
+        let mut backoff = Backoff::new(RIVAL_POLL.0, RIVAL_POLL.1);
+        loop {
+            let claimed = log::highest(&calls, CLAIMS)?;
+            if claimed > self.log.line.term {
+                self.log = RemoteLog::open(&calls)?;
+            }
+            let highest = claimed.max(self.log.line.term);
+            self.check_is_first(promotion, highest)?;
+            let pending = if highest > self.log.line.term { owner::read_claim(&calls, highest)? } else { None };
+            let has_rival = pending.is_some_and(|claim| claim.promotes() && claim.volume != own);
+            if !has_rival || begun.elapsed() >= promotion.claim_wait {
+                return Ok(highest);
+            }
+            std::thread::sleep(backoff.advance());
+        }
+    }
+
+    /// Fails if another standby was promoted first. `claimed` is the highest term that is known.
+    fn check_is_first(&mut self, promotion: Promotion, claimed: u64) -> Outcome<()> {
+        if self.log.line.geometry.volume == self.mirror.shown.geometry.volume || !promotion.is_overtaken(&self.log) {
+            return Ok(());
+        }
+        // From now on the standby has seen that promotion, so the user can overrule it.
+        self.catch_up(claimed)?;
+        if self.mirror.term() < self.log.line.promoted {
+            // It cannot follow the other one, which has shipped nothing and lacks some of its commits.
+            return Ok(());
+        }
+        let calls = &self.log.calls;
+        let by = owner::read_claim(calls, self.log.line.promoted)?.map_or("another process".into(), |claim| claim.by);
+        Err(RemoteError::OtherPromoted { bucket: calls.name(), by }.into())
+    }
+}
