@@ -235,7 +235,7 @@ impl Standby {
         let mut following = self.end().map_or_else(|| Following::start(&self.at, &calls, &self.options), Ok)?;
         let options = Options { upstream: Some(self.bucket.clone()), caretaker: false, ..self.options.clone() };
         // A wrong key must not fence the old writer.
-        let is_plain = Volume::open_read_only(self.at.clone(), &options)?.own_health().sealing.is_none();
+        let is_plain = Volume::open_read_only(self.at.clone(), &options)?.inner.key_store().list().is_none();
         let backup = options.backup.clone().unwrap_or_else(|| Backup::to(self.bucket.clone()).plain(is_plain));
         let watched = seen.map_or(following.log.line.term, |seen| seen.term);
         let decided = Promotion { end, watched, claim_wait: backup.promotion_wait(options.stall_max) };
