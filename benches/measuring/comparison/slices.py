@@ -15,6 +15,9 @@ from . import devices, stopping, volume_log
 from .side import PERFECT, Place, Side, mirror_on
 from .works import Work
 
+# The run does not wait until the last release has rewritten its log, so it needs no longer slices.
+RELEASE_SHARE_MAX = 4
+
 
 def machine_seconds() -> float:
     """The processor time of all programs and of the kernel."""
@@ -76,6 +79,8 @@ class Contender:
 
     def run_slice(self) -> None:
         share = self.sizes.get("share", 1) if self.place.volume else 1
+        if self.place.side.name == "release":
+            share = min(share, RELEASE_SHARE_MAX)
         before = self.mark | self.shared_counters()
         with self.thawed():
             begun = time.monotonic()

@@ -42,9 +42,9 @@ LONG: SizePairs = SHORT | {
 }
 ONE_CLIENT: SizePairs = SHORT | {"clients": (1, 1)}
 MANY_CLIENTS: SizePairs = SHORT | {"clients": (16, 16)}
-PGBENCH: SizePairs = {"scale": (10, 1), "buffers": (512, 64), "wal": (100_000, 100_000), "page": (8, 8)}
+PGBENCH: SizePairs = {"scale": (10, 1), "buffers": (512, 64), "wal": (100_000, 100_000), "page": (8, 8), "mib": (1280, 512)}
 SYSBENCH: SizePairs = {"rows": (200_000, 10_000), "buffers": (128, 32), "redo": (96, 16), "mib": (1024, 512)}
-LOAD: SizePairs = BLOCKS | PGBENCH | {"rounds": (4, 2), "mib": (1024, 512)}
+LOAD: SizePairs = BLOCKS | PGBENCH | {"rounds": (4, 2), "mib": (1536, 512)}
 
 DEVICES = ("root", "loop", "cgroup2", "losetup", "mkfs.ext4")
 BTRFS = ("mkfs.btrfs", "btrfs in the kernel")
@@ -70,11 +70,11 @@ WORKS = {
     "mariacheckpoints": headline(
         "MariaDB with checkpoints", UNIFORM, {"rows": (500_000, 10_000), "buffers": (256, 32), "redo": (8, 8)}, MARIADB
     ),
-    # PostgreSQL allows no smaller WAL. It writes little log, so the volumes need more of the time.
+    # PostgreSQL allows no smaller WAL. It writes little log, so the volume needs most of the time.
     "pgcheckpoints": headline(
         "pgbench with checkpoints",
         Postgres,
-        PGBENCH | {"buffers": (21, 4), "wal": (32, 32), "share": (6, 1), "patience": (1500, 1)},
+        PGBENCH | {"buffers": (21, 4), "wal": (32, 32), "share": (24, 1), "patience": (1800, 1), "mib": LONG["mib"]},
         POSTGRES,
     ),
     "mariacold": headline(
