@@ -19,7 +19,7 @@ const CLAIMS_MAX: usize = 4;
 /// The first and the longest pause while another standby's claim has no line.
 const RIVAL_POLL: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
-/// What was known when a promotion was decided.
+/// The facts on which a promotion was decided.
 #[derive(Clone, Copy)]
 pub struct Promotion {
     /// The last state of a switch. It must be in the bucket.
