@@ -73,6 +73,8 @@ class Call:
         self.reason = None
         self.is_optional = False
         self.was_killed = False
+        # The output of the last command, also if it has failed.
+        self.printed = ""
         self.key = None
         self.fork = step.fork
         if RULES[step.rule].on == "nothing":
@@ -182,12 +184,14 @@ class Call:
         if self.step.kill and not self.reason:
             ran = self.world.shell.run(f"timeout --foreground -s KILL {self.step.kill} {self.line(words)}")
             if ran.returncode not in (124, 137):
+                self.printed = ran.stdout
                 self.judge(ran.returncode == 0, ran.stderr)
                 return ran.stdout
             self.was_killed = True
             if RULES[self.step.rule].after_kill == "atomic":
                 return ""
         ran = self.world.shell.run(self.line(words))
+        self.printed = ran.stdout
         self.judge(ran.returncode == 0, ran.stderr or ran.stdout)
         return ran.stdout
 

@@ -138,7 +138,12 @@ def follow(call, target):
     if "--poll" not in call.flags or call.is_optional or call.reason:
         call.flags["--once"] = ""
     if "--once" in call.flags:
-        call.run(family.argument)
+        try:
+            call.run(family.argument)
+        finally:
+            # A standby that has begun has its new form, also if a poll fails afterwards.
+            if "--cold" in call.flags and "following" in call.printed:
+                family.volumes[""].cold = call.flags["--cold"]
     else:
         call.start("follow", family.argument, family=name, bucket=call.step.family)
     family.copy_from(bucket)
