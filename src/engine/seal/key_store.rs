@@ -71,10 +71,18 @@ impl KeyStore {
         // The handle may have been given keys that the volume no longer has.
         let mut own = self.user_keys.lock().clone().map_or_else(Vec::new, |keys| keys.0);
         let is_of_root = |id: String| list.wrapped.contains(&(id, Vec::new()));
+        let mut refusal = KeyError::Missing { needed: list.ids() };
         own.retain(|key| {
-            key().is_ok_and(|key| is_of_root(key.id())) || list.unwrap(Some(&Keys(vec![key.clone()]))).is_ok()
+            if key().is_ok_and(|key| is_of_root(key.id())) {
+                return true;
+            }
+            let unwrapped = list.unwrap(Some(&Keys(vec![key.clone()])));
+            if let Err(unavailable @ KeyError::Unavailable { .. }) = &unwrapped {
+                refusal = unavailable.clone();
+            }
+            unwrapped.is_ok()
         });
-        if own.is_empty() { Err(KeyError::Missing { needed: list.ids() }) } else { Ok(Some(Keys(own))) }
+        if own.is_empty() { Err(refusal) } else { Ok(Some(Keys(own))) }
     }
 
     /// This handle's user keys, and others. None on a plain volume.
