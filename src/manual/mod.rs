@@ -53,6 +53,7 @@ modules! {
     stores
     standbys
     encryption
+    key_services
     upgrade
     troubleshooting
     torture

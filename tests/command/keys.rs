@@ -1,6 +1,7 @@
 //! The command on encrypted volumes.
 
 mod forks;
+mod program;
 
 use super::{command, fails, json, ok, ran, text};
 use crate::common::{self, Child, PATIENCE, let_time_pass, until};

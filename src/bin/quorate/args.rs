@@ -33,7 +33,7 @@ pub struct Global {
     /// Print results as JSON, one object per line
     #[arg(long, global = true)]
     pub json: bool,
-    /// A key: its file, `env:VARIABLE` or `passphrase:FILE`; may be repeated [default: $QUORATE_KEY_FILE]
+    /// A key: its file, `env:VARIABLE`, `passphrase:FILE` or `program:FILE`; may be repeated [default: $QUORATE_KEY_FILE]
     #[arg(long = "key", global = true, value_name = "KEY_FILE")]
     pub key_files: Vec<PathBuf>,
     /// Record opens, snapshots, rewinds and the like in this file [default: $QUORATE_AUDIT_FILE]

@@ -18,7 +18,7 @@ const USER_KEYS_MAX: usize = 8;
 const DATA_KEYS_MAX: usize = 120;
 /// A fork must be able to follow its root, and may have a few keys that the root lacks.
 const FORK_DATA_KEYS_MAX: usize = DATA_KEYS_MAX + 8;
-const WRAPPED_MAX: usize = 1024;
+pub const WRAPPED_MAX: usize = 1024;
 
 /// The part of a keyring that can be read without a key.
 #[derive(Clone, PartialEq, Eq, Debug)]

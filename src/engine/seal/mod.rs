@@ -3,7 +3,13 @@
 
 pub(crate) mod cipher;
 pub(crate) mod family;
+#[cfg(feature = "encrypt")]
+mod key_program;
 pub(crate) mod keyring;
+#[cfg(feature = "encrypt")]
+mod program_run;
+#[cfg(feature = "encrypt")]
+mod raw_key;
 pub(crate) mod sealer;
 #[cfg(feature = "encrypt")]
 mod user_keys;

@@ -1,8 +1,9 @@
-//! User keys from files, from the environment, and from passphrases.
+//! User keys from files, from the environment, from passphrases, and from programs.
 
 use crate::base::secret::{Secret, without_traces};
 use crate::config::keys::{KeyFault, KeyProvider, Keys};
-use crate::engine::seal::cipher;
+use crate::engine::seal::raw_key::{LoadedProvider, RawKey, without_mark};
+use crate::engine::seal::{cipher, key_program};
 use crate::error::KeyError;
 use crate::health::KeyUse;
 use argon2::{Algorithm, Argon2, Params, Version};
@@ -19,8 +20,6 @@ const FILE_MAX: usize = 4096;
 /// KiB of memory, passes and lanes of Argon2id: the second choice of RFC 9106. They are part of the format.
 const ARGON2: (u32, u32, u32) = (64 << 10, 3, 4);
 const SALT: usize = 16;
-
-type LoadedProvider = Result<Arc<dyn KeyProvider>, String>;
 
 impl Keys {
     /// The key in a file: 64 hexadecimal digits, or 32 bytes. The file is read whenever the key is needed, and a pipe once.
@@ -48,7 +47,18 @@ impl Keys {
         Keys::from("passphrase".into(), move || key.clone())
     }
 
-    /// A key as the command names it: `env:VARIABLE`, `passphrase:FILE` for the first line of a file, or a key's file.
+    /// A key in a key service, which this program calls. The process remembers its answers until it ends.
+    ///
+    /// [The manual](crate::manual::key_services) describes the program, and has recipes.
+    pub fn program(path: impl Into<PathBuf>) -> Keys {
+        let path = path.into();
+        // The process may change its directory. A failure is reported when the key is used.
+        let path = std::path::absolute(&path).unwrap_or(path);
+        Keys::from(format!("program:{}", path.display()), move || key_program::load(&path))
+    }
+
+    /// A key as the command names it: `env:VARIABLE`, `passphrase:FILE` for the first line of a file, `program:FILE`, or
+    /// a key's file. The name can start a program, so take it only from a source that you trust.
     pub fn named(name: impl Into<PathBuf>) -> Keys {
         let name = name.into();
         let behind = |kind: &[u8]| name.as_os_str().as_bytes().strip_prefix(kind).map(OsStr::from_bytes);
@@ -57,7 +67,7 @@ impl Keys {
             (_, Some(path)) => Keys::in_file(path.into(), |text| {
                 Passphrase::parse(without_mark(text).split(|byte| b"\r\n".contains(byte)).next().unwrap_or_default())
             }),
-            _ => Keys::file(name),
+            _ => behind(b"program:").map_or_else(|| Keys::file(&name), Keys::program),
         }
     }
 
@@ -66,10 +76,8 @@ impl Keys {
     /// # Errors
     /// The file exists already, or cannot be written.
     pub fn create_file(path: impl AsRef<Path>) -> io::Result<Keys> {
-        let (path, mut line) = (path.as_ref(), Secret::zeroed(65));
-        cipher::draw(line.bytes_mut()).map_err(io::Error::other)?;
-        line.bytes_mut().iter_mut().for_each(|byte| *byte = b"0123456789abcdef"[usize::from(*byte % 16)]);
-        line.bytes_mut()[64] = b'\n';
+        let path = path.as_ref();
+        let line = RawKey::draw_line().map_err(io::Error::other)?;
         let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
         let written = file.write_all(line.bytes()).and_then(|()| file.sync_all());
         written.inspect_err(|_| drop(std::fs::remove_file(path)))?;
@@ -109,46 +117,6 @@ fn read(path: &Path) -> io::Result<Secret> {
         }
     }
     Err(io::ErrorKind::FileTooLarge.into())
-}
-
-/// Text without the byte order mark that some editors add.
-fn without_mark(text: &[u8]) -> &[u8] {
-    text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)
-}
-
-struct RawKey(Secret);
-
-impl RawKey {
-    fn parse(bytes: &[u8]) -> LoadedProvider {
-        // 32 bytes of text are half a key, or a password.
-        if bytes.len() == 32 && !bytes.iter().all(|byte| byte.is_ascii_graphic() || byte.is_ascii_whitespace()) {
-            return Ok(Arc::new(RawKey(Secret::copy(bytes))));
-        }
-        let (digits, mut key) = (without_mark(bytes).trim_ascii(), Secret::zeroed(32));
-        let wrong = "it is neither 64 hexadecimal digits nor 32 random bytes; `quorate key new` makes a key";
-        for (i, digit) in <&[u8; 64]>::try_from(digits).map_err(|_| wrong)?.iter().enumerate() {
-            key.bytes_mut()[i / 2] |= (char::from(*digit).to_digit(16).ok_or(wrong)? as u8) << (4 - i % 2 * 4);
-        }
-        Ok(Arc::new(RawKey(key)))
-    }
-
-    fn wrapping(&self) -> Secret {
-        cipher::derive(&self.0, &[], &[b"quorate wrap 1"])
-    }
-}
-
-impl KeyProvider for RawKey {
-    fn id(&self) -> String {
-        cipher::derive(&self.0, &[], &[b"quorate id 1"]).bytes()[..8].iter().map(|byte| format!("{byte:02x}")).collect()
-    }
-
-    fn wrap(&self, of: &KeyUse, key: &[u8; 32]) -> Result<Vec<u8>, KeyFault> {
-        Ok(cipher::wrap(&self.wrapping(), &of.to_bytes(), Secret::new(key)))
-    }
-
-    fn unwrap(&self, of: &KeyUse, wrapped: &[u8]) -> Result<Secret, KeyFault> {
-        cipher::unwrap(&self.wrapping(), &of.to_bytes(), wrapped, 1).ok_or(KeyFault::Wrong)
-    }
 }
 
 struct Passphrase(Secret);
