@@ -26,13 +26,12 @@
 
 mod archive;
 mod check;
+mod commit_mode;
 mod findings;
 mod forks;
 mod outside;
-mod promotion;
 mod quick;
 mod restore;
-mod standby;
 mod switch;
 mod token;
 
@@ -41,12 +40,14 @@ pub use crate::config::audit::Audit;
 pub use crate::config::backup::{Backup, Late};
 pub use crate::engine::shipping::drill::Drilled;
 pub use crate::engine::shipping::error::BackupError;
+pub use crate::volume::sites::site::{Site, SiteHealth, SiteRole};
+pub use crate::volume::sites::standby::{Standby, StandbyHealth};
 pub use archive::Archive;
 pub use check::{ArchiveStatus, Checked};
+pub use commit_mode::{force_asynchronous, set_commit_mode};
 pub use findings::{record_drill, record_verify};
 pub use outside::{ship, stop};
 pub use restore::Restored;
-pub use standby::{Standby, StandbyHealth};
 pub use switch::switch_over;
 pub use token::{Authority, Grant, Limits, Rights, Token, TokenError, Usage};
 

@@ -5,19 +5,18 @@ use crate::config::backup::Backup;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::format::backup_note::BackupNote;
-use crate::engine::member::Membership;
+use crate::engine::member::{Membership, Opener};
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::place::FamilyPlace;
 use crate::engine::shipping::forks::scheduler::ship_family;
-use crate::engine::shipping::origin::{JoinedOrigin, MEMBER_CACHE, Order, tell_writer};
+use crate::engine::shipping::origin::{JoinedOrigin, MEMBER_CACHE, Order, Origin, tell_writer};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::condition_files::Armed;
 use crate::engine::slot::side::{backup_files, condition_files};
 use crate::engine::writer::lifecycle::locking::refusal;
 use crate::error::{NO_BACKUP_OF_FORK, OpenError, RemoteError};
 use crate::health::condition::ConditionKind;
-use crate::volume::Volume;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -44,6 +43,11 @@ pub fn ship(
 ) -> Result<Lsn, BackupError> {
     let at = at.into();
     let azs = azs_of(&at, options)?;
+    check_asynchronous(&azs)?;
+    if backup.mode.flatten().is_some() {
+        let why = "only a writer can ship synchronously: use `Options::backup` or `backup::set_commit_mode`";
+        return Err(OpenError::Options(why.into()).into());
+    }
     let died = format!("the process that shipped the log to {} has died", backup.bucket.name());
     let earlier = condition_files::read(&azs).into_iter().find(|c| c.kind() == Some(ConditionKind::BackupStopped));
     // Where these files cannot be written the note cannot either, and the shipper tells of that.
@@ -70,7 +74,7 @@ pub fn ship(
     };
     let failure = match &shipped {
         // The process that has outbid this one goes on.
-        Ok(_) | Err(BackupError::Remote(RemoteError::Outbid { .. })) => None,
+        Ok(_) | Err(BackupError::Remote(RemoteError::Outbid { .. } | RemoteError::Synchronous { .. })) => None,
         Err(e) if is_own() => Some(format!("the backup has ended: {e}")),
         // A run with a wrong URL changes nothing.
         Err(_) => earlier.map(|condition| condition.cause),
@@ -78,6 +82,19 @@ pub fn ship(
     let ended = armed.into_inner().map_or(Ok(()), |armed| armed.end(&azs, failure));
     let shipped = shipped?;
     Ok(ended.map(|()| shipped)?)
+}
+
+fn shipped_by_writer(azs: &Azs) -> BackupError {
+    let bucket = azs.backup.note.as_ref().map_or("its bucket".into(), |note| note.bucket.clone());
+    RemoteError::Synchronous { bucket, why: "so its writers run the backup themselves".into() }.into()
+}
+
+fn check_asynchronous(azs: &Azs) -> Outcome<()> {
+    if FamilyPlace::root(azs).superblock().is_some_and(|own| own.commit.lease.is_some() && !own.is_standby()) {
+        Err(shipped_by_writer(azs))
+    } else {
+        Ok(())
+    }
 }
 
 /// It refuses a fork.
@@ -95,12 +112,18 @@ pub(super) fn ship_up_to(
     of_forks: BTreeMap<Uuid, Lsn>,
 ) -> Outcome<Lsn> {
     let options = Options { tier: None, backup: None, ..options.clone() }.cache_bytes(MEMBER_CACHE);
-    let member = Membership::join(at.clone(), &options, |opened| Volume::from(opened).into_handle())?;
+    let member = Membership::join(at.clone(), &options, Opener::PLAIN)?;
     let shipped = azs_of(&at, &options).and_then(|azs| {
         let note = BackupNote::of(backup, azs.backup.note.as_deref());
-        let order = || if is_done() { Order::Finish } else { Order::GoOn };
+        let is_superseded = || member.follower.is_synchronous() && !options.sees_unshipped;
+        let order = || match is_superseded() {
+            true => Order::Quit,
+            false if is_done() => Order::Finish,
+            false => Order::GoOn,
+        };
         let origin = JoinedOrigin::new(&member, azs, &order, None);
-        origin.ship_settled(least, || ship_family(&origin, backup, note, of_forks))
+        let shipped = origin.ship_settled(least, || ship_family(&origin, backup, note, of_forks));
+        if is_superseded() { Err(shipped_by_writer(origin.azs())) } else { shipped }
     });
     member.leave()?;
     shipped
@@ -112,7 +135,9 @@ pub(super) fn ship_up_to(
 /// # Errors
 /// The volume's directories cannot be changed, or its running writer refuses because it ships the log itself.
 pub fn stop(at: impl Into<Placement>, options: &Options) -> Result<bool, BackupError> {
-    let azs = azs_of(&at.into(), options)?;
+    let at = at.into();
+    let azs = azs_of(&at, options)?;
+    check_asynchronous(&azs)?;
     if azs.backup.note.is_some() {
         tell_writer(&azs, None).map_err(refusal)?;
     }

@@ -92,6 +92,7 @@ impl Archive {
             self.restore_forks(&opened, &FamilyPlace::root(azs), &mut forks)?;
         }
         w.finish_clone()?;
+        crate::volume::shipping::set_commit_mode(&opened)?;
         w.record(Action::Restored, &self.states.log.calls.name(), None);
         Ok(Restored { volume: Volume::from(opened), forks: forks.restored, forks_left_out: forks.left_out })
     }
@@ -231,8 +232,11 @@ impl Archive {
 
         // A past state must not bring a removed key back in place of a present one that was given.
         let is_past = base.is_none() && state.keyring() != self.states.newest.keyring();
-        // An error means that none was given.
-        let present = is_past.then(|| self.states.key_store.fitting_keys().ok()).flatten().flatten();
+        let present = match is_past.then(|| self.states.key_store.fitting_keys()) {
+            Some(Err(e @ crate::error::KeyError::Unavailable { .. })) => return Err(e.into()),
+            // Another error means that none was given.
+            fitting => fitting.and_then(Result::ok).flatten(),
+        };
         let keys = present.or(keys);
         let fits = |list: KeyList| list.unwrap(keys.as_ref()).is_ok();
         if let Some(keys) = keys.as_ref().filter(|_| base.is_none() && !w.key_store().list().is_some_and(fits)) {

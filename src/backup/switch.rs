@@ -6,6 +6,9 @@ use crate::config::backup::Backup;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::format::backup_note::BackupNote;
+use crate::engine::remote::calls::Calls;
+use crate::engine::remote::lease::{Renewal, Renewer, Renewing};
+use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::place::FamilyPlace;
@@ -27,7 +30,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Gives a volume up for a standby, without the loss of a commit. A running writer turns read-only, later opens for
 /// writing are refused, and the rest of the log is shipped. The same happens to its named forks, except those without a
-/// backup. Returns the last state, for [`Standby::promote`](super::Standby::promote).
+/// backup. Returns the last state, for [`Standby::promote`](super::Standby::promote). A
+/// [`Site`](super::Site) takes over by itself.
 ///
 /// To take the volume back, let it [follow](crate::Volume::follow) the bucket, and promote it.
 ///
@@ -37,8 +41,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub fn switch_over(at: impl Into<Placement>, backup: &Backup, options: &Options) -> Result<Lsn, BackupError> {
     let at = &at.into();
     let is_unfinished = || azs_of(at, options).is_ok_and(|azs| azs.backup.fence.is_some_and(|fence| fence.is_paused));
+    // It also ships what a synchronous writer has not acknowledged, because an upload of that may be under way.
+    let lease = Volume::open_read_only(at.clone(), options)?.inner.health().synchronous;
+    let options = &Options { sees_unshipped: lease.is_some(), ..options.clone() };
     let switch = Switch { at, backup, options, newly_fenced: Vec::new(), has_writer: false };
-    switch.run().map_err(|e| if is_unfinished() { BackupError::SwitchUnfinished(Box::new(e)) } else { e })
+    switch.run(lease).map_err(|e| if is_unfinished() { BackupError::SwitchUnfinished(Box::new(e)) } else { e })
+}
+
+/// Ships while commits go on, also beside a running backup.
+pub(super) fn ship_most(at: &Placement, backup: &Backup, options: &Options) -> Outcome<Lsn> {
+    Switch { at, backup, options, newly_fenced: Vec::new(), has_writer: false }.ship_most()
 }
 
 struct Switch<'a> {
@@ -51,9 +63,9 @@ struct Switch<'a> {
 }
 
 impl Switch<'_> {
-    fn run(mut self) -> Outcome<Lsn> {
+    fn run(mut self, lease: Option<Duration>) -> Outcome<Lsn> {
         // Most of the log goes while commits go on, and a bucket that does not work stops nothing.
-        let shipped = self.ship_most()?;
+        let shipped = if lease.is_some() { self.check_bucket()? } else { self.ship_most()? };
         let azs = azs_of(self.at, self.options)?;
         let root = FamilyPlace::root(&azs);
         check_answers(&azs)?;
@@ -61,6 +73,10 @@ impl Switch<'_> {
             fork.named(|| check_answers(&fork.azs(self.options)?))?;
         }
         let fence = BackupNote { shipped, ..fence_of(&azs, self.backup) };
+        let calls = Calls(self.backup.bucket.clone());
+        let volume = root.superblock().map_or(Uuid::nil(), |own| own.geometry.volume);
+        let renewal = Renewal { volume, term: fence.term, lease, address: String::new() };
+        let renewing = Renewing::start(&calls, renewal.clone());
         // An open that began before the fence was there has its lock by the second round.
         let switched = self.round(&root, &fence).and_then(|_| self.round(&root, &fence));
         match switched {
@@ -68,6 +84,11 @@ impl Switch<'_> {
                 for (id, fork) in root.carried_forks()? {
                     let azs = fork.azs(self.options)?;
                     fork.named(|| finish(&azs, self.fence_of_fork(&azs, id)))?;
+                }
+                drop(renewing);
+                // This tells the standby sites to take over.
+                if let Some(line) = log::newest_line(&calls)?.filter(|line| line.geometry.volume == volume) {
+                    Renewer::new(calls).renew(&Renewal { term: line.term, lease: None, ..renewal })?;
                 }
                 finish(&azs, BackupNote { shipped, ..fence })?;
             }
@@ -78,6 +99,16 @@ impl Switch<'_> {
             Err(_) => (),
         }
         switched
+    }
+
+    /// Returns the newest state in the bucket of a synchronous volume.
+    fn check_bucket(&self) -> Outcome<Lsn> {
+        let note = azs_of(self.at, self.options)?.backup.note;
+        if let Some(note) = note.filter(|note| note.bucket != self.backup.bucket.name()) {
+            let why = "so the switch must name that bucket".into();
+            return Err(RemoteError::Synchronous { bucket: note.bucket.clone(), why }.into());
+        }
+        Ok(RemoteLog::open(&Calls(self.backup.bucket.clone()))?.newest_whole()?.position.whole)
     }
 
     fn ship(&self, least: Lsn, of_forks: BTreeMap<Uuid, Lsn>) -> Outcome<Lsn> {

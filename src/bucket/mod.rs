@@ -4,6 +4,8 @@
 mod cloud;
 pub(crate) mod directory;
 pub(crate) mod forks;
+#[cfg(feature = "backup")]
+mod hedged;
 mod ssh;
 pub(crate) mod stream;
 mod trouble;

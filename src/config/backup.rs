@@ -6,6 +6,11 @@ use std::time::Duration;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
+/// A lease of so many milliseconds, within its limits.
+pub(crate) fn lease_of(millis: u128) -> Duration {
+    Duration::from_millis(millis.clamp(1000, 3_600_000) as u64)
+}
+
 /// Where and how a volume is backed up. See [the manual](crate::manual::backup).
 #[derive(Clone, Debug)]
 pub struct Backup {
@@ -21,6 +26,10 @@ pub struct Backup {
     pub(crate) anew: bool,
     /// The process ends when all is shipped.
     pub(crate) is_brief: bool,
+    /// The commit mode that the volume is to get: a lease, or none for local commits.
+    pub(crate) mode: Option<Option<Duration>>,
+    /// A promotion in this process has just taken this term.
+    pub(crate) promoted: Option<u64>,
 }
 
 /// The effect of a commit that is older than the [`rpo`](Backup::rpo), and not in the bucket.
@@ -49,12 +58,26 @@ impl Backup {
             adopt: false,
             anew: false,
             is_brief: false,
+            mode: None,
+            promoted: None,
         }
     }
 
     /// The recovery point objective: a commit is in the bucket within this time. 10 s by default, and at least 1 s.
     pub fn rpo(self, time: Duration) -> Backup {
         Backup { rpo: time.clamp(Duration::from_secs(1), NEVER), ..self }
+    }
+
+    /// Switches [synchronous commit](crate::manual::synchronous) on: a commit is acknowledged and shown when four slots
+    /// and the bucket have it. A standby site takes over when the primary has been silent for `lease`: 1 s to 1 h, and
+    /// usually 6 s. The volume keeps the mode for all later writers.
+    pub fn synchronous(self, lease: Duration) -> Backup {
+        Backup { mode: Some(Some(lease_of(lease.as_millis()))), ..self }
+    }
+
+    /// Switches synchronous commit off. That needs the bucket, because the standbys must learn of it first.
+    pub fn asynchronous(self) -> Backup {
+        Backup { mode: Some(None), ..self }
     }
 
     /// The effect of a late backup: [`Late::Tell`] by default.

@@ -79,6 +79,10 @@ pub struct Options {
     pub(crate) backup: Option<Backup>,
     pub(crate) upstream: Option<Bucket>,
     pub(crate) poll: (Duration, Duration),
+    /// A member of a synchronous volume also sees log that the bucket lacks, because it ships that for a switch.
+    pub(crate) sees_unshipped: bool,
+    /// A former primary becomes a standby only if the bucket has all commits that it has acknowledged.
+    pub(crate) keeps_acknowledged: bool,
     pub(crate) audit: Option<Audit>,
 }
 
@@ -155,6 +159,8 @@ impl Default for Options {
             file_mode: 0o600,
             backup: None,
             upstream: None,
+            sees_unshipped: false,
+            keeps_acknowledged: false,
             poll: (Duration::from_secs(1), Duration::from_secs(1)),
             audit: None,
         }
@@ -550,6 +556,11 @@ impl Options {
             caretaker: false,
             ..self.clone()
         }
+    }
+
+    /// The bucket and the lease, if the options ask for synchronous commit.
+    pub(crate) fn synchronous_bucket(&self) -> Option<(&Bucket, Duration)> {
+        self.backup.as_ref().and_then(|backup| Some((&backup.bucket, backup.mode??)))
     }
 
     /// The most extents that the log may hold.

@@ -2,6 +2,7 @@
 //! six slots. Opening and reading are done by the modules below; this file decides what of the log is settled, and
 //! reports health.
 
+pub(crate) mod acknowledged;
 mod lost;
 pub(crate) mod parent;
 mod usage;
@@ -152,7 +153,7 @@ pub(crate) fn open_without_parent(at: &Placement, options: &Options) -> Result<R
     let settled = match is_rescue {
         // Nothing is flushed on disks that may be dying, and too few slots are left to be sure of more.
         true => (recovered.log_end.vdl_floor.min(recovered.log_end.end), false),
-        false => settled(&*workers, &recovered),
+        false => acknowledged::awaited(&*workers, &azs, &recovered, settled(&*workers, &recovered)),
     };
     let missing = missing(&*workers, &recovered, recovered.survey.ours());
     workers.finish_open();
@@ -299,6 +300,10 @@ impl ReadOnlyVolume {
     /// The commits above `settled` that may have been acknowledged.
     pub fn unsettled(&self) -> Option<Unsettled> {
         let last = LastChanges::of(&self.recovered);
+        // The bucket has the last word on a synchronous volume that was replaced.
+        if self.recovered.survey.primary_lease().is_some() && self.azs().is_some_and(|azs| azs.backup.fence.is_some()) {
+            return None;
+        }
         let has_writer = || {
             let azs = self.real_slots().filter(|_| self.reads.is_here()).map(|(_, azs)| azs);
             azs.is_some_and(|azs| locks::holder(&azs.only(self.recovered.survey.ours())).0.is_some())
@@ -571,9 +576,12 @@ impl ReadOnlyVolume {
             commits: Default::default(),
             backup: real.and_then(|(_, azs)| azs.backup.fence.as_ref().or(azs.backup.note.as_ref())).map(|note| {
                 let (reader, now) = (&self.reads.pages.reader, micros_of(crate::base::time::wall_now()));
-                let lag = unshipped::age(reader, note, self.settled, now).unwrap_or_default();
+                let lag = unshipped::age(reader, note, self.settled, now);
+                // The note of a synchronous volume may be behind its bucket, which has all that is settled.
+                let lag = lag.filter(|_| r.survey.lease().is_none() || note.acknowledged.is_none()).unwrap_or_default();
                 unshipped::health(note, lag, &r.kept(), self.settled)
             }),
+            synchronous: r.survey.primary_lease(),
             upstream: r.survey.upstream().cloned(),
         };
         health.sealing.iter_mut().for_each(|it| report::ignore_log_without_pages(it, &self.reads.pages.reader));
@@ -586,6 +594,7 @@ impl ReadOnlyVolume {
                 && azs.as_ref().is_some_and(|azs| locks::is_left(azs, health.epoch)),
             is_fenced: azs.as_ref().is_some_and(|azs| azs.backup.fence.is_some()),
             is_switching: azs.iter().flat_map(|azs| &azs.backup.fence).any(|fence| fence.is_switching()),
+            is_bucket_away: azs.iter().flat_map(|azs| &azs.backup.note).any(|note| note.is_away),
             is_held: health.holder.is_some()
                 || is_fork_of_standby && azs.as_ref().is_some_and(fork_backup::is_parent_held),
             ..Facts::on_slots(&health)

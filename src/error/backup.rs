@@ -10,6 +10,8 @@ const MEND: &str =
 pub(crate) const MOVED: &str =
     "if it has moved, name its new place with `quorate repair VOLUME --upstream URL` (`Options::upstream`)";
 
+const LEAVE_SYNCHRONOUS: &str = "to commit without the bucket, run `quorate settings VOLUME backup-sync=off`";
+
 /// Why a bucket could not be used.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -100,6 +102,9 @@ pub enum RemoteError {
     /// An object that no restore could read was not uploaded.
     #[error(transparent)]
     Undecodable(#[from] Undecodable),
+    /// The volume's commits wait for its bucket, and that rules the call out.
+    #[error("commits of this volume wait for {bucket}, {why}; {LEAVE_SYNCHRONOUS}")]
+    Synchronous { bucket: String, why: String },
 }
 
 impl RemoteError {

@@ -326,7 +326,7 @@ impl NotHere {
     /// Always [`ErrorKind::NotWriter`].
     pub fn kind(&self) -> ErrorKind {
         match self {
-            Self::Elsewhere { .. } | Self::Vacant { .. } => NotWriter,
+            Self::Elsewhere { .. } | Self::Vacant { .. } | Self::NoLease => NotWriter,
         }
     }
 }
@@ -385,6 +385,7 @@ impl RemoteError {
             | Self::Behind { .. }
             | Self::Diverged { .. }
             | Self::Ahead { .. }
+            | Self::Synchronous { .. }
             | Self::Plain { .. } => Invalid,
         }
     }

@@ -64,6 +64,11 @@ pub enum NotHere {
         /// The time since this member noticed it.
         since: Duration,
     },
+    /// This member writes a [synchronous](crate::manual::synchronous) volume, and could not renew its lease in time.
+    #[error(
+        "the primary could not renew its lease, so another site may have taken over: try again, or try the other sites"
+    )]
+    NoLease,
 }
 
 /// A member cannot show the state that was asked for.

@@ -68,6 +68,7 @@ pub fn superblock_in(world: &SharedState, file: &EpochFile, slot: Slot) -> Optio
 pub fn superblock(slot: Slot, number: u64, history: EpochHistory, join: Join, clean: Option<Lsn>) -> Superblock {
     Superblock {
         cold: Default::default(),
+        commit: Default::default(),
         upstream: None,
         format: format::VERSION,
         geometry: GEOMETRY,

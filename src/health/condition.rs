@@ -147,6 +147,8 @@ table! {
         "move that data into the server's directory";
     ForkKeysDiffer, "fork_keys_differ", Warning, "a named fork does not have the keys of its parent",
         "run `quorate key set` on the parent with all keys that it is to have, and with `--key` for one that opens the fork";
+    BucketAway, "bucket_away", Critical, "commits are synchronous, and the bucket does not take them",
+        "bring the bucket back; or stop all standbys, and run `quorate settings VOLUME backup-sync=off --force`";
 }
 
 impl ConditionKind {

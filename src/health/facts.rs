@@ -54,6 +54,11 @@ pub(crate) struct Facts {
     pub is_switching: bool,
     /// Commits wait for the backup.
     pub is_held_for_backup: bool,
+    pub is_synchronous: bool,
+    /// How long the bucket of a synchronous volume has kept commits waiting.
+    pub bucket_wait: Duration,
+    /// Its lease has run out, or its last open has failed because of the bucket.
+    pub is_bucket_away: bool,
     pub upstream: Option<Upstream>,
     /// How long a standby has not had everything, and the longest pause between two of its polls.
     pub standby_lag: (Duration, Duration),
@@ -71,6 +76,7 @@ impl Facts {
             is_held: health.holder.is_some(),
             is_cut_short: health.history.cut_short,
             backup: health.backup.clone(),
+            is_synchronous: health.synchronous.is_some(),
             upstream: health.upstream.clone(),
             ..Facts::default()
         }
@@ -92,6 +98,8 @@ impl Facts {
     pub fn with_fitting_action(&self, mut condition: Condition) -> Condition {
         if let Some(action) = condition.kind().and_then(|kind| self.action_without_writer(kind)) {
             condition.action = action;
+        } else if self.is_synchronous && condition.kind() == Some(ConditionKind::BackupFailing) {
+            condition.action = "remove the cause; each writer tries again by itself".into();
         }
         condition
     }
@@ -223,6 +231,12 @@ impl Facts {
             Some(BackupHealth { bucket, shipped, .. }) if self.is_fenced => {
                 let cause = format!("the volume was given up for a standby of {bucket}, at LSN {shipped}");
                 holds(ConditionKind::VolumeFenced, Duration::ZERO, cause);
+            }
+            Some(BackupHealth { bucket, trouble, .. })
+                if self.is_synchronous && (self.is_bucket_away || self.bucket_wait >= STANDSTILL_MAX) =>
+            {
+                let why = trouble.clone().unwrap_or_else(|| format!("{bucket} does not answer in time"));
+                holds(ConditionKind::BucketAway, self.bucket_wait, format!("nothing can be committed: {why}"));
             }
             Some(BackupHealth { bucket, lag, rpo, trouble, not_deleted, .. }) => {
                 if lag > rpo {

@@ -236,6 +236,8 @@ pub struct Health {
     pub commits: CommitTimes,
     /// None if the volume has no backup. A reader tells it by the backup's last note.
     pub backup: Option<BackupHealth>,
+    /// The lease, if this is a primary whose commits [wait for its bucket](crate::manual::synchronous).
+    pub synchronous: Option<std::time::Duration>,
     /// Set for a standby, and while a part of the log is only in a bucket.
     pub upstream: Option<Upstream>,
     /// For a reader beside a running standby: the last time at which the bucket had nothing newer.
@@ -299,6 +301,7 @@ impl Health {
             members: Vec::new(),
             commits: CommitTimes::default(),
             backup: None,
+            synchronous: None,
             upstream: None,
             caught_up: None,
         }

@@ -86,7 +86,9 @@ impl View {
         if !options.keys.iter().flat_map(|keys| &keys.0).all(opens) {
             return Ok(None);
         }
-        Ok(origin.share(self.state(), &to.into(), &options)?.map(Volume::from).inspect(|clone| self.record(clone)))
+        let clone = origin.share(self.state(), &to.into(), &options)?;
+        clone.iter().try_for_each(super::shipping::set_commit_mode)?;
+        Ok(clone.map(Volume::from).inspect(|clone| self.record(clone)))
     }
 
     /// The origin's audit trail gets the line, or else the clone's.
@@ -124,6 +126,7 @@ impl View {
         }
         clone.sync().wait()?;
         writer.finish_clone()?;
+        super::shipping::set_commit_mode(&clone.handle)?;
         self.record(&clone);
         Ok(clone)
     }

@@ -12,7 +12,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 /// The ticket of a commit. It resolves when the commit is acknowledged: four of the six slots have it, and no
-/// other writer has taken over.
+/// other writer has taken over. On a [synchronous](crate::manual::synchronous) volume the bucket has it, too.
 ///
 /// A commit that changes nothing writes nothing. Its ticket resolves when all earlier commits are acknowledged, and the
 /// slots have shown after the call that no other writer has taken over.
@@ -62,16 +62,21 @@ impl Commit {
     pub(crate) fn empty(writer: Arc<Writer>) -> Commit {
         // In this order the check that acknowledges a later MTR is late enough for this ticket.
         let check = writer.tickets.next_check();
-        let awaited = Awaited { end: writer.appended(), check };
+        let awaited = Awaited { end: writer.appended(), check, is_confirmed: true };
         Commit { writer, awaited, is_empty: true, key: None, marks: spans::Marks::of_append() }
     }
 
     /// The same for the state below `end`.
-    #[cfg(feature = "sqlite")]
     pub(crate) fn empty_at(writer: Arc<Writer>, end: Lsn) -> Commit {
         let mut commit = Commit::empty(writer);
         commit.awaited.end = end;
         commit
+    }
+
+    /// For `fsync`, which promises only that the writes stay. It sends no request to a bucket that has them all.
+    pub(crate) fn only_durable(mut self) -> Commit {
+        self.awaited.is_confirmed = false;
+        self
     }
 
     /// The end of the commit in the log. Everything below it is durable once the ticket resolves.

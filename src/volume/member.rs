@@ -5,7 +5,8 @@ use crate::base::states::{Snapshot, Unsettled};
 use crate::base::time::NEVER;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
-use crate::engine::member::Membership;
+use crate::engine::control::{self, request::Request};
+use crate::engine::member::{Membership, Opener};
 use crate::engine::snapshots::report;
 use crate::engine::writer::Writer;
 use crate::error::{CloseError, CommitId, FollowError, HandOverError, HistoryError, NotHere, OpenError, ReadError};
@@ -14,6 +15,8 @@ use crate::volume::Volume;
 use crate::volume::feed::Feed;
 use crate::volume::history::{Point, find_state};
 use crate::volume::reader::Reader;
+#[cfg(feature = "backup")]
+use crate::volume::sites::site::{Site, SiteHealth, SiteRole};
 use crate::volume::view::View;
 use parking_lot::Mutex;
 use std::pin::Pin;
@@ -45,12 +48,20 @@ use std::time::{Duration, Instant};
 #[derive(Clone)]
 pub struct Member(Arc<Joined>);
 
-/// The membership, and the last view of unsettled commits with the end of the log that it was made for.
-struct Joined(Arc<Membership>, Mutex<Option<(Lsn, View)>>);
+/// The pause between two tries while a synchronous volume has no writer with a lease.
+const LEASE_POLL: Duration = Duration::from_millis(20);
+
+struct Joined {
+    membership: Arc<Membership>,
+    /// The last view of unsettled commits, with the end of the log that it was made for.
+    visible: Mutex<Option<(Lsn, View)>>,
+    #[cfg(feature = "backup")]
+    site: arc_swap::ArcSwapOption<Site>,
+}
 
 impl Drop for Joined {
     fn drop(&mut self) {
-        self.0.detach();
+        self.membership.detach();
     }
 }
 
@@ -58,17 +69,36 @@ impl Volume {
     /// Joins a volume: follows its writer, and becomes the writer where [`Options::heir`] allows it. There need not be
     /// a writer. A member that only follows needs no permission to write.
     ///
+    /// With a [synchronous](crate::manual::synchronous) backup in the options, the bucket gives the machine its role.
+    ///
     /// # Errors
     /// Those of [`Volume::open_read_only`], and [`OpenError::Io`] for an heir that may not write.
     pub fn join(at: impl Into<Placement>, options: &Options) -> Result<Member, OpenError> {
         Volume::check_backup(options, options.keys.is_some())?;
         let at = at.into();
+        #[cfg(feature = "backup")]
+        if let Some(site) = Site::of_member(&at, options)? {
+            let member = site.join(options)?;
+            site.set_tier(options.tier);
+            member.0.site.store(Some(Arc::new(site)));
+            return Ok(member);
+        }
+        Volume::join_here(at, options)
+    }
+
+    /// Joins the directories as they are.
+    pub(super) fn join_here(at: Placement, options: &Options) -> Result<Member, OpenError> {
         Volume::settle_reset(&at, options)?;
         if options.tier.is_some() {
             Volume::end_lingering(&at, options);
         }
         let publish = |opened| Volume::recorded(crate::health::event::Action::TakenOver, opened).handle;
-        Ok(Member(Arc::new(Joined(Membership::join(at, options, publish)?, Mutex::default()))))
+        Ok(Member(Arc::new(Joined {
+            membership: Membership::join(at, options, Opener { open: super::shipping::open, publish })?,
+            visible: Mutex::default(),
+            #[cfg(feature = "backup")]
+            site: Default::default(),
+        })))
     }
 
     /// Gives the volume to the heir with the lowest tier, and returns its epoch. Commits wait meanwhile, and then get
@@ -83,7 +113,18 @@ impl Volume {
 
 impl Member {
     fn inner(&self) -> &Membership {
-        &self.0.0
+        &self.0.membership
+    }
+
+    #[cfg(feature = "backup")]
+    pub(super) fn downgrade(&self) -> std::sync::Weak<Membership> {
+        Arc::downgrade(&self.0.membership)
+    }
+
+    /// The role of this machine, if the member has joined with a [synchronous](crate::manual::synchronous) backup.
+    #[cfg(feature = "backup")]
+    pub fn site(&self) -> Option<SiteHealth> {
+        self.0.site.load().as_deref().map(Site::health)
     }
 
     /// The newest acknowledged state that this member knows of. It is never older than an earlier view. If the member
@@ -115,10 +156,10 @@ impl Member {
     pub fn view_visible(&self) -> Result<View, OpenError> {
         let Some(unsettled) = self.unsettled() else {
             // In a forked child the lock may be held for ever.
-            drop(self.0.1.try_lock().and_then(|mut kept| kept.take()));
+            drop(self.0.visible.try_lock().and_then(|mut kept| kept.take()));
             return Ok(self.view());
         };
-        let mut kept = self.0.1.lock();
+        let mut kept = self.0.visible.lock();
         if let Some((_, view)) = kept.as_ref().filter(|(end, _)| *end == unsettled.visible) {
             return Ok(view.clone());
         }
@@ -138,18 +179,53 @@ impl Member {
     }
 
     /// A view with every commit that any writer has acknowledged before this call. It lists the slots' directories, and
-    /// during a fail-over it waits for the new writer.
+    /// during a fail-over it waits for the new writer. On a synchronous volume the writer also asks the bucket.
     ///
     /// # Errors
     /// [`FollowError::Late`] after `most`, and [`FollowError::NoBoard`]. A member that is stuck fails at once.
     pub fn view_fresh(&self, most: Duration) -> Result<View, FollowError> {
         let begun = Instant::now();
+        self.wait_for_confirmation(most)?;
         let fresh = || Ok(self.inner().fresh()?.filter(|_| !self.inner().is_unread_after_kill()));
-        let lsn = self.inner().wait(most, fresh)?;
+        let lsn = self.inner().wait(most.saturating_sub(begun.elapsed()), fresh)?;
         let view = self.view_at_least(lsn, most.saturating_sub(begun.elapsed()))?;
         // Otherwise a later fresh view of another member could be older than this one.
         self.inner().wait_for_board(view.lsn(), most.saturating_sub(begun.elapsed()))?;
         Ok(view)
+    }
+
+    /// Waits until a writer of this machine has found in the bucket that no standby has replaced it.
+    fn wait_for_confirmation(&self, most: Duration) -> Result<(), FollowError> {
+        let m = self.inner();
+        let begun = Instant::now();
+        loop {
+            let seen = m.known()?;
+            let left = most.min(NEVER).saturating_sub(begun.elapsed());
+            // After an error the next writer is asked.
+            let is_confirmed = match m.writer() {
+                Ok(own) if own.writer.backup.mode().lease().is_none() => true,
+                Ok(handle) => Volume { handle }.confirm().wait_for(left).unwrap_or(false),
+                Err(_) if m.follower.is_of_standby() => return Err(FollowError::NoBoard),
+                Err(_)
+                    if !m.follower.is_synchronous()
+                        && m.own_writer().is_none_or(|w| w.backup.mode().lease().is_none()) =>
+                {
+                    true
+                }
+                Err(NotHere::Elsewhere { epoch, .. }) => {
+                    let ask =
+                        |az: &std::path::PathBuf| control::ask(az, epoch, &Request::Confirm, left.max(LEASE_POLL)).ok();
+                    m.azs.present().into_iter().flatten().find_map(ask).is_some_and(|reply| reply.unwrap_or(false))
+                }
+                Err(_) => false,
+            };
+            if is_confirmed {
+                return Ok(());
+            } else if begun.elapsed() >= most {
+                return Err(FollowError::Late { seen });
+            }
+            std::thread::sleep(LEASE_POLL);
+        }
     }
 
     /// See [`Volume::view_at`].
@@ -179,7 +255,7 @@ impl Member {
 
     /// A notice of the first state above `after`. Checkpoints and fillers make new states, too.
     pub fn news(&self, after: Lsn) -> News {
-        News::new(self.0.0.clone(), after)
+        News::new(self.0.membership.clone(), after)
     }
 
     /// Has an heir read what its first commit would need, unless it writes already. Its thread goes on with that.
@@ -190,7 +266,7 @@ impl Member {
     }
 
     pub(crate) fn feed(&self) -> Feed {
-        Feed::Member(self.0.0.clone())
+        Feed::Member(self.0.membership.clone())
     }
 
     /// The volume, if this member writes it. After a fail-over that handle takes no writes: ask again.
@@ -198,7 +274,19 @@ impl Member {
     /// # Errors
     /// [`NotHere`] tells where the writer is.
     pub fn writer(&self) -> Result<Volume, NotHere> {
-        self.inner().writer().map(|handle| Volume { handle })
+        match self.inner().writer() {
+            Ok(own) if own.writer.backup.mode().has_lost_lease() => Err(NotHere::NoLease),
+            Ok(handle) => Ok(Volume { handle }),
+            // The process that holds a standby only follows the bucket.
+            #[cfg(feature = "backup")]
+            Err(NotHere::Elsewhere { epoch, address }) => {
+                let site = self.site().filter(|site| site.role != SiteRole::Primary);
+                let address = site.map_or(Some(address), |site| site.primary);
+                Err(address
+                    .map_or(NotHere::Vacant { since: Duration::ZERO }, |address| NotHere::Elsewhere { epoch, address }))
+            }
+            Err(not_here) => Err(not_here),
+        }
     }
 
     /// Waits until this member writes the volume.
@@ -206,7 +294,14 @@ impl Member {
     /// # Errors
     /// [`NotHere`] after `most`.
     pub fn wait_writer(&self, most: Duration) -> Result<Volume, NotHere> {
-        self.inner().wait_writer(most).map(|handle| Volume { handle })
+        let begun = Instant::now();
+        loop {
+            let is_writer = self.inner().wait_writer(most.saturating_sub(begun.elapsed())).is_ok();
+            match self.writer() {
+                Err(_) if is_writer && begun.elapsed() < most => std::thread::sleep(LEASE_POLL),
+                result => return result,
+            }
+        }
     }
 
     /// Becomes the writer now, by force, with any tier or none.
@@ -234,7 +329,12 @@ impl Member {
 
     /// The member's role and lag.
     pub fn health(&self) -> MemberHealth {
-        self.inner().health()
+        let health = self.inner().health();
+        #[cfg(feature = "backup")]
+        if let Some(site) = self.site().filter(|site| site.role != SiteRole::Primary) {
+            return site.added_to(health);
+        }
+        health
     }
 
     /// Ends the membership for all clones. If this member writes the volume, it closes it, and an heir takes over.
@@ -242,7 +342,9 @@ impl Member {
     /// # Errors
     /// Those of [`Volume::close`].
     pub fn leave(self) -> Result<(), CloseError> {
-        drop(self.0.1.try_lock().and_then(|mut kept| kept.take()));
+        drop(self.0.visible.try_lock().and_then(|mut kept| kept.take()));
+        #[cfg(feature = "backup")]
+        self.0.site.store(None);
         self.inner().leave()
     }
 

@@ -16,8 +16,10 @@ pub(crate) mod reader;
 pub(crate) mod requests;
 #[cfg(test)]
 mod room_tests;
-mod shipping;
+pub(crate) mod shipping;
 pub mod side_files;
+#[cfg(feature = "backup")]
+pub(crate) mod sites;
 mod status;
 #[cfg(test)]
 mod undecodable_tests;
@@ -30,6 +32,7 @@ use crate::config::keys::Keys;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine;
+use crate::engine::writer::lifecycle::locking::{BY_FORCE, OpenMode};
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::engine::writer::past::views::SharedView;
 use crate::error::{CloseError, CommitId, HistoryError, OpenError, ReadError, ReplaceError};
@@ -100,7 +103,9 @@ impl Volume {
     pub fn take_over(at: impl Into<Placement>, options: &Options) -> Result<Volume, OpenError> {
         let at = at.into();
         Volume::settle_reset(&at, options)?;
-        Volume::opened_by(Action::TakenOver, options, || OpenVolume::open(&at, options, true))
+        Volume::opened_by(Action::TakenOver, options, || {
+            shipping::open(&at, options, OpenMode { overrules: BY_FORCE, ..OpenMode::default() })
+        })
     }
 
     /// Opens the volume read-only, beside a writer or without one. It takes no lock and writes nothing. At least three
@@ -272,7 +277,6 @@ impl Volume {
     }
 
     /// A ticket that resolves if no other writer has taken over. It waits for no other commit.
-    #[cfg(feature = "sqlite")]
     pub(crate) fn confirm(&self) -> Commit {
         let writer = &self.handle.writer;
         Commit::empty_at(writer.clone(), writer.tickets.vdl())

@@ -46,20 +46,29 @@ impl Volume {
     }
 
     /// [Joins](Volume::join) a volume, and creates it first where [`open_or_create`](Volume::open_or_create) would. Any
-    /// number of processes may call it at once: all become members of one volume.
+    /// number of processes may call it at once: all become members of one volume. With a
+    /// [synchronous](crate::manual::synchronous) backup so may any number of machines.
     ///
     /// # Errors
     /// Those of `join` and `open_or_create`.
     pub fn join_or_create(at: impl Into<Placement>, options: &Options) -> Result<Member, OpenError> {
         let at = at.into();
         let join = || Volume::join(at.clone(), options);
+        Volume::check_backup(options, options.keys.is_some())?;
+        #[cfg(feature = "backup")]
+        let _turn = super::sites::first::wait_for_turn(&at, options)?;
         let created = |volume: OpenVolume| {
+            #[cfg(feature = "backup")]
+            if let Some(backup) = options.synchronous_bucket().and(options.backup.as_ref()) {
+                crate::engine::shipping::commit_mode::set(&volume, backup)?;
+            }
             // It has no commit to lose, and an heir may have taken it over already. The join tells of any damage.
             drop(volume.close(options.stall_max));
-            join()
+            Ok(None)
         };
         // The first writer among the members begins the backup, and takes requests.
-        open_or_create(&at, &Options { backup: None, door: false, ..options.clone() }, join, created)
+        let of_creation = Options { backup: None, door: false, ..options.clone() };
+        open_or_create(&at, &of_creation, || join().map(Some), created)?.map_or_else(join, Ok)
     }
 
     /// Calls `make`, which puts a new volume at `at`. A single directory that is missing is made first, and removed

@@ -2,8 +2,12 @@
 
 use crate::base::lsn::Lsn;
 use crate::config::options::Options;
+use crate::config::placement::Placement;
+#[cfg(feature = "backup")]
+use crate::engine::shipping::{commit_mode, own_writer};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::backup_files;
+use crate::engine::writer::lifecycle::locking::OpenMode;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{OpenError, RemoteError};
 use crate::health::event::Action;
@@ -27,6 +31,7 @@ impl Volume {
     ) -> Result<Volume, OpenError> {
         // An open with keys refuses a plain volume, and one without them an encrypted one.
         let opened = Volume::check_backup(options, options.keys.is_some() || options.caretaker).and_then(|()| open());
+        let opened = opened.and_then(|opened| set_commit_mode(&opened).map(|()| opened));
         let opened = opened.inspect_err(|e| {
             let action = if matches!(e, OpenError::Key(_)) { Action::KeyRefused } else { action };
             options.record(action, (0, Lsn::NONE), "", Some(e.to_string()), |event| options.deliver(event));
@@ -54,6 +59,26 @@ impl Volume {
     }
 }
 
+/// Opens a volume that may be synchronous, or is to become so.
+pub(crate) fn open(at: &Placement, options: &Options, mode: OpenMode<'_>) -> Result<OpenVolume, OpenError> {
+    #[cfg(feature = "backup")]
+    let mode = OpenMode { synchronous: mode.synchronous.or(Some(commit_mode::USUAL)), ..mode };
+    let opened = OpenVolume::open_as(at, options, mode)?;
+    set_commit_mode(&opened).map(|()| opened)
+}
+
+/// Gives the volume the commit mode that its options name.
+#[cfg_attr(not(feature = "backup"), allow(unused_variables, reason = "no options can name one"))]
+pub(crate) fn set_commit_mode(volume: &OpenVolume) -> Result<(), OpenError> {
+    #[cfg(feature = "backup")]
+    if let Some(backup) = &volume.writer.options.backup
+        && backup.mode.is_some_and(|wanted| wanted != volume.writer.backup.mode().lease())
+    {
+        commit_mode::set(volume, backup)?;
+    }
+    Ok(())
+}
+
 /// Takes up the backup that the options ask for, or that another process runs.
 pub(super) fn begin(volume: &OpenVolume) {
     let none = volume.is_temporary().then(Azs::none);
@@ -61,35 +86,10 @@ pub(super) fn begin(volume: &OpenVolume) {
     // After a failure another AZ still has the note, and the next open or upload tries again.
     drop(backup_files::spread(azs));
     #[cfg(feature = "backup")]
-    if let Some(backup) = w.options.backup.clone() {
-        use crate::engine::shipping::{error::BackupError, forks::scheduler::ship_family, origin::OwnWriter};
-        use crate::engine::slot::side::condition_files;
-        use crate::health::condition::ConditionKind;
-        use crate::health::panics;
-        let note = crate::engine::format::backup_note::BackupNote::of(&backup, azs.backup.note.as_deref());
-        w.backup.set(Some(note.clone()));
-        w.backup.shipper_begins();
-        let origin = OwnWriter { writer: w.clone(), azs: azs.clone() };
-        let run = move || {
-            let w = &origin.writer;
-            // This backup goes on for one that has died. Where that cannot be written, the shipper fails at its note.
-            drop(condition_files::set(&origin.azs, ConditionKind::BackupStopped, None));
-            let result = panics::caught(|| ship_family(&origin, &backup, note, Default::default()));
-            w.backup.shipper_ended(match result {
-                Ok(Ok(_)) if !w.tickets.is_over() => Ok(()),
-                Ok(Err(BackupError::Remote(e))) => Err(e),
-                Ok(Err(e @ BackupError::Fork { .. })) => Err(w.backup.late(&e.to_string())),
-                _ => Err(match w.tickets.ended() {
-                    Some(why) => w.backup.late(&format!("this writer ships no more, because it has ended: {why}")),
-                    None => w.backup.late("the backup has ended"),
-                }),
-            });
-        };
-        if let Err(e) = panics::spawn("quorate-backup", None, run) {
-            w.backup.shipper_ended(Err(w.backup.late(&format!("its thread does not start: {e}"))));
-            w.replication.report(crate::health::event::Event::BackupFailed);
-        }
+    if w.backup.shipper_result().is_some() {
         return;
+    } else if let Some(backup) = w.options.backup.clone() {
+        return own_writer::start(volume, backup);
     }
     // A writer without a control socket would never hear that the backup has gone on.
     if let Some(note) = azs.backup.note.as_deref().cloned().filter(|_| w.options.door) {

@@ -97,6 +97,16 @@ pub(crate) enum Request {
     Compact {
         most: Duration,
     },
+    /// Switches synchronous commit on or off.
+    SetCommitMode {
+        bucket: String,
+        lease: Option<Duration>,
+        keep: Option<Duration>,
+    },
+    /// Switches it off without the bucket.
+    ForceAsynchronous,
+    /// Whether a commit without changes was acknowledged in time: `bool`.
+    Confirm,
     /// Only a standby takes it.
     StopFollowing,
 }
@@ -176,6 +186,12 @@ impl Request {
             Self::Scrub => ("scrub", vec![]),
             Self::WaitRepaired { most } => ("wait_repaired", vec![time(most)]),
             Self::Compact { most } => ("compact", vec![time(most)]),
+            Self::SetCommitMode { bucket, lease, keep } => {
+                let [lease, keep] = [lease, keep].map(|value| value.as_ref().map_or(NONE.into(), time));
+                ("set_commit_mode", vec![bucket.clone(), lease, keep])
+            }
+            Self::ForceAsynchronous => ("force_asynchronous", vec![]),
+            Self::Confirm => ("confirm", vec![]),
             Self::StopFollowing => ("stop_following", vec![]),
         }
     }
@@ -230,6 +246,12 @@ impl Request {
             ["scrub"] => Self::Scrub,
             ["wait_repaired", most] => Self::WaitRepaired { most: time(most)? },
             ["compact", most] => Self::Compact { most: time(most)? },
+            ["set_commit_mode", bucket, lease, keep] => {
+                let optional = |text| if text == NONE { Some(None) } else { time(text).map(Some) };
+                Self::SetCommitMode { bucket: bucket.into(), lease: optional(lease)?, keep: optional(keep)? }
+            }
+            ["force_asynchronous"] => Self::ForceAsynchronous,
+            ["confirm"] => Self::Confirm,
             ["stop_following"] => Self::StopFollowing,
             _ => return None,
         })

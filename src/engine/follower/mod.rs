@@ -10,21 +10,23 @@ use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SlotSet};
 use crate::config::options::Options;
 use crate::engine::checkpoint::retention::Retention;
-use crate::engine::disk::Fleet;
 use crate::engine::follower::groups::GroupSource;
 use crate::engine::follower::replay::Replay;
 use crate::engine::log::board::Board;
 use crate::engine::page::cache::{PageIndex, Pages};
 use crate::engine::page::views::{ReadPoint, Reads};
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
+use crate::engine::reader::acknowledged::acknowledged;
 use crate::engine::reader::settled;
 use crate::engine::recovery::open::Recovered;
 use crate::engine::recovery::recover::Witness;
 use crate::engine::recovery::unsettled::LastChanges;
+use crate::engine::slot::access::VolumeAccess;
 use crate::engine::snapshots::find::StateFinder;
 use crate::error::{CommitId, FollowError, HistoryError, ReadError};
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 pub(crate) struct Follower {
@@ -38,7 +40,9 @@ pub(crate) struct Follower {
     pub last_changes: Mutex<LastChanges>,
     /// The last epoch and its end, if the volume was closed when the superblocks were last read.
     closed: Mutex<Option<(u64, Lsn)>>,
-    was_standby: bool,
+    /// As they were when the superblocks were last read.
+    was_standby: AtomicBool,
+    was_synchronous: AtomicBool,
     options: Options,
 }
 
@@ -55,7 +59,7 @@ pub(crate) struct Shown {
 
 impl Follower {
     /// A follower that shows the settled state.
-    pub fn new(fleet: &impl Fleet, recovered: &Recovered, options: &Options) -> Result<Follower, FollowError> {
+    pub fn new(fleet: &impl VolumeAccess, recovered: &Recovered, options: &Options) -> Result<Follower, FollowError> {
         let (survey, first) = (&recovered.survey, recovered.history.entries()[0]);
         survey.key_store.check_key().map_err(ReadError::Key)?;
         let dirs = survey.own_dirs(fleet);
@@ -70,7 +74,8 @@ impl Follower {
             replay: Mutex::new(replay),
             last_changes: Mutex::default(),
             closed: Mutex::new(None),
-            was_standby: survey.upstream().is_some_and(|upstream| upstream.follows),
+            was_standby: false.into(),
+            was_synchronous: false.into(),
             options: options.clone(),
         };
         follower.take_recovered(fleet, recovered)?;
@@ -79,16 +84,20 @@ impl Follower {
 
     /// Reads the superblocks again.
     #[cfg(feature = "sim")]
-    pub fn refresh(&self, fleet: &impl crate::engine::slot::access::VolumeAccess) -> Result<(), FollowError> {
+    pub fn refresh(&self, fleet: &impl VolumeAccess) -> Result<(), FollowError> {
         self.take_recovered(fleet, &crate::engine::recovery::open::recover(fleet)?)
     }
 
     /// Goes on by the superblocks. They bring newer epochs and keys, and skip log that may be freed.
-    pub fn take_recovered(&self, fleet: &impl Fleet, recovered: &Recovered) -> Result<(), FollowError> {
+    pub fn take_recovered(&self, fleet: &impl VolumeAccess, recovered: &Recovered) -> Result<(), FollowError> {
         if recovered.survey.geometry.volume != self.reads.pages.reader.volume() {
             return Err(ReadError::OtherVolume.into());
         }
-        let (settled, is_decided) = settled(fleet, recovered);
+        self.was_standby.store(recovered.survey.upstream().is_some_and(|upstream| upstream.follows), Ordering::SeqCst);
+        self.was_synchronous.store(recovered.survey.primary_lease().is_some(), Ordering::SeqCst);
+        let on_slots = settled(fleet, recovered);
+        let (settled, is_decided) =
+            if self.options.sees_unshipped { on_slots } else { acknowledged(fleet, recovered, on_slots) };
         seeded_bug!(FollowsUndecided: is_decided = true);
         // Without a decision `settled` may be a join point, which does not tell whose epoch it belongs to.
         let settled = if is_decided { settled } else { recovered.named_end };
@@ -110,9 +119,14 @@ impl Follower {
         self.closed.lock().filter(|(closed, _)| *closed == epoch).map(|(_, end)| end)
     }
 
-    /// The volume was a standby when this follower was made.
     pub fn is_of_standby(&self) -> bool {
-        self.was_standby
+        self.was_standby.load(Ordering::SeqCst)
+    }
+
+    /// The volume's commits wait for its bucket.
+    pub fn is_synchronous(&self) -> bool {
+        let board = self.reads.pages.board.load();
+        board.as_ref().map_or_else(|| self.was_synchronous.load(Ordering::SeqCst), |board| board.is_synchronous())
     }
 
     /// Goes on with a writer, whose decision stands. False if its history does not reach back far enough.
@@ -124,6 +138,7 @@ impl Follower {
         history.extend_back(known.entries());
         self.adopt(&replay, history)?;
         self.reads.pages.board.store(board);
+        self.was_standby.store(false, Ordering::SeqCst);
         Ok(true)
     }
 

@@ -17,6 +17,10 @@ pub struct BackupNote {
     /// The end of the last piece, and the newest state that can be restored.
     pub position: Lsn,
     pub shipped: Lsn,
+    /// The end of the acknowledged commits, if the bucket's line is synchronous. Otherwise 0.
+    pub acknowledged: Lsn,
+    /// A synchronous volume could not be opened, because of `trouble`.
+    pub is_away: bool,
     pub rpo: Duration,
     pub hold: u64,
     pub late: Late,
@@ -38,7 +42,17 @@ impl BackupNote {
         let bucket = backup.bucket.name().to_string();
         let last = last.filter(|last| last.bucket == bucket).cloned().unwrap_or_default();
         let (rpo, hold, late) = (backup.rpo, backup.hold, backup.late);
-        BackupNote { bucket, rpo, hold, late, is_paused: false, is_fenced: false, trouble: None, ..last }
+        BackupNote {
+            bucket,
+            rpo,
+            hold,
+            late,
+            is_paused: false,
+            is_fenced: false,
+            is_away: false,
+            trouble: None,
+            ..last
+        }
     }
 
     /// It is the fence of a switch that has not shipped all.
@@ -58,7 +72,9 @@ impl BackupNote {
         let flags = [self.late == Late::Hold, self.is_paused, self.is_fenced, self.wants_checkpoint].map(u64::from);
         let rpo = self.rpo.as_millis() as u64;
         let numbers = [self.term, self.position.0, self.shipped.0, rpo, self.hold, self.told_us, self.proved];
-        let numbers: Vec<String> = numbers.iter().chain(&flags).map(u64::to_string).collect();
+        let synchronous = [self.acknowledged.0, self.is_away.into()];
+        let synchronous = synchronous.iter().filter(|_| synchronous != [0, 0]);
+        let numbers: Vec<String> = numbers.iter().chain(&flags).chain(synchronous).map(u64::to_string).collect();
         let trouble = self.trouble.iter().flat_map(|text| text.chars().filter(|c| !c.is_control()));
         format!("{}\n{}\n{}", numbers.join(" "), self.bucket, trouble.take(TROUBLE_MAX).collect::<String>())
     }
@@ -66,15 +82,19 @@ impl BackupNote {
     pub fn decode(text: &str) -> Option<BackupNote> {
         let [numbers, bucket, trouble] = text.split('\n').collect::<Vec<_>>()[..] else { return None };
         let numbers: Vec<u64> = numbers.split(' ').map(|word| word.parse().ok()).collect::<Option<_>>()?;
-        let [term, position, shipped, rpo, hold, told_us, proved, late, paused, fenced, checkpoint, ..] = numbers[..]
+        let [term, position, shipped, rpo, hold, told_us, proved, late, paused, fenced, checkpoint, ref rest @ ..] =
+            numbers[..]
         else {
             return None;
         };
-        (position.max(shipped) < crate::base::lsn::format::NUMBER_LIMIT).then(|| BackupNote {
+        let [acknowledged, away] = rest.first_chunk().copied().unwrap_or_default();
+        (position.max(shipped).max(acknowledged) < crate::base::lsn::format::NUMBER_LIMIT).then(|| BackupNote {
             bucket: bucket.into(),
             term,
             position: Lsn(position),
             shipped: Lsn(shipped),
+            acknowledged: Lsn(acknowledged),
+            is_away: away == 1,
             rpo: Duration::from_millis(rpo).min(crate::base::time::NEVER),
             hold,
             late: if late == 1 { Late::Hold } else { Late::Tell },

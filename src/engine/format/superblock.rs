@@ -7,6 +7,7 @@
 use crate::base::cold::Cold;
 use crate::base::lsn::{Lsn, SLOTS, Slot, format};
 use crate::bucket::URL_MAX;
+use crate::config::backup::lease_of;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::quorum::gaps::GAPS_MAX;
 use crate::engine::quorum::mounts::{SlotMount, SlotMounts};
@@ -15,6 +16,7 @@ use crate::error::{SuperFault, Undecodable};
 use crate::health::{Gap, Upstream};
 use bytes::{Buf, BufMut};
 use std::io;
+use std::time::Duration;
 use uuid::Uuid;
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, FromZeros, Immutable, IntoBytes, KnownLayout, Unaligned};
@@ -54,6 +56,7 @@ pub struct Superblock {
     /// The bucket that has log which the slots lack.
     pub upstream: Option<Upstream>,
     pub cold: ColdSetting,
+    pub commit: CommitSetting,
 }
 
 impl Superblock {
@@ -89,6 +92,7 @@ impl Superblock {
                     | if self.is_standby() { STANDBY } else { 0 }
                     | if g.is_fork { FORK } else { 0 }
                     | if g.has_small_blocks() { SMALL_BLOCKS } else { 0 }
+                    | if self.commit.lease.is_some() { SYNCHRONOUS } else { 0 }
                     | if self.cold.is_on() { FRAGMENTS } else { 0 },
             ),
             version: U64::new(self.version),
@@ -115,6 +119,8 @@ impl Superblock {
             clean_end: U64::new(self.clean.unwrap_or(Lsn::NONE).0),
             manifest: U64::new(self.manifest.0),
             redo: U64::new(self.redo.0),
+            lease_ms: U32::new(self.commit.lease.map_or(0, |lease| lease.as_millis() as u32)),
+            commit_changes: U32::new(self.commit.changes),
             unchecked_from: U64::new(self.unchecked.from.0),
             unchecked_to: U64::new(self.unchecked.to.0),
             scrub_at: U64::new(self.scrub.at.0),
@@ -154,7 +160,8 @@ impl Superblock {
         if !(1..=format::VERSION).contains(&raw.format.get()) {
             return Err(SuperFault::Version(raw.format.get()));
         }
-        let unknown = raw.incompatible.get() & !(UNFINISHED_CLONE | STANDBY | FORK | FRAGMENTS | SMALL_BLOCKS);
+        let unknown =
+            raw.incompatible.get() & !(UNFINISHED_CLONE | STANDBY | FORK | FRAGMENTS | SMALL_BLOCKS | SYNCHRONOUS);
         if unknown != 0 {
             return Err(SuperFault::Features(unknown));
         }
@@ -216,6 +223,10 @@ impl Superblock {
             mounts: raw.mounts.map(|mount| decode_mount(mount.get())),
             upstream: decode_upstream(&place[UPSTREAM_AT..], raw.incompatible.get() & STANDBY != 0)?,
             cold: ColdSetting::decode(raw.cold.get(), raw.incompatible.get() & FRAGMENTS != 0)?,
+            commit: CommitSetting {
+                lease: (raw.incompatible.get() & SYNCHRONOUS != 0).then(|| lease_of(raw.lease_ms.get().into())),
+                changes: raw.commit_changes.get(),
+            },
         })
     }
 
@@ -348,6 +359,15 @@ impl ColdSetting {
     }
 }
 
+/// Whether commits wait for the bucket.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct CommitSetting {
+    /// Set if they do.
+    pub lease: Option<Duration>,
+    /// The number of changes in this epoch. It tells which slot's superblock has the newest setting.
+    pub changes: u32,
+}
+
 /// The progress of a scrub.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ScrubMark {
@@ -412,6 +432,8 @@ const FORK: u64 = 1 << 4;
 const FRAGMENTS: u64 = 1 << 5;
 /// The incompatible feature of a volume with blocks of 512 bytes.
 const SMALL_BLOCKS: u64 = 1 << 6;
+/// The incompatible feature of a volume whose commits wait for its bucket.
+const SYNCHRONOUS: u64 = 1 << 7;
 /// The upstream stands behind the longest lists of epochs and gaps.
 const UPSTREAM_AT: usize = 14_848;
 /// The most epoch entries of a superblock. A checkpoint is forced long before that.
@@ -454,7 +476,8 @@ struct RawSuper {
     clean_end: U64,
     manifest: U64,
     redo: U64,
-    resident_from: U64,
+    lease_ms: U32,
+    commit_changes: U32,
     unchecked_from: U64,
     unchecked_to: U64,
     scrub_at: U64,
@@ -512,6 +535,7 @@ mod tests {
     pub fn sample() -> Superblock {
         Superblock {
             cold: Default::default(),
+            commit: Default::default(),
             upstream: None,
             format: format::VERSION,
             geometry: Geometry {

@@ -15,6 +15,7 @@ const BELL: usize = 1;
 const VDL: usize = 2;
 const FROM: usize = 3;
 const TO: usize = 4;
+const SYNCHRONOUS: usize = 5;
 pub const HEADER_WORDS: usize = 8;
 
 /// The bytes of a writer's board.
@@ -69,6 +70,15 @@ impl Board {
     pub fn set_vdl(&self, vdl: Lsn) {
         self.words()[VDL].store(vdl.0, Release);
         self.bell().fetch_add(1, Release);
+    }
+
+    /// Commits wait for the bucket.
+    pub fn is_synchronous(&self) -> bool {
+        !self.load(SYNCHRONOUS).is_none()
+    }
+
+    pub fn set_synchronous(&self, is_on: bool) {
+        self.words()[SYNCHRONOUS].store(is_on.into(), Release);
     }
 
     /// Adds log at or behind the end of what the board has. The address and the length are multiples of 8.

@@ -30,7 +30,7 @@ use crate::engine::seal::key_store::KeyStore;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::workers::{Workers, start};
 use crate::engine::writer::Writer;
-use crate::engine::writer::lifecycle::locking::{BY_FORCE, refusal};
+use crate::engine::writer::lifecycle::locking::{BY_FORCE, OpenMode, refusal};
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::engine::writer::wake::Progress;
 use crate::error::{CloseError, FollowError, NotHere, OpenError, ReadError, Stuck};
@@ -59,8 +59,7 @@ pub(crate) struct Membership {
     pub options: Options,
     pub azs: Azs,
     workers: Arc<Workers>,
-    /// Opens the control socket of a volume that this member has opened.
-    publish: fn(OpenVolume) -> Arc<OpenVolume>,
+    opener: Opener,
     joined: Instant,
     status: Mutex<Status>,
     supervisor: Mutex<Supervisor>,
@@ -75,6 +74,18 @@ pub(crate) struct Membership {
     progress: Progress,
     /// Tasks by the address that they wait for, and a number of their own.
     pub tasks: Mutex<BTreeMap<(Lsn, u64), Waker>>,
+}
+
+/// How a member becomes the writer.
+#[derive(Clone, Copy)]
+pub(crate) struct Opener {
+    pub open: fn(&Placement, &Options, OpenMode<'_>) -> Result<OpenVolume, OpenError>,
+    /// Opens the control socket.
+    pub publish: fn(OpenVolume) -> Arc<OpenVolume>,
+}
+
+impl Opener {
+    pub const PLAIN: Opener = Opener { open: OpenVolume::open_as, publish: Arc::new };
 }
 
 struct Status {
@@ -98,12 +109,8 @@ enum Role {
 }
 
 impl Membership {
-    pub fn join(
-        at: Placement,
-        options: &Options,
-        publish: fn(OpenVolume) -> Arc<OpenVolume>,
-    ) -> Result<Arc<Membership>, OpenError> {
-        Membership::join_as(at, options, publish, true, None)
+    pub fn join(at: Placement, options: &Options, opener: Opener) -> Result<Arc<Membership>, OpenError> {
+        Membership::join_as(at, options, opener, true, None)
     }
 
     /// Joins a fork to read its log. The fork does not count as in use. `root` has the keys of its family.
@@ -113,9 +120,9 @@ impl Membership {
         options: &Options,
         root: &KeyStore,
     ) -> Result<Arc<Membership>, OpenError> {
-        match Membership::join_as(at.clone(), options, Arc::new, false, None) {
+        match Membership::join_as(at.clone(), options, Opener::PLAIN, false, None) {
             // A writer whose keys another process has changed has only the new data key.
-            Err(OpenError::Key(_)) => Membership::join_as(at, options, Arc::new, false, Some(root)),
+            Err(OpenError::Key(_)) => Membership::join_as(at, options, Opener::PLAIN, false, Some(root)),
             joined => joined,
         }
     }
@@ -123,7 +130,7 @@ impl Membership {
     fn join_as(
         at: Placement,
         options: &Options,
-        publish: fn(OpenVolume) -> Arc<OpenVolume>,
+        opener: Opener,
         reads_parent: bool,
         known: Option<&KeyStore>,
     ) -> Result<Arc<Membership>, OpenError> {
@@ -168,7 +175,7 @@ impl Membership {
             options,
             azs,
             workers,
-            publish,
+            opener,
             thread: Default::default(),
             joined,
             alarm,
@@ -298,6 +305,14 @@ impl Membership {
     /// Reads to the end that the slots have now, whatever writers have come and gone.
     pub fn read_to_end(&self) {
         self.note(self.refresh());
+    }
+
+    /// A standby in this process has written the state at `lsn`, which no later record proves yet.
+    pub fn reach_applied(&self, epoch: u64, lsn: Lsn) {
+        if self.check_open().is_ok() && !self.is_failing() && self.follower.history().last().epoch == epoch {
+            self.note(self.follower.reach(lsn, APPLYING));
+            self.announce(self.follower.seen());
+        }
     }
 
     /// Applies all that the board has.
@@ -544,6 +559,11 @@ impl Membership {
             Role::Vacant(since) => Err(NotHere::Vacant { since: since.elapsed() }),
             _ => Err(NotHere::Vacant { since: Duration::ZERO }),
         }
+    }
+
+    /// This member writes the volume, or has the board of a writer that has not ended.
+    pub fn knows_living_writer(&self) -> bool {
+        matches!(self.role(), Role::Linked(link) if !link.is_writer_gone()) || self.writer().is_ok()
     }
 
     pub fn wait_writer(&self, most: Duration) -> Result<Arc<OpenVolume>, NotHere> {

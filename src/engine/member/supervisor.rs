@@ -421,7 +421,7 @@ impl Supervisor {
         seeded_bug!(LockAwaited: overrules = 0);
         let mode = OpenMode { overrules, claim_by, heir: Some((&m.follower, &m.azs)), ..OpenMode::default() };
         let inherit = |opened: &OpenVolume| opened.writer.reads.inherit_structure(&m.follower.reads);
-        let open = || OpenVolume::open_as(&m.at, &m.options, mode).inspect(inherit).map(m.publish);
+        let open = || (m.opener.open)(&m.at, &m.options, mode).inspect(inherit).map(m.opener.publish);
         seeded_bug!(ShortTimeoutOnce: return with_short_timeout(open));
         let opened = match m.follower.board_vdl().map(|_| with_short_timeout(open)) {
             Some(result @ (Ok(_) | Err(OpenError::Locked { .. } | OpenError::Outbid { .. }))) => result,

@@ -30,7 +30,9 @@ fn linked(at: Placement) -> Leaves {
         volume.open_control_socket(|_| Err(String::new()));
         volume
     };
-    let heir = Leaves(Membership::join(at, &options().heir(0).silent_after(MOST), publish).unwrap());
+    let heir = Leaves(
+        Membership::join(at, &options().heir(0).silent_after(MOST), Opener { publish, ..Opener::PLAIN }).unwrap(),
+    );
     heir.0.wait(MOST, || Ok((heir.0.health().via == Via::Board).then_some(()))).unwrap();
     heir
 }

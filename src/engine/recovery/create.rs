@@ -61,6 +61,7 @@ fn create_as<F: VolumeAccess>(
         mounts,
         upstream: None,
         cold: Default::default(),
+        commit: Default::default(),
     };
     let first = history.clone();
     let answers = fleet.each(SlotSet::ALL, move |slot, dir: &dyn SlotDir| {

@@ -3,7 +3,7 @@
 
 use crate::base::lsn::{SLOTS, Slot, SlotSet, format};
 use crate::engine::disk::Fleet;
-use crate::engine::format::superblock::{ColdSetting, Superblock};
+use crate::engine::format::superblock::{ColdSetting, CommitSetting, Superblock};
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::quorum::vote::Join;
@@ -83,6 +83,7 @@ fn superblocks(
             mounts: recovered.survey.mounts,
             upstream: upstream.clone(),
             cold: ColdSetting { changes: 0, ..recovered.survey.cold() },
+            commit: CommitSetting { lease: recovered.survey.lease(), changes: 0 },
         })
     };
     Slot::ALL.map(|s| took_part.contains(s).then(|| superblock(s)).flatten()).to_vec()

@@ -60,8 +60,9 @@ impl Opened {
 
 /// A step of an open that concerns the writer's locks.
 pub enum LockStep {
-    /// The epoch is claimed next, on these slots: the locks are taken now.
-    Claim { epoch: u64, slots: SlotSet },
+    /// The epoch is claimed next, on these slots: the locks are taken now. A volume whose commits wait for its bucket
+    /// has its newest superblock here.
+    Claim { epoch: u64, slots: SlotSet, synchronous: Option<Box<Superblock>> },
     /// The decision is written next. From then on this process may be the last writer, as that of epoch `previous` was
     /// so far. `whole`: that one closed the volume, and all six slots have everything.
     Decide { previous: u64, whole: bool },
@@ -122,7 +123,8 @@ fn open_any<F: VolumeAccess>(
     if fleet.key_store().is_some() {
         unlock::before_claim(fleet, &before)?;
     }
-    lock(LockStep::Claim { epoch: number, slots: writable })?;
+    let synchronous = before.lease().and(before.newest_superblock()).cloned().map(Box::new);
+    lock(LockStep::Claim { epoch: number, slots: writable, synchronous })?;
     seeded_bug!(ClaimAfterReading: return claim_after_reading(fleet, &before, writable, number));
     let claimed = claim(fleet, &before, writable, number)?;
     seeded_bug!(WarmUnclaimed: witness().inspect(|_| take_back(fleet, claimed, number)););

@@ -237,6 +237,17 @@ impl Survey {
         newest.max_by_key(|s| (s.number, s.cold.changes)).map(|s| s.cold).unwrap_or_default()
     }
 
+    /// Set if commits wait for the bucket.
+    pub fn lease(&self) -> Option<std::time::Duration> {
+        let newest = Slot::ALL.into_iter().filter_map(|s| self.files(s)?.newest());
+        newest.max_by_key(|s| (s.number, s.commit.changes))?.commit.lease
+    }
+
+    /// The same for a volume that is not a standby. Its slots may have log that the bucket never gets.
+    pub fn primary_lease(&self) -> Option<std::time::Duration> {
+        self.lease().filter(|_| !self.upstream().is_some_and(|upstream| upstream.follows))
+    }
+
     /// The bucket that the newest superblock names.
     pub fn upstream(&self) -> Option<&Upstream> {
         self.newest_superblock()?.upstream.as_ref()

@@ -32,7 +32,8 @@ impl LastChanges {
         let quorum_end = highest_vdl(recovered.history.last().begin, log_end, &recovered.seen, voters);
         LastChanges {
             any: last_below(log_end.end),
-            with_quorum: last_below(quorum_end),
+            // Four copies are not enough on a synchronous volume.
+            with_quorum: if recovered.survey.primary_lease().is_some() { Lsn::NONE } else { last_below(quorum_end) },
             end: log_end.end,
             voters: voters.len(),
         }

@@ -4,6 +4,8 @@
 pub(crate) mod calls;
 pub(crate) mod fallback;
 pub(crate) mod fork_list;
+#[cfg(feature = "backup")]
+pub(crate) mod lease;
 pub(crate) mod log;
 pub(crate) mod objects;
 #[cfg(feature = "backup")]

@@ -4,10 +4,12 @@
 //! that holds an address is the first one from that address on.
 
 use crate::base::lsn::{Lsn, format};
+use crate::config::backup::lease_of;
 use crate::engine::format::superblock::{Geometry, geometry_is_sane};
 use crate::engine::remote::fork_list::{self, ListedFork};
 use crate::error::Undecodable;
 use bytes::{Buf, BufMut};
+use std::time::Duration;
 use uuid::Uuid;
 
 /// The seconds for which states are kept if no user has named a time.
@@ -28,6 +30,8 @@ const VERSION: u32 = 1;
 /// The version of a line of a fork, with forks, or with small blocks. Release 0.3.0 refuses it, and so promotes no volume
 /// without its forks.
 const WITH_FORKS: u32 = 2;
+/// The version of a synchronous line.
+const WITH_LEASE: u32 = 3;
 
 /// The name of a claim, a line, a drill or a step of the clock.
 pub fn numbered(prefix: &str, number: u64) -> String {
@@ -106,7 +110,7 @@ pub fn put_numbers(out: &mut Vec<u8>, all: &[u64]) {
     all.iter().for_each(|number| out.put_u64_le(*number));
 }
 
-fn uuid(bytes: &mut &[u8]) -> Option<Uuid> {
+pub fn uuid(bytes: &mut &[u8]) -> Option<Uuid> {
     Uuid::from_slice(bytes.split_off(..16)?).ok()
 }
 
@@ -194,6 +198,8 @@ pub struct Line {
     /// The seconds for which states are kept, if a user has named them.
     pub keep: Option<u64>,
     pub forks: Vec<ListedFork>,
+    /// Set if the bucket has all acknowledged commits, and its owner acknowledges no others.
+    pub lease: Option<Duration>,
 }
 
 impl Line {
@@ -219,17 +225,19 @@ impl Line {
         self.spans.iter().for_each(|span| put_numbers(&mut out, &[span.term, span.from.0, span.to.0]));
         self.branches.iter().for_each(|(term, age)| put_numbers(&mut out, &[*term, *age]));
         let version = if g.is_fork || g.has_small_blocks() || !self.forks.is_empty() { WITH_FORKS } else { VERSION };
-        if version == WITH_FORKS {
+        let version = if self.lease.is_some() { WITH_LEASE } else { version };
+        if version >= WITH_FORKS {
             put_numbers(&mut out, &[g.is_fork.into()]);
             fork_list::encode(&self.forks, &mut out);
         }
+        put_numbers(&mut out, self.lease.map(|lease| lease.as_millis() as u64).as_slice());
         put_numbers(&mut out, self.keep.as_slice());
         let bytes = framed_as(version, Line::MAGIC, &out);
         Undecodable::unless(Line::decode(&bytes).is_ok(), "the lineage of a backup").map(|()| bytes)
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Line, &'static str> {
-        let (version, fields) = unframed_up_to(WITH_FORKS, Line::MAGIC, bytes)?;
+        let (version, fields) = unframed_up_to(WITH_LEASE, Line::MAGIC, bytes)?;
         Line::of(version, fields).ok_or("it is no line")
     }
 
@@ -240,14 +248,26 @@ impl Line {
         let span = |[term, from, to]: [u64; 3]| Span { term, from: Lsn(from), to: Lsn(to) };
         let spans: Vec<Span> = (0..spans).map(|_| take_numbers(&mut rest).map(span)).collect::<Option<_>>()?;
         let branches = (0..branches).map(|_| take_numbers(&mut rest).map(<(u64, u64)>::from)).collect::<Option<_>>()?;
-        let is_fork = version == WITH_FORKS && take_numbers(&mut rest)? == [1];
-        let forks = if version == WITH_FORKS { fork_list::decode(&mut rest)? } else { Vec::new() };
+        let is_fork = version >= WITH_FORKS && take_numbers(&mut rest)? == [1];
+        let forks = if version >= WITH_FORKS { fork_list::decode(&mut rest)? } else { Vec::new() };
         let geometry = Geometry { volume, log, page_size, block_size, pg_size, is_fork };
+        let lease = if version == WITH_LEASE { Some(lease_of(take_numbers::<1>(&mut rest)?[0].into())) } else { None };
         let keep = if rest.is_empty() { None } else { Some(take_numbers::<1>(&mut rest)?[0]) };
         let is_ordered = spans.is_sorted_by(|a, b| a.term < b.term && a.to <= b.from)
             && spans.iter().all(|span| span.from < span.to && span.term < term);
-        let line =
-            Line { term, geometry, promoted, horizon: Lsn(horizon), pruned, begun, spans, branches, keep, forks };
+        let line = Line {
+            term,
+            geometry,
+            promoted,
+            horizon: Lsn(horizon),
+            pruned,
+            begun,
+            spans,
+            branches,
+            keep,
+            forks,
+            lease,
+        };
         (is_ordered && rest.is_empty() && geometry_is_sane(&geometry)).then_some(line)
     }
 }

@@ -27,6 +27,7 @@ pub struct Claimed {
     calls: Calls,
     term: u64,
     purpose: Purpose,
+    claim: Vec<u8>,
 }
 
 pub struct Owner {
@@ -86,20 +87,29 @@ fn test_store(calls: &Calls, term: u64, claim: &[u8]) -> Remote<()> {
     demand(whole.as_deref() == Some(claim), "it does not read a range that ends behind its object")
 }
 
+/// Bytes that no other process writes.
+pub fn token(calls: &Calls) -> Remote<Uuid> {
+    let mut token = [0; 16];
+    getrandom::fill(&mut token).map_err(|_| calls.unfit("this machine has no random numbers"))?;
+    Ok(Uuid::from_bytes(token))
+}
+
 impl Claimed {
     /// Claims the term after `last`.
     pub fn after(calls: &Calls, last: u64, volume: Uuid, epoch: u64, purpose: Purpose) -> Remote<Claimed> {
-        let mut token = [0; 16];
-        getrandom::fill(&mut token).map_err(|_| calls.unfit("this machine has no random numbers"))?;
         let host = rustix::system::uname().nodename().to_string_lossy().replace(char::is_control, "");
         let by = format!("process {} on {host}", std::process::id());
-        let claim = Claim { token: Uuid::from_bytes(token), volume, epoch, purpose, by }.encode()?;
+        let claim = Claim { token: token(calls)?, volume, epoch, purpose, by }.encode()?;
         let (term, name) = (last + 1, numbered(CLAIMS, last + 1));
         if !calls.create(&name, &claim)? {
             return Err(outbid(calls, term, read_claim(calls, term)?));
         }
-        test_store(calls, term, &claim)?;
-        Ok(Claimed { calls: calls.clone(), term, purpose })
+        Ok(Claimed { calls: calls.clone(), term, purpose, claim })
+    }
+
+    /// See [`test_store`].
+    pub fn test_store(&self) -> Remote<()> {
+        test_store(&self.calls, self.term, &self.claim)
     }
 
     /// The line that goes on behind the piece `last` of a log that was read after the claim. Without such a piece the

@@ -68,6 +68,9 @@ pub enum BackupError {
         /// Its error.
         cause: Box<BackupError>,
     },
+    /// The running writer has refused, or does not answer.
+    #[error(transparent)]
+    Ask(#[from] crate::error::AskError),
 }
 
 impl BackupError {
@@ -82,6 +85,7 @@ impl BackupError {
             Self::History(e) => e.kind(),
             Self::Follow(e) => e.kind(),
             Self::Close(e) => e.kind(),
+            Self::Ask(e) => e.kind(),
             Self::Unsettled(_) | Self::SwitchUnfinished(_) => ErrorKind::OutcomeUnknown,
             Self::Mismatch(_) | Self::Differs { .. } => ErrorKind::Damaged,
             Self::NotKept(_) => ErrorKind::NotFound,

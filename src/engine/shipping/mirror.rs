@@ -100,6 +100,7 @@ impl<F: VolumeAccess> Mirror<F> {
             mounts: workers.mounts(),
             upstream: Some(upstream),
             cold: ColdSetting::default(),
+            commit: Default::default(),
         };
         let (freed, gaps, options) = (FreedRanges::default(), Default::default(), options.clone());
         let (end, spans, shipped) = (Lsn::NONE, Vec::new(), Lsn::MAX);

@@ -15,20 +15,19 @@ use crate::engine::shipping::forks::place::FamilyPlace;
 use crate::engine::slot::locks;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::backup_files;
-use crate::engine::writer::Writer;
+use crate::engine::writer::monitor::commit_mode::CommitMode;
 use crate::error::{FollowError, ReadError, StuckKind};
 use crate::health::event::Event;
 use crate::os::process::is_stopped;
 use std::cell::RefCell;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
 /// The longest wait for a writer's answer to a note.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 /// How often a member asks its caller whether to finish.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The longest wait until a member sees the commits that a writer has acknowledged.
 const SEEN_MAX: Duration = Duration::from_secs(30);
@@ -52,7 +51,7 @@ pub trait Origin {
     fn reader(&self) -> &LogReader;
     fn options(&self) -> &Options;
     fn azs(&self) -> &Azs;
-    /// The end of the last acknowledged MTR.
+    /// The end of the last MTR that four slots have.
     fn durable(&self) -> Outcome<Lsn>;
     fn view(&self) -> ReadPoint;
     /// The forks whose states it holds now. Their pins may not be durable yet.
@@ -69,82 +68,9 @@ pub trait Origin {
     fn report(&self, event: Event);
     /// The caller waits, so it hears of an error and is not left with a backup that tries for ever.
     fn is_awaited(&self) -> bool;
-}
-
-pub struct OwnWriter {
-    pub writer: Arc<Writer>,
-    pub azs: Azs,
-}
-
-impl Origin for OwnWriter {
-    fn reader(&self) -> &LogReader {
-        &self.writer.reads.pages.reader
-    }
-
-    fn options(&self) -> &Options {
-        &self.writer.options
-    }
-
-    fn azs(&self) -> &Azs {
-        &self.azs
-    }
-
-    fn durable(&self) -> Outcome<Lsn> {
-        Ok(self.writer.tickets.vdl())
-    }
-
-    fn view(&self) -> ReadPoint {
-        self.writer.view()
-    }
-
-    fn named_forks(&self) -> Vec<(Uuid, String)> {
-        self.writer.timeline.retention().named_forks().collect()
-    }
-
-    fn order(&self) -> Order {
-        match (self.writer.tickets.is_over(), self.writer.backup.is_closing()) {
-            (true, _) => Order::Quit,
-            (_, true) => Order::Finish,
-            _ => Order::GoOn,
-        }
-    }
-
-    fn wanted(&self) -> Lsn {
-        self.writer.backup.wanted()
-    }
-
-    fn wait_for_log(&self, above: Lsn, most: Duration) {
-        let turn = self.writer.progress.turn();
-        if self.writer.tickets.vdl() <= above && self.order() == Order::GoOn {
-            self.writer.progress.wait(turn, most.min(NEVER));
-        }
-    }
-
-    fn rest(&self, wanted: Lsn, order: Order, most: Duration) {
-        let turn = self.writer.backup.bell().turn();
-        if self.wanted() <= wanted && self.order() == order {
-            self.writer.backup.bell().wait(turn, most.min(POLL_INTERVAL));
-        }
-    }
-
-    fn tell(&self, note: &BackupNote, is_own: bool) -> Outcome<()> {
-        // After a fail-over the files are the heir's. A temporary volume has none.
-        let has_files = self.azs.present().iter().any(Option::is_some);
-        let written =
-            (is_own && has_files && self.order() != Order::Quit).then(|| backup_files::write(&self.azs, note));
-        // A shipper that was outbid must not hide how far the other one has come.
-        let is_ahead = |other: &BackupNote| !is_own && other.bucket == note.bucket && other.position > note.position;
-        let note = self.writer.backup.note().filter(is_ahead).unwrap_or_else(|| note.clone());
-        self.writer.backup.set(Some(note));
-        Ok(written.unwrap_or(Ok(()))?)
-    }
-
-    fn report(&self, event: Event) {
-        self.writer.replication.report(event);
-    }
-
-    fn is_awaited(&self) -> bool {
-        false
+    /// Only a writer in this process has it.
+    fn commit_mode(&self) -> Option<&CommitMode> {
+        None
     }
 }
 

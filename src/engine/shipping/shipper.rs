@@ -5,6 +5,7 @@ mod fork_list;
 mod free_space;
 mod presence;
 mod promotions;
+mod synchronous;
 mod term;
 
 pub use term::first_line;
@@ -26,6 +27,7 @@ use crate::engine::shipping::origin::{Order, Origin};
 use crate::engine::shipping::{Outcome, drill, wall_seconds};
 use crate::engine::slot::side::condition_files;
 use crate::engine::snapshots::unshipped::next_stretch;
+use crate::engine::writer::monitor::commit_mode::{CommitMode, LinePlan};
 use crate::error::RemoteError;
 use crate::error::older_releases::NOT_DELETED;
 use crate::health::condition::ConditionKind;
@@ -93,6 +95,10 @@ pub struct Shipper<'a> {
     was_attached: bool,
     /// The time of the last search for space that found none.
     space_sought: Option<Instant>,
+    plan: LinePlan,
+    pieces_in_term: u64,
+    /// A turn has failed, and no fence check was clear since.
+    is_failing: bool,
 }
 
 /// The age of the oldest commit at which an upload begins.
@@ -128,6 +134,9 @@ impl<'a> Shipper<'a> {
             chore_troubles: Default::default(),
             was_attached: false,
             space_sought: None,
+            plan: LinePlan::default(),
+            pieces_in_term: 0,
+            is_failing: false,
         }
     }
 
@@ -151,7 +160,9 @@ impl<'a> Shipper<'a> {
                 Ok(false) => backoff.reset(),
                 Err(e) => {
                     self.failed(e, order)?;
-                    let until = Instant::now() + jittered(backoff.advance());
+                    self.is_failing = true;
+                    let pause = backoff.advance().min(self.lease().map_or(NEVER, |lease| lease / 12));
+                    let until = Instant::now() + jittered(pause);
                     while Instant::now() < until && self.origin.order() == order {
                         self.origin.rest(Lsn::MAX, order, until - Instant::now().min(until));
                     }
@@ -163,11 +174,11 @@ impl<'a> Shipper<'a> {
     /// Does the next thing, or waits for it. `since` is when log was first seen that is not shipped; none if that is
     /// not known. True if the shipper has finished.
     fn turn(&mut self, order: Order, since: &mut Option<Instant>) -> Outcome<bool> {
+        self.read_plan();
         self.count_if_due()?;
-        let end = match self.position {
-            Some(position) => position.end,
-            None => self.attach()?.end,
-        };
+        let attached = self.position.map_or_else(|| self.attach(), Ok)?;
+        self.follow_plan()?;
+        let end = self.position.unwrap_or(attached).end;
         // A caller who waits for the end hears of a failed chore, however early that has ended.
         if order != Order::Finish || !self.origin.is_awaited() {
             self.reap(false)?;
@@ -192,6 +203,7 @@ impl<'a> Shipper<'a> {
             }
             return Ok(true);
         } else if bytes == 0 && self.uncounted.is_none() {
+            self.confirm()?;
             self.list_forks()?;
             // Log that comes during a slow check is older than its end.
             *since = Some(now);
@@ -200,7 +212,7 @@ impl<'a> Shipper<'a> {
                 self.idle(durable, next_check)?;
                 *since = Some(Instant::now());
             }
-        } else if left.is_zero() || wanted > end || self.do_forks_wait() {
+        } else if left.is_zero() || wanted > end || self.must_own().is_some() || self.do_forks_wait() {
             self.ship(durable, true)?;
             self.list_forks()?;
             *since = Some(now);
@@ -290,7 +302,10 @@ impl<'a> Shipper<'a> {
 
     /// False if there was nothing to ship.
     fn ship_piece(&mut self, before: &Position, durable: Lsn) -> Outcome<bool> {
-        self.check_before_upload()?;
+        let checks_beside = self.checks_beside_upload();
+        if !checks_beside {
+            self.check_before_upload()?;
+        }
         let (Some(owner), begun) = (&self.owner, Instant::now()) else { return Ok(false) };
         // An audit file that cannot be read has been reported when it could not be written.
         let audit = self.origin.options().audit.as_ref().and_then(|audit| audit.newest().ok()).unwrap_or_default();
@@ -304,7 +319,14 @@ impl<'a> Shipper<'a> {
         if piece.header.position.stamp + 1 < before.stamp {
             owner.create(&numbered(CLOCK_STEPS, before.end.0), MARK)?;
         }
-        owner.create(&piece.header.name.to_string(), &piece.bytes)?;
+        let create = || owner.create(&piece.header.name.to_string(), &piece.bytes);
+        if !checks_beside {
+            create()?;
+        } else if !presence::is_there_during(owner, self.sent_piece, create)? {
+            // This fails with the cause, or the next turn sends the piece again.
+            return self.check_piece(self.sent_piece).map(|()| false);
+        }
+        self.pieces_in_term += 1;
         self.sent_piece = Some(piece.header.name);
         let (position, first_at) = (piece.header.position, self.uncounted.map_or_else(Instant::now, |(_, at)| at));
         (self.pending, self.uncounted, self.unmarked) = (None, Some((position, first_at)), Some(Instant::now()));
@@ -337,11 +359,16 @@ impl<'a> Shipper<'a> {
     /// Checks the fence, so that the pieces that have arrived count, and tells the writer.
     fn count(&mut self) -> Outcome<()> {
         let (Some(owner), Some((position, _))) = (&self.owner, self.uncounted) else { return Ok(()) };
+        let check = self.synchronous().map(CommitMode::begin_check);
         owner.check_fence()?;
         self.promotions.checked = Instant::now();
-        self.check_piece(self.counted_piece)?;
+        if !self.checks_beside_upload() {
+            self.check_piece(self.counted_piece)?;
+        }
         self.counted_piece = self.sent_piece;
         (self.position, self.uncounted) = (Some(position), None);
+        self.acknowledge(check);
+        self.is_failing = false;
         self.note.trouble = self.chore_trouble();
         self.tell();
         Ok(())
@@ -351,6 +378,7 @@ impl<'a> Shipper<'a> {
     fn drop_term(&mut self) {
         (self.owner, self.pending, self.uncounted) = (None, None, None);
         (self.sent_piece, self.counted_piece) = (None, None);
+        self.pieces_in_term = 0;
     }
 
     fn chore_trouble(&self) -> Option<String> {
@@ -371,6 +399,7 @@ impl<'a> Shipper<'a> {
         if let Some(position) = self.position {
             (self.note.position, self.note.shipped) = (position.end, position.whole);
         }
+        self.note.acknowledged = self.noted_acknowledged();
         self.note.told_us = micros_of(crate::base::time::wall_now()).max(self.note.told_us + 1);
         if let Err(e) = self.origin.tell(&self.note, is_own)
             && !std::mem::replace(&mut self.term.cannot_tell, true)

@@ -54,6 +54,8 @@ pub struct Following<F = Workers> {
     claimed: Option<(u64, Instant)>,
     /// Commits that this volume had, and the bucket's log has not.
     pub dropped: Option<(Lsn, Lsn)>,
+    /// Set by a claim that has succeeded.
+    pub owned: Option<claim::OwnedTerm>,
 }
 
 /// The volume that the directories hold.
@@ -65,6 +67,7 @@ struct Local {
     /// The end of its log is known.
     is_recovered: bool,
     cold: ColdSetting,
+    is_synchronous: bool,
     /// The slots that have its files.
     slots: SlotSet,
 }
@@ -115,6 +118,7 @@ impl Local {
             followed,
             is_recovered: recovered.is_some(),
             cold: survey.cold(),
+            is_synchronous: survey.lease().is_some(),
             slots: survey.ours(),
         }))
     }
@@ -180,8 +184,17 @@ impl<F: VolumeAccess> Following<F> {
         mirror.lock_alone(local.as_ref().map_or(1, |local| local.state.history.last().epoch))?;
         mirror.spans = log.spans.clone();
         let asked = Instant::now();
-        let mut following =
-            Following { mirror, log, last: None, next: None, misses: 0, asked, claimed: None, dropped: None };
+        let mut following = Following {
+            mirror,
+            log,
+            last: None,
+            next: None,
+            misses: 0,
+            asked,
+            claimed: None,
+            dropped: None,
+            owned: None,
+        };
         // A writer may have come and gone before the locks were taken.
         match local.map(|_| read(&following.mirror.azs)).transpose()?.flatten() {
             Some(local) => {
@@ -228,6 +241,16 @@ impl<F: VolumeAccess> Following<F> {
                 return Err(RemoteError::Ahead { bucket, common }.into());
             }
             let Mirror { azs, options, .. } = &self.mirror;
+            if options.keeps_acknowledged && !local.geometry.is_fork {
+                let noted = note.into_iter().chain(&files.fence).map(|note| note.acknowledged).max();
+                let acknowledged = noted.filter(|noted| local.is_synchronous && !noted.is_none());
+                let acknowledged = acknowledged.or(local.is_recovered.then_some(own.end));
+                if !is_given_up && !is_replaced {
+                    return Err(RemoteError::Ahead { bucket, common }.into());
+                } else if acknowledged.is_none_or(|end| bytes_in(own.history.entries(), common, end) > 0) {
+                    return Err(RemoteError::Fenced { bucket, shipped: common }.into());
+                }
+            }
             if !is_given_up && !is_replaced && condition_files::is_backup_running(azs) {
                 let why = "the volume is still the primary, and its backup is running; name the standby's directories, or \
                            end that process first";

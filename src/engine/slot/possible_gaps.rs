@@ -129,6 +129,7 @@ mod tests {
         let id = uuid::Uuid::from_u128(1);
         Superblock {
             cold: Default::default(),
+            commit: Default::default(),
             upstream: None,
             format: format::VERSION,
             geometry: Geometry {

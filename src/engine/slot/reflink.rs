@@ -35,6 +35,7 @@ pub fn first_superblock(origin: &Superblock, volume: Uuid, end: Lsn) -> Superblo
         scrub: ScrubMark::default(),
         mounts: [None; SLOTS],
         upstream: None,
+        commit: Default::default(),
         ..origin.clone()
     }
 }

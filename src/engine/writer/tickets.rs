@@ -1,5 +1,8 @@
 //! Commits wait here until VDL reaches them: threads sleep, async tasks leave a waker, and each is woken once, in LSN
 //! order. A commit that appends nothing moves no VDL, so it also waits for a fence check of its own (I79).
+//!
+//! On a synchronous volume the VDL here ends where the bucket's log does. A fence check then counts once the shipper has
+//! confirmed it, by a later one in the bucket.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{EpochNumber, Lsn};
@@ -21,6 +24,9 @@ pub struct CommitTickets {
     check_clear: AtomicU64,
     /// The highest number that a commit has waited for.
     check_wanted: AtomicU64,
+    /// The number of the last one that needs no more confirmation, and the highest that a commit wants confirmed.
+    confirmed: AtomicU64,
+    confirmation_wanted: AtomicU64,
 }
 
 /// The condition on which a commit is acknowledged.
@@ -30,11 +36,13 @@ pub struct Awaited {
     pub end: Lsn,
     /// The fence check with this number, or a later one, was clear. 0 if the check that moves VDL is enough.
     pub check: u64,
+    /// That check is confirmed, too.
+    pub is_confirmed: bool,
 }
 
 impl From<Lsn> for Awaited {
     fn from(end: Lsn) -> Awaited {
-        Awaited { end, check: 0 }
+        Awaited { end, check: 0, is_confirmed: false }
     }
 }
 
@@ -54,6 +62,8 @@ impl CommitTickets {
             check_begun: AtomicU64::new(0),
             check_clear: AtomicU64::new(0),
             check_wanted: AtomicU64::new(0),
+            confirmed: AtomicU64::new(u64::MAX),
+            confirmation_wanted: AtomicU64::new(0),
         }
     }
 
@@ -85,20 +95,28 @@ impl CommitTickets {
         check == 0 || self.check_clear.load(Ordering::SeqCst) >= check
     }
 
+    fn is_checked(&self, awaited: Awaited) -> bool {
+        self.is_clear(awaited.check)
+            && (!awaited.is_confirmed || self.confirmed.load(Ordering::SeqCst) >= awaited.check)
+    }
+
     /// Whether a commit is acknowledged.
     pub fn has_reached(&self, awaited: Awaited) -> bool {
-        self.vdl() >= awaited.end && self.is_clear(awaited.check)
+        self.vdl() >= awaited.end && self.is_checked(awaited)
     }
 
     /// Asks for the fence check that a commit lacks, and returns whether it lacks one. The check that moves VDL is
     /// usually late enough, so nothing is asked for before that.
     pub fn ask_for_check(&self, awaited: Awaited) -> bool {
-        if self.is_clear(awaited.check) || self.vdl() < awaited.end {
+        if self.is_checked(awaited) || self.vdl() < awaited.end {
             return false;
         }
         self.check_wanted.fetch_max(awaited.check, Ordering::SeqCst);
+        if awaited.is_confirmed {
+            self.confirmation_wanted.fetch_max(awaited.check, Ordering::SeqCst);
+        }
         // Either this sees the result of a check that ends now, or `check_is_clear` sees the request.
-        !self.is_clear(awaited.check)
+        !self.is_checked(awaited)
     }
 
     /// The number of the last clear fence check, if a commit has asked for a later one.
@@ -116,9 +134,30 @@ impl CommitTickets {
     pub fn check_is_clear(&self) {
         let before = self.check_clear.swap(self.check_begun.load(Ordering::SeqCst), Ordering::SeqCst);
         if self.check_wanted.load(Ordering::SeqCst) > before {
-            let woken: Vec<_> = self.state.lock().waiters.extract_if(..=(Lsn::NONE, u64::MAX), |_, _| true).collect();
-            woken.into_iter().for_each(|(_, waiter)| waiter.wake());
+            self.wake_after_check();
         }
+    }
+
+    fn wake_after_check(&self) {
+        let woken: Vec<_> = self.state.lock().waiters.extract_if(..=(Lsn::NONE, u64::MAX), |_, _| true).collect();
+        woken.into_iter().for_each(|(_, waiter)| waiter.wake());
+    }
+
+    /// The number of the last fence check that has begun.
+    pub fn last_check(&self) -> u64 {
+        self.check_begun.load(Ordering::SeqCst)
+    }
+
+    /// The checks up to this number need no more confirmation, and later ones do.
+    pub fn confirm(&self, check: u64) {
+        self.confirmed.store(check, Ordering::SeqCst);
+        self.wake_after_check();
+    }
+
+    /// The number of the last confirmed check, if a commit waits for a later one that has begun.
+    pub fn wants_confirmation_after(&self) -> Option<u64> {
+        let confirmed = self.confirmed.load(Ordering::SeqCst);
+        (self.confirmation_wanted.load(Ordering::SeqCst).min(self.last_check()) > confirmed).then_some(confirmed)
     }
 
     /// The status of a commit.
@@ -186,7 +225,12 @@ impl CommitTickets {
 
     /// A commit is waited for.
     pub fn any(&self) -> bool {
-        !self.state.lock().waiters.is_empty()
+        self.waiting() > 0
+    }
+
+    /// The number of threads and tasks that wait.
+    pub fn waiting(&self) -> usize {
+        self.state.lock().waiters.len()
     }
 }
 
@@ -308,7 +352,7 @@ mod tests {
         let count = std::sync::Arc::new(Count(AtomicUsize::new(0)));
         let waker = || Waiter::Task(Waker::from(count.clone()));
         tickets.check_begins();
-        let empty = Awaited { end: Lsn(100), check: tickets.next_check() };
+        let empty = Awaited { end: Lsn(100), check: tickets.next_check(), is_confirmed: true };
         assert_eq!(tickets.wants_check_after(), None, "nobody waits");
         assert!(tickets.register(empty, waker()).is_some());
         tickets.check_is_clear();
@@ -318,7 +362,7 @@ mod tests {
         tickets.check_is_clear();
         assert_eq!((tickets.status(empty), tickets.wants_check_after()), (CommitStatus::Durable, None));
         assert_eq!((count.0.load(Ordering::SeqCst), tickets.any()), (2, false));
-        let late = Awaited { end: Lsn(100), check: tickets.next_check() };
+        let late = Awaited { end: Lsn(100), check: tickets.next_check(), is_confirmed: true };
         tickets.end(EndReason::Fenced(4));
         assert_eq!(tickets.status(late), CommitStatus::Ended(EndReason::Fenced(4)));
         assert_eq!(tickets.status(empty), CommitStatus::Durable);

@@ -83,6 +83,11 @@ pub fn is_stopped(pid: u32) -> bool {
     stat_of(pid).starts_with(['T', 't'])
 }
 
+/// A clock that never goes back, and goes on while the machine is suspended.
+pub(crate) fn boot_time() -> std::time::Duration {
+    rustix::time::clock_gettime(rustix::time::ClockId::Boottime).try_into().unwrap_or_default()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

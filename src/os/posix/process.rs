@@ -34,3 +34,7 @@ pub fn is_exiting(_pid: u32) -> bool {
 pub fn is_stopped(_pid: u32) -> bool {
     false
 }
+
+pub(crate) fn boot_time() -> std::time::Duration {
+    rustix::time::clock_gettime(rustix::time::ClockId::Monotonic).try_into().unwrap_or_default()
+}

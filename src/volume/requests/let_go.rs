@@ -11,12 +11,13 @@ use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::slot::lock_holder::LockText;
 use crate::engine::slot::locks;
 use crate::engine::slot::placement::{Azs, each_az};
+use crate::engine::writer::lifecycle::locking::OpenMode;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{CloseError, OpenError};
 use crate::health::Holder;
 use crate::os::process::is_stopped;
-use crate::volume::Volume;
 use crate::volume::forks::repair;
+use crate::volume::{Volume, shipping};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -100,7 +101,7 @@ pub(crate) fn open_after_asking(at: &Placement, options: &Options) -> Result<Ope
     Volume::settle_reset(at, options)?;
     let begun = Instant::now();
     loop {
-        match OpenVolume::open(at, options, false) {
+        match shipping::open(at, options, OpenMode::default()) {
             Err(OpenError::Locked { .. })
                 if begun.elapsed() < LET_GO_MAX && ask_to_let_go(at, options, true) == LetGo::Free => {}
             result => return result,
@@ -143,7 +144,9 @@ impl Volume {
     /// Like [`Volume::open`], but it asks no process to close the volume.
     pub(crate) fn open_unless_held(at: &Placement, options: &Options) -> Result<Volume, OpenError> {
         Volume::settle_reset(at, options)?;
-        Volume::opened_by(crate::health::event::Action::Opened, options, || OpenVolume::open(at, options, false))
+        Volume::opened_by(crate::health::event::Action::Opened, options, || {
+            shipping::open(at, options, OpenMode::default())
+        })
     }
 
     /// Tells this writer from those of other epochs and volumes.

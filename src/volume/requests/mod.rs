@@ -13,6 +13,8 @@ use crate::engine::control::reply::{ColdProgress, NewSnapshot, Reply, UpkeepProg
 use crate::engine::control::request::{Request, StateName};
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::seal::keyring::Keyring;
+#[cfg(feature = "backup")]
+use crate::engine::shipping::commit_mode;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::refusal::Refusal;
 use crate::error::{ErrorKind, WriteError};
@@ -59,6 +61,20 @@ fn perform(volume: Volume, request: Request) -> Result<String, Refusal> {
         Request::SetUpstream { url } => volume.set_upstream(crate::bucket::Bucket::url(&url)?)?.encode(),
         #[cfg(not(feature = "backup"))]
         Request::SetUpstream { .. } => return Err(Request::unknown("upstream")),
+        #[cfg(feature = "backup")]
+        Request::SetCommitMode { bucket, lease, keep } => {
+            let set = commit_mode::set_by_name(&volume.handle, &bucket, lease, keep);
+            set.map_err(|e| Refusal::new(e.kind(), e))?.encode()
+        }
+        #[cfg(feature = "backup")]
+        Request::ForceAsynchronous => {
+            commit_mode::force_off(&volume.handle).map_err(|e| Refusal::new(e.kind(), e))?.encode()
+        }
+        #[cfg(not(feature = "backup"))]
+        Request::SetCommitMode { .. } | Request::ForceAsynchronous => {
+            return Err(Refusal::new(ErrorKind::Invalid, "it was built without the feature `backup`"));
+        }
+        Request::Confirm => volume.confirm().wait_for(TURN)?.encode(),
         Request::SetCold { cold } => volume.set_cold(cold)?.encode(),
         Request::WaitCold { most, to } => wait_cold(&volume, most.min(TURN), to)?.encode(),
         Request::Scrub => {
@@ -124,7 +140,9 @@ fn take_note(volume: &Volume, note: Option<BackupNote>) -> Result<Lsn, Refusal> 
     if w.backup.has_shipper() && note.as_ref().is_none_or(|note| is_other(note) && !note.is_fenced) {
         return Err(Refusal::new(ErrorKind::Invalid, "it ships the log itself; open it without `Options::backup`"));
     }
-    w.backup.set(note);
+    if w.backup.mode().lease().is_none() || note.as_ref().is_some_and(|note| note.is_fenced) {
+        w.backup.set(note);
+    }
     Ok(w.tickets.vdl())
 }
 

@@ -308,7 +308,7 @@ impl RunningWriter {
         Ok(is_done)
     }
 
-    fn ask<R: Reply>(&self, request: Request) -> Result<R, AskError> {
+    pub(crate) fn ask<R: Reply>(&self, request: Request) -> Result<R, AskError> {
         self.ask_within(&request, ANSWER_MAX)
     }
 

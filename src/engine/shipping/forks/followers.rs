@@ -121,7 +121,9 @@ impl Parent {
 
 /// Takes over the backups of a standby and its forks. All that can fail without a claim comes first.
 pub fn claim_family(root: &mut Following, promotion: Promotion) -> Outcome<()> {
-    if log::newest_line(&root.log.calls)?.is_some_and(|line| !line.forks.is_empty()) {
+    let is_known = promotion.vacancy.is_some_and(|vacancy| vacancy.line == root.log.line.term);
+    let line = if is_known { Some(root.log.line.clone()) } else { log::newest_line(&root.log.calls)? };
+    if line.is_some_and(|line| !line.forks.is_empty()) {
         root.prepare_claim(promotion)?;
         Parent::root(root).complete(&|fork| fork.prepare_claim(Promotion::OF_FORK))?;
     }

@@ -16,7 +16,7 @@ use crate::engine::slot::side::backup_files;
 use crate::error::{OpenError, RemoteError};
 
 /// Gives a fork up. Its running writer ends.
-fn fence(azs: &Azs, bucket: &Bucket) -> Outcome<()> {
+pub fn fence(azs: &Azs, bucket: &Bucket) -> Outcome<()> {
     if azs.backup.fence.is_none() {
         let last = azs.backup.note.as_deref().cloned().unwrap_or_default();
         let fence = BackupNote { bucket: bucket.name().into(), is_fenced: true, is_paused: false, ..last };

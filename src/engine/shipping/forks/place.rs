@@ -79,10 +79,13 @@ impl FamilyPlace {
         let found = self.ask(|az| {
             let files = files_in(az).filter(|(name, _)| matches!(name, FileName::Epoch(_)));
             let all = files.filter_map(|(_, path)| Superblock::newest(&left_over::read_superblock(&path).ok()?).ok());
-            all.max_by_key(|own| (own.number, own.version))
+            all.max_by_key(|own| (own.number, own.commit.changes, own.version))
         });
         let votes = |id: Uuid| found.iter().filter(|other| other.geometry.log == id).count();
-        found.iter().max_by_key(|own| (votes(own.geometry.log), own.geometry.log, own.number, own.version)).cloned()
+        found
+            .iter()
+            .max_by_key(|own| (votes(own.geometry.log), own.geometry.log, own.number, own.commit.changes, own.version))
+            .cloned()
     }
 
     pub fn is_fork(&self) -> bool {

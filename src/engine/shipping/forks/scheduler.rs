@@ -144,7 +144,7 @@ impl Family {
 
     /// The settings of the root's backup.
     pub(super) fn backup(&self) -> Backup {
-        Backup { keep: self.state.lock().keep, ..self.backup.clone() }
+        Backup { keep: self.state.lock().keep, promoted: None, ..self.backup.clone() }
     }
 
     /// Whether a volume's line has still to say that one of its forks is stored.

@@ -2,13 +2,39 @@
 //! objects as well, and they would lie behind a hole.
 
 use super::{SECOND, Shipper};
+use crate::engine::remote::Remote;
 use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::remote::objects::PieceName;
+use crate::engine::remote::owner::Owner;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::error::RemoteError;
 
+/// Calls `upload`, and returns whether another thread has meanwhile found the piece before it, or the line.
+pub(super) fn is_there_during(
+    owner: &Owner,
+    before: Option<PieceName>,
+    upload: impl FnOnce() -> Remote<()>,
+) -> Remote<bool> {
+    let check = || before.map_or_else(|| owner.check_line(), |name| owner.check_object(&name.to_string())).is_ok();
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().name("quorate-call".into()).spawn_scoped(scope, check);
+        upload()?;
+        Ok(thread.map_or_else(|_| check(), |thread| thread.join().unwrap_or(false)))
+    })
+}
+
 impl Shipper<'_> {
+    fn is_in_directory(&self) -> bool {
+        let url = self.backup.bucket.own_url();
+        url.starts_with("file://") || url.starts_with("ssh://")
+    }
+
+    /// A synchronous commit is not to wait for one more request to a cloud store.
+    pub(super) fn checks_beside_upload(&self) -> bool {
+        self.plan.lease.is_some() && !self.is_in_directory()
+    }
+
     /// Fails unless the bucket has this piece of the term, or without one the term's line.
     pub(super) fn check_piece(&self, piece: Option<PieceName>) -> Outcome<()> {
         let Some(owner) = &self.owner else { return Ok(()) };
@@ -33,10 +59,8 @@ impl Shipper<'_> {
     /// Keeps a piece out of the wrong place. A cloud store is not asked between pieces that follow each other closely,
     /// because they count only after another check.
     pub(super) fn check_before_upload(&self) -> Outcome<()> {
-        let url = self.backup.bucket.own_url();
-        let is_directory = url.starts_with("file://") || url.starts_with("ssh://");
         let has_paused = self.unmarked.is_none_or(|since| since.elapsed() >= SECOND);
-        if is_directory || has_paused { self.check_piece(self.sent_piece) } else { Ok(()) }
+        if self.is_in_directory() || has_paused { self.check_piece(self.sent_piece) } else { Ok(()) }
     }
 
     /// Fails unless a reader finds all that was shipped. An idle backup has not checked its log for a long time.

@@ -24,8 +24,8 @@ impl PromotionWatch {
 impl Shipper<'_> {
     /// Checks the fence if no upload has done so within `rpo`. Returns the time until the next check.
     pub(super) fn watch_promotions(&mut self) -> Outcome<Duration> {
-        // Forks are fenced with their root.
-        if self.note.term == 0 || self.origin.reader().geometry().is_fork {
+        // Forks are fenced with their root, and each renewal of a lease checks the fence.
+        if self.note.term == 0 || self.lease().is_some() || self.origin.reader().geometry().is_fork {
             return Ok(NEVER);
         }
         if self.promotions.checked.elapsed() >= self.backup.rpo {

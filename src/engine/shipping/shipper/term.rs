@@ -7,13 +7,14 @@ use crate::base::lsn::Lsn;
 use crate::engine::format::superblock::Geometry;
 use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::remote::objects::{CLAIMS, Claim, KEEP, LINES, Line, PieceName, Purpose, STANDS_IN};
-use crate::engine::remote::owner::{self, Claimed};
+use crate::engine::remote::owner::{self, Claimed, Owner};
 use crate::engine::remote::piece::{PieceHeader, Position};
 use crate::engine::remote::prune;
 use crate::engine::shipping::cutter::Cutter;
 use crate::engine::shipping::origin::Order;
 use crate::engine::shipping::{Outcome, judge, wall_seconds};
 use crate::engine::snapshots::unshipped::next_stretch;
+use crate::engine::writer::monitor::commit_mode::CommitMode;
 use crate::error::RemoteError;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -59,6 +60,7 @@ pub fn first_line(geometry: Geometry) -> Line {
         branches,
         keep,
         forks,
+        lease: None,
     }
 }
 
@@ -90,12 +92,23 @@ impl Shipper<'_> {
             log.header_below(self.note.position)?;
         }
         let position = self.stand_on(log.as_ref(), last.as_deref())?;
-        // An adoption and another time to keep are stored at once, also without new log.
-        let is_changed = |log: &RemoteLog| self.keep(&log.line) != log.line.keep.unwrap_or(KEEP);
+        // An adoption, another time to keep and another mode are stored at once, also without new log.
+        let is_changed = |RemoteLog { line, .. }: &RemoteLog| {
+            self.keep(line) != line.keep.unwrap_or(KEEP) || self.next_lease(line) != line.lease
+        };
         let must_take = log.as_ref().is_some_and(|log| !is_own || log.end() != position.end || is_changed(log));
         if let Some(log) = &log {
             self.forks.listed.clone_from(&log.line.forks);
             self.forks.keep = self.keep(&log.line);
+        }
+        // The term of a promotion goes on, unless its line has branches, which only a shipper can date.
+        let promoted = self.backup.promoted.take().filter(|_| !must_take && !is_outbid);
+        let line =
+            log.as_ref().map(|log| &log.line).filter(|line| Some(line.term) == promoted && line.branches.is_empty());
+        if let Some(line) = line.filter(|line| line.first().from == position.end) {
+            self.term.own_up_to = Some(line.term);
+            self.owner = Some(Owner { calls: self.calls.clone(), line: line.clone() });
+            self.acknowledge(self.synchronous().map(|_| 0));
         }
         self.note.term = log.filter(|_| is_own).map_or(self.note.term, |log| log.line.term);
         self.note.trouble = self.chore_trouble();
@@ -295,10 +308,15 @@ impl Shipper<'_> {
         self.term.own_up_to = Some(last_term + 1);
         let purpose = if self.backup.is_brief { Purpose::ShipOnce } else { Purpose::Ship };
         let claimed = Claimed::after(&calls, last_term, reader.volume(), reader.history().last().epoch, purpose)?;
+        // Commits wait for this term, and the store was tested when the mode was switched on.
+        if self.lease().is_none() {
+            claimed.test_store()?;
+        }
         let (log, last) = self.footing()?;
         self.stand_on(log.as_ref(), last.as_deref())?;
         let (mut line, mut needed) = (claimed.line(log.as_ref(), last.as_deref(), first_line(reader.geometry())), None);
         log.iter().try_for_each(|log| self.date_branches(&mut line, log))?;
+        line.lease = self.next_lease(&line);
         let is_due = self.is_time_to_prune(&line);
         line.keep = self.backup.keep.map(|keep| keep.as_secs()).or(line.keep);
         if let Some(log) = log.as_ref().filter(|_| is_due) {
@@ -316,8 +334,10 @@ impl Shipper<'_> {
         if self.backup.anew {
             owner::replace_lost_claims(&calls, last_term)?;
         }
-        let owner = self.owner.insert(claimed.own(line.clone(), log.as_ref())?);
-        if log.is_some() {
+        let check = self.synchronous().map(CommitMode::begin_check);
+        self.owner = Some(claimed.own(line.clone(), log.as_ref())?);
+        self.acknowledge(check);
+        if let Some(owner) = self.owner.as_ref().filter(|_| log.is_some()) {
             let refusal = owner.remove_old_lines().err();
             self.deleted(refusal);
         }
@@ -344,7 +364,9 @@ impl Shipper<'_> {
             let claim = if is_rivals(written) || is_pending { owner::read_claim(&self.calls, highest)? } else { None };
             // A writer that was overtaken may still have claimed the backup.
             let (volume, epoch) = (self.origin.reader().volume(), self.origin.reader().history().last().epoch);
-            let is_stale = |claim: &Claim| claim.volume == volume && claim.epoch < epoch && !claim.promotes();
+            // Nor does one that needs a term give way to another backup of its volume.
+            let first_rival = epoch + u64::from(self.must_own().is_some());
+            let is_stale = |claim: &Claim| claim.volume == volume && claim.epoch < first_rival && !claim.promotes();
             let claim = claim.filter(|claim| !is_stale(claim));
             // A backup that goes on must outlast one that is run once beside it.
             let is_passing =
@@ -371,7 +393,9 @@ impl Shipper<'_> {
             };
             let known = self.term.awaited.filter(|(term, _)| *term == highest);
             let (_, since) = *self.term.awaited.insert(known.unwrap_or((highest, Instant::now())));
-            let most = if claim.promotes() {
+            let most = if let Some(lease) = self.lease() {
+                lease.min(self.origin.options().stall_max / 2)
+            } else if claim.promotes() {
                 self.backup.promotion_wait(self.origin.options().stall_max)
             } else if is_passing(&claim) {
                 PASSING_MAX.min(self.backup.rpo / 2)

@@ -3,12 +3,15 @@
 use super::Following;
 use crate::base::backoff::Backoff;
 use crate::base::lsn::Lsn;
+use crate::engine::format::superblock::CommitSetting;
+use crate::engine::remote::lease::{RENEWALS, Renewal, Renewing};
 use crate::engine::remote::log::{self, RemoteLog};
-use crate::engine::remote::objects::{CLAIMS, Purpose, end_of_term};
+use crate::engine::remote::objects::{CLAIMS, Line, Purpose, end_of_term};
 use crate::engine::remote::owner::{self, Claimed};
 use crate::engine::remote::piece::PieceHeader;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::shipper::first_line;
+use crate::engine::shipping::vacancy::Vacancy;
 use crate::engine::shipping::{Outcome, judge};
 use crate::engine::slot::access::VolumeAccess;
 use crate::error::RemoteError;
@@ -28,11 +31,22 @@ pub struct Promotion {
     pub watched: u64,
     /// After this time without a line, the claim of another standby counts as dead.
     pub claim_wait: Duration,
+    /// Set if no person has asked for it.
+    pub vacancy: Option<Vacancy>,
+}
+
+/// The result of a claim.
+pub struct OwnedTerm {
+    pub line: Line,
+    /// The newest state in the bucket.
+    pub shipped: Lsn,
+    _renewing: Option<Renewing>,
 }
 
 impl Promotion {
     /// The promotion of its root has decided who gets a fork.
-    pub const OF_FORK: Promotion = Promotion { end: None, watched: u64::MAX, claim_wait: Duration::ZERO };
+    pub const OF_FORK: Promotion =
+        Promotion { end: None, watched: u64::MAX, claim_wait: Duration::ZERO, vacancy: None };
 
     /// Whether the writer that it is meant to replace has been replaced already.
     fn is_overtaken(&self, log: &RemoteLog) -> bool {
@@ -64,29 +78,61 @@ impl<F: VolumeAccess> Following<F> {
     /// Takes the backup over: from then on nothing more of the last owner counts.
     pub fn claim(&mut self, promotion: Promotion) -> Outcome<()> {
         (1..CLAIMS_MAX).fold(self.claim_once(promotion), |claimed, _| match claimed {
-            Err(BackupError::Remote(RemoteError::Outbid { .. })) => self.claim_once(promotion),
+            Err(BackupError::Remote(RemoteError::Outbid { .. })) if promotion.vacancy.is_none() => {
+                self.claim_once(promotion)
+            }
             claimed => claimed,
         })
     }
 
     fn claim_once(&mut self, promotion: Promotion) -> Outcome<()> {
-        self.prepare_claim(promotion)?;
+        // A standby that has watched the lease run out has had the time to catch up.
+        if promotion.vacancy.is_none() || !self.is_level() {
+            self.prepare_claim(promotion)?;
+        }
         let calls = self.log.calls.clone();
         let geometry = self.mirror.shown.geometry;
-        let highest = self.wait_for_rival(promotion)?;
+        let highest = promotion.vacancy.map_or_else(|| self.wait_for_rival(promotion), |vacancy| Ok(vacancy.claim))?;
         let claimed = Claimed::after(&calls, highest, geometry.volume, self.mirror.shown.number, Purpose::Promote)?;
         self.log = RemoteLog::open(&calls)?;
-        // A rival that counted as dead may have written its line just before the claim.
-        self.check_is_first(promotion, highest + 1)?;
+        match promotion.vacancy {
+            Some(vacancy) => self.check_is_vacant(vacancy)?,
+            // A rival that counted as dead may have written its line just before the claim.
+            None => self.check_is_first(promotion, highest + 1)?,
+        }
+        let lease = self.log.line.lease;
+        if lease.is_none() {
+            claimed.test_store()?;
+        }
+        let address = self.mirror.options.address.clone();
+        let renewing = Renewing::start(&calls, Renewal { volume: geometry.volume, term: highest + 1, lease, address });
         self.mirror.check_slots()?;
         self.catch_up(highest + 1)?;
         while self.mirror.fill(self.mirror.shown.redo, &self.log)? {}
+        // The first writer has the mode of the line, whatever a slot that is away has kept from an earlier one.
+        self.mirror.shown.commit = CommitSetting { lease, changes: u32::MAX };
         self.mirror.publish()?;
         let own = (&self.mirror.shown.history, self.mirror.end);
         let has = |piece: &PieceHeader| piece.name.term <= self.mirror.term() && judge::holds(own, piece);
         let last = owner::last_common(&self.log, has)?;
         let line = claimed.line(Some(&self.log), last.as_deref(), first_line(geometry));
-        Ok(claimed.own(line, Some(&self.log)).map(drop)?)
+        if promotion.vacancy.is_some() && last != self.log.head {
+            let why = "this standby could not fetch all of it, so it does not take over".into();
+            return Err(RemoteError::Late { bucket: calls.name(), shipped: self.log.end(), why }.into());
+        }
+        let line = claimed.own(line, Some(&self.log))?.line;
+        let shipped = last.map_or(Lsn::NONE, |last| last.position.whole);
+        self.owned = Some(OwnedTerm { line, shipped, _renewing: renewing });
+        Ok(())
+    }
+
+    /// Fails if the primary has renewed its lease or changed its mode just before the claim. It takes the term back then.
+    fn check_is_vacant(&self, vacancy: Vacancy) -> Outcome<()> {
+        let calls = &self.log.calls;
+        if self.log.line.term == vacancy.line && log::highest(calls, RENEWALS)? == vacancy.renewal {
+            return Ok(());
+        }
+        Err(RemoteError::Outbid { bucket: calls.name(), term: self.log.line.term, by: "the primary".into() }.into())
     }
 
     /// Waits while another standby has claimed a term, and not written its line. Returns the highest term.

@@ -98,6 +98,12 @@ impl BackupFiles {
     }
 }
 
+/// The note as it is now.
+pub(crate) fn read_note(azs: &[PathBuf; 3]) -> Option<Arc<BackupNote>> {
+    let dirs = SideDirs::of_azs(azs.each_ref().map(Some));
+    with_short_timeout(|| NoteFile { is_fence: false, mode: 0 }.read(&dirs)).filter(|note| !is_end(note))
+}
+
 /// Writes a note, or a fence.
 pub(crate) fn write(azs: &Azs, note: &BackupNote) -> Result<(), OpenError> {
     note.to_file().map_err(OpenError::Undecodable)?;

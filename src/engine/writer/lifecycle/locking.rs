@@ -4,13 +4,15 @@ use crate::base::lsn::SlotSet;
 use crate::config::options::Options;
 use crate::engine::disk::short_timeout;
 use crate::engine::follower::Follower;
+use crate::engine::format::superblock::Superblock;
 use crate::engine::page::fork_base::ForkBase;
 use crate::engine::recovery::open::LockStep;
 use crate::engine::slot::earlier_writes;
 use crate::engine::slot::locks::{self, Locks};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::workers::Workers;
-use crate::error::{OpenError, SlotFaults};
+use crate::engine::writer::lifecycle::open::OpenVolume;
+use crate::error::{OpenError, RemoteError, SlotFaults};
 use crate::health::Holder;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -36,6 +38,24 @@ pub(crate) struct OpenMode<'a> {
     pub first_keys: Option<&'a crate::config::keys::Keys>,
     /// No claim is made after this time.
     pub claim_by: Option<SystemTime>,
+    /// Without these steps a synchronous volume is refused.
+    pub synchronous: Option<SynchronousOpen>,
+}
+
+/// The steps that the open of a synchronous volume leaves to the backup.
+#[derive(Clone, Copy)]
+pub(crate) struct SynchronousOpen {
+    /// Before the claim of an epoch, with the newest superblock.
+    pub check: fn(&Azs, &Superblock, &Options) -> Result<(), OpenError>,
+    /// Before anything waits for a commit.
+    pub start: fn(&OpenVolume) -> Result<(), OpenError>,
+}
+
+impl OpenMode<'_> {
+    pub(super) fn synchronous_steps(&self) -> Result<SynchronousOpen, RemoteError> {
+        let why = "and this program was built without the feature `backup`";
+        self.synchronous.ok_or_else(|| RemoteError::Synchronous { bucket: "its bucket".into(), why: why.into() })
+    }
 }
 
 pub(super) struct Locking<'a> {
@@ -50,7 +70,7 @@ pub(super) struct Locking<'a> {
 impl Locking<'_> {
     pub fn step(&mut self, step: LockStep) -> Result<(), OpenError> {
         match (step, &self.taken) {
-            (LockStep::Claim { epoch, slots }, _) => self.take(epoch, slots),
+            (LockStep::Claim { epoch, slots, synchronous }, _) => self.take(epoch, slots, synchronous.as_deref()),
             (LockStep::Decide { previous, whole }, Some((epoch, locks))) => {
                 if short_timeout::is_on()
                     && self.mode.heir.is_none_or(|(heir, _)| heir.history().last().epoch != previous)
@@ -72,7 +92,7 @@ impl Locking<'_> {
         self.reached = self.reached.only(SlotSet::ALL.minus(silent));
     }
 
-    fn take(&mut self, epoch: u64, slots: SlotSet) -> Result<(), OpenError> {
+    fn take(&mut self, epoch: u64, slots: SlotSet, synchronous: Option<&Superblock>) -> Result<(), OpenError> {
         let OpenMode { overrules, heir, claim_by, .. } = self.mode;
         // A lock in an AZ of another volume does not concern this one.
         self.reached = self.reached.only(slots);
@@ -84,6 +104,9 @@ impl Locking<'_> {
                 (Some(Holder { pid, epoch, .. }), _) => return Err(OpenError::Locked { pid, epoch }),
                 (None, silent) => self.leave_out(silent),
             }
+        }
+        if let Some(newest) = synchronous {
+            (self.mode.synchronous_steps()?.check)(&self.reached, newest, self.options)?;
         }
         let (taken, silent) = Locks::take(&self.reached, epoch, self.options.door, &self.options.address)?;
         self.leave_out(silent);

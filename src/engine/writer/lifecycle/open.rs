@@ -27,6 +27,7 @@ use crate::engine::writer::lifecycle::locking::{BY_FORCE, Locking, OpenMode, ref
 use crate::engine::writer::members::server::{MemberServer, ServerPeers};
 use crate::engine::writer::monitor::conditions::Surroundings;
 use crate::engine::writer::past::retention_change::RetentionChange;
+use crate::engine::writer::tickets::EndReason;
 use crate::error::{ColdError, ErrorKind, NO_BACKUP_OF_FORK, OpenError, ReplaceError, WriteError};
 use crate::health::condition::Condition;
 use crate::health::relatives::RelativesSurvey;
@@ -147,6 +148,11 @@ impl OpenVolume {
         fork_backup::inherit_note(&mut azs, &opened.geometry);
         let handle = OpenVolume::assemble(opened, azs, workers, locks, options, heir.is_some(), base)?;
         let w = &*handle.writer;
+        if w.backup.mode().lease().is_some() {
+            let started = mode.synchronous_steps().map_err(OpenError::from).and_then(|steps| (steps.start)(&handle));
+            // A clean mark would make readers show log that the bucket lacks.
+            started.inspect_err(|e| w.tickets.end(EndReason::Stalled(e.to_string())))?;
+        }
         if w.key_store().list().is_some_and(|list| list.newest_from() == Lsn::MAX) && !w.key_store().is_locked() {
             let ended = w.checkpointer.wait(w.history_deadline(), || Ok((!w.keys.step()).then_some(())));
             ended.map_err(|e| refusal(format!("an interrupted change of keys could not be finished: {e}")))?;

@@ -76,6 +76,9 @@ fn behind_gate(
     replication.lock().hurry();
     replication.poll();
     wait(core, deadline, || (core.tickets.is_over() || replication.lock().quorum().vcl() >= tail).then_some(()))?;
+    // On a synchronous volume they are still to be shipped.
+    let durable = replication.lock().quorum().vdl();
+    wait(core, deadline, || (core.tickets.is_over() || core.tickets.vdl() >= durable).then_some(()))?;
     core.check_open()?;
     drop(wait(core, core.clock.now() + STRAGGLERS, || (!replication.lock().is_busy()).then_some(())));
     // The other half is for a claim that is under way.

@@ -9,6 +9,7 @@ use crate::engine::format::backup_note::BackupNote;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::snapshots::unshipped;
 use crate::engine::writer::checkpoint::Checkpointer;
+use crate::engine::writer::monitor::commit_mode::CommitMode;
 use crate::engine::writer::replication::Replication;
 use crate::engine::writer::shared::WriterCore;
 use crate::engine::writer::tickets::EndReason;
@@ -24,8 +25,10 @@ use std::time::Duration;
 
 /// The most marks. With one more, every two become one.
 const MARKS_MAX: usize = 1024;
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(crate) struct BackupWatch {
+    mode: CommitMode,
     core: Arc<WriterCore>,
     replication: Arc<Replication>,
     checkpointer: Arc<Checkpointer>,
@@ -51,6 +54,8 @@ struct WatchState {
     unheld: Option<Lsn>,
     /// Set if the shipper runs in this process: its result, once it has ended.
     shipper: Option<Option<Result<(), RemoteError>>>,
+    /// The number of that shipper. Earlier ones are to end.
+    shipper_number: u64,
 }
 
 /// The times at which the log that is not shipped became durable.
@@ -94,7 +99,8 @@ fn unbroken_from(history: &[EpochEntry], kept: &[EpochEntry], position: Lsn, tai
 impl BackupWatch {
     pub fn new(core: Arc<WriterCore>, replication: Arc<Replication>, checkpointer: Arc<Checkpointer>) -> BackupWatch {
         let (state, gate, wanted, is_closing) = Default::default();
-        BackupWatch { core, replication, checkpointer, state, gate, bell: Progress::new(), wanted, is_closing }
+        let mode = CommitMode::new(core.clone(), replication.clone());
+        BackupWatch { mode, core, replication, checkpointer, state, gate, bell: Progress::new(), wanted, is_closing }
     }
 
     /// Holds log by the note that the open has found. A writer without a control socket gets no later one.
@@ -142,7 +148,7 @@ impl BackupWatch {
         self.core.background.wake_now();
     }
 
-    /// Notes new commits, and whether the backup is late. Returns the time until it would be.
+    /// Notes new commits, and whether the backup is late. Returns the time until it would be, or until the lease ends.
     pub fn turn(&self, now: Duration) -> Option<Duration> {
         let mut state = self.state.lock();
         let WatchState { note: Some(note), lag, is_late, .. } = &mut *state else {
@@ -162,7 +168,11 @@ impl BackupWatch {
         });
         drop(state);
         event.into_iter().for_each(|event| self.replication.report(event));
-        left.filter(|left| !left.is_zero())
+        left.into_iter().chain(self.mode.lease_left()).filter(|left| !left.is_zero()).min()
+    }
+
+    pub fn mode(&self) -> &CommitMode {
+        &self.mode
     }
 
     pub fn holds_commits(&self) -> bool {
@@ -264,12 +274,71 @@ impl BackupWatch {
         &self.bell
     }
 
-    pub fn shipper_begins(&self) {
-        self.state.lock().shipper = Some(None);
+    /// Returns the shipper's number.
+    pub fn shipper_begins(&self) -> u64 {
+        let mut state = self.state.lock();
+        state.shipper = Some(None);
+        state.shipper_number += 1;
+        state.shipper_number
+    }
+
+    /// Ends a shipper that has run only for synchronous commit. Another process may go on with the backup.
+    pub fn dismiss_shipper(&self) {
+        if self.core.options.backup.is_some() {
+            return;
+        }
+        let mut state = self.state.lock();
+        state.shipper = None;
+        state.shipper_number += 1;
+        // Nothing would end a pause any more.
+        state.note.iter_mut().filter(|note| !note.is_fenced).for_each(|note| note.is_paused = false);
+        drop(state);
+        self.turn(self.core.clock.now());
+        self.bell.moved();
+        self.core.progress.moved();
+    }
+
+    /// Waits while the shipper makes progress.
+    pub fn wait_for_shipper(&self, is_done: impl Fn() -> bool) -> Result<(), RemoteError> {
+        let goal = self.mode.durable();
+        let position = || self.note().map(|note| note.position.min(goal));
+        let mut last = (position(), self.core.clock.now());
+        // The claim of a standby that has died holds a writer up for one lease.
+        let most = self.core.options.stall_max.saturating_add(self.mode.lease().unwrap_or_default());
+        loop {
+            let turn = self.core.progress.turn();
+            if let Some(fence) = self.note().filter(|note| note.is_fenced) {
+                return Err(fence.fenced());
+            } else if let Some(Some(Err(e))) = self.shipper_result() {
+                return Err(e);
+            } else if let Some(ended) = self.core.tickets.ended() {
+                return Err(self.late(&ended.to_string()));
+            } else if is_done() {
+                return Ok(());
+            } else if position() > last.0 {
+                last = (position(), self.core.clock.now());
+            } else if self.core.clock.now() - last.1 >= most {
+                return Err(self.late("it does not answer in time; check the network, or choose a longer lease"));
+            }
+            self.core.progress.wait(turn, POLL_INTERVAL);
+        }
+    }
+
+    pub fn is_shipper(&self, number: u64) -> bool {
+        self.state.lock().shipper_number == number
+    }
+
+    /// None if no shipper has begun here, and `Some(None)` while it runs.
+    pub fn shipper_result(&self) -> Option<Option<Result<(), RemoteError>>> {
+        self.state.lock().shipper.clone()
     }
 
     pub fn shipper_ended(&self, result: Result<(), RemoteError>) {
-        self.state.lock().shipper = Some(Some(result));
+        self.state.lock().shipper = Some(Some(result.clone()));
+        if let (Err(e), Some(_)) = (result, self.mode.lease()) {
+            self.core.tickets.end(EndReason::Stalled(format!("commits cannot reach the bucket: {e}")));
+            self.replication.notify();
+        }
         self.bell.moved();
     }
 

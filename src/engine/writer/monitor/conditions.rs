@@ -257,6 +257,8 @@ impl ConditionWatch {
             has_gaps: engine.quorum().live().iter().any(|slot| !engine.quorum().gaps(slot).is_empty()),
             repair: engine.repair_health(),
             is_held: true,
+            is_synchronous: engine.lease().is_some(),
+            bucket_wait: engine.bucket_wait(),
             upstream: engine.upstream(),
             ..Facts::default()
         };
@@ -273,6 +275,7 @@ impl ConditionWatch {
         facts.backup = self.backup.health(&kept);
         facts.is_fenced = self.backup.note().is_some_and(|note| note.is_fenced);
         facts.is_switching = self.backup.note().is_some_and(|note| note.is_switching());
+        facts.is_bucket_away = self.backup.mode().has_lost_lease();
         facts.is_held_for_backup = self.backup.holds_commits();
         facts.upstream.iter_mut().for_each(|upstream| upstream.trouble = self.replication.fetch_trouble());
         (facts, (vcl < tail).then_some(vcl))

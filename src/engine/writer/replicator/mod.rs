@@ -5,6 +5,7 @@
 //! simulator calls under the replicator's lock. Each part owns its state in a file of its own; the driver here says in
 //! which order they act.
 
+mod acknowledge;
 mod coding;
 mod completions;
 mod drill;
@@ -27,7 +28,6 @@ mod zeroing;
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::base::printable::readable;
-use crate::base::spans;
 use crate::base::sync::Arc;
 use crate::config::options::Options;
 use crate::engine::checkpoint::freed::FreedRanges;
@@ -68,6 +68,8 @@ pub struct Replicator {
     coding: coding::Coding,
     punching: Punching,
     stall: StallWatch,
+    /// Set while commits wait for the bucket.
+    bucket: Option<acknowledge::BucketWait>,
     /// The board, from the first member on, and the end of the log on it.
     board: Option<(Arc<Board>, Lsn)>,
     /// The slots of a drill, and its end.
@@ -111,6 +113,7 @@ impl Replicator {
             coding: coding::Coding::new(superblocks[0].redo),
             punching: Punching::new(freed.clone()),
             stall: StallWatch::new(options.stall_max),
+            bucket: superblocks[0].commit.lease.map(|_| acknowledge::BucketWait::begin(&tickets, options.stall_max)),
             board: None,
             ends_at_a_loss: false,
             drill: None,
@@ -192,6 +195,7 @@ impl Replicator {
                 seeded_bug!(RejoinUnfenced: self.rejoin_unfenced(slot));
             }
         }
+        self.watch_bucket(now);
         self.poll(now);
         self.stall.has_unappended = self.stall.has_unappended && self.lacks_slots();
         let quorum = &self.replicas.quorum;
@@ -221,13 +225,14 @@ impl Replicator {
         let gathered = Some(self.gathering.until()).filter(|until| *until > replicas.now);
         let put_off = self.stagger.as_ref().and_then(|stagger| stagger.due(&replicas.quorum));
         let drill = self.drill.map(|(_, until)| until);
-        let others = [self.stall.due(), self.fence.due(replicas), gathered, put_off, drill];
+        let others = [self.stall.due(), self.bucket_due(), self.fence.due(replicas), gathered, put_off, drill];
         retries.chain(others.into_iter().flatten()).chain(repair.into_iter().flatten()).min()
     }
 
     /// From now on the durable log is copied to the board.
     pub fn post_to(&mut self, board: Arc<Board>) {
         board.set_vdl(self.replicas.tickets.vdl());
+        board.set_synchronous(self.bucket.is_some());
         self.board = Some((board, self.replicas.quorum.vcl()));
     }
 
@@ -314,20 +319,7 @@ impl Replicator {
             replicas.tickets.check_is_clear();
         }
         if vdl_moved {
-            let vdl = replicas.quorum.vdl();
-            // Members can see a commit before anybody is told of it.
-            if let Some((board, posted)) = &mut self.board {
-                let vcl = replicas.quorum.vcl();
-                // SAFETY: VCL covers only groups that this replicator has taken.
-                #[allow(unsafe_code)]
-                unsafe {
-                    replicas.log.post(std::mem::replace(posted, vcl), vcl, board);
-                }
-                board.set_vdl(vdl);
-            }
-            replicas.log.set_vdl(vdl);
-            spans::decided(vdl);
-            replicas.tickets.advance(vdl);
+            self.acknowledge();
         }
     }
 

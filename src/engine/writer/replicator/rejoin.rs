@@ -170,6 +170,7 @@ impl ReplicaSet {
         let mut superblock = self.superblock(slot, scrub);
         superblock.join = rejoin::join_now(self.quorum.vdl(), self.epoch);
         self[slot].cold_sent = superblock.cold;
+        self[slot].commit_sent = superblock.commit;
         let stale = self[slot].may_be_stale;
         let kept = self.kept.clone();
         self.give(slot, Job::Rejoin { read, superblock: Box::new(superblock), stale, kept });

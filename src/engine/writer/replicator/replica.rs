@@ -7,7 +7,7 @@ use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use crate::base::sync::Arc;
 use crate::engine::checkpoint::freed::{self, FreedRanges};
 use crate::engine::format::file_name::FileName;
-use crate::engine::format::superblock::{ColdSetting, Geometry, ScrubMark, Superblock};
+use crate::engine::format::superblock::{ColdSetting, CommitSetting, Geometry, ScrubMark, Superblock};
 use crate::engine::log::buffer::LogBuffer;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::cursors::QuorumState;
@@ -30,6 +30,7 @@ pub struct Replica {
     pub superblock: Superblock,
     /// The setting in the last superblock that its worker was given.
     pub cold_sent: ColdSetting,
+    pub commit_sent: CommitSetting,
     /// Kinds of jobs that the slot's worker has not finished.
     jobs: [bool; JobKind::COUNT],
     /// The last error of its disk since the slot rejoined.
@@ -67,6 +68,7 @@ impl Replica {
     pub fn new(superblock: Superblock) -> Replica {
         Replica {
             cold_sent: superblock.cold,
+            commit_sent: superblock.commit,
             superblock,
             jobs: [false; JobKind::COUNT],
             fault: None,

@@ -201,6 +201,7 @@ impl ReplicaSet {
     pub fn write_superblock(&mut self, slot: Slot, scrub: ScrubMark, whole: bool) {
         let superblock = Box::new(self.superblock(slot, scrub));
         self[slot].cold_sent = superblock.cold;
+        self[slot].commit_sent = superblock.commit;
         self.give(slot, Job::WriteSuperblock { superblock, whole });
     }
 }

@@ -86,6 +86,7 @@ impl OpenVolume {
             limits: self.real.as_ref().map_or_else(Vec::new, |real| real.workers.limits().now()),
             ended: writer.tickets.ended().map(|e| e.to_string()),
             backup: None,
+            synchronous: engine.lease(),
             upstream: engine.upstream(),
         };
         let kept = engine.kept().to_vec();

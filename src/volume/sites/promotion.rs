@@ -4,17 +4,19 @@ use crate::base::states::HistoryBreak;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::reader::open_without_parent;
+use crate::engine::shipping::commit_mode;
 use crate::engine::shipping::forks::place::FamilyPlace;
 use crate::engine::slot::fork_places;
 use crate::engine::slot::side::{backup_files, left_out_files};
 use crate::engine::writer::lifecycle::locking::OpenMode;
-use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::OpenError;
 use crate::health::event::Action;
-use crate::volume::Volume;
+use crate::volume::{Volume, shipping};
 
 pub fn open(at: &Placement, options: &Options, bucket: &str, kind: HistoryBreak) -> Result<Volume, OpenError> {
-    let opened = OpenVolume::open_as(at, options, OpenMode { is_clone: true, ..OpenMode::default() })?;
+    let has_term = options.backup.as_ref().is_some_and(|backup| backup.promoted.is_some());
+    let synchronous = Some(if has_term { commit_mode::PROMOTED } else { commit_mode::FORCED });
+    let opened = shipping::open(at, options, OpenMode { is_clone: true, synchronous, ..OpenMode::default() })?;
     opened.writer.record(Action::Promoted, bucket, None);
     let volume = Volume::from(opened);
     volume.record_break(kind);

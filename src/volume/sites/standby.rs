@@ -1,6 +1,6 @@
 //! The public handle of a volume that follows a bucket, and its thread.
 
-use crate::backup::promotion;
+use super::promotion;
 use crate::base::backoff::Backoff;
 use crate::base::lsn::Lsn;
 use crate::base::states::HistoryBreak;
@@ -12,12 +12,16 @@ use crate::config::placement::Placement;
 use crate::engine::control;
 use crate::engine::control::request::Request;
 use crate::engine::disk::control_socket::{self, ControlServer};
+use crate::engine::format::backup_note::BackupNote;
+use crate::engine::member::Membership;
 use crate::engine::remote::calls::Calls;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::followers::{ForkFollowers, claim_family};
 use crate::engine::shipping::forks::place::FamilyPlace;
 use crate::engine::shipping::standby::{Following, Promotion};
+use crate::engine::shipping::vacancy::Vacancy;
+use crate::engine::slot::side::backup_files;
 use crate::error::ErrorKind;
 use crate::error::refusal::Refusal;
 use crate::error::{NO_BACKUP_OF_FORK, OpenError};
@@ -28,7 +32,7 @@ use crate::health::status::ProcessStatus;
 use crate::health::{Upstream, panics};
 use crate::volume::Volume;
 use parking_lot::{Condvar, Mutex};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -41,7 +45,7 @@ pub struct Standby {
     at: Placement,
     bucket: Bucket,
     options: Options,
-    signal: Arc<Signal>,
+    pub(super) signal: Arc<Signal>,
     thread: Option<JoinHandle<Option<Following>>>,
 }
 
@@ -70,8 +74,12 @@ pub struct StandbyHealth {
     pub conditions: Vec<Condition>,
 }
 
+/// The members in this process, which are told of each state at once.
+pub(super) type LocalMembers = Arc<Mutex<Vec<Weak<Membership>>>>;
+
 #[derive(Debug, Default)]
-struct Signal {
+pub(super) struct Signal {
+    members: LocalMembers,
     state: Mutex<SignalState>,
     changed: Condvar,
 }
@@ -118,6 +126,16 @@ impl SignalState {
 }
 
 impl Signal {
+    pub fn health(&self) -> StandbyHealth {
+        self.state.lock().health()
+    }
+
+    fn tell_members(&self, following: &Following) {
+        let Some(last) = &following.last else { return };
+        let members: Vec<_> = self.members.lock().iter().filter_map(Weak::upgrade).collect();
+        members.iter().for_each(|member| member.reach_applied(following.mirror.shown.number, last.position.state));
+    }
+
     /// Enters how the standby stands, and delivers the changes of its conditions.
     fn publish(&self, options: &Options, change: impl FnOnce(&mut SignalState)) {
         let mut events = Vec::new();
@@ -156,19 +174,7 @@ impl Volume {
     /// replaced, [`OpenError::ForksAtRisk`] if it might lose named forks, and the errors of a bucket and of
     /// [`Volume::create`].
     pub fn follow(at: impl Into<Placement>, bucket: Bucket, options: &Options) -> Result<Standby, BackupError> {
-        let (at, signal) = (at.into(), Arc::<Signal>::default());
-        Volume::end_lingering(&at, options);
-        let following = Following::start(&at, &Calls(bucket.clone()), options)?;
-        signal.change(|state| enter(state, &following, &ForkFollowers::default(), None, None));
-        let (own, own_options) = (signal.clone(), options.clone());
-        let thread = panics::spawn("quorate-standby", None, move || {
-            panics::caught(|| run(following, &own, &own_options)).unwrap_or_else(|why| {
-                own.publish(&own_options, |state| (state.health.stopped, state.health.trouble) = (true, Some(why)));
-                None
-            })
-        });
-        let thread = thread.map_err(|source| OpenError::Io { path: "a thread".into(), source })?;
-        Ok(Standby { at, bucket, options: options.clone(), signal, thread: Some(thread) })
+        Standby::start(at.into(), bucket, options, LocalMembers::default())
     }
 
     /// Makes a standby a writer without its bucket, because that is gone as well. Nothing fences the old writer, and
@@ -195,9 +201,25 @@ impl Volume {
 }
 
 impl Standby {
+    pub(super) fn start(at: Placement, bucket: Bucket, options: &Options, members: LocalMembers) -> Outcome<Standby> {
+        let signal = Arc::new(Signal { members, ..Signal::default() });
+        Volume::end_lingering(&at, options);
+        let following = Following::start(&at, &Calls(bucket.clone()), options)?;
+        signal.change(|state| enter(state, &following, &ForkFollowers::default(), None, None));
+        let (own, own_options) = (signal.clone(), options.clone());
+        let thread = panics::spawn("quorate-standby", None, move || {
+            panics::caught(|| run(following, &own, &own_options)).unwrap_or_else(|why| {
+                own.publish(&own_options, |state| (state.health.stopped, state.health.trouble) = (true, Some(why)));
+                None
+            })
+        });
+        let thread = thread.map_err(|source| OpenError::Io { path: "a thread".into(), source })?;
+        Ok(Standby { at, bucket, options: options.clone(), signal, thread: Some(thread) })
+    }
+
     /// How it stands.
     pub fn health(&self) -> StandbyHealth {
-        self.signal.state.lock().health()
+        self.signal.health()
     }
 
     /// Has it ask the bucket now, because you know of a commit.
@@ -216,7 +238,7 @@ impl Standby {
     }
 
     /// Makes the standby the volume's writer. It has every commit that counted as shipped, and the old writer is fenced
-    /// within its [`rpo`](Backup::rpo). `end` is the state that [`switch_over`](super::switch_over) has returned, if
+    /// within its [`rpo`](Backup::rpo). `end` is the state that [`switch_over`](crate::backup::switch_over) has returned, if
     /// there was a switch. Its named forks are promoted with it.
     ///
     /// The volume goes on with the backup, by [`Options::backup`]. Without that it has the default settings.
@@ -230,7 +252,16 @@ impl Standby {
 
     /// The same for `quorate promote`. `seen` is what the standby had followed when the command began.
     #[doc(hidden)]
-    pub fn promote_as_of(mut self, seen: Option<Upstream>, end: Option<Lsn>) -> Result<Volume, BackupError> {
+    pub fn promote_as_of(self, seen: Option<Upstream>, end: Option<Lsn>) -> Result<Volume, BackupError> {
+        self.take_over(seen, end, None)
+    }
+
+    pub(super) fn take_over(
+        mut self,
+        seen: Option<Upstream>,
+        end: Option<Lsn>,
+        vacancy: Option<Vacancy>,
+    ) -> Outcome<Volume> {
         let calls = Calls(self.bucket.clone());
         let mut following = self.end().map_or_else(|| Following::start(&self.at, &calls, &self.options), Ok)?;
         let options = Options { upstream: Some(self.bucket.clone()), caretaker: false, ..self.options.clone() };
@@ -238,15 +269,31 @@ impl Standby {
         let is_plain = Volume::open_read_only(self.at.clone(), &options)?.inner.key_store().list().is_none();
         let backup = options.backup.clone().unwrap_or_else(|| Backup::to(self.bucket.clone()).plain(is_plain));
         let watched = seen.map_or(following.log.line.term, |seen| seen.term);
-        let decided = Promotion { end, watched, claim_wait: backup.promotion_wait(options.stall_max) };
-        let options = options.backup(backup);
+        let decided = Promotion { end, watched, claim_wait: backup.promotion_wait(options.stall_max), vacancy };
+        let options = options.backup(backup.clone());
         Volume::check_backup(&options, !is_plain)?;
         claim_family(&mut following, decided)?;
-        let kind = if end.is_some() { HistoryBreak::Switch } else { HistoryBreak::Promotion };
-        promotion::open_forks(&FamilyPlace::root(&following.mirror.azs), &options, kind)?;
+        // It keeps the other standbys waiting until the writer renews the lease.
+        let owned = following.owned.take();
+        let synchronous = owned.as_ref().filter(|owned| owned.line.lease.is_some());
+        if let Some(owned) = synchronous {
+            // Any later writer finds the bucket by it.
+            let note =
+                BackupNote { term: owned.line.term, acknowledged: owned.shipped, ..BackupNote::of(&backup, None) };
+            let note = BackupNote { position: owned.line.first().from, shipped: owned.shipped, ..note };
+            backup_files::write(&following.mirror.azs, &note)?;
+        }
+        let options = options.backup(Backup { promoted: owned.as_ref().map(|owned| owned.line.term), ..backup });
+        let loses_nothing = end.is_some() || vacancy.is_some() || synchronous.is_some();
+        let kind = if loses_nothing { HistoryBreak::Switch } else { HistoryBreak::Promotion };
+        // Commits of forks do not wait for the bucket.
+        let of_forks = if end.is_some() { HistoryBreak::Switch } else { HistoryBreak::Promotion };
+        promotion::open_forks(&FamilyPlace::root(&following.mirror.azs), &options, of_forks)?;
         drop(following);
         let volume = promotion::open(&self.at, &options, self.bucket.name(), kind)?;
-        volume.prove_ownership()?;
+        if synchronous.is_none() {
+            volume.prove_ownership()?;
+        }
         Ok(volume)
     }
 }
@@ -337,6 +384,7 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
         if following.mirror.end > before {
             backoff.reset();
         }
+        signal.tell_members(&following);
         trouble = stepped.as_ref().err().map(BackupError::to_string);
         poll_at = if stepped.is_err() { Instant::now() + options.poll.1.max(Duration::from_secs(1)) } else { poll_at };
         signal.publish(options, |state| enter(state, &following, &forks, level, trouble.clone()));

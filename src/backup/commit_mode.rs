@@ -1,0 +1,82 @@
+//! Switches synchronous commit on and off, beside a running writer or without one.
+
+use crate::backup::switch::ship_most;
+use crate::config::backup::Backup;
+use crate::config::options::Options;
+use crate::config::placement::Placement;
+use crate::engine::control::request::Request;
+use crate::engine::shipping::error::BackupError;
+use crate::engine::shipping::{Outcome, commit_mode};
+use crate::engine::writer::lifecycle::locking::OpenMode;
+use crate::error::{AskError, CloseError, OpenError};
+use crate::volume::{Volume, shipping};
+use std::time::{Duration, Instant};
+
+/// The pause while a writer comes or goes.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Makes a volume [`synchronous`](Backup::synchronous) or [`asynchronous`](Backup::asynchronous), as `backup` says. A
+/// synchronous one also takes its [`keep`](Backup::keep). A running writer goes on with its commits, and from then on needs
+/// the bucket's credentials. If the bucket lacks much, this first ships that.
+///
+/// # Errors
+/// Those of [`ship`](super::ship) and [`Volume::open`]. [`Health::synchronous`](crate::Health::synchronous) tells which mode
+/// the volume has afterwards.
+pub fn set_commit_mode(at: impl Into<Placement>, backup: &Backup, options: &Options) -> Result<(), BackupError> {
+    let at = at.into();
+    let before = lease_of(&at, options)?;
+    let lease = backup.mode.unwrap_or(before);
+    match (before, lease) {
+        (None, None) => return Ok(()),
+        (None, Some(_)) => drop(ship_most(&at, &Backup { is_brief: true, ..backup.clone() }, options)?),
+        _ => (),
+    }
+    let request = Request::SetCommitMode { bucket: backup.bucket.name().into(), lease, keep: backup.keep };
+    in_writer(&at, &options.clone().backup(backup.clone()), &request, OpenMode::default())
+}
+
+/// Switches synchronous commit off while the bucket is away.
+///
+/// **Stop all standby sites first**, and start them only after the backup has run again. Until then the bucket says that it
+/// has every commit, and a standby would take over without the later ones.
+///
+/// # Errors
+/// Those of [`Volume::open`], or the running writer does not answer.
+pub fn force_asynchronous(at: impl Into<Placement>, options: &Options) -> Result<(), BackupError> {
+    let at = at.into();
+    if lease_of(&at, options)?.is_none() {
+        return Ok(());
+    }
+    let mode = OpenMode { synchronous: Some(commit_mode::FORCED), ..OpenMode::default() };
+    in_writer(&at, &options.clone().backup(None), &Request::ForceAsynchronous, mode)
+}
+
+fn lease_of(at: &Placement, options: &Options) -> Outcome<Option<Duration>> {
+    let health = Volume::open_read_only(at.clone(), options)?.inner.health();
+    if health.upstream.is_some_and(|upstream| upstream.follows) {
+        return Err(OpenError::Options("a standby has the commit mode of its primary: change it there".into()).into());
+    }
+    Ok(health.synchronous)
+}
+
+/// Asks the running writer. Without one, an open in this mode does the same.
+fn in_writer(at: &Placement, options: &Options, request: &Request, mode: OpenMode<'_>) -> Outcome<()> {
+    let begun = Instant::now();
+    loop {
+        let is_late = begun.elapsed() >= options.stall_max.saturating_mul(2);
+        match Volume::open_read_only(at.clone(), options)?
+            .running_writer()
+            .map(|writer| writer.ask::<()>(request.clone()))
+        {
+            Some(Err(AskError::Opening { .. })) if !is_late => (),
+            Some(answer) => return Ok(answer?),
+            None => match shipping::open(at, options, mode).map(|opened| Volume::from(opened).close()) {
+                Err(OpenError::Locked { .. } | OpenError::Outbid { .. }) if !is_late => (),
+                // The mode is stored, also if an heir has taken over since.
+                Ok(Ok(()) | Err(CloseError::NotClean(_))) => return Ok(()),
+                closed => return Ok(closed??),
+            },
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}

@@ -1,0 +1,140 @@
+//! The lease of a synchronous volume. Its primary adds small objects with consecutive numbers, and standbys watch them. They
+//! are no log, so they need no space on the slots, and a restore never reads them.
+
+use crate::config::backup::lease_of;
+use crate::engine::remote::calls::{Calls, PAGE};
+use crate::engine::remote::objects::{self, OBJECT_MAX, framed, numbered, put_numbers, take_numbers, unframed};
+use crate::engine::remote::{Remote, log, owner};
+use crate::health::panics;
+use std::time::Duration;
+use uuid::Uuid;
+
+pub const RENEWALS: &str = "lease/";
+/// The objects of [`test_races`].
+const RACES: &str = "race/";
+/// So many renewals stay, and the older ones are deleted each time that as many have been added.
+const KEPT: u64 = 32;
+/// A renewal tries so many numbers, because a process that has been replaced may still add one.
+const TRIES: usize = 4;
+
+/// A sign of life of the owner of a term.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Renewal {
+    pub volume: Uuid,
+    pub term: u64,
+    /// None after a switch: the volume has given the bucket up, and all its commits are there.
+    pub lease: Option<Duration>,
+    /// The writer's `Options::address`.
+    pub address: String,
+}
+
+impl Renewal {
+    const MAGIC: &[u8; 8] = b"QUORLEAS";
+
+    pub fn encode(&self, token: Uuid) -> Vec<u8> {
+        let mut out = [token, self.volume].map(Uuid::into_bytes).concat();
+        put_numbers(&mut out, &[self.term, self.lease.map_or(0, |lease| lease.as_millis() as u64)]);
+        out.extend_from_slice(self.address.as_bytes());
+        framed(Renewal::MAGIC, &out)
+    }
+
+    pub fn decode(bytes: &[u8]) -> Option<Renewal> {
+        let mut rest = unframed(Renewal::MAGIC, bytes).ok()?.get(16..)?;
+        let volume = objects::uuid(&mut rest)?;
+        let [term, millis] = take_numbers(&mut rest)?;
+        let lease = (millis > 0).then(|| lease_of(millis.into()));
+        Some(Renewal { volume, term, lease, address: str::from_utf8(rest).ok()?.replace(char::is_control, "") })
+    }
+
+    /// The outer option tells whether the object exists. A damaged one is still a sign of life.
+    pub fn read(calls: &Calls, number: u64) -> Remote<Option<Option<Renewal>>> {
+        Ok(calls.read(&numbered(RENEWALS, number), 0..OBJECT_MAX)?.map(|bytes| Renewal::decode(&bytes)))
+    }
+
+    /// False if another process has taken the number.
+    pub fn create(&self, calls: &Calls, number: u64) -> Remote<bool> {
+        calls.create(&numbered(RENEWALS, number), &self.encode(owner::token(calls)?))
+    }
+}
+
+/// Adds renewals behind the newest one.
+pub struct Renewer {
+    pub calls: Calls,
+    /// The term and the number of the last one, unless a call has failed since.
+    last: Option<(u64, u64)>,
+}
+
+impl Renewer {
+    pub fn new(calls: Calls) -> Renewer {
+        Renewer { calls, last: None }
+    }
+
+    pub fn renew(&mut self, renewal: &Renewal) -> Remote<()> {
+        for _ in 0..TRIES {
+            let known = self.last.take().filter(|(term, _)| *term == renewal.term);
+            let number = known.map_or_else(|| log::highest(&self.calls, RENEWALS), |(_, number)| Ok(number))? + 1;
+            if renewal.create(&self.calls, number)? {
+                self.last = Some((renewal.term, number));
+                self.delete_below(number);
+                return Ok(());
+            }
+        }
+        Err(self.calls.unfit("it does not list the newest renewal of the lease"))
+    }
+
+    fn delete_below(&self, number: u64) {
+        if number.is_multiple_of(KEPT) && number > KEPT {
+            let calls = self.calls.clone();
+            let delete = move || {
+                let old =
+                    calls.list(RENEWALS, &numbered(RENEWALS, number - KEPT), PAGE)?.into_iter().map(|(name, _)| name);
+                calls.remove(&Vec::from_iter(old.filter(|name| objects::number_of(RENEWALS, name).is_some())))
+            };
+            // The next time finds what is left. The shipper reports a store that lets nothing be deleted.
+            drop(panics::spawn("quorate-prune", None, delete));
+        }
+    }
+}
+
+/// Keeps the standbys waiting until it is dropped, while a process is about to write the volume or to hand it over.
+pub struct Renewing(#[allow(dead_code, reason = "its drop ends the thread")] crossbeam_channel::Sender<()>);
+
+impl Renewing {
+    /// The first renewal comes after a third of the lease. If they fail a standby takes over, and this process is fenced.
+    pub fn start(calls: &Calls, renewal: Renewal) -> Option<Renewing> {
+        let pause = renewal.lease? / 3;
+        let mut renewer = Renewer::new(calls.clone());
+        let (handle, dropped) = crossbeam_channel::bounded(0);
+        let run = move || {
+            while dropped.recv_timeout(pause).is_err_and(|e| e.is_timeout()) {
+                drop(renewer.renew(&renewal));
+            }
+        };
+        panics::spawn("quorate-lease", None, run).ok().map(|_| Renewing(handle))
+    }
+}
+
+/// Fails if several creations of one name succeed when they run at the same time, as they have in clusters of some stores.
+pub fn test_races(calls: &Calls) -> Remote<()> {
+    const ROUNDS: usize = 3;
+    const RACERS: u8 = 4;
+    for _ in 0..ROUNDS {
+        let name = format!("{RACES}{}", owner::token(calls)?.simple());
+        let start = |racer: u8| {
+            let calls = calls.clone();
+            let name = name.clone();
+            panics::spawn("quorate-race", None, move || calls.create(&name, &[racer]))
+        };
+        let mut winners = 0;
+        for thread in Vec::from_iter((0..RACERS).map(start)) {
+            let result = thread.ok().and_then(|thread| thread.join().ok());
+            winners += u8::from(result.ok_or_else(|| calls.unfit("this process has no threads to test it"))??);
+        }
+        // Credentials need not allow this.
+        drop(calls.remove(&[name]));
+        if winners != 1 {
+            return Err(calls.unfit("it lets several requests create one object at the same time"));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,190 @@
+//! Opens a synchronous volume, and switches the mode. The slots say "synchronous" before the bucket does, and until after it.
+//! So a standby never takes over by itself from a writer that acknowledges local commits.
+
+use crate::base::lsn::Lsn;
+use crate::base::time::{micros_of, wall_now};
+use crate::bucket::Bucket;
+use crate::config::backup::{Backup, lease_of};
+use crate::config::options::Options;
+use crate::engine::format::backup_note::BackupNote;
+use crate::engine::format::superblock::{ENTRIES_MAX, Superblock};
+use crate::engine::remote::calls::Calls;
+use crate::engine::remote::objects::{CLAIMS, Line, MARK, numbered};
+use crate::engine::remote::{Remote, lease, log};
+use crate::engine::shipping::forks::former_writer;
+use crate::engine::shipping::forks::place::FamilyPlace;
+use crate::engine::shipping::own_writer;
+use crate::engine::slot::placement::Azs;
+use crate::engine::slot::side::backup_files;
+use crate::engine::writer::lifecycle::locking::{SynchronousOpen, refusal};
+use crate::engine::writer::lifecycle::open::OpenVolume;
+use crate::error::{NO_BACKUP_OF_FORK, OpenError, RemoteError};
+use std::time::Duration;
+use uuid::Uuid;
+
+pub const USUAL: SynchronousOpen = SynchronousOpen { check: check_bucket, start: start_shipping };
+/// The promotion has just written the line.
+pub const PROMOTED: SynchronousOpen = SynchronousOpen { check: |_, _, _| Ok(()), start: start_shipping };
+pub const FORCED: SynchronousOpen = SynchronousOpen { check: |_, _, _| Ok(()), start: force_off };
+
+/// The longest wait for the space of an epoch's first record.
+const SPACE_MAX: Duration = Duration::from_secs(1);
+
+fn refuse(bucket: &str, why: impl Into<String>) -> RemoteError {
+    RemoteError::Synchronous { bucket: bucket.into(), why: why.into() }
+}
+
+/// The backup that the options give, or else the one that the volume has.
+fn backup_of(options: &Options, note: Option<&BackupNote>) -> Remote<Backup> {
+    const UNKNOWN: &str = "which this process cannot find without `Options::backup`";
+    if let Some(backup) = &options.backup {
+        return Ok(backup.clone());
+    }
+    let note = note.ok_or_else(|| refuse("its bucket", UNKNOWN))?;
+    let bucket = Bucket::url(&note.bucket).map_err(|e| refuse(&note.bucket, format!("{UNKNOWN} ({e})")))?;
+    // Plain pages have been allowed there, or the volume has none.
+    Ok(Backup::to(bucket).rpo(note.rpo).hold(note.hold).late(note.late).plain(true))
+}
+
+/// Fences a volume and its forks if the line is that of a standby which has replaced it.
+pub fn fence_if_replaced(
+    azs: &Azs,
+    volume: Uuid,
+    calls: &Calls,
+    line: &Line,
+    options: &Options,
+) -> Result<(), OpenError> {
+    let is_replaced = |note: &&BackupNote| {
+        note.bucket == calls.name() && line.geometry.volume != volume && (1..line.promoted).contains(&note.term)
+    };
+    let Some(note) = azs.backup.note.as_deref().filter(is_replaced) else { return Ok(()) };
+    let fenced = former_writer::fence(azs, &calls.0);
+    let fenced = fenced.and(former_writer::fence_all(&FamilyPlace::root(azs), &calls.0, options));
+    fenced.map_err(|e| refusal(format!("a standby has replaced the volume, which cannot be marked so: {e}")))?;
+    Err(RemoteError::Fenced { bucket: calls.name(), shipped: note.shipped }.into())
+}
+
+/// Fails before an epoch is claimed, so that a process can try for as long as the bucket is away.
+fn check_bucket(azs: &Azs, newest: &Superblock, options: &Options) -> Result<(), OpenError> {
+    let note = azs.backup.note.as_deref();
+    let backup = backup_of(options, note)?;
+    let calls = Calls(newest.commit.lease.map_or(backup.bucket.clone(), |lease| backup.bucket.hedged(lease)));
+    let shipped = note.map_or(Lsn::NONE, |note| note.shipped);
+    let line = log::newest_line(&calls);
+    if let Some(note) = note.filter(|note| note.bucket != calls.name())
+        && line.clone()?.is_none_or(|line| line.lease.is_none() || line.geometry.volume != newest.geometry.volume)
+    {
+        // The standbys of the first bucket would take over beside this writer.
+        return Err(refuse(&note.bucket, format!("and {} is another backup", calls.name())).into());
+    }
+    let check = || {
+        let line = line?.ok_or(RemoteError::Vanished { bucket: calls.name(), shipped })?;
+        fence_if_replaced(azs, newest.geometry.volume, &calls, &line, options)?;
+        if newest.history.entries().len() > ENTRIES_MAX / 2 {
+            // Only a checkpoint shortens the list, and that needs the bucket.
+            return Err(refuse(&calls.name(), "which has taken nothing of the last 256 writers").into());
+        }
+        // The claim exists, so this changes nothing. It fails where the store takes no writes.
+        Ok(calls.create(&numbered(CLAIMS, line.term), MARK).map(drop)?)
+    };
+    check().inspect_err(|e| note_failure(azs, e))
+}
+
+/// Lets other processes see why the volume has no writer.
+fn note_failure(azs: &Azs, error: &OpenError) {
+    if let Some(note) =
+        backup_files::read_note(&azs.paths).filter(|_| !matches!(error, OpenError::Backup(RemoteError::Fenced { .. })))
+    {
+        let told_us = micros_of(wall_now()).max(note.told_us + 1);
+        let note = BackupNote { is_away: true, trouble: Some(error.to_string()), told_us, ..(*note).clone() };
+        // The caller gets the first error.
+        drop(backup_files::write(azs, &note));
+    }
+}
+
+/// Takes a term and ships the recovered log, before anything is shown.
+fn start_shipping(volume: &OpenVolume) -> Result<(), OpenError> {
+    let w = &volume.writer;
+    own_writer::start(volume, backup_of(&w.options, volume.azs().and_then(|azs| azs.backup.note.as_deref()))?);
+    wait_for_plan(volume).inspect_err(|e| volume.azs().into_iter().for_each(|azs| note_failure(azs, e)))
+}
+
+fn wait_for_plan(volume: &OpenVolume) -> Result<(), OpenError> {
+    let w = &volume.writer;
+    let mode = w.backup.mode();
+    w.backup.wait_for_shipper(|| mode.is_fulfilled())?;
+    if mode.plan().lease.is_none() {
+        return Ok(());
+    }
+    // With a record the epoch is in the bucket's history, so members that show it can follow the next primary. A volume
+    // that is full, or open without its key, goes on without one.
+    let append = || w.checkpointer.wait(w.clock.now() + SPACE_MAX, || Ok(w.appender.append_padding(0))).ok();
+    let end = if w.key_store().is_locked() { None } else { append() };
+    Ok(w.backup
+        .wait_for_shipper(|| Some(w.tickets.vdl()) >= end && mode.lease_left().is_some_and(|left| !left.is_zero()))?)
+}
+
+/// Gives a running writer the mode of `backup`. After an error commits wait for the bucket if they may have to.
+pub fn set(volume: &OpenVolume, backup: &Backup) -> Result<(), OpenError> {
+    let w = &volume.writer;
+    let mode = w.backup.mode();
+    let before = mode.lease();
+    let wanted = backup.mode.unwrap_or(before);
+    if before.or(wanted).is_none() {
+        return Ok(());
+    } else if w.geometry.is_fork {
+        return Err(OpenError::Options(NO_BACKUP_OF_FORK.into()));
+    } else if let Some(own) = w.backup.note().filter(|own| w.backup.has_shipper() && own.bucket != backup.bucket.name())
+    {
+        return Err(OpenError::Options(format!("the writer ships its log to {}: name that bucket", own.bucket)));
+    }
+    if before.is_none() {
+        catch_up(volume, backup).inspect_err(|_| w.backup.dismiss_shipper())?;
+    }
+    if wanted.is_some() {
+        w.backup.mode().store(wanted)?;
+    }
+    mode.set_plan(wanted, backup.keep);
+    wait_for_plan(volume).inspect_err(|_| mode.set_plan(mode.lease(), None))?;
+    if wanted.is_none() { force_off(volume) } else { Ok(()) }
+}
+
+/// The same for a request of another process, which has shipped most of the log.
+pub fn set_by_name(
+    volume: &OpenVolume,
+    bucket: &str,
+    lease: Option<Duration>,
+    keep: Option<Duration>,
+) -> Result<(), OpenError> {
+    let w = &volume.writer;
+    let backup = backup_of(&w.options, w.backup.note().as_ref())?;
+    if backup.bucket.name() != bucket {
+        return Err(OpenError::Options(format!("the volume's backup is {}: name that bucket", backup.bucket.name())));
+    }
+    set(volume, &Backup { mode: Some(lease.map(|lease| lease_of(lease.as_millis()))), keep, ..backup })
+}
+
+/// Tests the store, and ships most of the log while commits go on.
+fn catch_up(volume: &OpenVolume, backup: &Backup) -> Result<(), OpenError> {
+    let w = &volume.writer;
+    lease::test_races(&Calls(backup.bucket.clone()))?;
+    let end = w.tickets.vdl();
+    let is_shipped = || w.backup.wait_shipped(end, Duration::ZERO).is_ok();
+    // With this plan the shipper takes a term, and keeps it against other backups of the volume.
+    w.backup.mode().set_plan(None, backup.keep);
+    if !w.backup.has_shipper() {
+        own_writer::start(volume, backup.clone());
+    }
+    Ok(w.backup.wait_for_shipper(|| is_shipped() && w.backup.mode().is_fulfilled())?)
+}
+
+/// Lets commits go on without the bucket, whatever its line says.
+pub fn force_off(volume: &OpenVolume) -> Result<(), OpenError> {
+    let w = &volume.writer;
+    if w.backup.mode().lease().is_some() {
+        w.backup.mode().set_plan(None, None);
+        w.backup.mode().store(None)?;
+        w.backup.dismiss_shipper();
+    }
+    Ok(())
+}

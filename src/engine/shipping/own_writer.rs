@@ -1,0 +1,240 @@
+//! The backup of a writer in this process, and its threads: the shipper, and for a synchronous volume one that renews the
+//! lease and one that writes the note.
+
+use crate::base::lsn::Lsn;
+use crate::base::time::NEVER;
+use crate::bucket::Bucket;
+use crate::config::backup::Backup;
+use crate::config::options::Options;
+use crate::engine::format::backup_note::BackupNote;
+use crate::engine::page::log_reader::LogReader;
+use crate::engine::page::views::ReadPoint;
+use crate::engine::remote::calls::Calls;
+use crate::engine::remote::lease::Renewer;
+use crate::engine::shipping::Outcome;
+use crate::engine::shipping::error::BackupError;
+use crate::engine::shipping::forks::scheduler::ship_family;
+use crate::engine::shipping::lease_holder::LeaseHolder;
+use crate::engine::shipping::origin::{Order, Origin, POLL_INTERVAL};
+use crate::engine::slot::placement::Azs;
+use crate::engine::slot::side::{backup_files, condition_files};
+use crate::engine::writer::Writer;
+use crate::engine::writer::lifecycle::open::OpenVolume;
+use crate::engine::writer::monitor::commit_mode::CommitMode;
+use crate::error::OpenError;
+use crate::health::condition::ConditionKind;
+use crate::health::event::Event;
+use crate::health::panics;
+use crossbeam_channel::{Receiver, Sender};
+use parking_lot::Mutex;
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
+use std::time::Duration;
+use uuid::Uuid;
+
+/// The least time between two writes of the note while commits wait for the shipper.
+const NOTE_PAUSE: Duration = Duration::from_millis(50);
+
+/// Starts the shipper. It reports its result to the writer.
+pub fn start(volume: &OpenVolume, backup: Backup) {
+    let w = &volume.writer;
+    let azs = volume.azs().cloned().unwrap_or_else(Azs::none);
+    let note = BackupNote::of(&backup, w.backup.note().as_ref().or(azs.backup.note.as_deref()));
+    w.backup.set(Some(note.clone()));
+    let number = w.backup.shipper_begins();
+    let files = Arc::new(NoteFiles { writer: w.clone(), azs, number, written: Mutex::default() });
+    let bucket = backup.bucket.clone();
+    let origin =
+        OwnWriter { writer: w.clone(), files, bucket, threads: RefCell::default(), plan_seen: Cell::default() };
+    let run = move || {
+        let w = &origin.writer;
+        // This backup goes on for one that has died. Where that cannot be written, the shipper fails at its note.
+        drop(condition_files::set(origin.azs(), ConditionKind::BackupStopped, None));
+        let result = panics::caught(|| ship_family(&origin, &backup, note, Default::default()));
+        if !w.backup.is_shipper(number) {
+            return;
+        }
+        w.backup.shipper_ended(match result {
+            Ok(Ok(_)) if !w.tickets.is_over() => Ok(()),
+            Ok(Err(BackupError::Remote(e))) => Err(e),
+            Ok(Err(e @ BackupError::Fork { .. })) => Err(w.backup.late(&e.to_string())),
+            _ => Err(match w.tickets.ended() {
+                Some(why) => w.backup.late(&format!("this writer ships no more, because it has ended: {why}")),
+                None => w.backup.late("the backup has ended"),
+            }),
+        });
+    };
+    if let Err(e) = panics::spawn("quorate-backup", None, run) {
+        w.backup.shipper_ended(Err(w.backup.late(&format!("its thread does not start: {e}"))));
+        w.replication.report(Event::BackupFailed);
+    }
+}
+
+struct NoteFiles {
+    writer: Arc<Writer>,
+    azs: Azs,
+    /// The shipper's number.
+    number: u64,
+    /// The time in the last note. It is locked during a write.
+    written: Mutex<u64>,
+}
+
+impl NoteFiles {
+    fn are_own(&self) -> bool {
+        !self.writer.tickets.is_over() && self.writer.backup.is_shipper(self.number)
+    }
+
+    fn write(&self, note: &BackupNote) -> Result<(), OpenError> {
+        let mut written = self.written.lock();
+        // After a fail-over the files are the heir's. A temporary volume has none.
+        if *written < note.told_us && self.are_own() && self.azs.present().iter().any(Option::is_some) {
+            *written = note.told_us;
+            backup_files::write(&self.azs, note)?;
+        }
+        Ok(())
+    }
+
+    /// Writes the newest note after each wake-up, so that no commit waits for these files.
+    fn keep_up(&self, woken: &Receiver<()>) {
+        for note in woken.iter().filter_map(|()| self.writer.backup.note()) {
+            // Readers then go by the records. The shipper reports the error with its next term.
+            drop(self.write(&note));
+            std::thread::sleep(NOTE_PAUSE);
+        }
+    }
+}
+
+/// Dropping this ends them.
+struct SynchronousThreads {
+    lease: Duration,
+    note: Sender<()>,
+    renewal: Sender<()>,
+}
+
+struct OwnWriter {
+    writer: Arc<Writer>,
+    files: Arc<NoteFiles>,
+    bucket: Bucket,
+    threads: RefCell<Option<SynchronousThreads>>,
+    /// The number of the plan at the last wait for log.
+    plan_seen: Cell<u64>,
+}
+
+impl OwnWriter {
+    /// Starts or ends the threads of a synchronous volume.
+    fn follow_mode(&self) -> Result<(), OpenError> {
+        let lease = self.writer.backup.mode().lease();
+        let mut threads = self.threads.borrow_mut();
+        threads.take_if(|threads| Some(threads.lease) != lease);
+        let Some(lease) = lease.filter(|_| threads.is_none()) else { return Ok(()) };
+        let failed = |source| OpenError::Io { path: "a thread".into(), source };
+        let (note, woken) = crossbeam_channel::bounded(1);
+        let files = self.files.clone();
+        panics::spawn("quorate-note", None, move || files.keep_up(&woken)).map_err(failed)?;
+        let (renewal, woken) = crossbeam_channel::bounded(1);
+        let w = &self.writer;
+        let holder = LeaseHolder {
+            watch: w.backup.clone(),
+            renewer: Renewer::new(Calls(self.bucket.hedged(lease))),
+            lease,
+            writer: (w.geometry.volume, w.epoch),
+            address: w.options.address.clone(),
+        };
+        panics::spawn("quorate-lease", None, move || holder.run(&woken)).map_err(failed)?;
+        *threads = Some(SynchronousThreads { lease, note, renewal });
+        Ok(())
+    }
+}
+
+impl Origin for OwnWriter {
+    fn reader(&self) -> &LogReader {
+        &self.writer.reads.pages.reader
+    }
+
+    fn options(&self) -> &Options {
+        &self.writer.options
+    }
+
+    fn azs(&self) -> &Azs {
+        &self.files.azs
+    }
+
+    fn durable(&self) -> Outcome<Lsn> {
+        Ok(self.writer.backup.mode().durable())
+    }
+
+    fn view(&self) -> ReadPoint {
+        self.writer.view()
+    }
+
+    fn named_forks(&self) -> Vec<(Uuid, String)> {
+        self.writer.timeline.retention().named_forks().collect()
+    }
+
+    fn order(&self) -> Order {
+        match (!self.files.are_own(), self.writer.backup.is_closing()) {
+            (true, _) => Order::Quit,
+            (_, true) => Order::Finish,
+            _ => Order::GoOn,
+        }
+    }
+
+    fn wanted(&self) -> Lsn {
+        self.writer.backup.wanted()
+    }
+
+    fn wait_for_log(&self, above: Lsn, most: Duration) {
+        let turn = self.writer.progress.turn();
+        let mode = self.writer.backup.mode();
+        let plan = mode.plan().number;
+        let has_work = self.plan_seen.replace(plan) != plan || mode.wants_check() || mode.durable() > above;
+        if !has_work && self.order() == Order::GoOn {
+            self.writer.progress.wait(turn, most.min(NEVER));
+        }
+    }
+
+    fn rest(&self, wanted: Lsn, order: Order, most: Duration) {
+        let turn = self.writer.backup.bell().turn();
+        if self.wanted() <= wanted && self.order() == order {
+            self.writer.backup.bell().wait(turn, most.min(POLL_INTERVAL));
+        }
+    }
+
+    fn tell(&self, note: &BackupNote, is_own: bool) -> Outcome<()> {
+        let watch = &self.writer.backup;
+        if !watch.is_shipper(self.files.number) {
+            return Ok(());
+        }
+        let started = self.follow_mode();
+        let threads = self.threads.borrow();
+        let before = watch.note();
+        let facts = |note: &BackupNote| (note.term, note.is_fenced, note.acknowledged.is_none(), note.trouble.clone());
+        let is_news = before.as_ref().map(facts) != Some(facts(note));
+        let is_deferred = threads.is_some() && !is_news && !watch.is_closing();
+        let written = if is_own && !is_deferred { self.files.write(note) } else { Ok(()) };
+        // A shipper that was outbid must not hide how far the other one has come.
+        let is_ahead = |other: &BackupNote| !is_own && other.bucket == note.bucket && other.position > note.position;
+        watch.set(Some(before.filter(is_ahead).unwrap_or_else(|| note.clone())));
+        // A full channel has a wake-up already.
+        match &*threads {
+            Some(threads) if is_deferred && is_own => _ = threads.note.try_send(()),
+            Some(threads) if watch.mode().lease_left().is_none_or(|left| left.is_zero()) => {
+                _ = threads.renewal.try_send(())
+            }
+            _ => (),
+        }
+        Ok(started.and(written)?)
+    }
+
+    fn commit_mode(&self) -> Option<&CommitMode> {
+        Some(self.writer.backup.mode())
+    }
+
+    fn report(&self, event: Event) {
+        self.writer.replication.report(event);
+    }
+
+    fn is_awaited(&self) -> bool {
+        false
+    }
+}

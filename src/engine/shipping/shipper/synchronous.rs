@@ -1,0 +1,115 @@
+//! The shipper's part in synchronous commit: it keeps a line with the writer's mode, and tells the writer what counts.
+
+use super::Shipper;
+use crate::base::lsn::Lsn;
+use crate::engine::remote::calls::Calls;
+use crate::engine::remote::objects::Line;
+use crate::engine::shipping::Outcome;
+use crate::engine::snapshots::unshipped::next_stretch;
+use crate::engine::writer::monitor::commit_mode::CommitMode;
+use std::time::Duration;
+
+/// A store that takes an upload in less time probably keeps a term in one directory, and reads all of it for a list.
+const NEAR: Duration = Duration::from_millis(25);
+/// There a term ends after so many pieces.
+const TERM_PIECES_MAX: u64 = 20_000;
+/// The longest wait for more commits before an upload.
+const GATHER_MAX: Duration = Duration::from_millis(10);
+
+impl<'a> Shipper<'a> {
+    /// Set while commits wait for this shipper.
+    pub(super) fn synchronous(&self) -> Option<&'a CommitMode> {
+        self.origin.commit_mode().filter(|mode| mode.lease().is_some())
+    }
+
+    pub(super) fn lease(&self) -> Option<Duration> {
+        self.origin.commit_mode()?.lease()
+    }
+
+    /// Set if the writer needs a term of its own: it is synchronous, or is changing its mode.
+    pub(super) fn must_own(&self) -> Option<&'a CommitMode> {
+        self.origin
+            .commit_mode()
+            .filter(|mode| mode.lease().is_some() || mode.plan().number > 0 && !mode.is_fulfilled())
+    }
+
+    fn has_state(&self, lsn: Lsn) -> bool {
+        let whole = self.position.map_or(Lsn::NONE, |position| position.whole);
+        whole >= lsn || !whole.is_none() && next_stretch(&self.origin.reader().history(), whole, lsn).is_none()
+    }
+
+    /// The lease of the line that follows `last`. It has one only if the bucket has all that was ever acknowledged.
+    pub(super) fn next_lease(&self, last: &Line) -> Option<Duration> {
+        let Some(mode) = self.origin.commit_mode() else {
+            // A switch hands the mode on.
+            return last.lease.filter(|_| self.origin.options().sees_unshipped);
+        };
+        // Before the first commit of this writer, the note tells that nobody has seen the rest of the recovered log.
+        let is_opening = self.plan.number == 0 && !mode.is_fulfilled() && last.lease.is_some();
+        let noted = Some(self.note.acknowledged).filter(|noted| is_opening && !noted.is_none());
+        self.plan.lease.filter(|_| self.has_state(noted.unwrap_or(mode.acknowledged())))
+    }
+
+    /// Takes the writer's settings for this turn.
+    pub(super) fn read_plan(&mut self) {
+        if let Some(plan) = self.origin.commit_mode().map(CommitMode::plan).filter(|plan| *plan != self.plan) {
+            self.plan = plan;
+            self.backup.keep = plan.keep.or(self.backup.keep);
+            let bucket = &self.backup.bucket;
+            self.calls = Calls(plan.lease.map_or_else(|| bucket.clone(), |lease| bucket.hedged(lease)));
+        }
+    }
+
+    /// Takes a term if the line does not have these settings.
+    pub(super) fn follow_plan(&mut self) -> Outcome<()> {
+        let Some(mode) = self.must_own() else { return Ok(()) };
+        let keep = self.backup.keep.map(|keep| keep.as_secs());
+        let is_long = self.pieces_in_term >= TERM_PIECES_MAX && self.upload < NEAR;
+        let fits = |line: &Line| line.lease == self.next_lease(line) && keep.is_none_or(|keep| line.keep == Some(keep));
+        if is_long || !self.owner.as_ref().is_some_and(|owner| fits(&owner.line)) {
+            self.take_term()?;
+        }
+        let has_line = self.owner.as_ref().is_some_and(|owner| owner.line.lease == self.plan.lease);
+        if !mode.is_fulfilled() && has_line && (self.plan.lease.is_none() || self.has_state(mode.acknowledged())) {
+            mode.fulfil(self.plan);
+            self.tell();
+        }
+        mode.gather((self.upload / 2).min(GATHER_MAX));
+        Ok(())
+    }
+
+    /// Reports the end of the log that counts. `check` is from before the fence check.
+    pub(super) fn acknowledge(&self, check: Option<u64>) {
+        if let (Some(mode), Some(check), Some(owner), Some(position)) =
+            (self.origin.commit_mode(), check, &self.owner, self.position)
+        {
+            mode.counted(owner.line.term, position.whole, check);
+        }
+    }
+
+    /// Checks the fence for commits without changes, or after a renewal that has not counted.
+    pub(super) fn confirm(&mut self) -> Outcome<()> {
+        let (Some(mode), Some(owner)) = (self.synchronous(), &self.owner) else { return Ok(()) };
+        if mode.wants_check() || self.is_failing {
+            let check = mode.begin_check();
+            owner.check_fence()?;
+            self.check_before_upload()?;
+            self.acknowledge(Some(check));
+            if std::mem::replace(&mut self.is_failing, false) {
+                self.note.trouble = self.chore_trouble();
+                self.tell();
+            }
+        }
+        Ok(())
+    }
+
+    /// The end of the acknowledged commits for the note.
+    pub(super) fn noted_acknowledged(&self) -> Lsn {
+        let Some(mode) = self.synchronous() else {
+            return if self.origin.options().sees_unshipped { self.note.acknowledged } else { Lsn::NONE };
+        };
+        let is_open = mode.is_fulfilled() || self.plan.number > 0;
+        let has_line = self.owner.as_ref().is_some_and(|owner| owner.line.lease.is_some());
+        if is_open && has_line { mode.acknowledged() } else { self.note.acknowledged }
+    }
+}

@@ -1,0 +1,168 @@
+//! Tells a standby when the primary's place is free: its lease has run out, or a switch has given it up. A standby counts on
+//! its own clock from the moment at which it saw the last sign of life, so clocks need not agree.
+
+use crate::engine::remote::calls::Calls;
+use crate::engine::remote::lease::{RENEWALS, Renewal};
+use crate::engine::remote::objects::{CLAIMS, Line};
+use crate::engine::remote::{Remote, log};
+use std::time::{Duration, Instant};
+use uuid::Uuid;
+
+/// It stands in where the bucket names none.
+pub const USUAL_LEASE: Duration = Duration::from_secs(6);
+/// Each tier waits this much longer than the one before.
+const TIER_WAIT: Duration = Duration::from_secs(1);
+/// The bucket is listed at least this often. In between only the next renewal is asked for, which costs less.
+const LIST_EVERY: Duration = Duration::from_secs(60);
+
+/// The newest numbers in a bucket. A standby may take over only if they have stayed the same until after its claim.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Vacancy {
+    pub renewal: u64,
+    pub claim: u64,
+    pub line: u64,
+}
+
+/// How long the standby `own` must have seen nothing new before it takes over. None if that could lose commits.
+fn silence_needed(own: Uuid, line: &Line, claim: u64, renewal: Option<&Renewal>) -> Option<Duration> {
+    let lease = line.lease.max(renewal.and_then(|renewal| renewal.lease)).unwrap_or(USUAL_LEASE);
+    // A tenth more covers clocks that run at different rates.
+    let expiry = lease + lease / 10;
+    let is_own = line.geometry.volume == own;
+    if renewal.is_some_and(|renewal| renewal.lease.is_none() && renewal.term == line.term) {
+        // The volume that has switched takes the place back only from a standby that has died with its claim.
+        return if claim > line.term { Some(expiry) } else { (!is_own).then_some(Duration::ZERO) };
+    }
+    let was_cut_short = is_own && line.promoted == line.term;
+    (line.lease.is_some() || was_cut_short).then_some(expiry)
+}
+
+pub struct LeaseWatch {
+    calls: Calls,
+    /// The identity of the standby.
+    own: Uuid,
+    seen: Vacancy,
+    line: Option<Line>,
+    renewal: Option<Renewal>,
+    /// Since then the bucket has answered promptly, and has had nothing new.
+    quiet_since: Instant,
+    /// The time of the last lists. None after an error.
+    listed: Option<Instant>,
+}
+
+impl LeaseWatch {
+    pub fn new(calls: Calls, own: Uuid) -> LeaseWatch {
+        LeaseWatch {
+            calls,
+            own,
+            seen: Vacancy::default(),
+            line: None,
+            renewal: None,
+            quiet_since: Instant::now(),
+            listed: None,
+        }
+    }
+
+    /// The address of the primary, if it has a lease.
+    pub fn primary(&self) -> Option<String> {
+        let is_alive = |renewal: &&Renewal| renewal.lease.is_some_and(|lease| self.quiet_since.elapsed() < lease);
+        self.renewal.as_ref().filter(is_alive).map(|renewal| renewal.address.clone())
+    }
+
+    fn lease(&self) -> Option<Duration> {
+        self.line.as_ref()?.lease
+    }
+
+    /// The time until the next poll.
+    pub fn pause(&self, tier: Option<u8>) -> Duration {
+        let usual = self.lease().map_or(TIER_WAIT / 2, |lease| (lease / 12).min(TIER_WAIT / 2));
+        self.left(tier).filter(|left| !left.is_zero()).map_or(usual, |left| left.min(usual))
+    }
+
+    fn left(&self, tier: Option<u8>) -> Option<Duration> {
+        let needed = silence_needed(self.own, self.line.as_ref()?, self.seen.claim, self.renewal.as_ref())?;
+        Some((needed + TIER_WAIT * tier?.into()).saturating_sub(self.quiet_since.elapsed()))
+    }
+
+    /// Asks the bucket. A standby without a tier never takes over.
+    pub fn poll(&mut self, tier: Option<u8>) -> Remote<Option<Vacancy>> {
+        let Some(listed) = self.listed.take() else {
+            self.list()?;
+            self.quiet_since = Instant::now();
+            return Ok(None);
+        };
+        let begun = Instant::now();
+        if let Some(renewal) = Renewal::read(&self.calls, self.seen.renewal + 1)? {
+            self.seen.renewal += 1;
+            self.renewal = renewal;
+            self.quiet_since = Instant::now();
+            let is_unknown = |renewal: &Renewal| renewal.term > self.seen.line || renewal.lease != self.lease();
+            if self.renewal.as_ref().is_none_or(is_unknown) {
+                self.list()?;
+            }
+        } else if begun.elapsed() > self.lease().unwrap_or(USUAL_LEASE) / 3 {
+            // The primary may have waited for the bucket as well.
+            self.quiet_since = Instant::now();
+        }
+        let is_due = self.left(tier) == Some(Duration::ZERO);
+        if is_due || listed.elapsed() >= LIST_EVERY {
+            self.list()?;
+        }
+        self.listed.get_or_insert(listed);
+        Ok((is_due && self.left(tier) == Some(Duration::ZERO)).then_some(self.seen))
+    }
+
+    fn list(&mut self) -> Remote<()> {
+        self.listed = None;
+        let renewal = log::highest(&self.calls, RENEWALS)?;
+        let claim = log::highest(&self.calls, CLAIMS)?;
+        if self.line.as_ref().is_none_or(|line| line.term != claim) {
+            self.line = log::newest_line(&self.calls)?;
+        }
+        if renewal != self.seen.renewal {
+            self.renewal = Renewal::read(&self.calls, renewal)?.flatten();
+        }
+        let line = self.line.as_ref().map_or(0, |line| line.term);
+        let found = Vacancy { renewal, claim: claim.max(line), line };
+        if std::mem::replace(&mut self.seen, found) != found {
+            self.quiet_since = Instant::now();
+        }
+        self.listed = Some(Instant::now());
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::format::superblock::Geometry;
+    use crate::engine::shipping::shipper::first_line;
+
+    #[test]
+    fn a_standby_takes_over_only_where_nothing_is_lost() {
+        let [own, other] = [1, 2].map(Uuid::from_u128);
+        let seconds = |seconds: u64| (seconds > 0).then(|| Duration::from_secs(seconds));
+        // The line has term 5. (Its owner, its last promotion, its lease), the claim, (the renewal's term and lease), and
+        // the milliseconds of silence.
+        for ((volume, promoted, lease), claim, renewal, needed) in [
+            ((other, 0, 10), 5, Some((5, 10)), Some(11_000)),
+            ((other, 0, 10), 5, None, Some(11_000)),
+            ((other, 0, 10), 6, Some((5, 20)), Some(22_000)),
+            ((other, 0, 0), 5, Some((4, 10)), None),
+            ((other, 5, 0), 5, Some((4, 0)), None),
+            ((other, 0, 0), 5, Some((5, 0)), Some(0)),
+            ((other, 0, 10), 6, Some((5, 0)), Some(11_000)),
+            ((own, 5, 10), 5, Some((5, 0)), None),
+            ((own, 0, 0), 6, Some((5, 0)), Some(6600)),
+            ((own, 5, 0), 5, Some((4, 0)), Some(6600)),
+        ] {
+            let geometry = Geometry { volume, log: other, page_size: 0, block_size: 0, pg_size: 0, is_fork: false };
+            let line = Line { term: 5, promoted, lease: seconds(lease), ..first_line(geometry) };
+            let renewal =
+                renewal.map(|(term, lease)| Renewal { volume, term, lease: seconds(lease), address: "a".into() });
+            assert_eq!(renewal.as_ref().and_then(|renewal| Renewal::decode(&renewal.encode(own))), renewal);
+            let found = silence_needed(own, &line, claim, renewal.as_ref());
+            assert_eq!(found, needed.map(Duration::from_millis), "{line:?} {claim} {renewal:?}");
+        }
+    }
+}

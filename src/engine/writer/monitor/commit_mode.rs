@@ -1,0 +1,192 @@
+//! The state of synchronous commit that a writer shares with its shipper, and with the thread that renews its lease.
+
+use crate::base::lsn::Lsn;
+use crate::engine::writer::lifecycle::locking::refusal;
+use crate::engine::writer::replication::Replication;
+use crate::engine::writer::shared::WriterCore;
+use crate::engine::writer::tickets::EndReason;
+use crate::error::OpenError;
+use crate::os::process::boot_time;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(crate) struct CommitMode {
+    core: Arc<WriterCore>,
+    replication: Arc<Replication>,
+    /// No other lock is taken under this one.
+    state: Mutex<ModeState>,
+}
+
+/// The settings that the bucket's line is to have.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct LinePlan {
+    /// It rises with each change.
+    pub number: u64,
+    pub lease: Option<Duration>,
+    pub keep: Option<Duration>,
+}
+
+#[derive(Default)]
+struct ModeState {
+    /// Set while commits wait for the bucket.
+    lease: Option<Duration>,
+    plan: LinePlan,
+    /// The number of the last plan that a line of this writer has fulfilled.
+    fulfilled: Option<u64>,
+    /// The last term that this writer has owned.
+    term: Option<u64>,
+    /// The end of the lease by [`boot_time`]. None before the first renewal.
+    expiry: Option<Duration>,
+    /// A renewal has found a claim that the shipper may not know.
+    is_in_doubt: bool,
+    /// The callers that were waiting at the last acknowledgement, and its time.
+    last_group: (usize, Duration),
+}
+
+impl CommitMode {
+    pub fn new(core: Arc<WriterCore>, replication: Arc<Replication>) -> CommitMode {
+        let lease = replication.lock().lease();
+        let state = ModeState { lease, plan: LinePlan { lease, ..LinePlan::default() }, ..ModeState::default() };
+        CommitMode { core, replication, state: Mutex::new(state) }
+    }
+
+    fn change(&self, change: impl FnOnce(&mut ModeState)) {
+        change(&mut self.state.lock());
+        self.core.progress.moved();
+    }
+
+    /// Set while commits wait for the bucket.
+    pub fn lease(&self) -> Option<Duration> {
+        self.state.lock().lease
+    }
+
+    /// Stores the mode on four slots, and then applies it to commits. After an error the volume has ended.
+    pub fn store(&self, lease: Option<Duration>) -> Result<(), OpenError> {
+        if self.lease() == lease {
+            return Ok(());
+        }
+        self.replication.lock().store_lease(lease);
+        self.replication.poll();
+        let most = self.core.options.stall_max;
+        let stored = || self.replication.wait_for_replicator(most, |engine| engine.has_stored_lease());
+        if !self.replication.done_as_writer(most, stored) {
+            let why = "the commit mode could not be written to four slots";
+            self.core.tickets.end(EndReason::Stalled(why.into()));
+            self.replication.notify();
+            return Err(refusal(why));
+        }
+        self.change(|state| {
+            state.lease = lease;
+            // Standbys go by the newest renewal, also if that is the shorter one.
+            state.expiry = state.expiry.zip(lease).map(|(expiry, lease)| expiry.min(boot_time() + lease));
+        });
+        self.replication.lock().apply_lease();
+        self.replication.notify();
+        Ok(())
+    }
+
+    pub fn plan(&self) -> LinePlan {
+        self.state.lock().plan
+    }
+
+    pub fn set_plan(&self, lease: Option<Duration>, keep: Option<Duration>) {
+        self.change(|state| state.plan = LinePlan { number: state.plan.number + 1, lease, keep });
+    }
+
+    /// A line with these settings counts, and the bucket has all that this writer has shown or could show.
+    pub fn fulfil(&self, plan: LinePlan) {
+        if self.state.lock().fulfilled.replace(plan.number) != Some(plan.number) {
+            self.core.progress.moved();
+        }
+    }
+
+    pub fn is_fulfilled(&self) -> bool {
+        let state = self.state.lock();
+        state.fulfilled == Some(state.plan.number)
+    }
+
+    /// The end of the log that four slots have.
+    pub fn durable(&self) -> Lsn {
+        if self.lease().is_some() { self.replication.lock().quorum().vdl() } else { self.core.tickets.vdl() }
+    }
+
+    /// The end of the acknowledged commits, or the begin of the epoch.
+    pub fn acknowledged(&self) -> Lsn {
+        self.core.tickets.vdl()
+    }
+
+    /// Call this before a fence check in the bucket, and pass its result to [`CommitMode::counted`].
+    pub fn begin_check(&self) -> u64 {
+        self.state.lock().is_in_doubt = false;
+        // Commits without changes that wait by now need no check of their own.
+        self.replication.check_fence();
+        self.core.tickets.last_check()
+    }
+
+    /// The fence check of `term` was clear, so the state `shipped` counts.
+    pub fn counted(&self, term: u64, shipped: Lsn, check: u64) {
+        let group = (self.core.tickets.waiting(), self.core.clock.now());
+        let mut state = self.state.lock();
+        state.term = Some(term);
+        state.last_group = group;
+        drop(state);
+        self.replication.lock().counted(shipped, check);
+        self.replication.notify();
+    }
+
+    /// The shipper is to check the fence, although it has no log.
+    pub fn wants_check(&self) -> bool {
+        let state = self.state.lock();
+        state.lease.is_some() && (state.is_in_doubt || self.core.tickets.wants_confirmation_after().is_some())
+    }
+
+    /// Waits for the next commits of the callers that the last upload has woken, until `most` after it. Otherwise they would
+    /// form two groups that take turns, and each commit would wait for two uploads.
+    pub fn gather(&self, most: Duration) {
+        let (callers, since) = self.state.lock().last_group;
+        loop {
+            let turn = self.core.progress.turn();
+            let left = (since + most).saturating_sub(self.core.clock.now());
+            let are_back = || self.core.tickets.waiting() >= callers && self.is_all_written();
+            if callers <= 1 || left.is_zero() || are_back() {
+                return;
+            }
+            self.core.progress.wait(turn, left);
+        }
+    }
+
+    fn is_all_written(&self) -> bool {
+        let tail = self.core.log_buffer.tail();
+        self.replication.lock().quorum().vcl() >= tail
+    }
+}
+
+/// The lease.
+impl CommitMode {
+    /// The term in which it is to be renewed. None while the slots take no writes, so that a standby takes over.
+    pub fn term_to_renew(&self, lease: Duration) -> Option<u64> {
+        let works = !self.core.tickets.is_over() && self.replication.lock().writes_within(lease);
+        self.state.lock().term.filter(|_| works)
+    }
+
+    /// A renewal for `lease` counts. It began at this [`boot_time`].
+    pub fn renewed(&self, begun: Duration, lease: Duration) {
+        self.change(|state| state.expiry = state.lease.map(|now| begun + lease.min(now)));
+        // It watches the end of the lease, for the condition.
+        self.core.background.wake();
+    }
+
+    pub fn doubt(&self) {
+        self.change(|state| state.is_in_doubt = true);
+    }
+
+    /// The time for which no standby takes over. None without a lease, and before its first renewal.
+    pub fn lease_left(&self) -> Option<Duration> {
+        self.state.lock().expiry.map(|expiry| expiry.saturating_sub(boot_time()))
+    }
+
+    pub fn has_lost_lease(&self) -> bool {
+        self.lease_left() == Some(Duration::ZERO)
+    }
+}

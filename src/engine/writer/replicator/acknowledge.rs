@@ -1,0 +1,117 @@
+//! Tells the rest of the writer how far commits are acknowledged: up to VDL, and on a synchronous volume no further than
+//! the bucket's log. Tickets, views, members and checkpoints know only this address. So none of them can show or build on
+//! log that a fail-over would discard.
+
+use super::Replicator;
+use super::replica::Replica;
+use super::stall::StallWatch;
+use crate::base::lsn::Lsn;
+use crate::base::printable::readable;
+use crate::base::spans;
+use crate::engine::format::superblock::CommitSetting;
+use crate::engine::quorum::WRITE_QUORUM;
+use crate::engine::slot::job::JobKind;
+use crate::engine::writer::tickets::{CommitTickets, EndReason};
+use std::time::Duration;
+
+pub(super) struct BucketWait {
+    /// The newest state that counts in the bucket, or that was acknowledged before the wait began.
+    shipped: Lsn,
+    stall: StallWatch,
+}
+
+impl BucketWait {
+    pub fn begin(tickets: &CommitTickets, stall_max: Duration) -> BucketWait {
+        tickets.confirm(tickets.last_check());
+        BucketWait { shipped: tickets.vdl(), stall: StallWatch::new(stall_max) }
+    }
+}
+
+impl Replicator {
+    pub(super) fn acknowledge(&mut self) {
+        let replicas = &self.replicas;
+        let durable = replicas.quorum.vdl();
+        let vdl = self.bucket.as_ref().map_or(durable, |bucket| bucket.shipped.min(durable));
+        // Members can see a commit before anybody is told of it.
+        if let Some((board, posted)) = &mut self.board {
+            let vcl = replicas.quorum.vcl();
+            // SAFETY: VCL covers only groups that this replicator has taken.
+            #[allow(unsafe_code)]
+            unsafe {
+                replicas.log.post(std::mem::replace(posted, vcl), vcl, board);
+            }
+            board.set_vdl(vdl);
+        }
+        replicas.log.set_vdl(vdl);
+        spans::decided(vdl);
+        replicas.tickets.advance(vdl);
+    }
+
+    /// The state `shipped` counts, by a fence check in the bucket that began after the local one with the number `check`.
+    pub fn counted(&mut self, shipped: Lsn, check: u64) {
+        if let Some(bucket) = self.bucket.as_mut().filter(|_| !self.replicas.tickets.is_over()) {
+            bucket.shipped = bucket.shipped.max(shipped);
+            self.replicas.tickets.confirm(check);
+            self.acknowledge();
+        }
+    }
+
+    fn commit_setting(&self) -> CommitSetting {
+        self.replicas.slots[0].superblock.commit
+    }
+
+    /// Set if the superblocks say that commits wait for the bucket.
+    pub fn lease(&self) -> Option<Duration> {
+        self.commit_setting().lease
+    }
+
+    /// Begins to write the mode to the superblocks.
+    pub fn store_lease(&mut self, lease: Option<Duration>) {
+        let setting = CommitSetting { lease, changes: self.commit_setting().changes.saturating_add(1) };
+        self.replicas.slots.iter_mut().for_each(|replica| replica.superblock.commit = setting);
+        self.superblocks.update_now();
+    }
+
+    pub fn has_stored_lease(&self) -> bool {
+        let has_it = |replica: &Replica| {
+            replica.commit_sent == self.commit_setting() && !replica.has_job(JobKind::WriteSuperblock)
+        };
+        self.replicas.which(has_it).and(self.replicas.quorum.live()).len() >= WRITE_QUORUM
+    }
+
+    /// Lets commits follow the mode that is stored.
+    pub fn apply_lease(&mut self) {
+        let tickets = &self.replicas.tickets;
+        if self.lease().is_some() {
+            self.bucket.get_or_insert_with(|| BucketWait::begin(tickets, self.stall.max()));
+        } else {
+            self.counted(Lsn::MAX, u64::MAX);
+            self.bucket = None;
+        }
+        self.board.iter().for_each(|(board, _)| board.set_synchronous(self.bucket.is_some()));
+    }
+
+    /// Whether four slots can be used, and have kept no write waiting for this time.
+    pub fn writes_within(&self, time: Duration) -> bool {
+        self.replicas.quorum.live().len() >= WRITE_QUORUM && self.stall.lasted() < time
+    }
+
+    /// Ends the volume if the bucket has kept commits waiting for too long.
+    pub(super) fn watch_bucket(&mut self, now: Duration) {
+        let tickets = &self.replicas.tickets;
+        let Some(BucketWait { stall, .. }) = &mut self.bucket else { return };
+        if stall.lasts_too_long(tickets.vdl(), self.replicas.quorum.vdl(), tickets.wants_confirmation_after(), now) {
+            tickets
+                .end(EndReason::Stalled(format!("commits have waited for the bucket for {}", readable(stall.max()))));
+        }
+    }
+
+    pub(super) fn bucket_due(&self) -> Option<Duration> {
+        self.bucket.as_ref()?.stall.due()
+    }
+
+    /// How long the bucket has kept commits waiting.
+    pub fn bucket_wait(&self) -> Duration {
+        self.bucket.as_ref().map_or(Duration::ZERO, |bucket| bucket.stall.lasted())
+    }
+}

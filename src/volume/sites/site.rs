@@ -1,0 +1,337 @@
+//! Keeps one machine's copy of a volume in the role that the bucket gives it.
+
+use super::first::is_blank;
+use super::standby::{LocalMembers, Signal, Standby, StandbyHealth};
+use crate::base::time::NEVER;
+use crate::bucket::Bucket;
+use crate::config::options::{Options, TIER_MAX};
+use crate::config::placement::Placement;
+use crate::engine::disk::short_timeout::with_short_timeout;
+use crate::engine::remote::calls::Calls;
+use crate::engine::remote::log;
+use crate::engine::shipping::error::BackupError;
+use crate::engine::shipping::forks::place::FamilyPlace;
+use crate::engine::shipping::vacancy::{LeaseWatch, USUAL_LEASE, Vacancy};
+use crate::engine::shipping::{Outcome, commit_mode};
+use crate::engine::slot::locks;
+use crate::engine::slot::new_place;
+use crate::engine::slot::placement::Azs;
+use crate::engine::writer::lifecycle::locking::refusal;
+use crate::error::{OpenError, RemoteError};
+use crate::health::condition::{Condition, ConditionKind, in_order};
+use crate::health::members::MemberHealth;
+use crate::health::panics;
+use crate::volume::Volume;
+use crate::volume::member::Member;
+use parking_lot::{Condvar, Mutex};
+use std::sync::{Arc, Weak};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+/// The time between two checks of the volume's role, and the pause after an error.
+const CHECK_EVERY: Duration = Duration::from_millis(500);
+const RETRY: Duration = Duration::from_secs(2);
+/// A standby that another process has left is not touched for this time. That process may be promoting it.
+const LEFT_ALONE: Duration = Duration::from_secs(5);
+
+/// One machine's copy of a volume, kept in the role that the bucket gives it. See [the manual](crate::manual::synchronous).
+///
+/// A standby follows the bucket. It is promoted when the primary's lease has run out, or after a
+/// [switch](crate::backup::switch_over), and an [heir](Options::heir) then opens it. A primary that was replaced becomes a
+/// standby, unless that would discard commits which it has acknowledged.
+///
+/// [`Volume::join`] starts a site by itself if its options have a synchronous backup. Dropping a site stops it.
+#[derive(Debug)]
+pub struct Site {
+    shared: Arc<SharedSite>,
+    thread: Option<JoinHandle<()>>,
+    process: u32,
+}
+
+/// The role of a [`Site`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub enum SiteRole {
+    /// The volume can be opened for writing.
+    Primary,
+    /// It follows the bucket, or is being promoted.
+    #[default]
+    Standby,
+    /// It was the primary, and is not a standby yet.
+    Replaced,
+}
+
+/// How a [`Site`] stands.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct SiteHealth {
+    /// Its role.
+    pub role: SiteRole,
+    /// Set while this process follows the bucket.
+    pub standby: Option<StandbyHealth>,
+    /// At a standby: the [`Options::address`] of the primary, while that has a lease.
+    pub primary: Option<String>,
+    /// Why it cannot take its next role, or watch the lease.
+    pub trouble: Option<String>,
+}
+
+impl SiteHealth {
+    /// The health of a member at a site that is not the primary.
+    pub(crate) fn added_to(self, mut health: MemberHealth) -> MemberHealth {
+        let standby = self.standby.unwrap_or_default();
+        let trouble = self.trouble.or(standby.trouble);
+        let kind =
+            if self.role == SiteRole::Replaced { ConditionKind::VolumeFenced } else { ConditionKind::StandbyFailing };
+        let others = standby.conditions.into_iter().filter(|condition| condition.kind() != Some(kind));
+        let own = trouble.iter().map(|why| Condition::new(kind, why));
+        health.conditions = in_order(health.conditions.into_iter().chain(others).chain(own));
+        // It is no trouble here that there is no writer to connect to.
+        health.trouble = health.trouble.filter(|_| health.stuck.is_some()).or(trouble);
+        health
+    }
+}
+
+#[derive(Debug)]
+struct SharedSite {
+    at: Placement,
+    members: LocalMembers,
+    state: Mutex<SiteState>,
+    changed: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct SiteState {
+    health: SiteHealth,
+    standby: Option<Arc<Signal>>,
+    tier: Option<u8>,
+    is_stopped: bool,
+}
+
+impl SiteState {
+    fn health(&self) -> SiteHealth {
+        SiteHealth { standby: self.standby.as_deref().map(Signal::health), ..self.health.clone() }
+    }
+}
+
+impl Site {
+    /// Starts a site. Empty directories become a standby, which can be read when this returns. The site takes over only
+    /// once it has a [tier](Site::set_tier).
+    ///
+    /// # Errors
+    /// Those of [`Volume::follow`] for empty directories. Later errors are in its [`health`](Site::health).
+    pub fn start(at: impl Into<Placement>, bucket: Bucket, options: &Options) -> Result<Site, BackupError> {
+        let at = at.into();
+        let shared =
+            Arc::new(SharedSite { at, members: Arc::default(), state: Mutex::default(), changed: Condvar::new() });
+        let options = Options { tier: None, keeps_acknowledged: true, ..options.clone() };
+        let mut keeper = SiteKeeper {
+            shared: shared.clone(),
+            bucket,
+            options,
+            role: None,
+            standby: None,
+            watch: None,
+            follows_from: Instant::now(),
+        };
+        if is_blank(&shared.at)? {
+            match new_place::in_new_directory(&shared.at, || keeper.follow()) {
+                // Another process of this machine was faster.
+                Err(BackupError::Open(OpenError::Locked { .. })) => (),
+                Err(BackupError::Open(_)) if !is_blank(&shared.at)? => (),
+                followed => followed?,
+            }
+        }
+        let pause = keeper.turn();
+        let thread = panics::spawn("quorate-site", None, move || keeper.run(pause));
+        let thread = thread.map_err(|source| OpenError::Io { path: "a thread".into(), source })?;
+        Ok(Site { shared, thread: Some(thread), process: std::process::id() })
+    }
+
+    /// The site of a member whose options ask for synchronous commit. None also if there is no volume anywhere yet.
+    pub(crate) fn of_member(at: &Placement, options: &Options) -> Result<Option<Site>, OpenError> {
+        let Some((bucket, lease)) = options.synchronous_bucket() else { return Ok(None) };
+        let poll = (lease / 24).min(options.poll.0);
+        let options =
+            if options.poll == Options::default().poll { options.clone().poll(poll, poll) } else { options.clone() };
+        match Site::start(at.clone(), bucket.clone(), &options) {
+            Ok(site) => Ok(Some(site)),
+            Err(BackupError::Remote(RemoteError::NoBackup { .. })) => Ok(None),
+            Err(BackupError::Remote(e)) => Err(e.into()),
+            Err(BackupError::Key(e)) => Err(e.into()),
+            Err(BackupError::Open(e)) => Err(e),
+            Err(other) => Err(refusal(other.to_string())),
+        }
+    }
+
+    /// Its place among the standbys, from 0 to 15. Each tier waits one second longer. Without one it never takes over.
+    pub fn set_tier(&self, tier: Option<u8>) {
+        self.shared.state.lock().tier = tier.map(|tier| tier.min(TIER_MAX));
+    }
+
+    /// How it stands.
+    pub fn health(&self) -> SiteHealth {
+        // In a forked child the lock may be held for ever.
+        if self.process == std::process::id() { self.shared.state.lock().health() } else { SiteHealth::default() }
+    }
+
+    /// Waits until `holds` is true of its health, for at most `most`. Returns whether it is.
+    pub fn wait(&self, most: Duration, holds: impl Fn(&SiteHealth) -> bool) -> bool {
+        let mut state = self.shared.state.lock();
+        self.shared.changed.wait_while_for(&mut state, |state| !holds(&state.health()), most.min(NEVER));
+        holds(&state.health())
+    }
+
+    /// Joins the volume. Unlike a member of another process, this one sees each state as soon as it has arrived.
+    ///
+    /// # Errors
+    /// Those of [`Volume::join`].
+    pub fn join(&self, options: &Options) -> Result<Member, OpenError> {
+        let begun = Instant::now();
+        let member = loop {
+            match Volume::join_here(self.shared.at.clone(), options) {
+                // The slots cannot be read while they become a standby.
+                Err(e) if self.is_changing(&e, options) && begun.elapsed() < options.stall_max => {
+                    std::thread::sleep(CHECK_EVERY / 5)
+                }
+                joined => break joined?,
+            }
+        };
+        let mut members = self.shared.members.lock();
+        members.retain(|member| member.strong_count() > 0);
+        members.push(member.downgrade());
+        Ok(member)
+    }
+
+    fn is_changing(&self, error: &OpenError, options: &Options) -> bool {
+        let azs = Azs::open(&self.shared.at, options.allow_volatile, options.allow_remote);
+        matches!(error, OpenError::UnfinishedClone(_) | OpenError::NoVolume(_) | OpenError::Quorum { .. })
+            && azs.is_ok_and(|azs| locks::holder(&azs).0.is_some())
+    }
+}
+
+impl Drop for Site {
+    fn drop(&mut self) {
+        let Some(thread) = self.thread.take() else { return };
+        if self.process != std::process::id() {
+            return std::mem::forget(thread);
+        }
+        self.shared.state.lock().is_stopped = true;
+        self.shared.changed.notify_all();
+        // A waker or a handler of events may drop it in a thread that the site waits for. A panic is a condition already.
+        if !std::thread::current().name().is_some_and(|name| name.starts_with("quorate-")) {
+            drop(thread.join());
+        }
+    }
+}
+
+/// The site's thread.
+struct SiteKeeper {
+    shared: Arc<SharedSite>,
+    bucket: Bucket,
+    options: Options,
+    /// None before the first check.
+    role: Option<SiteRole>,
+    standby: Option<Standby>,
+    watch: Option<LeaseWatch>,
+    /// It does not begin to follow before this time.
+    follows_from: Instant,
+}
+
+impl SiteKeeper {
+    fn run(mut self, mut pause: Duration) {
+        loop {
+            let mut state = self.shared.state.lock();
+            self.shared.changed.wait_while_for(&mut state, |state| !state.is_stopped, pause);
+            if state.is_stopped {
+                return;
+            }
+            drop(state);
+            pause = self.turn();
+        }
+    }
+
+    /// Returns the time until the next turn.
+    fn turn(&mut self) -> Duration {
+        let tier = self.shared.state.lock().tier;
+        let trouble = match self.step(tier) {
+            // Another process or another site was faster.
+            Err(BackupError::Open(OpenError::Locked { .. }) | BackupError::Remote(RemoteError::Outbid { .. })) => None,
+            stepped => stepped.err().map(|e| e.to_string()),
+        };
+        let usual = self.watch.as_ref().map_or(CHECK_EVERY, |watch| watch.pause(tier));
+        let pause = if trouble.is_some() { RETRY } else { usual };
+        let primary = self.watch.as_ref().and_then(LeaseWatch::primary);
+        let mut state = self.shared.state.lock();
+        state.health = SiteHealth { role: self.role.unwrap_or_default(), standby: None, primary, trouble };
+        state.standby = self.standby.as_ref().map(|standby| standby.signal.clone());
+        self.shared.changed.notify_all();
+        pause
+    }
+
+    fn step(&mut self, tier: Option<u8>) -> Outcome<()> {
+        if self.standby.take_if(|standby| standby.health().stopped).is_some() {
+            self.follows_from = Instant::now() + LEFT_ALONE;
+        }
+        if self.standby.is_none() || self.watch.is_none() {
+            self.find_role()?;
+        }
+        let tier = tier.filter(|_| self.standby.is_some());
+        match self.watch.as_mut().map(|watch| watch.poll(tier)).transpose()?.flatten() {
+            Some(vacancy) => self.take_over(vacancy),
+            None => Ok(()),
+        }
+    }
+
+    /// Reads the role from the disks, and begins to follow if that is due.
+    fn find_role(&mut self) -> Outcome<()> {
+        let members: Vec<_> = self.shared.members.lock().iter().filter_map(Weak::upgrade).collect();
+        if self.role == Some(SiteRole::Primary) && members.iter().any(|member| member.knows_living_writer()) {
+            return Ok(());
+        }
+        let at = &self.shared.at;
+        let azs = with_short_timeout(|| Azs::open(at, self.options.allow_volatile, self.options.allow_remote))?;
+        let own = FamilyPlace::root(&azs).superblock().ok_or_else(|| OpenError::NoVolume(at.paths()[0].clone()))?;
+        let volume = own.geometry.volume;
+        let calls = Calls(self.bucket.hedged(USUAL_LEASE));
+        if own.is_standby() {
+            self.role = Some(SiteRole::Standby);
+            self.watch.get_or_insert_with(|| LeaseWatch::new(calls, volume));
+            if self.standby.is_none() && locks::holder(&azs).0.is_some() {
+                self.follows_from = Instant::now() + LEFT_ALONE;
+            }
+            return if self.standby.is_none() && Instant::now() >= self.follows_from { self.follow() } else { Ok(()) };
+        }
+        self.watch = None;
+        match &azs.backup.fence {
+            // It may have been replaced while no process was running. Later its backup notices that.
+            None if self.role.replace(SiteRole::Primary).is_none() => {
+                let Some(line) = log::newest_line(&calls)? else { return Ok(()) };
+                match commit_mode::fence_if_replaced(&azs, volume, &calls, &line, &self.options) {
+                    Err(OpenError::Backup(RemoteError::Fenced { .. })) => self.find_role(),
+                    checked => Ok(checked?),
+                }
+            }
+            None => Ok(()),
+            Some(fence) => {
+                self.role = Some(SiteRole::Replaced);
+                if fence.is_switching() && log::newest_line(&calls)?.is_none_or(|line| line.geometry.volume == volume) {
+                    return Err(fence.fenced().into());
+                }
+                self.follow()
+            }
+        }
+    }
+
+    fn follow(&mut self) -> Outcome<()> {
+        let SharedSite { at, members, .. } = &*self.shared;
+        self.standby = Some(Standby::start(at.clone(), self.bucket.clone(), &self.options, members.clone())?);
+        self.role = Some(SiteRole::Standby);
+        Ok(())
+    }
+
+    fn take_over(&mut self, vacancy: Vacancy) -> Outcome<()> {
+        let Some(standby) = self.standby.take() else { return Ok(()) };
+        let closed = standby.take_over(None, None, Some(vacancy)).and_then(|volume| Ok(volume.close()?));
+        self.find_role().and(closed)
+    }
+}

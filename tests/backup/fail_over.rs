@@ -1,0 +1,114 @@
+//! Machines that run the same lines, and get their roles from the bucket.
+
+use super::synchronous::{Network, begin_commit};
+use super::*;
+use quorate::backup::{SiteRole, switch_over};
+use quorate::{Member, NotHere};
+
+struct Machine {
+    name: &'static str,
+    network: Network,
+    member: Member,
+}
+
+impl Machine {
+    fn start(site: &Site, name: &'static str, lease: Duration) -> Machine {
+        let network = Network::to(site);
+        let options = site.options().backup(network.backup(lease)).heir(0).address(name);
+        Machine { name, network, member: Volume::join_or_create(site.dir(name), &options).unwrap() }
+    }
+
+    fn shows(&self, wanted: u64) -> bool {
+        self.member.view().read(PageId::ROOT).is_ok_and(|page| page[..8] == wanted.to_le_bytes())
+    }
+}
+
+/// Commits wherever the primary is. On a busy machine a lease may run out at any time.
+fn write_anywhere(machines: &[Machine], number: u64) -> &Machine {
+    let begun = Instant::now();
+    loop {
+        let commits =
+            |volume: Volume| begin_commit(&volume, number).and_then(|it| it.wait_for(SECOND)).unwrap_or(false);
+        if let Some(primary) = machines.iter().find(|machine| machine.member.writer().is_ok_and(commits)) {
+            return primary;
+        }
+        assert!(
+            begun.elapsed() < PATIENCE / 2,
+            "{:#?}",
+            Vec::from_iter(machines.iter().map(|it| (&it.member, it.member.site())))
+        );
+        common::let_time_pass(SECOND / 50);
+    }
+}
+
+fn wait_for_all(machines: &[Machine], number: u64) {
+    let begun = Instant::now();
+    while let Some(behind) = machines.iter().find(|machine| !machine.shows(number)) {
+        assert!(begun.elapsed() < PATIENCE / 2, "{number}: {:#?} {:#?}", behind.member, behind.member.site());
+        common::let_time_pass(SECOND / 50);
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn machines_that_start_together_share_one_volume_and_replace_a_primary_that_is_cut_off() {
+    let site = &Site::new(1);
+    let machines = std::thread::scope(|scope| {
+        ["a", "b", "c"]
+            .map(|name| scope.spawn(move || Machine::start(site, name, 2 * SECOND)))
+            .map(|it| it.join().unwrap())
+    });
+    for round in 1..=3 {
+        let old = write_anywhere(&machines, 10 * round);
+        old.network.cut(true);
+        let lost = old.member.writer().ok().and_then(|volume| begin_commit(&volume, 999).ok());
+        let mut found = None;
+        until(|| {
+            found = machines.iter().filter(|it| it.name != old.name).find_map(|it| it.member.writer().ok());
+            found.is_some()
+        });
+        assert_eq!(number(&found.unwrap().view()), 10 * round);
+        assert!(old.member.writer().is_err() && !old.shows(999));
+        write_anywhere(&machines, 10 * round + 1);
+        old.network.cut(false);
+        wait_for_all(&machines, 10 * round + 1);
+        assert!(lost.is_none_or(|lost| lost.wait().is_err()));
+    }
+}
+
+#[test]
+fn a_switch_needs_no_lease_to_run_out_and_hands_the_mode_on() {
+    let site = &Site::new(1);
+    let machines = ["a", "b"].map(|name| Machine::start(site, name, HOUR));
+    for (round, name) in [(1, "a"), (2, "b"), (3, "a")] {
+        let primary = write_anywhere(&machines, round);
+        assert_eq!((primary.name, primary.member.writer().unwrap().health().synchronous), (name, Some(HOUR)));
+        wait_for_all(&machines, round);
+        let standby = &machines[round as usize % 2].member;
+        until(|| matches!(standby.writer(), Err(NotHere::Elsewhere { address, .. }) if address == name));
+        if round < 3 {
+            switch_over(site.dir(name), &site.backup(), &site.options()).unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_replaced_primary_rejoins_only_if_the_bucket_has_its_acknowledged_commits() {
+    for (lease, role) in [(Some(HOUR), SiteRole::Standby), (None, SiteRole::Replaced)] {
+        let site = Site::new(1);
+        let network = Network::to(&site);
+        let backup = lease.map_or(network.backup(HOUR).asynchronous(), |lease| network.backup(lease));
+        let volume = Volume::create(site.dir("a"), &site.options().backup(backup)).unwrap();
+        write_shipped(&volume, 1);
+        network.cut(true);
+        let last = begin_commit(&volume, 2).unwrap();
+        until(|| volume.health().vdl >= last.lsn());
+        drop(volume);
+        let promoted =
+            Volume::follow(site.dir("b"), site.store.bucket(), &site.options()).unwrap().promote(None).unwrap();
+        assert_eq!((number(&promoted.view()), promoted.health().synchronous), (1, lease));
+        let old = quorate::backup::Site::start(site.dir("a"), site.store.bucket(), &site.options()).unwrap();
+        assert_eq!((old.health().role, old.health().trouble.is_some()), (role, lease.is_none()), "{:?}", old.health());
+        assert_eq!(number(&old.join(&site.options()).unwrap().view()), if lease.is_some() { 1 } else { 2 });
+    }
+}
