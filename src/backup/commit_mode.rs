@@ -61,6 +61,10 @@ fn lease_of(at: &Placement, options: &Options) -> Outcome<Option<Duration>> {
 
 /// Asks the running writer. Without one, an open in this mode does the same.
 fn in_writer(at: &Placement, options: &Options, request: &Request, mode: OpenMode<'_>) -> Outcome<()> {
+    let open = || {
+        let opened = shipping::open(at, options, mode)?;
+        options.backup.iter().try_for_each(|backup| commit_mode::set(&opened, backup)).map(|()| opened)
+    };
     let begun = Instant::now();
     loop {
         let is_late = begun.elapsed() >= options.stall_max.saturating_mul(2);
@@ -70,7 +74,7 @@ fn in_writer(at: &Placement, options: &Options, request: &Request, mode: OpenMod
         {
             Some(Err(AskError::Opening { .. })) if !is_late => (),
             Some(answer) => return Ok(answer?),
-            None => match shipping::open(at, options, mode).map(|opened| Volume::from(opened).close()) {
+            None => match open().map(|opened| Volume::from(opened).close()) {
                 Err(OpenError::Locked { .. } | OpenError::Outbid { .. }) if !is_late => (),
                 // The mode is stored, also if an heir has taken over since.
                 Ok(Ok(()) | Err(CloseError::NotClean(_))) => return Ok(()),

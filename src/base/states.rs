@@ -14,11 +14,13 @@ pub struct Unsettled {
     pub visible: Lsn,
     /// The number of slots that were read.
     pub slots: usize,
+    /// The volume's commits wait for its bucket, so a standby may have gone on without these.
+    pub is_synchronous: bool,
 }
 
 impl std::fmt::Display for Unsettled {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Unsettled { settled, visible, slots } = self;
+        let Unsettled { settled, visible, slots, .. } = self;
         write!(
             f,
             "the newest commits (LSN {settled} to {visible}) may have been acknowledged, but are not final until a \

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// The most requests for one call.
 const REQUESTS_MAX: usize = 16;
-/// A larger object is sent once, because the line may just be slow.
+/// A larger object is sent twice at most, and after a longer time, because the line may just be slow.
 const BYTES_MAX: usize = 256 << 10;
 
 struct HedgedStore {
@@ -33,18 +33,19 @@ impl HedgedStore {
     fn call<T: Send + 'static>(
         &self,
         name: &str,
+        is_large: bool,
         call: impl Fn(&dyn ObjectStore, &str) -> io::Result<T> + Send + Sync + 'static,
     ) -> io::Result<T> {
         let store = self.store.clone();
         let name = name.to_string();
         let request = Arc::new(move || call(&*store, &name));
         let (sender, answers) = crossbeam_channel::bounded(REQUESTS_MAX);
-        for _ in 0..REQUESTS_MAX {
+        for _ in 0..if is_large { 2 } else { REQUESTS_MAX } {
             let request = request.clone();
             let sender = sender.clone();
             // Nobody waits for a later answer.
             panics::spawn("quorate-call", None, move || drop(sender.send(request())))?;
-            if let Ok(answer) = answers.recv_timeout(self.after) {
+            if let Ok(answer) = answers.recv_timeout(if is_large { 6 * self.after } else { self.after }) {
                 return answer;
             }
         }
@@ -56,27 +57,19 @@ impl HedgedStore {
 impl ObjectStore for HedgedStore {
     /// A second request may find the object of the first. Callers compare the bytes, as they do after a failed call.
     fn create(&self, name: &str, bytes: &[u8]) -> io::Result<bool> {
-        if bytes.len() > BYTES_MAX {
-            return self.store.create(name, bytes);
-        }
         let bytes = bytes.to_vec();
-        self.call(name, move |store, name| store.create(name, &bytes))
+        self.call(name, bytes.len() > BYTES_MAX, move |store, name| store.create(name, &bytes))
     }
 
     fn read(&self, name: &str, range: Range<u64>) -> io::Result<Option<Vec<u8>>> {
         // Only log is large.
-        if name.contains("log/") && range.end.saturating_sub(range.start) > BYTES_MAX as u64 {
-            return self.store.read(name, range);
-        }
-        self.call(name, move |store, name| store.read(name, range.clone()))
+        let is_large = name.contains("log/") && range.end.saturating_sub(range.start) > BYTES_MAX as u64;
+        self.call(name, is_large, move |store, name| store.read(name, range.clone()))
     }
 
     fn list(&self, prefix: &str, after: &str, most: usize) -> io::Result<Vec<(String, u64)>> {
-        if most > 1000 {
-            return self.store.list(prefix, after, most);
-        }
         let after = after.to_string();
-        self.call(prefix, move |store, prefix| store.list(prefix, &after, most))
+        self.call(prefix, most > 1000, move |store, prefix| store.list(prefix, &after, most))
     }
 
     fn remove(&self, names: &[String]) -> io::Result<()> {

@@ -300,10 +300,6 @@ impl ReadOnlyVolume {
     /// The commits above `settled` that may have been acknowledged.
     pub fn unsettled(&self) -> Option<Unsettled> {
         let last = LastChanges::of(&self.recovered);
-        // The bucket has the last word on a synchronous volume that was replaced.
-        if self.recovered.survey.primary_lease().is_some() && self.azs().is_some_and(|azs| azs.backup.fence.is_some()) {
-            return None;
-        }
         let has_writer = || {
             let azs = self.real_slots().filter(|_| self.reads.is_here()).map(|(_, azs)| azs);
             azs.is_some_and(|azs| locks::holder(&azs.only(self.recovered.survey.ours())).0.is_some())

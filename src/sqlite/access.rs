@@ -88,7 +88,8 @@ impl JoinedDatabase {
 
     fn newest(&self) -> Result<(Option<ReadFile>, Lsn), SqliteError> {
         let member = self.member()?;
-        let state = if self.is_settled { member.read() } else { member.read_visible() }?;
+        let is_settled = self.is_settled || member.member().unsettled().is_some_and(|it| it.is_synchronous);
+        let state = if is_settled { member.read() } else { member.read_visible() }?;
         match state.file(&self.path) {
             Err(StoreError::NoSuchFile(_)) if self.may_create => Ok((None, state.lsn())),
             file => Ok((Some(file?), state.lsn())),

@@ -183,7 +183,9 @@ impl Database {
         self.level = before.max(level);
         if before == ffi::SQLITE_LOCK_SHARED && level > before {
             // If a transaction of several databases leaves this one unchanged, SQLite ignores an error at its end.
-            self.confirm().inspect_err(|_| {
+            // The bucket is not asked, because that would double the time of each synchronous transaction.
+            let confirmed = self.file.store().volume().confirm().only_durable().wait();
+            confirmed.map_err(|e| of_store(e.into())).inspect_err(|_| {
                 self.release();
                 self.level = before;
             })?;

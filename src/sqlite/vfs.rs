@@ -121,7 +121,11 @@ impl Vfs {
             Source::Store(store) => Access::open(store, path, may_create),
             Source::Member(member) => {
                 if let Some(unsettled) = member.member().unsettled() {
-                    let how = if is_settled { "left out" } else { "included, and settled=1 leaves them out" };
+                    let how = if is_settled || unsettled.is_synchronous {
+                        "left out"
+                    } else {
+                        "included, and settled=1 leaves them out"
+                    };
                     self.host.warn(&format!("{unsettled}; they are {how}"));
                 }
                 Ok(Access::join(member, path, may_create)?.settled(is_settled))

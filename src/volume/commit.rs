@@ -73,7 +73,7 @@ impl Commit {
         commit
     }
 
-    /// For `fsync`, which promises only that the writes stay. It sends no request to a bucket that has them all.
+    /// It promises only that the writes stay, as `fsync` does. So it sends no request to a bucket that has them all.
     pub(crate) fn only_durable(mut self) -> Commit {
         self.awaited.is_confirmed = false;
         self

@@ -94,7 +94,7 @@ impl Volume {
         }
         let publish = |opened| Volume::recorded(crate::health::event::Action::TakenOver, opened).handle;
         Ok(Member(Arc::new(Joined {
-            membership: Membership::join(at, options, Opener { open: super::shipping::open, publish })?,
+            membership: Membership::join(at, options, Opener { open: super::shipping::open_in_mode, publish })?,
             visible: Mutex::default(),
             #[cfg(feature = "backup")]
             site: Default::default(),
@@ -213,8 +213,9 @@ impl Member {
                     true
                 }
                 Err(NotHere::Elsewhere { epoch, .. }) => {
-                    let ask =
-                        |az: &std::path::PathBuf| control::ask(az, epoch, &Request::Confirm, left.max(LEASE_POLL)).ok();
+                    let ask = |az: &std::path::PathBuf| {
+                        control::ask(az, epoch, &Request::Confirm { most: left }, left.max(LEASE_POLL)).ok()
+                    };
                     m.azs.present().into_iter().flatten().find_map(ask).is_some_and(|reply| reply.unwrap_or(false))
                 }
                 Err(_) => false,

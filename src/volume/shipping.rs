@@ -59,11 +59,16 @@ impl Volume {
     }
 }
 
-/// Opens a volume that may be synchronous, or is to become so.
+/// Opens a volume that may be synchronous.
 pub(crate) fn open(at: &Placement, options: &Options, mode: OpenMode<'_>) -> Result<OpenVolume, OpenError> {
     #[cfg(feature = "backup")]
     let mode = OpenMode { synchronous: mode.synchronous.or(Some(commit_mode::USUAL)), ..mode };
-    let opened = OpenVolume::open_as(at, options, mode)?;
+    OpenVolume::open_as(at, options, mode)
+}
+
+/// The same, and it gets the commit mode that the options name.
+pub(crate) fn open_in_mode(at: &Placement, options: &Options, mode: OpenMode<'_>) -> Result<OpenVolume, OpenError> {
+    let opened = open(at, options, mode)?;
     set_commit_mode(&opened).map(|()| opened)
 }
 
@@ -74,7 +79,10 @@ pub(crate) fn set_commit_mode(volume: &OpenVolume) -> Result<(), OpenError> {
     if let Some(backup) = &volume.writer.options.backup
         && backup.mode.is_some_and(|wanted| wanted != volume.writer.backup.mode().lease())
     {
-        commit_mode::set(volume, backup)?;
+        let result = commit_mode::set(volume, backup);
+        // Otherwise a program that always asks for the mode could not run before the bucket is back.
+        let is_forced = volume.writer.replicator().commit_setting().is_forced;
+        return result.or_else(|e| if is_forced && matches!(e, OpenError::Backup(_)) { Ok(()) } else { Err(e) });
     }
     Ok(())
 }

@@ -106,7 +106,9 @@ pub(crate) enum Request {
     /// Switches it off without the bucket.
     ForceAsynchronous,
     /// Whether a commit without changes was acknowledged in time: `bool`.
-    Confirm,
+    Confirm {
+        most: Duration,
+    },
     /// Only a standby takes it.
     StopFollowing,
 }
@@ -191,7 +193,7 @@ impl Request {
                 ("set_commit_mode", vec![bucket.clone(), lease, keep])
             }
             Self::ForceAsynchronous => ("force_asynchronous", vec![]),
-            Self::Confirm => ("confirm", vec![]),
+            Self::Confirm { most } => ("confirm", vec![time(most)]),
             Self::StopFollowing => ("stop_following", vec![]),
         }
     }
@@ -251,7 +253,7 @@ impl Request {
                 Self::SetCommitMode { bucket: bucket.into(), lease: optional(lease)?, keep: optional(keep)? }
             }
             ["force_asynchronous"] => Self::ForceAsynchronous,
-            ["confirm"] => Self::Confirm,
+            ["confirm", most] => Self::Confirm { most: time(most)? },
             ["stop_following"] => Self::StopFollowing,
             _ => return None,
         })

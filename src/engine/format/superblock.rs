@@ -119,7 +119,9 @@ impl Superblock {
             clean_end: U64::new(self.clean.unwrap_or(Lsn::NONE).0),
             manifest: U64::new(self.manifest.0),
             redo: U64::new(self.redo.0),
-            lease_ms: U32::new(self.commit.lease.map_or(0, |lease| lease.as_millis() as u32)),
+            lease_ms: U32::new(
+                self.commit.lease.map_or(self.commit.is_forced.into(), |lease| lease.as_millis() as u32),
+            ),
             commit_changes: U32::new(self.commit.changes),
             unchecked_from: U64::new(self.unchecked.from.0),
             unchecked_to: U64::new(self.unchecked.to.0),
@@ -225,6 +227,7 @@ impl Superblock {
             cold: ColdSetting::decode(raw.cold.get(), raw.incompatible.get() & FRAGMENTS != 0)?,
             commit: CommitSetting {
                 lease: (raw.incompatible.get() & SYNCHRONOUS != 0).then(|| lease_of(raw.lease_ms.get().into())),
+                is_forced: raw.incompatible.get() & SYNCHRONOUS == 0 && raw.lease_ms.get() == 1,
                 changes: raw.commit_changes.get(),
             },
         })
@@ -364,6 +367,8 @@ impl ColdSetting {
 pub struct CommitSetting {
     /// Set if they do.
     pub lease: Option<Duration>,
+    /// A person has switched that off without the bucket.
+    pub is_forced: bool,
     /// The number of changes in this epoch. It tells which slot's superblock has the newest setting.
     pub changes: u32,
 }

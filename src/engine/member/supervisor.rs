@@ -34,6 +34,8 @@ const HEIR_FIRST: Duration = Duration::from_millis(250);
 /// An opener that has no control socket after this time, and after `silent_after`, is overruled. The time doubles until
 /// one has.
 const OPENER_MAX: Duration = Duration::from_secs(2);
+/// The opener of a synchronous volume gets this much more, because it waits for the bucket.
+const BUCKET_MAX: Duration = Duration::from_secs(10);
 
 /// The time of the next attempt. The pauses double.
 struct Retry {
@@ -278,6 +280,8 @@ impl Supervisor {
 
     fn find_writer(&mut self, m: &Arc<Membership>) {
         let (claim, writer) = self.directories.check(m);
+        // The process that holds a standby is never overruled, and its epochs may be below those of a former primary.
+        self.gone = if m.follower.is_of_standby() { 0 } else { self.gone };
         let writer = writer.filter(|writer| writer.epoch > self.gone);
         let found = (claim, writer.as_ref().map(|writer| writer.epoch));
         if std::mem::replace(&mut self.found, found) != found {
@@ -330,7 +334,9 @@ impl Supervisor {
         });
         drop(status);
         m.progress.moved();
-        if !works && m.options.tier.is_some() && is_overdue(self.opener_max.max(m.options.silent_after)) {
+        let for_bucket = if m.follower.is_synchronous() { BUCKET_MAX } else { Duration::ZERO };
+        let may_overrule = !works && m.options.tier.is_some() && !m.follower.is_of_standby();
+        if may_overrule && is_overdue(self.opener_max.max(m.options.silent_after) + for_bucket) {
             (self.gone, self.opener_max) = (epoch, (self.opener_max * 2).min(MINUTE));
             self.check = Retry::at(Duration::ZERO);
         }
@@ -378,11 +384,15 @@ impl Supervisor {
         }
         if self.refresh.at <= m.now() {
             let was_stuck = m.stuck().is_some();
+            let was_standby = m.follower.is_of_standby();
             let killed = m.killed_epoch();
             if m.note(self.follow_again(m)) {
                 self.refreshed = Some(self.found);
                 m.status.lock().read_after_kill = killed;
                 m.end_failure();
+            }
+            if m.follower.is_of_standby() != was_standby {
+                self.check = Retry::at(Duration::ZERO);
             }
             let is_stuck = m.stuck().is_some();
             m.announce(if is_stuck { Lsn::MAX } else { m.follower.seen() });

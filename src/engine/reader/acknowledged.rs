@@ -26,7 +26,8 @@ pub(crate) fn acknowledged(
     let by_records = r.seen.values().map(|group| group.vdl).filter(|vdl| *vdl > begin);
     let by_note = fleet.az_paths().and_then(|azs| backup_files::read_note(&azs)).map(|note| note.acknowledged);
     let proven = by_records.chain(by_note).fold(r.named_end, Lsn::max);
-    (settled.min(proven), is_decided && proven >= begin)
+    // The bucket knows of an epoch only by its records.
+    (settled.min(proven), is_decided && proven > begin)
 }
 
 /// The same with all commits that a running writer has acknowledged by now.
@@ -34,7 +35,8 @@ pub(super) fn awaited(fleet: &impl VolumeAccess, azs: &Azs, r: &Recovered, settl
     let begun = Instant::now();
     loop {
         let found = acknowledged(fleet, r, settled);
-        if found == settled || begun.elapsed() >= NOTED_MAX || locks::holder(&azs.only(r.survey.ours())).0.is_none() {
+        if found.0 == settled.0 || begun.elapsed() >= NOTED_MAX || locks::holder(&azs.only(r.survey.ours())).0.is_none()
+        {
             return found;
         }
         std::thread::sleep(POLL_INTERVAL);

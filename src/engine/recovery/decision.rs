@@ -83,7 +83,7 @@ fn superblocks(
             mounts: recovered.survey.mounts,
             upstream: upstream.clone(),
             cold: ColdSetting { changes: 0, ..recovered.survey.cold() },
-            commit: CommitSetting { lease: recovered.survey.lease(), changes: 0 },
+            commit: CommitSetting { changes: 0, ..recovered.survey.commit() },
         })
     };
     Slot::ALL.map(|s| took_part.contains(s).then(|| superblock(s)).flatten()).to_vec()

@@ -4,7 +4,7 @@
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::engine::disk::{Fleet, SlotDirs, SlotSite, fault_of};
-use crate::engine::format::superblock::{ColdSetting, Geometry, Superblock};
+use crate::engine::format::superblock::{ColdSetting, CommitSetting, Geometry, Superblock};
 use crate::engine::page::log_reader::LogReader;
 use crate::engine::page::log_source::LogSource;
 use crate::engine::quorum::READ_QUORUM;
@@ -237,10 +237,15 @@ impl Survey {
         newest.max_by_key(|s| (s.number, s.cold.changes)).map(|s| s.cold).unwrap_or_default()
     }
 
+    /// The newest commit mode.
+    pub fn commit(&self) -> CommitSetting {
+        let newest = Slot::ALL.into_iter().filter_map(|s| self.files(s)?.newest());
+        newest.max_by_key(|s| (s.number, s.commit.changes)).map(|s| s.commit).unwrap_or_default()
+    }
+
     /// Set if commits wait for the bucket.
     pub fn lease(&self) -> Option<std::time::Duration> {
-        let newest = Slot::ALL.into_iter().filter_map(|s| self.files(s)?.newest());
-        newest.max_by_key(|s| (s.number, s.commit.changes))?.commit.lease
+        self.commit().lease
     }
 
     /// The same for a volume that is not a standby. Its slots may have log that the bucket never gets.

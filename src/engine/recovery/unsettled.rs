@@ -18,6 +18,7 @@ pub struct LastChanges {
     end: Lsn,
     /// The number of slots that have a vote.
     voters: usize,
+    is_synchronous: bool,
 }
 
 impl LastChanges {
@@ -32,8 +33,8 @@ impl LastChanges {
         let quorum_end = highest_vdl(recovered.history.last().begin, log_end, &recovered.seen, voters);
         LastChanges {
             any: last_below(log_end.end),
-            // Four copies are not enough on a synchronous volume.
-            with_quorum: if recovered.survey.primary_lease().is_some() { Lsn::NONE } else { last_below(quorum_end) },
+            with_quorum: last_below(quorum_end),
+            is_synchronous: recovered.survey.primary_lease().is_some(),
             end: log_end.end,
             voters: voters.len(),
         }
@@ -42,13 +43,18 @@ impl LastChanges {
     /// The changes that the state at `shown` lacks. A damaged copy looks like one that was never written, so each of
     /// them may have been acknowledged.
     pub fn above(&self, shown: Lsn) -> Option<Unsettled> {
-        (shown < self.any).then_some(Unsettled { settled: shown, visible: self.end, slots: self.voters })
+        (shown < self.any).then_some(Unsettled {
+            settled: shown,
+            visible: self.end,
+            slots: self.voters,
+            is_synchronous: self.is_synchronous,
+        })
     }
 
-    /// The same, unless all of them are on too few slots. Beside a running writer that is the usual state of its newest
-    /// commits.
+    /// The same, unless all of them are on too few slots, or wait for a bucket. Beside a running writer that is the usual
+    /// state of its newest commits.
     pub fn with_quorum_above(&self, shown: Lsn) -> Option<Unsettled> {
-        self.above(shown).filter(|_| shown < self.with_quorum)
+        self.above(shown).filter(|_| shown < self.with_quorum && !self.is_synchronous)
     }
 }
 

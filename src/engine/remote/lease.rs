@@ -31,6 +31,11 @@ pub struct Renewal {
 impl Renewal {
     const MAGIC: &[u8; 8] = b"QUORLEAS";
 
+    /// Whether it gives this term up.
+    pub fn ends(&self, term: u64) -> bool {
+        self.lease.is_none() && self.term == term
+    }
+
     pub fn encode(&self, token: Uuid) -> Vec<u8> {
         let mut out = [token, self.volume].map(Uuid::into_bytes).concat();
         put_numbers(&mut out, &[self.term, self.lease.map_or(0, |lease| lease.as_millis() as u64)]);

@@ -80,9 +80,13 @@ fn check_bucket(azs: &Azs, newest: &Superblock, options: &Options) -> Result<(),
     let check = || {
         let line = line?.ok_or(RemoteError::Vanished { bucket: calls.name(), shipped })?;
         fence_if_replaced(azs, newest.geometry.volume, &calls, &line, options)?;
-        if newest.history.entries().len() > ENTRIES_MAX / 2 {
+        if newest.history.entries().len() > ENTRIES_MAX / 4 * 3 {
             // Only a checkpoint shortens the list, and that needs the bucket.
-            return Err(refuse(&calls.name(), "which has taken nothing of the last 256 writers").into());
+            return Err(refuse(
+                &calls.name(),
+                "which has taken nothing from hundreds of writers, so only force can end the mode",
+            )
+            .into());
         }
         // The claim exists, so this changes nothing. It fails where the store takes no writes.
         Ok(calls.create(&numbered(CLAIMS, line.term), MARK).map(drop)?)
@@ -142,11 +146,11 @@ pub fn set(volume: &OpenVolume, backup: &Backup) -> Result<(), OpenError> {
         catch_up(volume, backup).inspect_err(|_| w.backup.dismiss_shipper())?;
     }
     if wanted.is_some() {
-        w.backup.mode().store(wanted)?;
+        mode.store(wanted, false)?;
     }
     mode.set_plan(wanted, backup.keep);
     wait_for_plan(volume).inspect_err(|_| mode.set_plan(mode.lease(), None))?;
-    if wanted.is_none() { force_off(volume) } else { Ok(()) }
+    if wanted.is_none() { switch_off(volume, false) } else { Ok(()) }
 }
 
 /// The same for a request of another process, which has shipped most of the log.
@@ -180,10 +184,14 @@ fn catch_up(volume: &OpenVolume, backup: &Backup) -> Result<(), OpenError> {
 
 /// Lets commits go on without the bucket, whatever its line says.
 pub fn force_off(volume: &OpenVolume) -> Result<(), OpenError> {
+    switch_off(volume, true)
+}
+
+fn switch_off(volume: &OpenVolume, is_forced: bool) -> Result<(), OpenError> {
     let w = &volume.writer;
     if w.backup.mode().lease().is_some() {
         w.backup.mode().set_plan(None, None);
-        w.backup.mode().store(None)?;
+        w.backup.mode().store(None, is_forced)?;
         w.backup.dismiss_shipper();
     }
     Ok(())

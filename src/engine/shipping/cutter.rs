@@ -7,7 +7,7 @@ use crate::engine::format::{group, sealed};
 use crate::engine::page::log_reader::LogReader;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::remote::objects::PieceName;
-use crate::engine::remote::piece::{LOG_MAX, PieceBody, PieceHeader, Position};
+use crate::engine::remote::piece::{PieceBody, PieceHeader, Position};
 use crate::engine::shipping::Outcome;
 use crate::engine::snapshots::unshipped::next_stretch;
 use crate::error::{ReadError, RemoteError, SlotFaults};
@@ -43,18 +43,19 @@ impl Cutter {
         Cutter { skip: if is_seeding { reader.newest_manifest() } else { Default::default() }, goal }
     }
 
-    /// The piece behind `before`, with groups that begin below `durable`. None if there are no such groups.
+    /// The piece behind `before`, with about `most` bytes of groups that begin below `durable`. None if there are none.
     pub fn cut(
         &mut self,
         reader: &LogReader,
         before: &Position,
         durable: Lsn,
+        most: u64,
         label: &Label,
     ) -> Outcome<Option<CutPiece>> {
         let history = reader.history();
         let (mut position, mut body, mut has_plain_pages) = (*before, PieceBody::default(), false);
         let mut at = before.end;
-        while let Some(stretch) = next_stretch(&history, at, durable).filter(|_| body.log_bytes < LOG_MAX) {
+        while let Some(stretch) = next_stretch(&history, at, durable).filter(|_| body.log_bytes < most) {
             if let Some(freed) = self.skip.1.ranges().iter().find(|r| (r.from..r.to).contains(&stretch.begin)) {
                 // A piece has one floor, so the states before a gap get a piece of their own.
                 if position.floor < self.skip.0 && body.log_bytes > 0 {
@@ -64,7 +65,7 @@ impl Cutter {
                 continue;
             }
             let frame_end = stretch.begin.floor(format::FRAME) + format::FRAME;
-            let to = stretch.end.min(frame_end).min(stretch.begin + (LOG_MAX - body.log_bytes));
+            let to = stretch.end.min(frame_end).min(stretch.begin + (most - body.log_bytes));
             let groups = match reader.groups(stretch.begin, to) {
                 Ok(groups) => groups,
                 Err(faults) => {

@@ -216,12 +216,10 @@ impl Origin for OwnWriter {
         let is_ahead = |other: &BackupNote| !is_own && other.bucket == note.bucket && other.position > note.position;
         watch.set(Some(before.filter(is_ahead).unwrap_or_else(|| note.clone())));
         // A full channel has a wake-up already.
-        match &*threads {
-            Some(threads) if is_deferred && is_own => _ = threads.note.try_send(()),
-            Some(threads) if watch.mode().lease_left().is_none_or(|left| left.is_zero()) => {
-                _ = threads.renewal.try_send(())
-            }
-            _ => (),
+        if let Some(threads) = &*threads {
+            _ = (is_deferred && is_own).then(|| threads.note.try_send(()));
+            let lacks_lease = watch.mode().lease_left().is_none_or(|left| left.is_zero());
+            _ = (lacks_lease && note.trouble.is_none()).then(|| threads.renewal.try_send(()));
         }
         Ok(started.and(written)?)
     }

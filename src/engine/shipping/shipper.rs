@@ -310,7 +310,8 @@ impl<'a> Shipper<'a> {
         // An audit file that cannot be read has been reported when it could not be written.
         let audit = self.origin.options().audit.as_ref().and_then(|audit| audit.newest().ok()).unwrap_or_default();
         let label = Label { term: owner.line.term, uploaded: wall_seconds(), age: self.age(), audit };
-        let cut = || self.cutter.cut(self.origin.reader(), before, durable, &label);
+        let most = self.piece_max();
+        let cut = || self.cutter.cut(self.origin.reader(), before, durable, most, &label);
         let Some(piece) = self.pending.take().map_or_else(cut, |piece| Ok(Some(piece)))? else { return Ok(false) };
         if piece.has_plain_pages && !self.backup.allows_plain() {
             return Err(RemoteError::Plain { bucket: self.calls.name() }.into());
@@ -349,7 +350,7 @@ impl<'a> Shipper<'a> {
     }
 
     fn count_if_due(&mut self) -> Outcome<()> {
-        if self.uncounted.is_some_and(|(_, since)| since.elapsed() >= FENCE_CHECK_EVERY) {
+        if self.uncounted.is_some_and(|(_, since)| since.elapsed() >= FENCE_CHECK_EVERY || self.lease().is_some()) {
             self.count()
         } else {
             Ok(())

@@ -258,7 +258,8 @@ impl<F: VolumeAccess> Following<F> {
             }
             former_writer::check_held(azs, &self.log, has_more || !local.is_recovered, options)?;
             self.log.newest_whole()?;
-            former_writer::give_up(azs, &self.log.calls.0, is_given_up || is_replaced, options)?;
+            let may_discard = (is_given_up || is_replaced) && !options.keeps_acknowledged;
+            former_writer::give_up(azs, &self.log.calls.0, may_discard, options)?;
             self.mirror.shipped = note.map_or(Lsn::MAX, |n| n.shipped.min(end_of_term(&self.log.spans, n.term)));
             // From here on the volume cannot be a writer again by accident.
             let fence = BackupNote { bucket, shipped: common, is_fenced: true, ..BackupNote::default() };

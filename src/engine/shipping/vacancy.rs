@@ -21,6 +21,8 @@ pub struct Vacancy {
     pub renewal: u64,
     pub claim: u64,
     pub line: u64,
+    /// False if a promotion by hand is being finished.
+    pub has_all_commits: bool,
 }
 
 /// How long the standby `own` must have seen nothing new before it takes over. None if that could lose commits.
@@ -29,7 +31,7 @@ fn silence_needed(own: Uuid, line: &Line, claim: u64, renewal: Option<&Renewal>)
     // A tenth more covers clocks that run at different rates.
     let expiry = lease + lease / 10;
     let is_own = line.geometry.volume == own;
-    if renewal.is_some_and(|renewal| renewal.lease.is_none() && renewal.term == line.term) {
+    if renewal.is_some_and(|renewal| renewal.ends(line.term)) {
         // The volume that has switched takes the place back only from a standby that has died with its claim.
         return if claim > line.term { Some(expiry) } else { (!is_own).then_some(Duration::ZERO) };
     }
@@ -69,6 +71,13 @@ impl LeaseWatch {
         self.renewal.as_ref().filter(is_alive).map(|renewal| renewal.address.clone())
     }
 
+    /// Another volume has claimed last, and has not been silent for its lease or given the bucket up.
+    pub fn is_held_by_other(&self) -> bool {
+        let is_other =
+            self.line.as_ref().is_some_and(|line| line.term == self.seen.claim && line.geometry.volume != self.own);
+        is_other && self.left(Some(0)) != Some(Duration::ZERO)
+    }
+
     fn lease(&self) -> Option<Duration> {
         self.line.as_ref()?.lease
     }
@@ -96,7 +105,9 @@ impl LeaseWatch {
             self.seen.renewal += 1;
             self.renewal = renewal;
             self.quiet_since = Instant::now();
-            let is_unknown = |renewal: &Renewal| renewal.term > self.seen.line || renewal.lease != self.lease();
+            let is_unknown = |renewal: &Renewal| {
+                renewal.term > self.seen.line || renewal.lease != self.lease() || renewal.lease.is_none()
+            };
             if self.renewal.as_ref().is_none_or(is_unknown) {
                 self.list()?;
             }
@@ -123,7 +134,9 @@ impl LeaseWatch {
             self.renewal = Renewal::read(&self.calls, renewal)?.flatten();
         }
         let line = self.line.as_ref().map_or(0, |line| line.term);
-        let found = Vacancy { renewal, claim: claim.max(line), line };
+        let has_switched = self.renewal.as_ref().is_some_and(|renewal| renewal.ends(line));
+        let found =
+            Vacancy { renewal, claim: claim.max(line), line, has_all_commits: has_switched || self.lease().is_some() };
         if std::mem::replace(&mut self.seen, found) != found {
             self.quiet_since = Instant::now();
         }

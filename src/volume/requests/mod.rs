@@ -74,7 +74,7 @@ fn perform(volume: Volume, request: Request) -> Result<String, Refusal> {
         Request::SetCommitMode { .. } | Request::ForceAsynchronous => {
             return Err(Refusal::new(ErrorKind::Invalid, "it was built without the feature `backup`"));
         }
-        Request::Confirm => volume.confirm().wait_for(TURN)?.encode(),
+        Request::Confirm { most } => volume.confirm().wait_for(most.min(10 * TURN))?.encode(),
         Request::SetCold { cold } => volume.set_cold(cold)?.encode(),
         Request::WaitCold { most, to } => wait_cold(&volume, most.min(TURN), to)?.encode(),
         Request::Scrub => {

@@ -1,6 +1,7 @@
 //! The copies of a volume on several machines: standbys, their promotion, and sites that change their role by themselves.
 
 pub(super) mod first;
+mod keeper;
 mod promotion;
 pub(crate) mod site;
 pub(crate) mod standby;

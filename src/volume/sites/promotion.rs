@@ -16,10 +16,13 @@ use crate::volume::{Volume, shipping};
 pub fn open(at: &Placement, options: &Options, bucket: &str, kind: HistoryBreak) -> Result<Volume, OpenError> {
     let has_term = options.backup.as_ref().is_some_and(|backup| backup.promoted.is_some());
     let synchronous = Some(if has_term { commit_mode::PROMOTED } else { commit_mode::FORCED });
-    let opened = shipping::open(at, options, OpenMode { is_clone: true, synchronous, ..OpenMode::default() })?;
+    let open = if has_term { shipping::open_in_mode } else { shipping::open };
+    let opened = open(at, options, OpenMode { is_clone: true, synchronous, ..OpenMode::default() })?;
     opened.writer.record(Action::Promoted, bucket, None);
     let volume = Volume::from(opened);
-    volume.record_break(kind);
+    if !has_term {
+        volume.record_break(kind);
+    }
     Ok(volume)
 }
 

@@ -1,18 +1,13 @@
-//! Keeps one machine's copy of a volume in the role that the bucket gives it.
+//! The public handle of a site.
 
 use super::first::is_blank;
-use super::standby::{LocalMembers, Signal, Standby, StandbyHealth};
+use super::keeper::SiteKeeper;
+use super::standby::{LocalMembers, Signal, StandbyHealth};
 use crate::base::time::NEVER;
 use crate::bucket::Bucket;
 use crate::config::options::{Options, TIER_MAX};
 use crate::config::placement::Placement;
-use crate::engine::disk::short_timeout::with_short_timeout;
-use crate::engine::remote::calls::Calls;
-use crate::engine::remote::log;
 use crate::engine::shipping::error::BackupError;
-use crate::engine::shipping::forks::place::FamilyPlace;
-use crate::engine::shipping::vacancy::{LeaseWatch, USUAL_LEASE, Vacancy};
-use crate::engine::shipping::{Outcome, commit_mode};
 use crate::engine::slot::locks;
 use crate::engine::slot::new_place;
 use crate::engine::slot::placement::Azs;
@@ -24,15 +19,12 @@ use crate::health::panics;
 use crate::volume::Volume;
 use crate::volume::member::Member;
 use parking_lot::{Condvar, Mutex};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// The time between two checks of the volume's role, and the pause after an error.
-const CHECK_EVERY: Duration = Duration::from_millis(500);
-const RETRY: Duration = Duration::from_secs(2);
-/// A standby that another process has left is not touched for this time. That process may be promoting it.
-const LEFT_ALONE: Duration = Duration::from_secs(5);
+/// The pause while the slots become a standby.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// One machine's copy of a volume, kept in the role that the bucket gives it. See [the manual](crate::manual::synchronous).
 ///
@@ -92,19 +84,19 @@ impl SiteHealth {
 }
 
 #[derive(Debug)]
-struct SharedSite {
-    at: Placement,
-    members: LocalMembers,
-    state: Mutex<SiteState>,
-    changed: Condvar,
+pub(super) struct SharedSite {
+    pub at: Placement,
+    pub members: LocalMembers,
+    pub state: Mutex<SiteState>,
+    pub changed: Condvar,
 }
 
 #[derive(Debug, Default)]
-struct SiteState {
-    health: SiteHealth,
-    standby: Option<Arc<Signal>>,
-    tier: Option<u8>,
-    is_stopped: bool,
+pub(super) struct SiteState {
+    pub health: SiteHealth,
+    pub standby: Option<Arc<Signal>>,
+    pub tier: Option<u8>,
+    pub is_stopped: bool,
 }
 
 impl SiteState {
@@ -124,15 +116,7 @@ impl Site {
         let shared =
             Arc::new(SharedSite { at, members: Arc::default(), state: Mutex::default(), changed: Condvar::new() });
         let options = Options { tier: None, keeps_acknowledged: true, ..options.clone() };
-        let mut keeper = SiteKeeper {
-            shared: shared.clone(),
-            bucket,
-            options,
-            role: None,
-            standby: None,
-            watch: None,
-            follows_from: Instant::now(),
-        };
+        let mut keeper = SiteKeeper::new(shared.clone(), bucket, options);
         if is_blank(&shared.at)? {
             match new_place::in_new_directory(&shared.at, || keeper.follow()) {
                 // Another process of this machine was faster.
@@ -191,7 +175,7 @@ impl Site {
             match Volume::join_here(self.shared.at.clone(), options) {
                 // The slots cannot be read while they become a standby.
                 Err(e) if self.is_changing(&e, options) && begun.elapsed() < options.stall_max => {
-                    std::thread::sleep(CHECK_EVERY / 5)
+                    std::thread::sleep(POLL_INTERVAL)
                 }
                 joined => break joined?,
             }
@@ -221,117 +205,5 @@ impl Drop for Site {
         if !std::thread::current().name().is_some_and(|name| name.starts_with("quorate-")) {
             drop(thread.join());
         }
-    }
-}
-
-/// The site's thread.
-struct SiteKeeper {
-    shared: Arc<SharedSite>,
-    bucket: Bucket,
-    options: Options,
-    /// None before the first check.
-    role: Option<SiteRole>,
-    standby: Option<Standby>,
-    watch: Option<LeaseWatch>,
-    /// It does not begin to follow before this time.
-    follows_from: Instant,
-}
-
-impl SiteKeeper {
-    fn run(mut self, mut pause: Duration) {
-        loop {
-            let mut state = self.shared.state.lock();
-            self.shared.changed.wait_while_for(&mut state, |state| !state.is_stopped, pause);
-            if state.is_stopped {
-                return;
-            }
-            drop(state);
-            pause = self.turn();
-        }
-    }
-
-    /// Returns the time until the next turn.
-    fn turn(&mut self) -> Duration {
-        let tier = self.shared.state.lock().tier;
-        let trouble = match self.step(tier) {
-            // Another process or another site was faster.
-            Err(BackupError::Open(OpenError::Locked { .. }) | BackupError::Remote(RemoteError::Outbid { .. })) => None,
-            stepped => stepped.err().map(|e| e.to_string()),
-        };
-        let usual = self.watch.as_ref().map_or(CHECK_EVERY, |watch| watch.pause(tier));
-        let pause = if trouble.is_some() { RETRY } else { usual };
-        let primary = self.watch.as_ref().and_then(LeaseWatch::primary);
-        let mut state = self.shared.state.lock();
-        state.health = SiteHealth { role: self.role.unwrap_or_default(), standby: None, primary, trouble };
-        state.standby = self.standby.as_ref().map(|standby| standby.signal.clone());
-        self.shared.changed.notify_all();
-        pause
-    }
-
-    fn step(&mut self, tier: Option<u8>) -> Outcome<()> {
-        if self.standby.take_if(|standby| standby.health().stopped).is_some() {
-            self.follows_from = Instant::now() + LEFT_ALONE;
-        }
-        if self.standby.is_none() || self.watch.is_none() {
-            self.find_role()?;
-        }
-        let tier = tier.filter(|_| self.standby.is_some());
-        match self.watch.as_mut().map(|watch| watch.poll(tier)).transpose()?.flatten() {
-            Some(vacancy) => self.take_over(vacancy),
-            None => Ok(()),
-        }
-    }
-
-    /// Reads the role from the disks, and begins to follow if that is due.
-    fn find_role(&mut self) -> Outcome<()> {
-        let members: Vec<_> = self.shared.members.lock().iter().filter_map(Weak::upgrade).collect();
-        if self.role == Some(SiteRole::Primary) && members.iter().any(|member| member.knows_living_writer()) {
-            return Ok(());
-        }
-        let at = &self.shared.at;
-        let azs = with_short_timeout(|| Azs::open(at, self.options.allow_volatile, self.options.allow_remote))?;
-        let own = FamilyPlace::root(&azs).superblock().ok_or_else(|| OpenError::NoVolume(at.paths()[0].clone()))?;
-        let volume = own.geometry.volume;
-        let calls = Calls(self.bucket.hedged(USUAL_LEASE));
-        if own.is_standby() {
-            self.role = Some(SiteRole::Standby);
-            self.watch.get_or_insert_with(|| LeaseWatch::new(calls, volume));
-            if self.standby.is_none() && locks::holder(&azs).0.is_some() {
-                self.follows_from = Instant::now() + LEFT_ALONE;
-            }
-            return if self.standby.is_none() && Instant::now() >= self.follows_from { self.follow() } else { Ok(()) };
-        }
-        self.watch = None;
-        match &azs.backup.fence {
-            // It may have been replaced while no process was running. Later its backup notices that.
-            None if self.role.replace(SiteRole::Primary).is_none() => {
-                let Some(line) = log::newest_line(&calls)? else { return Ok(()) };
-                match commit_mode::fence_if_replaced(&azs, volume, &calls, &line, &self.options) {
-                    Err(OpenError::Backup(RemoteError::Fenced { .. })) => self.find_role(),
-                    checked => Ok(checked?),
-                }
-            }
-            None => Ok(()),
-            Some(fence) => {
-                self.role = Some(SiteRole::Replaced);
-                if fence.is_switching() && log::newest_line(&calls)?.is_none_or(|line| line.geometry.volume == volume) {
-                    return Err(fence.fenced().into());
-                }
-                self.follow()
-            }
-        }
-    }
-
-    fn follow(&mut self) -> Outcome<()> {
-        let SharedSite { at, members, .. } = &*self.shared;
-        self.standby = Some(Standby::start(at.clone(), self.bucket.clone(), &self.options, members.clone())?);
-        self.role = Some(SiteRole::Standby);
-        Ok(())
-    }
-
-    fn take_over(&mut self, vacancy: Vacancy) -> Outcome<()> {
-        let Some(standby) = self.standby.take() else { return Ok(()) };
-        let closed = standby.take_over(None, None, Some(vacancy)).and_then(|volume| Ok(volume.close()?));
-        self.find_role().and(closed)
     }
 }

@@ -21,7 +21,7 @@ use crate::engine::shipping::forks::followers::{ForkFollowers, claim_family};
 use crate::engine::shipping::forks::place::FamilyPlace;
 use crate::engine::shipping::standby::{Following, Promotion};
 use crate::engine::shipping::vacancy::Vacancy;
-use crate::engine::slot::side::backup_files;
+use crate::engine::slot::side::{backup_files, break_files};
 use crate::error::ErrorKind;
 use crate::error::refusal::Refusal;
 use crate::error::{NO_BACKUP_OF_FORK, OpenError};
@@ -284,11 +284,13 @@ impl Standby {
             backup_files::write(&following.mirror.azs, &note)?;
         }
         let options = options.backup(Backup { promoted: owned.as_ref().map(|owned| owned.line.term), ..backup });
-        let loses_nothing = end.is_some() || vacancy.is_some() || synchronous.is_some();
+        let loses_nothing = end.is_some() || vacancy.is_some_and(|vacancy| vacancy.has_all_commits);
         let kind = if loses_nothing { HistoryBreak::Switch } else { HistoryBreak::Promotion };
         // Commits of forks do not wait for the bucket.
         let of_forks = if end.is_some() { HistoryBreak::Switch } else { HistoryBreak::Promotion };
         promotion::open_forks(&FamilyPlace::root(&following.mirror.azs), &options, of_forks)?;
+        // The open may fail after it has made the volume a primary. Without the record the promotion counts all the same.
+        drop(break_files::add(&following.mirror.azs, following.mirror.shown.geometry.volume, kind));
         drop(following);
         let volume = promotion::open(&self.at, &options, self.bucket.name(), kind)?;
         if synchronous.is_none() {

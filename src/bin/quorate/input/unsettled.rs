@@ -21,7 +21,9 @@ pub fn choose(ctx: &Context, mut reader: Reader) -> Reader {
     let unsettled = reader.unsettled();
     let shows_visible = match ctx.state {
         // A rescue has told what it shows.
-        StateChoice::Acknowledged => unsettled.is_some() && reader.own_health().rescue.is_none(),
+        StateChoice::Acknowledged => {
+            unsettled.is_some_and(|it| !it.is_synchronous) && reader.own_health().rescue.is_none()
+        }
         choice => choice == StateChoice::Visible,
     };
     if shows_visible {

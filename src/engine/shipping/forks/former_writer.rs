@@ -85,7 +85,11 @@ pub fn give_up(azs: &Azs, bucket: &Bucket, may_discard: bool, options: &Options)
             if let (Some(holder), _) = locks::holder(&azs) {
                 return Err(OpenError::Locked { pid: holder.pid, epoch: holder.epoch }.into());
             } else if !may_discard && !is_all_shipped(&fork, options)? {
-                return Err(RemoteError::Ahead { bucket: bucket.name().into(), common: note.shipped }.into());
+                let bucket = bucket.name().into();
+                return Err(match options.keeps_acknowledged {
+                    true => RemoteError::Fenced { bucket, shipped: note.shipped }.into(),
+                    false => RemoteError::Ahead { bucket, common: note.shipped }.into(),
+                });
             }
             checked.push((id, azs));
             Ok(())

@@ -4,6 +4,7 @@ use super::Shipper;
 use crate::base::lsn::Lsn;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::objects::Line;
+use crate::engine::remote::piece::LOG_MAX;
 use crate::engine::shipping::Outcome;
 use crate::engine::snapshots::unshipped::next_stretch;
 use crate::engine::writer::monitor::commit_mode::CommitMode;
@@ -31,6 +32,11 @@ impl<'a> Shipper<'a> {
         self.origin
             .commit_mode()
             .filter(|mode| mode.lease().is_some() || mode.plan().number > 0 && !mode.is_fulfilled())
+    }
+
+    /// The most log in a piece. On a slow line commits are acknowledged in smaller steps.
+    pub(super) fn piece_max(&self) -> u64 {
+        if self.lease().is_some_and(|lease| self.upload > lease / 6) { LOG_MAX / 8 } else { LOG_MAX }
     }
 
     fn has_state(&self, lsn: Lsn) -> bool {

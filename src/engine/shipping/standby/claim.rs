@@ -86,10 +86,11 @@ impl<F: VolumeAccess> Following<F> {
     }
 
     fn claim_once(&mut self, promotion: Promotion) -> Outcome<()> {
-        // A standby that has watched the lease run out has had the time to catch up.
-        if promotion.vacancy.is_none() || !self.is_level() {
+        // Usually the standby has caught up while the lease ran out.
+        if promotion.vacancy.is_none() || !self.is_level() || self.misses == 0 {
             self.prepare_claim(promotion)?;
         }
+        self.mirror.check_slots()?;
         let calls = self.log.calls.clone();
         let geometry = self.mirror.shown.geometry;
         let highest = promotion.vacancy.map_or_else(|| self.wait_for_rival(promotion), |vacancy| Ok(vacancy.claim))?;
@@ -106,18 +107,17 @@ impl<F: VolumeAccess> Following<F> {
         }
         let address = self.mirror.options.address.clone();
         let renewing = Renewing::start(&calls, Renewal { volume: geometry.volume, term: highest + 1, lease, address });
-        self.mirror.check_slots()?;
-        self.catch_up(highest + 1)?;
+        let has_caught_up = self.catch_up(highest + 1)?;
         while self.mirror.fill(self.mirror.shown.redo, &self.log)? {}
         // The first writer has the mode of the line, whatever a slot that is away has kept from an earlier one.
-        self.mirror.shown.commit = CommitSetting { lease, changes: u32::MAX };
+        self.mirror.shown.commit = CommitSetting { lease, is_forced: false, changes: u32::MAX };
         self.mirror.publish()?;
         let own = (&self.mirror.shown.history, self.mirror.end);
         let has = |piece: &PieceHeader| piece.name.term <= self.mirror.term() && judge::holds(own, piece);
         let last = owner::last_common(&self.log, has)?;
         let line = claimed.line(Some(&self.log), last.as_deref(), first_line(geometry));
-        if promotion.vacancy.is_some() && last != self.log.head {
-            let why = "this standby could not fetch all of it, so it does not take over".into();
+        if promotion.vacancy.is_some() && (!has_caught_up || last != self.log.head) {
+            let why = "this standby has other log, so it does not take over by itself; see whether the bucket is an older copy".into();
             return Err(RemoteError::Late { bucket: calls.name(), shipped: self.log.end(), why }.into());
         }
         let line = claimed.own(line, Some(&self.log))?.line;

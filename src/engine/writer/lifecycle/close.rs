@@ -164,6 +164,11 @@ impl Closing {
                         self.phase = ClosePhase::Stragglers(until, None);
                         continue;
                     }
+                    // The bucket of a synchronous volume may be getting a last filler. The mark must not cut that off.
+                    if w.tickets.vdl() < engine.quorum().vdl() {
+                        return late
+                            .then(|| Err(CloseError::NotClean("the bucket has not taken the last record".into())));
+                    }
                     // The clean mark says that the last checkpoint has all changes.
                     if w.key_store().is_locked() && !w.follows_clean {
                         return Some(Err(CloseError::NotClean("a checkpoint needs the key".into())));
@@ -252,6 +257,8 @@ impl Writer {
             if let Some(result) = closing.step(self) {
                 return result;
             }
+            // The step itself moves the turn, and a bucket may take long.
+            let turn = if self.backup.mode().lease().is_some() { self.progress.turn() } else { turn };
             self.wait_for_progress(turn, Duration::from_millis(2));
         }
     }

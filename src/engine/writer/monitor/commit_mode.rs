@@ -62,11 +62,14 @@ impl CommitMode {
     }
 
     /// Stores the mode on four slots, and then applies it to commits. After an error the volume has ended.
-    pub fn store(&self, lease: Option<Duration>) -> Result<(), OpenError> {
+    pub fn store(&self, lease: Option<Duration>, is_forced: bool) -> Result<(), OpenError> {
         if self.lease() == lease {
             return Ok(());
         }
-        self.replication.lock().store_lease(lease);
+        if let Some(ended) = self.core.tickets.ended() {
+            return Err(refusal(format!("its writer has ended ({ended}): stop that process, and try again")));
+        }
+        self.replication.lock().store_lease(lease, is_forced);
         self.replication.poll();
         let most = self.core.options.stall_max;
         let stored = || self.replication.wait_for_replicator(most, |engine| engine.has_stored_lease());
@@ -164,10 +167,11 @@ impl CommitMode {
 
 /// The lease.
 impl CommitMode {
-    /// The term in which it is to be renewed. None while the slots take no writes, so that a standby takes over.
+    /// The term in which it is to be renewed. None while no commit gets through, so that a standby takes over.
     pub fn term_to_renew(&self, lease: Duration) -> Option<u64> {
-        let works = !self.core.tickets.is_over() && self.replication.lock().writes_within(lease);
-        self.state.lock().term.filter(|_| works)
+        let works = !self.core.tickets.is_over() && self.replication.lock().deserves(lease);
+        let state = self.state.lock();
+        state.term.filter(|_| works && state.fulfilled.is_some())
     }
 
     /// A renewal for `lease` counts. It began at this [`boot_time`].

@@ -56,7 +56,7 @@ impl Replicator {
         }
     }
 
-    fn commit_setting(&self) -> CommitSetting {
+    pub fn commit_setting(&self) -> CommitSetting {
         self.replicas.slots[0].superblock.commit
     }
 
@@ -66,8 +66,8 @@ impl Replicator {
     }
 
     /// Begins to write the mode to the superblocks.
-    pub fn store_lease(&mut self, lease: Option<Duration>) {
-        let setting = CommitSetting { lease, changes: self.commit_setting().changes.saturating_add(1) };
+    pub fn store_lease(&mut self, lease: Option<Duration>, is_forced: bool) {
+        let setting = CommitSetting { lease, is_forced, changes: self.commit_setting().changes.saturating_add(1) };
         self.replicas.slots.iter_mut().for_each(|replica| replica.superblock.commit = setting);
         self.superblocks.update_now();
     }
@@ -91,9 +91,10 @@ impl Replicator {
         self.board.iter().for_each(|(board, _)| board.set_synchronous(self.bucket.is_some()));
     }
 
-    /// Whether four slots can be used, and have kept no write waiting for this time.
-    pub fn writes_within(&self, time: Duration) -> bool {
-        self.replicas.quorum.live().len() >= WRITE_QUORUM && self.stall.lasted() < time
+    /// Whether commits get through well enough for a lease. A large one may take longer than that on its way to the bucket.
+    pub fn deserves(&self, lease: Duration) -> bool {
+        let has_slots = self.replicas.quorum.live().len() >= WRITE_QUORUM && self.stall.lasted() < lease;
+        has_slots && self.bucket_wait() < lease.max(self.stall.max() / 2)
     }
 
     /// Ends the volume if the bucket has kept commits waiting for too long.

@@ -52,7 +52,10 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
     if only_reads {
         let member = Store::join(volume.0.clone(), &ctx.options)?;
         let is_settled = ctx.state == StateChoice::Settled;
-        member.member().unsettled().inspect(|unsettled| crate::input::unsettled::tell(unsettled, !is_settled));
+        member
+            .member()
+            .unsettled()
+            .inspect(|unsettled| crate::input::unsettled::tell(unsettled, !is_settled && !unsettled.is_synchronous));
         let vfs = quorate::sqlite::register_member(&member).map_err(CliError::new)?;
         let db = Connection::open(database, &format!("{vfs}&settled={is_settled}"))?;
         return sql
