@@ -1,11 +1,12 @@
-//! A backup: its cost for commits, a restore, a standby's lag, and a promotion. Each result is a line of JSON.
+//! A backup: its cost for commits, a restore, a standby's lag, a promotion, and synchronous commit.
+//! Each result is a line of JSON.
 //!
 //! ```text
-//! cargo bench --features backup-s3 --bench backup -- DIR [URL] [--mib=1024] [--rounds=5]
+//! cargo bench --features backup-s3 --bench backup -- DIR [URL] [--mib=1024] [--rounds=5] [--synchronous=1]
 //! ```
 //!
 //! URL is an empty place in a bucket; the default is a directory in DIR. `--mib` is the size of the volume that
-//! is restored.
+//! is restored. `--synchronous=1` measures that mode in place of the rest.
 #![allow(clippy::unwrap_used, missing_docs, reason = "a benchmark that fails shows the line")]
 
 mod common;
@@ -18,7 +19,8 @@ use serde_json::json;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 const MOST: Duration = Duration::from_secs(1800);
@@ -52,6 +54,39 @@ impl ObjectStore for Far {
 
     fn remove(&self, names: &[String]) -> io::Result<()> {
         self.0.store().remove(names)
+    }
+}
+
+/// A store that counts its requests. With `is_far` a write takes 50 ms more, and any other request 20 ms.
+struct Counted {
+    bucket: Bucket,
+    requests: Arc<AtomicU64>,
+    is_far: bool,
+}
+
+impl Counted {
+    fn request(&self, millis: u64) -> &dyn ObjectStore {
+        self.requests.fetch_add(1, Ordering::Relaxed);
+        std::thread::sleep(Duration::from_millis(if self.is_far { millis } else { 0 }));
+        &**self.bucket.store()
+    }
+}
+
+impl ObjectStore for Counted {
+    fn create(&self, name: &str, bytes: &[u8]) -> io::Result<bool> {
+        self.request(50).create(name, bytes)
+    }
+
+    fn read(&self, name: &str, range: Range<u64>) -> io::Result<Option<Vec<u8>>> {
+        self.request(20).read(name, range)
+    }
+
+    fn list(&self, prefix: &str, after: &str, most: usize) -> io::Result<Vec<(String, u64)>> {
+        self.request(20).list(prefix, after, most)
+    }
+
+    fn remove(&self, names: &[String]) -> io::Result<()> {
+        self.request(20).remove(names)
     }
 }
 
@@ -139,6 +174,56 @@ fn standby(dir: &Path, bucket: Buckets<'_>, rounds: u64) {
     println!("{}", json!({ "what": "standby", "lags_s": lags, "promotions_s": promotions }));
 }
 
+/// The microseconds of each call that so many threads make in one second.
+fn times_of(threads: u64, call: impl Fn(u64) + Sync) -> Vec<f64> {
+    let begun = Instant::now();
+    let run = || Vec::from_iter((0..).take_while(|_| begun.elapsed() < SECOND).map(|n| microseconds(|| call(n))));
+    std::thread::scope(|scope| {
+        Vec::from_iter((0..threads).map(|_| scope.spawn(run))).into_iter().flat_map(|it| it.join().unwrap()).collect()
+    })
+}
+
+/// Bare writes to the store and synchronous commits take turns. Then the primary leaves, and a standby takes over.
+fn synchronous(dir: &Path, bucket: Buckets<'_>, rounds: u64, place: &str) {
+    let requests = Arc::<AtomicU64>::default();
+    let bucket =
+        Bucket::new(place, Counted { bucket: bucket(place), requests: requests.clone(), is_far: place == "far" });
+    let options = Options::default().backup(Backup::to(bucket.clone()).plain(true).synchronous(6 * SECOND)).heir(0);
+    let join = |name: &str| Volume::join_or_create(dir.join(format!("{place}-{name}")), &options).unwrap();
+    let first = join("first");
+    let volume = first.wait_writer(MOST).unwrap();
+    let mut times = [Vec::new(), Vec::new(), Vec::new()];
+    for round in 0..2 * rounds {
+        times[0]
+            .extend(times_of(1, |n| assert!(bucket.store().create(&format!("bare/{round}-{n}"), &[1; 400]).unwrap())));
+        times[1].extend(times_of(1, |n| _ = commit(&volume, n)));
+        times[2].extend(times_of(16, |n| _ = commit(&volume, n)));
+    }
+    let [bare, one, sixteen] = times.map(|times| quantile(times, 0.5));
+
+    let second = join("second");
+    let lag = |n: u64| {
+        // Commits come at any moment between two polls.
+        std::thread::sleep(Duration::from_millis(500 + 37 * n));
+        let lsn = commit(&volume, n);
+        seconds(|| second.news(Lsn(lsn.0 - 1)).wait_for(MOST).unwrap()).0
+    };
+    let lags = Vec::from_iter((0..4 * rounds).map(lag));
+    first.leave().unwrap();
+    let (fail_over, _) = seconds(|| commit(&second.wait_writer(MOST).unwrap(), 0));
+    second.leave().unwrap();
+
+    let standby = Volume::follow(dir.join(format!("{place}-first")), bucket.clone(), &options).unwrap();
+    assert!(standby.wait(MOST, |health| health.level.is_some() && health.bytes_left == 0));
+    requests.store(0, Ordering::Relaxed);
+    let (promotion, _volume) = seconds(|| standby.promote(None).unwrap());
+    let result = json!({
+        "what": format!("{place} synchronous"), "bare_us": bare, "one_us": one, "sixteen_us": sixteen, "lags_s": lags,
+        "fail_over_s": fail_over, "promotion_s": promotion, "promotion_requests": requests.load(Ordering::Relaxed),
+    });
+    println!("{result}");
+}
+
 fn main() {
     let words = flags::words();
     let rounds = flags::number("rounds", 5);
@@ -146,6 +231,9 @@ fn main() {
     let dir = dir.path();
     let url = words.get(1).cloned().unwrap_or(format!("file://{}", made(&dir.join("bucket")).display()));
     let bucket = |name: &str| Bucket::url(&format!("{url}/{name}")).unwrap();
+    if flags::number("synchronous", 0) > 0 {
+        return ["near", "far"].into_iter().for_each(|place| synchronous(dir, &bucket, rounds, place));
+    }
     commits(dir, &bucket, rounds);
     standby(dir, &bucket, rounds);
     restore(dir, &bucket, flags::number("mib", 1024));

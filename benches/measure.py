@@ -26,7 +26,8 @@ SUBJECTS = {
     subject.name: subject
     for subject in [
         *[engines.ENGINES, *mirrors.SUBJECTS, engines.LARGE_TABLES, databases.SQLITE, cluster.CLUSTER, failures.MEMBERS],
-        *[failures.REPAIR, failures.BACKUP, failures.SLOTS, volume.ENCRYPTION, volume.OPTIONS, databases.WINDOW],
+        *[failures.REPAIR, failures.BACKUP, failures.SYNCHRONOUS, failures.SLOTS],
+        *[volume.ENCRYPTION, volume.OPTIONS, databases.WINDOW],
         *[engines.SUSTAINED, engines.RAM_DISKS, volume.SCALE, volume.CHURN, cluster.ENDPOINT, *cold.SUBJECTS],
     ]
 }

@@ -125,6 +125,24 @@ def show_backup(results: Any, sizes: Sizes) -> Table:
     return Table(text, ["", "measured"], rows)
 
 
+def show_synchronous(results: Any, _sizes: Sizes) -> Table:
+    stores = [results["near synchronous"], results["far synchronous"]]
+    rows = [
+        ["a bare write to the store, p50, ms", *(number(store["bare_us"] / 1000) for store in stores)],
+        ["a commit of one thread, p50, ratio to that", *(number(store["one_us"] / store["bare_us"]) for store in stores)],
+        ["the same with 16 threads", *(number(store["sixteen_us"] / store["bare_us"]) for store in stores)],
+        ["from acknowledged to readable at a standby, p50, s", *(median(store["lags_s"]) for store in stores)],
+        ["from the primary's end to the next commit, once, s", *(number(store["fail_over_s"]) for store in stores)],
+        ["a promotion by hand, once, s", *(number(store["promotion_s"]) for store in stores)],
+        ["its requests", *(str(store["promotion_requests"]) for store in stores)],
+    ]
+    text = (
+        "The *near* store is MinIO on the same cores and disk. The *far* one is that server with 50 ms more for a write, and "
+        "20 ms more for other requests. The lease is 6 s."
+    )
+    return Table(text, ["", "near", "far"], rows)
+
+
 MEMBERS = Subject(
     "members",
     measure_members,
@@ -155,5 +173,13 @@ BACKUP = Subject(
     show_backup,
     sizes={"rounds": (3, 1), "mib": (256, 16)},
     seconds=75,
+    needs=("minio", "mc"),
+)
+SYNCHRONOUS = Subject(
+    "synchronous",
+    measure_backup,
+    show_synchronous,
+    sizes={"rounds": (3, 1), "synchronous": (1, 1)},
+    seconds=90,
     needs=("minio", "mc"),
 )
