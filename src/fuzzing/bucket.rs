@@ -2,6 +2,7 @@
 
 use crate::backup::{Archive, serve};
 use crate::base::lsn::{Lsn, PageId};
+use crate::engine::remote::lease::Renewal;
 use crate::engine::remote::objects::{CLAIMS, Claim, LINES, Line, PieceName, number_of, numbered};
 use crate::engine::remote::piece::{Piece, PieceHeader};
 use crate::sim::SimulatedStore;
@@ -44,7 +45,9 @@ fn seal(object: &mut [u8]) {
 
 /// Gives an object to each decoder. Returns its name if one of them takes it. `claims` counts the claims.
 fn name_of(object: &[u8], claims: &mut u64) -> Option<String> {
-    if let Ok(claim) = Claim::decode(object) {
+    if let Some(renewal) = Renewal::decode(object) {
+        assert_eq!(Renewal::decode(&renewal.encode(renewal.volume)), Some(renewal));
+    } else if let Ok(claim) = Claim::decode(object) {
         assert_eq!(claim.encode().as_deref(), Ok(object));
         *claims += 1;
         return Some(numbered(CLAIMS, *claims));

@@ -169,3 +169,15 @@ fn a_commit_costs_one_write_and_two_reads_and_a_request_that_hangs_is_sent_again
     hangs.store(true, Ordering::SeqCst);
     assert!(begin_commit(&volume, 50).unwrap().wait_for(PATIENCE / 2).unwrap());
 }
+
+#[test]
+fn two_primaries_do_not_share_a_term_of_an_older_copy_of_the_bucket() {
+    let site = Site::new(1);
+    let options = site.options().idle_after(HOUR).backup(site.backup().synchronous(HOUR));
+    Volume::create(site.dir("a"), &options).unwrap().close().unwrap();
+    let older = site.store.with_objects(|all| all.clone());
+    let old = Volume::open(site.dir("a"), &options).unwrap();
+    site.store.with_objects(|all| *all = older);
+    let _new = Volume::follow(site.dir("b"), site.store.bucket(), &options).unwrap().promote(None).unwrap();
+    begin_commit(&old, 1).and_then(|commit| commit.wait()).unwrap_err();
+}

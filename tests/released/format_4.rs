@@ -2,7 +2,7 @@
 //! stored them.
 
 use super::data::{Stored, vectors};
-use crate::command::{ok, text};
+use crate::command::{ok, ran, text};
 use quorate::{HistoryBreak, Keys, Options, Volume};
 
 #[test]
@@ -55,5 +55,41 @@ fn a_stored_volume_and_bucket_with_small_blocks_work_on_any_disk() {
         stored.ok(&["put", name, "notes", "b", "new"]);
         assert_eq!(stored.ok(&["scan", name, "notes"]), "a\tsmall\nb\tnew\nc\tsmall\n");
         stored.ok(&["verify", name]);
+    }
+}
+
+/// `write_synchronous.sh` has stored them.
+#[test]
+fn a_stored_synchronous_volume_goes_on_with_its_moved_bucket_and_a_standby_inherits_the_mode() {
+    let stored = Stored::extract(&vectors().join("format_4/synchronous.tar.gz"));
+    let lease = Some(std::time::Duration::from_secs(2));
+    let bucket = quorate::backup::Bucket::directory(stored.0.path().join("bucket")).unwrap();
+    assert_eq!(stored.ok(&["get", "db", "notes", "key"]), "kept");
+    stored.ok(&["follow", "far", "--from", bucket.name(), "--once"]);
+    let options = Options::default().backup(quorate::backup::Backup::to(bucket));
+    let volume = Volume::open(stored.0.path().join("db"), &options).unwrap();
+    assert_eq!(volume.health().synchronous, lease);
+    volume.close().unwrap();
+    stored.ok(&["promote", "far"]);
+    assert_eq!(stored.ok(&["get", "far", "notes", "key"]), "kept");
+    assert_eq!(Volume::open_read_only(stored.0.path().join("far"), &options).unwrap().health().synchronous, lease);
+}
+
+#[test]
+#[ignore = "needs the earlier releases: .ci/tests --long runs it"]
+fn earlier_releases_refuse_a_synchronous_volume_until_it_is_switched_off() {
+    for release in ["QUORATE_SECOND_RELEASE", "QUORATE_THIRD_RELEASE"] {
+        let program = std::env::var(release).unwrap();
+        let stored = Stored(crate::common::dir());
+        let at = stored.0.path();
+        let old =
+            |args: &[&str]| ran(std::process::Command::new(&program).current_dir(at).args(args).output().unwrap());
+        let bucket = &format!("file://{}/bucket", text(at));
+        stored.ok(&["create", "db"]);
+        stored.ok(&["settings", "db", &format!("backup={bucket}"), "backup-sync=on"]);
+        assert!(old(&["snapshot", "db", "monday"]).err.contains("features 0x80"));
+        assert!(old(&["backup", "status", bucket]).err.contains("a later release"));
+        stored.ok(&["settings", "db", "backup-sync=off"]);
+        assert_eq!([old(&["backup", "status", bucket]).code, old(&["snapshot", "db", "monday"]).code], [0, 0]);
     }
 }

@@ -310,6 +310,12 @@ mod tests {
             (Request::Scrub, "scrub"),
             (Request::WaitRepaired { most }, "wait_repaired\n2000"),
             (Request::Compact { most }, "compact\n2000"),
+            (
+                Request::SetCommitMode { bucket: "b".into(), lease: Some(most), keep: None },
+                "set_commit_mode\nb\n2000\n-",
+            ),
+            (Request::ForceAsynchronous, "force_asynchronous"),
+            (Request::Confirm { most }, "confirm\n2000"),
             (Request::StopFollowing, "stop_following"),
         ];
         rows.map(|(request, text)| (request, text.into())).into()

@@ -586,6 +586,14 @@ impl Membership {
         self.writer().or_else(|_| supervisor.promote(self, BY_FORCE, None))
     }
 
+    /// Takes the volume of a standby that this process has promoted. False if this member is no heir, or cannot write it.
+    pub fn adopt(&self, volume: &Arc<OpenVolume>) -> bool {
+        let mut supervisor = self.supervisor.lock();
+        self.alarm.ring();
+        let is_fit = self.options.tier.is_some() && self.check_open().is_ok() && self.own_writer().is_none();
+        is_fit && self.check_not_stuck().is_ok() && supervisor.write(self, volume.clone()).is_ok()
+    }
+
     /// Runs the work of a thread. After a panic the member is stuck for good, so that nobody waits for that work.
     fn or_give_up(&self, work: impl FnOnce()) {
         if let Err(why) = panics::caught(work) {

@@ -439,6 +439,11 @@ impl Supervisor {
         };
         let volume =
             opened.inspect_err(|e| m.status.lock().trouble = Some(format!("it cannot become the writer: {e}")))?;
+        self.write(m, volume)
+    }
+
+    /// Makes the member the writer of a volume that this process has opened.
+    pub fn write(&mut self, m: &Membership, volume: Arc<OpenVolume>) -> Result<Arc<OpenVolume>, OpenError> {
         // The member must not go back behind a state that it has shown.
         if !m.note(m.follower.attach(volume.writer.reads.pages.reader.history(), None).map(drop)) {
             return Err(refusal("the log ends before a state that this member has shown"));

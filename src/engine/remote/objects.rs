@@ -241,6 +241,11 @@ impl Line {
         Line::of(version, fields).ok_or("it is no line")
     }
 
+    fn take_lease(rest: &mut &[u8]) -> Option<Duration> {
+        let [millis] = take_numbers(rest)?;
+        Some(lease_of(millis.into())).filter(|lease| lease.as_millis() == millis.into())
+    }
+
     fn of(version: u32, mut rest: &[u8]) -> Option<Line> {
         let (volume, log, [page, block, pg_size]) = (uuid(&mut rest)?, uuid(&mut rest)?, take_numbers(&mut rest)?);
         let (page_size, block_size) = (page.try_into().ok()?, block.try_into().ok()?);
@@ -251,7 +256,7 @@ impl Line {
         let is_fork = version >= WITH_FORKS && take_numbers(&mut rest)? == [1];
         let forks = if version >= WITH_FORKS { fork_list::decode(&mut rest)? } else { Vec::new() };
         let geometry = Geometry { volume, log, page_size, block_size, pg_size, is_fork };
-        let lease = if version == WITH_LEASE { Some(lease_of(take_numbers::<1>(&mut rest)?[0].into())) } else { None };
+        let lease = if version == WITH_LEASE { Some(Line::take_lease(&mut rest)?) } else { None };
         let keep = if rest.is_empty() { None } else { Some(take_numbers::<1>(&mut rest)?[0]) };
         let is_ordered = spans.is_sorted_by(|a, b| a.term < b.term && a.to <= b.from)
             && spans.iter().all(|span| span.from < span.to && span.term < term);

@@ -10,7 +10,8 @@ use crate::engine::remote::objects::{
 };
 use crate::engine::remote::piece::{PieceHeader, Position};
 use crate::error::RemoteError;
-use std::collections::BTreeSet;
+use parking_lot::Mutex;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -21,6 +22,9 @@ const DEAD_CLAIMS_MAX: usize = 8;
 const LOST_CLAIMS_MAX: usize = 10_000;
 /// The most old lines that one term removes. Without the right to delete each term leaves one more.
 const OLD_LINES_MAX: usize = 16;
+/// The bytes of an object up to the end of its checksum, and the objects of which an owner remembers them.
+const HEAD_BYTES: usize = 12;
+const HEADS_MAX: usize = 4;
 
 /// A term that is claimed, and has no line yet.
 pub struct Claimed {
@@ -33,6 +37,8 @@ pub struct Claimed {
 pub struct Owner {
     pub calls: Calls,
     pub line: Line,
+    /// The names and first bytes of its last objects, if the line is synchronous.
+    created: Mutex<VecDeque<(String, Vec<u8>)>>,
 }
 
 /// The claim of a term. A damaged one counts as a claim of somebody unknown.
@@ -145,7 +151,7 @@ impl Claimed {
         if before.is_some_and(|log| log.line.term > self.term) {
             return Err(outbid(&self.calls, self.term + 1, read_claim(&self.calls, self.term + 1)?));
         }
-        let owner = Owner { calls: self.calls, line };
+        let owner = Owner::new(self.calls, line);
         owner.add(&numbered(LINES, self.term), &owner.line.encode()?)?;
         if let Some(before) = before {
             // A late piece may have the name. A standby's fence check after reading it finds this term as well.
@@ -156,6 +162,10 @@ impl Claimed {
 }
 
 impl Owner {
+    pub fn new(calls: Calls, line: Line) -> Owner {
+        Owner { calls, line, created: Mutex::default() }
+    }
+
     /// Creates an object. It counts if this succeeds.
     fn add(&self, name: &str, bytes: &[u8]) -> Remote<()> {
         self.create(name, bytes)?;
@@ -165,6 +175,12 @@ impl Owner {
     /// Creates an object that does not count yet.
     pub fn create(&self, name: &str, bytes: &[u8]) -> Remote<()> {
         if self.calls.create(name, bytes)? {
+            if self.line.lease.is_some() {
+                let mut created = self.created.lock();
+                created.retain(|(earlier, _)| earlier != name);
+                created.push_front((name.into(), bytes[..bytes.len().min(HEAD_BYTES)].to_vec()));
+                created.truncate(HEADS_MAX);
+            }
             return Ok(());
         }
         // A higher claim tells more than the name that is taken.
@@ -191,7 +207,11 @@ impl Owner {
 
     /// Fails if an object is gone, unless a later owner may have deleted it.
     pub fn check_object(&self, name: &str) -> Remote<()> {
-        let is_there = self.calls.read(name, 0..1)?.is_some() || !log::is_newest(&self.calls, self.line.term)?;
+        // In an older copy of the bucket another owner may have got the same term, and so the same names.
+        let own = self.created.lock().iter().find(|(created, _)| created == name).map(|(_, head)| head.clone());
+        let found = self.calls.read(name, 0..own.as_ref().map_or(1, Vec::len) as u64)?;
+        let is_there =
+            found.is_some() && (own.is_none() || found == own) || !log::is_newest(&self.calls, self.line.term)?;
         if is_there { Ok(()) } else { Err(self.calls.lost(name)) }
     }
 

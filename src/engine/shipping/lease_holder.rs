@@ -43,7 +43,7 @@ impl LeaseHolder {
     /// Returns whether the renewal counts: after it no other writer had a higher claim.
     fn renew(&mut self, term: u64) -> Remote<bool> {
         // A writer that cannot read the bucket, or sees an empty mount point in its place, must give no sign of life.
-        if owner::read_claim(&self.renewer.calls, term)?.is_none() {
+        if owner::read_claim(&self.renewer.calls, term)?.is_none_or(|claim| claim.volume != self.writer.0) {
             return Ok(false);
         }
         self.renewer.renew(&Renewal {

@@ -198,6 +198,9 @@ impl SiteKeeper {
     fn take_over(&mut self, standby: Standby, vacancy: Vacancy) -> Outcome<()> {
         let volume = standby.take_over(None, None, Some(vacancy))?;
         self.asks_at = Instant::now() + USUAL_LEASE;
+        if self.members().iter().any(|member| member.adopt(&volume.handle)) {
+            return Ok(());
+        }
         let lease = volume.handle.writer.backup.mode().lease();
         let renewal =
             Renewal { volume: volume.id(), term: vacancy.claim + 1, lease, address: self.options.address.clone() };

@@ -32,7 +32,7 @@ impl Shipper<'_> {
 
     /// A synchronous commit is not to wait for one more request to a cloud store.
     pub(super) fn checks_beside_upload(&self) -> bool {
-        self.plan.lease.is_some() && !self.is_in_directory()
+        self.synchronous().is_some_and(|mode| !mode.has_lost_lease()) && !self.is_in_directory()
     }
 
     /// Fails unless the bucket has this piece of the term, or without one the term's line.

@@ -101,14 +101,14 @@ impl Shipper<'_> {
             self.forks.listed.clone_from(&log.line.forks);
             self.forks.keep = self.keep(&log.line);
         }
-        // The term of a promotion goes on, unless its line has branches, which only a shipper can date.
-        let promoted = self.backup.promoted.take().filter(|_| !must_take && !is_outbid);
+        // Commits wait, so the term of a promotion goes on. But only a new line can date branches.
+        let promoted = self.backup.promoted.take().filter(|_| !must_take && !is_outbid && self.lease().is_some());
         let line =
             log.as_ref().map(|log| &log.line).filter(|line| Some(line.term) == promoted && line.branches.is_empty());
         if let Some(line) = line.filter(|line| line.first().from == position.end) {
             self.term.own_up_to = Some(line.term);
-            self.owner = Some(Owner { calls: self.calls.clone(), line: line.clone() });
-            self.acknowledge(self.synchronous().map(|_| 0));
+            self.owner = Some(Owner::new(self.calls.clone(), line.clone()));
+            self.acknowledge(Some(0));
         }
         self.note.term = log.filter(|_| is_own).map_or(self.note.term, |log| log.line.term);
         self.note.trouble = self.chore_trouble();
@@ -359,6 +359,10 @@ impl Shipper<'_> {
         loop {
             let written = log::highest(&self.calls, LINES)?;
             let highest = log::highest(&self.calls, CLAIMS)?.max(written);
+            // Commits wait, and nobody has claimed since this volume. The log is judged after the claim.
+            if self.lease().is_some() && highest == self.note.term && written == highest {
+                return Ok(highest);
+            }
             let is_rivals = |term| self.term.own_up_to.is_some_and(|own| term > own);
             let is_pending = highest > written && self.term.own_up_to != Some(highest);
             let claim = if is_rivals(written) || is_pending { owner::read_claim(&self.calls, highest)? } else { None };

@@ -86,8 +86,10 @@ impl<F: VolumeAccess> Following<F> {
     }
 
     fn claim_once(&mut self, promotion: Promotion) -> Outcome<()> {
-        // Usually the standby has caught up while the lease ran out.
-        if promotion.vacancy.is_none() || !self.is_level() || self.misses == 0 {
+        // Usually the standby has just found nothing new.
+        let is_current = promotion.vacancy.is_some()
+            || promotion.end.is_none() && self.log.line.lease.is_some() && self.asked.elapsed() < 2 * super::LATE;
+        if !is_current || !self.is_level() || self.misses == 0 {
             self.prepare_claim(promotion)?;
         }
         self.mirror.check_slots()?;
