@@ -59,7 +59,7 @@ pub struct Ran {
     pub err: String,
 }
 
-fn ran(output: Output) -> Ran {
+pub fn ran(output: Output) -> Ran {
     let text = |b: Vec<u8>| String::from_utf8(b).unwrap();
     Ran { code: output.status.code().unwrap(), out: text(output.stdout), err: text(output.stderr) }
 }
