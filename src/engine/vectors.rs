@@ -263,6 +263,7 @@ fn runs_match_their_vectors() {
 fn superblock(version: u64, join: Join) -> Superblock {
     Superblock {
         cold: Default::default(),
+        commit: Default::default(),
         upstream: None,
         format: 1,
         geometry: Geometry {

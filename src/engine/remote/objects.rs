@@ -294,6 +294,7 @@ mod tests {
         let line = |term| {
             let spans = vec![Span { term, from: Lsn(0), to: Lsn(4096) }];
             Line {
+                lease: None,
                 term: 2,
                 geometry,
                 promoted: 0,
