@@ -3,7 +3,8 @@
 //! A line with [`seeded_bug!`] after the right code replaces its result with a wrong one. In a normal build these lines
 //! expand to nothing, so a reader of the engine can skip them. With `--cfg quorate_bugs` they are compiled in, and
 //! `with` switches one bug on, in one thread. Each variant of [`Bug`] says what then goes wrong, and names the
-//! counterexample test that must fail. Bugs without such a test are named by `noticed!`, beside their unit tests.
+//! counterexample test that must fail. Bugs without such a test are named by `noticed!`, beside their unit tests, or in
+//! `sim::sites`.
 //!
 //! ```text
 //! .ci/bugs 200 AckOnThree     # the counterexample tests with every bug, then up to 200 simulated runs with this one
@@ -571,6 +572,36 @@ bugs! {
     BaseTwice,
     /// The writer stores what its own decoder refuses.
     StoredUndecoded,
+    /// Synchronous commit is switched on without a test of concurrent creations.
+    RacesUntested,
+    /// An upload counts whatever its fence check finds.
+    UploadUnfenced,
+    /// A synchronous writer acknowledges and shows all that four slots have.
+    AckBeforeUpload,
+    /// A reader of a synchronous volume shows all that four slots have.
+    ReaderAheadOfBucket,
+    /// Fresh reads and commits without changes do not ask the bucket.
+    ConfirmationSkipped,
+    /// An open returns before the bucket has the recovered log.
+    OpenBeforeUpload,
+    /// A lease counts from the end of its renewal.
+    LeaseFromAnswer,
+    /// A standby takes over when one renewal is missing.
+    SilenceTooShort,
+    /// A standby goes on from the log that it has read before its claim.
+    LogBeforeClaim,
+    /// A standby takes over although the lease was renewed just before its claim.
+    LateRenewalIgnored,
+    /// A replaced primary becomes a standby although only it has some acknowledged commits.
+    RejoinDiscards,
+    /// Local commits are acknowledged while the line still says "synchronous".
+    LocalBeforeLine,
+    /// A standby goes by the mode that it has read before its claim.
+    LateLineIgnored,
+    /// A standby takes over by itself from a primary with local commits.
+    AsynchronousTakenOver,
+    /// A line says "synchronous" before the bucket has all local commits.
+    LineBeforeUpload,
 }
 
 #[cfg(quorate_bugs)]
@@ -581,6 +612,7 @@ mod switch {
     thread_local! {
         /// A switch for each thread, because tests run beside each other, and a simulated run has one thread.
         static SWITCHED_ON: Cell<Option<Bug>> = const { Cell::new(None) };
+        static IS_INHERITED: Cell<bool> = const { Cell::new(false) };
     }
 
     /// Bugs after which slots lack log that nobody knows of. An open that compares the slots' files would find it all the
@@ -601,19 +633,36 @@ mod switch {
         on == Some(bug) || bug == Bug::LossUnseen && on.is_some_and(|on| UNTOLD_LOSSES.contains(&on))
     }
 
+    /// Gives the work of a new thread the bug that [`with_in_new_threads`] has switched on in this one.
+    pub fn inherited<R>(work: impl FnOnce() -> R) -> impl FnOnce() -> R {
+        let bug = SWITCHED_ON.get().filter(|_| IS_INHERITED.get());
+        move || {
+            SWITCHED_ON.set(bug);
+            IS_INHERITED.set(bug.is_some());
+            work()
+        }
+    }
+
     /// Runs `f` with the bug switched on in this thread.
     pub fn with<R>(bug: Bug, f: impl FnOnce() -> R) -> R {
         struct SwitchOff;
         impl Drop for SwitchOff {
             fn drop(&mut self) {
                 SWITCHED_ON.set(None);
+                IS_INHERITED.set(false);
             }
         }
         SWITCHED_ON.set(Some(bug));
         let _switch_off = SwitchOff;
         f()
     }
+
+    /// The same, and also in the threads that the library starts for `f`.
+    pub fn with_in_new_threads<R>(bug: Bug, f: impl FnOnce() -> R) -> R {
+        IS_INHERITED.set(true);
+        with(bug, f)
+    }
 }
 
 #[cfg(quorate_bugs)]
-pub use switch::{is_on, with};
+pub use switch::{inherited, is_on, with, with_in_new_threads};

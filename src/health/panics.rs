@@ -25,6 +25,8 @@ fn spawn_boxed<T: Send + 'static>(
     stack: Option<usize>,
     work: Box<dyn FnOnce() -> T + Send>,
 ) -> io::Result<JoinHandle<T>> {
+    #[cfg(quorate_bugs)]
+    let work = crate::base::bugs::inherited(work);
     let named = std::thread::Builder::new().name(name.into());
     stack.into_iter().fold(named, std::thread::Builder::stack_size).spawn(|| recorded(work))
 }

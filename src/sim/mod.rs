@@ -59,6 +59,8 @@ mod scenario;
 mod shrink;
 #[cfg(test)]
 mod side_files;
+#[cfg(all(test, feature = "backup"))]
+mod sites;
 mod stage;
 #[cfg(all(test, feature = "backup"))]
 mod standbys;

@@ -1,5 +1,6 @@
 //! Commit tickets: wait for one, await it on any async runtime, or drop it.
 
+use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::base::spans;
 use crate::engine::writer::Writer;
@@ -63,6 +64,7 @@ impl Commit {
         // In this order the check that acknowledges a later MTR is late enough for this ticket.
         let check = writer.tickets.next_check();
         let awaited = Awaited { end: writer.appended(), check, is_confirmed: true };
+        seeded_bug!(ConfirmationSkipped: awaited = Awaited { is_confirmed: false, ..awaited });
         Commit { writer, awaited, is_empty: true, key: None, marks: spans::Marks::of_append() }
     }
 

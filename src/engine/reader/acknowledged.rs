@@ -1,5 +1,6 @@
 //! Keeps readers of a synchronous volume from showing log that its bucket lacks. Four copies prove nothing there.
 
+use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::engine::recovery::open::Recovered;
 use crate::engine::slot::access::VolumeAccess;
@@ -21,6 +22,7 @@ pub(crate) fn acknowledged(
     if r.clean || r.survey.primary_lease().is_none() {
         return (settled, is_decided);
     }
+    seeded_bug!(ReaderAheadOfBucket: return (settled, is_decided));
     let begin = r.history.last().begin;
     // The first records of an epoch name its begin before the bucket has the log up to there.
     let by_records = r.seen.values().map(|group| group.vdl).filter(|vdl| *vdl > begin);

@@ -1,6 +1,7 @@
 //! The lease of a synchronous volume. Its primary adds small objects with consecutive numbers, and standbys watch them. They
 //! are no log, so they need no space on the slots, and a restore never reads them.
 
+use crate::base::bugs::seeded_bug;
 use crate::config::backup::lease_of;
 use crate::engine::remote::calls::{Calls, PAGE};
 use crate::engine::remote::objects::{self, OBJECT_MAX, framed, numbered, put_numbers, take_numbers, unframed};
@@ -123,6 +124,7 @@ impl Renewing {
 pub fn test_races(calls: &Calls) -> Remote<()> {
     const ROUNDS: usize = 3;
     const RACERS: u8 = 4;
+    seeded_bug!(RacesUntested: return Ok(()));
     for _ in 0..ROUNDS {
         let name = format!("{RACES}{}", owner::token(calls)?.simple());
         let start = |racer: u8| {

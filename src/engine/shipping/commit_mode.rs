@@ -1,6 +1,7 @@
 //! Opens a synchronous volume, and switches the mode. The slots say "synchronous" before the bucket does, and until after it.
 //! So a standby never takes over by itself from a writer that acknowledges local commits.
 
+use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::base::time::{micros_of, wall_now};
 use crate::bucket::Bucket;
@@ -110,6 +111,7 @@ fn note_failure(azs: &Azs, error: &OpenError) {
 fn start_shipping(volume: &OpenVolume) -> Result<(), OpenError> {
     let w = &volume.writer;
     own_writer::start(volume, backup_of(&w.options, volume.azs().and_then(|azs| azs.backup.note.as_deref()))?);
+    seeded_bug!(OpenBeforeUpload: return Ok(()));
     wait_for_plan(volume).inspect_err(|e| volume.azs().into_iter().for_each(|azs| note_failure(azs, e)))
 }
 
@@ -148,6 +150,7 @@ pub fn set(volume: &OpenVolume, backup: &Backup) -> Result<(), OpenError> {
     if wanted.is_some() {
         mode.store(wanted, false)?;
     }
+    seeded_bug!(LocalBeforeLine: mode.store(wanted, false)?;);
     mode.set_plan(wanted, backup.keep);
     wait_for_plan(volume).inspect_err(|_| mode.set_plan(mode.lease(), None))?;
     if wanted.is_none() { switch_off(volume, false) } else { Ok(()) }

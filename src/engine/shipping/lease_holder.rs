@@ -1,9 +1,9 @@
 //! The thread that renews a writer's lease. A long upload or a new term does not hold it up.
 
+use crate::base::bugs::seeded_bug;
 use crate::engine::remote::lease::{Renewal, Renewer};
 use crate::engine::remote::{Remote, owner};
 use crate::engine::writer::monitor::backup_watch::BackupWatch;
-use crate::os::process::boot_time;
 use crossbeam_channel::Receiver;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,8 +25,9 @@ impl LeaseHolder {
     /// Renews the lease after each third of it, and at each wake-up, until the channel is closed.
     pub fn run(mut self, woken: &Receiver<()>) {
         loop {
-            let begun = boot_time();
+            let begun = self.watch.mode().now();
             let counts = self.watch.mode().term_to_renew(self.lease).map(|term| self.renew(term));
+            seeded_bug!(LeaseFromAnswer: begun = self.watch.mode().now());
             match counts {
                 Some(Ok(true)) => self.watch.mode().renewed(begun, self.lease),
                 // The shipper finds the cause, and reports it.
@@ -34,7 +35,7 @@ impl LeaseHolder {
                 None => (),
             }
             let next = begun + self.lease / if counts == Some(Ok(true)) { 3 } else { 12 };
-            if woken.recv_timeout(next.saturating_sub(boot_time())).is_err_and(|e| e.is_disconnected()) {
+            if woken.recv_timeout(next.saturating_sub(self.watch.mode().now())).is_err_and(|e| e.is_disconnected()) {
                 return;
             }
         }

@@ -11,6 +11,7 @@ mod term;
 pub use term::first_line;
 
 use crate::base::backoff::Backoff;
+use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::base::time::{NEVER, micros_of};
 use crate::config::backup::Backup;
@@ -361,7 +362,9 @@ impl<'a> Shipper<'a> {
     fn count(&mut self) -> Outcome<()> {
         let (Some(owner), Some((position, _))) = (&self.owner, self.uncounted) else { return Ok(()) };
         let check = self.synchronous().map(CommitMode::begin_check);
-        owner.check_fence()?;
+        let checked = owner.check_fence();
+        seeded_bug!(UploadUnfenced: checked = Ok(()));
+        checked?;
         self.promotions.checked = Instant::now();
         if !self.checks_beside_upload() {
             self.check_piece(self.counted_piece)?;

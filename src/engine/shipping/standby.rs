@@ -5,6 +5,7 @@ mod claim;
 
 pub use claim::Promotion;
 
+use crate::base::bugs::seeded_bug;
 use crate::base::cold::Cold;
 use crate::base::lsn::{Lsn, SlotSet};
 use crate::config::options::Options;
@@ -245,6 +246,7 @@ impl<F: VolumeAccess> Following<F> {
                 let noted = note.into_iter().chain(&files.fence).map(|note| note.acknowledged).max();
                 let acknowledged = noted.filter(|noted| local.is_synchronous && !noted.is_none());
                 let acknowledged = acknowledged.or(local.is_recovered.then_some(own.end));
+                seeded_bug!(RejoinDiscards: acknowledged = Some(common));
                 if !is_given_up && !is_replaced {
                     return Err(RemoteError::Ahead { bucket, common }.into());
                 } else if acknowledged.is_none_or(|end| bytes_in(own.history.entries(), common, end) > 0) {

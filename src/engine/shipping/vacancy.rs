@@ -1,6 +1,7 @@
 //! Tells a standby when the primary's place is free: its lease has run out, or a switch has given it up. A standby counts on
 //! its own clock from the moment at which it saw the last sign of life, so clocks need not agree.
 
+use crate::base::bugs::seeded_bug;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::lease::{RENEWALS, Renewal};
 use crate::engine::remote::objects::{CLAIMS, Line};
@@ -30,15 +31,18 @@ fn silence_needed(own: Uuid, line: &Line, claim: u64, renewal: Option<&Renewal>)
     let lease = line.lease.max(renewal.and_then(|renewal| renewal.lease)).unwrap_or(USUAL_LEASE);
     // A tenth more covers clocks that run at different rates.
     let expiry = lease + lease / 10;
+    seeded_bug!(SilenceTooShort: expiry = lease / 3);
     let is_own = line.geometry.volume == own;
     if renewal.is_some_and(|renewal| renewal.ends(line.term)) {
         // The volume that has switched takes the place back only from a standby that has died with its claim.
         return if claim > line.term { Some(expiry) } else { (!is_own).then_some(Duration::ZERO) };
     }
+    seeded_bug!(AsynchronousTakenOver: return Some(expiry));
     let was_cut_short = is_own && line.promoted == line.term;
     (line.lease.is_some() || was_cut_short).then_some(expiry)
 }
 
+#[derive(Clone)]
 pub struct LeaseWatch {
     calls: Calls,
     /// The identity of the standby.
@@ -63,6 +67,12 @@ impl LeaseWatch {
             quiet_since: Instant::now(),
             listed: None,
         }
+    }
+
+    /// Lets time pass at once.
+    #[cfg(all(test, feature = "sim"))]
+    pub fn skip(&mut self, time: Duration) {
+        self.quiet_since -= time;
     }
 
     /// The address of the primary, if it has a lease.

@@ -256,7 +256,7 @@ impl Standby {
         self.take_over(seen, end, None)
     }
 
-    pub(super) fn take_over(
+    pub(crate) fn take_over(
         mut self,
         seen: Option<Upstream>,
         end: Option<Lsn>,

@@ -1,6 +1,7 @@
 //! The shipper's part in synchronous commit: it keeps a line with the writer's mode, and tells the writer what counts.
 
 use super::Shipper;
+use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::objects::Line;
@@ -50,6 +51,7 @@ impl<'a> Shipper<'a> {
             // A switch hands the mode on.
             return last.lease.filter(|_| self.origin.options().sees_unshipped);
         };
+        seeded_bug!(LineBeforeUpload: return self.plan.lease);
         // Before the first commit of this writer, the note tells that nobody has seen the rest of the recovered log.
         let is_opening = self.plan.number == 0 && !mode.is_fulfilled() && last.lease.is_some();
         let noted = Some(self.note.acknowledged).filter(|noted| is_opening && !noted.is_none());

@@ -2,6 +2,7 @@
 
 use super::Following;
 use crate::base::backoff::Backoff;
+use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::engine::format::superblock::CommitSetting;
 use crate::engine::remote::lease::{RENEWALS, Renewal, Renewing};
@@ -96,8 +97,10 @@ impl<F: VolumeAccess> Following<F> {
         let calls = self.log.calls.clone();
         let geometry = self.mirror.shown.geometry;
         let highest = promotion.vacancy.map_or_else(|| self.wait_for_rival(promotion), |vacancy| Ok(vacancy.claim))?;
+        seeded_bug!(LogBeforeClaim: self.log = RemoteLog::open(&calls)?;);
         let claimed = Claimed::after(&calls, highest, geometry.volume, self.mirror.shown.number, Purpose::Promote)?;
-        self.log = RemoteLog::open(&calls)?;
+        let _earlier = std::mem::replace(&mut self.log, RemoteLog::open(&calls)?);
+        seeded_bug!(LogBeforeClaim: self.log = _earlier;);
         match promotion.vacancy {
             Some(vacancy) => self.check_is_vacant(vacancy)?,
             // A rival that counted as dead may have written its line just before the claim.
@@ -131,6 +134,8 @@ impl<F: VolumeAccess> Following<F> {
     /// Fails if the primary has renewed its lease or changed its mode just before the claim. It takes the term back then.
     fn check_is_vacant(&self, vacancy: Vacancy) -> Outcome<()> {
         let calls = &self.log.calls;
+        seeded_bug!(LateRenewalIgnored: vacancy = Vacancy { renewal: log::highest(calls, RENEWALS)?, ..vacancy });
+        seeded_bug!(LateLineIgnored: vacancy = Vacancy { line: self.log.line.term, ..vacancy });
         if self.log.line.term == vacancy.line && log::highest(calls, RENEWALS)? == vacancy.renewal {
             return Ok(());
         }

@@ -16,6 +16,9 @@ pub(crate) struct CommitMode {
     replication: Arc<Replication>,
     /// No other lock is taken under this one.
     state: Mutex<ModeState>,
+    /// The time that a simulation has let pass at once.
+    #[cfg(test)]
+    skipped: arc_swap::ArcSwap<Duration>,
 }
 
 /// The settings that the bucket's line is to have.
@@ -48,7 +51,13 @@ impl CommitMode {
     pub fn new(core: Arc<WriterCore>, replication: Arc<Replication>) -> CommitMode {
         let lease = replication.lock().lease();
         let state = ModeState { lease, plan: LinePlan { lease, ..LinePlan::default() }, ..ModeState::default() };
-        CommitMode { core, replication, state: Mutex::new(state) }
+        CommitMode {
+            core,
+            replication,
+            state: Mutex::new(state),
+            #[cfg(test)]
+            skipped: Default::default(),
+        }
     }
 
     fn change(&self, change: impl FnOnce(&mut ModeState)) {
@@ -82,7 +91,7 @@ impl CommitMode {
         self.change(|state| {
             state.lease = lease;
             // Standbys go by the newest renewal, also if that is the shorter one.
-            state.expiry = state.expiry.zip(lease).map(|(expiry, lease)| expiry.min(boot_time() + lease));
+            state.expiry = state.expiry.zip(lease).map(|(expiry, lease)| expiry.min(self.now() + lease));
         });
         self.replication.lock().apply_lease();
         self.replication.notify();
@@ -167,6 +176,19 @@ impl CommitMode {
 
 /// The lease.
 impl CommitMode {
+    /// The time on its clock.
+    pub fn now(&self) -> Duration {
+        let now = boot_time;
+        #[cfg(test)]
+        let now = || now() + **self.skipped.load();
+        now()
+    }
+
+    #[cfg(all(test, feature = "sim", feature = "backup"))]
+    pub fn skip(&self, time: Duration) {
+        self.skipped.rcu(|skipped| **skipped + time);
+    }
+
     /// The term in which it is to be renewed. None while no commit gets through, so that a standby takes over.
     pub fn term_to_renew(&self, lease: Duration) -> Option<u64> {
         let works = !self.core.tickets.is_over() && self.replication.lock().deserves(lease);
@@ -187,7 +209,7 @@ impl CommitMode {
 
     /// The time for which no standby takes over. None without a lease, and before its first renewal.
     pub fn lease_left(&self) -> Option<Duration> {
-        self.state.lock().expiry.map(|expiry| expiry.saturating_sub(boot_time()))
+        self.state.lock().expiry.map(|expiry| expiry.saturating_sub(self.now()))
     }
 
     pub fn has_lost_lease(&self) -> bool {

@@ -5,6 +5,7 @@
 use super::Replicator;
 use super::replica::Replica;
 use super::stall::StallWatch;
+use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::base::printable::readable;
 use crate::base::spans;
@@ -32,6 +33,7 @@ impl Replicator {
         let replicas = &self.replicas;
         let durable = replicas.quorum.vdl();
         let vdl = self.bucket.as_ref().map_or(durable, |bucket| bucket.shipped.min(durable));
+        seeded_bug!(AckBeforeUpload: vdl = durable);
         // Members can see a commit before anybody is told of it.
         if let Some((board, posted)) = &mut self.board {
             let vcl = replicas.quorum.vcl();

@@ -1,0 +1,189 @@
+//! One machine's way to the store. Any request on it can be held, delayed or failed, before or after its effect.
+
+use crate::bucket::{Bucket, ObjectStore};
+use crate::sim::SimulatedStore;
+use crate::waits::until;
+use parking_lot::{Condvar, Mutex, MutexGuard};
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Verb {
+    Any,
+    Create,
+    Read,
+    List,
+    Remove,
+}
+
+/// The way on which a fault strikes: before the store has done the work, or after it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Leg {
+    Request,
+    Answer,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Effect {
+    /// Until the fault ends.
+    Hold,
+    Delay(Duration),
+    /// With an error after which a call is not repeated.
+    Fail,
+}
+
+struct Rule {
+    verb: Verb,
+    prefix: String,
+    leg: Leg,
+    effect: Effect,
+    is_on: bool,
+    hits: usize,
+}
+
+#[derive(Default)]
+struct State {
+    rules: Vec<Rule>,
+    is_closed: bool,
+    has_races: bool,
+    /// Creations that had not reached the store at the close.
+    under_way: Vec<(String, Vec<u8>)>,
+}
+
+#[derive(Clone)]
+pub struct Network {
+    store: SimulatedStore,
+    /// It is locked during each effect, so no request slips past a fault that has begun.
+    state: Arc<Mutex<State>>,
+    changed: Arc<Condvar>,
+}
+
+/// A fault stays when this is dropped.
+pub struct NetworkFault {
+    network: Network,
+    index: usize,
+}
+
+impl NetworkFault {
+    pub fn hits(&self) -> usize {
+        self.network.state.lock().rules[self.index].hits
+    }
+
+    #[track_caller]
+    pub fn wait_for_hit(&self) {
+        until(|| self.hits() > 0);
+    }
+
+    pub fn end(&self) {
+        self.network.state.lock().rules[self.index].is_on = false;
+        self.network.changed.notify_all();
+    }
+}
+
+impl Network {
+    pub fn to(store: &SimulatedStore) -> Network {
+        Network { store: store.clone(), state: Arc::default(), changed: Arc::default() }
+    }
+
+    pub fn bucket(&self) -> Bucket {
+        Bucket::new("the simulated store", self.clone())
+    }
+
+    /// Of the faults that match a request, the newest strikes.
+    pub fn fault(&self, effect: Effect, leg: Leg, verb: Verb, prefix: &str) -> NetworkFault {
+        let mut state = self.state.lock();
+        state.rules.push(Rule { verb, prefix: prefix.into(), leg, effect, is_on: true, hits: 0 });
+        NetworkFault { network: self.clone(), index: state.rules.len() - 1 }
+    }
+
+    pub fn hold_creations(&self, prefix: &str) -> NetworkFault {
+        self.fault(Effect::Hold, Leg::Request, Verb::Create, prefix)
+    }
+
+    pub fn fail_creations(&self, prefix: &str) -> NetworkFault {
+        self.fault(Effect::Fail, Leg::Request, Verb::Create, prefix)
+    }
+
+    pub fn cut(&self) -> NetworkFault {
+        self.fault(Effect::Fail, Leg::Request, Verb::Any, "")
+    }
+
+    /// The store checks a name when a creation is sent, and not again when it writes the object.
+    pub fn allow_races(&self) {
+        self.state.lock().has_races = true;
+    }
+
+    /// Fails all requests for ever. Returns the network for the machine's next processes.
+    pub fn close(&self) -> Network {
+        self.state.lock().is_closed = true;
+        self.changed.notify_all();
+        Network::to(&self.store)
+    }
+
+    /// The creations that were under way at the close reach the store.
+    pub fn deliver_late(&self) {
+        for (name, bytes) in self.state.lock().under_way.drain(..) {
+            drop(self.store.create(&name, &bytes));
+        }
+    }
+
+    fn travel(&self, state: &mut MutexGuard<'_, State>, leg: Leg, verb: Verb, name: &str) -> io::Result<()> {
+        // An end marker comes at any time, and must not be taken for the upload that a schedule waits for.
+        let name = if name.ends_with(".end") { "" } else { name };
+        let matches = |rule: &Rule| {
+            rule.is_on && rule.leg == leg && [verb, Verb::Any].contains(&rule.verb) && name.starts_with(&rule.prefix)
+        };
+        let failure = || Err(io::Error::new(io::ErrorKind::NotFound, "the network is down"));
+        if let Some(index) = state.rules.iter().rposition(matches) {
+            state.rules[index].hits += 1;
+            let lasts = |state: &mut State| state.rules[index].is_on && !state.is_closed;
+            match state.rules[index].effect {
+                Effect::Hold => self.changed.wait_while(state, lasts),
+                Effect::Delay(time) => _ = self.changed.wait_while_for(state, lasts, time),
+                Effect::Fail => return failure(),
+            }
+        }
+        if state.is_closed { failure() } else { Ok(()) }
+    }
+
+    fn call<T>(&self, verb: Verb, name: &str, effect: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        let mut state = self.state.lock();
+        self.travel(&mut state, Leg::Request, verb, name)?;
+        let answer = effect();
+        self.travel(&mut state, Leg::Answer, verb, name).and(answer)
+    }
+}
+
+impl ObjectStore for Network {
+    fn create(&self, name: &str, bytes: &[u8]) -> io::Result<bool> {
+        let mut state = self.state.lock();
+        let was_sent = !state.is_closed;
+        let wins_race = state.has_races && self.store.with_objects(|objects| !objects.contains_key(name));
+        let arrived = self.travel(&mut state, Leg::Request, Verb::Create, name);
+        if was_sent && state.is_closed {
+            state.under_way.push((name.into(), bytes.into()));
+        }
+        arrived?;
+        let answer = if wins_race {
+            self.store.with_objects(|objects| objects.insert(name.into(), bytes.into()));
+            Ok(true)
+        } else {
+            self.store.create(name, bytes)
+        };
+        self.travel(&mut state, Leg::Answer, Verb::Create, name).and(answer)
+    }
+
+    fn read(&self, name: &str, range: Range<u64>) -> io::Result<Option<Vec<u8>>> {
+        self.call(Verb::Read, name, || self.store.read(name, range))
+    }
+
+    fn list(&self, prefix: &str, after: &str, most: usize) -> io::Result<Vec<(String, u64)>> {
+        self.call(Verb::List, prefix, || self.store.list(prefix, after, most))
+    }
+
+    fn remove(&self, names: &[String]) -> io::Result<()> {
+        self.call(Verb::Remove, names.first().map_or("", String::as_str), || self.store.remove(names))
+    }
+}

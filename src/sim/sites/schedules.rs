@@ -1,0 +1,420 @@
+//! For each rule of synchronous commit, an order of requests that breaks a promise if the rule is missing.
+//!
+//! The lease is an hour, and time passes for it only where a schedule says so. The schedule also takes the place of the
+//! standby's site thread. So no result depends on the speed of the machine.
+
+use super::Task;
+use super::checker::Checker;
+use super::machine::{HOUR, Machine, writer_of};
+use super::network::{Effect, Leg, NetworkFault, Verb};
+use crate::backup::{BackupError, Site};
+use crate::engine::remote::calls::Calls;
+use crate::engine::remote::lease::RENEWALS;
+use crate::engine::remote::log;
+use crate::engine::remote::objects::{CLAIMS, LINES, Line, PIECES};
+use crate::engine::shipping::commit_mode;
+use crate::engine::shipping::vacancy::{LeaseWatch, Vacancy};
+use crate::engine::writer::Writer;
+use crate::sim::SimulatedStore;
+use crate::waits::{PATIENCE, holds_within, until};
+use crate::{OpenError, Options, RemoteError, Volume};
+use std::sync::Arc;
+use std::time::Duration;
+use uuid::Uuid;
+
+const LEASE: Duration = HOUR;
+const MOMENT: Duration = Duration::from_millis(30);
+
+type TakeOver = Task<Result<Volume, BackupError>>;
+
+/// The machine `a` begins as the primary, and `b` as its standby.
+struct Pair {
+    checker: Checker,
+    machines: [Machine; 2],
+    store: SimulatedStore,
+    /// The wait for a step that the rules forbid. It is long if a bug is to take that step.
+    chance: Duration,
+}
+
+impl Pair {
+    fn new(chance: Duration) -> Pair {
+        let store = SimulatedStore::new(0);
+        let options = Options::default().stall_max(2 * PATIENCE).idle_after(HOUR).poll(HOUR, HOUR);
+        let [a, b, _] = Machine::three(&store, &options);
+        Pair { checker: Checker::default(), machines: [a, b], store, chance }
+    }
+
+    fn a(&mut self) -> &mut Machine {
+        &mut self.machines[0]
+    }
+
+    fn b(&mut self) -> &mut Machine {
+        &mut self.machines[1]
+    }
+
+    fn start(&mut self, lease: Option<Duration>) {
+        let a = self.a();
+        let volume = Volume::create(a.path(), &a.options().backup(a.backup_with(lease))).unwrap();
+        a.volume = Some(volume.clone());
+        self.commit();
+        volume.sync().wait_shipped(PATIENCE).unwrap();
+        let b = self.b();
+        b.standby = Some(Volume::follow(b.path(), b.network.bucket(), &b.options()).unwrap());
+    }
+
+    /// The same with a member as the writer.
+    fn start_with_heir(&mut self) {
+        self.start(Some(LEASE));
+        let a = self.a();
+        a.kill();
+        a.members.push(Volume::join(a.path(), &a.options().heir(0)).unwrap());
+        a.members[0].wait_writer(PATIENCE).unwrap();
+        self.commit();
+    }
+
+    fn writer(&mut self) -> Arc<Writer> {
+        writer_of(&self.a().last_writer().unwrap())
+    }
+
+    fn line(&self) -> Line {
+        log::newest_line(&Calls(self.store.bucket())).unwrap().unwrap()
+    }
+
+    fn check(&mut self) {
+        self.checker.check(&self.machines);
+    }
+
+    /// Gives a step that the rules forbid the time to happen, while the checker watches.
+    fn give_chance(&mut self, mut has_happened: impl FnMut(&mut Pair) -> bool) {
+        _ = holds_within(self.chance, || {
+            let is_over = has_happened(self);
+            self.check();
+            is_over
+        });
+    }
+
+    /// Returns when four slots of `a` have the commit.
+    fn begin_commit(&mut self) -> usize {
+        let (number, end) = self.checker.begin_commit(&mut self.machines[0], &[]).unwrap();
+        until(|| self.writer().backup.mode().durable() >= end);
+        number
+    }
+
+    /// If `a` has no lease, this also wakes the thread that renews it.
+    fn commit(&mut self) {
+        self.commit_at(0);
+    }
+
+    fn commit_at(&mut self, machine: usize) {
+        let (number, _) = self.checker.begin_commit(&mut self.machines[machine], &[]).unwrap();
+        until(|| self.checker.is_decided(number));
+        assert!(self.checker.acknowledged().contains(&number));
+    }
+
+    fn set_mode(&mut self, lease: Option<Duration>) -> Task<Result<(), OpenError>> {
+        let volume = self.a().last_writer().unwrap().into_handle();
+        let backup = self.a().backup_with(lease);
+        Task::start(move || commit_mode::set(&volume, &backup))
+    }
+
+    /// Lets time pass on both machines, while `b` watches the lease. No renewal may get through meanwhile.
+    fn watch_for(&mut self, time: Duration) -> Option<Vacancy> {
+        let mut watch = LeaseWatch::new(Calls(self.b().network.bucket()), Uuid::max());
+        assert_eq!(watch.poll(Some(0)), Ok(None));
+        self.a().last_writer().inspect(|volume| writer_of(volume).backup.mode().skip(time));
+        // Where the line has no lease, an answer that takes seconds begins the wait again.
+        (0..10).find_map(|_| {
+            let mut watch = watch.clone();
+            watch.skip(time);
+            watch.poll(Some(0)).unwrap()
+        })
+    }
+
+    fn begin_take_over(&mut self, vacancy: Vacancy) -> TakeOver {
+        let standby = self.b().standby.take().unwrap();
+        Task::start(move || standby.take_over(None, None, Some(vacancy)))
+    }
+
+    /// The lease runs out, and `b` takes over until it creates an object with this prefix.
+    fn take_over_up_to(&mut self, prefix: &str) -> (TakeOver, NetworkFault) {
+        let vacancy = self.watch_for(2 * LEASE).unwrap();
+        let held = self.b().network.hold_creations(prefix);
+        let take_over = self.begin_take_over(vacancy);
+        held.wait_for_hit();
+        (take_over, held)
+    }
+
+    /// Returns whether `b` has become the primary.
+    fn finish(&mut self, take_over: TakeOver) -> bool {
+        self.b().volume = match take_over.finish() {
+            Err(BackupError::Remote(RemoteError::Outbid { .. })) => None,
+            result => Some(result.unwrap()),
+        };
+        self.check();
+        self.b().primary().is_some()
+    }
+
+    fn takes_over_after(&mut self, silence: Duration) -> bool {
+        let Some(vacancy) = self.watch_for(silence) else { return false };
+        let take_over = self.begin_take_over(vacancy);
+        self.finish(take_over)
+    }
+
+    /// Starts a site on `a`, which `b` has replaced.
+    fn rejoin(&mut self) {
+        let a = self.a();
+        a.kill();
+        drop(Site::start(a.path(), a.network.bucket(), &a.options()).unwrap());
+        self.checker.check_disks(&self.machines[0]);
+        self.check();
+    }
+}
+
+fn s1_two_machines_claim_one_term_in_a_store_with_races(pair: &mut Pair) {
+    pair.start(None);
+    pair.machines.iter().for_each(|machine| machine.network.allow_races());
+    let racers = pair.a().network.hold_creations("race/");
+    let switching_on = pair.set_mode(Some(LEASE));
+    until(|| racers.hits() > 1 || switching_on.is_finished());
+    racers.end();
+    match switching_on.finish() {
+        Err(OpenError::Backup(RemoteError::Unfit { .. })) => return assert!(!pair.takes_over_after(2 * LEASE)),
+        result => result.unwrap(),
+    }
+
+    let network = pair.a().network.clone();
+    let renewals = network.fail_creations(RENEWALS);
+    let (take_over, first_claim) = pair.take_over_up_to(CLAIMS);
+    let renewal = network.hold_creations(RENEWALS);
+    renewals.end();
+    pair.commit();
+    renewal.wait_for_hit();
+    let second_claim = network.hold_creations(CLAIMS);
+    let answer = network.fault(Effect::Hold, Leg::Answer, Verb::Create, CLAIMS);
+    // Another lease needs a new term.
+    pair.set_mode(Some(LEASE / 2));
+    second_claim.wait_for_hit();
+    first_claim.end();
+    assert!(pair.finish(take_over));
+    second_claim.end();
+    answer.wait_for_hit();
+    renewal.end();
+    pair.give_chance(|pair| pair.a().primary().is_some());
+}
+
+fn s2_an_upload_lands_after_the_standby_has_read_the_log(pair: &mut Pair) {
+    pair.start(Some(LEASE));
+    pair.a().network.fail_creations(RENEWALS);
+    let upload = pair.a().network.hold_creations(PIECES);
+    let commit = pair.begin_commit();
+    upload.wait_for_hit();
+    let (take_over, line) = pair.take_over_up_to(LINES);
+    // A shipper that was outbid lists the terms.
+    let lists = pair.a().network.fault(Effect::Fail, Leg::Request, Verb::List, "");
+    upload.end();
+    until(|| pair.checker.is_decided(commit) || lists.hits() > 0);
+    line.end();
+    assert!(pair.finish(take_over));
+}
+
+fn s3_readers_come_while_only_the_slots_have_a_commit(pair: &mut Pair) {
+    pair.start(Some(LEASE));
+    let a = pair.a();
+    a.members.push(Volume::join(a.path(), &a.options()).unwrap());
+    a.network.cut();
+    pair.begin_commit();
+    pair.check();
+    pair.a().kill();
+    pair.checker.check_disks(&pair.machines[0]);
+    assert!(pair.takes_over_after(2 * LEASE));
+    pair.rejoin();
+}
+
+fn s4_a_replaced_primary_is_asked_for_the_newest_state(pair: &mut Pair) {
+    pair.start(Some(LEASE));
+    let a = pair.a();
+    a.members.push(Volume::join(a.path(), &a.options()).unwrap());
+    a.network.cut();
+    assert!(pair.takes_over_after(2 * LEASE));
+    pair.commit_at(1);
+    pair.checker.begin_empty_commits(&pair.machines[0]);
+    pair.checker.check_fresh_reads(&pair.machines[0], MOMENT);
+    pair.give_chance(|_| false);
+}
+
+fn s5_an_opener_recovers_a_commit_that_it_cannot_ship(pair: &mut Pair) {
+    pair.start(Some(LEASE));
+    pair.a().network.cut();
+    pair.begin_commit();
+    let a = pair.a();
+    a.kill();
+    a.network.fail_creations(RENEWALS);
+    let upload = a.network.hold_creations(PIECES);
+    let path = a.path();
+    let options = a.options();
+    let open = Task::start(move || Volume::open(path, &options));
+    upload.wait_for_hit();
+    pair.give_chance(|_| open.is_finished());
+    if open.is_finished() {
+        pair.a().volume = Some(open.finish().unwrap());
+        pair.check();
+        pair.a().kill();
+        assert!(pair.takes_over_after(2 * LEASE));
+    } else {
+        assert!(pair.takes_over_after(2 * LEASE));
+        upload.end();
+        pair.a().volume = open.finish().ok();
+    }
+}
+
+fn s6_the_answer_to_a_renewal_comes_after_the_take_over(pair: &mut Pair) {
+    pair.start_with_heir();
+    let network = pair.a().network.clone();
+    let renewal = network.fault(Effect::Hold, Leg::Answer, Verb::Create, RENEWALS);
+    pair.writer().backup.mode().skip(LEASE);
+    pair.commit();
+    renewal.wait_for_hit();
+    // While the shipper hangs, only that thread checks the fence.
+    let upload = network.hold_creations(PIECES);
+    pair.begin_commit();
+    upload.wait_for_hit();
+    let fence_check = network.fault(Effect::Hold, Leg::Answer, Verb::Read, CLAIMS);
+    renewal.end();
+    fence_check.wait_for_hit();
+    network.cut();
+    assert!(pair.takes_over_after(2 * LEASE));
+    fence_check.end();
+    pair.give_chance(|pair| pair.a().primary().is_some());
+}
+
+fn s7_the_primary_is_silent_for_half_of_its_lease(pair: &mut Pair) {
+    pair.start(Some(LEASE));
+    pair.a().network.cut();
+    assert!(!pair.takes_over_after(LEASE / 2));
+}
+
+fn s8_a_commit_is_acknowledged_just_before_the_claim(pair: &mut Pair) {
+    pair.start(Some(LEASE));
+    pair.a().network.fail_creations(RENEWALS);
+    let (take_over, claim) = pair.take_over_up_to(CLAIMS);
+    pair.commit();
+    pair.a().kill();
+    claim.end();
+    assert!(pair.finish(take_over));
+}
+
+fn s9_the_lease_is_renewed_just_before_the_claim(pair: &mut Pair) {
+    pair.start_with_heir();
+    let renewals = pair.a().network.fail_creations(RENEWALS);
+    let (take_over, claim) = pair.take_over_up_to(CLAIMS);
+    renewals.end();
+    pair.commit();
+    until(|| pair.a().primary().is_some());
+    pair.a().network.cut();
+    claim.end();
+    assert!(!pair.finish(take_over));
+}
+
+fn s10_a_primary_with_local_commits_returns_after_a_promotion(pair: &mut Pair) {
+    pair.start(None);
+    pair.a().network.cut();
+    pair.commit();
+    pair.a().kill();
+    pair.checker.promotion_is_ordered();
+    let b = pair.b();
+    b.volume = Some(b.standby.take().unwrap().promote(None).unwrap());
+    pair.rejoin();
+}
+
+fn s11_the_mode_is_switched_off_without_the_bucket(pair: &mut Pair) {
+    pair.start(Some(LEASE));
+    let claim = pair.a().network.hold_creations(CLAIMS);
+    pair.set_mode(None);
+    claim.wait_for_hit();
+    pair.begin_commit();
+    pair.check();
+    pair.a().kill();
+    assert!(pair.takes_over_after(2 * LEASE));
+}
+
+fn s11_the_mode_is_switched_off_just_before_the_claim(pair: &mut Pair) {
+    pair.start(Some(LEASE));
+    pair.a().network.fail_creations(RENEWALS);
+    let line = pair.a().network.hold_creations(LINES);
+    let switching_off = pair.set_mode(None);
+    line.wait_for_hit();
+    let (take_over, claim) = pair.take_over_up_to(CLAIMS);
+    line.end();
+    switching_off.finish().unwrap();
+    pair.a().network.cut();
+    pair.commit();
+    pair.a().kill();
+    claim.end();
+    assert!(!pair.finish(take_over));
+}
+
+fn s12_the_primary_dies_while_the_mode_is_switched_on(pair: &mut Pair) {
+    pair.start(None);
+    let upload = pair.a().network.fault(Effect::Hold, Leg::Answer, Verb::Create, PIECES);
+    pair.commit();
+    pair.set_mode(Some(LEASE));
+    upload.wait_for_hit();
+    until(|| pair.writer().backup.mode().plan().number > 0);
+    // This one is local, and comes too late for the upload with which the switch catches up.
+    pair.commit();
+    let uploads = pair.a().network.fail_creations(PIECES);
+    upload.end();
+    until(|| pair.writer().backup.mode().plan().lease.is_some());
+    // The second try from now on follows a turn of the shipper with the new plan.
+    let tries = uploads.hits();
+    until(|| uploads.hits() >= tries + 2);
+    pair.a().kill();
+    assert!(!pair.takes_over_after(2 * LEASE));
+}
+
+fn play(schedule: fn(&mut Pair), chance: Duration) {
+    let mut pair = Pair::new(chance);
+    schedule(&mut pair);
+    pair.check();
+}
+
+/// Makes two tests of each schedule: the checker finds nothing, and with each bug it has the finding that is named.
+macro_rules! schedules {
+    ($($schedule:ident: $($bug:ident)|+ => $finding:ident,)*) => {$(
+        mod $schedule {
+            #[test]
+            fn no_promise_breaks() {
+                super::play(super::$schedule, super::MOMENT);
+            }
+
+            #[cfg(quorate_bugs)]
+            #[test]
+            fn seeded_bugs_are_found() {
+                use crate::base::bugs::{Bug, with_in_new_threads};
+                use crate::sim::sites::checker::Finding;
+                $(
+                    let play = || super::play(super::$schedule, super::PATIENCE);
+                    let result = with_in_new_threads(Bug::$bug, || std::panic::catch_unwind(play));
+                    let panic = result.expect_err(stringify!($bug));
+                    assert_eq!(panic.downcast_ref(), Some(&Finding::$finding), stringify!($bug));
+                )+
+            }
+        }
+    )*};
+}
+
+schedules! {
+    s1_two_machines_claim_one_term_in_a_store_with_races: RacesUntested => TwoPrimaries,
+    s2_an_upload_lands_after_the_standby_has_read_the_log: UploadUnfenced => Lost,
+    s3_readers_come_while_only_the_slots_have_a_commit: ReaderAheadOfBucket | AckBeforeUpload => Lost,
+    s4_a_replaced_primary_is_asked_for_the_newest_state: ConfirmationSkipped => Stale,
+    s5_an_opener_recovers_a_commit_that_it_cannot_ship: OpenBeforeUpload => Lost,
+    s6_the_answer_to_a_renewal_comes_after_the_take_over: LeaseFromAnswer => TwoPrimaries,
+    s7_the_primary_is_silent_for_half_of_its_lease: SilenceTooShort => TwoPrimaries,
+    s8_a_commit_is_acknowledged_just_before_the_claim: LogBeforeClaim => Lost,
+    s9_the_lease_is_renewed_just_before_the_claim: LateRenewalIgnored => TwoPrimaries,
+    s10_a_primary_with_local_commits_returns_after_a_promotion: RejoinDiscards => Discarded,
+    s11_the_mode_is_switched_off_without_the_bucket: LocalBeforeLine => Lost,
+    s11_the_mode_is_switched_off_just_before_the_claim: LateLineIgnored => Lost,
+    s12_the_primary_dies_while_the_mode_is_switched_on: LineBeforeUpload | AsynchronousTakenOver => Lost,
+}
