@@ -586,6 +586,8 @@ bugs! {
     OpenBeforeUpload,
     /// A lease counts from the end of its renewal.
     LeaseFromAnswer,
+    /// A writer that has switched the mode on stays the primary for as long as no renewal has counted.
+    FirstLeaseEndless,
     /// A standby takes over when one renewal is missing.
     SilenceTooShort,
     /// A standby goes on from the log that it has read before its claim.

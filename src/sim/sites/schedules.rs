@@ -11,7 +11,7 @@ use crate::backup::{BackupError, Site};
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::lease::RENEWALS;
 use crate::engine::remote::log;
-use crate::engine::remote::objects::{CLAIMS, LINES, Line, PIECES};
+use crate::engine::remote::objects::{CLAIMS, LINES, PIECES};
 use crate::engine::shipping::commit_mode;
 use crate::engine::shipping::vacancy::{LeaseWatch, Vacancy};
 use crate::engine::writer::Writer;
@@ -76,8 +76,8 @@ impl Pair {
         writer_of(&self.a().last_writer().unwrap())
     }
 
-    fn line(&self) -> Line {
-        log::newest_line(&Calls(self.store.bucket())).unwrap().unwrap()
+    fn is_line_synchronous(&self) -> bool {
+        log::newest_line(&Calls(self.store.bucket())).is_ok_and(|line| line.is_some_and(|line| line.lease.is_some()))
     }
 
     fn check(&mut self) {
@@ -287,6 +287,15 @@ fn s6_the_answer_to_a_renewal_comes_after_the_take_over(pair: &mut Pair) {
     pair.give_chance(|pair| pair.a().primary().is_some());
 }
 
+fn s6_the_primary_is_cut_off_before_its_first_renewal(pair: &mut Pair) {
+    pair.start(None);
+    pair.a().network.fail_creations(RENEWALS);
+    pair.set_mode(Some(LEASE));
+    until(|| pair.is_line_synchronous());
+    pair.a().network.cut();
+    assert!(pair.takes_over_after(2 * LEASE));
+}
+
 fn s7_the_primary_is_silent_for_half_of_its_lease(pair: &mut Pair) {
     pair.start(Some(LEASE));
     pair.a().network.cut();
@@ -410,6 +419,7 @@ schedules! {
     s4_a_replaced_primary_is_asked_for_the_newest_state: ConfirmationSkipped => Stale,
     s5_an_opener_recovers_a_commit_that_it_cannot_ship: OpenBeforeUpload => Lost,
     s6_the_answer_to_a_renewal_comes_after_the_take_over: LeaseFromAnswer => TwoPrimaries,
+    s6_the_primary_is_cut_off_before_its_first_renewal: FirstLeaseEndless => TwoPrimaries,
     s7_the_primary_is_silent_for_half_of_its_lease: SilenceTooShort => TwoPrimaries,
     s8_a_commit_is_acknowledged_just_before_the_claim: LogBeforeClaim => Lost,
     s9_the_lease_is_renewed_just_before_the_claim: LateRenewalIgnored => TwoPrimaries,

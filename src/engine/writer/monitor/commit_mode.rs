@@ -1,5 +1,6 @@
 //! The state of synchronous commit that a writer shares with its shipper, and with the thread that renews its lease.
 
+use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::engine::writer::lifecycle::locking::refusal;
 use crate::engine::writer::replication::Replication;
@@ -41,6 +42,8 @@ struct ModeState {
     term: Option<u64>,
     /// The end of the lease by [`boot_time`]. None before the first renewal.
     expiry: Option<Duration>,
+    /// It stands in until then, if this writer has switched the mode on. Standbys count from the line, which comes later.
+    first_expiry: Option<Duration>,
     /// A renewal has found a claim that the shipper may not know.
     is_in_doubt: bool,
     /// The callers that were waiting at the last acknowledgement, and its time.
@@ -92,6 +95,8 @@ impl CommitMode {
             state.lease = lease;
             // Standbys go by the newest renewal, also if that is the shorter one.
             state.expiry = state.expiry.zip(lease).map(|(expiry, lease)| expiry.min(self.now() + lease));
+            state.first_expiry = lease.map(|lease| state.first_expiry.unwrap_or(Duration::MAX).min(self.now() + lease));
+            seeded_bug!(FirstLeaseEndless: state.first_expiry = None;);
         });
         self.replication.lock().apply_lease();
         self.replication.notify();
@@ -213,6 +218,7 @@ impl CommitMode {
     }
 
     pub fn has_lost_lease(&self) -> bool {
-        self.lease_left() == Some(Duration::ZERO)
+        let state = self.state.lock();
+        state.expiry.or(state.first_expiry).is_some_and(|expiry| expiry <= self.now())
     }
 }
