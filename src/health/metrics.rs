@@ -134,6 +134,11 @@ impl Health {
             ("memory_bytes", "Memory in use", one(self.memory_bytes)),
             ("backup_lag_seconds", "Age of the oldest commit that is not shipped", backup(|b| b.lag.as_secs_f64())),
             ("backup_rpo_seconds", "The objective for that age", backup(|b| b.rpo.as_secs_f64())),
+            (
+                "backup_lease_seconds",
+                "The lease, if commits are synchronous",
+                self.synchronous.iter().map(|lease| (None, lease.as_secs_f64())).collect(),
+            ),
             ("backup_left_bytes", "Log that is not shipped", backup(|b| b.bytes_left as f64)),
             (
                 "backup_proved_timestamp_seconds",

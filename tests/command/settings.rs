@@ -24,7 +24,7 @@ fn changes_are_made_all_or_none_beside_a_writer() {
     let volume = Volume::create(dir.path(), &Options::default()).unwrap();
     assert_eq!(value(at, "port"), Value::Null);
     ok(&["settings", at, "port=5433", "sleep-after=5m"]);
-    fails(&["settings", at, "port=1", "readers=16"], 2, &["readers", "0 to 15"]);
+    fails(&["settings", at, "port=1", "readers=17"], 2, &["readers", "0 to 16"]);
     fails(&["settings", at, "prot=1"], 2, &["no setting \"prot\"", "protection"]);
     fails(&["settings", at, "reader-port=5433"], 2, &["would both be 5433"]);
     fails(&["settings", at, "port"], 2, &["NAME=VALUE"]);

@@ -110,7 +110,7 @@ class Life(ClusterCase):
         with socket.create_server(("127.0.0.1", 0)) as taken:
             for status, arguments, message in [
                 (2, [], "--engine"),
-                (2, ["--engine=postgres", "--readers=16"], "--readers: 16"),
+                (2, ["--engine=postgres", "--readers=17"], "--readers: 17"),
                 (2, ["--engine=postgres", "--readers=1"], "--reader-port"),
                 (2, ["--engine=postgres", "--port=7", "--reader-port=7"], "both endpoints"),
                 (1, ["--engine=postgres", "--bindir=/usr/share"], "has no postgres"),

@@ -1,42 +1,357 @@
-"""`quorate serve` on a volume and on its standby."""
+"""Several sites of `quorate serve` that share a bucket: live readers, promotions, switches and fail-over."""
 
 import json
+import shutil
+import signal
+import statistics
+import subprocess
+import time
+import urllib.error
+import urllib.request
+from contextlib import closing, suppress
+from pathlib import Path
 
 import psycopg2
+import pytest
 from cluster import PASSWORD, ClusterCase
-from common import PATIENCE, QUORATE, run
+from common import PATIENCE, POSTGRES_18, QUORATE, free_port, run, until
+
+SYNCHRONOUS = ["backup-sync=on", "backup-lease=3s"]
 
 
-class Sites(ClusterCase):
-    def execute(self, volumes, statement):
-        """Runs a statement on the first site that takes the connection."""
-        ports = ",".join(str(self.ports[volume]) for volume in volumes)
-        # A time limit would also send the driver on from a port that hangs.
-        connection = psycopg2.connect(host="127.0.0.1,127.0.0.1", port=ports, user="postgres", password=PASSWORD, sslmode="require")
-        self.addCleanup(connection.close)
-        with connection, connection.cursor() as cursor:
-            cursor.execute(statement)
-            return cursor.fetchall()
+def rows(connection, statement):
+    with connection.cursor() as cursor:
+        cursor.execute(statement)
+        return cursor.description and cursor.fetchall()
 
-    def test_a_driver_finds_the_primary_before_and_after_a_switch(self):
-        near = self.served_volume()
-        far = str(self.dir / "far")
-        bucket = f"file://{self.dir}/bucket"
-        run(QUORATE, "settings", near, f"backup={bucket}", "backup-rpo=1s")
-        run(QUORATE, "backup", "run", near, bucket, "--once")
-        run(QUORATE, "follow", far, "--from", bucket, "--once")
-        old = self.serve(near)
-        new = self.spawn(far, "postgres", self.command(far))
-        new.logged("the volume is a standby")
-        self.assertEqual(self.execute([far, near], "CREATE TABLE t AS SELECT 7; TABLE t"), [(7,)])
 
-        end = json.loads(run(QUORATE, "--json", "switch", near))["switched"]
-        self.assertEqual(old.wait(PATIENCE), 1, old.log())
-        self.assertIn("no longer the primary", old.log())
-        again = self.spawn(near, "postgres", self.command(near))
-        again.logged("the ports stay closed")
-        run(QUORATE, "promote", far, "--end", end)
-        self.assertTrue(any(new.next_role() == "writer" for _ in range(2)), new.log())
-        self.assertEqual(self.execute([near, far], "TABLE t"), [(7,)])
-        again.terminate()
-        self.assertEqual(again.wait(PATIENCE), 0, again.log())
+def settings(site, *changes):
+    return json.loads(run(QUORATE, "--json", "settings", site.volume, *changes))
+
+
+def probes(site):
+    """The answers of `/primary` and `/replica`, or none while the address is closed."""
+
+    def probe(name):
+        try:
+            with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{address}/{name}", timeout=PATIENCE) as answer:
+                return answer.status
+        except urllib.error.HTTPError as refusal:
+            return refusal.code
+        except OSError:
+            return None
+
+    address = settings(site)["metrics"] or settings(site, f"metrics=127.0.0.1:{free_port()}")["metrics"]
+    return probe("primary"), probe("replica")
+
+
+class SiteCase(ClusterCase):
+    def setUp(self):
+        super().setUp()
+        self.bucket = self.dir / "bucket"
+        self.url = f"file://{self.bucket}"
+        self.sites = []
+        self.addCleanup(lambda: print(*(f"--- {site.volume}\n{site.log()}" for site in self.sites)))
+
+    def primary(self, *changes, engine="postgres", volume=None, more=()):
+        volume = volume or self.served_volume(engine)
+        run(QUORATE, "settings", volume, f"backup={self.url}", "backup-rpo=1s", *changes)
+        self.sites.append(self.serve(volume, engine, *more))
+        listing = [QUORATE, "ls", self.url]
+        until(lambda: f"{engine}/quorate.logins" in subprocess.run(listing, capture_output=True, text=True, timeout=PATIENCE).stdout)
+        return self.sites[-1]
+
+    def site(self, name, *more, engine="postgres", reads=True):
+        reader = ["--reader-port", free_port()] if reads else []
+        return self.again(str(self.dir / name), "--from", self.url, "--port", free_port(), *reader, *more, engine=engine)
+
+    def again(self, volume, *more, engine="postgres", role="standby"):
+        """Runs the command of a machine that has rebooted."""
+        self.sites.append(self.spawn(volume, engine, [QUORATE, "--json", "serve", volume, *more]))
+        if role:
+            self.assertEqual(self.sites[-1].next_role(), role)
+        return self.sites[-1]
+
+    def write(self, sites, statement):
+        """Runs a statement on the first site that takes the connection, once there is one."""
+        hosts = {"host": ",".join("127.0.0.1" for _ in sites), "port": ",".join(str(site.port()) for site in sites)}
+        found = []
+
+        def connects():
+            with suppress(psycopg2.OperationalError):
+                # A time limit would also send the driver on from a port that hangs.
+                found.append(psycopg2.connect(**hosts, user="postgres", password=PASSWORD, sslmode="require"))
+            return found
+
+        until(connects)
+        with closing(found[0]) as connection, connection:
+            return rows(connection, statement)
+
+    def session(self, site, reader=True, **options):
+        return self.enterContext(closing(site.connect(reader, **options)))
+
+    def shows(self, source, statement, value):
+        """Waits until a session, or the reader endpoint of a site, has this answer."""
+
+        def holds():
+            if isinstance(source, psycopg2.extensions.connection):
+                with suppress(psycopg2.errors.UndefinedTable):
+                    return rows(source, statement) == [(value,)]
+                return False
+            with suppress(psycopg2.Error), closing(source.connect(reader=True)) as connection:
+                return rows(connection, statement) == [(value,)]
+            return False
+
+        until(holds)
+
+    def median_lag(self, near, far):
+        writer, reader, lags = self.session(near, reader=False), self.session(far), []
+        rows(writer, "CREATE TABLE beat AS SELECT 0 AS n")
+        self.shows(reader, "TABLE beat", 0)
+        for n in range(1, 31):
+            time.sleep(self.random.random() / 2)
+            rows(writer, f"UPDATE beat SET n = {n}")
+            begun = time.monotonic()
+            self.shows(reader, "TABLE beat", n)
+            lags.append(time.monotonic() - begun)
+        print(f"measured: a lag of {statistics.median(lags):.2f} s, and at most {max(lags):.2f} s")
+        return statistics.median(lags)
+
+
+class Sites(SiteCase):
+    def test_a_site_reads_takes_over_and_is_followed_by_the_old_primary(self):
+        near = self.primary(*SYNCHRONOUS, "protection=on", more=["--", "-c", "work_mem=7MB"])
+        far = self.site("far")
+        far.replicas(1)
+        self.write([far, near], "CREATE TABLE t AS SELECT 1 AS n")
+        self.shows(far, "TABLE t", 1)
+        until(lambda: probes(far) == (503, 200))
+
+        self.write([far, near], "INSERT INTO t VALUES (2)")
+        self.kill(near)
+        self.assertEqual(self.write([near, far], "INSERT INTO t VALUES (4); SELECT sum(n), current_setting('work_mem') FROM t"), [(7, "7MB")])
+        until(lambda: probes(far) == (200, 200))
+        self.assertLessEqual({"protection": "on", "backup": self.url, "backup_sync": "on"}.items(), settings(far).items())
+
+        back = self.again(near.volume, "--reader-port", free_port())
+        self.write([back, far], "INSERT INTO t VALUES (8)")
+        self.shows(back, "SELECT sum(n) FROM t", 15)
+        self.assertEqual(back.status()["site"]["role"], "standby")
+        self.stop(back)
+
+
+@pytest.mark.long
+class AsynchronousSites(SiteCase):
+    def test_a_session_outlasts_restarts_of_the_primary_and_a_promotion_elsewhere(self):
+        near = self.primary("protection=on", "backup-keep=3d")
+        heir, far = self.site("heir", reads=False), self.site("far")
+        self.assertLess(self.median_lag(near, far), 5)
+        session = self.session(far)
+        near.sql("CREATE TABLE t AS SELECT 1 AS n; SELECT pg_switch_wal()")
+        run(QUORATE, "cluster", "restart", near.volume)
+        near.sql("UPDATE t SET n = 2")
+        self.kill(near)
+        near = self.again(near.volume, "--from", self.url, role="writer")
+        near.sql("UPDATE t SET n = n + 1")
+        self.shows(session, "TABLE t", 3)
+        self.assertIn("not the primary", run(QUORATE, "cluster", "restart", far.volume, status=1))
+
+        self.kill(near)
+        # With this setting the server leaves out some timelines.
+        settings(heir, "replaces-origin=on")
+        run(QUORATE, "promote", heir.volume)
+        self.write([near, far, heir], "UPDATE t SET n = n + 1")
+        self.shows(session, "TABLE t", 4)
+        self.assertLessEqual({"protection": "on", "backup_keep": "3d"}.items(), settings(heir).items())
+
+    def test_replicas_follow_a_load_and_outlast_a_compaction(self):
+        near = self.primary()
+        bench = ["pgbench", "-h127.0.0.1", f"-p{near.port()}", "-Upostgres", "postgres"]
+        near.sql("CREATE TABLE old AS SELECT generate_series(1, 100000) AS n; CHECKPOINT")
+        far = self.site("far")
+        session = self.session(far)
+        run(*bench, "-i", "-s2", env=near.environment)
+        settings(far, "readers=2")
+        run(*bench, "-c4", "-T10", env=near.environment)
+        total = "SELECT sum(abalance) FROM pgbench_accounts"
+        self.shows(session, total, int(near.sql(total)))
+        far.replicas(2)
+        self.shows(far, total, int(near.sql(total)))
+        self.stop(near)
+        run(QUORATE, "compact", near.volume)
+        self.again(near.volume, role="writer").sql("INSERT INTO old VALUES (0); CREATE TABLE done AS SELECT 1")
+        self.shows(session, "TABLE done", 1)
+        self.assertEqual(rows(session, "SELECT count(*) FROM old"), [(100001,)])
+        self.assertNotIn("has failed", far.log())
+
+    def test_replicas_are_made_anew_after_a_rewind_new_limits_and_an_upgrade(self):
+        near = self.primary()
+        far = self.site("far")
+        near.sql("CREATE TABLE t AS SELECT 1 AS n")
+        run(QUORATE, "snapshot", near.volume, "before")
+        near.sql("UPDATE t SET n = 2")
+        self.shows(far, "TABLE t", 2)
+        run(QUORATE, "backtrack", near.volume, "--to", "before")
+        near.sql("UPDATE t SET n = n + 10")
+        self.shows(far, "TABLE t", 11)
+        run(QUORATE, "cluster", "restart", near.volume, "--", "-c", "max_connections=150")
+        self.shows(far, "SHOW max_connections", "150")
+        run(QUORATE, "cluster", "upgrade", near.volume, "--bindir", POSTGRES_18)
+        far.logged("this site will not promote itself")
+        settings(far, f"bindir={POSTGRES_18}")
+        near.sql("UPDATE t SET n = 18")
+        self.shows(far, "TABLE t", 18)
+
+    def test_replicas_sleep_and_wake(self):
+        near = self.primary()
+        far = self.site("far", "--sleep-after", "2s")
+        far.status_when(lambda now: now["server"] == "asleep" and not now["replicas"])
+        until(lambda: probes(far) == (503, 200))
+        near.sql("CREATE TABLE t AS SELECT 1")
+        self.shows(far, "TABLE t", 1)
+        self.assertGreater(far.status()["wakes"], 0)
+
+    def test_sixteen_replicas(self):
+        near = self.primary()
+        far = self.site("far", "--readers", "16")
+        far.replicas(16)
+        sessions = [self.session(far) for _ in range(16)]
+        near.sql("CREATE TABLE t AS SELECT 1")
+        for session in sessions:
+            self.shows(session, "TABLE t", 1)
+        self.stop(far)
+
+    def test_certificates_and_tokens(self):
+        near = self.primary()
+        near.sql("CREATE USER app IN ROLE quorate_token")
+        token = run(QUORATE, "token", near.volume, "--user", "app")
+        run(QUORATE, "export", near.volume, "serve-ca.crt", self.dir / "ca.crt")
+        far = self.site("far")
+        far.logged("another certificate authority")
+        self.shows(far, "SELECT count(*) FROM pg_roles WHERE rolname = 'app'", 1)
+        self.session(far, user="app", dbname="postgres", password=run(QUORATE, "token", far.volume, "--user", "app"))
+        with self.assertRaisesRegex(psycopg2.OperationalError, "authentication failed"):
+            far.connect(reader=True, password="wrong")
+
+        self.stop(far)
+        for secret in "tls.keys", "token.key":
+            shutil.copy(Path(near.volume, secret), far.volume)
+        far = self.again(far.volume)
+        login = {"user": "app", "dbname": "postgres", "password": token, "sslmode": "verify-full", "sslrootcert": self.dir / "ca.crt"}
+        self.session(far, **login)
+        run(QUORATE, "promote", far.volume)
+        self.assertEqual(far.next_role(), "writer")
+        self.session(far, reader=False, **login)
+        self.assertNotIn("certificate authority", far.log())
+
+    def test_a_replaced_primary_keeps_its_last_commits_and_takes_no_more(self):
+        near = self.primary()
+        far = self.site("far", reads=False)
+        self.stop(near)
+        run(QUORATE, "put", near.volume, "t", "only", "here")
+        run(QUORATE, "promote", far.volume)
+        back = self.again(near.volume, role=None)
+        back.logged("quorate follow")
+        self.assertIn("refused", near.sql("SELECT 1", status=2))
+        self.assertEqual(back.status()["site"]["role"], "waiting")
+        self.assertNotIn("ready to accept connections", back.log())
+        self.assertEqual(run(QUORATE, "get", near.volume, "t", "only"), "here")
+        run(QUORATE, "follow", near.volume, "--from", self.url, "--once")
+        self.assertEqual(back.next_role(), "standby")
+
+
+@pytest.mark.long
+class SwitchedSites(SiteCase):
+    def switch_and_back(self, *changes, engine="postgres"):
+        near = self.primary(*changes, engine=engine)
+        far = self.site("far", engine=engine)
+        # Only a clean stop keeps the rows of an unlogged table.
+        near.sql(f"CREATE SCHEMA d; CREATE {'UNLOGGED' if engine == 'postgres' else ''} TABLE d.t AS SELECT 0 AS n")
+        for count, (old, new) in enumerate([(near, far), (far, near), (near, far)], 1):
+            old.sql("UPDATE d.t SET n = n + 1")
+            begun = time.monotonic()
+            run(QUORATE, "switch", old.volume)
+            self.assertEqual(new.next_role(), "writer")
+            self.assertEqual(new.sql("SELECT n FROM d.t"), str(count))
+            print(f"measured: a switch of {time.monotonic() - begun:.1f} s")
+            self.assertEqual(old.next_role(), "standby")
+        return far
+
+    def test_asynchronous(self):
+        self.switch_and_back("protection=on")
+
+    def test_synchronous(self):
+        self.switch_and_back("backup-sync=on")
+
+    def test_a_second_process_of_the_old_primary_closes_the_port_too(self):
+        near = self.primary()
+        second, far = self.again(near.volume), self.site("far", reads=False)
+        run(QUORATE, "switch", near.volume)
+        self.assertEqual([site.next_role() for site in (near, second, far)], ["standby", "standby", "writer"])
+        self.assertEqual(self.write([near, far], "SELECT 1"), [(1,)])
+
+    def test_mariadb(self):
+        self.switch_and_back("backup-sync=on", engine="mariadb").logged("MariaDB has no replicas at a standby")
+
+
+@pytest.mark.long
+class SynchronousSites(SiteCase):
+    def test_a_new_volume_with_a_key(self):
+        run(QUORATE, "key", "new", self.dir / "key")
+        self.enterContext(pytest.MonkeyPatch.context()).setenv("QUORATE_KEY_FILE", str(self.dir / "key"))
+        near = self.primary("engine=postgres", "backup-sync=on", volume=self.volume())
+        far = self.site("far")
+        self.assertLess(self.median_lag(near, far), 5)
+        self.kill(near)
+        begun = time.monotonic()
+        self.assertEqual(self.write([near, far], "UPDATE beat SET n = n + 1 RETURNING n"), [(31,)])
+        print(f"measured: a fail-over of {time.monotonic() - begun:.1f} s")
+
+    def test_five_sites_choose_by_tier_and_a_paused_primary_rejoins(self):
+        near = self.primary("backup-sync=on")
+        sites = [self.site(f"site-{number}", reads=number == 0) for number in range(5)]
+        for site, tier in zip(sites, ["never", 15, 15, 0, 15], strict=True):
+            settings(site, f"standby-tier={tier}")
+        session = self.session(sites[0])
+        near.sql("CREATE TABLE t AS SELECT 1 AS n")
+        near.send_signal(signal.SIGSTOP)
+        self.write(sites, "UPDATE t SET n = n + 1")
+        near.send_signal(signal.SIGCONT)
+        self.assertEqual(near.next_role(), "standby")
+        self.shows(session, "TABLE t", 2)
+        self.assertEqual([site.status()["site"]["role"] for site in sites], ["standby"] * 3 + ["primary", "standby"])
+
+    def test_the_mode_changes_while_it_serves_and_the_bucket_goes_away(self):
+        near = self.primary()
+        far = self.site("far")
+        settings(far, "standby-tier=never")
+        for count, mode in enumerate(["on", "off", "on"]):
+            settings(near, f"backup-sync={mode}", "backup-lease=3s")
+            near.sql(f"CREATE TABLE t{count} AS SELECT 1")
+            self.shows(far, f"TABLE t{count}", 1)
+        self.assertIn("the lease is 3", run(QUORATE, "info", near.volume))
+        self.assertIn("change backup-sync there", run(QUORATE, "settings", far.volume, "backup-sync=off", status=2))
+        session, server = self.session(near, reader=False), near.status()["server_pid"]
+
+        away = self.bucket.rename(self.dir / "away")
+        until(lambda: probes(near)[0] == 503)
+        self.assertIn("lost its lease", near.sql("SELECT 1", status=2))
+        self.assertRaises(psycopg2.OperationalError, rows, session, "SELECT 1")
+        far.status_when(lambda now: now["replicas"][0]["lag_seconds"] > 6)
+        self.assertEqual(far.sql("TABLE t2", reader=True), "1")
+        away.rename(self.bucket)
+        self.write([far, near], "DROP TABLE t0")
+        self.assertEqual(near.status()["server_pid"], server)
+
+        self.bucket.rename(away)
+        near.logged("the writer port stays closed")
+        self.assertIn("refused", near.sql("SELECT 1", status=2))
+        self.stop(far)
+        far = self.again(far.volume)
+        self.assertEqual(far.sql("TABLE t2", reader=True), "1")
+        self.stop(far)
+        self.assertIn("--force", run(QUORATE, "settings", near.volume, "backup-sync=off", status=1))
+        settings(near, "backup-sync=off", "--force")
+        self.write([near], "CREATE TABLE alone AS SELECT 1")
+        away.rename(self.bucket)
+        self.shows(self.again(far.volume), "TABLE alone", 1)

@@ -20,10 +20,11 @@ mod local_socket;
 pub mod login;
 mod replica;
 pub mod report;
-mod requests;
+pub mod requests;
 pub mod role;
 mod runner;
 pub mod server;
+pub mod standby_readers;
 pub mod systemd;
 mod upgrade;
 
@@ -35,6 +36,7 @@ pub fn helper(argument: &std::ffi::OsStr) -> Option<fn() -> std::io::Result<()>>
     match argument.to_str()? {
         isolation::network::HELPER_ARGUMENT => Some(isolation::network::run_helper),
         import::copier::COPIER_ARGUMENT => Some(import::copier::run_copier),
+        replica::WAL_ARGUMENT => Some(replica::run_wal_helper),
         _ => None,
     }
 }

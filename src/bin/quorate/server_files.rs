@@ -11,6 +11,18 @@ const DATA_OPTIONS: &str = "innodb-data-home-dir innodb-data-file-path innodb-un
 const TABLE_LINKS: [&str; 5] = [".isl", ".MYD", ".MYI", ".MAD", ".MAI"];
 const LINK_BYTES_MAX: u64 = 4096;
 const RECORD_BYTES_MAX: u64 = 1 << 20;
+/// The stored file with the settings that other sites take over.
+pub const SHARED_SETTINGS: &str = "serve-settings";
+
+pub fn shared_settings(state: &ReadTxn) -> Result<Option<String>, StoreError> {
+    let file = match state.file(SHARED_SETTINGS) {
+        Err(StoreError::NoSuchFile(_)) => return Ok(None),
+        file => file?,
+    };
+    let mut bytes = vec![0; file.len().min(RECORD_BYTES_MAX) as usize];
+    file.read_at(0, &mut bytes)?;
+    Ok(Some(String::from_utf8_lossy(&bytes).into()))
+}
 
 /// Says which data of a server lies outside of the volume, if any does.
 pub fn outside(state: &ReadTxn) -> Result<Option<String>, StoreError> {

@@ -1,6 +1,6 @@
 """Database servers. A server takes seconds to start, so only some sequences have one."""
 
-from call import POINT, rule, skip_if
+from call import POINT, rule, skip_if, url
 from checks import sql, state_behind
 
 BINDIR = "$(ls -d /usr/lib/postgresql/*/bin | tail -1)"
@@ -9,7 +9,8 @@ SERVER = {"--port": "PORT", "--user": "USER", "--bindir": "DIR", "--password-fil
 ALONE = SERVER | {"--at": POINT, "--replica": ""}
 SERVE = SERVER | {"--engine": "ENGINE", "--listen": "127.0.0.1", "--reader-port": "PORT", "--readers": "0|1", "--sleep-after": "1h",
                   "--silent-after": "1m", "--max-connections": "50", "--login-timeout": "2m", "--hold-timeout": "2m",
-                  "--tls-cert": "cert.pem", "--tls-key": "key.pem", "--tls-name": "localhost", "--socket-dir": "s"}
+                  "--tls-cert": "cert.pem", "--tls-key": "key.pem", "--tls-name": "localhost", "--socket-dir": "s",
+                  "--from": url("nowhere")}
 
 
 def with_files_of(*engines):
@@ -56,6 +57,7 @@ def serve(call, engine):
         call.flags.pop("--tls-name", None)
     if "--readers" in call.flags:
         call.flags["--reader-port"] = "PORT"
+    call.must_fail_if("--from" in call.flags, "the volume does not belong to that bucket")
     start(call, call.flags["--engine"])
 
 

@@ -38,12 +38,14 @@ def clone(call, target):
     call.world.families[name] = family
 
 
-@rule("settings", "protection=on|protection=off|protection=|cache=64MiB good|good|good|bad", weight=2, after_kill="atomic")
+@rule("settings", "protection=on|protection=off|protection=|cache=64MiB|standby-tier=never good|good|good|bad", {"--force": ""},
+      weight=2, after_kill="atomic")
 def settings(call, change, second_change):
     protection = "on" if change.endswith("=on") else "off" if change.startswith("protection") else call.volume.protection
     call.needs_no_key()
     call.destroys(protection == "off")
     call.must_fail_if(second_change == "bad", "a value is wrong")
+    call.must_fail_if("--force" in call.flags, "--force is for backup-sync=off")
     call.run(call.path, change, *(["port=none"] if second_change == "bad" else []))
     call.volume.protection = protection
 

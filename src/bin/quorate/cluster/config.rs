@@ -66,8 +66,13 @@ pub trait ClusterOwner: Send + Sync {
         Ok(())
     }
 
+    /// The text of the settings that other sites take over. None if there can be no other site.
+    fn shared_settings(&self) -> Option<String> {
+        None
+    }
+
     /// Starts what runs beside the server while this process is the writer. Dropping the result stops it.
-    fn start_services(&self, _status: StatusSource) -> Option<Box<dyn Send>> {
+    fn start_services(&self, _volume: &quorate::Volume, _status: StatusSource) -> Option<Box<dyn Send>> {
         None
     }
 }

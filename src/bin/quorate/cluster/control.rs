@@ -27,6 +27,8 @@ const OPENING_MAX: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The end of the address with which a `serve` joins the volume.
 pub const MARK: &str = " (quorate serve)";
+/// It stands for the epoch at a site that is not the primary.
+pub const NO_EPOCH: u64 = 0;
 
 /// An epoch has random bits, so nobody can take the name beforehand.
 fn name(volume: &str, epoch: u64) -> String {
@@ -120,11 +122,14 @@ pub fn find<E: From<ClusterError>>(open: impl Fn() -> Result<Reader, E>) -> Resu
     let begun = Instant::now();
     loop {
         let reader = open()?;
-        let Some(writer) = reader.running_writer().filter(|writer| writer.address().ends_with(MARK)) else {
+        let health = reader.own_health();
+        let is_standby = health.upstream.is_some_and(|upstream| upstream.follows);
+        let Some(writer) = reader.running_writer().filter(|writer| !is_standby && writer.address().ends_with(MARK))
+        else {
             return Ok(None);
         };
         let holder = writer.holder();
-        match local_socket::connect(&name(&reader.own_health().volume.to_string(), holder.epoch), PATIENCE) {
+        match local_socket::connect(&name(&health.volume.to_string(), holder.epoch), PATIENCE) {
             Ok(stream) => return Ok(Some(Served::greeted(stream, holder.pid)?)),
             Err(e) if e.kind() != ErrorKind::ConnectionRefused => return Err(failed(holder.pid, &e).into()),
             Err(_) if begun.elapsed() < OPENING_MAX => std::thread::sleep(RETRY_PAUSE),
@@ -135,6 +140,20 @@ pub fn find<E: From<ClusterError>>(open: impl Fn() -> Result<Reader, E>) -> Resu
                 )).into());
             }
         }
+    }
+}
+
+/// The same, but it also finds the `serve` of a site that is not the primary.
+pub fn find_at_any_site<E: From<ClusterError>>(open: impl Fn() -> Result<Reader, E>) -> Result<Option<Served>, E> {
+    let found = find(&open);
+    if let Ok(Some(_)) = found {
+        return found;
+    }
+    let reader = open()?;
+    let pid = reader.running_writer().map_or(0, |follower| follower.holder().pid);
+    match local_socket::connect(&name(&reader.own_health().volume.to_string(), NO_EPOCH), PATIENCE) {
+        Ok(stream) => Ok(Some(Served::greeted(stream, pid)?)),
+        Err(_) => found,
     }
 }
 

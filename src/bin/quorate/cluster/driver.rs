@@ -4,8 +4,8 @@
 mod acting;
 mod changes;
 mod queries;
-mod replicas;
-mod reporting;
+pub(super) mod replicas;
+pub mod reporting;
 
 pub use changes::{ChangeReply, ChangeStage, ClusterChange, PendingChange, ResetOrder};
 pub use reporting::DriverState;
@@ -16,7 +16,7 @@ use super::control::ControlSocket;
 use super::decisions::{ClusterAction, ClusterEvent, ClusterLoad, ClusterPolicy, ClusterRoutes, Decisions};
 use super::endpoint_control::{ConnectionCounts, EndpointControl, EndpointEvent, Keepalive};
 use super::replica::{ReplicaEvent, ReplicaSource};
-use super::report::{ClusterStatus, ServerState};
+use super::report::{ClusterStatus, ServerState, SiteState};
 use super::role::RoleNews;
 use super::runner::{RunnerEvent, RunnerOrder, RunningServer, ServerRunner};
 use super::systemd;
@@ -24,8 +24,7 @@ use crate::cluster::error::ClusterError;
 use crate::context::{note, warn};
 use crossbeam_channel::{Receiver, Sender};
 use quorate::{Condition, ConditionKind, Volume};
-use replicas::KeptReplica;
-use std::collections::BTreeMap;
+use replicas::KeptReplicas;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -40,6 +39,7 @@ pub enum DriverMessage {
     ChildEnded,
     Reload,
     Role(RoleNews),
+    /// It comes after each change of the settings.
     Policy(ClusterPolicy),
     /// The new size of the volume's cache.
     CacheBytes(u64),
@@ -65,6 +65,10 @@ pub enum DriverEnd {
     /// The server has shut down by itself.
     ShutDown,
     Reset(ResetOrder, ChangeReply),
+    /// The server has stopped, so that the volume can be given up for a standby.
+    Switch(ChangeReply),
+    /// No process of this site can write the volume now.
+    NotPrimary,
 }
 
 /// What the driver has while this process writes the volume in one epoch.
@@ -94,7 +98,7 @@ pub struct ClusterDriver {
     /// The volume and its epoch, from a promotion until the last term is over.
     offered: Option<(Volume, u64)>,
     term: Option<WriterTerm>,
-    replicas: BTreeMap<u32, KeptReplica>,
+    replicas: KeptReplicas,
     routes: ClusterRoutes,
     change: Option<PendingChange>,
     /// Why the server has last ended, unless that was a clean stop.
@@ -102,6 +106,7 @@ pub struct ClusterDriver {
     /// The error with which the process ends.
     error: Option<ClusterError>,
     is_stopping: bool,
+    is_primary: bool,
     /// It counts until that time.
     candidate_trouble: Option<(String, Instant)>,
     status: ClusterStatus,
@@ -125,21 +130,22 @@ impl ClusterDriver {
             cache_bytes: None,
             offered: None,
             term: None,
-            replicas: BTreeMap::new(),
+            replicas: KeptReplicas::default(),
             routes: ClusterRoutes::default(),
             change: None,
             failure: None,
             error: None,
             is_stopping: false,
+            is_primary: true,
             candidate_trouble: None,
             shared: Arc::new(DriverState::new(status.clone())),
             status,
         })
     }
 
-    /// The driver that follows one which has ended for this change.
-    pub fn resuming(self, change: PendingChange) -> ClusterDriver {
-        ClusterDriver { decisions: self.decisions.having_served(), change: Some(change), ..self }
+    /// A driver that is not the first role of its process. The last one may have ended for `change`.
+    pub fn resuming(self, change: Option<PendingChange>) -> ClusterDriver {
+        ClusterDriver { decisions: self.decisions.having_served(), change, ..self }
     }
 
     pub fn run(mut self, first: DriverMessage, inbox: &Receiver<DriverMessage>) -> Result<DriverEnd, ClusterError> {
@@ -180,6 +186,11 @@ impl ClusterDriver {
                 self.error.into_iter().for_each(warn);
                 Ok(DriverEnd::Reset(order, reply))
             }
+            Some(PendingChange { stage: ChangeStage::Asked(ClusterChange::Switch), reply }) if !self.is_stopping => {
+                self.error.into_iter().for_each(warn);
+                Ok(DriverEnd::Switch(reply))
+            }
+            _ if !self.is_primary && !self.is_stopping => Ok(DriverEnd::NotPrimary),
             _ => self.error.map_or(Ok(if self.is_stopping { DriverEnd::Stopped } else { DriverEnd::ShutDown }), Err),
         }
     }
@@ -191,6 +202,7 @@ impl ClusterDriver {
     /// A client that has sent nothing yet does not count, so a check of the port wakes no PostgreSQL.
     fn load(&self, counts: &ConnectionCounts) -> ClusterLoad {
         let requests = self.shared.requests.load(Ordering::SeqCst);
+        let misses_accounts = |at| self.config.endpoints().is_some_and(|access| access.logins.guard().is_missed_by(at));
         ClusterLoad {
             connections: counts.on_writer_endpoint + counts.on_reader_endpoint + requests,
             on_reader_endpoint: counts.on_reader_endpoint,
@@ -199,7 +211,7 @@ impl ClusterDriver {
             silent_since: counts.writer_silent_since.map(|since| since.saturating_duration_since(self.begun)),
             lacks_space: self.term.as_ref().is_some_and(|term| term.lacks_space),
             may_receive: self.term.as_ref().is_some_and(|term| term.received_nothing_at != Some(counts.admitted)),
-            replicas: self.replica_loads(counts),
+            replicas: self.replicas.loads(counts, misses_accounts),
         }
     }
 
@@ -227,13 +239,16 @@ impl ClusterDriver {
             }
             DriverMessage::Kill => self.runner.order(RunnerOrder::Kill),
             DriverMessage::ChildEnded => self.runner.order(RunnerOrder::Check),
-            DriverMessage::Policy(policy) => return Ok(ClusterEvent::Policy(policy)),
+            DriverMessage::Policy(policy) => {
+                self.runner.order(RunnerOrder::ShareSettings);
+                return Ok(ClusterEvent::Policy(policy));
+            }
             DriverMessage::CacheBytes(bytes) => {
                 self.cache_bytes = Some(bytes);
                 self.size_cache();
             }
             DriverMessage::Runner(news) => return self.hear_runner(news),
-            DriverMessage::Replica(number, event) => return Ok(self.hear_replica(number, event)),
+            DriverMessage::Replica(number, event) => return Ok(self.replicas.hear(number, event, &mut self.status)),
             DriverMessage::Change(change, reply) => return Ok(self.begin_change(change, reply)),
         }
         Ok(ClusterEvent::Poll)
@@ -275,6 +290,21 @@ impl ClusterDriver {
                 systemd::notify(&format!("STATUS={}", why.replace('\n', " ")));
                 warn(why);
                 ClusterEvent::Poll
+            }
+            RoleNews::Lease(has_lease) => {
+                match has_lease {
+                    true => note("the lease is back, so the writer endpoint takes connections again"),
+                    false => {
+                        warn("the lease has run out, so the writer endpoint refuses clients until the bucket answers")
+                    }
+                }
+                self.status.site.role = if has_lease { SiteState::Primary } else { SiteState::NoLease };
+                self.route();
+                ClusterEvent::Poll
+            }
+            RoleNews::NotPrimary => {
+                self.is_primary = false;
+                ClusterEvent::Stop
             }
             RoleNews::Hopeless(why) => {
                 self.error = Some(ClusterError::new(why));
@@ -338,7 +368,7 @@ impl ClusterDriver {
                 ClusterEvent::ServerEnded
             }
             RunnerEvent::Reloaded => {
-                self.replicas.values().for_each(|replica| replica.live.reload());
+                self.replicas.reload();
                 self.read_keepalive();
                 ClusterEvent::Reloaded
             }
@@ -362,7 +392,7 @@ impl ClusterDriver {
                 }
                 self.term = None;
                 let ended = "`quorate serve` has stopped or lost the volume meanwhile: see its log, and try again";
-                let cut_off = self.change.take_if(|change| self.is_stopping || !change.asks_for_reset());
+                let cut_off = self.change.take_if(|change| self.is_stopping || !change.ends_driver());
                 cut_off.into_iter().for_each(|change| change.finish(Some(ended)));
                 ClusterEvent::Released
             }
@@ -385,7 +415,7 @@ impl ClusterDriver {
             ClusterChange::Upgrade(_) => ClusterEvent::Upgrade,
             ClusterChange::Restart(_) => ClusterEvent::Restart,
             ClusterChange::Rewind(_) => ClusterEvent::Rewind,
-            ClusterChange::Reset(_) => ClusterEvent::Stop,
+            ClusterChange::Reset(_) | ClusterChange::Switch => ClusterEvent::Stop,
         };
         let pending = PendingChange { stage: ChangeStage::Asked(change), reply };
         if self.change.is_some() || !self.decisions.stays_writer() {

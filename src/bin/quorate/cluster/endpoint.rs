@@ -47,6 +47,7 @@ use transport::TransportListener;
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The listening sockets of the two endpoints. Other processes may share them.
+#[derive(Default)]
 pub struct EndpointListeners {
     pub writer: Vec<OwnedFd>,
     pub reader: Vec<OwnedFd>,
@@ -74,6 +75,7 @@ struct Proxy {
     /// Wakes the listeners, and the connections that are held.
     changes: watch::Sender<()>,
     keepalive: watch::Sender<Keepalive>,
+    has_lease: watch::Sender<bool>,
 }
 
 #[derive(Default)]
@@ -108,6 +110,7 @@ impl Endpoints {
             may_accept: OnceLock::new(),
             state: Mutex::default(),
             keepalive: watch::Sender::new(Keepalive::of([0; 4])),
+            has_lease: watch::Sender::new(true),
             changes: watch::Sender::new(()),
         });
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;

@@ -1,8 +1,9 @@
 //! The endpoints as the loop sees them. They need TLS and a runtime, which a build without the feature `serve` lacks.
 
 use super::error::ClusterError;
-use quorate::Store;
+use quorate::{ReadTxn, Store};
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,6 +13,13 @@ pub type EndpointObserver = Box<dyn Fn(EndpointEvent) + Send + Sync>;
 pub trait EndpointStarter: Send + Sync {
     /// Starts the endpoints for one term of the writer. It may commit, so the store must not be mounted.
     fn start(&self, store: &Store, on_event: EndpointObserver) -> Result<Arc<dyn EndpointControl>, ClusterError>;
+
+    /// Starts them at a standby site, whose newest state is `state`.
+    fn start_at_standby(
+        &self,
+        state: &ReadTxn,
+        on_event: EndpointObserver,
+    ) -> Result<Arc<dyn EndpointControl>, ClusterError>;
 }
 
 /// Running endpoints. Dropping them ends all sessions.
@@ -22,7 +30,13 @@ pub trait EndpointControl: Send + Sync {
     /// Reads the user's certificate again, and returns whether there is one. The servers take it at their next reload.
     fn reload_certificate(&self) -> Result<bool, ClusterError>;
 
+    /// A directory that the servers can enter. It goes with the endpoints.
+    fn runtime_directory(&self) -> &Path;
+
     fn route(&self, ports: &RoutedPorts);
+
+    /// Without a lease the writer endpoint ends its sessions, and refuses new ones.
+    fn set_lease(&self, has_lease: bool);
 
     /// It also holds for the sessions that are open.
     fn set_keepalive(&self, keepalive: Keepalive);

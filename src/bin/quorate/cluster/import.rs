@@ -14,11 +14,12 @@ use super::server::child::{output, output_unless};
 use super::server::kinds::{Engine, MARIADB, MYSQL, POSTGRES, ServerKind};
 use super::server::records::UNFINISHED_IMPORT;
 use super::server::site::Site;
+use crate::cluster::server::child::OwnedChild;
 use crate::context::{note, warn};
 use quorate::Store;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::Duration;
 
 /// It has a directory for each tablespace.
@@ -28,16 +29,6 @@ const OF_OLD_PLACE: &str =
     "config_file|data_directory|hba_file|ident_file|external_pid_file|port|listen_addresses|unix_socket_directories";
 /// The source must stay down for this time, so that a restart is not taken for its end.
 const DOWN_MIN: Duration = Duration::from_secs(3);
-
-/// Dropping it kills the process.
-struct OwnedChild(Child);
-
-impl Drop for OwnedChild {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.0.kill().and_then(|()| self.0.wait());
-    }
-}
 
 pub enum ImportSource {
     /// That of a stopped PostgreSQL, or of a MariaDB or MySQL that may run.

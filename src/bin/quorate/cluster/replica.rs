@@ -1,15 +1,23 @@
 //! A live replica: a second server on a scratch fork of the writer's newest state, which follows the writer by the
 //! server's own replication. It is never repaired or restarted, because a new fork is cheaper and surely right.
+//!
+//! At a standby site the fork is one of the standby, and the log is copied from there.
 
 mod binary_log;
+mod followed;
 mod lag;
 mod life;
 mod recipe;
 mod source;
 mod standby;
+mod wal_cursor;
+mod wal_feed;
 
+pub use followed::FollowedVolume;
+pub use life::ReplicaOrigin;
 pub use recipe::ReplicaFailure;
 pub use source::ReplicaSource;
+pub use wal_feed::{WAL_ARGUMENT, run_wal_helper};
 
 use crate::cluster::error::ClusterError;
 use crate::cluster::server::kinds::Engine;
@@ -75,7 +83,7 @@ pub struct LiveReplica {
 impl LiveReplica {
     /// Starts it on a thread of its own, which calls `on_event`. The writer must be ready.
     pub fn start(
-        source: &Arc<ReplicaSource>,
+        source: &Arc<impl ReplicaOrigin>,
         order: ReplicaOrder,
         on_event: impl Fn(ReplicaEvent) + Send + 'static,
     ) -> Result<LiveReplica, ClusterError> {
@@ -83,7 +91,7 @@ impl LiveReplica {
         let (wake, woken) = crossbeam_channel::bounded(1);
         let (source, own) = (source.clone(), state.clone());
         let run = move || {
-            let live = || life::live(&source, order, &own, &woken, &|| on_event(ReplicaEvent::Ready));
+            let live = || life::live(&*source, order, &own, &woken, &|| on_event(ReplicaEvent::Ready));
             let lived = catch_unwind(AssertUnwindSafe(live));
             let lived = lived.unwrap_or_else(|_| Err(ClusterError::new("its thread has panicked: report this").into()));
             on_event(ReplicaEvent::Ended(lived.err().filter(|_| !own.is_stopped())));

@@ -14,6 +14,7 @@ pub type StatusSource = Arc<dyn Fn() -> ClusterStatus + Send + Sync>;
 pub struct ClusterStatus {
     pub pid: u32,
     pub engine: &'static str,
+    pub site: SiteStatus,
     /// False while the process stands by.
     pub is_writer: bool,
     pub server: ServerState,
@@ -34,6 +35,37 @@ pub struct ClusterStatus {
     pub sockets: SocketPaths,
     pub readers: ReaderRange,
     pub replicas: Vec<ReplicaStatus>,
+}
+
+/// The place of this machine among those that share a bucket.
+#[derive(Clone, Debug, Default)]
+pub struct SiteStatus {
+    pub role: SiteState,
+    /// The address of the primary, if a standby knows it.
+    pub primary: Option<String>,
+    /// The time since a standby last had all that is in the bucket.
+    pub lag: Option<Duration>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum SiteState {
+    #[default]
+    Primary,
+    NoLease,
+    Standby,
+    /// It can neither write nor follow.
+    Waiting,
+}
+
+impl SiteState {
+    pub fn name(self) -> &'static str {
+        match self {
+            SiteState::Primary => "primary",
+            SiteState::NoLease => "no_lease",
+            SiteState::Standby => "standby",
+            SiteState::Waiting => "waiting",
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -123,6 +155,19 @@ impl ReplicaState {
 }
 
 impl ClusterStatus {
+    /// Whether the writer endpoint serves a new client, at once or after a start of the server.
+    pub fn takes_writes(&self) -> bool {
+        self.site.role == SiteState::Primary && !matches!(self.server, ServerState::Off | ServerState::Failed)
+    }
+
+    /// The same for the reader endpoint.
+    pub fn takes_reads(&self) -> bool {
+        let is_idle = self.server == ServerState::Asleep || self.readers.min == 0 && self.replicas.is_empty();
+        let starts_one = self.site.role == SiteState::Standby && is_idle && self.replica_trouble.is_none();
+        let has_one = self.replicas.iter().any(|replica| replica.state == ReplicaState::Serving);
+        self.reader.is_some() && (has_one || starts_one || self.takes_writes())
+    }
+
     pub fn facts(&self) -> Value {
         let endpoint = |e: EndpointStatus, socket: &Option<String>| {
             json!({ "address": e.address.to_string(), "socket": socket,
@@ -134,6 +179,8 @@ impl ClusterStatus {
         };
         json!({
             "role": if self.is_writer { "writer" } else { "standby" },
+            "site": { "role": self.site.role.name(), "primary": self.site.primary,
+                "lag_seconds": self.site.lag.map(|lag| lag.as_secs_f64()) },
             "pid": self.pid,
             "engine": self.engine,
             "server": self.server.name(),

@@ -6,6 +6,7 @@ use super::error::ClusterError;
 use super::history::review;
 use super::login::accounts::{AccountSession, StoredToken};
 use super::login::served::Logins;
+use super::report::StatusSource;
 use super::runner::RunningServer;
 use super::server::kinds::Engine;
 use super::server::programs::Programs;
@@ -62,6 +63,7 @@ pub fn answer(cluster: &ClusterAccess, request: &Value) -> Result<Value, Cluster
             cluster.change(ClusterChange::Rewind(cluster.volume.view_at(point)?))
         }
         "reset" => cluster.reset(request),
+        "switch" => cluster.change(ClusterChange::Switch),
         "check_upgrade" => Ok(json!({ "version": cluster.upgrade_target(request)?.major_version() })),
         "upgrade" => cluster.upgrade(request),
         "candidate" => cluster.hear_candidate(request),
@@ -72,6 +74,32 @@ pub fn answer(cluster: &ClusterAccess, request: &Value) -> Result<Value, Cluster
         "token" => cluster.token(request),
         other => Err(ClusterError::new(format!("`quorate serve` knows no request {other:?}: it runs another release"))),
     }
+}
+
+/// The answer of a site that is not the primary.
+pub fn answer_at_standby(status: &StatusSource, logins: &Logins, request: &Value) -> Result<Value, ClusterError> {
+    match request["request"].as_str() {
+        Some("status") => {
+            let mut facts = status().facts();
+            facts["standbys"] = json!([]);
+            Ok(facts)
+        }
+        Some("token") => token(request, |user, expires| logins.token_at_standby(user, expires)),
+        _ => Err(ClusterError::new("this site is not the primary: run the command there")),
+    }
+}
+
+fn token(
+    request: &Value,
+    issue: impl Fn(&str, Timestamp) -> Result<String, ClusterError>,
+) -> Result<Value, ClusterError> {
+    let seconds = request["seconds"].as_u64().filter(|seconds| *seconds <= TOKEN_SECONDS_MAX);
+    let (user, seconds) =
+        request["user"].as_str().zip(seconds).ok_or_else(|| ClusterError::new("the request lacks a user or a time"))?;
+    let expires = Timestamp::from_second(Timestamp::now().as_second() + seconds.cast_signed());
+    let expires = expires.map_err(|e| ClusterError::new(format!("the clock is wrong: {e}")))?;
+    let token = issue(user, expires)?;
+    Ok(json!({ "token": token, "user": user, "expires": expires.to_string() }))
 }
 
 fn named_state(request: &Value) -> Option<Point> {
@@ -146,16 +174,8 @@ impl ClusterAccess {
     }
 
     fn token(&self, request: &Value) -> Result<Value, ClusterError> {
-        let seconds = request["seconds"].as_u64().filter(|seconds| *seconds <= TOKEN_SECONDS_MAX);
-        let (user, seconds) = request["user"]
-            .as_str()
-            .zip(seconds)
-            .ok_or_else(|| ClusterError::new("the request lacks a user or a time"))?;
         let (server, _awake) = self.awake()?;
-        let expires = Timestamp::from_second(Timestamp::now().as_second() + seconds.cast_signed());
-        let expires = expires.map_err(|e| ClusterError::new(format!("the clock is wrong: {e}")))?;
-        let token = self.logins.token(&server.launch, &server.data, user, expires)?;
-        Ok(json!({ "token": token, "user": user, "expires": expires.to_string() }))
+        token(request, |user, expires| self.logins.token(&server.launch, &server.data, user, expires))
     }
 
     fn change(&self, change: ClusterChange) -> Result<Value, ClusterError> {

@@ -15,6 +15,12 @@ use std::time::Duration;
 const STANDBY_POLL: Duration = Duration::from_secs(1);
 /// The same before the first news.
 const FIRST_POLL: Duration = Duration::from_millis(50);
+/// The time between two checks of the lease. No event reports its end.
+const LEASE_POLL: Duration = Duration::from_millis(250);
+/// The same while the volume is not synchronous.
+const MODE_POLL: Duration = Duration::from_secs(5);
+/// Clients are held for this time while the next writer may be waiting for its bucket.
+const VACANCY_MAX: Duration = Duration::from_secs(5);
 
 pub enum RoleNews {
     /// This process writes the volume in that epoch.
@@ -25,6 +31,10 @@ pub enum RoleNews {
     Standby(String),
     /// Why it cannot follow the writer, or become the writer.
     Trouble(String),
+    /// The writer of a synchronous volume has lost its lease, or has it again.
+    Lease(bool),
+    /// No process of this site can write the volume now.
+    NotPrimary,
     /// It can never take over.
     Hopeless(String),
 }
@@ -38,10 +48,11 @@ impl Drop for RoleWatch {
     }
 }
 
+/// `must_leave` tells whether clients should go to another site. Its argument is whether another process holds the volume.
 pub fn watch(
     member: Member,
     driver: Sender<DriverMessage>,
-    why_not_primary: impl Fn() -> Option<String> + Send + 'static,
+    must_leave: impl Fn(bool) -> bool + Send + 'static,
 ) -> Result<RoleWatch, ClusterError> {
     let is_over = Arc::<AtomicBool>::default();
     let watch = RoleWatch(is_over.clone());
@@ -50,14 +61,18 @@ pub fn watch(
         let tell = |news| _ = (!is_over.load(Ordering::SeqCst)).then(|| driver.send(DriverMessage::Role(news)));
         let mut stands_by = false;
         let mut has_written = false;
+        let mut last_holder = None;
         let mut last_trouble = None;
         while !is_over.load(Ordering::SeqCst) {
             let not_here = match member.wait_writer(if stands_by || has_written { STANDBY_POLL } else { FIRST_POLL }) {
                 Ok(volume) => {
                     let epoch = volume.sync().id().epoch;
                     tell(RoleNews::Writer(volume, epoch));
-                    wait_for_end(&member, epoch);
+                    let had_lease = wait_for_end(&member, epoch, tell);
                     tell(RoleNews::Lost);
+                    if !had_lease {
+                        return tell(RoleNews::NotPrimary);
+                    }
                     stands_by = false;
                     has_written = true;
                     continue;
@@ -71,13 +86,20 @@ pub fn watch(
             if let Some(stuck) = health.stuck.filter(|stuck| is_hopeless(stuck.kind)) {
                 return tell(RoleNews::Hopeless(stuck.to_string()));
             }
+            let is_overdue = matches!(not_here, NotHere::Vacant { since } if since >= VACANCY_MAX);
+            let has_new_trouble = health.trouble.is_some() && health.trouble != last_trouble;
+            if !has_writer && (has_new_trouble || is_overdue && health.trouble.is_none()) && must_leave(false) {
+                return tell(RoleNews::NotPrimary);
+            }
+            // The holder may be a process that has made the volume a standby.
+            if let NotHere::Elsewhere { epoch, address } = &not_here
+                && (last_holder.replace(*epoch) != Some(*epoch) || has_new_trouble)
+                && !address.ends_with(super::control::MARK)
+                && must_leave(true)
+            {
+                return tell(RoleNews::NotPrimary);
+            }
             if health.trouble != last_trouble {
-                if !has_writer
-                    && health.trouble.is_some()
-                    && let Some(why) = why_not_primary()
-                {
-                    return tell(RoleNews::Hopeless(format!("this site is no longer the primary: {why}")));
-                }
                 last_trouble = health.trouble.clone();
                 health.trouble.into_iter().map(RoleNews::Trouble).for_each(tell);
             }
@@ -99,15 +121,27 @@ impl Wake for Unpark {
     }
 }
 
-/// A notice of a state that never comes wakes its task only when the volume ends, or the member changes its role.
-fn wait_for_end(member: &Member, epoch: u64) {
+/// A notice of a state that never comes wakes its task only when the volume ends, or the member changes its role. Returns
+/// whether the writer had its lease until then.
+fn wait_for_end(member: &Member, epoch: u64, tell: impl Fn(RoleNews)) -> bool {
+    let mut had_lease = true;
+    let mut is_synchronous = false;
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
     loop {
         let mut never = member.news(Lsn(Lsn::MAX.0 - 1));
         let waits = Pin::new(&mut never).poll(&mut Context::from_waker(&waker)).is_pending();
-        if member.writer().is_err() || member.health().epoch != epoch {
-            return;
+        let has_lease = match member.writer() {
+            _ if member.health().epoch != epoch => return had_lease,
+            Ok(volume) => {
+                is_synchronous = is_synchronous || volume.own_health().synchronous.is_some();
+                true
+            }
+            Err(NotHere::NoLease) => false,
+            Err(_) => return had_lease,
+        };
+        if std::mem::replace(&mut had_lease, has_lease) != has_lease {
+            tell(RoleNews::Lease(has_lease));
         }
-        if waits { thread::park() } else { thread::park_timeout(STANDBY_POLL) }
+        thread::park_timeout(if is_synchronous || !has_lease || !waits { LEASE_POLL } else { MODE_POLL });
     }
 }

@@ -52,6 +52,7 @@ pub enum RunnerOrder {
     Rewind(View),
     HandOver,
     FreeMemory,
+    ShareSettings,
     Release,
 }
 
@@ -177,9 +178,9 @@ impl RunnerThread {
     fn obey(&mut self, order: RunnerOrder) {
         match order {
             RunnerOrder::Take(volume, status) => {
-                self.term = Some(RunnerTerm::new(self.config.clone(), volume));
+                self.term = Some(RunnerTerm::new(self.config.clone(), volume.clone()));
                 self.choose(None);
-                self.services = self.config.owner.start_services(status);
+                self.services = self.config.owner.start_services(&volume, status);
             }
             RunnerOrder::Choose(options) => {
                 self.choose(options);
@@ -208,6 +209,7 @@ impl RunnerThread {
             }
             RunnerOrder::HandOver => self.term.iter().for_each(|t| hand_over(&t.volume, "the server fails here")),
             RunnerOrder::FreeMemory => self.term.iter().for_each(RunnerTerm::free_memory),
+            RunnerOrder::ShareSettings => self.term.iter().for_each(RunnerTerm::share_settings),
             RunnerOrder::Release => {
                 let volume = self.term.as_ref().map(|term| term.volume.clone());
                 let released = self.term.take().map_or(Ok(()), RunnerTerm::release);
@@ -374,6 +376,7 @@ impl RunnerThread {
                 term.end_upgrade();
                 term.reserve_room_for_wal(true);
                 term.warn_if_open();
+                term.share_settings();
             }
             return self.tell(RunnerEvent::Ready(Arc::new(server)));
         };

@@ -3,6 +3,7 @@
 pub mod account;
 pub mod buffers;
 pub mod child;
+pub mod control_data;
 pub mod copies;
 pub mod environment;
 pub mod kinds;

@@ -38,7 +38,8 @@ pub enum BucketCommand {
     Follow(standby::FollowArguments),
     /// Stop commits and ship the rest, so a standby can take over
     ///
-    /// No commit is lost, of the volume or of the forks in its backup. Then run `promote` on the standby.
+    /// No commit is lost, of the volume or of the forks in its backup. A `serve` stops its server first, and becomes a
+    /// standby site. Another site takes over by itself. On a standby of `follow`, run `promote`.
     #[command(after_help = examples(&["quorate switch db"]))]
     Switch {
         #[arg(help = VOLUME)]
@@ -259,15 +260,23 @@ fn switch(ctx: &Context, volume: &VolumePath, url: Option<String>, plain: bool) 
             bucket.name()
         ));
     }
-    let backup = Backup::to(bucket.clone()).plain(plain || is_own).drill(Duration::MAX);
-    let end = backup::switch_over(volume.0.clone(), &backup, &telling(ctx, true))?;
+    let served = if is_own && ctx.fork.is_none() { super::cluster::switch(ctx, volume, &bucket)? } else { None };
+    let end = served.map_or_else(|| give_up(ctx, volume, bucket.clone(), plain || is_own), Ok)?;
     let stored = backup::Archive::open(bucket, &ctx.options).and_then(|archive| archive.forks());
     let forks = stored.map_err(CliError::from).and_then(|stored| forks_but(ctx, volume, &stored));
     let forks = forks.inspect_err(|e| warn(format!("the forks are not known: {}", e.message))).unwrap_or_default();
     let what = "on the standby: they stay here, and `quorate clone VOLUME TARGET --fork NAME` saves one";
     crate::commands::forks::note_names(&forks, what);
-    let text = format!("the volume has ended at LSN {end}; on the standby run `quorate promote DIR --end {end}`");
+    let unless = if served.is_some() { "unless a site takes over by itself, " } else { "" };
+    let text =
+        format!("the volume has ended at LSN {end}; {unless}on the standby run `quorate promote DIR --end {end}`");
     ctx.print(json!({ "switched": end.0, "forks_left_out": forks }), text)
+}
+
+/// Stops the volume's commits, ships the rest, and returns the last state.
+pub fn give_up(ctx: &Context, volume: &VolumePath, bucket: Bucket, plain: bool) -> Result<Lsn, CliError> {
+    let backup = Backup::to(bucket).plain(plain).drill(Duration::MAX);
+    Ok(backup::switch_over(volume.0.clone(), &backup, &telling(ctx, true))?)
 }
 
 /// The names of a volume's forks, except those that are `stored` in its backup.
@@ -277,7 +286,7 @@ fn forks_but(ctx: &Context, volume: &VolumePath, stored: &[String]) -> Result<Ve
     Ok(names)
 }
 
-fn no_backup(volume: &VolumePath) -> CliError {
+pub fn no_backup(volume: &VolumePath) -> CliError {
     CliError::new(format!("{}: the volume has no backup; name a bucket", volume.to_argument().display()))
 }
 

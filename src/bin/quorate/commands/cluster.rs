@@ -64,7 +64,7 @@ pub struct ImportDatabaseArguments {
 }
 
 #[cfg(feature = "serve")]
-pub use requests::{peers, reset, rewind, run};
+pub use requests::{peers, reset, rewind, run, switch};
 
 #[cfg(not(feature = "serve"))]
 pub fn run(_: &crate::context::Context, _: ClusterCommand) -> Result<(), crate::cli_error::CliError> {
@@ -84,4 +84,13 @@ pub fn reset(
     _: Option<&crate::input::past_state::Found>,
 ) -> Result<bool, crate::cli_error::CliError> {
     Ok(false)
+}
+
+#[cfg(not(feature = "serve"))]
+pub fn switch(
+    _: &crate::context::Context,
+    _: &VolumePath,
+    _: &quorate::backup::Bucket,
+) -> Result<Option<quorate::Lsn>, crate::cli_error::CliError> {
+    Ok(None)
 }

@@ -67,7 +67,9 @@ fn print_as_text(ctx: &Context, reader: &Reader, health: &Health) -> Result<(), 
         line("rescue", format!("read from slot {} alone, {text}", slots.join(" and ")))?;
     }
     line("epoch", EpochNumber(health.epoch).to_string())?;
-    let writer = |h: Holder| format!("{h} has it open for writing (epoch {})", EpochNumber(h.epoch));
+    let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
+    let work = if is_standby { "follows the bucket" } else { "has it open for writing" };
+    let writer = |h: Holder| format!("{h} {work} (epoch {})", EpochNumber(h.epoch));
     line("writer", health.holder.map_or("none".into(), writer))?;
     line("settled", format!("{} (certain: no later writer discards what is below)", reader.settled()))?;
     line("VDL", format!("{} (the newest state that can be read)", health.vdl))?;
@@ -77,6 +79,9 @@ fn print_as_text(ctx: &Context, reader: &Reader, health: &Health) -> Result<(), 
     line("sizes", format!("page {}, block {}, protection group {}", sizes[0], sizes[1], sizes[2]))?;
     health.sealing.iter().try_for_each(|sealing| line("encryption", crate::commands::keys::line(sealing)))?;
     health.backup.iter().try_for_each(|backup| line("backup", crate::commands::backup::line(backup)))?;
+    if let Some(lease) = health.synchronous {
+        line("commits", format!("synchronous: they wait for the bucket; the lease is {}", render::duration(lease)))?;
+    }
     match &health.upstream {
         Some(upstream) if upstream.follows => {
             let caught_up = health.caught_up.map(|time| format!("; it had everything at {}", render::local(time)));
@@ -197,6 +202,7 @@ fn facts(reader: &Reader, health: &Health) -> Value {
         "sealing": health.sealing.as_ref().map(crate::commands::keys::facts),
         "past": history::info_facts(&health.history), "durability": health.durability, "io_uring": io_uring_facts(),
         "backup": health.backup.as_ref().map(crate::commands::backup::facts),
+        "synchronous": health.synchronous.map(|lease| json!({ "lease": lease.as_secs_f64() })),
         "upstream": health.upstream.as_ref().map(|u| json!({ "url": u.url, "follows": u.follows,
             "trouble": u.trouble, "caught_up": health.caught_up.map(render::rfc3339) })),
         "status": check::word(health.severity()), "conditions": check::facts(&health.conditions),

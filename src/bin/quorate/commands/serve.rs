@@ -23,11 +23,16 @@ use std::time::Duration;
 #[command(after_help = examples(&[
     "quorate serve db --engine postgres --port 5432 --reader-port 5433",
     "quorate serve db --readers 1..5 --sleep-after 10m",
+    "quorate serve db --from s3://backups/db --reader-port 5433",
     "quorate serve db -- -c shared_buffers=4GB",
 ]))]
 pub struct ServeArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
+    /// Make this a site of the database in that bucket: it follows, serves readers, and can take over. The URL is stored as
+    /// the setting `backup`
+    #[arg(long, value_name = "URL")]
+    from: Option<String>,
     /// The server [default: the one whose files are in the volume]
     #[arg(long)]
     engine: Option<Engine>,
@@ -43,7 +48,7 @@ pub struct ServeArguments {
     /// Also give each endpoint a Unix socket in this directory. Not for MySQL [default: only TCP]
     #[arg(long, value_name = "DIR")]
     socket_dir: Option<String>,
-    /// The number of replicas, up to 15. With a range such as 1..5 it follows the connections [default: 1 with a reader
+    /// The number of replicas, up to 16. With a range such as 1..5 it follows the connections [default: 1 with a reader
     /// endpoint]
     #[arg(long, value_name = "COUNT")]
     readers: Option<String>,

@@ -1,16 +1,20 @@
 //! The command `settings`, and the settings that live with a volume.
 
+mod commit_mode;
 mod copies;
 #[cfg(feature = "mount")]
 pub mod history_notes;
 #[cfg(feature = "mount")]
 #[cfg_attr(not(feature = "serve"), allow(dead_code, reason = "only `serve` changes them"))]
 mod server_choice;
+pub mod shared;
 pub mod values;
 #[cfg(feature = "serve")]
 mod watcher;
 mod words;
 
+#[cfg(feature = "serve")]
+pub use commit_mode::backup_failure;
 pub use copies::{change, health, may_exist, mend, read};
 pub use values::{Setting, Settings};
 #[cfg(feature = "serve")]
@@ -27,11 +31,13 @@ use serde_json::{Map, Value};
 /// Show or change the settings that are kept with the volume
 ///
 /// It needs no key, and also works while the volume is in use. Without a change it lists all settings with their
-/// meanings. A rewind leaves the settings as they are. A clone, a restored volume and a standby begin without any.
+/// meanings. A rewind leaves the settings as they are. A clone and a restored volume begin without any.
+/// A standby site takes over those that protect the database.
 #[derive(clap::Args)]
 #[command(after_help = examples(&[
     "quorate settings db",
     "quorate settings db engine=postgres readers=1..5 metrics=127.0.0.1:9187",
+    "quorate settings db backup=s3://backups/db backup-sync=on",
     "quorate settings db sleep-after=",
 ]))]
 pub struct SettingsArguments {
@@ -40,12 +46,17 @@ pub struct SettingsArguments {
     /// The changes, which are made all or none. `NAME=` removes a setting
     #[arg(value_name = "NAME=VALUE")]
     changes: Vec<String>,
+    /// With backup-sync=off: leave the mode although the bucket is away. Stop all standbys first
+    #[arg(long, requires = "changes")]
+    force: bool,
 }
 
 pub fn run(ctx: &Context, arguments: &SettingsArguments) -> Result<(), CliError> {
-    let SettingsArguments { volume: path, changes } = arguments;
+    let SettingsArguments { volume: path, changes, force } = arguments;
     if changes.is_empty() {
-        return print(ctx, &read(ctx, path)?, Setting::ALL);
+        // A volume that cannot be opened has settings all the same.
+        let settings = health(ctx, path).iter().fold(read(ctx, path)?, Settings::with_mode);
+        return print(ctx, &settings, Setting::ALL);
     }
     let changes = changes.iter().map(|text| split(text)).collect::<Result<Vec<_>, _>>()?;
     let named: Vec<Setting> = changes.iter().map(|(setting, _)| *setting).collect();
@@ -55,15 +66,25 @@ pub fn run(ctx: &Context, arguments: &SettingsArguments) -> Result<(), CliError>
     {
         super::ties::check_outside(ctx, path, None, "a backup")?;
     }
-    let settings = change(ctx, path, |settings| {
+    let edit = |settings: &mut Settings| {
         let before = settings.clone();
         for (setting, text) in &changes {
-            if text.is_empty() { settings.unset(*setting) } else { settings.set(*setting, text)? }
+            settings.enter(*setting, text)?;
         }
         check(ctx, settings, &named)?;
         let loss = before.loss_by(settings, health.backup.is_some());
         loss.map_or(Ok(()), |loss| Protection::of(ctx, path, &before).check(loss))
-    })?;
+    };
+    // The mode comes first, because its change is the more likely to fail.
+    let mut wanted = read(ctx, path)?.with_mode(&health);
+    edit(&mut wanted)?;
+    commit_mode::apply(ctx, path, &health, &wanted, &named, *force)?;
+    let settings = change(ctx, path, |settings| edit(settings).map(|()| settings.unset(Setting::BackupSync)))?;
+    if health.upstream.as_ref().is_some_and(|upstream| upstream.follows) && settings.get(Setting::Backup).is_some() {
+        for setting in named.iter().filter(|setting| shared::SHARED.contains(setting)) {
+            note(format!("a standby site takes {} from its primary: change it there", setting.name()));
+        }
+    }
     if health.holder.is_some() {
         for setting in named.iter().filter(|setting| !setting.is_live()) {
             let is_of_server = matches!(setting, Setting::Bindir | Setting::ServerOptions);
@@ -75,7 +96,7 @@ pub fn run(ctx: &Context, arguments: &SettingsArguments) -> Result<(), CliError>
     if named.contains(&Setting::Backup) && settings.get(Setting::Backup).is_none() && health.backup.is_some() {
         note("the volume keeps log for its backup until `quorate backup stop` ends that");
     }
-    print(ctx, &settings, &named)
+    print(ctx, &wanted, &named)
 }
 
 /// Refuses changes with which `serve` cannot work.

@@ -36,7 +36,7 @@ fn valid_for(text: &str) -> Result<Duration, String> {
 #[cfg(feature = "serve")]
 pub fn run(ctx: &Context, arguments: &TokenArguments) -> Result<(), CliError> {
     let TokenArguments { volume, user, valid_for } = arguments;
-    let Some(served) = crate::cluster::control::find(|| ctx.open_reader(volume))? else {
+    let Some(served) = crate::cluster::control::find_at_any_site(|| ctx.open_reader(volume))? else {
         let name = volume.to_argument();
         return Err(CliError::new(format!("no `quorate serve` runs on {}: start it first", name.display())));
     };

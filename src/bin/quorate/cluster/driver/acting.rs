@@ -1,13 +1,12 @@
 //! Carries out the actions, or orders them of the runner.
 
 use super::changes::{ChangeStage, ClusterChange};
-use super::replicas::KeptReplica;
 use super::{ClusterDriver, WriterTerm};
 use crate::cluster::control::ControlSocket;
 use crate::cluster::decisions::{ClusterAction, ClusterLoad, SILENCE_MAX, SLOW_START};
 use crate::cluster::endpoint_control::RoutedPorts;
 use crate::cluster::error::ClusterError;
-use crate::cluster::report::ServerState;
+use crate::cluster::report::{ServerState, SiteState};
 use crate::cluster::requests::{self, ClusterAccess};
 use crate::cluster::runner::RunnerOrder;
 use crate::context::{note, warn};
@@ -56,8 +55,11 @@ impl ClusterDriver {
                 note("the servers sleep until the next connection");
                 self.runner.order(RunnerOrder::FreeMemory);
             }
-            ClusterAction::StartReplica(number) => self.start_replica(number),
-            ClusterAction::StopReplica(number) => self.stop_replica(number),
+            ClusterAction::StartReplica(number) => {
+                let source = self.term.as_ref().and_then(|term| term.replica_source.as_ref());
+                self.replicas.start(number, source, &self.config, self.decisions.policy(), &self.messages);
+            }
+            ClusterAction::StopReplica(number) => self.replicas.stop(number, self.decisions.policy(), &self.status),
             ClusterAction::MoveReaders => self.move_readers(),
             // The loop ends.
             ClusterAction::Exit => (),
@@ -100,12 +102,12 @@ impl ClusterDriver {
     pub(super) fn route(&self) {
         let server = self.term.as_ref().and_then(|term| term.server.clone()).filter(|_| self.routes.has_writer);
         if let Some(endpoints) = self.endpoints() {
-            let replicas = self.routes.replicas.iter().filter_map(|number| self.replicas.get(number));
+            endpoints.set_lease(self.status.site.role == SiteState::Primary);
             endpoints.route(&RoutedPorts {
                 awaits_replica: self.decisions.awaits_replica(),
                 accepts: self.routes.accepts,
                 writer: server.as_ref().map(|server| server.launch.port),
-                replicas: replicas.map(KeptReplica::port).collect(),
+                replicas: self.replicas.ports(&self.routes.replicas),
             });
         }
         *self.shared.server.lock() = server;

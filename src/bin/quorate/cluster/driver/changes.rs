@@ -1,4 +1,4 @@
-//! A restart, upgrade, rewind or reset that a command has asked for, from the request to its answer. There is one at a time.
+//! A restart, upgrade, rewind, reset or switch that a command has asked for, from the request to its answer. There is one at a time.
 
 use crate::cluster::error::ClusterError;
 use crate::cluster::login::accounts::StoredToken;
@@ -16,6 +16,8 @@ pub enum ClusterChange {
     Rewind(View),
     /// The fork becomes another volume, so the driver ends, and the next one answers.
     Reset(ResetOrder),
+    /// Another site is to take over. The driver ends, and its owner answers.
+    Switch,
 }
 
 pub struct ResetOrder {
@@ -58,8 +60,8 @@ impl PendingChange {
         matches!(self.stage, ChangeStage::Restarting | ChangeStage::Rewound(_) | ChangeStage::Reset(_))
     }
 
-    pub fn asks_for_reset(&self) -> bool {
-        matches!(self.stage, ChangeStage::Asked(ClusterChange::Reset(_)))
+    pub fn ends_driver(&self) -> bool {
+        matches!(self.stage, ChangeStage::Asked(ClusterChange::Reset(_) | ClusterChange::Switch))
     }
 
     /// Answers the command. `trouble` tells why the server does not run. A rewind or reset that has happened still succeeds.

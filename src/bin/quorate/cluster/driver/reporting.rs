@@ -1,10 +1,11 @@
 //! Reports the state of the cluster: to its owner, to systemd, to requests and the status page, and as conditions of the volume.
 
 use super::ClusterDriver;
+use super::replicas::KeptReplicas;
 use crate::cluster::config::{ClientAccess, ClusterConfig};
-use crate::cluster::decisions::{ClusterLoad, ClusterPolicy, ReplicaLoad};
+use crate::cluster::decisions::{ClusterLoad, ClusterPolicy, Decisions, ReplicaLoad};
 use crate::cluster::endpoint_control::ConnectionCounts;
-use crate::cluster::report::{ClusterStatus, EndpointStatus, ReplicaStatus, ServerState};
+use crate::cluster::report::{ClusterStatus, EndpointStatus, ReplicaStatus, ServerState, SiteStatus};
 use crate::cluster::runner::RunningServer;
 use crate::cluster::systemd;
 use parking_lot::{Condvar, Mutex};
@@ -38,6 +39,7 @@ pub fn first_status(config: &ClusterConfig, policy: &ClusterPolicy) -> ClusterSt
     ClusterStatus {
         pid: std::process::id(),
         engine: config.kind.name,
+        site: SiteStatus::default(),
         is_writer: false,
         server: ServerState::Off,
         server_pid: None,
@@ -55,6 +57,31 @@ pub fn first_status(config: &ClusterConfig, policy: &ClusterPolicy) -> ClusterSt
     }
 }
 
+/// Enters the state after a step.
+pub(in crate::cluster) fn enter(
+    status: &mut ClusterStatus,
+    decisions: &Decisions,
+    replicas: &KeptReplicas,
+    counts: &ConnectionCounts,
+    load: &ClusterLoad,
+) {
+    status.server = decisions.server_state();
+    status.writer.connections = counts.on_writer_endpoint;
+    status.reader.iter_mut().for_each(|reader| reader.connections = counts.on_reader_endpoint);
+    status.readers = decisions.policy().readers;
+    let replica = |(number, state)| {
+        let ReplicaLoad { connections, lag, own_bytes } = load.replicas.get(&number).copied().unwrap_or_default();
+        let pid = replicas.pid(number);
+        ReplicaStatus { number, state, pid, lag, connections, own_bytes }
+    };
+    status.replicas = decisions.replica_states().map(replica).collect();
+    status.replica_trouble.take_if(|_| !decisions.lacks_replicas());
+    if let Some(number) = decisions.overdue_replica() {
+        let why = || format!("replica {number} has been left out for over a minute, because it lags");
+        status.replica_trouble.get_or_insert_with(why);
+    }
+}
+
 fn conditions(status: &ClusterStatus) -> [(ConditionKind, &Option<String>); 3] {
     [
         (ConditionKind::ServerDown, &status.trouble),
@@ -67,21 +94,7 @@ impl ClusterDriver {
     pub(super) fn publish(&mut self, counts: &ConnectionCounts, load: &ClusterLoad) {
         let status = &mut self.status;
         status.is_writer = self.term.is_some();
-        status.server = self.decisions.server_state();
-        status.writer.connections = counts.on_writer_endpoint;
-        status.reader.iter_mut().for_each(|reader| reader.connections = counts.on_reader_endpoint);
-        status.readers = self.decisions.policy().readers;
-        let replica = |(number, state)| {
-            let ReplicaLoad { connections, lag, own_bytes } = load.replicas.get(&number).copied().unwrap_or_default();
-            let pid = self.replicas.get(&number).and_then(|replica| replica.live.pid());
-            ReplicaStatus { number, state, pid, lag, connections, own_bytes }
-        };
-        status.replicas = self.decisions.replica_states().map(replica).collect();
-        status.replica_trouble.take_if(|_| !self.decisions.lacks_replicas());
-        if let Some(number) = self.decisions.overdue_replica() {
-            let why = || format!("replica {number} has been left out for over a minute, because it lags");
-            status.replica_trouble.get_or_insert_with(why);
-        }
+        enter(status, &self.decisions, &self.replicas, counts, load);
         self.candidate_trouble.take_if(|(_, end)| std::time::Instant::now() >= *end);
         status.fail_over_trouble = self.candidate_trouble.as_ref().map(|(why, _)| why.clone());
         let before = std::mem::replace(&mut *self.shared.status.lock(), status.clone());

@@ -16,7 +16,7 @@ const KEY: &str = "server.key";
 
 /// A directory whose files only the server's account can read. It is removed when this is dropped.
 pub struct CertificateFiles {
-    directory: PathBuf,
+    pub(super) directory: PathBuf,
     owner: u32,
     _lock: File,
 }

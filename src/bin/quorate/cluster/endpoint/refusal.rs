@@ -12,6 +12,8 @@ pub enum LoginRefusal {
     NoServer { held: Duration, cause: String },
     #[error("`quorate serve` is shutting down: connect again")]
     Closing,
+    #[error("this site has lost its lease, because its bucket does not answer: connect to another site, or try again")]
+    NoLease,
     #[error("the login took longer than {0:?}: connect again, or raise --login-timeout of `quorate serve`")]
     TooSlow(Duration),
     #[error("a client that is not on loopback must use TLS: turn it on in the client")]
@@ -27,7 +29,7 @@ impl LoginRefusal {
     pub fn sqlstate(&self) -> &'static str {
         match self {
             LoginRefusal::TooMany(_) => "53300",
-            LoginRefusal::NoServer { .. } | LoginRefusal::Closing => "57P03",
+            LoginRefusal::NoServer { .. } | LoginRefusal::Closing | LoginRefusal::NoLease => "57P03",
             LoginRefusal::TooSlow(_) => "57014",
             LoginRefusal::NoTls => "28000",
             LoginRefusal::BadPacket | LoginRefusal::Gone => "08P01",
@@ -37,7 +39,7 @@ impl LoginRefusal {
     pub fn mysql_code(&self) -> u16 {
         match self {
             LoginRefusal::TooMany(_) => 1040,
-            LoginRefusal::NoServer { .. } | LoginRefusal::Closing => 1053,
+            LoginRefusal::NoServer { .. } | LoginRefusal::Closing | LoginRefusal::NoLease => 1053,
             LoginRefusal::TooSlow(_) => 1159,
             LoginRefusal::NoTls => 3159,
             LoginRefusal::BadPacket | LoginRefusal::Gone => 1043,

@@ -1,6 +1,7 @@
 //! Starts the endpoints with their certificate, for one term of the writer.
 
-use super::authority::AuthorityPlace;
+use super::authority::{AUTHORITY_FILE, AuthorityPlace};
+use super::certificate::ServerCertificate;
 use super::certificate_files::CertificateFiles;
 use super::socket_files::ServerSockets;
 use super::{EndpointConfig, EndpointListeners, Endpoints};
@@ -12,16 +13,22 @@ use crate::cluster::login::served::Logins;
 use crate::cluster::server::account::Account;
 use crate::cluster::server::copies::FileOrigin;
 use crate::cluster::server::launch::ServerRole;
-use quorate::Store;
+use crate::cluster::server::records;
+use crate::context::warn;
+use parking_lot::Mutex;
+use quorate::side_files::TLS_KEYS;
+use quorate::{ReadTxn, Store};
 use std::io;
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
+use std::path::Path;
 use std::sync::Arc;
 
 /// Endpoints that have their sockets, and accept nothing yet.
 pub struct BoundEndpoints {
     pub config: EndpointConfig,
-    pub listeners: EndpointListeners,
+    /// They change with the role of the site.
+    pub listeners: Arc<Mutex<EndpointListeners>>,
     /// The addresses on which they listen for TCP.
     pub addresses: Vec<IpAddr>,
     pub account: Account,
@@ -42,12 +49,44 @@ impl EndpointListeners {
 
 impl EndpointStarter for BoundEndpoints {
     fn start(&self, store: &Store, on_event: EndpointObserver) -> Result<Arc<dyn EndpointControl>, ClusterError> {
-        let failed = |e| ClusterError::new(format!("the endpoints cannot start: {e}; raise `ulimit -n`"));
         let is_copy = FileOrigin::of(store, self.config.engine.kind(), ServerRole::Own)? != FileOrigin::Itself;
         let place = AuthorityPlace { store, directories: self.logins.directories(), is_copy };
         let certificate = self.config.certificate(&place, &self.addresses)?;
+        let started = self.start_with(&certificate, on_event)?;
+        let volume = store.volume().clone();
+        started.endpoints.accept_only_if(move || !volume.may_be_replaced());
+        Ok(Arc::new(started))
+    }
+
+    fn start_at_standby(
+        &self,
+        state: &ReadTxn,
+        on_event: EndpointObserver,
+    ) -> Result<Arc<dyn EndpointControl>, ClusterError> {
+        // A standby cannot be written, so the authority is published only to be compared with the primary's.
+        let store = &Store::temporary()?;
+        let place = AuthorityPlace { store, directories: self.logins.directories(), is_copy: true };
+        let certificate = self.config.certificate(&place, &self.addresses)?;
+        let own = records::in_state(&store.read()?, AUTHORITY_FILE)?;
+        if own.is_some() && own != records::in_state(state, AUTHORITY_FILE)? {
+            warn(format!(
+                "this site has another certificate authority than the primary: if clients verify the server, copy the \
+                 primary's {TLS_KEYS} into each of the volume's directories, and start again"
+            ));
+        }
+        Ok(Arc::new(self.start_with(&certificate, on_event)?))
+    }
+}
+
+impl BoundEndpoints {
+    fn start_with(
+        &self,
+        certificate: &ServerCertificate,
+        on_event: EndpointObserver,
+    ) -> Result<StartedEndpoints, ClusterError> {
+        let failed = |e| ClusterError::new(format!("the endpoints cannot start: {e}; raise `ulimit -n`"));
         let files = certificate.install(&self.account)?;
-        let listeners = self.listeners.try_clone().map_err(failed)?;
+        let listeners = self.listeners.lock().try_clone().map_err(failed)?;
         let logins = self.logins.clone();
         let server_sockets = {
             let logins = logins.clone();
@@ -56,16 +95,14 @@ impl EndpointStarter for BoundEndpoints {
         };
         let endpoints = Endpoints::start(
             &self.config,
-            &certificate,
+            certificate,
             listeners,
             move |ip| logins.source(ip),
             server_sockets,
             self.logins.guard().clone(),
             on_event,
         )?;
-        let volume = store.volume().clone();
-        endpoints.accept_only_if(move || !volume.may_be_replaced());
-        Ok(Arc::new(StartedEndpoints { endpoints, files }))
+        Ok(StartedEndpoints { endpoints, files })
     }
 }
 
@@ -79,6 +116,14 @@ impl EndpointControl for StartedEndpoints {
         self.files.write(&certificate)?;
         self.endpoints.proxy.certificate.store(certificate.into());
         Ok(true)
+    }
+
+    fn runtime_directory(&self) -> &Path {
+        &self.files.directory
+    }
+
+    fn set_lease(&self, has_lease: bool) {
+        self.endpoints.proxy.has_lease.send_if_modified(|had| std::mem::replace(had, has_lease) != has_lease);
     }
 
     fn route(&self, ports: &RoutedPorts) {

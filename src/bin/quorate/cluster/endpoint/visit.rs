@@ -71,6 +71,26 @@ impl ClientVisit {
         group: Option<&[u8]>,
         attempt: impl Fn(Destination) -> F,
     ) -> Result<ReachedServer, LoginRefusal> {
+        tokio::select! {
+            biased;
+            () = self.lease_ended() => Err(LoginRefusal::NoLease),
+            reached = self.find_server(client, group, attempt) => reached,
+        }
+    }
+
+    /// It never ends for a client of the reader endpoint.
+    async fn lease_ended(&self) {
+        let is_writer = self.endpoint == EndpointKind::Writer;
+        // The proxy has the sender, and outlasts this call.
+        let _ = self.proxy.has_lease.subscribe().wait_for(|has_lease| is_writer && !has_lease).await;
+    }
+
+    async fn find_server<F: Future<Output = io::Result<ServerAnswer>>>(
+        &self,
+        client: &Transport,
+        group: Option<&[u8]>,
+        attempt: impl Fn(Destination) -> F,
+    ) -> Result<ReachedServer, LoginRefusal> {
         let config = &self.proxy.config;
         let limit = config.max_connections as usize;
         if !self.proxy.state.lock().routes.admit(limit) {
@@ -146,6 +166,7 @@ impl ClientVisit {
         let socket = unsafe { BorrowedFd::borrow_raw(client.socket().as_fd().as_raw_fd()) };
         tokio::select! {
             biased;
+            () = self.lease_ended() => (),
             closer = sockets::relay(&mut *client, server.wire, &server.answer) => if closer == ClosedBy::Server {
                 self.proxy.state.lock().routes.doubt(server.port);
             },

@@ -3,6 +3,7 @@
 use super::{FoundHistory, NewHistory, NoteStore, ServerHistory};
 use crate::cluster::error::ClusterError;
 use crate::cluster::server::child::output;
+use crate::cluster::server::control_data::ControlFile;
 use crate::cluster::server::launch::Launch;
 use crate::cluster::server::site::Site;
 use crate::cluster::server::{offline, records};
@@ -102,18 +103,11 @@ struct ControlData {
 
 impl ControlData {
     fn read(launch: &Launch, data: &Path) -> Result<ControlData, ClusterError> {
-        let text =
-            output(launch.account.command(&launch.programs.path("pg_controldata")?).env("LC_ALL", "C").arg(data))?;
-        let value = |name| text.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
+        let file = ControlFile::read(launch, data)?;
         // After a promotion the first checkpoint comes later.
-        let timelines = ["Latest checkpoint's TimeLineID:", "Min recovery ending loc's timeline:"]
-            .map(|name| value(name)?.parse().ok());
-        let timeline = timelines
-            .into_iter()
-            .flatten()
-            .max()
-            .ok_or_else(|| ClusterError::new("pg_controldata names no timeline"))?;
-        Ok(ControlData { timeline, can_have_peers: value("wal_level setting:") != Some("minimal") })
+        let recovered = file.number("Min recovery ending loc's timeline").unwrap_or(0);
+        let timeline = file.number("Latest checkpoint's TimeLineID")?.max(recovered);
+        Ok(ControlData { timeline, can_have_peers: file.can_have_peers() })
     }
 }
 

@@ -13,7 +13,11 @@ use std::process::Command;
 
 /// A directory beside the mount that only the server's account can enter. It goes with the mount.
 pub fn private_directory(site: &Site, account: &Account) -> Result<PathBuf, ClusterError> {
-    let path = site.beside("logins");
+    make_private(site.beside("logins"), account)
+}
+
+/// The same in another place.
+pub fn make_private(path: PathBuf, account: &Account) -> Result<PathBuf, ClusterError> {
     match fs::DirBuilder::new().mode(0o700).create(&path) {
         Err(e) if e.kind() == io::ErrorKind::AlreadyExists => (),
         made => made.map_err(at_path(&path))?,

@@ -5,7 +5,6 @@ use super::hba;
 use super::password::hex;
 use super::setup::LoginSetup;
 use crate::cluster::error::ClusterError;
-use crate::cluster::server::child::output;
 use crate::cluster::server::launch::Launch;
 use crate::cluster::server::site::Site;
 use crate::cluster::server::{offline, options, records};
@@ -77,10 +76,7 @@ pub fn literal(text: &str) -> String {
 
 /// The file that the user's options and settings name as `hba_file` or `ident_file`.
 pub fn rules_file(launch: &Launch, site: &Site, setting: &str) -> Result<PathBuf, ClusterError> {
-    let data = site.data(launch.kind);
-    let mut ask = launch.account.command(launch.programs.server());
-    ask.arg("-D").arg(&data).arg(format!("--data_directory={}", data.display()));
-    output(ask.args(&launch.options).args(["-C", setting])).map(PathBuf::from)
+    launch.postgres_setting(site, setting).map(PathBuf::from)
 }
 
 /// Whether a rule lets clients of the port in without a password.

@@ -4,7 +4,7 @@
 //! MySQL know it by a secret that lasts as long as this process.
 
 use super::accounts::{AccountSession, StoredToken};
-use super::files::{private_directory, read_as, with_input, write_as};
+use super::files::{make_private, private_directory, read_as, with_input, write_as};
 use super::guard::AccountGuard;
 use super::host_rules::{ADMIN, OTHER_SOURCE, Sources};
 use super::issuing::TokenOrder;
@@ -101,6 +101,27 @@ impl Logins {
         launch.required.push(init_file);
         launch.defaults.push(SCHEDULER.into());
         mysql::use_own_tmpdir(launch, site)
+    }
+
+    /// Does the same for a replica of PostgreSQL at a standby site. `private` must outlast all replicas, which share it.
+    pub fn prepare_at_standby(&self, launch: &mut Launch, site: &Site, private: PathBuf) -> Result<(), ClusterError> {
+        /// A replica that was told to stop may still be here when the next one comes.
+        static TURN: Mutex<()> = Mutex::new(());
+        let _turn = TURN.lock();
+        launch.own_files(site)?;
+        *self.0.private.lock() = Some(make_private(private, &launch.account)?);
+        self.listen_for_tokens(launch)?;
+        self.write_rules(launch, site)?;
+        self.equip(launch);
+        Ok(())
+    }
+
+    /// Makes a token without a server. Only the login then checks that the user may have one.
+    pub fn token_at_standby(&self, user: &str, expires: Timestamp) -> Result<String, ClusterError> {
+        match self.0.engine {
+            Engine::Postgres => signed::issue(&self.0.directories, user, expires.as_second()),
+            _ => Err(ClusterError::new("MariaDB and MySQL keep tokens among their data: make one at the primary")),
+        }
     }
 
     /// Gives a replica its options, after [`Logins::prepare`]. It may have those of the writer already.

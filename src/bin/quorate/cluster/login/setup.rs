@@ -15,7 +15,7 @@ use crate::context::{note, warn};
 use quorate::Store;
 use std::path::PathBuf;
 
-const DONE: &str = "quorate.logins";
+pub const DONE: &str = "quorate.logins";
 
 /// The set-up of the logins on one mount.
 pub struct LoginSetup<'a> {

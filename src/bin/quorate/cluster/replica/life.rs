@@ -4,7 +4,9 @@ use super::ReplicaOrder;
 use super::lag::{LagGauge, PERIOD};
 use super::recipe::{ReplicaFailure, ReplicaProgress, ReplicaRecipe};
 use super::source::ReplicaSource;
+use super::wal_feed::WalFeed;
 use crate::cluster::error::ClusterError;
+use crate::cluster::login::served::Logins;
 use crate::cluster::server::child::output;
 use crate::cluster::server::launch::Launch;
 use crate::cluster::server::process::ServerProcess;
@@ -28,6 +30,27 @@ const START_PAUSE: Duration = Duration::from_millis(40);
 /// The first pause between two questions whether a sample has arrived. Each further one is half as long again.
 const FIRST_PAUSE: Duration = Duration::from_micros(500);
 
+/// The volume of which replicas are made.
+pub trait ReplicaOrigin: Send + Sync + 'static {
+    /// Forks and mounts it.
+    fn set_up(&self, order: ReplicaOrder, limit: WaitLimit<'_>) -> Result<ReplicaParts<'_>, ReplicaFailure>;
+}
+
+pub struct ReplicaParts<'a> {
+    pub supply: LogSupply<'a>,
+    pub recipe: Box<dyn ReplicaRecipe>,
+    pub logins: &'a Logins,
+    pub launch: Launch,
+    pub site: Site,
+    pub fork: Store,
+}
+
+/// Where a replica gets new log.
+pub enum LogSupply<'a> {
+    Writer(&'a ReplicaSource),
+    Feed(WalFeed),
+}
+
 /// What the thread and its owner share.
 #[derive(Default)]
 pub struct ReplicaShared {
@@ -47,17 +70,15 @@ impl ReplicaShared {
 
 /// Runs a replica until it is stopped or fails. A message in `woken` tells that `state` has a request.
 pub fn live(
-    source: &ReplicaSource,
+    origin: &dyn ReplicaOrigin,
     order: ReplicaOrder,
     state: &ReplicaShared,
     woken: &Receiver<()>,
     on_ready: &dyn Fn(),
 ) -> Result<(), ReplicaFailure> {
     let start = WaitLimit { until: Instant::now() + START_MAX, is_stopped: &|| state.is_stopped() };
-    let mut recipe = source.recipe(order)?;
-    let fork = source.fork(&mut *recipe, order, start)?;
-    let launch = source.launch(&*recipe, order);
-    let site = Site::mount(&fork, &launch.account)?;
+    // They are dropped in the opposite order.
+    let ReplicaParts { fork, site, launch, logins, recipe, supply } = origin.set_up(order, start)?;
     let data = site.data(launch.kind);
     // The mount is gone when the user reads of a file in it.
     let refusal =
@@ -67,7 +88,7 @@ pub fn live(
     let process = prepared.start()?;
     state.pid.store(process.pid(), Ordering::Relaxed);
     let mut running =
-        RunningReplica { source, state, woken, recipe, launch, data, fork: &fork, session: None, process };
+        RunningReplica { supply, logins, state, woken, recipe, launch, data, fork: &fork, session: None, process };
     let lived = running.start(start).and_then(|()| {
         on_ready();
         running.watch()
@@ -82,7 +103,8 @@ pub fn run_script(launch: &Launch, data: &Path, script: &str) -> Result<(), Clus
 }
 
 struct RunningReplica<'a> {
-    source: &'a ReplicaSource,
+    supply: LogSupply<'a>,
+    logins: &'a Logins,
     state: &'a ReplicaShared,
     woken: &'a Receiver<()>,
     recipe: Box<dyn ReplicaRecipe>,
@@ -108,7 +130,7 @@ impl RunningReplica<'_> {
         if let Some(script) = self.recipe.script_when_ready() {
             run_script(&self.launch, &self.data, script)?;
         }
-        let mut session = self.source.open(&*self.recipe, &self.launch, &self.data, limit)?;
+        let mut session = self.recipe.open(self.logins, &self.launch, &self.data, limit)?;
         self.recipe.follow(&mut session, limit)?;
         self.session = Some(session);
         loop {
@@ -144,7 +166,7 @@ impl RunningReplica<'_> {
     fn try_login(&mut self) {
         let state = self.state;
         let limit = WaitLimit { until: Instant::now() + ANSWER_MAX, is_stopped: &|| state.is_stopped() };
-        if self.source.open(&*self.recipe, &self.launch, &self.data, limit).is_err() && limit.is_reached() {
+        if self.recipe.open(self.logins, &self.launch, &self.data, limit).is_err() && limit.is_reached() {
             self.session = None;
         }
     }
@@ -158,8 +180,12 @@ impl RunningReplica<'_> {
         state.own_bytes.store(self.fork.volume().own_health().space.allocated, Ordering::Relaxed);
         let taken = Instant::now();
         let mut trouble = None;
-        match self.source.position(&*self.recipe, limit) {
-            Ok(position) => state.lag.lock().sample(taken, position),
+        let sample = match &self.supply {
+            LogSupply::Writer(source) => source.position(&*self.recipe, limit).map(|position| (taken, position)),
+            LogSupply::Feed(feed) => Ok(feed.sample()?),
+        };
+        match sample {
+            Ok((taken, position)) => state.lag.lock().sample(taken, position),
             Err(failure) if failure.is_refusal => return Err(failure),
             Err(failure) => trouble = Some(failure.message),
         }
@@ -181,7 +207,7 @@ impl RunningReplica<'_> {
 
     /// A session that has failed is opened again at the next call.
     fn progress(&mut self, limit: WaitLimit<'_>) -> Result<ReplicaProgress, ClusterError> {
-        let open = || self.source.open(&*self.recipe, &self.launch, &self.data, limit);
+        let open = || self.recipe.open(self.logins, &self.launch, &self.data, limit);
         let mut session = self.session.take().map_or_else(open, Ok)?;
         let progress = self.recipe.progress(&mut session, limit)?;
         self.session = Some(session);
@@ -189,6 +215,9 @@ impl RunningReplica<'_> {
     }
 
     fn check_process(&mut self) -> Result<(), ReplicaFailure> {
+        if let LogSupply::Feed(feed) = &self.supply {
+            feed.sample()?;
+        }
         let Some(status) = self.process.ended()? else { return Ok(()) };
         Err(ClusterError::new(format!("{} has ended with {status}: see its log above", self.launch.kind.name)).into())
     }

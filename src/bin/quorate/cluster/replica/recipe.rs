@@ -3,32 +3,45 @@
 use super::ReplicaOrder;
 use super::lag::LogPosition;
 use crate::cluster::error::ClusterError;
+use crate::cluster::login::served::Logins;
+use crate::cluster::server::launch::Launch;
 use crate::cluster::server::session::{ClientSession, WaitLimit};
-use quorate::Store;
+use crate::context::warn;
+use quorate::{Options, Store};
 use std::fmt::Display;
+use std::path::Path;
 
+/// The cache of a fork's own pages, and the parts of the memory limit of which all forks get one. It shares the writer's
+/// cache for the others.
+const CACHE: (u64, u64) = (16 << 20, 32);
 /// All replicas together get at most one of so many parts of the memory limit for their buffers.
 const BUFFER_PARTS: u64 = 4;
 /// No buffer of pages is smaller.
 const BUFFER_MIN: u64 = 16 << 20;
 
 /// Why a replica has ended, or could not start.
-#[derive(PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ReplicaFailure {
     pub message: String,
     /// Another one would fail too, until the user changes something.
     pub is_refusal: bool,
+    /// Only its fork was too old.
+    pub is_outdated: bool,
 }
 
 impl ReplicaFailure {
     pub(super) fn refusal(message: impl Display) -> ReplicaFailure {
-        ReplicaFailure { message: message.to_string(), is_refusal: true }
+        ReplicaFailure { message: message.to_string(), is_refusal: true, is_outdated: false }
+    }
+
+    pub(super) fn outdated(message: &str) -> ReplicaFailure {
+        ReplicaFailure { message: message.into(), is_refusal: false, is_outdated: true }
     }
 }
 
 impl From<ClusterError> for ReplicaFailure {
     fn from(e: ClusterError) -> ReplicaFailure {
-        ReplicaFailure { message: e.message, is_refusal: false }
+        ReplicaFailure { message: e.message, is_refusal: false, is_outdated: false }
     }
 }
 
@@ -47,6 +60,20 @@ pub enum ReplicaProgress {
 pub trait ReplicaRecipe {
     /// The options of the client for a [`ClientSession`], and the statements that begin it.
     fn client(&self) -> (&'static [&'static str], &'static str);
+
+    /// A superuser's session on the writer or on a replica.
+    fn open(
+        &self,
+        logins: &Logins,
+        launch: &Launch,
+        data: &Path,
+        limit: WaitLimit<'_>,
+    ) -> Result<ClientSession, ClusterError> {
+        let (options, first) = self.client();
+        let mut session = ClientSession::open(logins.client(launch, data)?.args(options))?;
+        session.ask(first, limit)?;
+        Ok(session)
+    }
 
     /// Checks that the writer can have replicas, and calls `fork` at a moment that suits.
     fn fork(
@@ -80,6 +107,11 @@ pub trait ReplicaRecipe {
 }
 
 impl ReplicaOrder {
+    pub(super) fn fork_options(self, options: &Options) -> Options {
+        let options = options.clone().cache_bytes(self.share(CACHE.0, CACHE.1));
+        options.on_event(move |event| warn(format!("replica {}: {event}", self.number)))
+    }
+
     /// `usual` bytes, or less if all replicas together would take more than one of `parts` parts of the memory limit.
     pub(super) fn share(&self, usual: u64, parts: u64) -> u64 {
         // One more runs while another is renewed.

@@ -3,6 +3,7 @@
 use super::ReplicaOrder;
 use super::binary_log::BinaryLogReader;
 use super::lag::LogPosition;
+use super::life::{LogSupply, ReplicaOrigin, ReplicaParts};
 use super::recipe::{ReplicaFailure, ReplicaRecipe};
 use super::standby::HotStandby;
 use crate::cluster::error::ClusterError;
@@ -11,16 +12,13 @@ use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::{Launch, ServerRole};
 use crate::cluster::server::outside::{PathRecord, named_paths};
 use crate::cluster::server::session::{ClientSession, WaitLimit};
-use crate::context::warn;
+use crate::cluster::server::site::Site;
 use parking_lot::Mutex;
 use quorate::{Options, Store};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The cache of a fork's own pages, and the parts of the memory limit of which all forks get one. It shares the writer's
-/// cache for the others.
-const CACHE: (u64, u64) = (16 << 20, 32);
 /// The time between two checks whether to give up the wait for the shared session.
 const TURN: Duration = Duration::from_millis(50);
 
@@ -54,7 +52,7 @@ impl ReplicaSource {
         })
     }
 
-    pub(super) fn recipe(&self, order: ReplicaOrder) -> Result<Box<dyn ReplicaRecipe>, ClusterError> {
+    fn recipe(&self, order: ReplicaOrder) -> Result<Box<dyn ReplicaRecipe>, ClusterError> {
         let port = self.launch.port;
         Ok(match self.launch.kind.engine {
             Engine::Postgres => Box::new(HotStandby::new(order, self.logins.conninfo(port)?)),
@@ -63,7 +61,7 @@ impl ReplicaSource {
     }
 
     /// A scratch fork of the newest state.
-    pub(super) fn fork(
+    fn fork(
         &self,
         recipe: &mut dyn ReplicaRecipe,
         order: ReplicaOrder,
@@ -71,34 +69,19 @@ impl ReplicaSource {
     ) -> Result<Store, ReplicaFailure> {
         let outside = PathRecord(String::new()).check_options("", &named_paths(&self.launch.options), true);
         outside.map_err(|e| ReplicaFailure::refusal(e.message))?;
-        let options = self.options.clone().cache_bytes(order.share(CACHE.0, CACHE.1));
-        let options = options.on_event(move |event| warn(format!("replica {}: {event}", order.number)));
-        let mut writer = self.logins.with_login(|| self.open(recipe, &self.launch, &self.data, limit))?;
+        let options = order.fork_options(&self.options);
+        let mut writer = self.logins.with_login(|| recipe.open(&self.logins, &self.launch, &self.data, limit))?;
         recipe.fork(&mut writer, limit, &|| Ok(self.store.scratch_fork(&options)?))
     }
 
     /// How the replica's server runs. It takes those of the user's options that two servers can share from its files.
-    pub(super) fn launch(&self, recipe: &dyn ReplicaRecipe, order: ReplicaOrder) -> Launch {
+    fn launch(&self, recipe: &dyn ReplicaRecipe, order: ReplicaOrder) -> Launch {
         let mut launch =
             Launch { port: order.port, role: ServerRole::Temporary, options: Vec::new(), ..self.launch.clone() };
         self.logins.equip(&mut launch);
         launch.defaults.extend(recipe.defaults());
         launch.required.extend(recipe.required());
         launch
-    }
-
-    /// A superuser's session on the writer or on a replica.
-    pub(super) fn open(
-        &self,
-        recipe: &dyn ReplicaRecipe,
-        launch: &Launch,
-        data: &Path,
-        limit: WaitLimit<'_>,
-    ) -> Result<ClientSession, ClusterError> {
-        let (options, first) = recipe.client();
-        let mut session = ClientSession::open(self.logins.client(launch, data)?.args(options))?;
-        session.ask(first, limit)?;
-        Ok(session)
     }
 
     /// The end of the writer's log.
@@ -119,9 +102,19 @@ impl ReplicaSource {
             return Ok(position);
         }
         *shared = None;
-        let mut session = self.logins.with_login(|| self.open(recipe, &self.launch, &self.data, limit))?;
+        let mut session = self.logins.with_login(|| recipe.open(&self.logins, &self.launch, &self.data, limit))?;
         let position = recipe.position(&mut session, limit)?;
         *shared = Some(session);
         Ok(position)
+    }
+}
+
+impl ReplicaOrigin for ReplicaSource {
+    fn set_up(&self, order: ReplicaOrder, limit: WaitLimit<'_>) -> Result<ReplicaParts<'_>, ReplicaFailure> {
+        let mut recipe = self.recipe(order)?;
+        let fork = self.fork(&mut *recipe, order, limit)?;
+        let launch = self.launch(&*recipe, order);
+        let site = Site::mount(&fork, &launch.account)?;
+        Ok(ReplicaParts { supply: LogSupply::Writer(self), recipe, logins: &self.logins, launch, site, fork })
     }
 }

@@ -9,10 +9,13 @@ use super::ReplicaOrder;
 use super::lag::LogPosition;
 use super::recipe::{ReplicaFailure, ReplicaProgress, ReplicaRecipe};
 use crate::cluster::error::ClusterError;
+use crate::cluster::server::control_data::ControlFile;
+use crate::cluster::server::launch::Launch;
 use crate::cluster::server::session::{ClientSession, ResultRow, WaitLimit};
+use crate::cluster::server::site::Site;
 use quorate::Store;
 
-/// There are senders for 15 replicas, their successors, and the usual 10. No slot keeps log, so none can fill the volume or
+/// There are senders for 30 replicas, with those that drain, and the usual 10. No slot keeps log, so none can fill the volume or
 /// be left behind. A replica that misses log is replaced.
 pub const WRITER_OPTIONS: [&str; 2] = ["--max_wal_senders=40", "--wal_keep_size=128MB"];
 /// A standby does not start with fewer senders than its primary has, and a base backup has only the server's own files. So that
@@ -43,17 +46,53 @@ const PROGRESS: &str = "SELECT pg_is_in_recovery() AS is_standby, \
         (SELECT FROM pg_stat_activity WHERE backend_type = 'startup' AND wait_event = 'RecoveryWalStream') \
         THEN received ELSE replayed END AS position \
     FROM (SELECT pg_last_wal_receive_lsn() - '0/0', pg_last_wal_replay_lsn() - '0/0' OFFSET 0) AS _ (received, replayed);";
+const FED_PROGRESS: &str =
+    "SELECT pg_is_wal_replay_paused() AS is_paused, pg_last_wal_replay_lsn() - '0/0' AS position;";
+/// Without a stream the server polls its directory. It logs each poll at the level `log`, which ranks above `error`.
+const FED_OPTIONS: [&str; 2] = ["--wal_retrieve_retry_interval=50ms", "--log_min_messages=fatal"];
 
 pub struct HotStandby {
     order: ReplicaOrder,
-    conninfo: String,
+    /// None if its WAL is copied into its directory.
+    conninfo: Option<String>,
     /// The options that follow from the writer's settings.
     of_writer: Vec<String>,
 }
 
 impl HotStandby {
     pub fn new(order: ReplicaOrder, conninfo: String) -> HotStandby {
-        HotStandby { order, conninfo, of_writer: Vec::new() }
+        HotStandby { order, conninfo: Some(conninfo), of_writer: Vec::new() }
+    }
+
+    /// One at a standby site, for the fork that is mounted at `site`.
+    pub fn fed(
+        order: ReplicaOrder,
+        launch: &Launch,
+        site: &Site,
+        control: &ControlFile,
+    ) -> Result<HotStandby, ReplicaFailure> {
+        if !control.can_have_peers() {
+            return Err(ReplicaFailure::refusal(
+                "the primary has wal_level=minimal: remove that setting, and restart it",
+            ));
+        }
+        let mut standby = HotStandby { order, conninfo: None, of_writer: Vec::new() };
+        for name in AS_THE_WRITER {
+            let value = control.number(&format!("{} setting", name.replace("transaction", "xact")))?;
+            standby.of_writer.push(format!("--{name}={value}"));
+        }
+        let blocks: u64 = launch.postgres_setting(site, "shared_buffers")?.parse().unwrap_or(0);
+        let level = launch.postgres_setting(site, "default_transaction_isolation")?;
+        standby.adapt(blocks * control.number("Database block size")?, &level);
+        Ok(standby)
+    }
+
+    /// Takes over the writer's buffers and level of isolation, as far as a replica can.
+    fn adapt(&mut self, buffer_bytes: u64, level: &str) {
+        self.of_writer.push(format!("--shared_buffers={}kB", self.order.buffer(buffer_bytes) >> 10));
+        // A standby refuses every query at the level `serializable`.
+        let level = level.replace("serializable", "repeatable read");
+        self.of_writer.push(format!("--default_transaction_isolation={level}"));
     }
 }
 
@@ -86,11 +125,7 @@ impl ReplicaRecipe for HotStandby {
         for name in AS_THE_WRITER {
             self.of_writer.push(format!("--{name}={}", settings.number::<u32>(name)?));
         }
-        self.of_writer
-            .push(format!("--shared_buffers={}kB", self.order.buffer(settings.number("buffer_bytes")?) >> 10));
-        // A standby refuses every query at the level `serializable`.
-        let level = settings.text("default_transaction_isolation")?.replace("serializable", "repeatable read");
-        self.of_writer.push(format!("--default_transaction_isolation={level}"));
+        self.adapt(settings.number("buffer_bytes")?, settings.text("default_transaction_isolation")?);
         self.position(writer, limit)?;
         // The replica replays all since the last checkpoint before it answers. Without a new one it starts a little sooner
         // under light load, but that log has no bound below `max_wal_size`.
@@ -126,8 +161,11 @@ impl ReplicaRecipe for HotStandby {
             "--wal_receiver_create_temp_slot=off",
             "--wal_keep_size=0",
         ];
-        let conninfo = format!("--primary_conninfo={} application_name={NAME}", self.conninfo);
-        fixed.map(String::from).into_iter().chain(targets).chain([conninfo]).chain(self.of_writer.clone()).collect()
+        let supply = match &self.conninfo {
+            Some(conninfo) => vec![format!("--primary_conninfo={conninfo} application_name={NAME}")],
+            None => FED_OPTIONS.map(String::from).into(),
+        };
+        fixed.map(String::from).into_iter().chain(targets).chain(supply).chain(self.of_writer.clone()).collect()
     }
 
     /// A promoted replica would acknowledge writes, and lose them. A promotion begins by writing this file, which fails for
@@ -151,7 +189,16 @@ impl ReplicaRecipe for HotStandby {
     }
 
     fn progress(&self, replica: &mut ClientSession, limit: WaitLimit<'_>) -> Result<ReplicaProgress, ClusterError> {
-        progress(&replica.row(PROGRESS, limit)?)
+        if self.conninfo.is_some() {
+            return progress(&replica.row(PROGRESS, limit)?);
+        }
+        let row = replica.row(FED_PROGRESS, limit)?;
+        Ok(match row.text("is_paused")? {
+            "t" => {
+                ReplicaProgress::Broken(ReplicaFailure::outdated("it has paused, as when the primary raises a limit"))
+            }
+            _ => ReplicaProgress::Applied(LogPosition { file: 0, offset: row.number("position")? }),
+        })
     }
 }
 

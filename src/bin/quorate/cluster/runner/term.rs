@@ -7,6 +7,7 @@ use crate::cluster::config::{ClusterConfig, ServerChoice};
 use crate::cluster::driver::DriverMessage;
 use crate::cluster::endpoint_control::EndpointControl;
 use crate::cluster::error::ClusterError;
+use crate::cluster::login::files::with_input;
 use crate::cluster::login::setup::LoginSetup;
 use crate::cluster::server::child::output;
 use crate::cluster::server::kinds::Engine;
@@ -14,9 +15,11 @@ use crate::cluster::server::launch::{Launch, ServerRole};
 use crate::cluster::server::leftovers::fuse_mounts;
 use crate::cluster::server::process::Prepared;
 use crate::cluster::server::programs::Programs;
+use crate::cluster::server::records;
 use crate::cluster::server::site::Site;
 use crate::cluster::upgrade::{self, MajorUpgrade, UpgradeOrder};
 use crate::context::warn;
+use crate::server_files::SHARED_SETTINGS;
 use crossbeam_channel::Sender;
 use quorate::{Backtrack, MemberInfo, Store, View, Volume};
 use std::path::PathBuf;
@@ -120,6 +123,7 @@ impl RunnerTerm {
             failed_change: None,
         };
         self.port = port;
+        self.share_settings();
         Ok(self.prepared.insert((prepared, server)).clone())
     }
 
@@ -193,6 +197,23 @@ impl RunnerTerm {
     /// Without endpoints the server recovers unnoticed, so it gets no reserve.
     pub fn reserve_room_for_wal(&self, is_on: bool) {
         self.site.iter().for_each(|site| site.reserve_room_for_wal(is_on && self.config.endpoints().is_some()));
+    }
+
+    /// Writes the settings for other sites into the volume. The file is not the server's, which must not change them.
+    pub fn share_settings(&self) {
+        let (Some(site), Some(store), Some(text)) = (&self.site, &self.store, self.config.owner.shared_settings())
+        else {
+            return;
+        };
+        let write = || {
+            if records::in_state(&store.read()?, SHARED_SETTINGS)?.as_deref() == Some(text.as_bytes()) {
+                return Ok(());
+            }
+            let mut shell = Command::new("sh");
+            shell.args(["-c", r#"umask 077 && cat >"$0.new" && mv -fT "$0.new" "$0""#]);
+            output(with_input(shell.arg(site.files().join(SHARED_SETTINGS)), text.as_bytes())?).map(drop)
+        };
+        write().unwrap_or_else(|e| warn(format!("other sites get the settings only at the server's next start: {e}")));
     }
 
     pub fn reload_logins(&self) {

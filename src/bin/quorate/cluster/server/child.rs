@@ -4,11 +4,21 @@
 use crate::cluster::error::{ClusterError, at_path};
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
 /// The time between two questions whether a program is to be stopped.
 const TURN: Duration = Duration::from_millis(20);
+
+/// Dropping it kills the process.
+pub struct OwnedChild(pub Child);
+
+impl Drop for OwnedChild {
+    fn drop(&mut self) {
+        // It may have ended already.
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
 
 /// Runs a program to its end, and returns its output.
 pub fn output(command: &mut Command) -> Result<String, ClusterError> {

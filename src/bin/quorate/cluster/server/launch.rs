@@ -76,6 +76,14 @@ impl Launch {
         Ok(())
     }
 
+    /// The value that the user's options and PostgreSQL's files give to a setting.
+    pub fn postgres_setting(&self, site: &Site, name: &str) -> Result<String, ClusterError> {
+        let data = site.data(self.kind);
+        let mut ask = self.account.command(self.programs.server());
+        ask.arg("-D").arg(&data).arg(format!("--data_directory={}", data.display()));
+        output(ask.args(&self.options).args(["-C", name]))
+    }
+
     /// Creates the server's files unless they are there, and returns whether it did. They get their name last, so a kill
     /// leaves nothing half. It fails soon after `is_stopped` holds.
     pub fn create_files(

@@ -4,7 +4,7 @@ use super::account::Account;
 use super::child::output;
 use super::kinds::ServerKind;
 use crate::cluster::error::{ClusterError, at_path};
-use quorate::{Store, StoreError};
+use quorate::{ReadTxn, Store, StoreError};
 use std::ffi::{OsStr, OsString};
 use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
@@ -25,13 +25,17 @@ const BYTES_MAX: u64 = 1 << 20;
 
 /// A small file in the server's directory, or none if there is none.
 pub fn stored(store: &Store, kind: &ServerKind, file: &str) -> Result<Option<Vec<u8>>, ClusterError> {
-    let name = format!("{}/{file}", kind.directory);
-    let file = match store.read()?.file(&name) {
+    in_state(&store.read()?, &format!("{}/{file}", kind.directory))
+}
+
+/// The same for any stored file of a state.
+pub fn in_state(state: &ReadTxn, name: &str) -> Result<Option<Vec<u8>>, ClusterError> {
+    let file = match state.file(name) {
         Err(StoreError::NoSuchFile(_)) => return Ok(None),
         file => file?,
     };
     let mut bytes = Vec::new();
-    file.take(BYTES_MAX).read_to_end(&mut bytes).map_err(at_path(Path::new(&name)))?;
+    file.take(BYTES_MAX).read_to_end(&mut bytes).map_err(at_path(Path::new(name)))?;
     Ok(Some(bytes))
 }
 

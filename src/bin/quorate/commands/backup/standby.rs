@@ -11,7 +11,7 @@ use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::signals;
 use quorate::backup::{Archive, StandbyHealth};
-use quorate::{Cold, Condition, ConditionKind, EpochNumber, Lsn, Options, Volume};
+use quorate::{Cold, Condition, ConditionKind, EpochNumber, Lsn, Options, ReadTxn, Volume};
 use serde_json::json;
 use std::time::{Duration, Instant};
 
@@ -130,6 +130,10 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     let epoch = volume.own_health().epoch;
     let stays_here = url.starts_with("file://");
     let plain = if volume.own_health().sealing.is_none() && !stays_here { " --plain" } else { "" };
+    let is_synchronous = volume.own_health().synchronous.is_some();
+    // A volume of bare pages has no files.
+    let adopted = ReadTxn::of(volume.view()).map_or(Ok(false), |state| settings::shared::adopt(ctx, path, &state, url));
+    let is_served = adopted.inspect_err(|e| warn(format!("check the settings: {}", e.message))).unwrap_or(false);
     close(volume);
     let forks = forks_without_files(&options, path);
     let forks = forks.inspect_err(|e| warn(format!("the forks are not known: {}", e.message))).unwrap_or_default();
@@ -143,6 +147,9 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
         true => "nothing fences the old writer: see to it that it takes no more commits; then give this volume a new \
                  backup, or the old one with `backup run --adopt`"
             .into(),
+        false if is_served || is_synchronous => {
+            format!("the backup to {url} goes on with the volume's server or program")
+        }
         false => format!("go on with the backup: quorate backup run {} {url}{plain}", path.to_argument().display()),
     });
     ctx.print(

@@ -11,6 +11,7 @@ use crate::context::{Context, warn};
 use crate::input::past_state::Found;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
+use quorate::backup::{Archive, Bucket};
 use quorate::{Lsn, Point};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -34,7 +35,7 @@ pub fn run(ctx: &Context, command: ClusterCommand) -> Result<(), CliError> {
 }
 
 fn ask(ctx: &Context, volume: &VolumePath, request: Value) -> Result<Value, CliError> {
-    let served = control::find(|| ctx.open_reader(volume))?.ok_or_else(|| {
+    let served = control::find_at_any_site(|| ctx.open_reader(volume))?.ok_or_else(|| {
         let name = volume.to_argument();
         CliError::new(format!("{}: no `quorate serve` writes the volume; start one, or see its log", name.display()))
     })?;
@@ -70,6 +71,20 @@ pub fn reset(ctx: &Context, path: &VolumePath, name: &str, at: Option<&Found>) -
     Ok(true)
 }
 
+/// Has the `serve` that writes the volume stop its servers, and give the volume up. Returns the last state, or none if no
+/// `serve` can be asked for that.
+pub fn switch(ctx: &Context, path: &VolumePath, bucket: &Bucket) -> Result<Option<Lsn>, CliError> {
+    let find = || control::find(|| ctx.open_reader(path)).inspect_err(|e| warn(&e.message)).ok().flatten();
+    let status = find().map(|served| served.ask(json!({ "request": "status" }))).transpose()?;
+    // An earlier release has no sites.
+    if status.is_none_or(|status| status["site"].is_null()) {
+        return Ok(None);
+    }
+    // A bucket that is away must not stop the server.
+    Archive::open(bucket.clone(), &ctx.options)?;
+    Ok(ask(ctx, path, json!({ "request": "switch" }))?.as_u64().map(Lsn))
+}
+
 /// The peers of the server, if a `serve` runs it now.
 pub fn peers(ctx: &Context, path: &VolumePath) -> Vec<String> {
     // The rewind itself reports a `serve` that cannot be reached.
@@ -90,21 +105,28 @@ fn lines(status: &Value) -> Vec<String> {
         format!("{}{}, {}", text(&e["address"]), socket(&e["socket"]), count(&e["connections"], "connection"))
     };
     let list = |name: &str| status[name].as_array().cloned().unwrap_or_default();
+    let lag = |of: &Value| {
+        let lag = of["lag_seconds"].as_f64().and_then(|lag| Duration::try_from_secs_f64(lag).ok());
+        lag.map(|lag| format!(", lag {}", render::elapsed(lag))).unwrap_or_default()
+    };
+    let site = &status["site"];
+    let role = site["role"].as_str().filter(|role| *role != "primary");
+    let primary = site["primary"].as_str().map(|address| format!(" of {address}")).unwrap_or_default();
 
     let mut rows = vec![("serve".into(), format!("process {}", status["pid"]))];
     rows.extend(list("standbys").iter().map(|pid| ("standby".into(), format!("process {pid}"))));
+    rows.extend(role.map(|role| ("site".into(), format!("{}{primary}{}", role.replace('_', " "), lag(site)))));
     let verb = if status["server"] == "failed" { "has" } else { "is" };
     let server =
         format!("{} {verb} {}{}", text(&status["engine"]), text(&status["server"]), process(&status["server_pid"]));
     rows.push(("server".into(), format!("{server}; {}", count(&status["crashes"], "failure"))));
     rows.extend(status["data"].as_str().map(|data| ("files".into(), data.into())));
-    rows.push(("writer".into(), endpoint(&status["writer"])));
+    rows.push(("writer".into(), if role.is_some() { "closed".into() } else { endpoint(&status["writer"]) }));
     if status["reader"].is_object() {
         rows.push(("reader".into(), format!("{}; readers {}", endpoint(&status["reader"]), text(&status["readers"]))));
     }
     for replica in list("replicas") {
-        let lag = replica["lag_seconds"].as_f64().and_then(|lag| Duration::try_from_secs_f64(lag).ok());
-        let lag = lag.map(|lag| format!(", lag {}", render::elapsed(lag))).unwrap_or_default();
+        let lag = lag(&replica);
         let own = render::bytes(replica["own_bytes"].as_u64().unwrap_or(0));
         let connections = count(&replica["connections"], "connection");
         let state =

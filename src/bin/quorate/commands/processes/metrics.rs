@@ -224,12 +224,11 @@ pub fn run(ctx: &Context, arguments: &MetricsArguments) -> Result<(), CliError> 
     let listener = self::listen(address)?;
     let address = listener.local_addr().map_err(CliError::new)?;
     ctx.print(json!({ "listening": address.to_string() }), format_args!("serving http://{address}/metrics"))?;
-    http::serve(&listener, None, |resource| {
-        let reading = meter.read_anew();
-        match resource {
-            Resource::Metrics => reading.text,
-            Resource::StatusPage => page::render(path, &reading, html::Html::default()),
-        }
+    http::serve(&listener, None, |resource| match resource {
+        Resource::Metrics => Some(meter.read_anew().text),
+        Resource::StatusPage => Some(page::render(path, &meter.read_anew(), html::Html::default())),
+        // Only `serve` has endpoints.
+        Resource::Primary | Resource::Replica => None,
     });
     Ok(())
 }

@@ -3,10 +3,11 @@
 
 mod owner;
 mod plan;
-mod primary;
 mod reset;
 mod services;
+mod site;
 mod sockets;
+mod standby;
 mod status;
 
 use super::ServeArguments;
@@ -14,8 +15,7 @@ use crate::cli_error::CliError;
 use crate::cluster::config::{ClientAccess, ClusterConfig, EndpointAccess, ServerChoice};
 use crate::cluster::control::MARK;
 use crate::cluster::driver::{ChangeStage, ClusterDriver, DriverEnd, DriverMessage, PendingChange};
-use crate::cluster::endpoint::listeners::SharedListener;
-use crate::cluster::endpoint::{BoundEndpoints, EndpointConfig, EndpointListeners};
+use crate::cluster::endpoint::{BoundEndpoints, EndpointConfig};
 use crate::cluster::error::ClusterError;
 use crate::cluster::login::password::Password;
 use crate::cluster::login::served::Logins;
@@ -32,9 +32,11 @@ use crate::input::misnamed;
 use crate::signals::stop_signals;
 use crossbeam_channel::{Receiver, Sender};
 use owner::{KnownSettings, ServeOwner};
+use quorate::backup::Site;
 use quorate::{Member, MemberInfo, Volume};
 use signal_hook::consts::{SIGCHLD, SIGHUP};
-use sockets::ProcessSockets;
+use sockets::{EndpointPlace, ProcessSockets};
+use standby::StandbySite;
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,103 +48,158 @@ pub fn run(mut ctx: Context, arguments: &ServeArguments) -> Result<(), CliError>
 
     let path = &arguments.volume;
     plan::enter_flags(arguments, &mut Settings::default())?;
+    let mut site = site::create(&ctx, path, arguments.from.as_deref())?;
     let stored = settings::read(&ctx, path)?;
     let mut chosen = stored.clone();
     plan::enter_flags(arguments, &mut chosen)?;
     let has_new_settings = chosen != stored;
     plan::enter_server_flags(arguments, &mut chosen)?;
     ctx.options = ctx.options.cache_bytes(plan::cache(&chosen));
-    let Some(mut process) = configure(&ctx, arguments, (&stored, &chosen), &passed, &messages, &inbox)? else {
-        return Ok(());
-    };
-    let member = process.join(arguments.silent_after)?;
+    let mut process = configure(&ctx, arguments, (&stored, &chosen), passed, &messages, inbox)?;
+    // Wrong flags, such as a port that is taken, are not stored.
+    let mut member = process.join_at_once()?;
     if has_new_settings && let Err(e) = settings::change(&ctx, path, |settings| plan::enter_flags(arguments, settings))
     {
         warn(format!("the options hold for this process only: {}", e.message));
     }
-    let mut end = process.serve(member, None, &inbox)?;
-    while let DriverEnd::Reset(order, reply) = end {
-        let result = reset::carry_out(&ctx, path, &order).inspect_err(|e| warn(&e.message));
-        let result = result.map(|fork| note(format!("the fork was reset to the state at LSN {}", fork.lsn)));
-        let change =
-            PendingChange { stage: ChangeStage::Reset(result.map_err(|e| ClusterError::new(e.message))), reply };
-        if reset::is_stopped(&inbox) {
-            change.finish(Some("`quorate serve` was stopped meanwhile"));
+    while let Some(member) = member.take().map_or_else(|| process.stand_by(site.take()), |member| Ok(Some(member)))? {
+        if !process.run_as_primary(member)? || is_stopped(&process.inbox) {
             break;
         }
-        process.config.endpoints().inspect(|access| access.logins.carry_tokens(order.tokens));
-        let member = process.join(arguments.silent_after)?;
-        process.follow_identity()?;
-        end = process.serve(member, Some(change), &inbox)?;
     }
     Ok(())
 }
 
-/// The parts that outlast the reset of a fork. New clients wait in the backlog of the sockets meanwhile.
+/// Drops the messages to the driver that has ended. Returns whether the process was told to stop meanwhile.
+fn is_stopped(inbox: &Receiver<DriverMessage>) -> bool {
+    inbox.try_iter().any(|message| matches!(message, DriverMessage::Stop))
+}
+
+/// The parts that outlast a change of the site's role, and the reset of a fork.
 struct ServeProcess {
     config: Arc<ClusterConfig>,
     owner: ServeOwner,
+    logins: Logins,
     /// The volume's identity.
     volume: String,
-    sockets: Vec<SharedListener>,
+    ports: ProcessSockets,
+    inbox: Receiver<DriverMessage>,
+    from: Option<String>,
+    silent_after: Duration,
 }
 
 impl ServeProcess {
-    fn join(&self, silent_after: Duration) -> Result<Member, CliError> {
+    fn join(&self) -> Result<Member, CliError> {
         let ServeOwner { ctx, path, settings, .. } = &self.owner;
         let cache = plan::cache(&settings.lock().chosen);
-        let options = ctx.options.clone().cache_bytes(cache).heir(0).silent_after(silent_after);
+        let options = ctx.options.clone().cache_bytes(cache).heir(0).silent_after(self.silent_after);
         let options = options.address(self.owner.url() + MARK).on_event(|event| note(event));
         Volume::join(path.0.clone(), &options).map_err(|e| misnamed::explain(path, e))
     }
 
-    /// Other processes find the sockets by the volume's identity.
-    fn follow_identity(&mut self) -> Result<(), CliError> {
-        self.volume = self.owner.ctx.open_reader(&self.owner.path)?.own_health().volume.to_string();
-        self.sockets = self.sockets.iter().map(|socket| socket.for_volume(&self.volume)).collect::<Result<_, _>>()?;
-        Ok(())
+    /// Opens the ports, and joins. If the bucket must be asked first, it only checks that the ports are free.
+    fn join_at_once(&self) -> Result<Option<Member>, CliError> {
+        let ServeOwner { ctx, path, settings, .. } = &self.owner;
+        let health = settings::health(ctx, path)?;
+        let mut must_ask = site::depends_on_bucket(&health);
+        let may_be_replaced =
+            !must_ask && health.holder.is_none() && settings.lock().chosen.get(Setting::Backup).is_some();
+        if let Some(url) = site::bucket_of(&health).filter(|_| may_be_replaced) {
+            site::ask_if_replaced(ctx, path, url)?;
+            // A volume cannot be read while it becomes a standby.
+            must_ask = settings::health(ctx, path).map_or(true, |health| site::depends_on_bucket(&health));
+        }
+        self.ports.open(&self.volume)?;
+        if must_ask {
+            self.ports.close();
+            return Ok(None);
+        }
+        self.join().map(Some)
+    }
+
+    /// Does the same once this site is the primary. None if the process is stopped first.
+    fn stand_by(&self, site: Option<Site>) -> Result<Option<Member>, CliError> {
+        if !self.ports.passed.is_empty() {
+            if let Some(why) = site::why_not_primary(&settings::health(&self.owner.ctx, &self.owner.path)?) {
+                return Err(CliError::usage(format!("stop the socket unit while this site is not the primary: {why}")));
+            }
+            return self.ports.open(&self.volume).and_then(|()| self.join()).map(Some);
+        }
+        let member = StandbySite::new(self)?.wait_until_primary(site).filter(|_| !is_stopped(&self.inbox));
+        member.map(|member| self.ports.open(&self.volume).map(|()| member)).transpose()
+    }
+
+    /// Returns whether the process goes on in another role. During a reset new clients wait in the backlog of the sockets.
+    fn run_as_primary(&mut self, member: Member) -> Result<bool, CliError> {
+        let ServeOwner { ctx, path, .. } = &self.owner;
+        let mut end = self.serve(member, None)?;
+        while let DriverEnd::Reset(order, reply) = end {
+            let result = reset::carry_out(ctx, path, &order).inspect_err(|e| warn(&e.message));
+            let result = result.map(|fork| note(format!("the fork was reset to the state at LSN {}", fork.lsn)));
+            let change =
+                PendingChange { stage: ChangeStage::Reset(result.map_err(|e| ClusterError::new(e.message))), reply };
+            if is_stopped(&self.inbox) {
+                change.finish(Some("`quorate serve` was stopped meanwhile"));
+                return Ok(false);
+            }
+            self.logins.carry_tokens(order.tokens);
+            let member = self.join()?;
+            self.volume = ctx.open_reader(path)?.own_health().volume.to_string();
+            self.ports.follow_identity(&self.volume)?;
+            end = self.serve(member, Some(change))?;
+        }
+        Ok(matches!(end, DriverEnd::NotPrimary | DriverEnd::Switch(_)))
     }
 
     /// Serves or stands by until the driver ends, and leaves the volume.
-    fn serve(
-        &self,
-        member: Member,
-        change: Option<PendingChange>,
-        inbox: &Receiver<DriverMessage>,
-    ) -> Result<DriverEnd, CliError> {
-        let ServeOwner { ctx, path, driver: messages, .. } = &self.owner;
+    fn serve(&self, member: Member, change: Option<PendingChange>) -> Result<DriverEnd, CliError> {
+        let ServeOwner { ctx, path, driver: messages, settings, .. } = &self.owner;
         let drive = || {
-            let owner = self.owner.clone();
-            let policy = plan::policy(&owner.settings.lock().chosen, owner.reader.is_some());
             let _candidate = candidate::watch(self.config.clone(), member.clone(), self.volume.clone())?;
-            let _watch = settings::watch(ctx, path, move |now| owner.follow(now))?;
+            let _watch = self.owner.watch()?;
             let owner = self.owner.clone();
-            // The member reports a volume that cannot be read.
-            let why_not_primary = move || primary::why_not_primary(&owner.ctx, &owner.path).ok().flatten();
-            let _role = role::watch(member.clone(), messages.clone(), why_not_primary)?;
-            let driver = ClusterDriver::new(self.config.clone(), policy, messages.clone())?;
-            Ok(change.into_iter().fold(driver, ClusterDriver::resuming).run(DriverMessage::Poll, inbox)?)
+            let can_close = self.ports.passed.is_empty();
+            let must_leave = move |is_held: bool| match settings::health(&owner.ctx, &owner.path) {
+                Ok(health) if can_close && !is_held => site::depends_on_bucket(&health),
+                // The member reports a volume that cannot be read.
+                health => health.is_ok_and(|health| site::why_not_primary(&health).is_some()),
+            };
+            let _role = role::watch(member.clone(), messages.clone(), must_leave)?;
+            let driver = ClusterDriver::new(self.config.clone(), self.owner.policy(), messages.clone())?;
+            let driver = if change.is_none() && settings.lock().is_new { driver } else { driver.resuming(change) };
+            Ok(driver.run(DriverMessage::Poll, &self.inbox)?)
         };
         let result = drive();
+        let steps_down = matches!(result, Ok(DriverEnd::NotPrimary | DriverEnd::Switch(_)));
+        if steps_down {
+            self.ports.close();
+            note("the writer port stays closed until this site can write the volume again");
+        }
+        // This process is still the writer, so no fail-over candidate starts the server meanwhile.
+        if let Ok(DriverEnd::Switch(reply)) = &result {
+            let end = site::switch(ctx, path).inspect_err(|e| warn(&e.message));
+            // The command may have given up.
+            let _ = reply.send(end.map(|end| end.0.into()).map_err(|e| ClusterError::new(e.message)));
+        }
         let is_last =
             member.writer().is_ok_and(|volume| !volume.own_health().members.iter().any(MemberInfo::can_take_over));
         member.leave().unwrap_or_else(warn);
-        if is_last && result.is_ok() {
+        if is_last && result.is_ok() && !steps_down {
             services::ship_rest(ctx, path);
         }
         result
     }
 }
 
-/// Checks the arguments, waits until the volume can be written, and opens the ports. None if the process is stopped first.
+/// Checks the arguments.
 fn configure(
     ctx: &Context,
     arguments: &ServeArguments,
     (stored, settings): (&Settings, &Settings),
-    passed: &[TcpListener],
+    passed: Vec<TcpListener>,
     driver: &Sender<DriverMessage>,
-    inbox: &Receiver<DriverMessage>,
-) -> Result<Option<ServeProcess>, CliError> {
+    inbox: Receiver<DriverMessage>,
+) -> Result<ServeProcess, CliError> {
     let path = arguments.volume.clone();
     let reader = ctx.open_reader(&path)?;
     let volume = reader.own_health().volume.to_string();
@@ -176,17 +233,18 @@ fn configure(
         return Err(CliError::usage("replicas need a reader endpoint: add --reader-port"));
     }
     let locale = arguments.access.locale_for(kind)?;
-    if !primary::wait_until_primary(ctx, &path, !passed.is_empty(), inbox)? {
-        return Ok(None);
-    }
-    let mut sockets =
-        ProcessSockets { volume: &volume, engine, directory: settings.parsed(Setting::SocketDir), shared: Vec::new() };
-    let of_writer = sockets.open(writer, passed.first(), "--port")?;
-    let of_reader =
-        reader.map(|reader| sockets.open(reader, passed.get(1), "--reader-port")).transpose()?.unwrap_or_default();
+    let place =
+        |address, flag| EndpointPlace::new(engine, settings.get(Setting::SocketDir).map(AsRef::as_ref), address, flag);
+    let ports = ProcessSockets {
+        writer: place(writer, "--port")?,
+        reader: reader.map(|reader| place(reader, "--reader-port")).transpose()?,
+        passed,
+        listeners: Arc::default(),
+        shared: Default::default(),
+    };
     let starter = BoundEndpoints {
         config: endpoint_config,
-        listeners: EndpointListeners { writer: of_writer.listeners, reader: of_reader.listeners },
+        listeners: ports.listeners.clone(),
         addresses: [writer].into_iter().chain(reader).map(|address| address.ip()).collect(),
         account: account.clone(),
         logins: logins.clone(),
@@ -194,10 +252,13 @@ fn configure(
     let access = EndpointAccess {
         writer,
         reader,
-        sockets: SocketPaths { writer: of_writer.path, reader: of_reader.path },
+        sockets: SocketPaths {
+            writer: ports.writer.path(),
+            reader: ports.reader.as_ref().and_then(EndpointPlace::path),
+        },
         hold_timeout: starter.config.hold_timeout,
         starter: Box::new(starter),
-        logins,
+        logins: logins.clone(),
         fork_options: ctx.options.clone(),
     };
     let settings = Arc::new(KnownSettings { stored: stored.clone(), chosen: settings.clone(), is_new: true }.into());
@@ -213,7 +274,17 @@ fn configure(
         access: ClientAccess::Endpoints(Box::new(access)),
         owner: Box::new(owner.clone()),
     };
-    Ok(Some(ServeProcess { config: Arc::new(config), owner, sockets: sockets.shared, volume }))
+    let from = arguments.from.clone();
+    Ok(ServeProcess {
+        config: Arc::new(config),
+        owner,
+        logins,
+        volume,
+        ports,
+        inbox,
+        from,
+        silent_after: arguments.silent_after,
+    })
 }
 
 /// A second signal to stop ends the process at once, whatever it waits for. Its servers die with it.

@@ -25,7 +25,7 @@ impl Settings {
         for (setting, text) in
             [(Setting::Bindir, bindir), (Setting::ServerOptions, join(&choice.options).map_err(CliError::usage)?)]
         {
-            if text.is_empty() { self.unset(setting) } else { self.set(setting, &text)? }
+            self.enter(setting, &text)?;
         }
         Ok(())
     }

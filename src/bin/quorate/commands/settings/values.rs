@@ -12,7 +12,8 @@ use std::time::Duration;
 /// The most bytes of a value.
 const VALUE_BYTES_MAX: usize = 1024;
 const LIST_BYTES_MAX: usize = 16 << 10;
-const READERS_MAX: usize = 15;
+const READERS_MAX: usize = 16;
+const TIER_MAX: u8 = 15;
 
 /// Checks a value, and returns the text to store.
 type ValueCheck = fn(&str) -> Result<String, String>;
@@ -65,6 +66,9 @@ table! {
     BackupRpo, "backup-rpo", |text| kept(text, parse::rpo), "each commit is in the bucket within this time";
     BackupKeep, "backup-keep", |text| kept(text, parse::time), "every state of this time can be restored";
     BackupPlain, "backup-plain", switch, "on: pages that are not encrypted may leave this machine";
+    BackupSync, "backup-sync", switch, "on: commits wait for the bucket, and standby sites take over by themselves";
+    BackupLease, "backup-lease", lease, "they take over when the primary has been silent for this time";
+    StandbyTier, "standby-tier", tier, "the site with the lowest tier takes over first: 0 to 15, or never";
     Metrics, "metrics", socket_address, "the address of the metrics and the status page";
 }
 
@@ -125,6 +129,16 @@ impl Settings {
             )));
         }
         self.0.insert(name.into(), value);
+        Ok(())
+    }
+
+    /// Sets it, or removes it if `text` is empty.
+    pub fn enter(&mut self, setting: Setting, text: &str) -> Result<(), CliError> {
+        if text.is_empty() {
+            self.unset(setting)
+        } else {
+            self.set(setting, text)?
+        }
         Ok(())
     }
 
@@ -238,6 +252,16 @@ fn reader_bytes(text: &str) -> Result<String, String> {
     if parse::size(text)? >= 32 << 20 { Ok(text.into()) } else { Err(format!("{text}: write at least 32MiB")) }
 }
 
+fn lease(text: &str) -> Result<String, String> {
+    let fits = (Duration::from_secs(1)..=Duration::from_hours(1)).contains(&parse::time(text)?);
+    if fits { Ok(text.into()) } else { Err(format!("{text}: write a time from 1s to 1h")) }
+}
+
+fn tier(text: &str) -> Result<String, String> {
+    let fits = text == "never" || text.parse().is_ok_and(|tier: u8| tier <= TIER_MAX);
+    if fits { Ok(text.into()) } else { Err(format!("{text}: write a number from 0 to {TIER_MAX}, or never")) }
+}
+
 fn ip_address(text: &str) -> Result<String, String> {
     let address = text.parse::<IpAddr>();
     address.map(|address| address.to_string()).map_err(|_| format!("{text}: write an IP address, such as 127.0.0.1"))
@@ -273,13 +297,15 @@ mod tests {
 
     #[test]
     fn a_value_is_checked_before_it_is_kept() {
-        let cases: [(Setting, &[&str], &[&str]); 10] = [
+        let cases: [(Setting, &[&str], &[&str]); 12] = [
             (Protection, &["on", "off"], &["yes", "ON"]),
             (Engine, &["postgres", "mysql"], &["oracle"]),
             (Port, &["1", "65535"], &["0", "65536", "-1"]),
             (Listen, &["0.0.0.0", "::1"], &["localhost", "127.0.0.1:5"]),
             (Metrics, &["127.0.0.1:9187", "[::1]:80"], &["9187", "127.0.0.1:0"]),
-            (Readers, &["0", "15", "1..5", "2..2"], &["16", "5..1", "1..", "1..16", "1...5"]),
+            (Readers, &["0", "16", "1..5", "2..2"], &["17", "5..1", "1..", "1..17", "1...5"]),
+            (Setting::StandbyTier, &["0", "15", "never"], &["16", "-1", "off"]),
+            (Setting::BackupLease, &["1s", "1m"], &["0s", "off", "2h"]),
             (SleepAfter, &["5m", "off"], &["5", "0s"]),
             (User, &["postgres"], &["a\nprotection=off"]),
             (Bindir, &["/usr/bin"], &["/a\nb", &"/long".repeat(300)]),

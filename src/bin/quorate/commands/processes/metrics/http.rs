@@ -20,10 +20,14 @@ const HEADERS: &str = "Cache-Control: no-store\r\nVary: Accept\r\nX-Content-Type
 pub enum Resource {
     Metrics,
     StatusPage,
+    /// Whether the writer endpoint serves.
+    Primary,
+    /// Whether the reader endpoint does.
+    Replica,
 }
 
-/// Answers with the texts of `get` until `stop` can be read. The listener must not block.
-pub fn serve(listener: &TcpListener, stop: Option<BorrowedFd<'_>>, mut get: impl FnMut(Resource) -> String) {
+/// Answers with the texts of `get`, or with 503 without one, until `stop` can be read. The listener must not block.
+pub fn serve(listener: &TcpListener, stop: Option<BorrowedFd<'_>>, mut get: impl FnMut(Resource) -> Option<String>) {
     HTTP.run(listener, stop, |request| response(request, &mut get).into());
 }
 
@@ -33,6 +37,8 @@ fn route(request: &[u8]) -> Option<Resource> {
     let path = request.strip_prefix("GET ").or(request.strip_prefix("HEAD "))?.split([' ', '?']).next()?;
     let takes_html = |line: &str| line.starts_with("accept:") && line.contains("text/html");
     match path {
+        "/primary" => Some(Resource::Primary),
+        "/replica" => Some(Resource::Replica),
         "/status" => Some(Resource::StatusPage),
         "/" if request.to_ascii_lowercase().lines().any(takes_html) => Some(Resource::StatusPage),
         "/" | "/metrics" => Some(Resource::Metrics),
@@ -40,10 +46,11 @@ fn route(request: &[u8]) -> Option<Resource> {
     }
 }
 
-fn response(request: &[u8], get: impl FnOnce(Resource) -> String) -> String {
+fn response(request: &[u8], get: impl FnOnce(Resource) -> Option<String>) -> String {
     let (status, kind, body) = match route(request).map(|resource| (resource, get(resource))) {
-        Some((Resource::Metrics, body)) => ("200 OK", TEXT, body),
-        Some((Resource::StatusPage, body)) => ("200 OK", HTML, body),
+        Some((Resource::StatusPage, Some(body))) => ("200 OK", HTML, body),
+        Some((_, Some(body))) => ("200 OK", TEXT, body),
+        Some((_, None)) => ("503 Service Unavailable", TEXT, "no\n".into()),
         None => ("404 Not Found", TEXT, "ask for /metrics or /status\n".into()),
     };
     let len = body.len();
@@ -63,7 +70,7 @@ mod tests {
     fn head_gets_the_headers_of_get_whatever_is_asked() {
         for rest in crate::dev::random::mutations(b"/status?a HTTP/1.1\r\nAccept: text/html\r\n\r\n") {
             let [get, head] =
-                ["GET ", "HEAD "].map(|method| response(&[method.as_bytes(), &rest].concat(), |_| "page".into()));
+                ["GET ", "HEAD "].map(|method| response(&[method.as_bytes(), &rest].concat(), |_| Some("page".into())));
             assert!(head.ends_with("\r\n\r\n"));
             assert!(matches!(get.strip_prefix(&head), Some("page" | "ask for /metrics or /status\n")), "{get}");
         }
@@ -93,7 +100,7 @@ mod tests {
         let (stopped, stop) = io::pipe().unwrap();
         std::thread::scope(|scope| {
             let _stop = stop;
-            scope.spawn(|| serve(&listener, Some(stopped.as_fd()), |resource| format!("{resource:?}")));
+            scope.spawn(|| serve(&listener, Some(stopped.as_fd()), |resource| Some(format!("{resource:?}"))));
             let mut silent: Vec<TcpStream> = (0..HTTP.clients_max).map(|_| connect()).collect();
             let ask = |stream: &mut TcpStream| {
                 stream.write_all(b"GET /status HTTP/1.1\r\n\r\n").unwrap();

@@ -2,16 +2,20 @@
 
 use super::plan;
 use super::services::Services;
+use crate::cli_error::CliError;
 use crate::cluster::config::{ClusterOwner, ServerChoice, StartPlan};
 use crate::cluster::control::MARK;
+use crate::cluster::decisions::ClusterPolicy;
 use crate::cluster::driver::DriverMessage;
 use crate::cluster::report::{ClusterStatus, StatusSource};
 use crate::cluster::server::kinds::ServerKind;
-use crate::commands::settings::{self, Setting, Settings};
+use crate::commands::settings::{self, Setting, Settings, SettingsWatch};
 use crate::context::{Context, note, warn};
+use crate::input::engine::Engine;
 use crate::input::volume_path::VolumePath;
 use crossbeam_channel::Sender;
 use parking_lot::Mutex;
+use quorate::Volume;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -44,8 +48,31 @@ impl ServeOwner {
         format!("{scheme}://{}", self.writer)
     }
 
+    pub fn policy(&self) -> ClusterPolicy {
+        plan::policy(&self.settings.lock().chosen, self.reader.is_some())
+    }
+
+    /// Follows the stored settings until the result is dropped.
+    pub fn watch(&self) -> Result<SettingsWatch, CliError> {
+        let owner = self.clone();
+        settings::watch(&self.ctx, &self.path, move |now| owner.follow(now))
+    }
+
+    /// This site is a standby of the bucket `url`.
+    pub fn on_following(&self, url: &str) {
+        let reader = self.reader.filter(|_| self.kind.engine == Engine::Postgres);
+        if reader != self.reader {
+            warn(format!(
+                "{} has no replicas at a standby, so the reader port stays closed: read at the primary",
+                self.kind.name
+            ));
+        }
+        let readers = reader.map(|reader| format!(", for readers at {reader}")).unwrap_or_default();
+        self.print_role(json!({ "role": "standby", "following": url }), &format!("following {url}{readers}"));
+    }
+
     /// Passes a change of the stored settings on to the cluster.
-    pub fn follow(&self, now: Settings) {
+    fn follow(&self, now: Settings) {
         let mut known = self.settings.lock();
         let before = known.clone();
         plan::follow(&mut known.chosen, &before.stored, &now).unwrap_or_else(|e| warn(e.message));
@@ -136,8 +163,13 @@ impl ClusterOwner for ServeOwner {
         settings::change(&self.ctx, &self.path, keep).map(|now| self.follow(now)).map_err(|e| e.message)
     }
 
-    fn start_services(&self, status: StatusSource) -> Option<Box<dyn Send>> {
-        let services = Services::start(&self.ctx, &self.path, status);
+    fn shared_settings(&self) -> Option<String> {
+        let stored = &self.settings.lock().stored;
+        stored.get(Setting::Backup).map(|_| stored.shared_text())
+    }
+
+    fn start_services(&self, volume: &Volume, status: StatusSource) -> Option<Box<dyn Send>> {
+        let services = Services::start(&self.ctx, &self.path, Some(volume.clone()), status);
         Some(Box::new(services.inspect_err(|e| warn(format!("no backup and no metrics run: {}", e.message))).ok()?))
     }
 }

@@ -52,7 +52,7 @@ pub fn enter_flags(arguments: &ServeArguments, settings: &mut Settings) -> Resul
         let entered = text.map_or(Ok(()), |text| settings.set(setting, &text));
         entered.map_err(|e| CliError::usage(format!("--{}", e.message)))?;
     }
-    Ok(())
+    arguments.from.iter().try_for_each(|url| settings.set(Setting::Backup, url))
 }
 
 /// The same for the server's programs and options. These are stored only once it has started with them.
@@ -150,6 +150,11 @@ pub fn size(settings: &Settings, setting: Setting) -> Option<u64> {
 
 pub fn cache(settings: &Settings) -> u64 {
     buffers::cache(size(settings, Setting::Cache), settings.engine(), &settings.server_choice().options)
+}
+
+/// None if the site never promotes itself.
+pub fn tier(settings: &Settings) -> Option<u8> {
+    settings.get(Setting::StandbyTier).map_or(Some(0), |text| text.parse().ok())
 }
 
 /// Without a reader endpoint there are no replicas.

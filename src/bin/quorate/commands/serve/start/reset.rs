@@ -1,10 +1,9 @@
 //! Resets the fork that this process serves, between two memberships.
 
 use crate::cli_error::CliError;
-use crate::cluster::driver::{DriverMessage, ResetOrder};
+use crate::cluster::driver::ResetOrder;
 use crate::context::Context;
 use crate::input::volume_path::VolumePath;
-use crossbeam_channel::Receiver;
 use quorate::{Fork, ForkError, Placement};
 use std::time::{Duration, Instant};
 
@@ -22,9 +21,4 @@ pub fn carry_out(ctx: &Context, fork: &VolumePath, order: &ResetOrder) -> Result
             reset => return Ok(reset?),
         }
     }
-}
-
-/// Drops the messages to the driver that has ended. Returns whether the process was told to stop meanwhile.
-pub fn is_stopped(inbox: &Receiver<DriverMessage>) -> bool {
-    inbox.try_iter().any(|message| matches!(message, DriverMessage::Stop))
 }

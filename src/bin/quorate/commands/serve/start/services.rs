@@ -1,4 +1,5 @@
-//! The backup and the metrics that the volume's settings name. They run in the process that is the writer.
+//! The backup and the metrics that the volume's settings name. They run in the process that is the writer, and the metrics also at
+//! a standby site.
 
 use super::status;
 use crate::cli_error::CliError;
@@ -9,8 +10,8 @@ use crate::commands::settings::{self, Setting, Settings, SettingsWatch};
 use crate::commands::ties;
 use crate::context::{Context, note, warn};
 use crate::input::volume_path::VolumePath;
+use quorate::Volume;
 use quorate::backoff::Backoff;
-use quorate::backup::Backup;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::io::PipeReader;
 use std::os::fd::AsFd;
@@ -22,6 +23,8 @@ const RETRY_MIN: Duration = Duration::from_millis(250);
 const RETRY_MAX: Duration = Duration::from_secs(30);
 /// The longest wait for the end of a service. The backup ships the last commits meanwhile.
 const STOP_MAX: Duration = Duration::from_secs(10);
+/// The time between two checks whether the volume is still synchronous.
+const MODE_POLL: Duration = Duration::from_millis(500);
 
 const OF_BACKUP: [Setting; 4] = [Setting::Backup, Setting::BackupRpo, Setting::BackupKeep, Setting::BackupPlain];
 
@@ -32,10 +35,16 @@ pub struct Services {
 
 impl Services {
     /// A service that fails is told of and tried again, so that it never keeps the database from running.
-    pub fn start(ctx: &Context, path: &VolumePath, status: StatusSource) -> Result<Services, CliError> {
+    pub fn start(
+        ctx: &Context,
+        path: &VolumePath,
+        written: Option<Volume>,
+        status: StatusSource,
+    ) -> Result<Services, CliError> {
         let mut running = RunningServices {
             ctx: ctx.clone(),
             path: path.clone(),
+            written,
             status,
             settings: Settings::default(),
             metrics: None,
@@ -48,6 +57,8 @@ impl Services {
 struct RunningServices {
     ctx: Context,
     path: VolumePath,
+    /// None at a standby site.
+    written: Option<Volume>,
     status: StatusSource,
     settings: Settings,
     metrics: Option<ServiceThread>,
@@ -62,9 +73,12 @@ impl RunningServices {
             self.metrics = None;
             self.metrics = self.start_metrics();
         }
-        if OF_BACKUP.into_iter().any(is_changed) {
+        if OF_BACKUP.into_iter().any(is_changed)
+            && let Some(volume) = self.written.clone()
+        {
             self.backup = None;
-            self.backup = start_backup(&self.ctx, &self.path, &self.settings);
+            let is_synchronous = move || volume.own_health().synchronous.is_some();
+            self.backup = start_backup(&self.ctx, &self.path, &self.settings, is_synchronous);
         }
     }
 
@@ -78,12 +92,11 @@ impl RunningServices {
             let listener = metrics::listen(address)?;
             note(format!("the status page is at http://{address}/status, and the metrics at /metrics"));
             let mut meter = Meter::new(&ctx, &path);
-            http::serve(&listener, Some(stopped.as_fd()), |resource| {
-                let reading = meter.read_anew();
-                match resource {
-                    Resource::Metrics => reading.text + &status::metrics(&source()),
-                    Resource::StatusPage => page::render(&path, &reading, status::sections(&source())),
-                }
+            http::serve(&listener, Some(stopped.as_fd()), |resource| match resource {
+                Resource::Metrics => Some(meter.read_anew().text + &status::metrics(&source())),
+                Resource::StatusPage => Some(page::render(&path, &meter.read_anew(), status::sections(&source()))),
+                Resource::Primary => source().takes_writes().then(|| "yes\n".into()),
+                Resource::Replica => source().takes_reads().then(|| "yes\n".into()),
             });
             Ok(())
         })
@@ -93,38 +106,56 @@ impl RunningServices {
 /// Ships what the close of the volume has written. Otherwise the backup of a stopped cluster would count as late.
 pub fn ship_rest(ctx: &Context, path: &VolumePath) {
     match settings::read(ctx, path) {
-        Ok(settings) => drop(start_backup(ctx, path, &settings)),
+        Ok(settings) if settings.get(Setting::Backup).is_none() => (),
+        Ok(_) if settings::health(ctx, path).is_ok_and(|health| health.synchronous.is_some()) => (),
+        Ok(settings) => drop(start_backup(ctx, path, &settings, || false)),
         Err(e) => warn(format!("backup: {}", e.message)),
     }
 }
 
-fn start_backup(ctx: &Context, path: &VolumePath, settings: &Settings) -> Option<ServiceThread> {
+fn start_backup(
+    ctx: &Context,
+    path: &VolumePath,
+    settings: &Settings,
+    is_synchronous: impl Fn() -> bool + Send + 'static,
+) -> Option<ServiceThread> {
     let url = settings.get(Setting::Backup)?.to_string();
     let ctx = ctx.clone();
     let path = path.clone();
     let settings = settings.clone();
     ServiceThread::start("backup", move |stopped| {
-        let bucket = backup::bucket(&url)?;
-        let is_plain = settings.is_on(Setting::BackupPlain);
-        let plan = Backup::to(bucket.clone()).plain(is_plain);
-        let plan = settings.time(Setting::BackupRpo).into_iter().fold(plan, Backup::rpo);
-        let plan = settings.time(Setting::BackupKeep).into_iter().fold(plan, Backup::keep);
-        // One that has begun goes on, because a stop would cost the rest of the database its backup, too.
-        if ctx.open_reader(&path)?.own_health().backup.is_none_or(|own| own.bucket != bucket.name()) {
-            ties::check_outside(&ctx, &path, None, "a backup")?;
-        }
-        backup::warn_before_shipping(&ctx, &path, &bucket, is_plain)?;
-        let options = backup::telling_of(&ctx, false, Some(path.clone()));
-        match quorate::backup::ship(path.0.clone(), &plan, &options, || is_stopped(stopped, Duration::ZERO)) {
-            Err(quorate::backup::BackupError::Remote(quorate::RemoteError::Plain { bucket })) => {
-                Err(CliError::new(format!(
-                    "the volume is not encrypted, so its pages do not go to {bucket}: give it a key, or set \
-                         backup-plain=on with `quorate settings`"
-                )))
+        loop {
+            // The writer ships by itself then.
+            while is_synchronous() {
+                if is_stopped(stopped, MODE_POLL) {
+                    return Ok(());
+                }
             }
-            shipped => Ok(shipped.map(drop)?),
+            match ship(&ctx, &path, &settings, &url, stopped) {
+                Err(_) if is_synchronous() => (),
+                shipped => return shipped,
+            }
         }
     })
+}
+
+fn ship(
+    ctx: &Context,
+    path: &VolumePath,
+    settings: &Settings,
+    url: &str,
+    stopped: &PipeReader,
+) -> Result<(), CliError> {
+    let bucket = backup::bucket(url)?;
+    // One that has begun goes on, because a stop would cost the rest of the database its backup, too.
+    if ctx.open_reader(path)?.own_health().backup.is_none_or(|own| own.bucket != bucket.name()) {
+        ties::check_outside(ctx, path, None, "a backup")?;
+    }
+    backup::warn_before_shipping(ctx, path, &bucket, settings.is_on(Setting::BackupPlain))?;
+    let options = backup::telling_of(ctx, false, Some(path.clone()));
+    let plan = settings.backup_to(url)?;
+    let shipped = quorate::backup::ship(path.0.clone(), &plan, &options, || is_stopped(stopped, Duration::ZERO));
+    shipped.map(drop).map_err(settings::backup_failure)
 }
 
 /// Waits for the stop for at most this time.

@@ -1,6 +1,6 @@
 //! The cluster's part of the metrics and of the status page.
 
-use crate::cluster::report::{ClusterStatus, EndpointStatus, ReplicaState, ReplicaStatus, ServerState};
+use crate::cluster::report::{ClusterStatus, EndpointStatus, ReplicaState, ReplicaStatus, ServerState, SiteState};
 use crate::commands::processes::metrics::html::{
     Html, Tone, badge, element, message, pairs, remark, section, table, text,
 };
@@ -24,7 +24,12 @@ pub fn metrics(status: &ClusterStatus) -> String {
         .map(|state| (format!("{{state=\"{}\"}}", state.name()), f64::from(state == status.server)));
     let connections = endpoints(status).map(|(name, e)| (format!("{{endpoint=\"{name}\"}}"), e.connections as f64));
     let serving = status.replicas.iter().filter(|replica| replica.state == ReplicaState::Serving).count();
+    let roles = [SiteState::Primary, SiteState::NoLease, SiteState::Standby, SiteState::Waiting]
+        .map(|role| (format!("{{role=\"{}\"}}", role.name()), f64::from(role == status.site.role)));
+    let site_lag = status.site.lag.map(|lag| one(lag.as_secs_f64())).unwrap_or_default();
     let families = [
+        ("site_role", "1 for the role of this site", roles.to_vec()),
+        ("site_lag_seconds", "The time since a standby site last had all that is in the bucket", site_lag),
         ("server_state", "1 for the state of the database server", states.to_vec()),
         (
             "server_crashes_total",
@@ -62,6 +67,7 @@ pub fn sections(status: &ClusterStatus) -> Html {
     };
     let counts = [render::count(status.crashes, "failure"), render::count(status.wakes, "wake-up")];
     let mut facts = vec![(status.engine, badge(tone, status.server.name())), ("So far", text(counts.join(", ")))];
+    facts.extend((status.site.role != SiteState::Primary).then(|| ("Site", text(status.site.role.name()))));
     facts.extend(status.trouble.iter().map(|trouble| ("Cause", message(trouble))));
     let row =
         |(name, e): (&str, EndpointStatus)| [text(name), element("code", "", [text(e.address)]), text(e.connections)];

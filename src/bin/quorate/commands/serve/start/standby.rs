@@ -1,0 +1,239 @@
+//! The time in which a site is not the primary. It follows the bucket, and its writer port is closed. A closed port sends every
+//! driver and load balancer on to the next host, whatever its protocol and its rules for TLS.
+
+use super::services::Services;
+use super::{ServeProcess, plan, site};
+use crate::cli_error::CliError;
+use crate::cluster::config::ClusterOwner;
+use crate::cluster::control::{ControlSocket, NO_EPOCH};
+use crate::cluster::driver::{DriverMessage, reporting};
+use crate::cluster::report::{ClusterStatus, SiteState, SiteStatus, StatusSource};
+use crate::cluster::server::programs::Programs;
+use crate::cluster::server::records;
+use crate::cluster::standby_readers::StandbyReaders;
+use crate::cluster::{requests, systemd};
+use crate::commands::settings::{self, SettingsWatch, shared};
+use crate::context::{note, warn};
+use crate::input::engine::Engine;
+use parking_lot::Mutex;
+use quorate::backup::{Site, SiteRole};
+use quorate::{Member, NotHere, ReadTxn};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The time between two checks of the role.
+const TURN: Duration = Duration::from_millis(100);
+/// The time between two checks of the primary's settings and files, and between two tries after a failure.
+const PERIOD: Duration = Duration::from_secs(1);
+/// The time between two checks that the server's programs are there.
+const PROGRAMS_PERIOD: Duration = Duration::from_secs(10);
+
+pub struct StandbySite<'a> {
+    process: &'a ServeProcess,
+    status: ClusterStatus,
+    shown: Arc<Mutex<ClusterStatus>>,
+    /// The primary's settings, as they were last taken over.
+    adopted: Option<String>,
+    is_stopped: bool,
+    _running: (Services, SettingsWatch, Option<ControlSocket>),
+}
+
+impl<'a> StandbySite<'a> {
+    pub fn new(process: &'a ServeProcess) -> Result<StandbySite<'a>, CliError> {
+        let owner = &process.owner;
+        let status = waiting(process);
+        let shown = Arc::new(Mutex::new(status.clone()));
+        let read = shown.clone();
+        let source: StatusSource = Arc::new(move || read.lock().clone());
+        let services = Services::start(&owner.ctx, &owner.path, None, source.clone())?;
+        let logins = process.logins.clone();
+        let answer = move |request: &_| requests::answer_at_standby(&source, &logins, request);
+        let control = ControlSocket::open(&process.volume, NO_EPOCH, answer);
+        let control = control.inspect_err(|e| warn(format!("commands cannot reach this process: {e}"))).ok();
+        Ok(StandbySite {
+            process,
+            status,
+            shown,
+            adopted: None,
+            is_stopped: false,
+            _running: (services, owner.watch()?, control),
+        })
+    }
+
+    /// Joins the volume once a process of this site can write it. None if this one is stopped first.
+    pub fn wait_until_primary(mut self, mut site: Option<Site>) -> Option<Member> {
+        while !self.is_stopped {
+            match self.attempt(site.take()) {
+                Ok(None) => (),
+                Ok(member) => return member,
+                Err(e) => {
+                    self.status = waiting(self.process);
+                    self.status.trouble = Some(e.message);
+                    let end = Instant::now() + PERIOD;
+                    while Instant::now() < end && self.next_message().is_some() {}
+                }
+            }
+        }
+        None
+    }
+
+    fn attempt(&mut self, site: Option<Site>) -> Result<Option<Member>, CliError> {
+        let owner = &self.process.owner;
+        let health = settings::health(&owner.ctx, &owner.path)?;
+        let Some(why) = site::why_not_primary(&health) else { return self.wait_for_writer() };
+        let url = self.process.from.clone().or_else(|| site::bucket_of(&health)).ok_or_else(|| CliError::new(&why))?;
+        let site = site.map_or_else(|| site::start(&owner.ctx, &owner.path, &url), Ok)?;
+        while site.health().role == SiteRole::Replaced {
+            self.status.trouble = Some(site.health().trouble.unwrap_or_else(|| why.clone()));
+            if self.next_message().is_none() {
+                return Ok(None);
+            }
+        }
+        if site.health().role == SiteRole::Primary {
+            return Err(CliError::new(why));
+        }
+        let followed = self.follow(&site, &url);
+        self.process.ports.close();
+        self.status = waiting(self.process);
+        followed.map(|()| None)
+    }
+
+    /// The writer of a synchronous volume needs the bucket to open it. None if the bucket has shown another primary.
+    fn wait_for_writer(&mut self) -> Result<Option<Member>, CliError> {
+        let owner = &self.process.owner;
+        let member = self.process.join()?;
+        let mut checked = Instant::now();
+        while !matches!(member.writer(), Ok(_) | Err(NotHere::Elsewhere { .. })) {
+            self.status.trouble = member.health().trouble;
+            let is_replaced = is_due(&mut checked, PERIOD)
+                && self.status.trouble.is_some()
+                && site::why_not_primary(&settings::health(&owner.ctx, &owner.path)?).is_some();
+            if is_replaced || self.next_message().is_none() {
+                member.leave().unwrap_or_else(warn);
+                return Ok(None);
+            }
+        }
+        Ok(Some(member))
+    }
+
+    /// Returns when the volume is no longer a standby, or the process is stopped.
+    fn follow(&mut self, site: &Site, url: &str) -> Result<(), CliError> {
+        let owner = &self.process.owner;
+        let member = site.join(&owner.ctx.options)?;
+        let mut readers = None;
+        let mut trouble = self.review(&member, url, &mut readers).err();
+        let mut unfit = self.check_programs(&member).err();
+        let mut reviewed = Instant::now();
+        let mut checked = Instant::now();
+        self.status.site.role = SiteState::Standby;
+        self.publish();
+        owner.on_following(url);
+        while let Some(message) = self.next_message() {
+            let health = site.health();
+            if health.role != SiteRole::Standby {
+                note("this site is no longer a standby");
+                // The member may lack the last commits.
+                let state = ReadTxn::of(owner.ctx.open_reader(&owner.path)?.view())?;
+                return self.adopt(&state, url);
+            } else if let Some(stuck) = member.health().stuck {
+                return Err(CliError::new(stuck));
+            }
+            if is_due(&mut reviewed, PERIOD) {
+                trouble = self.review(&member, url, &mut readers).err();
+            }
+            if is_due(&mut checked, PROGRAMS_PERIOD) {
+                unfit = self.check_programs(&member).err();
+            }
+            site.set_tier(plan::tier(&owner.settings.lock().chosen).filter(|_| unfit.is_none()));
+            let standby = health.standby.unwrap_or_default();
+            let lag = standby.level.map(|level| level.elapsed().unwrap_or_default());
+            let primary = health.primary.map(|address| address.trim_end_matches(super::MARK).into());
+            let own = trouble.as_ref().or(unfit.as_ref()).map(|e| e.message.clone());
+            self.status.site = SiteStatus { role: SiteState::Standby, primary, lag };
+            self.status.trouble = health.trouble.or(standby.trouble).or(own);
+            if let Some(readers) = &mut readers {
+                readers.step(message, &mut self.status);
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes over what has changed at the primary, and opens or closes the reader endpoint.
+    fn review(&mut self, member: &Member, url: &str, readers: &mut Option<StandbyReaders>) -> Result<(), CliError> {
+        let ServeProcess { owner, config, ports, volume, inbox, .. } = self.process;
+        let state = ReadTxn::of(member.view())?;
+        let adopted = self.adopt(&state, url);
+        let policy = owner.policy();
+        let access = config.endpoints().filter(|_| config.kind.engine == Engine::Postgres && policy.readers.max > 0);
+        match (access, &mut *readers) {
+            (Some(_), Some(readers)) => readers.review(&state)?,
+            (Some(access), None) => {
+                // Messages of earlier replicas would be taken for those of the new ones.
+                self.is_stopped |= super::is_stopped(inbox);
+                ports.open_for_readers(volume)?;
+                let started = StandbyReaders::start(config, access, member, policy, &owner.driver);
+                *readers = Some(started.inspect_err(|_| ports.close())?);
+                self.status.reader = reporting::first_status(config, &policy).reader;
+            }
+            (None, _) => {
+                *readers = None;
+                ports.close();
+                self.status = waiting(self.process);
+            }
+        }
+        adopted
+    }
+
+    /// Only a change at the primary counts, so that nothing undoes one that is made here just after a promotion.
+    fn adopt(&mut self, state: &ReadTxn, url: &str) -> Result<(), CliError> {
+        let text = crate::server_files::shared_settings(state)?;
+        if text != self.adopted {
+            shared::adopt(&self.process.owner.ctx, &self.process.owner.path, state, url)?;
+            self.adopted = text;
+        }
+        Ok(())
+    }
+
+    /// A site that could not start the server must leave the promotion to others.
+    fn check_programs(&self, member: &Member) -> Result<(), CliError> {
+        let owner = &self.process.owner;
+        let version = records::in_state(&ReadTxn::of(member.view())?, &format!("{}/PG_VERSION", owner.kind.directory))?;
+        let version = version.as_deref().map(String::from_utf8_lossy);
+        let bindir = owner.plan_start().wanted.bindir;
+        let found = Programs::for_version(owner.kind, bindir.as_deref(), version.as_deref().map(str::trim));
+        found.map(drop).map_err(|e| CliError::new(format!("this site will not promote itself: {e}")))
+    }
+
+    fn publish(&self) {
+        let before = std::mem::replace(&mut *self.shown.lock(), self.status.clone());
+        let ClusterStatus { trouble, site, .. } = &self.status;
+        if before.trouble != *trouble || before.site.role != site.role {
+            let why = trouble.as_ref().map(|why| format!(": {}", why.replace('\n', " "))).unwrap_or_default();
+            systemd::notify(&format!("STATUS={}{why}", site.role.name()));
+            systemd::notify("READY=1");
+            trouble.iter().for_each(warn);
+        }
+    }
+
+    /// Publishes the status, and waits for one turn at most. None once the process is to stop.
+    fn next_message(&mut self) -> Option<DriverMessage> {
+        self.publish();
+        let message = self.process.inbox.recv_timeout(TURN).unwrap_or(DriverMessage::Poll);
+        self.is_stopped |= matches!(message, DriverMessage::Stop);
+        (!self.is_stopped).then_some(message)
+    }
+}
+
+fn waiting(process: &ServeProcess) -> ClusterStatus {
+    let site = SiteStatus { role: SiteState::Waiting, ..SiteStatus::default() };
+    ClusterStatus { site, reader: None, ..reporting::first_status(&process.config, &process.owner.policy()) }
+}
+
+/// Whether `period` has passed since `last`, which is then set to now.
+fn is_due(last: &mut Instant, period: Duration) -> bool {
+    let is_due = last.elapsed() >= period;
+    if is_due {
+        *last = Instant::now();
+    }
+    is_due
+}
