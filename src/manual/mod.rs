@@ -41,6 +41,7 @@ modules! {
     server_history
     endpoints
     replicas
+    sites
     logins
     production
     systemd
@@ -52,6 +53,8 @@ modules! {
     backup
     stores
     standbys
+    #[cfg(any(feature = "backup", not(doctest)))]
+    synchronous
     encryption
     key_services
     upgrade
