@@ -119,6 +119,7 @@ const ACCEPTED: &str = "
     torture directory --minutes 1 --seed 7 --svg file --faults kill-writer,disk-away --operations hand-over
     torture directory --cluster postgres --faults kill-server,kill-replica --operations restart,upgrade,readers,sleep
     torture-node a --open --tier 1 --backup url --clock-shift 5
+    torture-node a --backup url --lease 2 --address a --stall-max 30
     ls a --settled
     completions bash
     man directory

@@ -13,6 +13,7 @@ use super::stock;
 use super::wire::{CallKind, NodeAnswer, NodeCall};
 use crate::cli_error::CliError;
 use crate::context::{Context, note};
+use crate::input::parse;
 use crate::input::volume_path::VolumePath;
 use parking_lot::Mutex;
 use quorate::backup::{Backup, Bucket};
@@ -44,6 +45,15 @@ pub struct NodeArguments {
     /// Ship the log to this bucket while this process writes
     #[arg(long)]
     backup: Option<String>,
+    /// Be one of several sites: commit synchronously with this lease, and create the store if no site has
+    #[arg(long, requires = "backup", conflicts_with = "open", value_parser = parse::seconds)]
+    lease: Option<Duration>,
+    /// The address that other processes are told
+    #[arg(long)]
+    address: Option<String>,
+    /// The seconds after which a commit that waits fails
+    #[arg(long, default_value = "3", value_parser = parse::seconds)]
+    stall_max: Duration,
     /// Keep a copy of a table in this file, by a watch
     #[arg(long)]
     copy: Option<PathBuf>,
@@ -85,13 +95,20 @@ struct TortureNode {
 /// Answers calls until standard input ends, and then closes the store.
 pub fn run(ctx: &Context, arguments: &NodeArguments) -> Result<(), CliError> {
     let mut options = ctx.options.clone().checkpoint_bytes(1 << 20).cache_bytes(2 << 20);
-    options = options.stall_max(WAIT_MAX).on_event(|event| note(event));
+    options = options.stall_max(arguments.stall_max).on_event(|event| note(event));
     options = options.write_buffer_bytes(BUFFER_BYTES[usize::from(arguments.tier.unwrap_or(0) % 2)]);
     if let Some(tier) = arguments.tier {
         options = options.heir(tier);
     }
     if let Some(url) = &arguments.backup {
-        options = options.backup(Backup::to(Bucket::url(url).map_err(CliError::usage)?).rpo(super::RPO));
+        let backup = Backup::to(Bucket::url(url).map_err(CliError::usage)?).rpo(super::RPO);
+        options = options.backup(match arguments.lease {
+            Some(lease) => backup.synchronous(lease).plain(ctx.key_files.is_empty()),
+            None => backup,
+        });
+    }
+    if let Some(address) = &arguments.address {
+        options = options.address(address);
     }
     #[cfg(feature = "sqlite")]
     if arguments.sql_writer {
@@ -100,6 +117,7 @@ pub fn run(ctx: &Context, arguments: &NodeArguments) -> Result<(), CliError> {
     let at = arguments.volume.0.clone();
     let store = match arguments.open {
         true => NodeStore::Opened(Store::open(at, &options)?),
+        false if arguments.lease.is_some() => NodeStore::Joined(Store::join_or_create(at, &options)?, Mutex::default()),
         false => NodeStore::Joined(Store::join(at, &options)?, Mutex::default()),
     };
     let node = TortureNode {
@@ -115,6 +133,9 @@ pub fn run(ctx: &Context, arguments: &NodeArguments) -> Result<(), CliError> {
         if let Some(file) = &arguments.copy {
             scope.spawn(|| watcher::run(&node.store, file, &stop).or_else(|why| node.watch_fault.set(why)));
         }
+        if let NodeStore::Joined(member, _) = &node.store {
+            scope.spawn(|| log_site(member, &stop));
+        }
         let threads: Vec<_> = (0..THREADS).map(|_| scope.spawn(|| node.serve(ctx))).collect();
         let ends: Vec<_> = threads.into_iter().map(|thread| thread.join()).collect();
         stop.store(true, Ordering::Relaxed);
@@ -126,10 +147,28 @@ pub fn run(ctx: &Context, arguments: &NodeArguments) -> Result<(), CliError> {
     }
 }
 
+/// Logs each change of the site's role and troubles, if the member has a site.
+fn log_site(member: &StoreMember, stop: &AtomicBool) {
+    let mut last = String::new();
+    while let Some(site) = member.member().site().filter(|_| !stop.load(Ordering::Relaxed)) {
+        let trouble = member.member().health().trouble.or(site.trouble);
+        let now = format!("site: {:?}, primary {:?}, trouble {trouble:?}", site.role, site.primary);
+        if now != last {
+            note(&now);
+        }
+        last = now;
+        std::thread::sleep(Duration::from_millis(200));
+    }
+}
+
+fn create_tables(store: &Store) -> Result<(), StoreError> {
+    store.update(lists::create)?.1.wait()?;
+    Ok(store.update(stock::create)?.1.wait()?)
+}
+
 /// Makes the lists in a new store.
 pub fn create_lists(store: &Store) -> Result<(), CliError> {
-    store.update(lists::create)?.1.wait()?;
-    store.update(stock::create)?.1.wait()?;
+    create_tables(store)?;
     #[cfg(feature = "sqlite")]
     sql::create(store)?;
     Ok(())
@@ -188,6 +227,8 @@ impl TortureNode {
             }
             (CallKind::Read, _) => read(self.store.read()?),
             (CallKind::Audit, _) => self.audit(),
+            (CallKind::Create, NodeStore::Opened(store)) => self.create(store),
+            (CallKind::Create, NodeStore::Joined(member, _)) => self.create(&member.writer()?),
             #[cfg(feature = "mount")]
             (CallKind::Mount, _) => self.mount.mount(&self.store),
             #[cfg(feature = "mount")]
@@ -199,6 +240,14 @@ impl TortureNode {
                 Ok(NodeAnswer::Done { seen: Vec::new(), lsn: 0 })
             }
         }
+    }
+
+    fn create(&self, store: &Store) -> Result<NodeAnswer, StoreError> {
+        create_tables(store)?;
+        let answer = NodeAnswer::Done { seen: Vec::new(), lsn: 0 };
+        #[cfg(feature = "sqlite")]
+        let answer = self.sql.create(answer);
+        Ok(answer)
     }
 
     fn audit(&self) -> Result<NodeAnswer, StoreError> {

@@ -1,4 +1,4 @@
-//! The requests that a node of the torture test gets, and its answers: one line of JSON each.
+//! The requests that a node of the torture test gets, and its answers: one line of JSON each. `tests/sites` speaks them, too.
 
 use super::lists::{ListEnd, ListSet, Lists};
 use serde_json::{Value, json};
@@ -17,6 +17,8 @@ pub enum CallKind {
     Read,
     /// A read of all lists, whole.
     Audit,
+    /// The primary of several sites makes the lists. It can be repeated until they have entries.
+    Create,
     /// The writer mounts its files.
     Mount,
     Unmount,
@@ -33,6 +35,7 @@ impl CallKind {
             CallKind::FreshRead => "fresh read",
             CallKind::Read => "read",
             CallKind::Audit => "audit",
+            CallKind::Create => "create",
             CallKind::Mount => "mount",
             CallKind::Unmount => "unmount",
             CallKind::Clock(_) => "clock",
@@ -65,9 +68,9 @@ impl NodeCall {
     }
 
     pub fn parse(line: &str) -> Option<(u64, NodeCall)> {
-        use CallKind::{Audit, Ballast, Clock, Commit, FreshRead, Mount, Read, Ship, Unmount};
+        use CallKind::{Audit, Ballast, Clock, Commit, Create, FreshRead, Mount, Read, Ship, Unmount};
         let (id, name, reads, appends, seconds): (u64, String, u8, u8, i64) = serde_json::from_str(line).ok()?;
-        let kinds = [Commit, Ship, Ballast, FreshRead, Read, Audit, Mount, Unmount, Clock(seconds)];
+        let kinds = [Commit, Ship, Ballast, FreshRead, Read, Audit, Create, Mount, Unmount, Clock(seconds)];
         let kind = kinds.into_iter().find(|kind| kind.name() == name)?;
         Some((id, NodeCall { kind, reads: ListSet(reads), appends: ListSet(appends) }))
     }

@@ -10,6 +10,7 @@ use serde_json::Value;
 use std::cell::RefCell;
 
 pub const DATABASE: &str = "list.db";
+const CREATE: &str = "CREATE TABLE IF NOT EXISTS list(place INTEGER PRIMARY KEY, id INTEGER UNIQUE, ballast)";
 
 thread_local! {
     /// Each thread has a connection of its own. It is dropped after an error, which also ends its transaction.
@@ -22,7 +23,7 @@ pub struct SqlList {
 
 pub fn create(store: &Store) -> Result<(), CliError> {
     let db = Connection::open(DATABASE, quorate::sqlite::register(store).map_err(CliError::new)?)?;
-    rows(&db, "CREATE TABLE list(place INTEGER PRIMARY KEY, id INTEGER UNIQUE, ballast)").map(drop)
+    rows(&db, CREATE).map(drop)
 }
 
 fn rows(db: &Connection, sql: &str) -> Result<Vec<Vec<Value>>, CliError> {
@@ -96,6 +97,11 @@ impl SqlList {
         let answer = work(&db).unwrap_or_else(failure);
         CONNECTION.set(answer.failure().is_empty().then_some(db));
         answer
+    }
+
+    /// Makes the list, and then answers `done`.
+    pub fn create(&self, done: NodeAnswer) -> NodeAnswer {
+        self.with(|db| rows(db, CREATE).map(|_| done))
     }
 
     pub fn answer(&self, id: u64, call: NodeCall) -> NodeAnswer {
