@@ -50,6 +50,8 @@ pub struct LeaseWatch {
     seen: Vacancy,
     line: Option<Line>,
     renewal: Option<Renewal>,
+    /// The last renewal of the highest term, and the time at which it was read. A replaced primary may add a later one.
+    holder: Option<(Renewal, Instant)>,
     /// Since then the bucket has answered promptly, and has had nothing new.
     quiet_since: Instant,
     /// The time of the last lists. None after an error.
@@ -64,6 +66,7 @@ impl LeaseWatch {
             seen: Vacancy::default(),
             line: None,
             renewal: None,
+            holder: None,
             quiet_since: Instant::now(),
             listed: None,
         }
@@ -77,8 +80,17 @@ impl LeaseWatch {
 
     /// The address of the primary, if it has a lease.
     pub fn primary(&self) -> Option<String> {
-        let is_alive = |renewal: &&Renewal| renewal.lease.is_some_and(|lease| self.quiet_since.elapsed() < lease);
-        self.renewal.as_ref().filter(is_alive).map(|renewal| renewal.address.clone())
+        let (renewal, read_at) = self.holder.as_ref()?;
+        let is_replaced = self.line.as_ref().is_some_and(|line| line.promoted > renewal.term);
+        (!is_replaced && read_at.elapsed() < renewal.lease?).then(|| renewal.address.clone())
+    }
+
+    fn set_renewal(&mut self, renewal: Option<Renewal>) {
+        let term = self.holder.as_ref().map_or(0, |(holder, _)| holder.term);
+        if let Some(renewal) = renewal.as_ref().filter(|renewal| renewal.term >= term) {
+            self.holder = Some((renewal.clone(), Instant::now()));
+        }
+        self.renewal = renewal;
     }
 
     /// Another volume has claimed last, and has not been silent for its lease or given the bucket up.
@@ -113,7 +125,7 @@ impl LeaseWatch {
         let begun = Instant::now();
         if let Some(renewal) = Renewal::read(&self.calls, self.seen.renewal + 1)? {
             self.seen.renewal += 1;
-            self.renewal = renewal;
+            self.set_renewal(renewal);
             self.quiet_since = Instant::now();
             let is_unknown = |renewal: &Renewal| {
                 renewal.term > self.seen.line || renewal.lease != self.lease() || renewal.lease.is_none()
@@ -141,7 +153,7 @@ impl LeaseWatch {
             self.line = log::newest_line(&self.calls)?;
         }
         if renewal != self.seen.renewal {
-            self.renewal = Renewal::read(&self.calls, renewal)?.flatten();
+            self.set_renewal(Renewal::read(&self.calls, renewal)?.flatten());
         }
         let line = self.line.as_ref().map_or(0, |line| line.term);
         let has_switched = self.renewal.as_ref().is_some_and(|renewal| renewal.ends(line));
@@ -158,8 +170,25 @@ impl LeaseWatch {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::bucket::Bucket;
     use crate::engine::format::superblock::Geometry;
     use crate::engine::shipping::shipper::first_line;
+
+    fn renewal_of(term: u64, address: &str) -> Renewal {
+        Renewal { volume: Uuid::nil(), term, lease: Some(Duration::from_secs(3600)), address: address.into() }
+    }
+
+    #[test]
+    fn a_late_renewal_of_a_replaced_primary_does_not_change_the_address() {
+        let dir = tempfile::tempdir().unwrap();
+        let calls = Calls(Bucket::directory(dir.path()).unwrap());
+        let mut watch = LeaseWatch::new(calls.clone(), Uuid::nil());
+        for (number, term, address, named) in [(1, 1, "a", "a"), (2, 2, "b", "b"), (3, 1, "a", "b"), (4, 3, "a", "a")] {
+            renewal_of(term, address).create(&calls, number).unwrap();
+            watch.poll(None).unwrap();
+            assert_eq!(watch.primary().as_deref(), Some(named));
+        }
+    }
 
     #[test]
     fn a_standby_takes_over_only_where_nothing_is_lost() {
