@@ -124,13 +124,15 @@ impl LeaseWatch {
         };
         let begun = Instant::now();
         if let Some(renewal) = Renewal::read(&self.calls, self.seen.renewal + 1)? {
+            // After a pause more renewals may wait, and each would pass for a new sign of life.
+            let is_behind = self.quiet_since.elapsed() > self.lease().unwrap_or(USUAL_LEASE);
             self.seen.renewal += 1;
             self.set_renewal(renewal);
             self.quiet_since = Instant::now();
             let is_unknown = |renewal: &Renewal| {
                 renewal.term > self.seen.line || renewal.lease != self.lease() || renewal.lease.is_none()
             };
-            if self.renewal.as_ref().is_none_or(is_unknown) {
+            if is_behind || self.renewal.as_ref().is_none_or(is_unknown) {
                 self.list()?;
             }
         } else if begun.elapsed() > self.lease().unwrap_or(USUAL_LEASE) / 3 {
@@ -176,6 +178,22 @@ mod tests {
 
     fn renewal_of(term: u64, address: &str) -> Renewal {
         Renewal { volume: Uuid::nil(), term, lease: Some(Duration::from_secs(3600)), address: address.into() }
+    }
+
+    #[test]
+    fn after_a_pause_one_poll_finds_the_newest_renewal() {
+        let dir = tempfile::tempdir().unwrap();
+        let calls = Calls(Bucket::directory(dir.path()).unwrap());
+        let mut watch = LeaseWatch::new(calls.clone(), Uuid::nil());
+        watch.poll(None).unwrap();
+        let renewal = Renewal { lease: Some(USUAL_LEASE), ..renewal_of(0, "a") };
+        let volume = renewal.volume;
+        let geometry = Geometry { volume, log: volume, page_size: 0, block_size: 0, pg_size: 0, is_fork: false };
+        watch.line = Some(Line { lease: renewal.lease, ..first_line(geometry) });
+        (1..=6).for_each(|number| assert!(renewal.create(&calls, number).unwrap()));
+        watch.quiet_since -= 2 * USUAL_LEASE;
+        watch.poll(None).unwrap();
+        assert_eq!(watch.seen.renewal, 6);
     }
 
     #[test]
