@@ -83,7 +83,7 @@ pub enum FollowError {
     },
     /// The files do not tell whether the last commit was acknowledged.
     #[error(
-        "a fresh read needs the writer's shared memory, and this member follows the files: use `read` or `read_at_least` (`view` or `view_at_least` of a `Member`), or turn on `Options::door` in the writer"
+        "a fresh read needs the writer's shared memory, and this member follows the files: use `read` or `read_at_least` (`view` or `view_at_least` of a `Member`), or turn on `Options::door` in the writer; at a standby, send it to the primary"
     )]
     NoBoard,
     /// The log went on without commits that this member has shown: a standby has discarded them, or more copies were

@@ -290,7 +290,13 @@ impl Membership {
         // A writer's board may bring more while the slots are read.
         let seen = self.follower.seen();
         let known = self.follower.history().last();
-        let recovered = recover(&*self.workers)?;
+        let recovered = recover(&*self.workers).map_err(|e| match e {
+            // The volume was whole when the member joined, and only a standby hides it again.
+            OpenError::UnfinishedClone(_) => {
+                refusal("the volume cannot be read until its standby has fetched the bucket's newest state")
+            }
+            other => other,
+        })?;
         let found = recovered.history.last().epoch;
         let is_shorter = found == known.epoch && seen > known.begin.max(recovered.log_end.vcl);
         if found < known.epoch || is_shorter {
