@@ -112,3 +112,18 @@ fn a_replaced_primary_rejoins_only_if_the_bucket_has_its_acknowledged_commits() 
         assert_eq!(number(&old.join(&site.options()).unwrap().view()), if lease.is_some() { 1 } else { 2 });
     }
 }
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn processes_that_start_together_on_an_empty_machine_all_join() {
+    let site = &Site::new(1);
+    let primary = [Machine::start(site, "a", HOUR)];
+    write_anywhere(&primary, 1);
+    for name in ["b", "c", "d"] {
+        site.dir(name);
+        let processes = std::thread::scope(|scope| {
+            [(); 3].map(|()| scope.spawn(move || Machine::start(site, name, HOUR))).map(|it| it.join().unwrap())
+        });
+        wait_for_all(&processes, 1);
+    }
+}

@@ -116,14 +116,23 @@ impl Site {
         let shared =
             Arc::new(SharedSite { at, members: Arc::default(), state: Mutex::default(), changed: Condvar::new() });
         let options = Options { tier: None, keeps_acknowledged: true, ..options.clone() };
-        let mut keeper = SiteKeeper::new(shared.clone(), bucket, options);
-        if is_blank(&shared.at)? {
+        let mut keeper = SiteKeeper::new(shared.clone(), bucket, options.clone());
+        let begun = Instant::now();
+        while is_blank(&shared.at)? {
             match new_place::in_new_directory(&shared.at, || keeper.follow()) {
-                // Another process of this machine was faster.
+                // Another process of this machine has begun at the same time, and may give way, too.
+                Err(BackupError::Open(OpenError::Outbid { .. } | OpenError::Locked { .. }))
+                    if begun.elapsed() < options.stall_max =>
+                {
+                    std::thread::sleep(POLL_INTERVAL * (getrandom::u32().unwrap_or(0) % 100) / 100);
+                    continue;
+                }
+                // It was faster.
                 Err(BackupError::Open(OpenError::Locked { .. })) => (),
                 Err(BackupError::Open(_)) if !is_blank(&shared.at)? => (),
                 followed => followed?,
             }
+            break;
         }
         let pause = keeper.turn();
         let thread = panics::spawn("quorate-site", None, move || keeper.run(pause));
