@@ -221,6 +221,10 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "The volume was given up for a standby. Write to the promoted standby, and let this volume catch up with quorate follow."}
+      - alert: QuorateBucketAway
+        expr: quorate_condition{name="bucket_away"} == 1
+        labels: {severity: critical}
+        annotations: {summary: "Commits are synchronous, and the bucket does not take them. Bring it back, or stop all standbys and leave the mode."}
       - alert: QuorateSwitchUnfinished
         expr: quorate_condition{name="switch_unfinished"} == 1
         for: 1m

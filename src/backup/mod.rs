@@ -48,7 +48,7 @@ pub use commit_mode::{force_asynchronous, set_commit_mode};
 pub use findings::{record_drill, record_verify};
 pub use outside::{ship, stop};
 pub use restore::Restored;
-pub use switch::switch_over;
+pub use switch::{ship_most, switch_over};
 pub use token::{Authority, Grant, Limits, Rights, Token, TokenError, Usage};
 
 use crate::bucket::stream;

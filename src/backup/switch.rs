@@ -49,7 +49,8 @@ pub fn switch_over(at: impl Into<Placement>, backup: &Backup, options: &Options)
 }
 
 /// Ships while commits go on, also beside a running backup.
-pub(super) fn ship_most(at: &Placement, backup: &Backup, options: &Options) -> Outcome<Lsn> {
+#[doc(hidden)]
+pub fn ship_most(at: &Placement, backup: &Backup, options: &Options) -> Result<Lsn, BackupError> {
     Switch { at, backup, options, newly_fenced: Vec::new(), has_writer: false }.ship_most()
 }
 

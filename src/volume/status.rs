@@ -28,6 +28,12 @@ impl super::Volume {
             self.handle.writer.conditions.report(kind, cause);
         }
     }
+
+    /// Whether it needs a lease. This is much cheaper than its health.
+    #[doc(hidden)]
+    pub fn uses_lease(&self) -> bool {
+        self.is_here() && self.handle.writer.backup.mode().uses_lease()
+    }
 }
 
 /// Adds to the health of a reader what the writer or the standby knows.

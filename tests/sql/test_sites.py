@@ -15,6 +15,7 @@ import psycopg2
 import pytest
 from cluster import PASSWORD, ClusterCase
 from common import PATIENCE, POSTGRES_18, QUORATE, free_port, run, until
+from test_cluster import conditions
 
 SYNCHRONOUS = ["backup-sync=on", "backup-lease=3s"]
 
@@ -201,6 +202,17 @@ class AsynchronousSites(SiteCase):
         settings(far, f"bindir={POSTGRES_18}")
         near.sql("UPDATE t SET n = 18")
         self.shows(far, "TABLE t", 18)
+
+    def test_a_site_without_the_programs_says_so(self):
+        self.primary()
+        far = self.site("far")
+        programs = self.dir / "programs"
+        programs.symlink_to(POSTGRES_18)
+        settings(far, f"bindir={programs}")
+        programs.unlink()
+        until(lambda: "will not promote" in conditions(far.volume).get("fail_over_blocked", ""))
+        settings(far, "bindir=")
+        until(lambda: not conditions(far.volume))
 
     def test_replicas_sleep_and_wake(self):
         near = self.primary()

@@ -161,6 +161,14 @@ impl Site {
         self.shared.state.lock().tier = tier.map(|tier| tier.min(TIER_MAX));
     }
 
+    /// Replaces the conditions that a part above the engine adds to those of the standby. Those with a cause hold.
+    #[doc(hidden)]
+    pub fn report(&self, causes: &[(ConditionKind, Option<&String>)]) {
+        if let Some(standby) = &self.shared.state.lock().standby {
+            standby.report(causes.iter().filter_map(|&(kind, cause)| Some(Condition::new(kind, cause?))).collect());
+        }
+    }
+
     /// How it stands.
     pub fn health(&self) -> SiteHealth {
         // In a forked child the lock may be held for ever.

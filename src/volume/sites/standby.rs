@@ -90,6 +90,8 @@ struct SignalState {
     health: StandbyHealth,
     facts: Facts,
     cold_stuck: Option<Condition>,
+    /// Those of a part above the engine.
+    reported: Vec<Condition>,
     list: ConditionList,
     /// The last time at which the standby had everything, or its start.
     level_at: Option<Instant>,
@@ -114,6 +116,7 @@ impl SignalState {
             .into_iter()
             .chain(panics::first())
             .chain(self.cold_stuck.clone())
+            .chain(self.reported.clone())
             .collect()
     }
 
@@ -128,6 +131,10 @@ impl SignalState {
 impl Signal {
     pub fn health(&self) -> StandbyHealth {
         self.state.lock().health()
+    }
+
+    pub fn report(&self, conditions: Vec<Condition>) {
+        self.state.lock().reported = conditions;
     }
 
     fn tell_members(&self, following: &Following) {

@@ -133,7 +133,7 @@ fn wait_for_end(member: &Member, epoch: u64, tell: impl Fn(RoleNews)) -> bool {
         let has_lease = match member.writer() {
             _ if member.health().epoch != epoch => return had_lease,
             Ok(volume) => {
-                is_synchronous = is_synchronous || volume.own_health().synchronous.is_some();
+                is_synchronous = volume.uses_lease();
                 true
             }
             Err(NotHere::NoLease) => false,

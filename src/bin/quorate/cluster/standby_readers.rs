@@ -125,6 +125,10 @@ impl StandbyReaders {
                 self.events.push_back(ClusterEvent::Reloaded);
             }
             DriverMessage::Replica(number, event) => {
+                // Its start has rewritten the rules for logins, which all replicas share.
+                if !matches!(event, ReplicaEvent::Ended(_)) {
+                    self.replicas.reload();
+                }
                 let is_outdated = matches!(&event, ReplicaEvent::Ended(Some(failure)) if failure.is_outdated);
                 self.events.push_back(self.replicas.hear(number, event, status));
                 // Its successor then starts without a pause.

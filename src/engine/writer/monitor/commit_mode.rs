@@ -217,6 +217,11 @@ impl CommitMode {
         self.state.lock().expiry.map(|expiry| expiry.saturating_sub(self.now()))
     }
 
+    pub fn uses_lease(&self) -> bool {
+        let state = self.state.lock();
+        state.expiry.or(state.first_expiry).is_some()
+    }
+
     pub fn has_lost_lease(&self) -> bool {
         let state = self.state.lock();
         state.expiry.or(state.first_expiry).is_some_and(|expiry| expiry <= self.now())

@@ -210,7 +210,10 @@ impl RunnerTerm {
                 return Ok(());
             }
             let mut shell = Command::new("sh");
-            shell.args(["-c", r#"umask 077 && cat >"$0.new" && mv -fT "$0.new" "$0""#]);
+            // The server's account could have put a link there.
+            let script =
+                r#"umask 077 && rm -f "$0.new" && dd of="$0.new" conv=excl status=none && mv -fT "$0.new" "$0""#;
+            shell.args(["-c", script]);
             output(with_input(shell.arg(site.files().join(SHARED_SETTINGS)), text.as_bytes())?).map(drop)
         };
         write().unwrap_or_else(|e| warn(format!("other sites get the settings only at the server's next start: {e}")));

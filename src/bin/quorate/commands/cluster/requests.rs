@@ -7,11 +7,12 @@ use crate::cli_error::CliError;
 use crate::cluster::config::ServerChoice;
 use crate::cluster::control;
 use crate::commands::settings::Settings;
+use crate::commands::settings::{self, Setting};
 use crate::context::{Context, warn};
 use crate::input::past_state::Found;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
-use quorate::backup::{Archive, Bucket};
+use quorate::backup::{Archive, Backup, Bucket, ship_most};
 use quorate::{Lsn, Point};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -80,8 +81,15 @@ pub fn switch(ctx: &Context, path: &VolumePath, bucket: &Bucket) -> Result<Optio
     if status.is_none_or(|status| status["site"].is_null()) {
         return Ok(None);
     }
-    // A bucket that is away must not stop the server.
-    Archive::open(bucket.clone(), &ctx.options)?;
+    // Neither a bucket that is away nor a long upload may keep the server stopped.
+    if settings::health(ctx, path)?.synchronous.is_some() {
+        Archive::open(bucket.clone(), &ctx.options)?;
+    } else if settings::read(ctx, path)?.get(Setting::Backup).is_some() {
+        ship_most(&path.0, &Backup::to(bucket.clone()).plain(true).drill(Duration::MAX), &ctx.options)?;
+    } else {
+        // Another process ships, so `serve` may lack the credentials.
+        return Ok(None);
+    }
     Ok(ask(ctx, path, json!({ "request": "switch" }))?.as_u64().map(Lsn))
 }
 

@@ -2,7 +2,7 @@
 
 use super::{Setting, Settings};
 use crate::cli_error::CliError;
-use crate::context::{Context, note};
+use crate::context::{Context, note, warn};
 use crate::input::volume_path::VolumePath;
 use crate::server_files::{self, SHARED_SETTINGS};
 use quorate::ReadTxn;
@@ -26,11 +26,21 @@ impl Settings {
         SHARED.map(|setting| format!("{}={}\n", setting.name(), self.get(setting).unwrap_or_default())).concat()
     }
 
-    fn take_shared(&mut self, text: &str) -> Result<(), CliError> {
+    /// Returns the settings that deletion protection has kept as they were. A rewind of the primary brings old values back.
+    fn take_shared(&mut self, text: &str) -> Result<Vec<Setting>, CliError> {
+        let is_protected = self.is_on(Setting::Protection);
         let changes = text.lines().filter_map(|line| super::split(line).ok());
-        changes
-            .filter(|(setting, _)| SHARED.contains(setting))
-            .try_for_each(|(setting, text)| self.enter(setting, text))
+        let mut kept = Vec::new();
+        for (setting, text) in changes.filter(|(setting, _)| SHARED.contains(setting)) {
+            let mut new = self.clone();
+            new.enter(setting, text)?;
+            if is_protected && self.loss_by(&new, false).is_some() {
+                kept.push(setting);
+            } else {
+                *self = new;
+            }
+        }
+        Ok(kept)
     }
 }
 
@@ -45,11 +55,13 @@ pub fn adopt(ctx: &Context, path: &VolumePath, state: &ReadTxn, url: &str) -> Re
     };
     let before = super::read(ctx, path)?;
     let mut after = before.clone();
-    edit(&mut after)?;
+    for setting in edit(&mut after)? {
+        warn(format!("this site has deletion protection, so it keeps its own {}, unlike the primary", setting.name()));
+    }
     let changed = Setting::ALL.iter().filter(|setting| before.get(**setting) != after.get(**setting));
     let names: Vec<&str> = changed.map(|setting| setting.name()).collect();
     if !names.is_empty() {
-        super::change(ctx, path, edit)?;
+        super::change(ctx, path, |settings| edit(settings).map(drop))?;
         note(format!("these settings are now as at the primary: {}", names.join(", ")));
     }
     Ok(true)
@@ -69,5 +81,13 @@ mod tests {
         let mut site = settings(&[("backup-keep", "1d"), ("port", "2")]);
         assert!(site.take_shared(&(primary.shared_text() + "user=root\nof-a-later-release=1\n")).is_ok());
         assert_eq!(site, settings(&[("protection", "on"), ("server-options", "-c a=1"), ("port", "2")]));
+    }
+
+    #[test]
+    fn a_protected_site_takes_no_change_that_loses_data() {
+        let primary = settings(&[("backup-keep", "1d"), ("backup-rpo", "1s")]);
+        let mut site = settings(&[("protection", "on"), ("backup-keep", "3d")]);
+        assert!(site.take_shared(&primary.shared_text()).is_ok_and(|kept| kept.len() == 2));
+        assert_eq!(site, settings(&[("protection", "on"), ("backup-keep", "3d"), ("backup-rpo", "1s")]));
     }
 }

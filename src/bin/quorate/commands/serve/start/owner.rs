@@ -164,8 +164,13 @@ impl ClusterOwner for ServeOwner {
     }
 
     fn shared_settings(&self) -> Option<String> {
-        let stored = &self.settings.lock().stored;
-        stored.get(Setting::Backup).map(|_| stored.shared_text())
+        let mut stored = self.settings.lock().stored.clone();
+        stored.get(Setting::Backup)?;
+        // Options that were never tried could keep every successor's server from starting.
+        if let Some(proven) = stored.proven_choice() {
+            stored.set_server_choice(&proven).inspect_err(|e| warn(&e.message)).ok()?;
+        }
+        Some(stored.shared_text())
     }
 
     fn start_services(&self, volume: &Volume, status: StatusSource) -> Option<Box<dyn Send>> {

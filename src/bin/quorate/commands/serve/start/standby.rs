@@ -17,7 +17,7 @@ use crate::context::{note, warn};
 use crate::input::engine::Engine;
 use parking_lot::Mutex;
 use quorate::backup::{Site, SiteRole};
-use quorate::{Member, NotHere, ReadTxn};
+use quorate::{ConditionKind, Member, NotHere, ReadTxn};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -154,6 +154,11 @@ impl<'a> StandbySite<'a> {
             if let Some(readers) = &mut readers {
                 readers.step(message, &mut self.status);
             }
+            let of_readers = trouble.as_ref().map(|e| &e.message).or(self.status.replica_trouble.as_ref());
+            site.report(&[
+                (ConditionKind::FailOverBlocked, unfit.as_ref().map(|e| &e.message)),
+                (ConditionKind::ReplicaFailing, of_readers),
+            ]);
         }
         Ok(())
     }

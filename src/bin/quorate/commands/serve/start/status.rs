@@ -26,7 +26,9 @@ pub fn metrics(status: &ClusterStatus) -> String {
     let serving = status.replicas.iter().filter(|replica| replica.state == ReplicaState::Serving).count();
     let roles = [SiteState::Primary, SiteState::NoLease, SiteState::Standby, SiteState::Waiting]
         .map(|role| (format!("{{role=\"{}\"}}", role.name()), f64::from(role == status.site.role)));
-    let site_lag = status.site.lag.map(|lag| one(lag.as_secs_f64())).unwrap_or_default();
+    // An alert must also fire for a site that has never caught up.
+    let unknown = (status.site.role == SiteState::Standby).then_some(f64::INFINITY);
+    let site_lag = status.site.lag.map(|lag| lag.as_secs_f64()).or(unknown).map(one).unwrap_or_default();
     let families = [
         ("site_role", "1 for the role of this site", roles.to_vec()),
         ("site_lag_seconds", "The time since a standby site last had all that is in the bucket", site_lag),
