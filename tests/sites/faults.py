@@ -54,6 +54,11 @@ class Episode:
         self.primary.kill()
         self.await_successor(since)
 
+    def reboot_with(self, machine: Machine, clock_rate: float) -> None:
+        machine.kill()
+        machine.clock_rate = clock_rate
+        self.sites.boot(machine)
+
     def kill(self) -> None:
         self.replace_primary()
         self.sites.boot(self.primary)
@@ -181,11 +186,13 @@ class Episode:
     def fast_clock(self) -> None:
         """A standby takes the place of a primary that is well, and still has its lease."""
         machine = self.standbys[0]
-        for rate in 6, machine.clock_rate:
-            machine.kill()
-            machine.clock_rate = rate
-            self.sites.boot(machine)
-            self.linger(2, 3)
+        usual = machine.clock_rate
+        self.reboot_with(machine, clock_rate=10)
+        # A busy machine may be too slow to claim between two renewals.
+        deadline = time.monotonic() + 20
+        while time.monotonic() < deadline and self.sites.primary() is not machine:
+            self.sites.wait(0.2)
+        self.reboot_with(machine, clock_rate=usual)
 
     def rewind(self) -> None:
         name = f"before-{self.number}"
