@@ -81,8 +81,8 @@ fn moments_are_dates_in_the_users_zone() {
     let v = text(dir.path());
     ok(&["create", v]);
     ok(&["snapshot", v, "monday"]);
-    let year = &ok(&["snapshots", v, "--json"]);
-    let year = &json(year)["time"].as_str().unwrap()[..5].to_string();
+    let time: jiff::Timestamp = json(&ok(&["snapshots", v, "--json"]))["time"].as_str().unwrap().parse().unwrap();
+    let year = &format!("{}-", time.in_tz("Asia/Kolkata").unwrap().year());
     let in_zone = |args: &[&str]| ran(command(args).env("TZ", "Asia/Kolkata").output().unwrap());
     for args in [&["backtrack", v, "--to", "monday", "--dry-run"][..], &["snapshots", v], &["history", v]] {
         let ran = in_zone(args);
