@@ -16,7 +16,7 @@ use super::server::{options, records};
 use crate::context::warn;
 use crate::server_files;
 use decision::{HistoryFacts, LastStart};
-use quorate::Store;
+use quorate::{HistoryBreak, Store};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 
@@ -56,6 +56,8 @@ pub struct FoundHistory {
     pub notes: HistoryNotes,
     last: Option<LastStart>,
     now: LastStart,
+    /// The volume's newest break, unless the files were those of a copy.
+    newest_break: Option<HistoryBreak>,
 }
 
 impl FoundHistory {
@@ -81,7 +83,9 @@ impl FoundHistory {
         let history = decision::decide(&facts);
         let last_break = facts.breaks.last().map_or(0, |(number, _)| *number);
         let now = LastStart { volume: facts.volume, last_break, lsn: health.tail.0, is_copy: history.is_copy() };
-        Ok(FoundHistory { history, notes, last, now })
+        let is_own = last.as_ref().is_none_or(|last| !last.is_copy);
+        let newest_break = facts.breaks.last().map(|(_, kind)| *kind).filter(|_| is_own);
+        Ok(FoundHistory { history, notes, last, now, newest_break })
     }
 
     /// Whether no server has run on this volume yet.

@@ -9,7 +9,7 @@ use crate::cluster::server::site::Site;
 use crate::cluster::server::{offline, records};
 use crate::context::{note, warn};
 use crate::server_files::{self, peer};
-use quorate::Store;
+use quorate::{HistoryBreak, Store};
 use std::path::Path;
 
 const SIGNAL: &str = "recovery.signal";
@@ -62,7 +62,12 @@ pub fn begin(
     let answer = offline::single_user(&prepared, &options, ASK, is_stopped)?;
     let values = |name| answer.split(name).skip(1).filter_map(|rest| rest.split('\t').next());
     let subscriptions: Vec<String> = values("subscription=").map(|name| peer("subscription", name)).collect();
-    match found.history {
+    let history = match found.history {
+        // A rewind to before a promotion brings back the files of the former primary.
+        ServerHistory::Successor { .. } if found.newest_break == Some(HistoryBreak::Rewind) => ServerHistory::Rewound,
+        history => history,
+    };
+    match history {
         _ if subscriptions.is_empty() => (),
         ServerHistory::Rewound => {
             note_stale(subscriptions)?;
@@ -85,7 +90,9 @@ pub fn begin(
 /// The timelines that a restored volume leaves out. Its origin, or an earlier restore, may have archived the next ones. A promoted
 /// standby has the origin's last.
 fn gap(found: &FoundHistory) -> u64 {
-    let is_declared = found.notes.replaces_origin && matches!(found.history, ServerHistory::Successor { .. });
+    let is_declared = found.notes.replaces_origin
+        && matches!(found.history, ServerHistory::Successor { .. })
+        && found.newest_break != Some(HistoryBreak::Promotion);
     if is_declared { 16 + u64::from(jiff::Timestamp::now().subsec_microsecond().cast_unsigned() % 240) } else { 0 }
 }
 
