@@ -181,3 +181,17 @@ fn two_primaries_do_not_share_a_term_of_an_older_copy_of_the_bucket() {
     let _new = Volume::follow(site.dir("b"), site.store.bucket(), &options).unwrap().promote(None).unwrap();
     begin_commit(&old, 1).and_then(|commit| commit.wait()).unwrap_err();
 }
+
+#[test]
+fn forks_of_a_closed_volume_are_changed_and_shipped() {
+    let site = Site::new(77);
+    let options = site.options().backup(Network::to(&site).backup(HOUR));
+    Volume::create(site.dir("a"), &options).unwrap().close().unwrap();
+    let reader = Volume::open_read_only(site.dir("a"), &options).unwrap();
+    for name in ["kept", "removed"] {
+        reader.create_fork(name, None, &options).unwrap();
+    }
+    reader.remove_fork("removed", &options).unwrap();
+    reader.reset_fork("kept", None, &options).unwrap();
+    assert_eq!(site.archive().forks().unwrap(), ["kept"]);
+}

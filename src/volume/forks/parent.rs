@@ -36,13 +36,49 @@ pub(super) enum Parent<'a> {
     Elsewhere(&'a Reader, &'a Options),
 }
 
+/// Keeps other processes from changing or opening the parent's forks.
+pub(super) struct ForkChange {
+    locks: Option<DirectoryLocks>,
+    /// The writer of a synchronous parent that had none. Its close ships the forks, and needs the locks for that.
+    writer: Option<Volume>,
+}
+
+impl Drop for ForkChange {
+    fn drop(&mut self) {
+        self.locks = None;
+        // A checkpoint is durable without a clean close.
+        let _ = self.writer.take().map(Volume::close);
+    }
+}
+
 impl<'a> Parent<'a> {
+    pub fn begin_change(self) -> Result<ForkChange, ForkError> {
+        let azs = self.azs()?;
+        let mut change = ForkChange { locks: None, writer: None };
+        if let Parent::Elsewhere(reader, options) = self
+            && !options.rescue
+            && reader.inner.health().synchronous.is_some()
+            && reader.running_writer().is_none()
+        {
+            match Volume::open(Placement::from(azs.paths.clone()), &options_of_writer(options, true))
+                .map_err(ForkError::from)
+            {
+                // `with_writer` deals with these.
+                Err(ForkError::Open(OpenError::Locked { .. } | OpenError::Outbid { .. })) => (),
+                Err(e) if is_given_up(&e) => (),
+                opened => change.writer = Some(opened?),
+            }
+        }
+        change.locks = Some(DirectoryLocks::of_change(azs)?);
+        Ok(change)
+    }
+
     pub fn create(self, name: &str, at: Option<Point>, no_backup: bool) -> Result<Fork, ForkError> {
         let azs = self.azs()?;
         let place = Placement::from(azs.paths.clone()).fork(name)?;
         let data_key = self.key_store().newest_number();
         let options = self.options_of_fork(azs)?;
-        let _alone = DirectoryLocks::of_change(azs)?;
+        let _alone = self.begin_change()?;
         // Directories without a pin may be those of a fork that another branch holds.
         let has_branches = || branches(&Placement::from(azs.paths.clone()), &options).map(|all| all.len() > 1);
         if self.find(name)?.is_some() || fork_places::names(azs)?.contains(name) && has_branches()? {
@@ -78,7 +114,7 @@ impl<'a> Parent<'a> {
     pub fn remove(self, name: &str) -> Result<(), ForkError> {
         let azs = self.azs()?;
         let place = Placement::from(azs.paths.clone()).fork(name)?;
-        let _alone = DirectoryLocks::of_change(azs)?;
+        let _alone = self.begin_change()?;
         let pinned = self.find(name)?.map(|(id, _)| id);
         Volume::end_lingering(&place, self.options());
         if fork_places::has_writer(azs, &place)? {
@@ -206,13 +242,7 @@ impl<'a> Parent<'a> {
         };
         check_may_write(options)?;
         let at = Placement::from(self.azs()?.paths.clone());
-        let of_caller = options.clone();
-        let options = Options { window: None, backup: None, caretaker: false, door: true, ..options.clone() };
-        let options = options.on_event(move |event| {
-            if matches!(event, Event::Audited { .. }) {
-                of_caller.deliver(*event);
-            }
-        });
+        let options = options_of_writer(options, reader.inner.health().synchronous.is_some());
         let begun = Instant::now();
         let mut refused_by = None;
         if reader.is_fork() {
@@ -248,6 +278,18 @@ impl<'a> Parent<'a> {
             std::thread::sleep(AGAIN);
         }
     }
+}
+
+/// The options of a writer that is opened for one change.
+fn options_of_writer(options: &Options, is_synchronous: bool) -> Options {
+    let of_caller = options.clone();
+    let backup = options.backup.clone().filter(|_| is_synchronous);
+    let options = Options { window: None, backup, caretaker: false, door: true, ..options.clone() };
+    options.on_event(move |event| {
+        if matches!(event, Event::Audited { .. }) {
+            of_caller.deliver(*event);
+        }
+    })
 }
 
 /// Whether the parent takes no writer, because a standby has replaced it.

@@ -89,7 +89,7 @@ impl Parent<'_> {
         let place = Placement::from(azs.paths.clone()).fork(name)?;
         let data_key = self.key_store().newest_number();
         let options = self.options_of_fork(azs)?;
-        let _alone = DirectoryLocks::of_change(azs)?;
+        let _alone = self.begin_change()?;
         Volume::end_lingering(&place, &options);
         let swap = ForkSwap { parent: azs, name };
         self.settle(swap)?;
