@@ -224,7 +224,11 @@ groups:
       - alert: QuorateBucketAway
         expr: quorate_condition{name="bucket_away"} == 1
         labels: {severity: critical}
-        annotations: {summary: "Commits are synchronous, and the bucket does not take them. Bring it back, or stop all standbys and leave the mode."}
+        annotations: {summary: "Commits are synchronous, and the bucket does not take them. Bring it back, or leave the mode if no standby has taken over."}
+      - alert: QuorateNoPrimary
+        expr: quorate_condition{name="no_primary"} == 1
+        labels: {severity: critical}
+        annotations: {summary: "No site writes the volume. Start the primary, or run quorate promote at one site."}
       - alert: QuorateSwitchUnfinished
         expr: quorate_condition{name="switch_unfinished"} == 1
         for: 1m

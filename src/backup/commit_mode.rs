@@ -37,7 +37,8 @@ pub fn set_commit_mode(at: impl Into<Placement>, backup: &Backup, options: &Opti
 
 /// Switches synchronous commit off while the bucket is away.
 ///
-/// **Stop all standby sites first**, and start them only after the backup has run again. Until then the bucket says that it
+/// **Stop all standby sites first, and make sure that none has taken over.**
+/// Start them only after the backup has run again. Until then the bucket says that it
 /// has every commit, and a standby would take over without the later ones.
 ///
 /// # Errors

@@ -102,7 +102,7 @@ table! {
     MountNearlyFull, "mount_nearly_full", Warning, "less than a tenth of the mount is free",
         "remove files or snapshots, free space on the disks, or raise `max_bytes`";
     VolumeFenced, "volume_fenced", Critical, "the volume was given up for a standby",
-        "write to the promoted standby, and let this volume catch up with `quorate follow`";
+        "write to the promoted standby; save any commits that only this volume has, and let it catch up with `quorate follow`";
     SwitchUnfinished, "switch_unfinished", Critical, "a switch has stopped commits, and has not shipped the last ones",
         "unless `quorate switch` is still running, run it again; promote no standby before it has printed the last LSN";
     BackupLate, "backup_late", Warning, "a commit is older than the backup's objective, and not in the bucket",
@@ -148,7 +148,9 @@ table! {
     ForkKeysDiffer, "fork_keys_differ", Warning, "a named fork does not have the keys of its parent",
         "run `quorate key set` on the parent with all keys that it is to have, and with `--key` for one that opens the fork";
     BucketAway, "bucket_away", Critical, "commits are synchronous, and the bucket does not take them",
-        "bring the bucket back; or stop all standbys, and run `quorate settings VOLUME backup-sync=off --force`";
+        "bring the bucket back; or stop all standbys, make sure that none has taken over, and run `quorate settings VOLUME backup-sync=off --force`";
+    NoPrimary, "no_primary", Critical, "no site writes the volume, and this standby has not taken over",
+        "start the primary, or run `quorate promote` at one site";
 }
 
 impl ConditionKind {

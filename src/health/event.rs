@@ -274,6 +274,9 @@ impl fmt::Display for Event {
             Event::BackupDrilled { lsn, passed } => {
                 write!(f, "the drill of the backup at LSN {lsn} has {}", if *passed { "passed" } else { "failed" })
             }
+            Event::Fenced { shipped, vdl } if shipped >= vdl => {
+                write!(f, "the volume was given up for a standby, at LSN {shipped}")
+            }
             Event::Fenced { shipped, vdl } => {
                 write!(
                     f,

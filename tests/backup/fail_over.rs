@@ -3,7 +3,7 @@
 use super::synchronous::{Network, begin_commit};
 use super::*;
 use quorate::backup::{SiteRole, switch_over};
-use quorate::{Member, NotHere};
+use quorate::{ConditionKind, Member, NotHere};
 
 struct Machine {
     name: &'static str,
@@ -125,5 +125,29 @@ fn processes_that_start_together_on_an_empty_machine_all_join() {
             [(); 3].map(|()| scope.spawn(move || Machine::start(site, name, HOUR))).map(|it| it.join().unwrap())
         });
         wait_for_all(&processes, 1);
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn a_standby_says_when_nobody_has_taken_over() {
+    let sites = [false, true].map(|switches| {
+        let site = Site::new(1);
+        let options = site.options().backup(Network::to(&site).backup(if switches { HOUR } else { 2 * SECOND }));
+        Volume::create(site.dir("a"), &options).unwrap().close().unwrap();
+        if switches {
+            switch_over(site.dir("a"), &site.backup(), &site.options()).unwrap();
+        }
+        (quorate::backup::Site::start(site.dir("b"), site.store.bucket(), &site.options()).unwrap(), site)
+    });
+    for (standby, site) in &sites {
+        let lacks_primary = || {
+            let health = Volume::open_read_only(site.dir("b"), &site.options()).unwrap().health();
+            health.conditions.iter().any(|condition| condition.kind() == Some(ConditionKind::NoPrimary))
+        };
+        until(lacks_primary);
+        standby.set_tier(Some(0));
+        assert!(standby.wait(PATIENCE, |health| health.role == SiteRole::Primary));
+        assert!(!lacks_primary());
     }
 }

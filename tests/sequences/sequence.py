@@ -15,7 +15,7 @@ from model import Failure, Step, require
 from world import World
 
 # What may be left when each disk is back and repaired, and no process runs.
-LASTING = {"volume_fenced", "standby_stopped", "backup_late", "backup_stopped", "backup_failing", "drill_failed", "verify_failed"}
+LASTING = {"no_primary", "volume_fenced", "standby_stopped", "backup_late", "backup_stopped", "backup_failing", "drill_failed", "verify_failed"}
 
 
 def take(world, step):

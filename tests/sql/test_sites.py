@@ -158,11 +158,12 @@ class AsynchronousSites(SiteCase):
         self.assertIn("not the primary", run(QUORATE, "cluster", "restart", far.volume, status=1))
 
         self.kill(near)
-        # With this setting the server leaves out some timelines.
+        # A site that has been the primary before has this setting.
         settings(heir, "replaces-origin=on")
         run(QUORATE, "promote", heir.volume)
         self.write([near, far, heir], "UPDATE t SET n = n + 1")
         self.shows(session, "TABLE t", 4)
+        self.assertEqual(self.write([heir], "SELECT timeline_id FROM pg_control_checkpoint()"), [(2,)])
         self.assertLessEqual({"protection": "on", "backup_keep": "3d"}.items(), settings(heir).items())
 
     def test_replicas_follow_a_load_and_outlast_a_compaction(self):
@@ -213,6 +214,14 @@ class AsynchronousSites(SiteCase):
         until(lambda: "will not promote" in conditions(far.volume).get("fail_over_blocked", ""))
         settings(far, "bindir=")
         until(lambda: not conditions(far.volume))
+
+    def test_a_switch_that_no_site_answers_is_reported(self):
+        near = self.primary()
+        run(QUORATE, "switch", near.volume)
+        until(lambda: "no_primary" in conditions(near.volume))
+        run(QUORATE, "promote", near.volume)
+        self.write([near], "CREATE TABLE t ()")
+        self.assertNotIn("no_primary", conditions(near.volume))
 
     def test_replicas_sleep_and_wake(self):
         near = self.primary()

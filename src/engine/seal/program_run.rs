@@ -19,7 +19,7 @@ const POLL: Duration = Duration::from_millis(2);
 
 /// Each message follows the program's command line.
 #[derive(Debug, thiserror::Error)]
-pub enum ProgramFault {
+pub(super) enum ProgramFault {
     #[error("cannot be started: {0}; check its path, its mode and its first line")]
     Start(io::Error),
     #[error("cannot be supervised: {0}; check that /bin/sh exists, and the limits on processes and open files")]
@@ -35,7 +35,7 @@ pub enum ProgramFault {
 }
 
 /// Returns the standard output. The input must fit into a pipe.
-pub fn run(program: &Path, operation: &str, input: &[u8], output_max: usize) -> Result<Secret, ProgramFault> {
+pub(super) fn run(program: &Path, operation: &str, input: &[u8], output_max: usize) -> Result<Secret, ProgramFault> {
     let mut group = ProcessGroup::new()?;
     // Writing before the start cannot raise SIGPIPE, which a program that has loaded this library may not ignore.
     let (stdin, mut feed) = io::pipe()?;

@@ -13,6 +13,8 @@ use uuid::Uuid;
 pub const USUAL_LEASE: Duration = Duration::from_secs(6);
 /// Each tier waits this much longer than the one before.
 const TIER_WAIT: Duration = Duration::from_secs(1);
+/// A longer time without a primary is a condition.
+const VACANCY_MAX: Duration = Duration::from_secs(5);
 /// The bucket is listed at least this often. In between only the next renewal is asked for, which costs less.
 const LIST_EVERY: Duration = Duration::from_secs(60);
 
@@ -98,6 +100,17 @@ impl LeaseWatch {
         let is_other =
             self.line.as_ref().is_some_and(|line| line.term == self.seen.claim && line.geometry.volume != self.own);
         is_other && self.left(Some(0)) != Some(Duration::ZERO)
+    }
+
+    /// Why there is no primary, once a standby has had the time to take over.
+    pub fn why_vacant(&self) -> Option<&'static str> {
+        let line = self.line.as_ref().filter(|_| self.listed.is_some())?;
+        let overdue = self.quiet_since.elapsed().checked_sub(VACANCY_MAX)?;
+        if self.renewal.as_ref().is_some_and(|renewal| renewal.ends(line.term)) {
+            Some("the primary has switched")
+        } else {
+            (overdue >= line.lease?).then_some("the primary's lease has run out")
+        }
     }
 
     fn lease(&self) -> Option<Duration> {

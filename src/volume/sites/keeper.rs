@@ -74,6 +74,10 @@ impl SiteKeeper {
         let primary = self.watch.as_ref().and_then(LeaseWatch::primary);
         let has_primary = self.watch.as_ref().is_none_or(LeaseWatch::is_held_by_other);
         self.failure.take_if(|_| has_primary);
+        if let Some((standby, watch)) = self.standby.as_ref().zip(self.watch.as_ref()) {
+            let vacant = watch.why_vacant().map(|why| format!("{why}, and no site has taken over"));
+            standby.signal.report_no_primary(self.failure.clone().or(vacant));
+        }
         let mut state = self.shared.state.lock();
         state.health =
             SiteHealth { role: self.role.0, standby: None, primary, trouble: error.or(self.failure.clone()) };

@@ -90,6 +90,7 @@ struct SignalState {
     health: StandbyHealth,
     facts: Facts,
     cold_stuck: Option<Condition>,
+    no_primary: Option<Condition>,
     /// Those of a part above the engine.
     reported: Vec<Condition>,
     list: ConditionList,
@@ -116,6 +117,7 @@ impl SignalState {
             .into_iter()
             .chain(panics::first())
             .chain(self.cold_stuck.clone())
+            .chain(self.no_primary.clone())
             .chain(self.reported.clone())
             .collect()
     }
@@ -135,6 +137,10 @@ impl Signal {
 
     pub fn report(&self, conditions: Vec<Condition>) {
         self.state.lock().reported = conditions;
+    }
+
+    pub fn report_no_primary(&self, cause: Option<String>) {
+        self.state.lock().no_primary = cause.map(|cause| Condition::new(ConditionKind::NoPrimary, cause));
     }
 
     fn tell_members(&self, following: &Following) {

@@ -75,7 +75,7 @@ pub(super) fn apply(
     if force {
         quorate::backup::force_asynchronous(path.0.clone(), &ctx.options)?;
         warn(
-            "the bucket has not been told, so a standby may still promote itself, and later commits here would be lost: keep \
+            "the bucket has not been told, so later commits here are lost if a standby has taken over, or still does: keep \
              all standbys stopped until the backup has caught up",
         );
         return Ok(());
@@ -89,7 +89,7 @@ pub(super) fn apply(
     }
     // It has sent its pages there all along.
     set(plan.plain(true).asynchronous()).map_err(|e| CliError {
-        message: format!("{}; if the bucket stays away, stop all standbys, and add --force", e.message),
+        message: format!("{}; if the bucket stays away or was emptied, stop all standbys, make sure that none has taken over, and add --force", e.message),
         ..e
     })
 }
