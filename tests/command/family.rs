@@ -60,6 +60,8 @@ fn health_and_the_check_list_the_same_conditions_of_forks() {
     let (db, at) = &with_trial(dir.path());
     ok(&["fork", db, "inner", "--fork", "trial"]);
     let volume = Volume::open(at.clone(), &Options::default()).unwrap();
+    // Otherwise the writer may repair the fork before its health has shown the damage.
+    volume.pause_repair(true);
     assert_eq!(causes(volume.health()), [""; 0]);
     let inner = at.fork("trial").unwrap().fork("inner").unwrap();
     fs::remove_dir_all(inner.paths()[1].join("slot-2")).unwrap();
