@@ -161,6 +161,7 @@ class Servers(Case):
         run(QUORATE, "clone", volume, self.dir / "clone", "--at", "MyISAM")
         self.assertIn("replaces-origin=on", refusal(self.dir / "clone"))
 
+    @pytest.mark.long
     def test_mariadb_with_a_key(self):
         run(QUORATE, "key", "new", self.dir / "key")
         self.enterContext(mock.patch.dict("os.environ", QUORATE_KEY_FILE=str(self.dir / "key")))
