@@ -42,6 +42,10 @@ pub fn next_version(dir: &dyn SlotDir, superblock: Superblock, whole: bool) -> i
     let join = if whole { Join::Full } else { own.join };
     let superblock = Superblock { join, incarnation: own.incarnation, ..superblock };
     write_super(dir, &superblock)?;
+    if own.commit.lease.is_none() && superblock.commit.lease.is_some() {
+        // Earlier releases would go by those superblocks (I65).
+        reserve::with_reserve(dir, || remove_old_epochs_for_good(dir, superblock.number))?;
+    }
     if own.cold.present != superblock.cold.present { after_change_of_code(dir, &superblock) } else { Ok(()) }
 }
 
