@@ -87,7 +87,7 @@ fn a_disk_that_returns_after_a_restore_undoes_nothing() {
         let volume = Volume::open(restored.placement(), &Options::default()).unwrap();
         assert_eq!(&volume.read(PageId::ROOT).unwrap()[..6], b"after!");
         let faults: Vec<_> = volume.health().slots.into_iter().filter_map(|s| s.fault).collect();
-        assert!(faults.len() == 2 && faults.iter().all(|f| f.contains("went on apart")), "{faults:?}");
+        assert!(faults.len() == 2 && faults.iter().all(|f| f.contains("has diverged")), "{faults:?}");
         common::patch(&volume, PageId::ROOT, 0, b"later!");
         volume.close().unwrap();
         assert_eq!(restored.read(&Options::default()), b"later!");

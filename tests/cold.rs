@@ -441,6 +441,6 @@ fn fragments_are_refused_where_holes_are_not_looked_for() {
     let dir = common::dir();
     let volume = Volume::create(dir.path(), &options()).unwrap();
     let refusal = volume.set_cold(Cold::TwoPlusFour).err();
-    let names_linux = |e: ColdError| matches!(e, ColdError::NoHoles(_)) && e.to_string().contains("under Linux");
+    let names_linux = |e: ColdError| matches!(e, ColdError::NoHoles(_)) && e.to_string().contains("on Linux");
     assert_eq!(refusal.map(names_linux), cfg!(quorate_posix).then_some(true));
 }

@@ -111,8 +111,7 @@ fn each_call_in_a_forked_child_fails_at_once_and_the_parent_goes_on() {
                 stop.store(true, Ordering::Relaxed);
                 panic!("a call in the child does not return")
             });
-            let wrong: Vec<&str> =
-                said.lines().filter(|line| !line.contains("open the volume after the fork")).collect();
+            let wrong: Vec<&str> = said.lines().filter(|line| !line.contains("open the volume after fork")).collect();
             stop.store(wrong != ["done"], Ordering::Relaxed);
             assert_eq!(wrong, ["done"], "{said}");
         }
@@ -159,7 +158,7 @@ fn a_store_in_a_forked_child_fails_at_once() {
                 }
             });
             let said = said.expect("a call in the child succeeds, or does not return");
-            assert_eq!(said.matches("open the volume after the fork").count(), 8, "{said}");
+            assert_eq!(said.matches("open the volume after fork").count(), 8, "{said}");
         }
     });
 }

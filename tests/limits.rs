@@ -264,7 +264,11 @@ fn without_sockets_a_member_follows_the_files_and_takes_over() {
     let volume = Volume::create(at.as_path(), &Options::default()).unwrap();
     forbid(libc::SYS_socket);
     is_followed_by_files_and_replaced(&at, volume, "not permitted");
-    is_followed_by_files_and_replaced(&at, Volume::open(at.as_path(), &Options::default()).unwrap(), "no log tail");
+    is_followed_by_files_and_replaced(
+        &at,
+        Volume::open(at.as_path(), &Options::default()).unwrap(),
+        "is not sharing its log tail",
+    );
 }
 
 /// Some file systems refuse to share blocks with EBADF.
@@ -313,7 +317,7 @@ fn a_reader_with_too_few_descriptors_ends_and_names_the_limit() {
         let script = ["-c", "ulimit -n $1; exec timeout 120 $0 verify .", env!("CARGO_BIN_EXE_quorate"), most];
         let output = Command::new("sh").args(script).current_dir(temp.path()).output().unwrap();
         let said = [output.stdout, output.stderr].map(|said| String::from_utf8(said).unwrap()).concat();
-        assert!(output.status.success() || said.contains("ulimit -n") && !said.contains("hangs"), "{most}: {said}");
+        assert!(output.status.success() || said.contains("ulimit -n") && !said.contains("hung"), "{most}: {said}");
         assert!(!said.contains(": missing: "), "{most}: {said}");
     }
 }

@@ -163,7 +163,7 @@ const CASES: &[Case] = &[
     Case {
         name: "no epoch files",
         make: |at, _| files(&slot(at, 1), "epoch-").iter().for_each(|f| fs::remove_file(f).unwrap()),
-        faults: &[(1, "no superblock")],
+        faults: &[(1, "no valid superblock")],
         untouched: &[],
     },
     Case {
@@ -173,7 +173,7 @@ const CASES: &[Case] = &[
                 files(&slot(at, 1), begins).iter().for_each(|f| fs::remove_file(f).unwrap());
             }
         },
-        faults: &[(1, "no superblock")],
+        faults: &[(1, "no valid superblock")],
         untouched: &[],
     },
     Case {
@@ -219,13 +219,13 @@ const CASES: &[Case] = &[
     Case {
         name: "both superblocks damaged",
         make: |at, _| ruin(&slot(at, 3), &[0, 1]),
-        faults: &[(3, "no superblock")],
+        faults: &[(3, "no valid superblock")],
         untouched: &[],
     },
     Case {
         name: "both superblocks damaged on an AZ",
         make: |at, _| [4, 5].iter().for_each(|s| ruin(&slot(at, *s), &[0, 1])),
-        faults: &[(4, "no superblock"), (5, "no superblock")],
+        faults: &[(4, "no valid superblock"), (5, "no valid superblock")],
         untouched: &[],
     },
     Case {
@@ -499,7 +499,7 @@ fn a_slot_without_superblocks_rejoins_unless_it_holds_unknown_data() {
             let_time_pass(Duration::from_secs(2));
             assert!(away().is_some(), "{what}: the slot has rejoined");
             let why = || volume.health().slots[3].fault.clone().unwrap_or_default();
-            until_or(|| why().contains("no superblock"), || format!("{what}: {}", why()));
+            until_or(|| why().contains("no valid superblock"), || format!("{what}: {}", why()));
             volume.close().unwrap();
             assert!(contents(&slot(&at, 3)) == before, "{what}: changed");
         }

@@ -217,11 +217,13 @@ impl Archive {
         let (oldest, newest) = (self.oldest()?, self.newest());
         let [from, to] = [oldest, newest].map(|state| format!("LSN {} ({})", state.lsn, utc(micros_of(state.time))));
         let gaps = match self.states.log.head.as_ref().is_some_and(|head| head.position.floor > oldest.lsn) {
-            true => ", but for gaps in which the backup fell too far behind",
+            true => ", except for gaps where the backup fell too far behind",
             false => "",
         };
         let bucket = self.states.log.calls.name();
-        Ok(BackupError::NotKept(format!("{bucket} does not have {what}: it has the states from {from} to {to}{gaps}")))
+        Ok(BackupError::NotKept(format!(
+            "{bucket} does not contain {what}: it covers the states from {from} to {to}{gaps}"
+        )))
     }
 }
 

@@ -174,7 +174,7 @@ impl Archive {
         let bucket = log.calls.name();
         if log.line.geometry.log != volume.view().state().reads().pages.reader.geometry().log {
             return Err(BackupError::Mismatch(format!(
-                "{bucket} has the backup of another volume, {}; check the URL, and mount the right disk or put this \
+                "{bucket} holds the backup of another volume, {}; check the URL, mount the right disk, or put this \
                  volume's backup back",
                 log.line.geometry.volume
             )));
@@ -186,9 +186,9 @@ impl Archive {
         let stored = &self.states.newest;
         if is_own && judge::have_diverged((&history, volume.settled()), (&stored.history, stored.lsn)) {
             return Err(BackupError::Mismatch(format!(
-                "{bucket} is the backup of another copy of this volume, which reached LSN {}, and each has commits that \
-                 the other lacks; restore the backup; only if that copy is out of use, take the backup over with \
-                 `backup run --adopt`: that copy then has no backup, and standbys discard its commits",
+                "{bucket} is the backup of another instance of this volume, which reached LSN {}, and the two have \
+                 diverged; restore the backup, or, only if that instance is no longer in use, take over the backup \
+                 with `backup run --adopt`: that instance then has no backup, and standbys discard its commits",
                 stored.lsn
             )));
         }
@@ -199,14 +199,14 @@ impl Archive {
         let newest = log.head.as_ref().map_or(Lsn::NONE, |head| head.position.whole);
         if owner != health.volume {
             Err(BackupError::Mismatch(format!(
-                "{bucket} is the backup of another copy of this volume, {owner}; if that has taken over, write there and \
-                 run `quorate follow` here; only if that copy is out of use, take the backup back with `backup run \
-                 --adopt`: that copy then has no backup, and standbys discard its commits"
+                "{bucket} is the backup of another instance of this volume, {owner}; if that instance has taken over, \
+                 write there and run `quorate follow` here; only if it is no longer in use, take the backup back with \
+                 `backup run --adopt`: that instance then has no backup, and standbys discard its commits"
             )))
         } else if newest < noted.shipped {
             Err(BackupError::Mismatch(format!(
-                "{bucket} ends at LSN {newest}, and had this volume's backup up to LSN {}: it is an older copy; put the \
-                 newer one back, or ship what it lacks with `quorate backup run`",
+                "{bucket} ends at LSN {newest}, but previously held this volume's backup up to LSN {}: it is an older \
+                 copy; put the newer one back, or upload the missing log with `quorate backup run`",
                 noted.shipped
             )))
         } else {
@@ -281,7 +281,8 @@ impl Archive {
             Some(own) => self.states.of_view(own.state())?,
             None => return drill::run(&self.states, &self.states.newest, None),
         };
-        let gone = || BackupError::NotKept("the backup does not have the view's state; let it catch up first".into());
+        let gone =
+            || BackupError::NotKept("the backup does not contain the view's state; let it catch up first".into());
         drill::run(&self.states, &state.ok_or_else(gone)?, own.map(View::state))
     }
 }

@@ -55,7 +55,7 @@ pub fn force_asynchronous(at: impl Into<Placement>, options: &Options) -> Result
 fn lease_of(at: &Placement, options: &Options) -> Outcome<Option<Duration>> {
     let health = Volume::open_read_only(at.clone(), options)?.inner.health();
     if health.upstream.is_some_and(|upstream| upstream.follows) {
-        return Err(OpenError::Options("a standby has the commit mode of its primary: change it there".into()).into());
+        return Err(OpenError::Options("a standby uses the commit mode of its primary: change it there".into()).into());
     }
     Ok(health.synchronous)
 }

@@ -13,7 +13,7 @@ use crate::health::condition::ConditionKind;
 /// # Errors
 /// Fewer than two of the volume's directories can be written.
 pub fn record_drill(at: impl Into<Placement>, options: &Options, failure: Option<&str>) -> Result<(), BackupError> {
-    record(&at.into(), options, ConditionKind::DrillFailed, failure.map(|why| format!("the drill has failed: {why}")))
+    record(&at.into(), options, ConditionKind::DrillFailed, failure.map(|why| format!("the drill failed: {why}")))
 }
 
 /// The same for [`Archive::verify`](super::Archive::verify) and the condition `verify_failed`.
@@ -21,7 +21,7 @@ pub fn record_drill(at: impl Into<Placement>, options: &Options, failure: Option
 /// # Errors
 /// Fewer than two of the volume's directories can be written.
 pub fn record_verify(at: impl Into<Placement>, options: &Options, failure: Option<&str>) -> Result<(), BackupError> {
-    let cause = failure.map(|why| format!("the check of the backup has failed: {why}"));
+    let cause = failure.map(|why| format!("the backup verification failed: {why}"));
     record(&at.into(), options, ConditionKind::VerifyFailed, cause)
 }
 

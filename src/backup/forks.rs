@@ -60,8 +60,8 @@ impl Archive {
         let (own, inner) = name.split_once('/').map_or((name, None), |(own, inner)| (own, Some(inner)));
         let Some(listed) = self.stored_forks().find(|fork| fork.name == own) else {
             return Err(BackupError::NotKept(format!(
-                "{} has no fork {own:?}: `quorate backup status` lists its forks, and `quorate restore --at` brings back one \
-                 that was removed",
+                "{} has no fork {own:?}: `quorate backup status` lists its forks, and `quorate restore --at` recovers \
+                 one that was removed",
                 self.states.log.calls.name()
             )));
         };

@@ -48,7 +48,7 @@ pub fn ship(
         let why = "only a writer can ship synchronously: use `Options::backup` or `backup::set_commit_mode`";
         return Err(OpenError::Options(why.into()).into());
     }
-    let died = format!("the process that shipped the log to {} has died", backup.bucket.name());
+    let died = format!("the process that was shipping the log to {} has died", backup.bucket.name());
     let earlier = condition_files::read(&azs).into_iter().find(|c| c.kind() == Some(ConditionKind::BackupStopped));
     // Where these files cannot be written the note cannot either, and the shipper tells of that.
     let armed = RefCell::new(Armed::new(&azs, ConditionKind::BackupStopped, died).ok());
@@ -75,7 +75,7 @@ pub fn ship(
     let failure = match &shipped {
         // The process that has outbid this one goes on.
         Ok(_) | Err(BackupError::Remote(RemoteError::Outbid { .. } | RemoteError::Synchronous { .. })) => None,
-        Err(e) if is_own() => Some(format!("the backup has ended: {e}")),
+        Err(e) if is_own() => Some(format!("the backup has stopped: {e}")),
         // A run with a wrong URL changes nothing.
         Err(_) => earlier.map(|condition| condition.cause),
     };

@@ -115,8 +115,8 @@ impl Archive {
         for (id, name, pin) in past.forks().filter_map(|(fork, pin)| Some((fork.id, fork.name?, pin))) {
             let place = place.fork(&name);
             let why = match self.states.log.line.forks.iter().find(|fork| fork.id == id).map(|fork| fork.state) {
-                _ if is_left_out(id) => "it was made without a backup".into(),
-                None | Some(ForkState::Expired) => "the backup does not have it".into(),
+                _ if is_left_out(id) => "it was created without a backup".into(),
+                None | Some(ForkState::Expired) => "the backup does not contain it".into(),
                 state => match self.restore_fork(parent, id, pin, &place, forks) {
                     Ok(()) => continue,
                     Err(e) if e.is_without_state() && state != Some(ForkState::Stored) => {

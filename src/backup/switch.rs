@@ -106,7 +106,7 @@ impl Switch<'_> {
     fn check_bucket(&self) -> Outcome<Lsn> {
         let note = azs_of(self.at, self.options)?.backup.note;
         if let Some(note) = note.filter(|note| note.bucket != self.backup.bucket.name()) {
-            let why = "so the switch must name that bucket".into();
+            let why = "so the switch must use that bucket".into();
             return Err(RemoteError::Synchronous { bucket: note.bucket.clone(), why }.into());
         }
         Ok(RemoteLog::open(&Calls(self.backup.bucket.clone()))?.newest_whole()?.position.whole)
@@ -195,7 +195,7 @@ fn fence_of(azs: &Azs, backup: &Backup) -> BackupNote {
 
 /// A request cannot be taken back, so a writer that does not answer gets none.
 fn check_answers(azs: &Azs) -> Outcome<()> {
-    let advice = "continue or end it, and run the switch again: this one has not begun";
+    let advice = "resume or terminate it, then run the switchover again: this one has not started";
     check_writer(azs).map_err(|why| refusal(format!("{why}; {advice}")).into())
 }
 

@@ -154,7 +154,7 @@ impl Token {
     /// [`TokenError::Limit`] after 32 restrictions.
     pub fn narrow(&self, to: &Grant) -> Result<Token, TokenError> {
         if self.parts().1.len() >= RESTRICTIONS_MAX * RESTRICTION {
-            return Err(TokenError::Limit("a token has at most 32 restrictions"));
+            return Err(TokenError::Limit("a token can have at most 32 restrictions"));
         }
         let (mut body, state) = (self.body.clone(), to.state.map_or(0, |lsn| lsn.0.max(1)));
         put_numbers(&mut body, &[to.rights.0, state, to.pages.start.0, to.pages.end.0, micros_of(to.expires)]);
@@ -270,9 +270,11 @@ impl Authority {
     pub fn issue(&self, grant: &Grant) -> Result<Token, TokenError> {
         let (subject, (number, key), mut id) = (grant.subject.as_bytes(), &self.keys[0], [0; 16]);
         if subject.len() > SUBJECT_MAX || grant.expires > SystemTime::now() + LIFE_MAX {
-            return Err(TokenError::Limit("a subject has at most 255 bytes, and a token lives for at most 24 hours"));
+            return Err(TokenError::Limit(
+                "a subject can be at most 255 bytes long, and a token can be valid for at most 24 hours",
+            ));
         }
-        getrandom::fill(&mut id).map_err(|_| TokenError::Limit("this machine has no random numbers"))?;
+        getrandom::fill(&mut id).map_err(|_| TokenError::Limit("the system's random number generator failed"))?;
         let body =
             [&[VERSION], &number.to_le_bytes()[..], self.volume.as_bytes(), &id, &[subject.len() as u8], subject]
                 .concat();
@@ -287,7 +289,7 @@ impl Authority {
         let (mut revoked, now) = (self.revoked.lock(), SystemTime::now());
         revoked.retain(|_, at| *at + LIFE_MAX > now);
         if revoked.len() >= REMEMBERED_MAX {
-            return Err(TokenError::Limit("4,096 tokens are revoked; retire the secret instead"));
+            return Err(TokenError::Limit("4,096 tokens are already revoked; retire the secret instead"));
         }
         revoked.insert(id, now);
         Ok(())
@@ -322,7 +324,7 @@ impl Authority {
         if let Some(audit) = &self.audit {
             let subject = verified.as_ref().map_or("", |(grant, _)| &grant.subject);
             let recorded = audit.record(Action::TokenRefused, (0, Lsn::NONE), subject, Some(&error.to_string()));
-            recorded.map_err(|_| TokenError::Limit("the token is refused, and the audit trail cannot be written"))?;
+            recorded.map_err(|_| TokenError::Limit("the token was refused, and the audit trail cannot be written"))?;
         }
         Err(error)
     }

@@ -87,8 +87,9 @@ fn start<S: object_store::ObjectStore + PaginatedListStore>(
 ) -> Result<Arc<dyn ObjectStore>, RemoteError> {
     settings::check_bucket(bucket)?;
     let store = Arc::new(built.map_err(|e| settings.refusal(&e))?);
-    Path::parse(prefix).map_err(|_| RemoteError::Url("a prefix has no empty parts, and no `.` or `..`".into()))?;
-    let failed = |e: io::Error| RemoteError::Url(format!("the thread for the bucket does not start: {e}"));
+    Path::parse(prefix)
+        .map_err(|_| RemoteError::Url("a prefix must not contain empty segments, `.` or `..`".into()))?;
+    let failed = |e: io::Error| RemoteError::Url(format!("cannot start the thread for the bucket: {e}"));
     let (_stop, stopped) = tokio::sync::oneshot::channel();
     let (send, started) = std::sync::mpsc::sync_channel(1);
     let run = move || match tokio::runtime::Builder::new_current_thread().enable_all().build() {
@@ -111,8 +112,8 @@ impl<S> Cloud<S> {
         let (send, answer) = std::sync::mpsc::sync_channel(1);
         self.runtime.spawn(async move { drop(send.send(call.await)) });
         let dropped = |_| {
-            let remedy = format!("check the variables {}*, and report this", self.vendor.prefix);
-            trouble(ErrorKind::InvalidInput, "the store's client has failed at this request", &remedy)
+            let remedy = format!("check the {}* variables, and report this as a bug", self.vendor.prefix);
+            trouble(ErrorKind::InvalidInput, "the object store client failed on this request", &remedy)
         };
         answer.recv().map_err(dropped)?.map_err(|e| FailedRequest::of(&e).explained(self.vendor))
     }
@@ -168,8 +169,8 @@ impl<S: object_store::ObjectStore + PaginatedListStore> ObjectStore for Cloud<S>
             } else if page.page_token == token {
                 return Err(trouble(
                     ErrorKind::Unsupported,
-                    "the store repeats a page of its list",
-                    "use another store",
+                    "the object store returned the same page of a listing twice",
+                    "use another object store",
                 ));
             }
             options =

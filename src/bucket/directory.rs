@@ -33,7 +33,7 @@ impl DirectoryStore {
         let is_plain = |part: &str| !part.is_empty() && !part.starts_with('.');
         match name.split('/').all(is_plain) {
             true => Ok(self.root.join(name)),
-            false => Err(io::Error::new(ErrorKind::InvalidInput, "it is no name of an object")),
+            false => Err(io::Error::new(ErrorKind::InvalidInput, "it is not a valid object name")),
         }
     }
 
@@ -173,24 +173,22 @@ fn link_trouble(error: io::Error) -> io::Error {
     if !matches!(error.raw_os_error(), Some(libc::EPERM | libc::EOPNOTSUPP | libc::ENOSYS)) {
         return error;
     }
-    let cause = "the file system has no hard links, as exFAT, FAT and some network shares";
-    trouble(ErrorKind::Unsupported, cause, "use one that has them, such as ext4, XFS or NFS")
+    let cause = "the file system does not support hard links (exFAT, FAT and some network shares do not)";
+    trouble(ErrorKind::Unsupported, cause, "use one that does, such as ext4, XFS or NFS")
 }
 
 fn explained(error: io::Error) -> io::Error {
     let (cause, remedy) = match error.kind() {
         _ if text_of(&error).is_some() => return error,
         ErrorKind::PermissionDenied => {
-            ("permission denied", "check the owner and the mode of the directory and its files")
+            ("permission denied", "check the owner and permissions of the directory and its files")
         }
-        ErrorKind::ReadOnlyFilesystem => ("the file system is read-only", "mount it for writing"),
-        ErrorKind::StorageFull => ("the disk is full (no space left)", "make room on it, or lower `--keep`"),
-        ErrorKind::QuotaExceeded => ("the disk's quota is exceeded", "raise it, or lower `--keep`"),
-        ErrorKind::NotFound => {
-            ("no such directory", "check that its parent directory is there, and its disk is mounted")
-        }
+        ErrorKind::ReadOnlyFilesystem => ("the file system is read-only", "mount it read-write"),
+        ErrorKind::StorageFull => ("the disk is full (no space left)", "free up space on it, or lower `--keep`"),
+        ErrorKind::QuotaExceeded => ("the disk quota is exceeded", "raise it, or lower `--keep`"),
+        ErrorKind::NotFound => ("no such directory", "check that its parent directory exists and its disk is mounted"),
         ErrorKind::NotADirectory => {
-            ("a part of the path is not a directory", "move that file away, or name another path")
+            ("a component of the path is not a directory", "move that file away, or use another path")
         }
         _ => return error,
     };
@@ -235,8 +233,8 @@ mod tests {
     #[test]
     fn errors_of_a_link_name_their_cause() {
         let table = [
-            (libc::EPERM, "no hard links", ErrorKind::Unsupported),
-            (libc::EOPNOTSUPP, "no hard links", ErrorKind::Unsupported),
+            (libc::EPERM, "does not support hard links", ErrorKind::Unsupported),
+            (libc::EOPNOTSUPP, "does not support hard links", ErrorKind::Unsupported),
             (libc::EACCES, "denied", ErrorKind::PermissionDenied),
             (libc::ENOSPC, "full", ErrorKind::StorageFull),
             (libc::EROFS, "read-only", ErrorKind::ReadOnlyFilesystem),

@@ -50,7 +50,7 @@ impl HedgedStore {
             }
         }
         drop(sender);
-        answers.recv().map_err(|_| io::Error::other("the store has panicked"))?
+        answers.recv().map_err(|_| io::Error::other("the object store client panicked"))?
     }
 }
 

@@ -69,18 +69,22 @@ impl Bucket {
     pub fn url(url: &str) -> Result<Bucket, RemoteError> {
         let refuse = |why: &str| Err(RemoteError::Url(why.into()));
         let Some((scheme, rest)) = url.split_once("://") else {
-            return refuse("a bucket is named by a URL, such as s3://bucket/prefix or file:///path");
+            return refuse("a bucket must be specified as a URL, such as s3://bucket/prefix or file:///path");
         };
         if url.len() > URL_MAX || url.contains(char::is_control) {
-            return refuse("a bucket's URL has at most 1,024 bytes, and no control characters");
+            return refuse("a bucket URL can be at most 1,024 bytes long and must not contain control characters");
         }
         let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
         let store: Arc<dyn ObjectStore> = match scheme {
             "file" if host.is_empty() && !path.is_empty() => return Bucket::directory(unescape(&rest[host.len()..])),
-            "file" => return refuse("a directory is named by its whole path, with three slashes: file:///path"),
+            "file" => {
+                return refuse("a directory must be specified by its absolute path, with three slashes: file:///path");
+            }
             "ssh" => Arc::new(ssh::store(host, path)?),
             _ if host.is_empty() || host.contains(['@', ':']) || rest.contains(['?', '#']) => {
-                return refuse("a bucket's URL has a name and a prefix only; give credentials in the environment");
+                return refuse(
+                    "a bucket URL may contain only a name and a prefix; pass credentials in the environment",
+                );
             }
             _ => cloud(scheme, host, path.trim_matches('/'))?,
         };
@@ -99,7 +103,7 @@ impl Bucket {
         let whole: PathBuf = std::path::absolute(path).map_err(|e| refuse(&e))?.components().collect();
         let url = format!("file://{}", escape(&whole));
         if url.len() > URL_MAX {
-            return Err(refuse(&"the path is too long for a bucket; name a link to it"));
+            return Err(refuse(&"the path is too long for a bucket; use a symbolic link to it"));
         }
         Ok(Bucket {
             store: Arc::new(directory::DirectoryStore::new(whole)),
@@ -164,7 +168,9 @@ fn cloud(scheme: &str, bucket: &str, prefix: &str) -> Result<Arc<dyn ObjectStore
         "s3" => "backup-s3",
         "gs" => "backup-gcs",
         "az" => "backup-azure",
-        _ => return Err(RemoteError::Url("a bucket's URL begins with file://, ssh://, s3://, gs:// or az://".into())),
+        _ => {
+            return Err(RemoteError::Url("a bucket URL must start with file://, ssh://, s3://, gs:// or az://".into()));
+        }
     };
     Err(RemoteError::Url(format!("{scheme}:// needs the feature `{feature}`, which `full` includes")))
 }

@@ -32,7 +32,7 @@ pub(super) fn store(login: &str, path: &str) -> Result<StreamStore, RemoteError>
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "@._-".contains(c);
     let is_host = host.starts_with(|c: char| c.is_ascii_alphanumeric()) && host.chars().all(is_plain);
     if !is_host || path.is_empty() || port.is_some_and(|port| port.parse::<u16>().is_err()) {
-        return Err(RemoteError::Url("write ssh://[user@]host[:port]/path, without a password".into()));
+        return Err(RemoteError::Url("use ssh://[user@]host[:port]/path, without a password".into()));
     }
     let mut arguments = vec!["-o".to_string(), "BatchMode=yes".into()];
     arguments.extend(port.into_iter().flat_map(|port| ["-p".into(), port.into()]));
@@ -52,8 +52,8 @@ fn connect(arguments: &[String]) -> io::Result<Session> {
     let child =
         Command::new(&program).args(arguments).stdin(input).stdout(output).stderr(OwnedFd::from(their_stderr)).spawn();
     let child = child.map_err(|e| {
-        let cause = format!("{} does not start: {e}", excerpt(&program.to_string_lossy()));
-        trouble(e.kind(), &cause, "install OpenSSH's client, or check QUORATE_SSH")
+        let cause = format!("{} could not be started: {e}", excerpt(&program.to_string_lossy()));
+        trouble(e.kind(), &cause, "install the OpenSSH client, or check QUORATE_SSH")
     })?;
     Ok(Session { child, socket, stderr, messages: Vec::new() })
 }
@@ -90,19 +90,19 @@ fn ended(status: Option<i32>, messages: &str) -> io::Error {
     let (kind, cause, remedy) = match status {
         Some(126 | 127) => (
             ErrorKind::NotFound,
-            "the other machine cannot run `quorate`",
-            "install it there, in the PATH that `ssh HOST quorate --version` has",
+            "the remote machine cannot run `quorate`",
+            "install it there, and check that `ssh HOST quorate --version` finds it in the PATH",
         ),
         _ if last.contains("Host key verification failed") => (
             ErrorKind::InvalidInput,
-            "the host's key is unknown or has changed",
+            "the host key is unknown or has changed",
             "log in once with `ssh`, and check the key",
         ),
         Some(255) if last.contains("Permission denied") || messages.contains("authentication failures") => {
-            (ErrorKind::PermissionDenied, "the login is denied", "give `ssh` a key that works without a question")
+            (ErrorKind::PermissionDenied, "the login was denied", "give `ssh` a key that works without a prompt")
         }
-        Some(255) => (ErrorKind::NotConnected, "ssh has no connection", "check the host, the port and the network"),
-        _ => (ErrorKind::Other, "the other side has ended", "try `ssh HOST quorate backup serve --help`"),
+        Some(255) => (ErrorKind::NotConnected, "ssh could not connect", "check the host, the port and the network"),
+        _ => (ErrorKind::Other, "the remote process exited", "try `ssh HOST quorate backup serve --help`"),
     };
     trouble(kind, &if last.is_empty() { cause.into() } else { format!("{cause} ({last})") }, remedy)
 }

@@ -70,7 +70,7 @@ impl Message {
     }
 
     fn receive(from: &mut impl Read, most: usize) -> io::Result<Message> {
-        let wrong = || io::Error::new(ErrorKind::InvalidData, "the other side sent something that is no frame");
+        let wrong = || io::Error::new(ErrorKind::InvalidData, "the remote side sent an invalid frame");
         let mut front = [0; 8];
         from.read_exact(&mut front)?;
         let (len, crc) = ((&front[..4]).get_u32_le() as usize, (&front[4..]).get_u32_le());
@@ -137,7 +137,7 @@ impl StreamStore {
         match Message::receive(&mut stream, WELCOME_MAX) {
             Err(e) if e.kind() == ErrorKind::InvalidData => Err(trouble(
                 ErrorKind::InvalidInput,
-                "the other side sent text before its first frame, such as a greeting that its shell prints",
+                "the remote side sent text before its first frame, such as a greeting printed by its shell",
                 "make the shell's startup files (.bashrc and the like) print nothing when there is no terminal",
             )),
             welcome => accepted(welcome?).map(|_| stream),
@@ -146,8 +146,8 @@ impl StreamStore {
 }
 
 fn timed_out() -> io::Error {
-    let cause = "timed out: the other side was silent for the whole time limit";
-    trouble(ErrorKind::TimedOut, cause, "check the network, and that machine's disk")
+    let cause = "timed out: the remote side did not respond within the time limit";
+    trouble(ErrorKind::TimedOut, cause, "check the network and that machine's disk")
 }
 
 /// The answer, or the error that it tells of.
@@ -182,7 +182,7 @@ impl ObjectStore for StreamStore {
         let request = Message { numbers: [most as u64, 0], bytes: after.into(), ..Message::new(LIST, prefix) };
         let entry = |line: &str| line.split_once(' ').and_then(|(len, name)| Some((name.into(), len.parse().ok()?)));
         let all: Option<Vec<_>> = self.call(&request)?.text.lines().map(entry).collect();
-        all.ok_or_else(|| io::Error::new(ErrorKind::InvalidData, "the other side sent no list"))
+        all.ok_or_else(|| io::Error::new(ErrorKind::InvalidData, "the remote side did not send a listing"))
     }
 
     fn remove(&self, names: &[String]) -> io::Result<()> {
@@ -199,7 +199,7 @@ pub(crate) fn answer_all(
     let hello = Message::receive(stream, HELLO_MAX)?;
     let admitted = match hello {
         Message { kind: HELLO, numbers: [VERSION, _], .. } => allow(&hello.text, HELLO, 0),
-        _ => Err("the two sides run releases with other frames".into()),
+        _ => Err("the two sides run releases with incompatible protocols".into()),
     };
     if let Err(why) = admitted {
         return Message::new(REFUSED, &why).send(stream);
@@ -221,7 +221,7 @@ pub(crate) fn answer_all(
 fn failed(error: io::Error) -> Message {
     let why = text_of(&error).map_or_else(|| error.kind().to_string(), String::from);
     let place = FAILURES.iter().position(|kind| *kind == error.kind()).map_or(0, |index| index as u64 + 1);
-    Message { numbers: [place, 0], ..Message::new(FAILED, &format!("the other side's store failed: {why}")) }
+    Message { numbers: [place, 0], ..Message::new(FAILED, &format!("the remote side's storage failed: {why}")) }
 }
 
 fn answer(store: &dyn ObjectStore, request: &Message) -> io::Result<Message> {
@@ -246,7 +246,7 @@ fn answer(store: &dyn ObjectStore, request: &Message) -> io::Result<Message> {
             Message::new(YES, &text)
         }
         REMOVE => store.remove(&name.lines().map(String::from).collect::<Vec<_>>()).map(|()| Message::new(YES, ""))?,
-        _ => Message::new(REFUSED, "the other side knows no such request"),
+        _ => Message::new(REFUSED, "the remote side does not support this request"),
     })
 }
 

@@ -81,7 +81,7 @@ impl Audit {
             previous = hash(&std::mem::take(&mut line));
             is_witnessed |= witnessed == Some(previous);
         }
-        if is_witnessed { Ok(count) } else { Err(wrong("it lacks a line that the backup has seen".into())) }
+        if is_witnessed { Ok(count) } else { Err(wrong("it is missing a line that the backup has recorded".into())) }
     }
 
     /// The hash of the last line; zeros in an empty file.
@@ -107,7 +107,7 @@ fn last_line(file: &File) -> io::Result<(u64, [u8; 32])> {
     let torn = tail.rsplit(|byte| *byte == b'\n').next().unwrap_or_default();
     let is_own = |line: &[u8]| line.iter().zip(b"{\"time\":").all(|(a, b)| a == b || *a == 0);
     if !is_own(torn) || !last.is_none_or(is_own) {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "the file is no audit trail"));
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "the file is not an audit trail"));
     }
     Ok((len - torn.len() as u64, last.map_or([0; 32], hash)))
 }

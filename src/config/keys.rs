@@ -83,9 +83,9 @@ fn in_time<R: Send + 'static>(call: impl FnOnce() -> Result<R, KeyFault> + Send 
     let (answer, answered) = crossbeam_channel::bounded(1);
     let run = move || drop(answer.send(crate::base::secret::without_traces(call)));
     let started = std::thread::Builder::new().name("quorate-key".into()).spawn(run);
-    started.map_err(|e| KeyFault::Unavailable(format!("no thread can be started: {e}")))?;
+    started.map_err(|e| KeyFault::Unavailable(format!("cannot start a thread: {e}")))?;
     let silent =
-        |_| KeyFault::Unavailable(format!("its provider panicked, or gave no answer in {}", readable(ANSWER_MAX)));
+        |_| KeyFault::Unavailable(format!("its provider panicked, or did not respond within {}", readable(ANSWER_MAX)));
     answered.recv_timeout(ANSWER_MAX).map_err(silent)?
 }
 

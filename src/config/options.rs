@@ -572,10 +572,10 @@ impl Options {
     pub(crate) fn check_limit(&self) -> Result<(), OpenError> {
         let refuse = |text| Err(OpenError::Options(text));
         if let Some(tier) = self.tier.filter(|tier| *tier > TIER_MAX) {
-            return refuse(format!("the heir's tier is {tier}: it must be from 0 to {TIER_MAX}"));
+            return refuse(format!("the failover candidate's tier is {tier}: it must be from 0 to {TIER_MAX}"));
         }
         if self.address.len() > ADDRESS_MAX {
-            return refuse(format!("the address has {} bytes: it may have {ADDRESS_MAX}", self.address.len()));
+            return refuse(format!("the address is {} bytes long: the maximum is {ADDRESS_MAX}", self.address.len()));
         }
         if ![0o600, 0o640, 0o644].contains(&self.file_mode) {
             return refuse(format!("file_mode is {:#o}: it must be 0o600, 0o640 or 0o644", self.file_mode));

@@ -10,7 +10,7 @@ use std::io;
 pub enum AskError {
     /// It takes no requests: it runs an older release, or [`Options::door`](crate::Options::door) is off there.
     #[error(
-        "{} has the volume open for writing, and takes no requests; call the method there, or close the volume there and try again",
+        "{} has the volume open for writing, but does not accept requests; call the method there, or close the volume there and try again",
         describe_holder(*.pid)
     )]
     NoDoor {
@@ -18,21 +18,21 @@ pub enum AskError {
         pid: u32,
     },
     /// It has only just taken the volume's lock, and was still opening the volume for as long as the request could wait.
-    #[error("{} was still opening the volume for writing, and takes no requests yet; try again", describe_holder(*.pid))]
+    #[error("{} was still opening the volume for writing, and does not accept requests yet; try again", describe_holder(*.pid))]
     Opening {
         /// The process.
         pid: u32,
     },
     /// It is stopped, so it would not answer.
     #[error(
-        "process {pid} has the volume open for writing, and is stopped; let it go on with `kill -CONT {pid}`, or end it"
+        "process {pid} has the volume open for writing, but is stopped; resume it with `kill -CONT {pid}`, or terminate it"
     )]
     Stopped {
         /// The process.
         pid: u32,
     },
     /// It could not do it, or did not want to.
-    #[error("{} (says {}, which has the volume open for writing)", Refusal::decode(.why).message, describe_holder(*.pid))]
+    #[error("{} (reported by {}, which has the volume open for writing)", Refusal::decode(.why).message, describe_holder(*.pid))]
     Refused {
         /// The process.
         pid: u32,
@@ -40,7 +40,7 @@ pub enum AskError {
         why: String,
     },
     /// It did not answer, so what was asked may be done or not.
-    #[error("{} has the volume open for writing, and gave no answer: {source}; look whether it was done", describe_holder(*.pid))]
+    #[error("{} has the volume open for writing, but did not respond: {source}; check whether the request took effect", describe_holder(*.pid))]
     Io {
         /// The process.
         pid: u32,

@@ -5,10 +5,10 @@ use crate::error::Undecodable;
 use crate::error::older_releases::{self, GIVEN_UP};
 
 const MEND: &str =
-    "put it back, ship the volume again with `backup run --anew`, or try an earlier state with `--at` or `--rescue`";
+    "put it back, upload the volume again with `backup run --anew`, or try an earlier state with `--at` or `--rescue`";
 
 pub(crate) const MOVED: &str =
-    "if it has moved, name its new place with `quorate repair VOLUME --upstream URL` (`Options::upstream`)";
+    "if it has moved, specify its new location with `quorate repair VOLUME --upstream URL` (`Options::upstream`)";
 
 const LEAVE_SYNCHRONOUS: &str = "to commit without the bucket, run `quorate settings VOLUME backup-sync=off`";
 
@@ -24,19 +24,19 @@ pub enum RemoteError {
     #[error("{bucket}: cannot {call}: {why}{}", remedy(bucket, why))]
     Unavailable { bucket: String, call: String, why: String },
     /// The bucket has no backup.
-    #[error("{bucket} has no backup; check the name, or make one with `quorate backup run`")]
+    #[error("{bucket} has no backup; check the URL, or create one with `quorate backup run`")]
     NoBackup { bucket: String },
     /// The volume has shipped to this bucket, and the backup is no longer there.
     #[error(
-        "{bucket} had this volume's backup up to LSN {shipped}, and has none now; mount its disk or put it back, or \
-         begin a new backup there with `backup run --anew` (`Backup::anew`)"
+        "{bucket} held this volume's backup up to LSN {shipped}, but has none now; mount its disk or put it back, or \
+         start a new backup there with `backup run --anew` (`Backup::anew`)"
     )]
     Vanished { bucket: String, shipped: Lsn },
     /// The restore of a volume has not ended, and the backup is no longer in its place.
-    #[error("a part of the volume is still in a backup, and {bucket} does not have it; put it back, or {MOVED}")]
+    #[error("part of the volume is still in a backup, but {bucket} does not contain it; put it back, or {MOVED}")]
     Moved { bucket: String },
     /// The first upload of the volume has not ended.
-    #[error("{bucket}: the first upload has not ended, so no state can be restored yet; let the backup go on")]
+    #[error("{bucket}: the first upload has not finished, so no state can be restored yet; let the backup continue")]
     Seeding { bucket: String },
     /// An object that was written is not there.
     #[error("{bucket} has lost the object {object}; {MEND}")]
@@ -45,28 +45,28 @@ pub enum RemoteError {
     #[error("{bucket}: the object {object} is damaged: {why}; {MEND}")]
     Damaged { bucket: String, object: String, why: String },
     /// The store does not keep the promises that a backup needs.
-    #[error("{bucket} cannot hold a backup: {why}; use another store")]
+    #[error("{bucket} cannot hold a backup: {why}; use another object store")]
     Unfit { bucket: String, why: &'static str },
     /// The bucket has the backup of an unrelated volume.
-    #[error("{bucket} has the backup of another volume, {volume}; name another prefix")]
+    #[error("{bucket} holds the backup of another volume, {volume}; use another prefix")]
     OtherVolume { bucket: String, volume: uuid::Uuid },
     /// The bucket has newer commits than the volume.
     #[error(
-        "{bucket} has commits up to LSN {shipped}, and this volume only up to {own}: it is an older copy; restore the \
-         backup, or go on from this copy with `backup run --adopt`, which takes the newer commits out of the backup and \
-         its standbys"
+        "{bucket} has commits up to LSN {shipped}, but this volume only up to {own}: the volume is an older copy; \
+         restore the backup, or continue from this volume with `backup run --adopt`, which removes the newer commits \
+         from the backup and its standbys"
     )]
     Behind { bucket: String, shipped: Lsn, own: Lsn },
     /// The bucket belongs to another copy of the volume.
     #[error(
-        "{bucket} is the backup of another copy of this volume, which reached LSN {shipped}; name another prefix; only if \
-         that copy is out of use, take the backup over with `backup run --adopt`: that copy then has no backup, and \
-         standbys discard its commits"
+        "{bucket} is the backup of another instance of this volume, which reached LSN {shipped}; use another prefix, \
+         or, only if that instance is no longer in use, take over the backup with `backup run --adopt`: that instance \
+         then has no backup, and standbys discard its commits"
     )]
     Diverged { bucket: String, shipped: Lsn },
     /// A volume that was told to follow has commits of its own.
     #[error(
-        "the volume has commits above LSN {common} that {bucket} lacks; follow into empty directories, or after a `switch` that was cut short run that again"
+        "the volume has commits after LSN {common} that are not in {bucket}; follow into empty directories, or, if a `switch` was interrupted, run it again"
     )]
     Ahead { bucket: String, common: Lsn },
     /// Another process has claimed the backup.
@@ -74,20 +74,20 @@ pub enum RemoteError {
     Outbid { bucket: String, term: u64, by: String },
     /// A promotion was refused, because another standby has been promoted in the meantime.
     #[error(
-        "{bucket}: another standby was promoted first, by {by}; run `quorate follow` to stay a standby; only to replace \
-         that one too, run `quorate promote` again, without --end"
+        "{bucket}: another standby was promoted first, by {by}; run `quorate follow` to remain a standby; only if you \
+         mean to replace that site too, run `quorate promote` again without --end"
     )]
     OtherPromoted { bucket: String, by: String },
     /// A standby was promoted, or is about to be.
     #[error(
-        "{GIVEN_UP}: it was given up for a standby of {bucket}, which has all up to LSN {shipped}; \
-         read what lies above with `quorate diff`, then let it catch up with `quorate follow`"
+        "{GIVEN_UP}: it was demoted in favor of a standby of {bucket}, which has everything up to LSN {shipped}; \
+         review any later commits with `quorate diff`, then let it catch up with `quorate follow`"
     )]
     Fenced { bucket: String, shipped: Lsn },
     /// A switch has begun. It is still running, has failed, or was killed.
     #[error(
-        "{GIVEN_UP}: a switch to a standby of {bucket} has begun; unless `quorate switch` has printed \
-         the last LSN, run it again before you promote"
+        "{GIVEN_UP}: a switchover to a standby of {bucket} has started; unless `quorate switch` has printed the last \
+         LSN, run it again before you promote"
     )]
     Switching { bucket: String },
     /// Pages are not encrypted.
@@ -103,7 +103,7 @@ pub enum RemoteError {
     #[error(transparent)]
     Undecodable(#[from] Undecodable),
     /// The volume's commits wait for its bucket, and that rules the call out.
-    #[error("commits of this volume wait for {bucket}, {why}; {LEAVE_SYNCHRONOUS}")]
+    #[error("commits to this volume wait for {bucket}, {why}; {LEAVE_SYNCHRONOUS}")]
     Synchronous { bucket: String, why: String },
 }
 
@@ -123,7 +123,7 @@ impl RemoteError {
 fn remedy(bucket: &str, why: &str) -> &'static str {
     match bucket.starts_with("file://") {
         _ if older_releases::has_advice(why) => "",
-        true => "; check that its parent directory is there, and its disk's space and permissions",
+        true => "; check that its parent directory exists, and check free space and permissions",
         false => "; check the address, the credentials and the network",
     }
 }

@@ -10,7 +10,9 @@ use std::path::PathBuf;
 #[non_exhaustive]
 pub enum HistoryError {
     /// The state is not kept, or is no longer kept.
-    #[error("{what} is not kept: only states from LSN {oldest} on and snapshots are; set a longer window to keep more")]
+    #[error(
+        "{what} is not kept: only snapshots and states from LSN {oldest} onward are; set a longer history window to keep more"
+    )]
     NotKept {
         /// The requested state.
         what: String,
@@ -18,7 +20,7 @@ pub enum HistoryError {
         oldest: Lsn,
     },
     /// The address lies above everything that is durable.
-    #[error("LSN {at} is above what is durable ({durable}): wait for the commit first")]
+    #[error("LSN {at} is beyond the last durable LSN ({durable}): wait for the commit first")]
     NotYet {
         /// The requested address.
         at: Lsn,
@@ -27,35 +29,35 @@ pub enum HistoryError {
     },
     /// The volume is mounted. Programs that use its files would go on with what they remember of the newer state.
     #[error(
-        "the volume is mounted at {}: stop the server and the mount first, or clone the past state beside them",
+        "the volume is mounted at {}: stop the server and the mount first, or clone the past state instead",
         .0.printable()
     )]
     Mounted(PathBuf),
     /// No snapshot has that name.
-    #[error("there is no snapshot {0:?}: list them first")]
+    #[error("there is no snapshot {0:?}: list the snapshots to check the name")]
     NoSuchSnapshot(String),
     /// A snapshot has that name.
-    #[error("snapshot {0:?} exists already: delete it first, or choose another name")]
+    #[error("snapshot {0:?} already exists: delete it first, or choose another name")]
     Exists(String),
     /// A name has 1 to 255 bytes and no control characters.
-    #[error("{0:?} cannot name a snapshot: a name has 1 to 255 bytes and no control characters")]
+    #[error("{0:?} is not a valid snapshot name: use 1 to 255 bytes without control characters")]
     Name(String),
     /// The volume has as many snapshots as it can have.
-    #[error("there are {0} snapshots already: delete one first")]
+    #[error("there are already {0} snapshots: delete one first")]
     TooMany(usize),
     /// The volume keeps too many states for another fork.
-    #[error("there are {0} forks and snapshots already: close or remove one first")]
+    #[error("there are already {0} forks and snapshots: close or remove one first")]
     TooManyForks(usize),
     /// Only the view kept this state, and a part of it was freed meanwhile.
     #[error(
-        "the view's state at LSN {0} was partly freed: to go back to a state later, take a snapshot or set a history window"
+        "the view's state at LSN {0} was partly freed: to rewind to a state later, take a snapshot or set a history window"
     )]
     GivenBack(Lsn),
     /// The view is of another volume.
-    #[error("the view is of another volume: take one of this volume")]
+    #[error("the view belongs to another volume: use a view of this volume")]
     OtherVolume,
     /// Another call is rewinding the volume.
-    #[error("another call is rewinding the volume: wait for it")]
+    #[error("another call is rewinding the volume: wait for it to finish")]
     Busy,
     /// The call did not end in time, or before the handle ended. It may still take effect: look at [`Volume::history`](crate::Volume::history).
     #[error("it did not end in time, and may still take effect: {0}")]
@@ -74,8 +76,8 @@ pub enum HistoryError {
     Key(#[from] KeyError),
     /// A reseal lacks space. The work that it has done is kept.
     #[error(
-        "resealing needs {} MiB of free space on each disk, and that of slot {slot} has {} MiB: free space, and run it \
-         again; it needs less without snapshots, forks and a history window",
+        "re-encrypting needs {} MiB of free space on each disk, but the disk of slot {slot} has {} MiB: free up space \
+         and run it again; it needs less without snapshots, forks and a history window",
         needed >> 20,
         free >> 20
     )]
@@ -125,11 +127,11 @@ impl HistoryError {
 pub enum ForkError {
     /// The text cannot name a fork.
     #[error(
-        "{0:?} cannot name a fork: a name has 1 to 64 letters, digits, `.`, `_` and `-`, and begins with a letter or digit"
+        "{0:?} is not a valid fork name: use 1 to 64 letters, digits, `.`, `_` and `-`, starting with a letter or digit"
     )]
     Name(String),
     /// A fork has that name.
-    #[error("the fork {0:?} exists already: remove it first, or choose another name")]
+    #[error("the fork {0:?} already exists: remove it first, or choose another name")]
     Exists(String),
     /// No fork has that name.
     #[error("there is no fork {0:?}: `quorate forks` lists them")]
@@ -138,13 +140,13 @@ pub enum ForkError {
     #[error("the fork {0:?} is in use: close it, or stop the process that has it open")]
     InUse(String),
     /// The fork has named forks of its own.
-    #[error("the fork {0:?} has forks of its own: remove them first")]
+    #[error("the fork {0:?} has its own forks: remove them first")]
     HasForks(String),
     /// The volume's keys were changed after this handle had read them. No fork was made.
-    #[error("the volume's keys were changed meanwhile, so no fork was made: open it again, and repeat the call")]
+    #[error("the volume's keys changed in the meantime, so no fork was created: reopen the volume and try again")]
     KeysChanged,
     /// A temporary volume or a scratch fork has no place for a named fork.
-    #[error("the volume has no directories for a named fork: make a scratch fork")]
+    #[error("the volume has no directories for a named fork: create a scratch fork instead")]
     NoDirectories,
     /// The state cannot be found, held or released.
     #[error(transparent)]
@@ -160,7 +162,7 @@ pub enum ForkError {
     Ask(#[from] AskError),
     /// A reset needs all disks, because one that is away would keep the old fork.
     #[error(
-        "the fork {name:?} is reset only with all its disks, and {} is away or empty: bring the disk back or replace it, then run `quorate repair`",
+        "the fork {name:?} can be reset only with all its disks, and {} is unavailable or empty: reconnect or replace the disk, then run `quorate repair`",
         path.printable()
     )]
     DiskAway {
@@ -170,7 +172,7 @@ pub enum ForkError {
         path: PathBuf,
     },
     /// The fork is the old one or the new one, and its next open for writing deletes the other.
-    #[error("the fork {name:?} may or may not be reset: {why}; remove the cause, and reset it again")]
+    #[error("the fork {name:?} may or may not have been reset: {why}; fix the cause and reset it again")]
     ResetUnfinished {
         /// The fork.
         name: String,

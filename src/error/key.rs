@@ -6,14 +6,14 @@
 pub enum KeyError {
     /// The volume is encrypted, and no key was given.
     #[error(
-        "the volume is encrypted: give one of the keys {needed:?} (`--key`, QUORATE_KEY_FILE, or `Options::keys` with the feature `encrypt`)"
+        "the volume is encrypted: provide one of the keys {needed:?} (`--key`, QUORATE_KEY_FILE, or `Options::keys` with the feature `encrypt`)"
     )]
     Missing {
         /// The ids of the keys that open it.
         needed: Vec<String>,
     },
     /// The key is not one of the volume's.
-    #[error("the key {id:?} does not open the volume: give one of the keys {needed:?}")]
+    #[error("the key {id:?} does not open the volume: provide one of the keys {needed:?}")]
     Wrong {
         /// The id of the key that was given.
         id: String,
@@ -35,14 +35,16 @@ pub enum KeyError {
     NotSealed,
     /// The volume's list of keys was changed by something that does not have the data key.
     #[error(
-        "the volume's list of keys was tampered with on all slots in reach: bring back other slots, or a copy of the volume"
+        "the volume's key list was tampered with on all reachable slots: reconnect the other disks, or restore the volume"
     )]
     Damaged,
     /// The keys exceed a limit.
     #[error("the keys cannot be set: {0}")]
     Limit(&'static str),
     /// A named fork could not follow a change of keys, so none was made.
-    #[error("the keys were not changed, because the fork {name} could not follow: {why}; or remove that fork")]
+    #[error(
+        "the keys were not changed, because the fork {name} could not be updated: {why}; alternatively, remove that fork"
+    )]
     Fork {
         /// The fork's name, which may be `PARENT/NAME`. It is `*` if the forks cannot be listed.
         name: String,
@@ -52,7 +54,6 @@ pub enum KeyError {
 }
 
 impl KeyError {
-    pub(crate) const OF_FORK: KeyError = KeyError::Limit(
-        "a fork has the keys of its parent; set them there, or clone the fork into a volume of its own",
-    );
+    pub(crate) const OF_FORK: KeyError =
+        KeyError::Limit("a fork uses the keys of its parent; set them there, or clone the fork into a separate volume");
 }

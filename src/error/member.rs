@@ -36,9 +36,9 @@ impl StuckKind {
     /// The step that a person takes next.
     pub fn action(self) -> &'static str {
         match self {
-            StuckKind::LockedOut => "start it again with a present key, or put one in its key file",
-            StuckKind::Diverged => "start it again, or join again",
-            StuckKind::Unreadable => "it goes on by itself when that is mended, or else join again",
+            StuckKind::LockedOut => "restart it with a current key, or put one in its key file",
+            StuckKind::Diverged => "restart it, or join again",
+            StuckKind::Unreadable => "it resumes automatically once that is fixed; otherwise, join again",
         }
     }
 }
@@ -48,7 +48,7 @@ impl StuckKind {
 #[non_exhaustive]
 pub enum NotHere {
     /// Another process is.
-    #[error("another process writes the volume (epoch {}, address {address:?}): send writes there", EpochNumber(*.epoch))]
+    #[error("another process is the volume's writer (epoch {}, address {address:?}): send writes there", EpochNumber(*.epoch))]
     Elsewhere {
         /// Its epoch. Of two answers the one with the higher epoch is newer.
         epoch: u64,
@@ -57,7 +57,7 @@ pub enum NotHere {
     },
     /// No writer is known.
     #[error(
-        "the volume has {}: wait for a fail-over candidate (`Options::heir`), or call `Member::promote`",
+        "the volume has {}: wait for a failover candidate (`Options::heir`), or call `Member::promote`",
         match .since.as_secs() { 0 => "no writer".into(), _ => format!("had no writer for {}", readable(*.since)) }
     )]
     Vacant {
@@ -76,19 +76,23 @@ pub enum NotHere {
 #[non_exhaustive]
 pub enum FollowError {
     /// The time is over.
-    #[error("the member has not reached the state in time, and shows LSN {seen}: wait longer, or see its health")]
+    #[error(
+        "the member did not reach the requested state in time, and is at LSN {seen}: wait longer, or check its health"
+    )]
     Late {
         /// The newest state that it shows.
         seen: Lsn,
     },
     /// The files do not tell whether the last commit was acknowledged.
     #[error(
-        "a fresh read needs the writer's shared memory, and this member follows the files: use `read` or `read_at_least` (`view` or `view_at_least` of a `Member`), or turn on `Options::door` in the writer; at a standby, send it to the primary"
+        "a fresh read needs the writer's shared memory, but this member follows the files: use `read` or `read_at_least` (`view` or `view_at_least` of a `Member`), or turn on `Options::door` in the writer; on a standby, send the read to the primary"
     )]
     NoBoard,
     /// The log went on without commits that this member has shown: a standby has discarded them, or more copies were
     /// lost than a volume can bear. [`Member::last_view`](crate::Member::last_view) may still read them.
-    #[error("the member has diverged: it has shown LSN {seen}, and a new writer went on from {end}; join again")]
+    #[error(
+        "the member has diverged: it has already read LSN {seen}, but a new writer continued from {end}; join again"
+    )]
     Diverged {
         /// The last state that it shows.
         seen: Lsn,
@@ -112,14 +116,14 @@ pub enum FollowError {
 pub enum HandOverError {
     /// No member has a tier, or each such member is stuck.
     #[error(
-        "no heir has joined the volume as a fail-over candidate, or each is stuck: start a process with `Options::heir`, `quorate run --heir`, or a second `quorate serve`"
+        "no heir has joined the volume as a failover candidate, or all candidates are stuck: start a process with `Options::heir`, `quorate run --heir`, or a second `quorate serve`"
     )]
     NoHeir,
     /// The time is over. This process goes on writing, unless the heir has claimed the volume.
-    #[error("no heir has opened the volume in time: see which process writes it, and try again")]
+    #[error("no heir has opened the volume in time: check which process is the writer, and try again")]
     Late,
     /// The heir has died, or its open has failed.
-    #[error("the heir could not open the volume: {0}; see which process writes it, and try again")]
+    #[error("the heir could not open the volume: {0}; check which process is the writer, and try again")]
     Heir(String),
     /// This handle takes no writes.
     #[error(transparent)]

@@ -32,7 +32,7 @@ pub use write::{CloseError, CommitId, Undecodable, Unknown, WriteError};
 
 /// Refuses the backup of a fork.
 pub(crate) const NO_BACKUP_OF_FORK: &str =
-    "a fork cannot be backed up alone: the backup and the standbys of its parent carry it, so name that volume";
+    "a fork cannot be backed up alone: it is included in its parent's backup and standbys, so specify the parent";
 
 /// Names the process that has a volume open.
 pub(crate) fn describe_holder(pid: u32) -> String {

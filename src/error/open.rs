@@ -34,7 +34,7 @@ pub enum OpenError {
     #[error(transparent)]
     Backup(#[from] RemoteError),
     /// The volume follows the bucket with this URL, and can only be read.
-    #[error("the volume is a standby of {0}, and can only be read; `quorate promote` makes it a writer")]
+    #[error("the volume is a standby of {0}, so it is read-only; `quorate promote` makes it the primary")]
     Standby(String),
     /// An option is out of its range.
     #[error("{0}")]
@@ -46,11 +46,11 @@ pub enum OpenError {
     #[error("{path}: no such directory; create it, or mount its disk", path = .0.printable())]
     Missing(PathBuf),
     /// It is a file.
-    #[error("{path}: is not a directory; name a directory", path = .0.printable())]
+    #[error("{path}: is not a directory; specify a directory", path = .0.printable())]
     NotADirectory(PathBuf),
     /// No volume is created there, because the disk that should hold it is not mounted.
     #[error(
-        "{}: its disk is not mounted, so no volume is created there; mount it, or take it out of {}",
+        "{}: its disk is not mounted, so no volume was created there; mount it, or remove it from {}",
         path.printable(), named_in.printable()
     )]
     NotMounted {
@@ -60,19 +60,19 @@ pub enum OpenError {
         named_in: PathBuf,
     },
     /// A volume is created in empty directories only.
-    #[error("{path}: is not empty; name an empty directory, or open the volume that is there", path = .0.printable())]
+    #[error("{path}: is not empty; specify an empty directory, or open the volume that is there", path = .0.printable())]
     NotEmpty(PathBuf),
     /// A directory holds no volume.
     #[error("{path}: holds no volume; create one first, or check the path", path = .0.printable())]
     NoVolume(PathBuf),
     /// A clone was begun there, and did not finish. The directory holds no usable volume.
-    #[error("{path}: holds a clone or restore that was not finished, so it is no copy: run the same clone again, or the same restore, which begins anew, or delete it", path = .0.printable())]
+    #[error("{path}: holds a clone or restore that was not finished and cannot be used: run the same clone or restore again (a restore starts over), or delete it", path = .0.printable())]
     UnfinishedClone(PathBuf),
     /// The history with which the volume was to go on may not hold the states of these named forks. Nothing was changed.
     #[error(
-        "the history that would go on may not hold the state of these forks: {}; save each with `quorate clone VOLUME \
-         TARGET --fork NAME --rescue`, and remove it with `quorate fork VOLUME NAME --remove`; if that cannot open the \
-         volume, delete `forks/NAME` in its three directories",
+        "the history that would continue may not include the state of these forks: {}; save each with `quorate clone \
+         VOLUME TARGET --fork NAME --rescue`, and remove it with `quorate fork VOLUME NAME --remove`; if that cannot \
+         open the volume, delete `forks/NAME` in its three directories",
         .0.join(", ")
     )]
     ForksAtRisk(Vec<String>),
@@ -95,7 +95,7 @@ pub enum OpenError {
         why: &'static str,
     },
     /// Another process has the volume open for writing.
-    #[error("{} has the volume open for writing (epoch {}); to write here, close it there or stop that process; reading works beside it", describe_holder(*.pid), EpochNumber(*.epoch))]
+    #[error("{} has the volume open for writing (epoch {}); to write here, close it there or stop that process; you can still read the volume", describe_holder(*.pid), EpochNumber(*.epoch))]
     Locked {
         /// The process; 0 if it cannot be told here, because it runs in another container or on another machine.
         pid: u32,
@@ -104,7 +104,7 @@ pub enum OpenError {
     },
     /// The process that had the volume open for writing has ended, but a process that it forked still holds its lock.
     #[error(
-        "the volume's lock (epoch {}) is left over: its process has ended, but {} was forked from it and still holds the lock; end that process, or call `Volume::take_over`",
+        "the volume's lock (epoch {}) is stale: its process has exited, but {} was forked from it and still holds the lock; stop that process, or call `Volume::take_over`",
         EpochNumber(*.epoch),
         match .pid { 0 => "a process".into(), pid => format!("process {pid}") }
     )]
@@ -115,7 +115,7 @@ pub enum OpenError {
         epoch: u64,
     },
     /// Another process opened the volume at the same time and won. Try again.
-    #[error("another process opened the volume at the same time (epoch {}); open again", EpochNumber(*epoch))]
+    #[error("another process opened the volume at the same time (epoch {}); try again", EpochNumber(*epoch))]
     Outbid {
         /// The higher epoch.
         epoch: u64,
@@ -131,12 +131,12 @@ pub enum OpenError {
     /// Older copies of some slots were put back, and the volume has gone on in several ways. The reachable slots do not
     /// tell which one is in work. Nothing was changed.
     #[error(
-        "the volume has gone on in several ways, and the slots in reach do not tell which one is in work: {0}; reconnect missing disks, or let the volume go on with one: `quorate choose VOLUME BRANCH`; to read one first: `--branch BRANCH`"
+        "the volume has diverged into several branches, and the reachable slots do not show which one is current: {0}; reconnect missing disks, or pick a branch with `quorate choose VOLUME BRANCH`; to read one first, use `--branch BRANCH`"
     )]
     Diverged(Branches),
     /// An acknowledged record has no good copy on any reachable slot. This is damage, and not the log's end.
     #[error(
-        "{}the record at LSN {lsn} has no good copy on a reachable slot, although the log goes on to {known}: {slots}; reconnect a missing disk",
+        "{}the record at LSN {lsn} has no good copy on a reachable slot, although the log continues to {known}: {slots}; reconnect a missing disk",
         .page.map_or(String::new(), |p| format!("page {p}: "))
     )]
     Lost {
@@ -152,7 +152,7 @@ pub enum OpenError {
     },
     /// A slot holds records of an epoch that no reachable superblock knows.
     #[error(
-        "slot {slot} holds records of epoch {} at LSN {lsn}, and no reachable superblock knows that epoch; reconnect a missing disk",
+        "slot {slot} holds records of epoch {} at LSN {lsn}, but no reachable superblock lists that epoch; reconnect a missing disk",
         EpochNumber(*epoch)
     )]
     UnknownEpoch {
@@ -170,7 +170,7 @@ pub enum OpenError {
     #[error(transparent)]
     Read(#[from] ReadError),
     /// The device is full.
-    #[error("{path}: no space left; free some: a new volume needs about 1 MiB a slot", path = .0.printable())]
+    #[error("{path}: no space left; free up space: a new volume needs about 1 MiB per copy", path = .0.printable())]
     OutOfSpace(PathBuf),
     /// The operating system refused a call outside of the slots.
     #[error("{path}: {source}", path = path.printable())]

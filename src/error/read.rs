@@ -12,7 +12,7 @@ pub enum ReadError {
     Backup(RemoteError),
     /// The page was never allocated, or was freed.
     #[error(
-        "page {0} does not exist: if a table or file leads to it, run `quorate verify`; otherwise allocate it first"
+        "page {0} does not exist: if a table or file refers to it, run `quorate verify`; otherwise allocate it first"
     )]
     NoSuchPage(PageId),
     /// No slot has a good copy.
@@ -30,7 +30,7 @@ pub enum ReadError {
     },
     /// The chain of a page's records leads to a record that does not belong there. This is a bug: please report it.
     #[error(
-        "page {page}: the record at LSN {lsn} verifies, but does not belong to this page: {what}; please report this"
+        "page {page}: the record at LSN {lsn} is valid, but does not belong to this page: {what}; please report this"
     )]
     Corrupt {
         /// The page that was read.
@@ -43,25 +43,27 @@ pub enum ReadError {
     /// The view's state is gone: the view was revoked because it was too old or held too much, or a writer in another
     /// process freed the log that it needs.
     #[error(
-        "the state at LSN {0} is gone: its transaction or view was too old or held too much (`Options::view_max`), or another process freed the log that it needs; begin a new transaction or view"
+        "the state at LSN {0} is gone: its transaction or view was too old or retained too much log (`Options::view_max`), or another process freed the log that it needs; begin a new transaction or view"
     )]
     ReadPointGone(Lsn),
     /// The state that a fork began with cannot be read any more.
-    #[error("the state that this fork began with is gone: its parent was closed, or did not hold it; make a new fork")]
+    #[error(
+        "the state that this fork started from is gone: its parent was closed, or did not retain it; create a new fork"
+    )]
     ParentGone,
     /// The member cannot follow the log, so its last state may not be the newest.
     #[error(transparent)]
     Stuck(Box<crate::error::Stuck>),
     /// The two views are of different volumes.
-    #[error("the views are of two volumes: compare two states of one volume")]
+    #[error("the views belong to different volumes: compare two states of one volume")]
     OtherVolume,
     /// The commit's outcome is not decided yet, as far as this handle can tell.
-    #[error("the outcome at LSN {0} is not known yet: ask again after the volume was next opened for writing")]
+    #[error("the outcome at LSN {0} is not known yet: check again after the volume is next opened for writing")]
     NotKnownYet(Lsn),
     /// The commit's outcome can no longer be determined: its epoch is not among the newest 2,048, and everything that
     /// the epoch wrote was relocated or freed since.
     #[error(
-        "the outcome can no longer be determined: epoch {} is not among the newest 2,048, and all that it wrote was relocated or freed; next time, call `Volume::outcome` at the first open after the failure",
+        "the outcome can no longer be determined: epoch {} is not among the newest 2,048, and everything it wrote was relocated or freed; next time, call `Volume::outcome` at the first open after the failure",
         EpochNumber(*.0)
     )]
     Forgotten(u64),
@@ -69,7 +71,7 @@ pub enum ReadError {
     #[error(transparent)]
     Mtr(Box<WriteError>),
     /// This process was forked from the one that opened the volume, and has none of its threads.
-    #[error("the volume was opened before this process was forked from another: open the volume after the fork")]
+    #[error("the volume was opened before this process was forked: open the volume after fork()")]
     Forked,
     /// The volume was closed.
     #[error("the volume is closed: open it again")]

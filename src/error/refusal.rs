@@ -148,7 +148,7 @@ mod tests {
                 let refusal = Refusal { message: message.into(), kind, cause };
                 assert_eq!(Refusal::decode(&refusal.encode()), refusal);
                 assert_eq!(refusal.by(7).kind(), kind);
-                assert!(refusal.by(7).to_string().starts_with(&format!("{message} (says process 7")));
+                assert!(refusal.by(7).to_string().starts_with(&format!("{message} (reported by process 7")));
             }
         }
         assert_eq!(Refusal::decode("later [new_kind/new_cause]"), Refusal::new(ErrorKind::Other, "later"));

@@ -6,21 +6,23 @@ use std::io;
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "the message of each variant explains it")]
 pub enum SettingsError {
-    #[error("the settings cannot be read: too few slots answer; `quorate info` shows each")]
+    #[error("the settings cannot be read: too few slots are responding; `quorate info` shows each slot")]
     Away,
     #[error(
-        "the settings cannot be read: their files are damaged, or closed to this user; if they are damaged, delete the \
-         file `settings` in each slot's directory, and set them again with `quorate settings`"
+        "the settings cannot be read: their files are damaged, or not accessible to this user; if they are damaged, \
+         delete the file `settings` in each slot's directory, and set them again with `quorate settings`"
     )]
     Damaged,
-    #[error("the settings are not changed: fewer than four slots can be used; bring a missing disk back")]
+    #[error("the settings were not changed: fewer than four slots can be used; reconnect a missing disk")]
     TooFew,
-    #[error("the settings cannot be locked, so another change may hang: {0}; `quorate info` shows each slot")]
+    #[error(
+        "the settings cannot be locked, possibly because another change is hung: {0}; `quorate info` shows each slot"
+    )]
     Locked(io::Error),
-    #[error("the settings are not changed: they could not be decoded again; please report this bug")]
+    #[error("the settings were not changed: they could not be decoded again; please report this bug")]
     Undecodable,
-    #[error("the settings are not changed: {0}; `quorate info` shows each slot")]
+    #[error("the settings were not changed: {0}; `quorate info` shows each slot")]
     NotChanged(io::Error),
-    #[error("the settings may or may not be changed: {0}; `quorate info` shows each slot")]
+    #[error("the settings may or may not have been changed: {0}; `quorate info` shows each slot")]
     InDoubt(io::Error),
 }

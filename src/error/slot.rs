@@ -20,12 +20,12 @@ pub enum SlotFault {
     /// Its disk is not mounted, and the mount point is a plain directory on another disk: no copy is made there. Holds
     /// the path of the slot's directory, which tells the volume to make one all the same if it exists.
     #[error(
-        "{az} should be a disk of its own, and is a plain directory now: mount the disk. To keep a copy here all the same: mkdir {slot}",
+        "{az} should be a separate disk, but is now a plain directory: mount the disk. To keep a copy here anyway: mkdir {slot}",
         az = .0.parent().unwrap_or(.0).printable(), slot = .0.printable()
     )]
     NotMounted(PathBuf),
     /// It did not answer in time.
-    #[error("it did not answer within {}: the disk hangs", readable(*.0))]
+    #[error("it did not respond within {}: the disk is hung", readable(*.0))]
     TimedOut(Duration),
     /// The operating system refused.
     #[error("{0}{hint}", hint = files_hint(.0))]
@@ -34,13 +34,13 @@ pub enum SlotFault {
     #[error("it is blank")]
     Blank,
     /// It holds files of another volume; it is left alone.
-    #[error("it belongs to another volume ({0}): it is left alone; put the right disk in its place")]
+    #[error("it belongs to another volume ({0}) and was left untouched; put the right disk in its place")]
     Foreign(uuid::Uuid),
     /// It holds the files of another slot of this volume.
     #[error("it holds the files of slot {0}: swap the directories back")]
     Swapped(Slot),
     /// It has files but no superblock that verifies.
-    #[error("it has files but no superblock that verifies; move them away to have it rebuilt from its peers")]
+    #[error("it has files but no valid superblock; move them away to have it rebuilt from the other copies")]
     NoSuperblock,
     /// Its superblock cannot be used by this version.
     #[error("its superblock: {0}")]
@@ -48,7 +48,7 @@ pub enum SlotFault {
     /// It went on apart from the volume, because older copies of other slots were put back. It may hold the only copy of
     /// commits, so it is left alone.
     #[error(
-        "it went on apart from this volume, and is left alone; to read it: `--branch {}`; to fill it anew: `quorate choose VOLUME {}`",
+        "it has diverged from this volume and was left untouched; to read it, use `--branch {}`; to rebuild it, run `quorate choose VOLUME {}`",
         EpochNumber(*epoch), EpochNumber(*volume)
     )]
     Apart {
@@ -67,7 +67,7 @@ pub enum SlotFault {
     #[error("its copy is damaged: {0}")]
     Damaged(String),
     /// It has a fragment in place of a copy, which may well be good. Holds the number of good ones that are needed.
-    #[error("it has a fragment, and fewer than {0} slots have a good one")]
+    #[error("it has a fragment, but fewer than {0} slots have a good one")]
     TooFewFragments(usize),
 }
 
@@ -94,15 +94,17 @@ fn files_hint(e: &io::Error) -> &'static str {
 #[non_exhaustive]
 pub enum SuperFault {
     /// Its checksum or structure is wrong.
-    #[error("it does not verify")]
+    #[error("it fails verification")]
     Damaged,
     /// Another format version.
-    #[error("it has format version {0}, and this library knows none above {version}: open it with a newer one", version = format::VERSION)]
+    #[error("it has format version {0}, but this release supports only versions up to {version}: open it with a newer release", version = format::VERSION)]
     Version(u32),
     /// Incompatible feature flags.
-    #[error("it uses features {0:#x} that this library does not know: open it with a newer one")]
+    #[error("it uses features {0:#x} that this release does not support: open it with a newer release")]
     Features(u64),
     /// It was written with another LSN allocation limit, which belongs to another format.
-    #[error("it was written with another limit of unacknowledged log ({0}): open it with the release that wrote it")]
+    #[error(
+        "it was written with a different limit on unacknowledged log ({0}): open it with the release that wrote it"
+    )]
     Lal(u64),
 }

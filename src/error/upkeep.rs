@@ -14,10 +14,10 @@ use std::path::PathBuf;
 #[non_exhaustive]
 pub enum ReplaceError {
     /// Slots are 0 to 5.
-    #[error("there is no slot {0}: name one of 0 to 5")]
+    #[error("there is no slot {0}: specify a number from 0 to 5")]
     NoSuchSlot(Slot),
     /// The AZ's directory is missing, so there is no place for the slot's link.
-    #[error("slot {slot}: {az} does not exist; mount a disk at that path, and both slots of this AZ are rebuilt there", az = az.printable())]
+    #[error("slot {slot}: {az} does not exist; mount a disk at that path, and both of its copies will be rebuilt there", az = az.printable())]
     NoAz {
         /// The slot.
         slot: Slot,
@@ -36,13 +36,13 @@ pub enum ReplaceError {
     #[error("{path}: neither this directory nor its parent exists; check the path, or mount its disk", path = .0.printable())]
     Missing(PathBuf),
     /// It is a file.
-    #[error("{path}: is not a directory; name a directory", path = .0.printable())]
+    #[error("{path}: is not a directory; specify a directory", path = .0.printable())]
     NotADirectory(PathBuf),
     /// Only an empty directory can become a slot.
-    #[error("{path}: is not empty; name an empty directory, or one that does not exist yet", path = .0.printable())]
+    #[error("{path}: is not empty; specify an empty directory, or one that does not exist yet", path = .0.printable())]
     NotEmpty(PathBuf),
     /// It is the slot's directory already.
-    #[error("{path}: is the directory of slot {slot} already; name another one", path = path.printable())]
+    #[error("{path}: is already the directory of slot {slot}; specify another one", path = path.printable())]
     Same {
         /// The slot.
         slot: Slot,
@@ -50,7 +50,7 @@ pub enum ReplaceError {
         path: PathBuf,
     },
     /// The directory lies inside one of the volume's own.
-    #[error("{path}: lies in {own}, which belongs to the volume; name a directory elsewhere, best on another disk", path = path.printable(), own = own.printable())]
+    #[error("{path}: is inside {own}, which belongs to the volume; specify a directory elsewhere, ideally on another disk", path = path.printable(), own = own.printable())]
     Inside {
         /// The directory.
         path: PathBuf,
@@ -68,7 +68,7 @@ pub enum ReplaceError {
         why: &'static str,
     },
     /// The device needs larger blocks than the volume writes.
-    #[error("{path}: direct I/O needs blocks of {needs} bytes there, and the volume writes {block}; name another disk", path = path.printable())]
+    #[error("{path}: direct I/O needs blocks of {needs} bytes there, but the volume writes {block}; choose another disk", path = path.printable())]
     Alignment {
         /// The directory.
         path: PathBuf,
@@ -86,7 +86,7 @@ pub enum ReplaceError {
         path: PathBuf,
     },
     /// Fewer than four other slots are live, so no commit would be possible meanwhile.
-    #[error("slot {slot} was not replaced or left out: only {} of the other slots can be written, and four are needed; repair one of them first", .live.len())]
+    #[error("slot {slot} was not replaced or disabled: only {} of the other slots can be written, but four are needed; repair one of them first", .live.len())]
     TooFew {
         /// The slot.
         slot: Slot,
@@ -94,7 +94,7 @@ pub enum ReplaceError {
         live: Vec<Slot>,
     },
     /// Named forks lie in the AZ's directory, and would be left behind.
-    #[error("{path}: has named forks that were not moved; run `quorate move` again, and first remove those that `quorate forks` calls unfinished", path = .0.printable())]
+    #[error("{path}: has named forks that were not moved; remove any that `quorate forks` lists as unfinished, then run `quorate move` again", path = .0.printable())]
     HasForks(PathBuf),
     /// Another call is replacing the slot.
     #[error("another call is replacing slot {0}; wait for it, and check the slot's directory")]
@@ -127,13 +127,13 @@ pub enum ReplaceError {
 #[non_exhaustive]
 pub enum ColdError {
     /// The text names no form.
-    #[error("{0:?} is no form of cold log: write 2+4, 3+3 or off")]
+    #[error("{0:?} is not a valid erasure coding scheme: use 2+4, 3+3 or off")]
     Name(String),
     /// The volume ends with its process.
-    #[error("a temporary volume keeps six copies: create a volume in directories")]
+    #[error("a temporary volume always keeps six full copies: create a volume on disk to use erasure coding")]
     Temporary,
     /// A file system cannot free a part of a file. Nothing was changed.
-    #[error("the file system of {} has no holes, so fragments would save nothing: use ext4, xfs or btrfs{}", .0.display(), if crate::os::file::FINDS_HOLES { "" } else { " under Linux, because holes are not looked for on this system" })]
+    #[error("the file system of {} does not support sparse files, so erasure coding would save no space: use ext4, xfs or btrfs{}", .0.display(), if crate::os::file::FINDS_HOLES { "" } else { " on Linux, because quorate does not detect sparse files on this system" })]
     NoHoles(PathBuf),
     /// A member could not read the volume any more. Nothing was changed.
     #[error("process {pid} has joined the volume with release 0.2.0, which cannot read fragments: upgrade or stop it")]
@@ -143,8 +143,8 @@ pub enum ColdError {
     },
     /// Six copies do not fit. Nothing was changed.
     #[error(
-        "fragments must first go back to full copies, which need {} MiB more on the disk of slot {slot}; it has {} MiB \
-         free: remove data, or get larger disks",
+        "fragments must first be converted back to full copies, which need {} MiB more on the disk of slot {slot}; it \
+         has {} MiB free: remove data, or get larger disks",
         needed >> 20,
         free >> 20
     )]
@@ -157,7 +157,7 @@ pub enum ColdError {
         free: u64,
     },
     /// The work cannot continue now. The volume remembers the choice, and continues once the cause is removed.
-    #[error("cold log cannot change its form now: {0}")]
+    #[error("cold log cannot be converted right now: {0}")]
     Stuck(String),
     /// The volume takes no writes.
     #[error(transparent)]

@@ -38,7 +38,7 @@ pub type Unknown = CommitId;
 #[non_exhaustive]
 pub enum WriteError {
     /// The commit has waited too long for a backup that is late. It is not in the log.
-    #[error("commits wait for the backup: {0}")]
+    #[error("commits are waiting for the backup: {0}")]
     Backup(RemoteError),
     /// The commit is in the log, and not in the backup. [`Commit::wait`](crate::Commit::wait) tells whether it is durable.
     #[error("the commit is not in the backup: {0}")]
@@ -47,7 +47,7 @@ pub enum WriteError {
     #[error(transparent)]
     Undecodable(#[from] Undecodable),
     /// A page image does not have the length of the volume's pages.
-    #[error("page {page}: the image has {len} bytes, and a page has {page_size}")]
+    #[error("page {page}: the image is {len} bytes long, but the page size is {page_size}")]
     ImageLength {
         /// The page.
         page: PageId,
@@ -70,7 +70,7 @@ pub enum WriteError {
     },
     /// The ranges of a patch are not in ascending order, or overlap.
     #[error(
-        "page {page}: the range at {offset} begins before the end of the one before it ({end}): pass ranges in ascending order, without overlaps"
+        "page {page}: the range at {offset} starts before the end of the previous one ({end}): pass ranges in ascending order, without overlaps"
     )]
     PatchOrder {
         /// The page.
@@ -82,14 +82,14 @@ pub enum WriteError {
     },
     /// The page was never allocated, or was freed.
     #[error(
-        "page {0} does not exist: if a table or file leads to it, run `quorate verify`; otherwise allocate it first"
+        "page {0} does not exist: if a table or file refers to it, run `quorate verify`; otherwise allocate it first"
     )]
     NoSuchPage(PageId),
     /// Page 0 cannot be freed.
     #[error("page 0 always exists and cannot be freed")]
     RootPage,
     /// All page ids are in use.
-    #[error("the volume has as many pages as it can have: remove data first")]
+    #[error("the volume has reached the maximum number of pages: remove data first")]
     OutOfPages,
     /// The [`Mtr`](crate::Mtr) would take more of the log than one commit may.
     #[error("the commit is longer than {most} bytes of log: split it")]
@@ -101,7 +101,7 @@ pub enum WriteError {
     #[error("page {0} has changed since it was read: read it again, and retry")]
     Conflict(PageId),
     /// Fewer than four slots have space for the commit.
-    #[error("no space: fewer than four slots can take {needed} more bytes; free space on their disks")]
+    #[error("no space: fewer than four slots can store {needed} more bytes; free up space on their disks")]
     OutOfSpace {
         /// The bytes that the commit needs.
         needed: u64,
@@ -109,7 +109,7 @@ pub enum WriteError {
     /// The log has reached [`Options::max_bytes`](crate::Options::max_bytes). Nothing of the commit was accepted. Reading,
     /// removing data and closing still work.
     #[error(
-        "the volume is full: its log takes {holds} of {most} bytes; remove data to free pages, delete snapshots, or open the volume with a higher `max_bytes`"
+        "the volume is full: its log uses {holds} of {most} bytes; remove data to free pages, delete snapshots, or open the volume with a higher `max_bytes`"
     )]
     VolumeFull {
         /// Bytes of log in one copy, counted in extents of 64 MiB.
@@ -158,13 +158,13 @@ pub enum CloseError {
     NotShipped(RemoteError),
     /// A commit's outcome is not known.
     #[error(
-        "the outcome of the last commits is not known: {0}; acknowledged commits are safe; for the others reopen the volume, and call `Volume::outcome`"
+        "the outcome of the last commits is not known: {0}; acknowledged commits are safe; for the others, reopen the volume and call `Volume::outcome`"
     )]
     NotDurable(String),
     /// The volume could not be marked as closed, so the next open scans the end of the log.
-    #[error("the close was not clean ({0}); nothing is lost, and the next open recovers")]
+    #[error("the close was not clean ({0}); nothing is lost, and the next open will run recovery")]
     NotClean(String),
     /// The volume was already closed.
-    #[error("the volume is closed already: close only one of its handles")]
+    #[error("the volume is already closed: close only one of its handles")]
     Closed,
 }

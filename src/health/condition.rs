@@ -58,98 +58,102 @@ macro_rules! table {
 
 table! {
     VolumeUnreadable, "volume_unreadable", Critical, "the volume cannot be opened for reading",
-        "remove the cause, such as a disk that is not mounted; `quorate info` shows each slot";
-    NoWriteQuorum, "no_write_quorum", Critical, "fewer than four slots can be used",
-        "bring a missing disk back, then run `quorate repair`";
-    NoGoodCopy, "no_good_copy", Critical, "a part of the log has no good copy in reach",
-        "bring the missing disks back and run `quorate scrub`, or restore the backup; or remove the files, tables and snapshots that cannot be read, and run `quorate compact` and `quorate verify`";
-    CopiesDiffer, "copies_differ", Critical, "two copies verify and differ",
+        "fix the cause, such as a disk that is not mounted; `quorate info` shows each slot";
+    NoWriteQuorum, "no_write_quorum", Critical, "fewer than four copies are usable",
+        "reconnect a missing disk, then run `quorate repair`";
+    NoGoodCopy, "no_good_copy", Critical, "part of the log has no good copy on a reachable disk",
+        "reconnect the missing disks and run `quorate scrub`, or restore the backup; alternatively, remove the files, tables and snapshots that cannot be read, then run `quorate compact` and `quorate verify`";
+    CopiesDiffer, "copies_differ", Critical, "two copies have valid checksums but different contents",
         "run `quorate verify`, replace the slot that differs from the others, then run `quorate scrub`";
-    TablesDamaged, "tables_damaged", Critical, "`quorate verify` has found damaged tables or files",
-        "remove what is damaged, go back to an earlier state, or restore the backup; then run `quorate verify`";
-    CopiesDamaged, "copies_damaged", Warning, "`quorate verify` has found damaged copies",
-        "run `quorate scrub`, and replace a disk on which this comes back";
-    SlotUnavailable, "slot_unavailable", Warning, "a slot cannot be used",
-        "bring its disk back or run `quorate replace`, then run `quorate repair`";
-    DiskFull, "disk_full", Warning, "a slot's disk is full",
-        "free space on the disk, or move the slot with `quorate replace`";
-    CopiesIncomplete, "copies_incomplete", Warning, "log is still to be compared or copied",
-        "wait while a process writes the volume, or run `quorate repair`";
-    WriterSilent, "writer_silent", Critical, "the writer is stopped, or hangs",
-        "continue the process with `kill -CONT`, or end it and start it again";
-    WriterEnded, "writer_ended", Critical, "the writer takes no more commits",
-        "remove the cause, then close the volume and open it again";
-    WriterDied, "writer_died", Warning, "the last writer has not closed the volume, and none has followed",
-        "start the program again, or run `quorate repair`";
-    CommitsStalled, "commits_stalled", Critical, "commits wait, and none is acknowledged",
-        "remove the cause; `quorate top` shows each slot";
+    TablesDamaged, "tables_damaged", Critical, "`quorate verify` found damaged tables or files",
+        "remove what is damaged, rewind to an earlier state, or restore the backup; then run `quorate verify`";
+    CopiesDamaged, "copies_damaged", Warning, "`quorate verify` found damaged copies",
+        "run `quorate scrub`, and replace the disk if the damage recurs";
+    SlotUnavailable, "slot_unavailable", Warning, "a copy is unavailable",
+        "reconnect its disk or run `quorate replace`, then run `quorate repair`";
+    DiskFull, "disk_full", Warning, "the disk that holds a copy is full",
+        "free up space on the disk, or move the slot with `quorate replace`";
+    CopiesIncomplete, "copies_incomplete", Warning, "part of the log has yet to be checked or copied",
+        "wait for the running writer to finish the repair, or run `quorate repair`";
+    WriterSilent, "writer_silent", Critical, "the writer is stopped or hung",
+        "resume the process with `kill -CONT`, or restart it";
+    WriterEnded, "writer_ended", Critical, "the writer no longer accepts commits",
+        "fix the cause, then close and reopen the volume";
+    WriterDied, "writer_died", Warning, "the last writer did not close the volume, and no other has opened it since",
+        "restart the program, or run `quorate repair`";
+    CommitsStalled, "commits_stalled", Critical, "commits are waiting, and none is being acknowledged",
+        "fix the cause; `quorate top` shows each slot";
     OutOfSpace, "out_of_space", Critical, "commits are refused for lack of space",
-        "free space on the disks, remove data or snapshots, or raise `max_bytes`";
-    LogNearLimit, "log_near_limit", Warning, "the log is near its limit",
+        "free up space on the disks, remove data or snapshots, or raise `max_bytes`";
+    LogNearLimit, "log_near_limit", Warning, "the log is near its size limit",
         "remove data or snapshots, or raise `max_bytes`";
-    HistoryCutShort, "history_cut_short", Warning, "the history window is shorter than its time",
-        "give it more bytes or less time with `quorate window`";
-    LimitReached, "limit_reached", Warning, "a limit of the process or the machine holds up the writer",
-        "raise the limit that the cause names";
-    ThreadPanicked, "thread_panicked", Critical, "a thread of this library has panicked",
-        "restart the process, and report what it has printed";
-    MemberStuck, "member_stuck", Warning, "a member does not follow the log",
-        "continue the member's process, or restart it with the volume's present key";
-    HeirDied, "heir_died", Warning, "an heir has died, and none has joined in its place",
-        "start the heir again; if it is no longer wanted, stop it in order then";
-    MountFull, "mount_full", Critical, "the mount refuses writes for lack of room",
-        "remove files or snapshots, free space on the disks, or raise `max_bytes`";
+    HistoryCutShort, "history_cut_short", Warning, "the history window is shorter than configured",
+        "raise its size limit or shorten its duration with `quorate window`";
+    LimitReached, "limit_reached", Warning, "the writer is blocked by a process or system resource limit",
+        "raise the limit named in the cause";
+    ThreadPanicked, "thread_panicked", Critical, "a quorate thread panicked",
+        "restart the process, and report its error output";
+    MemberStuck, "member_stuck", Warning, "a member is not following the log",
+        "resume the member's process, or restart it with the volume's current key";
+    HeirDied, "heir_died", Warning, "a failover candidate died and has not been replaced",
+        "restart the candidate; if you no longer need it, restart it and shut it down cleanly";
+    MountFull, "mount_full", Critical, "the mount is refusing writes because it is out of space",
+        "remove files or snapshots, free up space on the disks, or raise `max_bytes`";
     MountNearlyFull, "mount_nearly_full", Warning, "less than a tenth of the mount is free",
-        "remove files or snapshots, free space on the disks, or raise `max_bytes`";
-    VolumeFenced, "volume_fenced", Critical, "the volume was given up for a standby",
+        "remove files or snapshots, free up space on the disks, or raise `max_bytes`";
+    VolumeFenced, "volume_fenced", Critical, "the volume was demoted in favor of a standby",
         "write to the promoted standby; save any commits that only this volume has, and let it catch up with `quorate follow`";
-    SwitchUnfinished, "switch_unfinished", Critical, "a switch has stopped commits, and has not shipped the last ones",
-        "unless `quorate switch` is still running, run it again; promote no standby before it has printed the last LSN";
-    BackupLate, "backup_late", Warning, "a commit is older than the backup's objective, and not in the bucket",
-        "run `quorate backup run`, or end the backup with `quorate backup stop`";
-    BackupFailing, "backup_failing", Warning, "the backup has met an error",
-        "remove the cause, and run `quorate backup run` again";
-    BackupStopped, "backup_stopped", Warning, "the process that shipped the log has died, has failed, or is stopped",
-        "continue a stopped process, run `quorate backup run` again, or end the backup with `quorate backup stop`";
-    BackupNotPruned, "backup_not_pruned", Notice, "old objects cannot be deleted, so the bucket grows",
-        "allow the backup to delete, or run it now and then with credentials that may";
-    DrillFailed, "drill_failed", Warning, "the last drill of the backup has failed",
-        "remove the cause or run `quorate backup run --anew`, then run `quorate backup drill` on the volume";
-    VerifyFailed, "verify_failed", Warning, "the last check of the backup's objects has failed",
-        "remove the cause or run `quorate backup run --anew`, then run `quorate backup verify` on the volume";
-    StandbyStopped, "standby_stopped", Warning, "no process keeps the standby up to date",
+    SwitchUnfinished, "switch_unfinished", Critical, "a switchover has stopped commits but has not uploaded the last ones",
+        "unless `quorate switch` is still running, run it again; do not promote a standby until it has printed the \
+         last LSN";
+    BackupLate, "backup_late", Warning, "a commit older than the recovery point objective is not in the bucket",
+        "run `quorate backup run`, or disable the backup with `quorate backup stop`";
+    BackupFailing, "backup_failing", Warning, "the backup encountered an error",
+        "fix the cause, then run `quorate backup run` again";
+    BackupStopped, "backup_stopped", Warning, "the backup process has died, has failed, or is stopped",
+        "resume the process if it is stopped, run `quorate backup run` again, or disable the backup with `quorate \
+         backup stop`";
+    BackupNotPruned, "backup_not_pruned", Notice, "old objects cannot be deleted, so the bucket keeps growing",
+        "allow the backup to delete objects, or run it periodically with credentials that can";
+    DrillFailed, "drill_failed", Warning, "the last backup drill failed",
+        "fix the cause or run `quorate backup run --anew`, then run `quorate backup drill` on the volume";
+    VerifyFailed, "verify_failed", Warning, "the last verification of the backup's objects failed",
+        "fix the cause or run `quorate backup run --anew`, then run `quorate backup verify` on the volume";
+    StandbyStopped, "standby_stopped", Warning, "no process is keeping the standby up to date",
         "run `quorate follow` again, or `quorate promote`";
-    StandbySilent, "standby_silent", Warning, "the standby's process is stopped, or hangs",
-        "continue the process with `kill -CONT`, or end it and run `quorate follow` again";
-    StandbyFailing, "standby_failing", Warning, "the standby cannot read its bucket or write its slots",
-        "remove the cause; the standby tries again by itself";
-    StandbyBehind, "standby_behind", Warning, "the standby has not caught up with its bucket for long",
-        "check the network, and the bucket with `quorate backup status`";
-    RestoreIncomplete, "restore_incomplete", Warning, "a part of the log is only in a bucket",
-        "keep the bucket, and wait while a process writes the volume, or run `quorate repair`";
-    RestoreFailing, "restore_failing", Critical, "a part of the log cannot be fetched from its bucket",
-        "bring the bucket back and run `quorate repair`, with `--upstream URL` if it has moved";
-    MergeStuck, "merge_stuck", Warning, "entries of the write buffer cannot be merged into their tables",
-        "make room, or bring a missing disk back; after a loss go back to an earlier state, or restore the backup";
-    ColdStuck, "cold_stuck", Warning, "cold log cannot change its form, and new log takes the space of six copies",
-        "remove the cause and watch the free space; a writer then goes on by itself, and so does `quorate cold`";
-    MountStuck, "mount_stuck", Critical, "the mount cannot commit writes that it has answered",
-        "remove the cause, and the mount tries again; if the writer has ended, stop the programs and mount again";
+    StandbySilent, "standby_silent", Warning, "the standby's process is stopped or hung",
+        "resume the process with `kill -CONT`, or terminate it and run `quorate follow` again";
+    StandbyFailing, "standby_failing", Warning, "the standby cannot read its bucket or write its copies",
+        "fix the cause; the standby retries automatically";
+    StandbyBehind, "standby_behind", Warning, "the standby has been behind its bucket for too long",
+        "check the network, and check the bucket with `quorate backup status`";
+    RestoreIncomplete, "restore_incomplete", Warning, "part of the log exists only in a bucket",
+        "keep the bucket, and wait for the running writer to finish the download, or run `quorate repair`";
+    RestoreFailing, "restore_failing", Critical, "part of the log cannot be fetched from its bucket",
+        "make the bucket reachable and run `quorate repair`, with `--upstream URL` if it has moved";
+    MergeStuck, "merge_stuck", Warning, "entries in the write buffer cannot be merged into their tables",
+        "free up space, or reconnect a missing disk; if data was lost, rewind to an earlier state or restore the \
+         backup";
+    ColdStuck, "cold_stuck", Warning, "cold log cannot be converted, so new log takes up the space of six full copies",
+        "fix the cause and watch the free space; a running writer then resumes automatically, or you can run `quorate \
+         cold`";
+    MountStuck, "mount_stuck", Critical, "the mount cannot commit writes that it has already acknowledged",
+        "fix the cause, and the mount will retry; if the writer has shut down, stop the programs and mount again";
     ServerDown, "server_down", Critical, "`quorate serve` cannot keep its database server running",
-        "remove the cause that the server's log names; `quorate serve` tries again by itself";
+        "fix the cause shown in the server's log; `quorate serve` retries automatically";
     ReplicaFailing, "replica_failing", Warning, "`quorate serve` cannot keep a replica running",
-        "remove the cause, or set `readers` to 0; `quorate serve` tries again by itself";
-    FailOverBlocked, "fail_over_blocked", Warning, "a second `quorate serve` could not start the server after a fail-over",
-        "remove the cause; the process checks again by itself";
-    PeersStale, "peers_stale", Warning, "standbys, subscribers or subscriptions of the database have not followed its rewind",
-        "make them anew, or remove them from the setting `stale-peers`";
-    FilesOutside, "files_outside", Warning, "the database has data outside of the volume, which no copy, rewind or backup covers",
+        "fix the cause, or set `readers` to 0; `quorate serve` retries automatically";
+    FailOverBlocked, "fail_over_blocked", Warning, "a second `quorate serve` could not start the server after a failover",
+        "fix the cause; the process checks again automatically";
+    PeersStale, "peers_stale", Warning, "external replicas, subscribers or subscriptions of the database have not followed its rewind",
+        "recreate them, or remove them from the `stale-peers` setting";
+    FilesOutside, "files_outside", Warning, "the database has data outside the volume, which no copy, rewind or backup covers",
         "move that data into the server's directory";
-    ForkKeysDiffer, "fork_keys_differ", Warning, "a named fork does not have the keys of its parent",
-        "run `quorate key set` on the parent with all keys that it is to have, and with `--key` for one that opens the fork";
-    BucketAway, "bucket_away", Critical, "commits are synchronous, and the bucket does not take them",
-        "bring the bucket back; or stop all standbys, make sure that none has taken over, and run `quorate settings VOLUME backup-sync=off --force`";
-    NoPrimary, "no_primary", Critical, "no site writes the volume, and this standby has not taken over",
+    ForkKeysDiffer, "fork_keys_differ", Warning, "a named fork does not have its parent's keys",
+        "run `quorate key set` on the parent with all the keys it should have, and pass `--key` with one that opens the fork";
+    BucketAway, "bucket_away", Critical, "commits are synchronous, and the bucket is not accepting them",
+        "make the bucket reachable; or stop all standbys, make sure that none has taken over, and run `quorate settings VOLUME backup-sync=off --force`";
+    NoPrimary, "no_primary", Critical, "no site is writing to the volume, and this standby has not taken over",
         "start the primary, or run `quorate promote` at one site";
 }
 

@@ -236,51 +236,60 @@ impl fmt::Display for Event {
             Event::SlotLeft { slot, why } => write!(f, "slot {slot} is unavailable: {why}"),
             Event::SlotApart { slot, epoch } => {
                 let epoch = EpochNumber(*epoch);
-                write!(f, "slot {slot} has diverged up to epoch {epoch}, and is left alone: see `quorate branches`")
+                write!(
+                    f,
+                    "slot {slot} has diverged up to epoch {epoch}, and was left untouched: see `quorate branches`"
+                )
             }
             Event::SlotReturned { slot, lacks } => {
-                write!(f, "slot {slot} takes writes again; {lacks} bytes of log are checked on it")
+                write!(f, "slot {slot} is accepting writes again; checking {lacks} bytes of log on it")
             }
             Event::Covered { slot } => write!(
                 f,
-                "slot {slot}: a disk was mounted over its former directory; a new copy is made there, and the older one is hidden below"
+                "slot {slot}: a disk was mounted over its former directory; a new copy is being created there, and the old one is hidden under the mount"
             ),
-            Event::SlotWhole { slot } => write!(f, "slot {slot} has everything again"),
-            Event::BadCopy { lsn } => write!(f, "a copy of LSN {lsn} is bad; another copy answered"),
+            Event::SlotWhole { slot } => write!(f, "slot {slot} is complete again"),
+            Event::BadCopy { lsn } => write!(f, "a copy of LSN {lsn} is damaged; another copy was used"),
             Event::Mended { slot, lsn, bytes } => write!(f, "slot {slot}: repaired {bytes} bytes near LSN {lsn}"),
             Event::SuperblockMended { slot } => write!(f, "slot {slot}: rewrote a damaged superblock"),
             Event::Differs { lsn, slots: (a, b) } => {
                 write!(
                     f,
-                    "slots {a} and {b} hold different log groups at LSN {lsn}, and both verify: neither was changed; run `quorate verify`"
+                    "slots {a} and {b} hold different log groups at LSN {lsn}, and both have valid checksums: neither was changed; run `quorate verify`"
                 )
             }
             Event::NoCopy { lsn, end } => {
-                write!(f, "no reachable slot has a good copy of LSN {lsn} to {end}; bring a missing disk back")
+                write!(f, "no reachable slot has a good copy of LSN {lsn} to {end}; reconnect a missing disk")
             }
-            Event::HoldEnded { lsn } => write!(f, "space is short: members no longer hold states below LSN {lsn}"),
+            Event::HoldEnded { lsn } => {
+                write!(f, "space is low: states before LSN {lsn} are no longer retained for members")
+            }
             Event::BackupLate { shipped } => {
-                write!(f, "the backup is late: it has the log up to LSN {shipped}; `quorate info` tells why")
+                write!(f, "the backup is late: it has the log up to LSN {shipped}; `quorate info` shows why")
             }
-            Event::BackupCaughtUp { shipped } => write!(f, "the backup has caught up, to LSN {shipped}"),
-            Event::BackupFailed => f.write_str("the bucket cannot be used: `quorate info` tells why"),
+            Event::BackupCaughtUp { shipped } => write!(f, "the backup has caught up to LSN {shipped}"),
+            Event::BackupFailed => f.write_str("the bucket cannot be used: `quorate info` shows why"),
             Event::BackupNotDeleted => f.write_str(
-                "old objects cannot be deleted, so the bucket grows; uploads go on, and `quorate info` tells why",
+                "old objects cannot be deleted, so the bucket keeps growing; uploads continue, and `quorate info` \
+                 shows why",
             ),
             Event::BackupHoldEnded { lsn } => {
-                write!(f, "log above LSN {lsn} is no longer kept for the backup, which may get a gap; let it catch up")
+                write!(
+                    f,
+                    "log after LSN {lsn} is no longer kept for the backup, which may end up with a gap; let it catch up"
+                )
             }
-            Event::BackupGap { from, to } => write!(f, "the backup lacks the states between LSN {from} and {to}"),
+            Event::BackupGap { from, to } => write!(f, "the backup is missing the states between LSN {from} and {to}"),
             Event::BackupDrilled { lsn, passed } => {
-                write!(f, "the drill of the backup at LSN {lsn} has {}", if *passed { "passed" } else { "failed" })
+                write!(f, "the backup drill at LSN {lsn} {}", if *passed { "passed" } else { "failed" })
             }
             Event::Fenced { shipped, vdl } if shipped >= vdl => {
-                write!(f, "the volume was given up for a standby, at LSN {shipped}")
+                write!(f, "the volume was demoted in favor of a standby at LSN {shipped}")
             }
             Event::Fenced { shipped, vdl } => {
                 write!(
                     f,
-                    "the volume was given up for a standby; LSN {shipped} to {vdl} may be only here: see `quorate diff`"
+                    "the volume was demoted in favor of a standby; LSN {shipped} to {vdl} may exist only here: see `quorate diff`"
                 )
             }
             Event::Audited { action, succeeded, recorded, .. } => {
@@ -288,10 +297,10 @@ impl fmt::Display for Event {
                 write!(f, "audit: {action:?}{outcome}{}", if *recorded { "" } else { "; the file cannot be written" })
             }
             Event::ConditionBegan { kind } => write!(f, "{} [{}]: {}", kind.meaning(), kind.name(), kind.action()),
-            Event::ConditionEnded { kind } => write!(f, "the condition {} has ended", kind.name()),
+            Event::ConditionEnded { kind } => write!(f, "the condition {} has cleared", kind.name()),
             Event::Scrubbed => f.write_str("the scrub is complete"),
-            Event::LimitMet { limit } => write!(f, "the volume is held up: {limit}"),
-            Event::LimitOver { limit } => write!(f, "the volume is no longer held up by this: {limit}"),
+            Event::LimitMet { limit } => write!(f, "the volume is blocked by a resource limit: {limit}"),
+            Event::LimitOver { limit } => write!(f, "the volume is no longer blocked by this limit: {limit}"),
         }
     }
 }

@@ -99,7 +99,7 @@ impl Facts {
         if let Some(action) = condition.kind().and_then(|kind| self.action_without_writer(kind)) {
             condition.action = action;
         } else if self.is_synchronous && condition.kind() == Some(ConditionKind::BackupFailing) {
-            condition.action = "remove the cause; each writer tries again by itself".into();
+            condition.action = "fix the cause; the writer retries automatically".into();
         }
         condition
     }
@@ -109,24 +109,24 @@ impl Facts {
         let (first, follow) = if self.upstream.as_ref().is_some_and(|upstream| upstream.follows) {
             ("", "let `quorate follow` run")
         } else if self.is_switching {
-            ("finish the switch and ", "run `quorate follow`")
+            ("finish the switchover and ", "run `quorate follow`")
         } else if self.is_fenced {
-            ("save what only this volume has and ", "run `quorate follow`")
+            ("save any data that only this volume has and ", "run `quorate follow`")
         } else {
             return None;
         };
-        let fill = format!("{first}{follow}, which fills the slots");
+        let fill = format!("{first}{follow}, which rebuilds the copies");
         match kind {
             ConditionKind::CopiesIncomplete => Some(fill),
             ConditionKind::NoWriteQuorum | ConditionKind::SlotUnavailable => {
-                Some(format!("bring a missing disk back or mount a new one, then {fill}"))
+                Some(format!("reconnect a missing disk or mount a new one, then {fill}"))
             }
             ConditionKind::CopiesDamaged => Some(format!(
-                "{first}empty the bad slot's directory, {follow}, which fills it, then run `quorate verify`"
+                "{first}empty the damaged slot's directory, {follow}, which rebuilds it, then run `quorate verify`"
             )),
             // Only a writer ends these.
             ConditionKind::NoGoodCopy | ConditionKind::CopiesDiffer => {
-                Some(format!("{first}make a new standby: run `quorate follow` on empty directories"))
+                Some(format!("{first}create a new standby: run `quorate follow` on empty directories"))
             }
             _ => None,
         }
@@ -138,8 +138,8 @@ impl Facts {
         let left = SLOTS - self.unusable.len();
         if left < SLOTS_NEEDED {
             let has_blank = self.unusable.iter().any(|(_, why)| older_releases::is_fault(why, &SlotFault::Blank));
-            let hope = if has_blank { "; a blank slot counts once a writer has opened the volume" } else { "" };
-            let cause = format!("only {left} of six copies can be used, and writing needs {SLOTS_NEEDED}{hope}");
+            let hope = if has_blank { "; a blank slot becomes usable once a writer has opened the volume" } else { "" };
+            let cause = format!("only {left} of six copies can be used, but writing needs {SLOTS_NEEDED}{hope}");
             holds(ConditionKind::NoWriteQuorum, cause);
         }
         if left < SLOTS {
@@ -155,46 +155,58 @@ impl Facts {
         if self.has_gaps || !unchecked.is_empty() {
             let by = match (self.is_held, paused) {
                 (true, true) => "repair is paused",
-                (true, false) => "a process is doing it",
-                (false, _) => "no process is doing it",
+                (true, false) => "repair is in progress",
+                (false, _) => "no process is repairing it",
             };
             let left = bytes_left.div_ceil(1 << 10);
-            let cause = format!("{left} KiB of log are still to be compared, and copied where they are missing; {by}");
+            let cause = format!("{left} KiB of log have yet to be checked and copied where missing; {by}");
             holds(ConditionKind::CopiesIncomplete, cause);
         }
         if unmendable > 0 {
-            holds(ConditionKind::NoGoodCopy, format!("data in {unmendable} MiB of log has no good copy in reach"));
+            holds(
+                ConditionKind::NoGoodCopy,
+                format!("data in {unmendable} MiB of log has no good copy on a reachable disk"),
+            );
         }
         if differences > 0 {
-            holds(ConditionKind::CopiesDiffer, format!("log groups with copies that verify and differ: {differences}"));
+            holds(ConditionKind::CopiesDiffer, format!("log groups with valid copies that differ: {differences}"));
         }
     }
 
     fn of_writer(&self, holds: &mut impl FnMut(ConditionKind, Duration, String)) {
         if let Some(why) = &self.ended {
-            holds(ConditionKind::WriterEnded, Duration::ZERO, format!("the writer takes no more commits: {why}"));
+            holds(ConditionKind::WriterEnded, Duration::ZERO, format!("the writer no longer accepts commits: {why}"));
         } else if self.stalled >= STANDSTILL_MAX {
-            let cause = format!("for {} no write has reached four slots", readable(self.stalled));
+            let cause = format!("no write has reached four copies for {}", readable(self.stalled));
             holds(ConditionKind::CommitsStalled, self.stalled, cause);
         } else if self.is_held_for_backup {
-            holds(ConditionKind::CommitsStalled, Duration::ZERO, "new commits wait for the backup".into());
+            holds(ConditionKind::CommitsStalled, Duration::ZERO, "new commits are waiting for the backup".into());
         }
         let is_standby = self.upstream.as_ref().is_some_and(|upstream| upstream.follows);
         if self.is_unclosed && !self.is_held && !is_standby && !self.is_fenced {
-            holds(ConditionKind::WriterDied, Duration::ZERO, "the last writer ended without closing the volume".into());
+            holds(
+                ConditionKind::WriterDied,
+                Duration::ZERO,
+                "the last writer exited without closing the volume".into(),
+            );
         }
         let ColdHealth { present, wanted, .. } = self.cold;
         if present != wanted && !self.is_held && !is_standby && !self.is_fenced {
-            let cause = format!("cold log is on the way from {present} to {wanted}, and no process is doing it");
+            let cause =
+                format!("cold log is partly converted from {present} to {wanted}, and no process is converting it");
             holds(ConditionKind::ColdStuck, Duration::ZERO, cause);
         }
         let (bytes, most) = self.log_bytes;
         if bytes * 100 > most * NEAR_LIMIT_PERCENT {
-            let cause = format!("the log takes {} of at most {} MiB", bytes >> 20, most >> 20);
+            let cause = format!("the log uses {} of at most {} MiB", bytes >> 20, most >> 20);
             holds(ConditionKind::LogNearLimit, Duration::ZERO, cause);
         }
         if self.is_cut_short {
-            holds(ConditionKind::HistoryCutShort, Duration::ZERO, "the history window has reached its bytes".into());
+            holds(
+                ConditionKind::HistoryCutShort,
+                Duration::ZERO,
+                "the history window has reached its size limit".into(),
+            );
         }
         if !self.limits.is_empty() {
             holds(ConditionKind::LimitReached, Duration::ZERO, joined(self.limits.iter().map(Limit::to_string)));
@@ -206,18 +218,19 @@ impl Facts {
             (now.duration_since(stuck.since).unwrap_or_default(), format!("process {pid}: {stuck}"))
         });
         let still = self.members_behind.iter().filter(|(_, lasted)| *lasted >= STANDSTILL_MAX).map(|(pid, lasted)| {
-            (*lasted, format!("process {pid}: the member is behind, and has not moved for {}", readable(*lasted)))
+            (*lasted, format!("process {pid}: the member is behind and has made no progress for {}", readable(*lasted)))
         });
         let silent = self
             .members_silent
             .iter()
-            .map(|pid| (Duration::ZERO, format!("process {pid}: the member is stopped, or hangs")));
+            .map(|pid| (Duration::ZERO, format!("process {pid}: the member is stopped or hung")));
         let (times, causes): (Vec<Duration>, Vec<String>) = stuck.chain(silent).chain(still).unzip();
         if let Some(longest) = times.into_iter().max() {
             holds(ConditionKind::MemberStuck, longest, causes.join("; "));
         }
         if !self.heirs_dead.is_empty() {
-            let cause = joined(self.heirs_dead.iter().map(|pid| format!("the heir in process {pid} has died")));
+            let cause =
+                joined(self.heirs_dead.iter().map(|pid| format!("the failover candidate in process {pid} has died")));
             holds(ConditionKind::HeirDied, Duration::ZERO, cause);
         }
     }
@@ -225,37 +238,42 @@ impl Facts {
     fn of_buckets(&self, holds: &mut impl FnMut(ConditionKind, Duration, String)) {
         match &self.backup {
             Some(BackupHealth { bucket, .. }) if self.is_switching => {
-                let cause = format!("a switch has begun and not finished, so {bucket} may lack the last commits");
+                let cause =
+                    format!("a switchover was started but not finished, so {bucket} may be missing the last commits");
                 holds(ConditionKind::SwitchUnfinished, Duration::ZERO, cause);
             }
             Some(BackupHealth { bucket, shipped, .. }) if self.is_fenced => {
-                let cause = format!("the volume was given up for a standby of {bucket}, at LSN {shipped}");
+                let cause = format!("the volume was demoted in favor of a standby of {bucket} at LSN {shipped}");
                 holds(ConditionKind::VolumeFenced, Duration::ZERO, cause);
             }
             Some(BackupHealth { bucket, trouble, .. })
                 if self.is_synchronous && (self.is_bucket_away || self.bucket_wait >= STANDSTILL_MAX) =>
             {
-                let why = trouble.clone().unwrap_or_else(|| format!("{bucket} does not answer in time"));
+                let why = trouble.clone().unwrap_or_else(|| format!("{bucket} is not responding in time"));
                 holds(ConditionKind::BucketAway, self.bucket_wait, format!("nothing can be committed: {why}"));
             }
             Some(BackupHealth { bucket, lag, rpo, trouble, not_deleted, .. }) => {
                 if lag > rpo {
                     let cause = format!(
-                        "the backup is late: {bucket} lacks a commit that is {} old, and the objective is {}",
+                        "the backup is late: {bucket} is missing a commit that is {} old, and the objective is {}",
                         readable(*lag),
                         readable(*rpo)
                     );
                     holds(ConditionKind::BackupLate, *lag - *rpo, cause);
                 } else if lag == rpo && !self.is_held {
                     // The lag stands still there after a clock that was ahead. A writer would count on from it.
-                    let cause = format!("{bucket} lacks a commit whose age is not known, because a clock was ahead");
+                    let cause = format!("{bucket} is missing a commit whose age is unknown, because a clock was ahead");
                     holds(ConditionKind::BackupLate, Duration::ZERO, cause);
                 }
                 if let Some(why) = trouble {
                     holds(ConditionKind::BackupFailing, Duration::ZERO, format!("the backup has failed: {why}"));
                 }
                 if let Some(why) = not_deleted {
-                    holds(ConditionKind::BackupNotPruned, Duration::ZERO, format!("old objects stay: {why}"));
+                    holds(
+                        ConditionKind::BackupNotPruned,
+                        Duration::ZERO,
+                        format!("old objects cannot be deleted: {why}"),
+                    );
                 }
             }
             None => (),
@@ -272,7 +290,7 @@ impl Facts {
         }
         match trouble {
             _ if *follows && !self.is_held => {
-                holds(ConditionKind::StandbyStopped, Duration::ZERO, format!("no process follows {bucket}"));
+                holds(ConditionKind::StandbyStopped, Duration::ZERO, format!("no process is following {bucket}"));
             }
             Some(why) if *follows => holds(ConditionKind::StandbyFailing, Duration::ZERO, why.clone()),
             Some(why) => holds(ConditionKind::RestoreFailing, Duration::ZERO, why.clone()),
@@ -320,7 +338,7 @@ mod tests {
         for kind in ConditionKind::ALL.iter().filter(|kind| kind.action().contains("scrub")) {
             let action = |facts: &Facts| facts.with_fitting_action(Condition::new(*kind, "cause")).action;
             assert_eq!(action(&Facts::default()), kind.action());
-            assert!(action(&fenced).starts_with("save what only this volume has"), "{kind:?}");
+            assert!(action(&fenced).starts_with("save any data that only this volume has"), "{kind:?}");
             for action in [action(&standby), action(&fenced)] {
                 assert!(action.contains("quorate follow") && !action.contains("scrub"), "{action}");
             }

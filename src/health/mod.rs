@@ -376,7 +376,7 @@ impl std::fmt::Display for Away {
             Away::Absent => "its directory cannot be reached",
             Away::Error => "a write or sync failed",
             Away::Full => "its disk is full",
-            Away::Behind => "its disk is too slow, or hangs",
+            Away::Behind => "its disk is too slow or hung",
             Away::NotMounted => "its disk is not mounted",
         })
     }
@@ -405,9 +405,11 @@ impl std::fmt::Display for Limit {
         f.write_str(match self {
             Limit::Files => "no file descriptor is left: raise `ulimit -n`, or close files",
             Limit::LockedMemory => "no more memory can be locked for io_uring: raise `ulimit -l`",
-            Limit::Threads => "no thread can be started: raise `ulimit -u`, or the container's limit of processes",
+            Limit::Threads => "no thread can be started: raise `ulimit -u`, or the container's process limit",
             Limit::IoUring => "the kernel refuses io_uring: allow it in the process's seccomp filter",
-            Limit::Inotify => "inotify reports nothing: raise `fs.inotify.max_user_instances` and `max_user_watches`",
+            Limit::Inotify => {
+                "inotify is not reporting changes: raise `fs.inotify.max_user_instances` and `max_user_watches`"
+            }
         })
     }
 }

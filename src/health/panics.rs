@@ -47,7 +47,7 @@ pub(crate) fn caught<T>(work: impl FnOnce() -> T) -> Result<T, String> {
 fn record(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().copied().or(panic.downcast_ref::<String>().map(String::as_str));
     let thread = std::thread::current();
-    let name = thread.name().unwrap_or("without a name");
+    let name = thread.name().unwrap_or("(unnamed)");
     let pid = std::process::id();
     let cause = format!("the thread {name} of process {pid} has panicked: {}", text.unwrap_or("no message"));
     FIRST.get_or_init(|| Condition::new(ConditionKind::ThreadPanicked, &cause));

@@ -110,7 +110,7 @@ impl RelativesSurvey {
                     state.forks = forks.to_vec();
                 }
                 Err(e) => {
-                    let cause = format!("no thread can be started to check parents and forks: {e}");
+                    let cause = format!("cannot start a thread to check parents and forks: {e}");
                     return [&state.found[..], &[Condition::new(ConditionKind::LimitReached, cause)]].concat();
                 }
             }

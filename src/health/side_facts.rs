@@ -32,17 +32,18 @@ pub fn of_missing_forks(names: &[String]) -> Option<Condition> {
         [name] => (format!("the fork {name} has"), name.as_str()),
         _ => (format!("the forks {} have", names.join(", ")), "NAME"),
     };
-    let cause = format!("{subject} no files: they are lost, or a restore or a standby has left them out");
+    let cause = format!("{subject} no files: they are lost, or a restore or a standby skipped them");
     let action =
-        format!("`quorate fork VOLUME {name} --remove` releases its state, also on standbys that have its files");
+        format!("`quorate fork VOLUME {name} --remove` releases its state, including on standbys that have its files");
     Some(with_action(ConditionKind::SlotUnavailable, cause, action))
 }
 
 /// The condition of a database's standbys and subscribers that a rewind has cut off.
 pub fn of_stale_peers(peers: &BTreeSet<String>) -> Option<Condition> {
     let names = Vec::from_iter(peers.iter().map(String::as_str)).join(", ");
-    let cause =
-        format!("the database has a new history, so replication has ended for these until they are made anew: {names}");
+    let cause = format!(
+        "the database has a new history, so replication has stopped for these until they are recreated: {names}"
+    );
     (!peers.is_empty()).then(|| Condition::new(ConditionKind::PeersStale, cause))
 }
 
@@ -67,8 +68,8 @@ impl SideFacts {
         }
         let running = health.backup.as_ref().map(|backup| &backup.bucket);
         if let Some(url) = self.settings.get(BACKUP).filter(|url| running != Some(url)) {
-            let cause = format!("the settings name a backup in {url}, which has not begun");
-            let action = "start `quorate serve`, whose messages report a failure, or remove the setting `backup`";
+            let cause = format!("the settings specify a backup to {url}, but it has not started");
+            let action = "start `quorate serve` and check its output for errors, or remove the `backup` setting";
             found.push(with_action(ConditionKind::BackupStopped, cause, action));
         }
         found.extend(of_missing_forks(&self.forks_missing));

@@ -17,10 +17,10 @@ pub enum MountError {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// The store is mounted at this directory already.
-    #[error("the volume is mounted at {} already: use its files there", .0.printable())]
+    #[error("the volume is already mounted at {}: use its files there", .0.printable())]
     Mounted(PathBuf),
     /// The mount point is not an empty directory.
-    #[error("{}: {source}; name an empty directory to mount at", path.printable())]
+    #[error("{}: {source}; specify an empty directory as the mount point", path.printable())]
     Directory {
         /// The mount point.
         path: PathBuf,
@@ -29,8 +29,8 @@ pub enum MountError {
     },
     /// The kernel or `fusermount3` has refused the mount.
     #[error(
-        "cannot mount at {}: {source}; a mount needs access to /dev/fuse, and without root the package fuse3 and a \
-         directory of your own",
+        "cannot mount at {}: {source}; a mount needs access to /dev/fuse, and non-root users also need the fuse3 \
+         package and a directory they own",
         path.printable()
     )]
     Fuse {
@@ -64,8 +64,8 @@ impl MountError {
 /// The unmount is lazy, so "busy" comes only after the directory was detached.
 fn describe_unmount(source: &io::Error) -> String {
     match source.kind() {
-        io::ErrorKind::ResourceBusy => "it is detached, and all writes that were answered until then are durable; \
-                                        programs still use its files, and get errors once the volume is closed"
+        io::ErrorKind::ResourceBusy => "it is detached, and all writes acknowledged until then are durable; programs \
+            are still using its files and will get errors once the volume is closed"
             .into(),
         _ => format!("{source}; stop the programs that use its files"),
     }
@@ -123,7 +123,7 @@ impl MountNotices {
 impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Notice::Failed(e) => return write!(f, "a call has failed with an I/O error: {e}"),
+            Notice::Failed(e) => return write!(f, "a call failed with an I/O error: {e}"),
             Notice::PostgreSql => {
                 "PostgreSQL is safe and faster here with full_page_writes=off wal_init_zero=off wal_recycle=off, \
                  if all of its files are on this mount"
@@ -134,7 +134,8 @@ impl fmt::Display for Notice {
             }
             Notice::SplitWrite => {
                 "a write of about 1 MiB or more from unaligned memory was split within a page; a crash can tear that \
-                 page, which harms no log and no copy, but a data file without full page writes or doublewrite"
+                 page, which is harmless for logs and file copies, but can corrupt a data file without full page \
+                 writes or doublewrite"
             }
             Notice::Unmounted => "unmounted",
             Notice::NotCommitted(e) => {
@@ -144,8 +145,8 @@ impl fmt::Display for Notice {
                 );
             }
             Notice::PartOfPage => {
-                "a part of a page was written to a table or index of PostgreSQL, and is dropped; if no process of the \
-                 server was killed, write whole pages, or open the file only for writing"
+                "a partial page write to a PostgreSQL table or index was discarded; unless a server process was \
+                 killed, write whole pages, or open the file write-only"
             }
         })
     }

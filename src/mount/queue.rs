@@ -191,8 +191,10 @@ impl FileSystem {
         }
         drop(state);
         if was_stuck || appended.is_err() {
-            let cause =
-                appended.as_ref().err().map(|e| format!("the mount cannot commit writes that it has answered: {e}"));
+            let cause = appended
+                .as_ref()
+                .err()
+                .map(|e| format!("the mount cannot commit writes that it has already acknowledged: {e}"));
             self.store.volume().report(ConditionKind::MountStuck, cause);
         }
         appended

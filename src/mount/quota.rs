@@ -113,8 +113,8 @@ impl SpaceWatch {
         let mut wanted = self.wanted.lock();
         let lack = lack(bytes, free, *wanted);
         let why = match capacity.lacks_slot {
-            true => "a slot is missing or incomplete, so new data needs full copies: `quorate info` names the slot",
-            false => "the rest of the disks is for the other copies, overwrites and past states",
+            true => "a slot is missing or incomplete, so new data needs full copies: `quorate info` shows which",
+            false => "the rest of the disk space is reserved for the other copies, overwrites and past states",
         };
         let cause = format!("the mount has {} of {} MiB free; {why}", free >> 20, bytes >> 20);
         for kind in [ConditionKind::MountFull, ConditionKind::MountNearlyFull] {

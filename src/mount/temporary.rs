@@ -63,9 +63,8 @@ fn owned((directory, name): Name<'_>) -> (u64, String) {
 fn failure(e: io::Error) -> CallError {
     match e.kind() {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Errno::ENOSPC.into(),
-        _ => {
-            StoreError::Other(format!("a temporary file: {e}; set TMPDIR to a directory on a good disk").into()).into()
-        }
+        _ => StoreError::Other(format!("a temporary file: {e}; set TMPDIR to a directory on a healthy disk").into())
+            .into(),
     }
 }
 

@@ -307,7 +307,10 @@ fn a_close_that_cannot_commit_the_queue_fails() {
     let _in_the_way = store.write_exclusive().unwrap();
     let _thread = QueueThread::start(&files, Arc::new(MountNotices::new(drop))).unwrap();
     let closed = std::thread::scope(|scope| scope.spawn(|| store.volume().clone().close()).join().unwrap());
-    assert!(matches!(&closed, Err(crate::CloseError::NotDurable(why)) if why.contains("answered")), "{closed:?}");
+    assert!(
+        matches!(&closed, Err(crate::CloseError::NotDurable(why)) if why.contains("already acknowledged")),
+        "{closed:?}"
+    );
     assert!(!store.volume().may_queue());
 }
 

@@ -297,7 +297,7 @@ impl JoinedDatabase {
                 _ => std::thread::sleep(Duration::from_millis(5)),
             }
             if is_late {
-                return Err(SqliteError::Writer { is_full: false, why: "it does not answer, or is busy".into() });
+                return Err(SqliteError::Writer { is_full: false, why: "it is busy or not responding".into() });
             }
         }
     }

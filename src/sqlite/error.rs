@@ -16,18 +16,16 @@ pub enum SqliteError {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// SQLite has refused the VFS, with this result code.
-    #[error("SQLite has refused the VFS with result code {0}: check that it is initialized and has memory")]
+    #[error("SQLite rejected the VFS with result code {0}: check that it is initialized and has memory")]
     Register(i32),
     /// All handles of the VFS's store were dropped.
-    #[error("the store of this VFS is closed: keep a handle of it until the connection is open")]
+    #[error("the store of this VFS is closed: keep a handle to it until the connection is open")]
     StoreClosed,
     /// The loadable extension was not told where the volume is.
-    #[error("no volume is named: open `file:NAME?vfs=quorate&volume=DIR`, or set QUORATE_VOLUME")]
+    #[error("no volume was specified: open `file:NAME?vfs=quorate&volume=DIR`, or set QUORATE_VOLUME")]
     NoVolume,
     /// A URI names a volume, and the VFS belongs to another one.
-    #[error(
-        "the URI names a volume that is not the one of this VFS: leave `volume` out, or use the loadable extension"
-    )]
+    #[error("the URI specifies a different volume than this VFS uses: omit `volume`, or use the loadable extension")]
     OtherVolume,
     /// The transaction has changed a stored database, and the ordinary one with this journal. A crash could commit only
     /// one of them, so nothing was committed.
@@ -37,36 +35,36 @@ pub enum SqliteError {
     MixedCommit(String),
     /// The transaction has changed databases of several volumes, or several stored ones beside an ordinary main database.
     #[error(
-        "the transaction cannot be atomic, and was rolled back: change several stored databases at once only in one volume, and with a stored main database"
+        "the transaction cannot be atomic, and was rolled back: a transaction can change several stored databases only if they and the main database are in one volume"
     )]
     NotAtomic,
     /// This parameter of a URI has this value, which is neither true nor false.
-    #[error("the URI has {0}={1:?}: write {0}=1 or {0}=0")]
+    #[error("the URI has {0}={1:?}: use {0}=1 or {0}=0")]
     Switch(&'static str, String),
     /// The name of a database is not UTF-8.
     #[error("the name of the database is not UTF-8: choose another")]
     Name,
     /// The store has a journal of the database as a file. The database may be incomplete without it.
     #[error(
-        "{0:?} may hold changes of the database: `quorate export` both files, remove the journal here, and load them with `quorate sqlite --import`"
+        "{0:?} may hold changes to the database: `quorate export` both files, remove the journal here, and load them with `quorate sqlite --import`"
     )]
     Journal(String),
     /// SQLite has asked for a write-ahead log.
     #[error("a database in a store has no write-ahead log, and needs none: leave its journal mode as it is")]
     Wal,
     /// The volume was rewound. The connection's schema may be wrong now, and SQLite cannot always tell.
-    #[error("the volume went back to a past state: close the connection and open it again")]
+    #[error("the volume was rewound to a past state: close the connection and open it again")]
     Rewound,
     /// The database's file was replaced while the connection had a lock, as it always has in exclusive locking mode.
-    #[error("the file of the database was replaced while this connection had it locked: close it and open it again")]
+    #[error("the database file was replaced while this connection had it locked: close it and open it again")]
     Replaced,
     /// A member that is not the writer has tried to write.
     #[error(
-        "another process writes the volume, so this one can only read: run the statement in that process, or stop it if it takes none, as a mount"
+        "another process is the volume's writer, so this one can only read: run the statement in that process, or stop it if it does not run statements (a mount, for example)"
     )]
     NotWriter,
     /// The transaction was meant for the process that writes the volume, and was not committed.
-    #[error("the volume's writer has not committed the transaction: {why}")]
+    #[error("the volume's writer did not commit the transaction: {why}")]
     Writer {
         /// The cause is a lack of space.
         is_full: bool,
@@ -74,16 +72,16 @@ pub enum SqliteError {
         why: String,
     },
     /// The writer had begun the commit, and no writer has told its outcome since, for this reason.
-    #[error("the outcome of the commit is not known ({0}): read the database once its writer works again")]
+    #[error("the outcome of the commit is not known ({0}): check the database once its writer is working again")]
     InDoubt(String),
     /// SQLite has written without a lock.
     #[error("a database in a store cannot be written without locks: remove `nolock` from its URI")]
     NoLock,
     /// A write has failed, and the transaction went on.
-    #[error("an earlier write of the transaction has failed: run the transaction again")]
+    #[error("an earlier write in the transaction failed: run the transaction again")]
     Aborted,
     /// The temporary file of a large transaction has failed.
-    #[error("the temporary file of a large transaction: {0}; check the directory TMPDIR")]
+    #[error("the temporary file of a large transaction: {0}; check the directory in TMPDIR")]
     Temporary(#[from] std::io::Error),
 }
 

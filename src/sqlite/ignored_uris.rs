@@ -32,7 +32,7 @@ pub(super) fn refuse(host: SqliteApi) {
         // SAFETY: a registered VFS is writable, because SQLite links it into a list. This is one store of an aligned
         // word, as in SQLite's own `xSetSystemCall`. Another thread reads either function, and both are valid for ever.
         Some(at) => unsafe { (&raw mut (*vfs).xFullPathname).write_volatile(Some(CHECKS[at])) },
-        None => host.warn("the process has more than 8 copies of SQLite: this one may take a URI for a file's name"),
+        None => host.warn("the process has more than 8 copies of SQLite: this one may treat a URI as a file name"),
     }
 }
 
@@ -49,7 +49,7 @@ unsafe extern "C" fn check<const AT: usize>(
         // Other parameters may be secrets of the driver.
         let name = printable(text.split('?').next().unwrap_or_default());
         host.warn(&format!(
-            "{name}?… was taken for an ordinary file: turn URIs on in the driver, and begin with `file:`"
+            "{name}?… was treated as an ordinary file: enable URIs in the driver, and start the name with `file:`"
         ));
         return ffi::SQLITE_CANTOPEN;
     }

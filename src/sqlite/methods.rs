@@ -126,8 +126,8 @@ unsafe extern "C" fn read(file: *mut sqlite3_file, out: *mut c_void, len: c_int,
     unsafe { with(file, ffi::SQLITE_IOERR_READ, call) }
 }
 
-const NO_WAL: &str = "a stored database has no WAL mode. After `PRAGMA journal_mode=WAL` without a schema, SQLite commits it \
-    apart from the other databases of a transaction: use `PRAGMA main.journal_mode=WAL`";
+const NO_WAL: &str = "a stored database has no WAL mode. After `PRAGMA journal_mode=WAL` without a schema, SQLite \
+    commits it separately from the other databases of a transaction: use `PRAGMA main.journal_mode=WAL`";
 
 unsafe extern "C" fn write(file: *mut sqlite3_file, bytes: *const c_void, len: c_int, offset: i64) -> c_int {
     // SAFETY: the file is an open handle.

@@ -28,7 +28,7 @@ pub enum StoreError {
     Fork(Box<crate::error::ForkError>),
     /// A page does not hold what should be there, although its checksum is right: another program has written it, or
     /// this one has a bug.
-    #[error("page {page} is damaged: {what}; go back to a state before that, or load the table anew from a dump")]
+    #[error("page {page} is damaged: {what}; rewind to a state before the damage, or reload the table from a dump")]
     Damaged {
         /// The page.
         page: PageId,
@@ -37,13 +37,13 @@ pub enum StoreError {
     },
     /// A page is in use, although no table or file leads to it.
     #[error(
-        "page {0} is in use, and no table or file leads to it: another program has written it, or it was lost; go back to a state before that, or load the tables anew from a dump"
+        "page {0} is in use, but no table or file refers to it: another program has written it, or it was lost; rewind to an earlier state, or reload the tables from a dump"
     )]
     Unreached(PageId),
     /// Two names, given without their directories, lead to one file or directory, and are not hard links. Releases up to
     /// 0.3.0 could cause this when they made a file in a fork or a clone.
     #[error(
-        "{:?} and {:?} are the same file or directory, so one has overwritten the other; go back to a state before the newer one was made, or export the files, check them, and import them into a new volume",
+        "{:?} and {:?} are the same file or directory, so one has overwritten the other; rewind to a state before the newer one was created, or export the files, check them, and import them into a new volume",
         .0[0], .0[1]
     )]
     SameFile(Box<[String; 2]>),
@@ -55,8 +55,8 @@ pub enum StoreError {
     Encode(#[from] EncodeError),
     /// The table has keys or values of other types.
     #[error(
-        "table {table:?} has keys of type `{}` and values of type `{}`, and was opened for `{}` and `{}`: open it with \
-         the types that it has",
+        "table {table:?} has keys of type `{}` and values of type `{}`, but was opened with `{}` and `{}`: open it \
+         with its stored types",
         .stored[0], .stored[1], .asked[0], .asked[1]
     )]
     OtherTypes {
@@ -69,7 +69,7 @@ pub enum StoreError {
     },
     /// The key is longer than a quarter of a page.
     #[error(
-        "a key has {len} bytes, and the longest that fits this volume's pages has {most}: shorten it, or use its hash as the key"
+        "a key is {len} bytes long, but the maximum for this volume's page size is {most}: shorten it, or use its hash as the key"
     )]
     KeyTooLong {
         /// Its length.
@@ -78,7 +78,7 @@ pub enum StoreError {
         most: usize,
     },
     /// A file or value would be longer than any can be.
-    #[error("{len} bytes are more than a file or value can have ({most}): split it")]
+    #[error("{len} bytes exceeds the maximum size of a file or value ({most}): split it")]
     TooLong {
         /// The length that it would have.
         len: u64,
@@ -86,15 +86,16 @@ pub enum StoreError {
         most: u64,
     },
     /// A value does not fit into memory.
-    #[error("a value has {len} bytes, and there is no memory for them: read it in parts with `ReadTable::reader`")]
+    #[error("a value of {len} bytes does not fit in memory: read it in parts with `ReadTable::reader`")]
     NoMemory {
         /// Its length.
         len: u64,
     },
     /// The transaction read something that another one has changed since. Nothing of it was written.
     #[error(
-        "another transaction has changed what this one read: run it again. `Store::update` does that, and gives up \
-         if its closure commits to the tables that it reads, waits for such a commit, or takes much longer each time"
+        "another transaction has changed what this one read: run it again. `Store::update` retries automatically, but \
+         gives up if its closure commits to the tables that it reads, waits for such a commit, or takes much longer \
+         each time"
     )]
     Conflict,
     /// The transaction changes more than one commit can hold. Nothing of it was written.
@@ -106,66 +107,70 @@ pub enum StoreError {
         most: u64,
     },
     /// A transaction that writes has read more of files than can be checked for conflicts.
-    #[error("the transaction has read more than {most} pages: read with `Store::read` what need not be the newest")]
+    #[error(
+        "the transaction has read more than {most} pages: use `Store::read` for data that does not need to be current"
+    )]
     ReadTooMuch {
         /// The limit.
         most: usize,
     },
     /// Page 0 of the volume is another program's.
-    #[error("the volume holds the pages of another program, and no tables: create another volume for them")]
+    #[error("the volume holds the pages of another program, not tables: create a separate volume for tables")]
     NoStore,
     /// There is no such table.
     #[error("there is no table {0:?}: check the name, or write to it first")]
     NoSuchTable(String),
     /// The transaction has this table open already.
-    #[error("table {0:?} is open in this transaction already: drop the first handle before you open it again")]
+    #[error("table {0:?} is already open in this transaction: drop the first handle before you open it again")]
     TableIsOpen(String),
     /// The target of a rename exists.
-    #[error("there is a table {0:?} already: remove it first, or choose another name")]
+    #[error("table {0:?} already exists: remove it first, or choose another name")]
     TableExists(String),
     /// Names that begin with a zero byte belong to the store's own tables.
-    #[error("{0:?} begins with a zero byte, as the names of the store's own tables do: choose another name")]
+    #[error("{0:?} starts with a zero byte, which is reserved for internal tables: choose another name")]
     TableName(String),
     /// There is no such file.
     #[error("there is no file {0:?}: check the path, or write it first")]
     NoSuchFile(String),
     /// The transaction has this file open already.
-    #[error("file {0:?} is open in this transaction already: drop the first handle before you open it again")]
+    #[error("file {0:?} is already open in this transaction: drop the first handle before you open it again")]
     FileIsOpen(String),
     /// A mount has made something else at this path, or a link or a special file above it.
     #[error(
-        "{0:?} is a directory, or leads to a symbolic link or a special file: choose another name, or remove it through a mount"
+        "{0:?} is a directory, or refers to a symbolic link or a special file: choose another name, or remove it through a mount"
     )]
     NotAFile(String),
     /// The target of a rename is a directory that is not empty.
     #[error("{0:?} is a directory with files in it: move or remove them first")]
     DirectoryExists(String),
     /// A directory cannot lie below itself.
-    #[error("{0:?} lies below the directory that should be moved there: choose a place outside of it")]
+    #[error("{0:?} is inside the directory being moved: choose a destination outside it")]
     WithinItself(String),
     /// The file was removed while it was open.
-    #[error("the file was removed while it was open: open its path again to make a new one")]
+    #[error("the file was removed while it was open: open its path again to create a new one")]
     FileIsGone,
     /// All numbers of tables were used.
-    #[error("the volume has had 4,294,967,295 tables, and can have no more: copy those that you need to another one")]
+    #[error(
+        "the volume has reached its lifetime limit of 4,294,967,295 tables: copy the ones you need to a new volume"
+    )]
     TooManyTables,
     /// The closure of an update has failed with an error of its own.
     #[error(transparent)]
     Other(Box<dyn std::error::Error + Send + Sync>),
     /// The caller's code has panicked during a change, which may be done in part. Nothing of the transaction was written.
-    #[error("a panic has interrupted a change of this transaction, so it cannot commit: begin a new one")]
+    #[error("a panic interrupted a change in this transaction, so it cannot commit: begin a new one")]
     Poisoned,
     /// The state from which a watch should go on is not kept.
     #[error(
-        "the changes since LSN {since} cannot be listed, because that state is not kept: read the table anew and watch it \
-         from there; `Options::window` or a snapshot keeps such states"
+        "the changes since LSN {since} cannot be listed, because that state is not kept: read the table again and \
+         watch it from there; `Options::window` or a snapshot keeps such states"
     )]
     ChangesGone {
         /// The state's address.
         since: Lsn,
     },
     /// The call needs a thread, and none could be started. Nothing was done.
-    #[error("no thread could be started ({0}): try again, or raise the limit of threads")]
+    #[error("no thread could be started ({0}): try again, or raise the thread limit")]
     NoThread(#[source] std::io::Error),
     /// An exclusive transaction has stayed open for [`Options::stall_max`](crate::Options::stall_max). Nothing was written.
     #[error(
@@ -177,7 +182,7 @@ pub enum StoreError {
         waited: std::time::Duration,
     },
     /// The type of a counter cannot hold its sum. Nothing of the call, or of the commit, was written.
-    #[error("a sum in table {table:?} leaves the range of its type: add or subtract less, or use a wider type")]
+    #[error("a sum in table {table:?} overflows its type: add or subtract less, or use a wider type")]
     Overflow {
         /// The table's name.
         table: String,
@@ -185,8 +190,8 @@ pub enum StoreError {
     /// A page of the write buffer's journal cannot be read, for this reason. Nothing tells which keys it had, so no table can be
     /// read or written. Files can. See [A lost journal](crate::manual::troubleshooting#a-lost-journal).
     #[error(
-        "recent commits to tables cannot be read, because a page of their journal is lost ({0}): restore the backup, go \
-         back to an earlier state, or save what is left with `quorate --rescue dump` and then drop all tables"
+        "recent commits to tables cannot be read, because a page of their journal is lost ({0}): restore the backup, \
+         rewind to an earlier state, or save what is left with `quorate --rescue dump` and then drop all tables"
     )]
     JournalLost(Box<StoreError>),
     /// The volume is full, and removing these keys needs space that cannot be gained. Nothing was written. See

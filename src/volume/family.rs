@@ -144,7 +144,7 @@ fn walk(at: Placement, options: &Options, known: Option<Kin>) -> Vec<Relative> {
                 waiting.extend(forks.into_iter().rev());
             }
             Ok(_) => {
-                let why = format!("the family has more than {RELATIVES_MAX} volumes: remove forks");
+                let why = format!("the volume and its forks number more than {RELATIVES_MAX}: remove some forks");
                 relative.forks_unknown = Some(OpenError::Placement(why));
             }
             Err(e) => relative.forks_unknown = Some(e),

@@ -173,7 +173,7 @@ impl Reader {
         let locks = DirectoryLocks::of_fork(azs.present(), id)?;
         Parent::Elsewhere(self, options).hold(ForkPin { id, name: None }, at, None)?;
         let newer = Volume::open_read_only(Placement::from(azs.paths.clone()), options)?;
-        let lost = || HistoryError::Late("the slots in reach do not show that the state is held".into());
+        let lost = || HistoryError::Late("the reachable slots do not confirm that the state is retained".into());
         Ok(newer.inner.held_base(id, locks).ok_or_else(lost)??)
     }
 

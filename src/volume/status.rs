@@ -80,28 +80,28 @@ fn may_be_in_flight(gap: Gap, end: Lsn) -> bool {
 /// None if the process has ended meanwhile, takes no requests by its options, or runs an older release.
 fn ask(holder: Holder, azs: &[&Path]) -> Result<Option<ProcessStatus>, String> {
     if holder.inherited {
-        return Err("holds the volume's lock, and the process that opened the volume has ended".into());
+        return Err("holds the volume's lock, but the process that opened the volume has exited".into());
     }
     let begun = Instant::now();
     loop {
         if is_stopped(holder.pid) {
-            return Err("holds the volume, and is stopped".into());
+            return Err("has the volume open, but is stopped".into());
         }
-        let mut failure = "takes no requests: it is opening or closing the volume".to_string();
+        let mut failure = "is not accepting requests: it is opening or closing the volume".to_string();
         for az in azs {
             let left = SILENT_AFTER.saturating_sub(begun.elapsed()).max(POLL_INTERVAL);
             match control::ask::<String>(az, holder.epoch, &Request::Status, left) {
                 Ok(Ok(text)) => {
                     return ProcessStatus::decode(&text)
                         .map(Some)
-                        .ok_or("gives an answer that is not understood".into());
+                        .ok_or("sent a response that was not understood".into());
                 }
                 Ok(Err(_)) => return Ok(None),
                 Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
-                    return Err(format!("holds the volume, and has not answered in {}", readable(SILENT_AFTER)));
+                    return Err(format!("has the volume open, but has not responded in {}", readable(SILENT_AFTER)));
                 }
                 Err(e) if e.kind() == ErrorKind::NotFound => (),
-                Err(e) => failure = format!("cannot be asked: {e}"),
+                Err(e) => failure = format!("cannot be reached: {e}"),
             }
         }
         let promises_socket = |az: &&Path| {
@@ -111,7 +111,7 @@ fn ask(holder: Holder, azs: &[&Path]) -> Result<Option<ProcessStatus>, String> {
         if !azs.iter().any(promises_socket) {
             return Ok(None);
         } else if begun.elapsed() >= SILENT_AFTER {
-            return Err(format!("holds the volume, and {failure}"));
+            return Err(format!("has the volume open, but {failure}"));
         }
         std::thread::sleep(POLL_INTERVAL);
     }
@@ -150,6 +150,6 @@ mod tests {
         assert_eq!(asks(3), Ok(None));
         // Nothing accepts the connection, as in a process that is frozen.
         let _frozen = (Locks::take(&azs, 4, true, "").unwrap(), control_socket::listen(az, 4, 0o600).unwrap());
-        assert!(asks(4).is_err_and(|why| why.contains("has not answered")));
+        assert!(asks(4).is_err_and(|why| why.contains("has not responded")));
     }
 }

@@ -111,7 +111,7 @@ fn a_file_system_without_holes_keeps_full_copies() {
     let disk = Mount::ramfs(dir.path(), "disk");
     let in_memory = options().allow_volatile(true);
     let refusal = Volume::create(&disk.path, &in_memory.clone().cold(Cold::TwoPlusFour)).unwrap_err();
-    assert!(refusal.to_string().contains("no holes"), "{refusal}");
+    assert!(refusal.to_string().contains("does not support sparse files"), "{refusal}");
     let volume = Volume::create(&disk.path, &in_memory).unwrap();
     assert!(matches!(volume.set_cold(Cold::TwoPlusFour), Err(ColdError::NoHoles(_))));
     assert_eq!(volume.health().cold.wanted, Cold::Off);
@@ -134,7 +134,8 @@ fn clones_restores_and_standbys_keep_full_copies_where_there_are_no_holes() {
     let clone = volume.view().clone_to(&disks[0].path, &in_memory).unwrap();
     volume.close().unwrap();
     let named = in_memory.clone().cold(Cold::TwoPlusFour);
-    let is_refused = |error: Option<BackupError>| error.is_some_and(|e| e.to_string().contains("no holes"));
+    let is_refused =
+        |error: Option<BackupError>| error.is_some_and(|e| e.to_string().contains("does not support sparse files"));
     let restore = |options| Archive::open(bucket.clone(), options).unwrap().restore(None, &disks[1].path);
     assert!(is_refused(restore(&named).err()));
     let restored = restore(&in_memory).unwrap();

@@ -78,7 +78,11 @@ fn without_holes_the_template_keeps_copies_and_a_named_form_makes_no_volume() {
     let single = disks[0].path.join("single");
     for v in [&three, text(&single)] {
         let ran = run(&["create", v, "--allow-volatile", "--cold", "2+4"]);
-        assert!(ran.code != 0 && ran.err.contains("no holes") && ran.err.contains("--cold off"), "{}", ran.err);
+        assert!(
+            ran.code != 0 && ran.err.contains("does not support sparse files") && ran.err.contains("--cold off"),
+            "{}",
+            ran.err
+        );
     }
     ok(&["create", text(&single), "--allow-volatile", "--cold", "off"]);
     let ran = run(&["create", &three, "--allow-volatile", "--template", "production"]);

@@ -281,5 +281,5 @@ fn a_standby_tells_of_a_claim_whose_process_has_died() {
     site.create("a").close().unwrap();
     site.store.with_objects(|all| all.insert(format!("claim/{:016x}", !2u64), b"half a claim".into()));
     let standby = Volume::follow(site.dir("b"), site.store.bucket(), &site.options().stall_max(SECOND)).unwrap();
-    assert!(standby.wait(PATIENCE, |health| health.trouble.as_ref().is_some_and(|t| t.contains("has not begun"))));
+    assert!(standby.wait(PATIENCE, |health| health.trouble.as_ref().is_some_and(|t| t.contains("has not started"))));
 }

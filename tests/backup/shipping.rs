@@ -44,7 +44,7 @@ fn every_commit_is_read_and_restored_across_rewinds_reopens_and_take_overs() {
     }
     let too_early = site.number_at(SystemTime::now() - 3600 * SECOND).unwrap_err();
     assert!(
-        matches!(&too_early, BackupError::NotKept(text) if text.contains("it has the states from LSN")),
+        matches!(&too_early, BackupError::NotKept(text) if text.contains("it covers the states from LSN")),
         "{too_early}"
     );
     assert!(matches!(site.number_at(Lsn(1 << 50)), Err(BackupError::NotKept(_))));

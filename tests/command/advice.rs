@@ -11,7 +11,7 @@ fn three_azs_on_one_disk_are_all_named() {
     let dir = common::dir();
     let azs = common::make_azs(dir.path());
     let made = run(&["create", &azs.each_ref().map(|az| text(az)).join(",")]);
-    assert!(made.err.contains("all three AZs are on one device"), "{}", made.err);
+    assert!(made.err.contains("all three directories are on one device"), "{}", made.err);
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn the_advice_for_a_standby_works() {
     let reader = Volume::open_read_only(&paths[1], &Options::default()).unwrap();
     reader.record_finding(ConditionKind::CopiesDamaged, Some("the copy on slot 0 is bad".into())).unwrap();
     let checked = run(&["info", standby, "--check"]).out;
-    assert!(checked.contains("empty the bad slot's directory") && !checked.contains("scrub"), "{checked}");
+    assert!(checked.contains("empty the damaged slot's directory") && !checked.contains("scrub"), "{checked}");
     fs::remove_dir_all(&slot).unwrap();
     fs::create_dir(&slot).unwrap();
     ok(&follow);

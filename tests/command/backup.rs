@@ -48,7 +48,7 @@ fn any_state_is_restored_or_read_from_the_bucket() {
     assert_eq!(ok(&["get", &url, "t", "k", "--at", "monday"]).trim(), "old");
     fails(&["restore", &url, &a], 1, &[&a]);
     fails(&["branches", &url], 1, &["not a bucket's URL"]);
-    fails(&["restore", &url, &at(&dir, "b"), "--at", "2001-01-01 12:00"], 1, &["it has the states from"]);
+    fails(&["restore", &url, &at(&dir, "b"), "--at", "2001-01-01 12:00"], 1, &["it covers the states from"]);
     for (moment, what) in [("2001-01-01 12:00", "12:00:00"), ("2200-01-01 12:00", "the states are from")] {
         let refused = ran(command(&["ls", &url, "--at", moment]).env("TZ", "<+09>-9").output().unwrap());
         assert!(refused.err.contains(what) && !refused.err.contains("Z)"), "{}", refused.err);
@@ -212,7 +212,7 @@ fn a_standby_takes_over_and_the_old_side_follows_it() {
     // Without a switch, the old side learns of the promotion with its next upload.
     ok(&["promote", &a]);
     ok(&["put", &b, "t", "k", "5"]);
-    fails(&["backup", "run", &b, &url, "--once", "--plain"], 1, &["given up", "follow"]);
+    fails(&["backup", "run", &b, &url, "--once", "--plain"], 1, &["demoted", "follow"]);
     assert!(run(&["follow", &b, "--from", &url, "--once"]).err.contains("discarded"));
     assert_eq!(ok(&["get", &b, "t", "k"]).trim(), "4");
 }
@@ -300,7 +300,7 @@ fn the_audit_trail_is_checked_against_the_backup() {
     ok(&["backup", "run", &a, &url, "--once", "--plain", "--audit", &trail]);
     assert!(ok(&["backup", "verify", &url, "--audit", &trail]).contains("the audit trail has"));
     fs::write(&trail, "").unwrap();
-    fails(&["backup", "verify", &url, "--audit", &trail], 1, &["lacks a line"]);
+    fails(&["backup", "verify", &url, "--audit", &trail], 1, &["is missing a line"]);
 }
 
 #[test]
@@ -320,7 +320,7 @@ fn a_switch_that_is_killed_loses_no_commit() {
     drop(store);
     let followed = run(&["follow", &a, "--from", &url, "--once"]);
     if followed.code != 0 {
-        assert!(followed.err.contains("run that again"), "{}", followed.err);
+        assert!(followed.err.contains("run it again"), "{}", followed.err);
         ok(&["switch", &a]);
         ok(&["follow", &a, "--from", &url, "--once"]);
     }

@@ -63,7 +63,7 @@ fn an_encrypted_volume_is_coded_repaired_moved_and_verified_without_its_key() {
     let path = "/usage/forms/2+4/bytes";
     assert!(number(&with_key, path).abs_diff(number(&without, path)) < 4 << 20);
     assert!(ok(&["cold", v, "2+4"]).contains("2+4 fragments"));
-    assert!(ok(&["info", v]).contains("2+4; on all slots 48."));
+    assert!(ok(&["info", v, "--verbose"]).contains("2+4; on all slots 48."));
     std::fs::remove_dir_all(crate::cold::slot(&paths[0], 3)).unwrap();
     ok(&["repair", v, "--wait"]);
     let [a, b, c, spare] = ["a", "b", "c", "spare"].map(|name| dir.path().join(name));
@@ -95,7 +95,7 @@ fn the_check_tells_of_an_unfinished_change_and_of_lost_pages() {
     assert!(stopped.code != 0 && stopped.err.contains("`quorate cold VOLUME 3+3` takes it back"), "{}", stopped.err);
     std::fs::rename(away, paths[0].join("az-2")).unwrap();
     let check = || run(&["info", v, "--check"]).out;
-    assert!(check().contains("on the way from 3+3 to 2+4"), "{}", check());
+    assert!(check().contains("partly converted from 3+3 to 2+4"), "{}", check());
     ok(&["cold", v, "2+4"]);
     ok(&["repair", v, "--wait"]);
     ok(&["info", v, "--check"]);
@@ -127,7 +127,7 @@ fn a_running_writer_is_asked() {
             assert!(metrics.contains(&format!("\nquorate_{sample}")), "{sample}: {metrics}");
         }
     }
-    assert!(run(&["cold", v, "4+2"]).err.contains("write 2+4, 3+3 or off"));
+    assert!(run(&["cold", v, "4+2"]).err.contains("use 2+4, 3+3 or off"));
     volume.close().unwrap();
 }
 
@@ -158,7 +158,7 @@ fn info_predicts_the_space_of_lone_commits_and_tells_their_padding_and_history()
     volume.close().unwrap();
     let usage = &info(v)["usage"];
     assert!(number(usage, "/history") > 16 << 20 && number(usage, "/dead") < 1 << 20, "{usage}");
-    let lines = ok(&["info", v]);
+    let lines = ok(&["info", v, "--verbose"]);
     assert!(lines.lines().any(|line| line.starts_with("with 3+3      about ") && line.ends_with(" less")), "{lines}");
     check_predictions(v);
 }

@@ -294,7 +294,7 @@ fn a_switch_beside_a_stopped_writer_changes_nothing() {
     process.signal(Signal::STOP);
     let failed = run(&["switch", a]);
     assert!(
-        failed.code == 1 && failed.err.contains("is stopped") && failed.err.contains("not begun"),
+        failed.code == 1 && failed.err.contains("is stopped") && failed.err.contains("not started"),
         "{}",
         failed.err
     );
@@ -316,7 +316,10 @@ fn the_advice_for_a_blank_slot_works_on_a_standby_and_on_a_fenced_volume() {
         fs::remove_dir_all(&slot).unwrap();
         fs::create_dir(&slot).unwrap();
         let check = run(&["info", volume, "--check"]).out;
-        assert!(check.contains("`quorate follow`") && check.contains("fills") && !check.contains("repair"), "{check}");
+        assert!(
+            check.contains("`quorate follow`") && check.contains("rebuilds") && !check.contains("repair"),
+            "{check}"
+        );
         assert!(run(&["repair", volume]).err.contains("`quorate follow`"));
         ok(&["follow", volume, "--from", url, "--once"]);
         assert_eq!(names(volume), ["standby_stopped"]);

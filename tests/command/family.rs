@@ -147,8 +147,8 @@ fn a_clone_is_refused_among_the_forks() {
     let dir = common::dir();
     let (db, at) = &with_trial(dir.path());
     let target = at.paths()[0].join("forks/copy");
-    fails(&["clone", db, text(&target)], 1, &["directory of forks"]);
-    fails(&["clone", db, text(&target), "--fork", "trial"], 1, &["directory of forks"]);
+    fails(&["clone", db, text(&target)], 1, &["forks directory"]);
+    fails(&["clone", db, text(&target), "--fork", "trial"], 1, &["forks directory"]);
     assert!(!target.exists());
 }
 

@@ -80,7 +80,7 @@ fn a_refused_reset_changes_nothing() {
     fails(&["fork", db, "other", "--reset"], 1, &["there is no fork"]);
     fails(&["fork", db, "trial", "--reset", "--at", "friday"], 2, &["friday"]);
     ok(&["fork", db, "inner", "--fork", "trial"]);
-    fails(&reset, 1, &["forks of its own"]);
+    fails(&reset, 1, &["its own forks"]);
     ok(&["fork", db, "inner", "--fork", "trial", "--remove"]);
 
     let [az, away] = ["db/az-1", "away"].map(|name| dir.path().join(name));
@@ -91,7 +91,7 @@ fn a_refused_reset_changes_nothing() {
     fs::rename(&away, &az).unwrap();
 
     let parent = Store::open(db.as_str(), &Options::default().door(false)).unwrap();
-    fails(&reset, 1, &["takes no requests"]);
+    fails(&reset, 1, &["does not accept requests"]);
     assert_tidy(db);
     let trial = parent.open_fork("trial", &Options::default()).unwrap();
     fails(&reset, 1, &["is in use"]);

@@ -32,8 +32,8 @@ fn commands_work_on_a_fork_and_leave_its_parent_alone() {
     assert_eq!(json(&ok(&["info", db, "--fork", "trial", "--json"]))["is_fork"], true);
 
     let other = text(&dir.path().join("other")).to_string();
-    fails(&["fork", db, "trial"], 1, &["exists already"]);
-    fails(&["fork", db, "../trial"], 2, &["cannot name a fork"]);
+    fails(&["fork", db, "trial"], 1, &["already exists"]);
+    fails(&["fork", db, "../trial"], 2, &["is not a valid fork name"]);
     fails(&["ls", db, "--fork", "other"], 1, &["there is no fork", "quorate forks"]);
     fails(&["create", &other, "--fork", "trial"], 2, &["--fork is for commands that open"]);
     fails(&["forget", db, "trial"], 1, &["there is no snapshot"]);
@@ -168,7 +168,7 @@ fn the_advice_of_a_refused_follow_saves_the_fork_and_lets_the_volume_follow() {
     ok(&["promote", &far]);
     ok(&["fork", db, "trial"]);
     ok(&["put", db, "t", "own", "3", "--fork", "trial"]);
-    assert!(run(&["backup", "run", db, bucket, "--once", "--plain"]).err.contains("given up for a standby"));
+    assert!(run(&["backup", "run", db, bucket, "--once", "--plain"]).err.contains("demoted in favor of a standby"));
     let check = run(&["info", db, "--check"]).out;
     assert!(check.contains("volume_fenced") && !check.contains("backup run"), "{check}");
     let follow = ["follow", db, "--from", bucket, "--once"];

@@ -54,7 +54,7 @@ fn a_mistake_is_undone() {
     ok(&["forget", v, "monday"]);
     fails(&["backtrack", v, "--to", "monday"], 2, &["neither a snapshot nor a time"]);
     fails(&["backtrack", v, "--to", "3h ago"], 1, &["is not kept"]);
-    fails(&["backtrack", v, "--to", "99999999999"], 1, &["above what is durable"]);
+    fails(&["backtrack", v, "--to", "99999999999"], 1, &["beyond the last durable"]);
     fails(&["forget", v, "monday"], 1, &["no snapshot"]);
     fails(&["window", v, "soon"], 2, &["2h30m"]);
     ok(&["window", v, "off"]);
@@ -173,7 +173,7 @@ fn a_clone_that_was_killed_never_passes_for_whole() {
         if is_there {
             refused += 1;
             for subcommand in ["info", "verify", "repair", "ls"] {
-                fails(&[subcommand, c], 1, &["was not finished", "the same clone again"]);
+                fails(&[subcommand, c], 1, &["was not finished", "the same clone or restore again"]);
             }
             // `create` is for new volumes, and leaves it alone.
             fails(&["create", c], 1, &["not empty"]);

@@ -29,7 +29,7 @@ fn a_restore_goes_on_from_a_bucket_that_has_moved() {
     assert!(refused.code == 1 && refused.err.contains("--upstream"), "{}", refused.err);
     let writer = Volume::open(open.as_str(), &Options::default()).unwrap();
     for volume in [&closed, &open] {
-        fails(&["repair", volume, "--upstream", &empty], 1, &[&empty, "does not have it"]);
+        fails(&["repair", volume, "--upstream", &empty], 1, &[&empty, "does not contain it"]);
         ok(&["repair", volume, "--upstream", &new, "--wait"]);
     }
     writer.close().unwrap();

@@ -126,12 +126,12 @@ fn repair_and_scrub_make_verify_clean_again() {
     let at = dir.path();
     let v = &closed(at);
     assert_eq!(ok(&["repair", v]), "whole: six copies, and nothing was wrong\n");
-    assert!(ok(&["info", v]).contains("repair        whole"));
+    assert!(ok(&["info", v, "--verbose"]).contains("repair        complete"));
 
     flip(&slot(at, 3).join("seg-00000000"), 900_000);
     empty(&slot(at, 1));
     fails(&["verify", v], 1, &["2 differences"]);
-    assert!(ok(&["info", v]).contains("repair        5 of 6 slots are whole"));
+    assert!(ok(&["info", v, "--verbose"]).contains("repair        5 of 6 copies are complete"));
     let out = ok(&["repair", v]);
     assert!(out.contains("slot 1: ") && out.contains("slot 3: ") && out.contains("whole: six copies"), "{out}");
     ok(&["verify", v]);
@@ -231,7 +231,7 @@ fn wrong_replacements_are_refused_and_change_nothing() {
         ("3", path("full/file"), 1, &["not a directory"]),
         ("3", path("missing/new"), 1, &["missing/new", "check the path"]),
         ("3", path("dangling"), 1, &["dangling", "check the path"]),
-        ("3", path("volume/b/slot-3"), 1, &["is the directory of slot 3 already"]),
+        ("3", path("volume/b/slot-3"), 1, &["is already the directory of slot 3"]),
         ("3", path("volume/b/slot-2"), 1, &["belongs to the volume"]),
         ("3", path("volume/a/new"), 1, &["belongs to the volume"]),
         ("3", path("volume/c"), 1, &["belongs to the volume"]),
@@ -285,7 +285,7 @@ fn a_link_to_an_unmounted_disk_is_a_missing_slot_and_not_a_blank_one() {
     fs::create_dir(&disk).unwrap();
     ok(&["replace", v, "4", text(&disk.join("vol")), "--wait"]);
     fs::rename(&disk, dir.path().join("unmounted")).unwrap();
-    let info = ok(&["info", v]);
+    let info = ok(&["info", v, "--verbose"]);
     assert!(
         info.contains("slot 4        its directory is missing") && info.contains(text(&disk.join("vol"))),
         "{info}"
@@ -324,7 +324,7 @@ fn an_interrupted_replacement_can_be_repeated() {
     let_time_pass(Duration::from_millis(200));
     assert!(volume.health().slots[2].away.is_some() && !place.exists());
     volume.close().unwrap();
-    assert!(ok(&["info", v]).contains("cut short"));
+    assert!(ok(&["info", v]).contains("interrupted"));
     ok(&["replace", v, "2", text(&new), "--wait"]);
     assert!(fs::read_link(&place).unwrap() == new && !fresh.is_symlink());
     ok(&["verify", v]);

@@ -53,7 +53,7 @@ fn a_program_may_refuse_requests() {
     assert_eq!(sockets(dir.path()), 0);
     let pid = std::process::id().to_string();
     for args in [&["snapshot", v, "a"][..], &["scrub", v], &["compact", v], &["window", v, "off"]] {
-        fails(args, 1, &[&pid, "takes no requests", "close the volume there"]);
+        fails(args, 1, &[&pid, "does not accept requests", "close the volume there"]);
     }
     ok(&["repair", v, "--wait"]);
     volume.close().unwrap();

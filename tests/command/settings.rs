@@ -232,7 +232,7 @@ fn a_backup_that_is_set_must_run_and_no_copy_of_the_volume_inherits_it() {
     ok(&["put", at, "t", "k", "v"]);
     ok(&["settings", at, &format!("backup={url}")]);
     let check = run(&["info", at, "--check"]);
-    assert!(check.code == 1 && check.out.contains("has not begun [backup_stopped]"), "{}", check.out);
+    assert!(check.code == 1 && check.out.contains("has not started [backup_stopped]"), "{}", check.out);
     ok(&["backup", "run", at, &url, "--once"]);
     ok(&["info", at, "--check"]);
     fails(&["backup", "stop", at], 1, &["quorate settings", "backup="]);

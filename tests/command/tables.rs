@@ -90,7 +90,7 @@ fn a_text_is_loaded_whole_or_not_at_all() {
     assert_eq!(json(&ok(&["get", v, "users", "007"]))["name"], "Zoë");
     let long_key = format!("id,name\n9,Eve\n{},Dan\n", "k".repeat(5000));
     for (content, line, why) in [
-        (&*long_key, 3, "a key has 5000 bytes"),
+        (&*long_key, 3, "a key is 5000 bytes long"),
         ("id,name\n9,Eve\n10\n", 3, "the row has 1 columns"),
         ("id,name\n9,Eve\n10,Dan\n9,Eva\n", 4, "its key is in line 2, too"),
     ] {

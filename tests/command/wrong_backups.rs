@@ -87,14 +87,14 @@ fn the_checks_fail_for_the_copy_that_another_one_has_replaced() {
     checks_pass(&[b]);
     ok(&["promote", b]);
     checks_pass(&[b]);
-    checks_fail(a, &["another copy", "follow"]);
+    checks_fail(a, &["another instance", "follow"]);
     ok(&["follow", a, "--from", &url, "--once"]);
     checks_pass(&[a]);
 
     ok(&["restore", &url, c, "--wait"]);
     checks_pass(&[c, &url]);
     ship_and_check(c, &url, &["--adopt"]);
-    checks_fail(b, &["another copy", "--adopt"]);
+    checks_fail(b, &["another instance", "--adopt"]);
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn the_checks_fail_for_a_volume_that_was_put_back_and_has_gone_on() {
     replace(a, &at("old"));
     for value in ["3", "4"] {
         ok(&["put", a, "t", "k", value]);
-        checks_fail(a, &["another copy", "--adopt"]);
+        checks_fail(a, &["another instance", "--adopt"]);
     }
     ship_and_check(a, &url, &["--adopt"]);
     assert_eq!(conditions(a), "[]");

@@ -38,7 +38,7 @@ class Causes(Processes):
         ignored = "connect(volume); import sqlite3; sqlite3.connect('app.db?vfs=quorate&password=secret')"
         command = [sys.executable, "-B", "-c", BEGIN + ignored, self.volume()]
         said = run(*command, status=1, cwd=Path(__file__).parent, env={**os.environ, "QUORATE_LOG": "1"})
-        self.assertIn("quorate: app.db?… was taken for an ordinary file", said)
+        self.assertIn("quorate: app.db?… was treated as an ordinary file", said)
         self.assertNotIn("secret", said)
 
     def test_import_warns_of_changes_beside_a_database(self):

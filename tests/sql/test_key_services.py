@@ -122,7 +122,7 @@ class KeyServices(ClusterCase):
         vault.send_signal(signal.SIGSTOP)
         os.environ["VAULT_CLIENT_TIMEOUT"] = str(2 * PATIENCE)
         begun = time.monotonic()
-        self.check_refusal(volume, "gave no answer in 10 s")
+        self.check_refusal(volume, "did not respond within 10 s")
         self.assertLess(time.monotonic() - begun, 20)
         self.assertFalse(is_unwrapping())
         with subprocess.Popen([QUORATE, "ls", volume]) as waiting:

@@ -146,7 +146,7 @@ class Mount(Case):
                 with open(refusing, "r+b") as other:
                     self.assertEqual(other.read(), pages)
             refusing.unlink()
-        self.assertIn("part of a page", process.log())
+        self.assertIn("partial page", process.log())
 
         file = os.open(cached, os.O_CREAT | os.O_RDWR)
         write_from_unmapped_memory(file, pages, 0)

@@ -25,9 +25,9 @@ class Ssh(StoreCase):
 
     def test_a_login_that_fails_names_its_cause(self):
         status = ["backup", "status", self.url]
-        self.fails(["login is denied", "publickey"], *status, **self.sshd.variables(key="unknown"))
-        self.fails(["host's key"], *status, **self.sshd.variables(hosts="no-hosts"))
-        self.fails(["does not start", "QUORATE_SSH"], *status, QUORATE_SSH=str(self.dir / "absent"))
+        self.fails(["login was denied", "publickey"], *status, **self.sshd.variables(key="unknown"))
+        self.fails(["host key"], *status, **self.sshd.variables(hosts="no-hosts"))
+        self.fails(["could not be started", "QUORATE_SSH"], *status, QUORATE_SSH=str(self.dir / "absent"))
         for greeting in ["echo Welcome to the backup server", "echo"]:
             self.startup(greeting)
             self.fails(["greeting", "shell"], *status)
@@ -36,7 +36,7 @@ class Ssh(StoreCase):
 
     def test_the_other_machines_trouble_is_named(self):
         run_to = ["backup", "run", self.volume(), "--once", "--plain"]
-        self.fails(["other side", "parent directory"], *run_to, f"{self.url}/absent/db")
+        self.fails(["remote side", "parent directory"], *run_to, f"{self.url}/absent/db")
 
 
 class Disks(StoreCase):
@@ -53,7 +53,7 @@ class Disks(StoreCase):
         self.addCleanup(run, "losetup", "--detach", device)
         run("mount.exfat-fuse", device, disk)
         self.addCleanup(run, "umount", disk)
-        self.fails(["no hard links"], "backup", "run", self.volume(), f"file://{disk}/db", "--once")
+        self.fails(["does not support hard links"], "backup", "run", self.volume(), f"file://{disk}/db", "--once")
 
     def test_a_disk_that_is_mounted_for_reading_is_restored_and_drilled(self):
         disk = self.disk("disk", 32, "ext4")

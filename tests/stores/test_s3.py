@@ -206,4 +206,4 @@ class Tls(StoreCase):
         self.fails(["SSL_CERT_FILE"], *status, status=2, SSL_CERT_FILE=str(self.dir / "absent"))
         self.fails(["certificate", "another host"], *status, AWS_ENDPOINT=endpoint.replace("127.0.0.1", "localhost"))
         self.fails(["certificate has expired"], *status, before=["faketime", "--exclude-monotonic", "-f", "+3d"])
-        self.fails(["no plain HTTP", "https://"], *status, AWS_ENDPOINT=endpoint.replace("https", "http"))
+        self.fails(["does not accept plain HTTP", "https://"], *status, AWS_ENDPOINT=endpoint.replace("https", "http"))

@@ -31,7 +31,7 @@ class Settings(StoreCase):
             for name, value, cause in wrong:
                 with self.subTest(name=name, value=value):
                     self.fails([name, cause], "backup", "status", url, status=2, **{name: value})
-            self.fails(["bucket's name"], "backup", "status", url.replace("backups", "my backups"), status=2)
+            self.fails(["bucket name"], "backup", "status", url.replace("backups", "my backups"), status=2)
             self.fails(["prefix"], "backup", "status", f"{url}//a", status=2)
             self.fails(["denied"], "backup", "status", f"{url}/ä %zz[\\]")
 
@@ -41,7 +41,7 @@ class Settings(StoreCase):
         token.write_text(f"{SECRET}\n")
         for url, named, variables in [
             ("gs://b", "gcs_base_url", {"GOOGLE_SERVICE_ACCOUNT": str(account)}),
-            ("s3://b", "line end", {"AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": str(token)}),
+            ("s3://b", "newline", {"AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": str(token)}),
             ("s3://b", "AWS_SECRET_ACCESS_KEY", {"AWS_SECRET_ACCESS_KEY": None}),
             ("s3://b", "AWS_REGION", {"AWS_REGION": "eu west"}),
             ("s3://b", "AWS_CHECKSUM_ALGORITHM", {"AWS_CHECKSUM_ALGORITHM": "md4"}),

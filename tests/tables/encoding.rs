@@ -80,7 +80,7 @@ fn a_part_that_fails_refuses_the_whole() {
     for numbers in [[1, 0, 0], [0, 1, 0], [0, 0, 1]] {
         refused(insert(numbers), "it is odd");
     }
-    refused(store.insert(Table::<u8, Vec<()>>::new("units"), 0, vec![(); (1 << 20) + 1]), "items without bytes");
+    refused(store.insert(Table::<u8, Vec<()>>::new("units"), 0, vec![(); (1 << 20) + 1]), "zero-sized items");
     insert([0, 0, 0]).unwrap().wait().unwrap();
     let read = store.read().unwrap();
     assert_eq!(read.tables().unwrap().len(), 1);
@@ -105,7 +105,7 @@ fn serde_values_are_given_and_taken_as_they_are() {
     store.insert(JSON, 1, &user).unwrap().wait().unwrap();
     store.insert(COMPACT, 1, &user).unwrap().wait().unwrap();
     let changed = store.update(|txn| txn.table(JSON)?.update(1, |old| old.map(|old| User { score: f64::NAN, ..old })));
-    refused(changed, "JSON has no number NaN");
+    refused(changed, "JSON cannot represent NaN");
     store.insert(JSON, 2, User { name: "Bob".into(), score: 0.0 }).unwrap().wait().unwrap();
 
     let read = store.read().unwrap();

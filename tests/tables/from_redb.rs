@@ -93,7 +93,7 @@ fn an_import_that_fails_names_its_table_and_leaves_nothing() {
         assert!(matches!(txn.import_redb(old, OLD_USERS, USERS), Err(StoreError::TableExists(_))));
         let numbers = Table::<u8, u8>::new("numbers");
         for (result, words) in [
-            (txn.import_redb_multimap(old, OLD_GROUPS, GROUPS), ["\"groups\"", "a key has 100009 bytes"]),
+            (txn.import_redb_multimap(old, OLD_GROUPS, GROUPS), ["\"groups\"", "a key is 100009 bytes long"]),
             (txn.import_redb(old, OLD_LISTS, Table::<u8, Vec<()>>::new("new")), ["\"lists\"", "cannot be stored"]),
             (txn.import_redb(old, TableDefinition::<u8, u8>::new("users"), numbers), ["\"users\"", "u64"]),
             (txn.import_redb(old, TableDefinition::<u8, u8>::new("none"), numbers), ["\"none\"", "does not exist"]),

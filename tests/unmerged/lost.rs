@@ -40,7 +40,7 @@ fn with_lost_leaf(at: &Path) -> Store {
     store.wait_freed().unwrap();
     assert!(store.bytes_freed() >= 200_000, "the table behind the lost leaf was not merged");
     let cause = stuck(&store).unwrap();
-    assert!(cause.contains("stay in the write buffer") && cause.contains("no good copy"), "{cause}");
+    assert!(cause.contains("remain in the write buffer") && cause.contains("no good copy"), "{cause}");
     [0, 500, 999].into_iter().for_each(|key| assert_eq!(store.get(NOTES, key).unwrap().unwrap().value(), "new"));
     store
 }

@@ -124,7 +124,7 @@ fn a_state_that_cannot_be_held_is_read_until_it_is_freed_and_never_wrongly() {
     let (_dir, at, parent) = new_volume(&options().door(false));
     let pages = new_pages(&parent, PAGES, 1);
     let fork = Volume::open_read_only(at, &options()).unwrap().scratch_fork(None, &options()).unwrap();
-    assert!(fork.why_unheld().unwrap().contains("takes no requests") && have_only(&fork, &pages[..1], 1));
+    assert!(fork.why_unheld().unwrap().contains("does not accept requests") && have_only(&fork, &pages[..1], 1));
     overwrite_and_compact(&parent, &pages, 2);
     let mut gone = 0;
     for page in pages.iter().step_by(64) {

@@ -37,7 +37,7 @@ type Explanation = (ErrorKind, &'static str, &'static str);
 
 const TIMED_OUT: Explanation = (
     ErrorKind::TimedOut,
-    "timed out: no answer within the time limit",
+    "timed out: no response within the time limit",
     "check the network; on a slow link raise {P}TIMEOUT (30s) or {P}CONNECT_TIMEOUT (5s)",
 );
 
@@ -91,11 +91,19 @@ impl FailedRequest {
 
     fn explanation(&self) -> Explanation {
         if self.code == "RequestTimeTooSkewed" || self.has(&["date header too old", "reasonable timeframe"]) {
-            (ErrorKind::InvalidInput, "this machine's clock is too far from the store's", "set the clock")
+            (
+                ErrorKind::InvalidInput,
+                "this machine's clock differs too much from the object store's",
+                "correct the clock",
+            )
         } else if self.is_for_credentials && !self.has(&["certificate"]) {
             let is_refused = matches!(self.status, Some(400 | 401 | 403));
             let kind = if is_refused { ErrorKind::PermissionDenied } else { ErrorKind::Other };
-            (kind, "no credentials: the machine's role or the token service has given none", "check it, or set {C}")
+            (
+                kind,
+                "no credentials: neither the machine's role nor the token service provided any",
+                "check them, or set {C}",
+            )
         } else if self.status.is_some() || !self.code.is_empty() {
             self.of_answer()
         } else {
@@ -112,51 +120,55 @@ impl FailedRequest {
             (300..400, _) | (_, "InvalidRegion" | "IllegalLocationConstraintException") => WRONG_REGION,
             (_, "AuthorizationHeaderMalformed") if self.has(&["region"]) => WRONG_REGION,
             (_, "ExpiredToken" | "TokenRefreshRequired") => {
-                (PermissionDenied, "access is denied: the credentials have expired", "get new ones")
+                (PermissionDenied, "access is denied: the credentials have expired", "renew them")
             }
             (401, _)
             | (_, "InvalidAccessKeyId" | "SignatureDoesNotMatch" | "AuthenticationFailed")
             | (_, "InvalidToken" | "InvalidTokenId" | "AuthorizationHeaderMalformed") => {
-                (PermissionDenied, "access is denied: the store does not accept the credentials", "check {C}")
+                (PermissionDenied, "access is denied: the object store rejected the credentials", "check {C}")
             }
             (_, "InvalidObjectState" | "BlobArchived") => (
                 InvalidInput,
                 "the object is archived",
-                "bring it back, and keep the backup in a class that is read at once",
+                "restore it from the archive, and keep the backup in a storage class with immediate access",
             ),
             (_, "BlobImmutableDueToPolicy" | "BlobImmutableDueToLegalHold" | "RetentionPolicyNotMet") => (
                 PermissionDenied,
-                "access is denied: the store retains the object",
-                "end its retention, or accept that it stays",
+                "access is denied: the object is under a retention policy",
+                "lift the retention, or leave the object in place",
             ),
             (403, _) | (_, "AccessDenied") => {
-                (PermissionDenied, "access is denied", "check the credentials ({C}), and give them this right")
+                (PermissionDenied, "access is denied", "check the credentials ({C}), and grant them this permission")
             }
-            (404, _) => (NotFound, "no such bucket: it does not exist there", "create it, or check its name and {E}"),
+            (404, _) => {
+                (NotFound, "no such bucket: it does not exist at this endpoint", "create it, or check its name and {E}")
+            }
             (_, "InvalidBucketName" | "InvalidResourceName" | "OutOfRangeInput") => {
-                (InvalidInput, "the store does not allow this name of a bucket", "check the URL")
+                (InvalidInput, "the object store does not allow this bucket name", "check the URL")
             }
             (408 | 504, _) | (_, "RequestTimeout" | "OperationTimedOut") => TIMED_OUT,
             (_, "BadDigest" | "XAmzContentChecksumMismatch" | "XAmzContentSHA256Mismatch") => {
-                (Other, "the upload arrived with a wrong checksum", "check the network and its proxies")
+                (Other, "the upload arrived with the wrong checksum", "check the network and any proxies")
             }
             (400, _) if self.has(&["https server", "https port"]) => {
-                (InvalidInput, "the store takes no plain HTTP", "begin {E} with https://")
+                (InvalidInput, "the object store does not accept plain HTTP", "start {E} with https://")
             }
             (400 | 501, _) if self.has(&["checksum", "content-md5"]) => (
                 Unsupported,
-                "the store refuses the upload's checksum, or asks for one",
+                "the object store rejected the upload's checksum, or requires one",
                 "set AWS_CHECKSUM_ALGORITHM to sha256, crc64nvme or none",
             ),
             (405 | 501, _) => (
                 Unsupported,
-                "the store lacks this request or one of its headers",
-                "check {E}, and that the store has conditional writes and checksums",
+                "the object store does not support this request or one of its headers",
+                "check {E}, and that the object store supports conditional writes and checksums",
             ),
-            (413, _) => (InvalidInput, "the upload is too large for the store or a proxy", "let it take 12 MiB"),
-            (429 | 503, _) => (Other, "the store is busy or unavailable", "try again later"),
-            (500.., _) => (Other, "the store has failed", "see its log, or try again later"),
-            _ => (Other, "the store refuses the request", "check {E} and the other variables {P}*"),
+            (413, _) => {
+                (InvalidInput, "the upload is too large for the object store or a proxy", "allow uploads of 12 MiB")
+            }
+            (429 | 503, _) => (Other, "the object store is busy or unavailable", "try again later"),
+            (500.., _) => (Other, "the object store reported an internal error", "check its log, or try again later"),
+            _ => (Other, "the object store rejected the request", "check {E} and the other {P}* variables"),
         }
     }
 
@@ -169,60 +181,69 @@ impl FailedRequest {
             () if has(&["certificate expired", "certificate not valid yet", "certificate: expired", "notvalidyet"]) => {
                 (
                     InvalidInput,
-                    "the store's certificate has expired, or is not valid yet",
-                    "renew it, or set this machine's clock",
+                    "the object store's certificate has expired, or is not valid yet",
+                    "renew it, or correct this machine's clock",
                 )
             }
             () if has(&["not valid for name", "notvalidforname"]) => {
-                (InvalidInput, "the store's certificate is for another host name", "put that name into {E}")
+                (InvalidInput, "the object store's certificate is for another host name", "use that name in {E}")
             }
             () if has(&["causedasendentity"]) => (
                 InvalidInput,
-                "the store's certificate is that of an authority",
-                "give the store one that an authority has signed",
+                "the object store's certificate is a CA certificate",
+                "give it a server certificate signed by a CA",
             ),
             () if has(&["certificate"]) => (
                 InvalidInput,
-                "the store's certificate is not trusted",
-                "name the file of its authority in SSL_CERT_FILE",
+                "the object store's certificate is not trusted",
+                "set SSL_CERT_FILE to the certificate file of its CA",
             ),
             () if has(&["corrupt message", "invalidcontenttype"]) => {
-                (InvalidInput, "the store does not speak TLS", "check the port in {E}, or begin it with http://")
+                (InvalidInput, "the object store does not speak TLS", "check the port in {E}, or start it with http://")
             }
             () if has(&["scheme is not allowed"]) => {
-                (InvalidInput, "plain HTTP is not allowed", "begin {E} with https://, or set {P}ALLOW_HTTP=true")
+                (InvalidInput, "plain HTTP is not allowed", "start {E} with https://, or set {P}ALLOW_HTTP=true")
             }
-            () if has(&["tunnel"]) => (Other, "the proxy gives no connection", "check HTTPS_PROXY and {P}PROXY_URL"),
-            () if has(&["dns error", "failed to lookup"]) => {
-                (Other, "the store's host name is not found (DNS)", "check {E}, the region or account, and the network")
-            }
-            () if has(&["connection refused"]) => {
-                (ConnectionRefused, "connection refused", "check that the store runs, and the host and port in {E}")
-            }
+            () if has(&["tunnel"]) => (Other, "cannot connect through the proxy", "check HTTPS_PROXY and {P}PROXY_URL"),
+            () if has(&["dns error", "failed to lookup"]) => (
+                Other,
+                "the object store's host name cannot be resolved (DNS)",
+                "check {E}, the region or account, and the network",
+            ),
+            () if has(&["connection refused"]) => (
+                ConnectionRefused,
+                "connection refused",
+                "check that the object store is running, and check the host and port in {E}",
+            ),
             () if has(&["unreachable", "no route"]) => {
-                (Other, "the store's host is unreachable", "check {E} and the network")
+                (Other, "the object store's host is unreachable", "check {E} and the network")
             }
             () if has(&["conditional put is disabled"]) => {
-                (Unsupported, "conditional writes are switched off", "unset AWS_CONDITIONAL_PUT")
+                (Unsupported, "conditional writes are disabled", "unset AWS_CONDITIONAL_PUT")
             }
             () if has(&["invalid path", "path segment"]) => (
                 InvalidInput,
-                "a foreign object has a name with `//`, `..` or a control character",
+                "an unrelated object has a name with `//`, `..` or a control character",
                 "remove it from the prefix",
             ),
-            () if has(&["builder error", "invalid uri", "invalid header"]) => {
-                (InvalidInput, "no request can be made of the settings", "check the variables {P}* and their files")
-            }
+            () if has(&["builder error", "invalid uri", "invalid header"]) => (
+                InvalidInput,
+                "the settings do not form a valid request",
+                "check the {P}* variables and the files they refer to",
+            ),
             () if has(&["closed", "reset", "broken pipe", "end of file", "eof", "aborted"]) => {
-                (Other, "the connection was cut", "check the network, and the scheme and port in {E}")
+                (Other, "the connection was interrupted", "check the network, and the scheme and port in {E}")
             }
-            () => (Other, "the answer is not that of an object store", "check {E} and the network"),
+            () => (Other, "the response did not come from an object store", "check {E} and the network"),
         }
     }
 }
 
-const WRONG_REGION: Explanation =
-    (ErrorKind::InvalidInput, "the bucket lies in another region", "set AWS_REGION to the bucket's, and check {E}");
+const WRONG_REGION: Explanation = (
+    ErrorKind::InvalidInput,
+    "the bucket is in another region",
+    "set AWS_REGION to the bucket's region, and check {E}",
+);
 
 #[cfg(test)]
 mod tests {
@@ -280,7 +301,7 @@ mod tests {
         let table = [
             (REQUEST, "error sending request: dns error: failed to lookup address", Other, "DNS"),
             (REQUEST, "invalid peer certificate: certificate expired: at 5", InvalidInput, "expired"),
-            (REQUEST, "connection closed before message completed", Other, "cut"),
+            (REQUEST, "connection closed before message completed", Other, "interrupted"),
             (token, "operation timed out", Other, "no credentials"),
             ("Error performing GET https://a in 1s - Received redirect without LOCATION", "", InvalidInput, "region"),
             ("DeleteObjects request failed for key a: HIDDEN (code: AccessDenied)", "", PermissionDenied, "denied"),

@@ -78,30 +78,31 @@ impl StoreSettings {
         let quoted: Vec<&str> = quoted.map(|(name, _)| name.as_str()).collect();
         RemoteError::Url(match () {
             () if has("as Duration") && !quoted.is_empty() => {
-                format!("{} is no time; write it with a unit, such as 90s or 5m", quoted.join(" or "))
+                format!("{} is not a duration; write it with a unit, such as 90s or 5m", quoted.join(" or "))
             }
             () if has("as boolean") && !quoted.is_empty() => {
                 format!("{} is neither true nor false", quoted.join(" or "))
             }
-            () if !quoted.is_empty() => format!("{} has a value that is not known; check it", quoted.join(" or ")),
-            () if has("Missing AccessKeyId") => "AWS_ACCESS_KEY_ID is missing; set it beside the secret key".into(),
+            () if !quoted.is_empty() => format!("{} has an unknown value; check it", quoted.join(" or ")),
+            () if has("Missing AccessKeyId") => "AWS_ACCESS_KEY_ID is missing; set it along with the secret key".into(),
             () if has("Missing SecretAccessKey") => {
-                "AWS_SECRET_ACCESS_KEY is missing; set it beside the key's id".into()
+                "AWS_SECRET_ACCESS_KEY is missing; set it along with the key ID".into()
             }
             () if has("Account must be") => "AZURE_STORAGE_ACCOUNT_NAME is missing; set it".into(),
-            () if has("Invalid Access Key") => "AZURE_STORAGE_ACCOUNT_KEY is no key in Base64; copy it again".into(),
-            () if has("SAS") => "AZURE_STORAGE_SAS_TOKEN is no shared access signature; copy it again".into(),
+            () if has("Invalid Access Key") => "AZURE_STORAGE_ACCOUNT_KEY is not a Base64 key; copy it again".into(),
+            () if has("SAS") => "AZURE_STORAGE_SAS_TOKEN is not a shared access signature; copy it again".into(),
             () if has("open service account file") => {
-                format!("the file of {credentials} cannot be read; check its path")
+                format!("the file in {credentials} cannot be read; check its path")
             }
             () if has("GCP credential") || has("service account") => {
-                format!("the credentials are no key of a service account in JSON; check {credentials}")
+                format!("the credentials are not a service account key in JSON format; check {credentials}")
             }
             () if has("CA certificates") => {
-                "no certificate authority was found; install the system's, or check SSL_CERT_FILE and SSL_CERT_DIR"
+                "no certificate authority was found; install the system's CA certificates, or check SSL_CERT_FILE and \
+                 SSL_CERT_DIR"
                     .into()
             }
-            () => format!("the variables {prefix}* are incomplete or wrong; check them"),
+            () => format!("the {prefix}* variables are incomplete or wrong; check them"),
         })
     }
 }
@@ -119,28 +120,28 @@ fn checked(name: &str, value: OsString) -> Result<String, &'static str> {
     } else if value.len() > VALUE_MAX {
         return Err("is longer than 20,000 bytes; set it again");
     } else if value.contains(char::is_control) {
-        return Err("has a control character, such as the line end of a file with CRLF; remove it");
+        return Err("contains a control character, such as a CRLF line ending; remove it");
     } else if !value.is_ascii() && !ends(&FILES) && !ends(&NOT_SENT) {
-        return Err("has a character that is not ASCII, such as a byte order mark or a curly quote; remove it");
+        return Err("contains a non-ASCII character, such as a byte order mark or a curly quote; remove it");
     } else if ends(&["_RELATIVE_URI"]) {
         let is_path = value.is_empty() || value.starts_with('/');
         let address = check_address(&format!("http://localhost/{}", value.replace('?', "/")));
-        address.ok().filter(|()| is_path).ok_or("is no path of a URL; begin it with /, and write no spaces")?;
+        address.ok().filter(|()| is_path).ok_or("is not a URL path; it must start with / and contain no spaces")?;
     } else if ends(&["_FULL_URI"]) {
         check_address(&value.replace('?', "/"))?;
     } else if name.starts_with("GCE_") {
-        check_address(&format!("http://{value}")).map_err(|_| "is no host; write host[:port]")?;
+        check_address(&format!("http://{value}")).map_err(|_| "is not a host name; use host[:port]")?;
     } else if is_address {
         check_address(&value)?;
     } else if ends(&["_REGION", "_ACCOUNT_NAME", "_TENANT_ID", "_AUTHORITY_ID"])
         && !value.is_empty()
         && !is_label(&value)
     {
-        return Err("has a character that no host name has; write letters, digits and hyphens only");
+        return Err("contains a character that is not valid in a host name; use only letters, digits and hyphens");
     } else if ends(&["_TIMEOUT", "_INTERVAL"]) && value.split(|c: char| !c.is_ascii_digit()).any(|n| n.len() > 9) {
-        return Err("is too long a time; write one such as 90s or 5m");
+        return Err("is too long a duration; use a value such as 90s or 5m");
     } else if ends(&["_MAX_FRAME_SIZE"]) && !value.parse().is_ok_and(|size: u32| (1 << 14..1 << 24).contains(&size)) {
-        return Err("is no number from 16384 to 16777215");
+        return Err("is not a number from 16384 to 16777215");
     }
     Ok(value)
 }
@@ -158,7 +159,7 @@ fn check_file(name: &str, path: &str) -> Result<(), &'static str> {
     if name.ends_with("SERVICE_ACCOUNT") || name.ends_with("_ACCOUNT_PATH") {
         check_account(&text().unwrap_or_default())
     } else if name.ends_with("_AUTHORIZATION_TOKEN_FILE") && text().is_some_and(is_odd) {
-        Err("names a file with a line end or another character that no token has; remove it")
+        Err("refers to a file with a newline or another character that is not valid in a token; remove that character")
     } else {
         Ok(())
     }
@@ -169,21 +170,23 @@ fn check_account(json: &str) -> Result<(), &'static str> {
     let value = json.split_once("\"gcs_base_url\"").and_then(|(_, rest)| rest.trim_start().strip_prefix(':'));
     let address = value.and_then(|value| value.trim_start().strip_prefix('"')?.split('"').next());
     let checked = address.map_or(Ok(()), |address| check_address(&address.replace("\\/", "/")));
-    checked.map_err(|_| "has a gcs_base_url that is no URL; write https://host[:port]")
+    checked.map_err(|_| "has a gcs_base_url that is not a URL; use https://host[:port]")
 }
 
 fn check_address(text: &str) -> Result<(), &'static str> {
     if text.is_empty() {
-        return Err("is empty; give it a URL, or unset it");
+        return Err("is empty; set it to a URL, or unset it");
     }
     let is_web = |(scheme, _): &(&str, &str)| ["http", "https"].iter().any(|web| scheme.eq_ignore_ascii_case(web));
-    let (_, rest) = text.split_once("://").filter(is_web).ok_or("has no scheme; begin it with https:// or http://")?;
+    let (_, rest) = text.split_once("://").filter(is_web).ok_or("has no scheme; start it with https:// or http://")?;
     let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
     let has_only = |text: &str, signs: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || signs.contains(c));
     let is_plain = !host.is_empty() && has_only(host, "-._:[]") && has_only(path, "-._~/%:@+=,;$!*'()&");
     match is_plain && text.len() <= ADDRESS_MAX && Url::parse(text).is_ok() {
         true => Ok(()),
-        false => Err("is no valid URL; write https://host[:port][/path], without spaces, quotes, a login or a query"),
+        false => {
+            Err("is not a valid URL; use https://host[:port][/path], without spaces, quotes, credentials or a query")
+        }
     }
 }
 
@@ -197,9 +200,9 @@ pub fn check_bucket(name: &str) -> Result<(), RemoteError> {
     let name = name.strip_prefix('$').unwrap_or(name);
     match name.starts_with(|c: char| c.is_ascii_alphanumeric()) && is_label(name) {
         true => Ok(()),
-        false => {
-            Err(RemoteError::Url("a bucket's name has only letters, digits, `-`, `.` and `_`; check the URL".into()))
-        }
+        false => Err(RemoteError::Url(
+            "a bucket name may contain only letters, digits, `-`, `.` and `_`; check the URL".into(),
+        )),
     }
 }
 

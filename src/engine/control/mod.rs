@@ -26,7 +26,7 @@ pub(crate) fn ask<R: Reply>(
         Ok(text) => text,
         Err(refusal) => return Ok(Err(refusal)),
     };
-    let unknown = || Refusal::new(ErrorKind::Other, "its answer is not understood: it runs another release");
+    let unknown = || Refusal::new(ErrorKind::Other, "its response was not understood: it runs a different release");
     Ok(match control_socket::ask(az, epoch, &text, most)? {
         Ok(reply) => R::decode(&reply).ok_or_else(unknown),
         Err(refusal) => Err(Refusal::decode(&refusal)),

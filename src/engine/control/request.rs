@@ -149,7 +149,7 @@ impl Request {
     pub fn encode(&self) -> Result<String, Refusal> {
         let (name, arguments) = self.name_and_arguments();
         if arguments.iter().any(|argument| argument.contains('\n')) {
-            return Err(Refusal::new(ErrorKind::Invalid, "a name must not have control characters"));
+            return Err(Refusal::new(ErrorKind::Invalid, "a name must not contain control characters"));
         }
         Ok([vec![name.into()], arguments].concat().join("\n"))
     }
@@ -205,7 +205,10 @@ impl Request {
 
     /// The refusal of a request that this process does not know, or has no code for.
     pub fn unknown(name: &str) -> Refusal {
-        Refusal::new(ErrorKind::Other, format!("this process knows no request {name:?}: it runs another release"))
+        Refusal::new(
+            ErrorKind::Other,
+            format!("this process does not support the request {name:?}: it runs a different release"),
+        )
     }
 
     fn of_lines(lines: &[&str]) -> Option<Request> {

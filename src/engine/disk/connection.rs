@@ -38,12 +38,12 @@ pub fn receive(socket: &OwnedFd, waits: bool) -> io::Result<(Kind, String, Optio
     let (message, file) = match os::socket::receive(socket, HEADER + TEXT_MAX, waits)? {
         Some((message, _)) if message.is_empty() => return Err(wrong("the connection was closed")),
         Some(packet) if packet.0.len() >= HEADER => packet,
-        _ => return Err(wrong("the message has a wrong length")),
+        _ => return Err(wrong("the message has the wrong length")),
     };
     let number = |at: usize| u32::from_le_bytes([message[at], message[at + 1], message[at + 2], message[at + 3]]);
     let kind = [Kind::Request, Kind::Answer, Kind::Refusal, Kind::Member].into_iter().find(|k| *k as u32 == number(0));
-    let kind = kind.filter(|_| number(4) == LAYOUT).ok_or_else(|| wrong("the message is of another release"))?;
-    let text = std::str::from_utf8(&message[HEADER..]).map_err(|_| wrong("the message is no text"))?;
+    let kind = kind.filter(|_| number(4) == LAYOUT).ok_or_else(|| wrong("the message is from a different release"))?;
+    let text = std::str::from_utf8(&message[HEADER..]).map_err(|_| wrong("the message is not valid text"))?;
     Ok((kind, text.to_string(), file))
 }
 

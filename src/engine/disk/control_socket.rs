@@ -202,8 +202,8 @@ fn serve_one(
             };
             return panics::caught(|| admit(name, connection)).map_err(io::Error::other);
         }
-        Kind::Request => "only the volume's owner and root may ask".into(),
-        _ => "this is no request".into(),
+        Kind::Request => "only the volume's owner and root may send requests".into(),
+        _ => "this is not a valid request".into(),
     };
     send(&connection, Kind::Refusal, &refusal, None)
 }
@@ -229,9 +229,12 @@ impl RequestQueue {
         let Some(queue) = &self.queue else { return reply(&*self.answer, &connection, &request) };
         match queue.try_send((connection, request)) {
             Ok(()) => Ok(()),
-            Err(TrySendError::Full((connection, _)) | TrySendError::Disconnected((connection, _))) => {
-                send(&connection, Kind::Refusal, &format!("{WAITING_MAX} requests wait already; try again later"), None)
-            }
+            Err(TrySendError::Full((connection, _)) | TrySendError::Disconnected((connection, _))) => send(
+                &connection,
+                Kind::Refusal,
+                &format!("{WAITING_MAX} requests are already waiting; try again later"),
+                None,
+            ),
         }
     }
 }

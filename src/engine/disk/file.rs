@@ -196,7 +196,7 @@ impl SlotDir for FileDir {
         let held = self.directory()?;
         let identity = |dir: &OwnedFd| rustix::fs::fstat(dir).map(|stat| (stat.st_dev, stat.st_ino));
         if identity(&held)? != identity(&dir)? {
-            return Err(io::Error::new(io::ErrorKind::NotFound, "another directory is in the slot's place"));
+            return Err(io::Error::new(io::ErrorKind::NotFound, "the slot's directory was replaced by another one"));
         }
         let mut names = Vec::new();
         os::file::list(dir, |name| names.extend(name.to_str().ok().and_then(FileName::parse)))?;

@@ -112,7 +112,7 @@ impl BackupNote {
         let text = self.encode();
         let mut bytes = format!("{:08x}\n{text}\n", crc32fast::hash(text.as_bytes())).into_bytes();
         bytes.resize(FILE_BYTES, b' ');
-        Undecodable::unless(BackupNote::of_file(&bytes).is_some(), "the note of a backup").map(|()| bytes)
+        Undecodable::unless(BackupNote::of_file(&bytes).is_some(), "a backup status record").map(|()| bytes)
     }
 
     pub fn of_file(bytes: &[u8]) -> Option<BackupNote> {

@@ -135,9 +135,9 @@ pub struct Cpl {
 /// Why bytes are not the record, or the group header, that should be at their address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecordFault {
-    #[error("it is cut short")]
+    #[error("it is truncated")]
     Short,
-    #[error("its length is impossible")]
+    #[error("its length is invalid")]
     Length,
     #[error("its checksum is wrong")]
     Checksum,
@@ -145,19 +145,19 @@ pub enum RecordFault {
     Misplaced(Lsn),
     #[error("it has a kind or flag that this version does not know")]
     Unknown,
-    #[error("it names an address or a page that no volume has")]
+    #[error("it refers to an invalid address or page")]
     Range,
-    #[error("its payload does not hold the ranges that it names")]
+    #[error("its payload does not contain the ranges it declares")]
     Patch,
-    #[error("its payload cannot be unpacked")]
+    #[error("its payload cannot be decompressed")]
     Packed,
-    #[error("no key of the volume has sealed it")]
+    #[error("it was not encrypted with any of the volume's keys")]
     Seal,
-    #[error("it names a chain that no page has")]
+    #[error("it refers to an invalid version chain")]
     Chain,
-    #[error("it is of another epoch")]
+    #[error("it is from another epoch")]
     Epoch,
-    #[error("it is not a group's header")]
+    #[error("it is not a group header")]
     NotAGroup,
 }
 

@@ -44,7 +44,8 @@ impl FollowFailure {
         self.newest.kind = match error {
             FollowError::Diverged { seen, end } => {
                 self.diverged = Some((*seen, *end));
-                self.newest.cause = format!("the log went on from LSN {end}, without commits that it has shown");
+                self.newest.cause =
+                    format!("the log continued from LSN {end} without commits that this member has already read");
                 StuckKind::Diverged
             }
             FollowError::Open(OpenError::Key(key)) | FollowError::Read(ReadError::Key(key))

@@ -301,7 +301,8 @@ impl Membership {
         let is_shorter = found == known.epoch && seen > known.begin.max(recovered.log_end.vcl);
         if found < known.epoch || is_shorter {
             return Err(refusal(
-                "the slots lack commits that it has shown: log was discarded, or older copies were put back",
+                "the copies are missing commits that this member has already read: log was discarded, or older copies \
+                 were put back",
             )
             .into());
         }
@@ -638,7 +639,7 @@ impl Membership {
             status.failure.as_ref().map(|failure| failure.cause().into()).or_else(|| status.trouble.clone())
         });
         if let Some(unsettled) = self.unsettled().filter(|_| health.trouble.is_none()) {
-            health.trouble = Some(format!("{unsettled}; the member leaves them out, and `view_visible` shows them"));
+            health.trouble = Some(format!("{unsettled}; the member excludes them, and `view_visible` shows them"));
         }
         let via = match self.role() {
             Role::Writer(v) => {

@@ -329,8 +329,8 @@ impl Supervisor {
         let mut status = m.status.lock();
         status.expects_board = is_mute || has_no_socket && !(works && is_overdue(OPENER_MAX));
         status.trouble = Some(match is_mute {
-            true => "the writer shares no log tail: it does not answer".into(),
-            false => format!("the writer shares no log tail: {why}"),
+            true => "the writer is not sharing its log tail: it is not responding".into(),
+            false => format!("the writer is not sharing its log tail: {why}"),
         });
         drop(status);
         m.progress.moved();
@@ -347,7 +347,7 @@ impl Supervisor {
             return Err(io::Error::new(ErrorKind::NotFound, "another process has claimed the volume"));
         }
         if !writer.has_control_socket || !m.options.door {
-            return Err(io::Error::other("its control socket is off (`Options::door`), or it is an older release"));
+            return Err(io::Error::other("its control socket is off (`Options::door`), or it runs an older release"));
         }
         let (link, history) = Link::connect(m, writer)?;
         let attach = || m.follower.attach(history.clone(), Some(link.board.clone()));
@@ -360,7 +360,7 @@ impl Supervisor {
         }
         if !link.is_attached() && m.stuck().is_none() {
             link.end();
-            return Err(io::Error::other("its history is not that of the slots"));
+            return Err(io::Error::other("its history does not match the copies on disk"));
         }
         link.start(m).inspect_err(|_| link.end())?;
         (self.opener_max, self.refresh) = (OPENER_MAX, Retry::at(Duration::ZERO));
@@ -446,7 +446,7 @@ impl Supervisor {
     pub fn write(&mut self, m: &Membership, volume: Arc<OpenVolume>) -> Result<Arc<OpenVolume>, OpenError> {
         // The member must not go back behind a state that it has shown.
         if !m.note(m.follower.attach(volume.writer.reads.pages.reader.history(), None).map(drop)) {
-            return Err(refusal("the log ends before a state that this member has shown"));
+            return Err(refusal("the log ends before a state that this member has already read"));
         }
         m.end_failure();
         self.unreached = None;

@@ -513,11 +513,11 @@ impl Pages {
                     break CachedPage::image(at, bytes, Lsn::NONE);
                 }
                 RecordKind::Delta => (),
-                _ => return Err(corrupt(at, "it is not a change of a page")),
+                _ => return Err(corrupt(at, "it is not a page change")),
             }
             let patch = Patch::of(&fields, payload);
             if patch.end() > page_size {
-                return Err(corrupt(at, "it changes bytes behind the page's end"));
+                return Err(corrupt(at, "it changes bytes past the end of the page"));
             }
             if fields.prev.is_none() || fields.prev >= at || deltas.len() == CHAIN_MAX {
                 return Err(corrupt(at, "its chain has no image"));
@@ -532,7 +532,7 @@ impl Pages {
         };
         let mut bytes = made.contents.into_bytes();
         if bytes.len() != page_size {
-            return Err(corrupt(at, "its image is not as long as a page"));
+            return Err(corrupt(at, "its image does not match the page size"));
         }
         if !deltas.is_empty() {
             let mut page = BytesMut::from(bytes);

@@ -347,7 +347,7 @@ impl LogLookup<'_> {
         let found = attempt(&LogPlace::Fragments(&|len| Ok(self.slots.decoded(header, left_out, at, len)))).ok()?;
         // A slot that has not swapped needs no fragment.
         let bad = self.slots.bad.get().iter().filter(|slot| self.in_copy(*slot, at, attempt).is_err());
-        Some((found, bad.map(|slot| (slot, SlotFault::Damaged("its fragment does not verify".into()))).collect()))
+        Some((found, bad.map(|slot| (slot, SlotFault::Damaged("its fragment fails verification".into()))).collect()))
     }
 
     pub fn has_fragment(&self, slot: Slot, at: Lsn) -> bool {

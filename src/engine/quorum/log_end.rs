@@ -42,7 +42,7 @@ pub struct GroupCopies {
 
 /// No reachable slot has a good copy of a group below the VDL floor. The log does not end there: it is damaged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("no reachable slot has a good copy of LSN {at}, although the log goes on to {vdl_floor}")]
+#[error("no reachable slot has a good copy of LSN {at}, although the log continues to {vdl_floor}")]
 pub struct Lost {
     pub at: Lsn,
     pub vdl_floor: Lsn,

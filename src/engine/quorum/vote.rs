@@ -75,7 +75,7 @@ fn require_voters(voters: SlotSet) -> Result<(), NoDecision> {
 /// Why no decision can be chosen.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NoDecision {
-    #[error("only {0} slots have a vote, and {READ_QUORUM} are needed")]
+    #[error("only {0} slots can vote, but {READ_QUORUM} are needed")]
     TooFewVoters(usize),
 }
 

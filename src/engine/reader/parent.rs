@@ -18,9 +18,9 @@ use std::any::Any;
 use std::sync::Arc;
 use uuid::Uuid;
 
-const NOT_HELD: &str = "its parent does not hold its state: it was removed, never finished, or made in another history; \
-    remove it, or try `--rescue`";
-const HELD_NOWHERE: &str = "its parent does not hold its state in any branch, so it cannot be read: remove it";
+const NOT_HELD: &str = "its parent does not retain its state: the fork was removed, never finished, or created in \
+    another history; remove it, or try `--rescue`";
+const HELD_NOWHERE: &str = "its parent does not retain its state in any branch, so it cannot be read: remove it";
 
 /// The base of the volume in these AZs. None if it is no fork, and without a key.
 pub(crate) fn base_of(
@@ -34,7 +34,7 @@ pub(crate) fn base_of(
     }
     let refuse = |why: String| OpenError::Fork { path: azs.paths[0].clone(), why };
     let elsewhere =
-        || refuse("it does not lie in its parent's directories; put it back, and name it by the parent".into());
+        || refuse("it is not in its parent's directories; move it back, and open it through the parent".into());
     let parent = fork_places::parent_of(&azs.paths).ok_or_else(elsewhere)?;
     let present = std::array::from_fn(|az| azs.probes[az].as_ref().map(|_| &parent[az]));
     // A removal comes before both, and this open finds no pin; or after both, and it finds the fork in use.

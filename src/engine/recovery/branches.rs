@@ -51,7 +51,7 @@ impl<'a> Evidence<'a> {
             None => found.chosen.clone().ok_or_else(|| OpenError::Diverged(Branches(self.listed(&found)))),
             Some(epoch) => {
                 let wanted = found.all.iter().find(|b| decisions[&b.number].contains_epoch(epoch));
-                let what = format!("no slot in reach has the branch with epoch {}", EpochNumber(epoch));
+                let what = format!("no reachable slot has the branch with epoch {}", EpochNumber(epoch));
                 wanted.cloned().ok_or(OpenError::Options(what))
             }
         }?;

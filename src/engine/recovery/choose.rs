@@ -58,12 +58,15 @@ pub(crate) fn set_other_branches_aside(
 ) -> Result<Vec<PathBuf>, OpenError> {
     let all = branches(at, options)?;
     let Some(branch) = all.iter().find(|b| b.epoch == epoch || b.own_epochs.contains(&epoch)) else {
-        return Err(OpenError::Options(format!("no branch of the volume alone has epoch {}", EpochNumber(epoch))));
+        return Err(OpenError::Options(format!(
+            "epoch {} does not identify a single branch of the volume",
+            EpochNumber(epoch)
+        )));
     };
     if branch.slots.len() < READ_QUORUM {
         let (has, epoch) = (branch.slots.len(), EpochNumber(epoch));
         let what = format!(
-            "only {has} slots have the branch {epoch}, and {READ_QUORUM} are needed to go on with it: copy what you need from it with `--branch {epoch}`"
+            "only {has} slots have the branch {epoch}, but {READ_QUORUM} are needed to continue with it: copy what you need from it with `--branch {epoch}`"
         );
         return Err(OpenError::Options(what));
     }

@@ -36,7 +36,7 @@ pub fn complete_tail<F: Fleet>(
         for (begin, _) in lacking {
             // The bytes that were read for the decision are used, because the slot that had them may have failed since.
             let Some(bytes) = recovered.groups.get(&begin).cloned() else {
-                return Err(recovered.survey.quorum_error(format!("the group at LSN {begin} was not read")));
+                return Err(recovered.survey.quorum_error(format!("the group at LSN {begin} could not be read")));
             };
             seeded_bug!(Reseal: bytes = fill_behind_end(bytes, begin, recovered));
             groups.push((begin, bytes));

@@ -47,7 +47,7 @@ impl CheckedFragments {
 
     /// The difference of a slot that has no good copy of a group, and whose fragment does not give it either.
     pub fn difference(&self, slot: Slot, lsn: Lsn, end: Lsn) -> Difference {
-        let useless = || (DifferenceKind::Missing, "its fragment verifies, but too few others do".into());
+        let useless = || (DifferenceKind::Missing, "its fragment is valid, but too few others are".into());
         let (kind, what) = self.faults[slot.index()].clone().unwrap_or_else(useless);
         let file = FileName::fragment_of(lsn, self.solved.spec.geometry.pg_size).0.to_string();
         Difference { slot, file, lsn, end, kind, page: None, what, unfinished: false }
@@ -59,19 +59,19 @@ fn fault_of(slot: Slot, assembly: &StripeAssembly, solved: &SolvedStripe) -> Opt
         return Some((DifferenceKind::Missing, "the slot has neither a copy nor its fragment".into()));
     };
     let Some(header) = assembly.header_on(slot) else {
-        return Some((DifferenceKind::Damaged, "the header of its fragment does not verify".into()));
+        return Some((DifferenceKind::Damaged, "the header of its fragment fails verification".into()));
     };
     let cells = 1 + header.columns;
     let read = bytes.as_chunks::<CELL>().0;
     if read.len() < cells {
-        return Some((DifferenceKind::Missing, "its fragment is cut short".into()));
+        return Some((DifferenceKind::Missing, "its fragment is truncated".into()));
     }
     let bad = (0..cells).filter(|number| !header.verifies(slot, *number, &read[*number])).count();
     if bad > 0 {
-        return Some((DifferenceKind::Damaged, format!("its fragment does not verify in {bad} of {cells} cells")));
+        return Some((DifferenceKind::Damaged, format!("its fragment fails verification in {bad} of {cells} cells")));
     }
     let mut wrong = WrongCells::default();
     solved.coded.iter().for_each(|coded| coded.compare(slot, 0..cells, bytes, &mut wrong));
     let differs = wrong != WrongCells::default() || solved.spec.code.is_some_and(|code| code != header.code);
-    differs.then(|| (DifferenceKind::Differs, "its fragment verifies, but does not fit those of other slots".into()))
+    differs.then(|| (DifferenceKind::Differs, "its fragment is valid, but does not match those of other slots".into()))
 }

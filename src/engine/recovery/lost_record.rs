@@ -89,11 +89,11 @@ fn fault(bytes: &[u8], at: Lsn, lsn: Lsn, epoch: u64, seed: u32, len: usize) -> 
         | Err(group::GroupFault { epoch: Some(found), .. })
             if found != epoch =>
         {
-            format!("it is of epoch {}, and not of {}", EpochNumber(found), EpochNumber(epoch))
+            format!("it is from epoch {} instead of {}", EpochNumber(found), EpochNumber(epoch))
         }
         Ok(_) => return None,
         Err(b) if b.fault == RecordFault::NotAGroup => "something else is in its place".into(),
-        Err(b) if b.fault == RecordFault::Short => "the file ends in it".into(),
+        Err(b) if b.fault == RecordFault::Short => "the file ends in the middle of it".into(),
         Err(b) if b.at == at => format!("its group's header: {}", b.fault),
         Err(b) if b.at == lsn && zeros((lsn - at) as usize, record::HEADER) => return Some(SlotFault::NoCopy),
         Err(b) if b.at == lsn => b.fault.to_string(),

@@ -116,7 +116,7 @@ fn open_any<F: VolumeAccess>(
 ) -> Result<Opened, OpenError> {
     let writable: SlotSet = before.ours().iter().chain(before.blank().iter()).collect();
     if writable.len() < WRITE_QUORUM {
-        let what = format!("only {} slots can be written, and {WRITE_QUORUM} are needed", writable.len());
+        let what = format!("only {} slots can be written, but {WRITE_QUORUM} are needed", writable.len());
         return Err(before.quorum_error(what));
     }
     let number = next_epoch(fleet, &before)?;
@@ -197,7 +197,7 @@ fn raise_format<F: Fleet>(fleet: &F, opened: Opened) -> Result<Opened, OpenError
     });
     let took_part = succeeded(&answers);
     if took_part.len() < WRITE_QUORUM {
-        return Err(too_few("four slots could not be brought to the present format", answers, Some(survey)));
+        return Err(too_few("four slots could not be upgraded to the current format", answers, Some(survey)));
     }
     // The others start unavailable. They lose their old superblocks when they rejoin.
     Ok(Opened { took_part, ..opened })
@@ -222,7 +222,7 @@ fn check_limits(recovered: &Recovered) -> Result<(), OpenError> {
     let epochs = recovered.history.entries().len();
     if epochs >= manifest::ENTRIES_MAX {
         let what = format!(
-            "the volume has had {epochs} epochs, and a manifest can list no more; it can still be read, and copied to a new volume"
+            "the volume has had {epochs} epochs, the most that a manifest can list; it can still be read and copied to a new volume"
         );
         return Err(recovered.survey.quorum_error(what));
     }
@@ -241,7 +241,7 @@ pub fn fence_check<F: Fleet>(fleet: &F, number: u64, slots: SlotSet) -> Result<(
         FenceCheck::Clear => Ok(()),
         FenceCheck::Claimed(epoch) => Err(OpenError::Outbid { epoch }),
         FenceCheck::Unsure => Err(too_few(
-            &format!("fewer than {READ_QUORUM} slots answered the last check for another writer"),
+            &format!("fewer than {READ_QUORUM} slots responded to the last check for another writer"),
             answers,
             None,
         )),

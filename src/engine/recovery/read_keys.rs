@@ -33,7 +33,7 @@ pub fn of_root(fork: &[PathBuf; 3], keys: Option<&Keys>) -> Result<Arc<KeyStore>
             return unlock(&parent, keys, found);
         }
     }
-    Err(OpenError::Fork { path: fork[0].clone(), why: "it does not lie in its parent's directories".into() })
+    Err(OpenError::Fork { path: fork[0].clone(), why: "it is not in its parent's directories".into() })
 }
 
 /// Refuses keys that do not open the root, if these AZs are a fork's. The fork itself may still take them.
@@ -74,5 +74,5 @@ fn unlock(at: &Placement, keys: Option<&Keys>, mut found: (Survey, SlotDirs)) ->
         }
         found = survey(at, keys)?;
     }
-    Err(found.0.quorum_error("no slot in reach has the manifest with the keys"))
+    Err(found.0.quorum_error("no reachable slot has the manifest with the keys"))
 }

@@ -390,7 +390,7 @@ fn read_newer_states(
 
 pub fn decode_manifest(lsn: Lsn, record: &OwnedRecord) -> Result<Manifest, ReadError> {
     let manifest = Manifest::of_record(&record.fields, &record.payload);
-    manifest.ok_or(ReadError::Corrupt { page: PageId::ROOT, lsn, what: "it is no manifest" })
+    manifest.ok_or(ReadError::Corrupt { page: PageId::ROOT, lsn, what: "it is not a manifest" })
 }
 
 fn lost(lsn: Lsn, faults: ReadFaults) -> ReadError {

@@ -16,12 +16,12 @@ use crate::error::OpenError;
 pub fn rescue<F: VolumeAccess>(fleet: &F) -> Result<Recovered, OpenError> {
     let survey = Survey::take(fleet)?;
     if survey.is_of_several_volumes() {
-        return Err(
-            survey.quorum_error("the slots are of different volumes, and too few are left to tell which is meant")
-        );
+        return Err(survey.quorum_error(
+            "the slots belong to different volumes, and too few are left to tell which is the right one",
+        ));
     }
     let Some(choice) = newest_decision(&survey.votes()) else {
-        return Err(survey.quorum_error("no slot in reach has a superblock that verifies"));
+        return Err(survey.quorum_error("no reachable slot has a valid superblock"));
     };
     let dirs = survey.answering_dirs(fleet);
     let history = &choice.decision.history;

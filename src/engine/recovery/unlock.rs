@@ -73,7 +73,7 @@ pub fn before_claim<F: Fleet>(fleet: &F, survey: &Survey) -> Result<(), OpenErro
         None => true,
     };
     if survey.key_store.is_locked() && history.entries().len() > KEYLESS_EPOCHS_MAX {
-        return Err(survey.quorum_error("the volume was opened too often without a key: open it once with one"));
+        return Err(survey.quorum_error("the volume was opened too many times without a key: open it once with one"));
     }
     if is_known { Ok(check_sealed(survey)?) } else { Ok(()) }
 }

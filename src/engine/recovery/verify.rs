@@ -118,10 +118,10 @@ fn superblock_faults(slot: Slot, dir: &dyn SlotDir, number: u64, is_unclosed: bo
     // An opener claims before it writes its superblock. A slot without the claim has not taken part.
     let has_claim = names.contains(&claim);
     if !has_claim {
-        wrong.push(missing(claim, "the slot has no claim of the newest epoch".into(), false));
+        wrong.push(missing(claim, "the slot has no claim for the newest epoch".into(), false));
     }
     if !names.contains(&epoch) {
-        wrong.push(missing(epoch, "the slot has no superblock of the newest epoch".into(), is_unclosed && has_claim));
+        wrong.push(missing(epoch, "the slot has no superblock for the newest epoch".into(), is_unclosed && has_claim));
         return Ok(wrong);
     }
     let bytes = read_around::read_around(dir, epoch, 0, 2 * superblock::PLACE)?;
@@ -226,12 +226,12 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
                 Ok(whole) if Some(&*whole.bytes) == best => continue,
                 Ok(whole) => {
                     let same = whole.bytes.iter().zip(best.unwrap_or_default()).take_while(|(a, b)| a == b).count();
-                    let what = "it verifies, but other slots have different bytes".to_string();
+                    let what = "it is valid, but other slots have different bytes".to_string();
                     (DifferenceKind::Differs, whole.name, at + same as u64, what)
                 }
                 Err(BadCopy { damaged: true, .. }) if unfinished => {
                     self.torn.push((*slot, at));
-                    let what = "only a part of it was written there".to_string();
+                    let what = "only part of it was written there".to_string();
                     (DifferenceKind::Missing, FileName::segment_of(at, self.pg_size).0, at, what)
                 }
                 Err(BadCopy { damaged, at: from, what, .. }) => {
@@ -257,7 +257,7 @@ fn mark_finished(difference: &mut Difference, looked_torn: bool) {
     difference.unfinished = false;
     if looked_torn {
         difference.kind = DifferenceKind::Damaged;
-        difference.what = "a part of it is zeros".into();
+        difference.what = "part of it is zeros".into();
     }
 }
 

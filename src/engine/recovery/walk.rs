@@ -200,7 +200,7 @@ impl<'a, F: Fleet> Walk<'a, F> {
             }
             Ok(sum) => {
                 let what =
-                    format!("it is of epoch {}, and not of {}", EpochNumber(sum.header.epoch), EpochNumber(epoch));
+                    format!("it is from epoch {} instead of {}", EpochNumber(sum.header.epoch), EpochNumber(epoch));
                 Err(BadCopy { damaged: true, at, what, len: None })
             }
             Err(b) if b.fault == RecordFault::NotAGroup && bytes.iter().take(group::HEADER).all(|b| *b == 0) => {
@@ -210,7 +210,10 @@ impl<'a, F: Fleet> Walk<'a, F> {
                 let header = group::decode_header(bytes, at, self.seed).ok().filter(|h| h.epoch == epoch);
                 let len = header.map(|h| h.len);
                 if len.is_some_and(|len| len > bytes.len() as u64) {
-                    return Err(BadCopy { len, ..BadCopy::missing(at + bytes.len() as u64, "the file ends in it") });
+                    return Err(BadCopy {
+                        len,
+                        ..BadCopy::missing(at + bytes.len() as u64, "the file ends in the middle of it")
+                    });
                 }
                 Err(BadCopy { damaged: true, at: b.at, what: b.fault.to_string(), len })
             }

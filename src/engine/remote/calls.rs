@@ -68,7 +68,7 @@ impl Calls {
             }
             // S3 also says "exists" while another upload of the name is under way, which may still fail.
             let there = store.read(name, 0..bytes.len() as u64 + 1)?;
-            there.map(|there| there == bytes).ok_or_else(|| io::Error::other("it exists, and cannot be read"))
+            there.map(|there| there == bytes).ok_or_else(|| io::Error::other("it exists but cannot be read"))
         });
         match created {
             Ok(is_own) => Ok(Ok(is_own)),

@@ -156,7 +156,7 @@ fn explain(calls: &Calls, error: RemoteError) -> RemoteError {
     match error {
         RemoteError::Lost { bucket, .. } if log::highest(calls, LINES) == Ok(0) => RemoteError::Moved { bucket },
         RemoteError::Unavailable { bucket, call, why } => {
-            let why = format!("{why}; a part of the volume is still there: make it reachable, or {MOVED}");
+            let why = format!("{why}; part of the volume is still there: make it reachable, or {MOVED}");
             RemoteError::Unavailable { bucket, call, why }
         }
         other => other,
@@ -165,7 +165,7 @@ fn explain(calls: &Calls, error: RemoteError) -> RemoteError {
 
 fn bucket_of(upstream: &Upstream) -> Remote<Bucket> {
     if upstream.url.is_empty() {
-        let why = "a part of the volume is still in a bucket that has no URL; give it with `Options::upstream` or `--upstream`";
+        let why = "part of the volume is still in a bucket that has no URL; specify it with `Options::upstream` or `--upstream`";
         return Err(RemoteError::Url(why.into()));
     }
     Bucket::url(&upstream.url)

@@ -135,7 +135,8 @@ pub fn test_races(calls: &Calls) -> Remote<()> {
         let mut winners = 0;
         for thread in Vec::from_iter((0..RACERS).map(start)) {
             let result = thread.ok().and_then(|thread| thread.join().ok());
-            winners += u8::from(result.ok_or_else(|| calls.unfit("this process has no threads to test it"))??);
+            winners +=
+                u8::from(result.ok_or_else(|| calls.unfit("this process cannot start the threads to test it"))??);
         }
         // Credentials need not allow this.
         drop(calls.remove(&[name]));

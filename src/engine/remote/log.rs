@@ -118,7 +118,7 @@ fn read_line(calls: &Calls, term: u64) -> Remote<Option<Line>> {
     let name = numbered(LINES, term);
     let Some(bytes) = calls.read(&name, 0..OBJECT_MAX)? else { return Ok(None) };
     let line = Line::decode(&bytes).map_err(|why| calls.damaged(&name, why))?;
-    if line.term == term { Ok(Some(line)) } else { Err(calls.damaged(&name, "it is another line")) }
+    if line.term == term { Ok(Some(line)) } else { Err(calls.damaged(&name, "it belongs to another lineage")) }
 }
 
 /// The name of a term's newest piece, mark or end marker.
@@ -271,7 +271,8 @@ impl RemoteLog {
 
     /// Fails if this is the backup of a fork, which is of no use alone.
     pub fn check_is_root(&self) -> Remote<()> {
-        let why = "is the backup of a fork: name that of its volume, without `/forks/` and the rest";
+        let why =
+            "is the backup of a fork: specify the backup of its parent volume, without `/forks/` and what follows";
         if self.line.geometry.is_fork { Err(RemoteError::Url(format!("{} {why}", self.calls.name()))) } else { Ok(()) }
     }
 

@@ -92,12 +92,12 @@ pub fn unframed<'a>(magic: &[u8; 8], bytes: &'a [u8]) -> Result<&'a [u8], &'stat
 
 /// The same with its version.
 fn unframed_up_to<'a>(newest: u32, magic: &[u8; 8], bytes: &'a [u8]) -> Result<(u32, &'a [u8]), &'static str> {
-    let mut rest = bytes.strip_prefix(magic).filter(|rest| rest.len() >= 8).ok_or("it is no object of a backup")?;
+    let mut rest = bytes.strip_prefix(magic).filter(|rest| rest.len() >= 8).ok_or("it is not a backup object")?;
     if rest.get_u32_le() != crc32fast::hash(rest) {
         return Err("its checksum is wrong");
     }
     let version = rest.get_u32_le();
-    if (VERSION..=newest).contains(&version) { Ok((version, rest)) } else { Err("a later release has written it") }
+    if (VERSION..=newest).contains(&version) { Ok((version, rest)) } else { Err("it was written by a later release") }
 }
 
 /// The next `N` numbers. None is as large as the limit of addresses.
@@ -149,7 +149,7 @@ impl Claim {
         put_numbers(&mut out, &[self.epoch, self.purpose as u64]);
         out.put_slice(self.by.as_bytes());
         let bytes = framed(Claim::MAGIC, &out);
-        Undecodable::unless(Claim::decode(&bytes).is_ok(), "the claim of a backup").map(|()| bytes)
+        Undecodable::unless(Claim::decode(&bytes).is_ok(), "a backup ownership claim").map(|()| bytes)
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Claim, &'static str> {
@@ -159,7 +159,7 @@ impl Claim {
             let purpose = *[Purpose::Ship, Purpose::Promote, Purpose::ShipOnce].get(purpose as usize)?;
             Some(Claim { token, volume, epoch, purpose, by: by.into() })
         };
-        fields(unframed(Claim::MAGIC, bytes)?).ok_or("it is no claim")
+        fields(unframed(Claim::MAGIC, bytes)?).ok_or("it is not an ownership claim")
     }
 }
 
@@ -238,7 +238,7 @@ impl Line {
 
     pub fn decode(bytes: &[u8]) -> Result<Line, &'static str> {
         let (version, fields) = unframed_up_to(WITH_LEASE, Line::MAGIC, bytes)?;
-        Line::of(version, fields).ok_or("it is no line")
+        Line::of(version, fields).ok_or("it is not a lineage object")
     }
 
     fn take_lease(rest: &mut &[u8]) -> Option<Duration> {

@@ -81,22 +81,25 @@ fn test_store(calls: &Calls, term: u64, claim: &[u8]) -> Remote<()> {
     demand(calls.refuses_again(&name, claim)?, "it replaces an object that it was told to create only if absent")?;
     let own_len = |found: &str, len| Ok((*found >= *name).then(|| (found == name).then_some(len)));
     let listed = |after: &str| log::first_listed(calls, CLAIMS, after, own_len).map(Option::flatten);
-    demand(listed("")? == Some(claim.len() as u64), "it does not list an object that it has taken, with its length")?;
+    demand(
+        listed("")? == Some(claim.len() as u64),
+        "it does not list a newly uploaded object with the correct length",
+    )?;
     // A list may begin behind a name that exists, and behind one that does not.
     let begins_right = match calls.list(CLAIMS, &name, 1).and_then(|_| listed(&numbered(CLAIMS, term + 1))) {
         Err(RemoteError::Unfit { .. }) => false,
         found => found?.is_some(),
     };
-    demand(begins_right, "it does not begin a list behind the name that it was given")?;
-    demand(calls.read(&name, 4..12)?.as_deref() == claim.get(4..12), "it does not read the range that it was given")?;
+    demand(begins_right, "it does not start a listing after the requested name")?;
+    demand(calls.read(&name, 4..12)?.as_deref() == claim.get(4..12), "it does not return the requested range")?;
     let whole = calls.read(&name, 0..OBJECT_MAX)?;
-    demand(whole.as_deref() == Some(claim), "it does not read a range that ends behind its object")
+    demand(whole.as_deref() == Some(claim), "it cannot read a range that extends past the end of an object")
 }
 
 /// Bytes that no other process writes.
 pub fn token(calls: &Calls) -> Remote<Uuid> {
     let mut token = [0; 16];
-    getrandom::fill(&mut token).map_err(|_| calls.unfit("this machine has no random numbers"))?;
+    getrandom::fill(&mut token).map_err(|_| calls.unfit("the system's random number generator failed"))?;
     Ok(Uuid::from_bytes(token))
 }
 

@@ -119,8 +119,8 @@ impl PieceHeader {
     /// The header at the beginning of the object `name`.
     pub fn decode(name: PieceName, bytes: &[u8]) -> Result<PieceHeader, &'static str> {
         let own = PieceHeader::claimed_len(bytes).and_then(|len| bytes.get(..len as usize)).ok_or("it is too short")?;
-        let header = PieceHeader::of(unframed(MAGIC, own)?).ok_or("it is no piece")?;
-        if header.name == name { Ok(header) } else { Err("it is another piece") }
+        let header = PieceHeader::of(unframed(MAGIC, own)?).ok_or("it is not a log object")?;
+        if header.name == name { Ok(header) } else { Err("it is a different log object") }
     }
 
     fn of(mut rest: &[u8]) -> Option<PieceHeader> {

@@ -30,14 +30,14 @@ pub struct StripePlace {
 }
 
 /// Damage counts as a gap once it is known, so both get the same advice.
-const REPAIR: &str = "`quorate repair` mends it, or tells why it cannot";
+const REPAIR: &str = "`quorate repair` fixes it, or reports why it cannot";
 
 /// Why a stripe cannot change its form now.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CodingTrouble {
-    #[error("slot {0} is unavailable, and all six are needed; `quorate info --check` tells what to do")]
+    #[error("slot {0} is unavailable, and all six are needed; `quorate info --check` shows what to do")]
     Away(Slot),
-    #[error("slot {0} lacks a part of the log; {REPAIR}")]
+    #[error("slot {0} is missing part of the log; {REPAIR}")]
     Incomplete(Slot),
     #[error("the disk of slot {0} is full; free 20 MiB there")]
     Full(Slot),
@@ -45,9 +45,9 @@ pub enum CodingTrouble {
     Failed(Slot, String),
     #[error("the log at LSN {0} is damaged; {REPAIR}")]
     Damaged(Lsn),
-    #[error("an open view reads freed log at LSN {0}; close it")]
+    #[error("an open view is reading freed log at LSN {0}; close it")]
     Held(Lsn),
-    #[error("repair is paused; let it go on")]
+    #[error("repair is paused; resume it")]
     Paused,
 }
 

@@ -31,7 +31,8 @@ pub fn derive(key: &Secret, salt: &[u8], purpose: &[&[u8]]) -> Secret {
 
 /// Fills `bytes` from the system's random source.
 pub fn draw(bytes: &mut [u8]) -> Result<(), KeyError> {
-    getrandom::fill(bytes).map_err(|e| KeyError::Unavailable { id: "new".into(), why: format!("no random bytes: {e}") })
+    getrandom::fill(bytes)
+        .map_err(|e| KeyError::Unavailable { id: "new".into(), why: format!("cannot get random bytes: {e}") })
 }
 
 /// Encrypts keys: the ciphertext, and then the tag. The nonce is 0, as in SIV key wrapping: equal results show only that

@@ -52,7 +52,7 @@ struct FailedUnwrap {
 /// The provider for a program. The first call asks it for its id.
 pub fn load(path: &Path) -> LoadedProvider {
     let failed = |fault| describe(path, "id", &fault);
-    let path = std::path::absolute(path).map_err(|e| format!("{e}; name the program by its full path"))?;
+    let path = std::path::absolute(path).map_err(|e| format!("{e}; specify the program's full path"))?;
     if let Some(known) = PROGRAMS.lock().get(&path) {
         return Ok(known.clone());
     }

@@ -107,7 +107,7 @@ impl KeyStore {
             Ok(Keys::secret(key))
         }
         #[cfg(not(feature = "encrypt"))]
-        Err(KeyError::Limit("this build lacks the feature `encrypt`"))
+        Err(KeyError::Limit("this build does not include the feature `encrypt`"))
     }
 
     /// The number of the newest data key; [`PLAIN`] if there is none.

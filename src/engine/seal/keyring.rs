@@ -115,7 +115,7 @@ impl Keyring {
     /// Draws a data key, and wraps it with each of `keys`.
     pub fn new(log: Uuid, keys: &Keys) -> Result<Keyring, KeyError> {
         if keys.0.len() > USER_KEYS_MAX {
-            return Err(KeyError::Limit("a volume has at most 8 user keys"));
+            return Err(KeyError::Limit("a volume can have at most 8 user keys"));
         }
         let (mut secret, mut number) = (Secret::zeroed(32), [0; 4]);
         cipher::draw(secret.bytes_mut()).and_then(|()| cipher::draw(&mut number))?;
@@ -135,7 +135,7 @@ impl Keyring {
             })?;
             let id = key.id();
             if !(1..=255).contains(&id.len()) || wrapped.len() > WRAPPED_MAX {
-                return Err(KeyError::Limit("an id has 1 to 255 bytes, and a wrapped key at most 1,024"));
+                return Err(KeyError::Limit("a key ID must be 1 to 255 bytes long, and a wrapped key at most 1,024"));
             }
             list.wrapped.push((id, wrapped));
         }
@@ -176,7 +176,7 @@ impl Keyring {
             // A fork goes back to a key if its root was restored to an older state.
             self.list.older.remove(at);
             if self.older.remove(at).key() != self.newest.key() {
-                return Err(KeyError::Limit("the number that was drawn is taken; try again"));
+                return Err(KeyError::Limit("the randomly chosen key number is already in use; try again"));
             }
         }
         if self.needed(kept_from).count() > if is_fork { FORK_DATA_KEYS_MAX } else { DATA_KEYS_MAX } {

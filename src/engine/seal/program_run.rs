@@ -20,17 +20,20 @@ const POLL: Duration = Duration::from_millis(2);
 /// Each message follows the program's command line.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ProgramFault {
-    #[error("cannot be started: {0}; check its path, its mode and its first line")]
+    #[error("cannot be started: {0}; check its path, its permissions and its first line")]
     Start(io::Error),
     #[error("cannot be supervised: {0}; check that /bin/sh exists, and the limits on processes and open files")]
     System(#[from] io::Error),
     #[error("failed ({status}){stderr}; check that the key service is reachable and allows this key, then try again")]
     Failed { status: ExitStatus, stderr: String },
-    #[error("gave no answer in {} and was killed{stderr}; check the key service, then try again", readable(ANSWER_MAX))]
+    #[error(
+        "did not respond within {} and was killed{stderr}; check the key service, then try again",
+        readable(ANSWER_MAX)
+    )]
     TimedOut { stderr: String },
-    #[error("printed more than {limit} bytes to its standard {stream}; correct the program")]
+    #[error("printed more than {limit} bytes to its standard {stream}; fix the program")]
     TooLong { stream: &'static str, limit: usize },
-    #[error("must print {0}; correct the program")]
+    #[error("must print {0}; fix the program")]
     Answer(&'static str),
 }
 

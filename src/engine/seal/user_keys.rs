@@ -67,6 +67,8 @@ impl Keys {
             (_, Some(path)) => Keys::in_file(path.into(), |text| {
                 Passphrase::parse(without_mark(text).split(|byte| b"\r\n".contains(byte)).next().unwrap_or_default())
             }),
+            // Earlier releases accept a key file whose name starts like this.
+            _ if name.is_file() => Keys::file(&name),
             _ => behind(b"program:").map_or_else(|| Keys::file(&name), Keys::program),
         }
     }

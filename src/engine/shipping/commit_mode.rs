@@ -61,7 +61,9 @@ pub fn fence_if_replaced(
     let Some(note) = azs.backup.note.as_deref().filter(is_replaced) else { return Ok(()) };
     let fenced = former_writer::fence(azs, &calls.0);
     let fenced = fenced.and(former_writer::fence_all(&FamilyPlace::root(azs), &calls.0, options));
-    fenced.map_err(|e| refusal(format!("a standby has replaced the volume, which cannot be marked so: {e}")))?;
+    fenced.map_err(|e| {
+        refusal(format!("a standby has replaced the volume, but this cannot be recorded on its disks: {e}"))
+    })?;
     Err(RemoteError::Fenced { bucket: calls.name(), shipped: note.shipped }.into())
 }
 
@@ -85,7 +87,8 @@ fn check_bucket(azs: &Azs, newest: &Superblock, options: &Options) -> Result<(),
             // Only a checkpoint shortens the list, and that needs the bucket.
             return Err(refuse(
                 &calls.name(),
-                "which has taken nothing from hundreds of writers, so only force can end the mode",
+                "which has accepted nothing from hundreds of successive writers, so synchronous mode can only be \
+                 turned off by force",
             )
             .into());
         }
@@ -142,7 +145,7 @@ pub fn set(volume: &OpenVolume, backup: &Backup) -> Result<(), OpenError> {
         return Err(OpenError::Options(NO_BACKUP_OF_FORK.into()));
     } else if let Some(own) = w.backup.note().filter(|own| w.backup.has_shipper() && own.bucket != backup.bucket.name())
     {
-        return Err(OpenError::Options(format!("the writer ships its log to {}: name that bucket", own.bucket)));
+        return Err(OpenError::Options(format!("the writer ships its log to {}: specify that bucket", own.bucket)));
     }
     if before.is_none() {
         catch_up(volume, backup).inspect_err(|_| w.backup.dismiss_shipper())?;
@@ -166,7 +169,10 @@ pub fn set_by_name(
     let w = &volume.writer;
     let backup = backup_of(&w.options, w.backup.note().as_ref())?;
     if backup.bucket.name() != bucket {
-        return Err(OpenError::Options(format!("the volume's backup is {}: name that bucket", backup.bucket.name())));
+        return Err(OpenError::Options(format!(
+            "the volume's backup is {}: specify that bucket",
+            backup.bucket.name()
+        )));
     }
     set(volume, &Backup { mode: Some(lease.map(|lease| lease_of(lease.as_millis()))), keep, ..backup })
 }

@@ -29,7 +29,7 @@ pub struct Drilled {
 pub fn against(calls: &Calls, own: &ReadPoint, options: &Options) -> Outcome<u64> {
     let options = options.clone().cache_bytes(8 << 20);
     let states = StoredStates::new(RemoteLog::open(calls)?, &options, Some(&own.reads().pages.reader.key_store))?;
-    let gone = || BackupError::NotKept(format!("{} does not have the state at LSN {}", calls.name(), own.lsn()));
+    let gone = || BackupError::NotKept(format!("{} does not contain the state at LSN {}", calls.name(), own.lsn()));
     let state = StoredState::at(&states.log, own.lsn().min(states.log.end()))?.ok_or_else(gone)?;
     let drilled = run(&states, &state, Some(own))?;
     // A process that ships must be able to write.

@@ -47,14 +47,14 @@ pub enum BackupError {
     /// All that is certain to stay was shipped, and newer commits may have been acknowledged. A bucket must not have
     /// what the next writer may discard.
     #[error(
-        "{0}, so the backup lacks them; with four slots run `quorate repair` and then the backup again, or save them \
-         with `quorate clone`"
+        "{0}, so the backup does not include them; once four slots are available, run `quorate repair` and then the \
+         backup again, or save them with `quorate clone`"
     )]
     Unsettled(crate::base::states::Unsettled),
     /// A switch has stopped the volume's commits, and has then failed with this error.
     #[error(
-        "{0}; the switch is unfinished: the volume takes no commits, and the bucket may lack the last ones, so run \
-         `quorate switch` again before you promote"
+        "{0}; the switchover is unfinished: the volume accepts no commits, and the bucket may be missing the last \
+         ones, so run `quorate switch` again before you promote"
     )]
     SwitchUnfinished(Box<BackupError>),
     /// The volume could not be closed.
@@ -126,8 +126,10 @@ impl BackupError {
 
     pub(crate) fn too_deep() -> BackupError {
         let most = super::forks::DEPTH_MAX;
-        OpenError::Placement(format!("a backup has at most {most} levels of forks; make deeper ones with --no-backup"))
-            .into()
+        OpenError::Placement(format!(
+            "a backup can hold at most {most} levels of forks; create deeper ones with --no-backup"
+        ))
+        .into()
     }
 }
 

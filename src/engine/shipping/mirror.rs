@@ -75,7 +75,7 @@ impl<F: VolumeAccess> Mirror<F> {
         options: &Options,
     ) -> Result<Mirror<F>, OpenError> {
         if u64::from(azs.block()) > geometry.block() {
-            let why = "its disk needs larger blocks than the volume has; name a disk with smaller logical blocks";
+            let why = "its disk needs larger blocks than the volume uses; choose a disk with smaller logical blocks";
             let kind = azs.probes.iter().flatten().next().map_or("", |probe| probe.file_system);
             return Err(OpenError::FileSystem { path: azs.paths[0].clone(), kind, why });
         }
@@ -257,7 +257,7 @@ impl<F: VolumeAccess> Mirror<F> {
     fn check_quorum<T>(&self, answers: Answers<T>, survey: Option<&Survey>) -> Outcome<()> {
         match self.live.len() >= WRITE_QUORUM {
             true => Ok(()),
-            false => Err(too_few("the log of the bucket cannot be written to four slots", answers, survey).into()),
+            false => Err(too_few("the log from the bucket cannot be written to four slots", answers, survey).into()),
         }
     }
 

@@ -89,11 +89,11 @@ pub fn check_writer(azs: &Azs) -> Result<(), String> {
     let Some(holder) = locks::holder(azs).0 else { return Ok(()) };
     let answers = |az: &PathBuf| control::ask::<String>(az, holder.epoch, &Request::Status, ANSWER_MAX).is_ok();
     if is_stopped(holder.pid) {
-        Err(format!("{holder} writes the volume, and is stopped"))
+        Err(format!("{holder} is the volume's writer, but is stopped"))
     } else if azs.present().into_iter().flatten().any(answers) {
         Ok(())
     } else {
-        Err(format!("{holder} writes the volume, and takes no requests"))
+        Err(format!("{holder} is the volume's writer, but does not accept requests"))
     }
 }
 
@@ -104,8 +104,10 @@ pub fn tell_writer(azs: &Azs, note: Option<&BackupNote>) -> Result<Option<Lsn>, 
     let request = Request::Backup { note: note.cloned() };
     let mut answers =
         azs.present().into_iter().flatten().map(|az| control::ask(az, holder.epoch, &request, ANSWER_MAX));
-    let vdl = answers.find_map(Result::ok).map_or(Err("it takes no requests".into()), |it| it.map_err(|no| no.message));
-    vdl.map(Some).map_err(|why| format!("{holder} writes the volume, and cannot be told: {why}"))
+    let vdl = answers
+        .find_map(Result::ok)
+        .map_or(Err("it does not accept requests".into()), |it| it.map_err(|no| no.message));
+    vdl.map(Some).map_err(|why| format!("{holder} is the volume's writer, but cannot be notified: {why}"))
 }
 
 impl<'a> JoinedOrigin<'a> {

@@ -59,13 +59,13 @@ pub fn start(volume: &OpenVolume, backup: Backup) {
             Ok(Err(BackupError::Remote(e))) => Err(e),
             Ok(Err(e @ BackupError::Fork { .. })) => Err(w.backup.late(&e.to_string())),
             _ => Err(match w.tickets.ended() {
-                Some(why) => w.backup.late(&format!("this writer ships no more, because it has ended: {why}")),
-                None => w.backup.late("the backup has ended"),
+                Some(why) => w.backup.late(&format!("this writer has shut down and no longer ships log: {why}")),
+                None => w.backup.late("the backup has stopped"),
             }),
         });
     };
     if let Err(e) = panics::spawn("quorate-backup", None, run) {
-        w.backup.shipper_ended(Err(w.backup.late(&format!("its thread does not start: {e}"))));
+        w.backup.shipper_ended(Err(w.backup.late(&format!("its thread could not be started: {e}"))));
         w.replication.report(Event::BackupFailed);
     }
 }

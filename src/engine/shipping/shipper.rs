@@ -262,7 +262,7 @@ impl<'a> Shipper<'a> {
             durable = self.origin.durable()?;
         }
         let why =
-            "the writer frees log faster than it is shipped; let the backup hold more log, or run it again".into();
+            "the writer frees log faster than it is shipped; let the backup retain more log, or run it again".into();
         Err(RemoteError::Late { bucket: self.calls.name(), shipped: self.note.shipped, why }.into())
     }
 
@@ -409,7 +409,7 @@ impl<'a> Shipper<'a> {
             && !std::mem::replace(&mut self.term.cannot_tell, true)
         {
             // The log is in the bucket all the same, but the next writer may not keep the rest for it.
-            self.note.trouble = Some(format!("the backup's note cannot be written: {e}"));
+            self.note.trouble = Some(format!("the backup status cannot be written: {e}"));
             drop(self.origin.tell(&self.note, false));
             self.origin.report(Event::BackupFailed);
         }
@@ -498,7 +498,7 @@ impl<'a> Shipper<'a> {
                 self.tell();
                 continue;
             } else if let Some(lsn) = drilled {
-                let failure = result.as_ref().err().map(|e| format!("the drill has failed: {e}"));
+                let failure = result.as_ref().err().map(|e| format!("the drill failed: {e}"));
                 // Where this fails the note cannot be written either, and `tell` reports that.
                 drop(condition_files::set(self.origin.azs(), ConditionKind::DrillFailed, failure));
                 self.origin.report(Event::BackupDrilled { lsn, passed: result.is_ok() });

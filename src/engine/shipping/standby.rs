@@ -254,8 +254,8 @@ impl<F: VolumeAccess> Following<F> {
                 }
             }
             if !is_given_up && !is_replaced && condition_files::is_backup_running(azs) {
-                let why = "the volume is still the primary, and its backup is running; name the standby's directories, or \
-                           end that process first";
+                let why = "the volume is still the primary, and its backup is running; specify the standby's \
+                    directories, or stop that process first";
                 return Err(OpenError::Placement(why.into()).into());
             }
             former_writer::check_held(azs, &self.log, has_more || !local.is_recovered, options)?;
@@ -366,8 +366,8 @@ impl<F: VolumeAccess> Following<F> {
         }
         let by = owner::read_claim(&self.log.calls, term)?.map_or("a process".into(), |claim| claim.by);
         let why = format!(
-            "{by} has claimed the backup (term {term}), and has not begun or not caught up; if it has died, the standby goes on with the \
-             volume's next upload, or with `quorate promote`"
+            "{by} has claimed the backup (term {term}), but has not started or caught up; if it has died, the standby \
+             continues with the volume's next upload, or with `quorate promote`"
         );
         Err(RemoteError::Late { bucket: self.log.calls.name(), shipped: self.mirror.end, why }.into())
     }

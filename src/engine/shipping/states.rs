@@ -244,7 +244,7 @@ impl OpenState {
 
     /// The state that it holds for a fork.
     fn held_base(&self, id: Uuid) -> Outcome<ForkBase> {
-        let removed = || BackupError::NotKept("the fork was removed: `quorate restore --at` brings it back".into());
+        let removed = || BackupError::NotKept("the fork was removed: `quorate restore --at` recovers it".into());
         let (_, pin) = self.past.forks().find(|(fork, _)| fork.id == id).ok_or_else(removed)?;
         let finder = self.finder();
         Ok(finder.fork_base(&finder.below(self.past.base_of(pin), pin.lsn)?, &self.reads, ())?)

@@ -107,9 +107,9 @@ impl LeaseWatch {
         let line = self.line.as_ref().filter(|_| self.listed.is_some())?;
         let overdue = self.quiet_since.elapsed().checked_sub(VACANCY_MAX)?;
         if self.renewal.as_ref().is_some_and(|renewal| renewal.ends(line.term)) {
-            Some("the primary has switched")
+            Some("the primary has switched over")
         } else {
-            (overdue >= line.lease?).then_some("the primary's lease has run out")
+            (overdue >= line.lease?).then_some("the primary's lease has expired")
         }
     }
 

@@ -90,7 +90,7 @@ impl DirectoryLocks {
                 match e {
                     TryLockError::WouldBlock if begun.elapsed() < most => std::thread::sleep(Duration::from_millis(10)),
                     TryLockError::WouldBlock => {
-                        let why = "another process has been busy with a fork for a minute; end it, or try again";
+                        let why = "another process has been busy with a fork for a minute; stop it, or try again";
                         return Err(io_at(az)(io::Error::new(io::ErrorKind::TimedOut, why)));
                     }
                     TryLockError::Error(e) => return Err(io_at(az)(e)),
@@ -190,7 +190,7 @@ pub(crate) fn check_outside(at: &Placement) -> Result<(), OpenError> {
         let Ok(real) = fs::canonicalize(path) else { continue };
         if real.ancestors().any(|forks| forks.ends_with(FORKS) && forks.parent().is_some_and(has_slots)) {
             return Err(OpenError::Placement(format!(
-                "{}: lies in a volume's directory of forks; name a directory outside of that volume",
+                "{}: is inside a volume's forks directory; specify a directory outside that volume",
                 path.display()
             )));
         }

@@ -88,7 +88,7 @@ impl Azs {
             // Superblocks are written in pieces of that size.
             if found.direct.is_some_and(|block| block as usize > superblock::PLACE) {
                 let (path, kind) = (path.clone(), found.file_system);
-                let why = "its disk takes only blocks of more than 16 KiB; name a disk with smaller logical blocks";
+                let why = "its disk requires blocks larger than 16 KiB; choose a disk with smaller logical blocks";
                 return Err(OpenError::FileSystem { path, kind, why });
             }
         }
@@ -257,7 +257,7 @@ pub(crate) fn probe(path: &Path, allow_volatile: bool, allow_remote: bool) -> Re
     if file_system::needs_permission(kind) && !allow_remote {
         return refuse(
             kind,
-            "write-through, exclusive creation and locks are not known to hold there; allow it with `allow_remote`",
+            "write-through, exclusive creation and locks are not known to work there; allow it with `allow_remote`",
         );
     }
     // Where nothing can be made, as on read-only media, nothing is written either.
@@ -292,14 +292,14 @@ pub(crate) fn az_paths(placement: &Placement) -> Result<[PathBuf; 3], OpenError>
                 if real(x) == real(y) {
                     let path = x.display();
                     return Err(OpenError::Placement(format!(
-                        "{path} is named twice: name three different directories"
+                        "{path} is given twice: specify three different directories"
                     )));
                 }
             }
             Ok([a.clone(), b.clone(), c.clone()])
         }
         other => Err(OpenError::Placement(format!(
-            "{} directories are named: name one to try a volume out, or three, best on three disks",
+            "{} directories were given: specify one to try out a volume, or three, ideally on separate disks",
             other.len()
         ))),
     }

@@ -117,7 +117,7 @@ impl Azs {
             other => ReplaceError::Io { path: directory.to_path_buf(), source: io::Error::other(other.to_string()) },
         })?;
         if found.direct.is_none() && !self.buffered() {
-            let (kind, why) = (found.file_system, "the volume writes past the page cache, and that is refused there");
+            let (kind, why) = (found.file_system, "the volume uses direct I/O, which is not supported there");
             return Err(ReplaceError::FileSystem { path: directory.to_path_buf(), kind, why });
         }
         let (needs, block) = (found.direct.unwrap_or(0), self.block());

@@ -160,7 +160,7 @@ impl StateFinder<'_> {
         let record = self.reader.record(lsn, 4096);
         let record = record.map_err(|faults| self.reader.lost_record(page, lsn, faults))?;
         let manifest = Manifest::of_record(&record.fields, &record.payload);
-        let mut manifest = manifest.ok_or(ReadError::Corrupt { page, lsn, what: "it is no manifest" })?;
+        let mut manifest = manifest.ok_or(ReadError::Corrupt { page, lsn, what: "it is not a manifest" })?;
         manifest.root.pending = self.reader.pending(&manifest.root)?;
         Ok(manifest)
     }

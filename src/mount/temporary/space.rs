@@ -103,7 +103,7 @@ impl TemporarySpace {
             Some(key) => cipher::open(key, &nonce, &offset.to_le_bytes(), &mut text, &tag).is_some(),
             None => checksum(offset, &text) == tag,
         };
-        if is_whole { Ok(text) } else { Err(io::Error::other("its disk has returned other bytes than were written")) }
+        if is_whole { Ok(text) } else { Err(io::Error::other("its disk returned different bytes than were written")) }
     }
 }
 

@@ -53,7 +53,7 @@ pub fn sync_all(file: impl AsFd) -> Result<()> {
 
 /// `sync` may return before the disk has anything.
 pub fn sync_name(_: impl AsFd) -> io::Result<()> {
-    Err(lacks("a flush for a name in a directory that may not be read", "allow reading the directory above it"))
+    Err(lacks("a way to sync an entry in an unreadable directory", "make the parent directory readable"))
 }
 
 pub fn drop_cache(file: impl AsFd, offset: u64, len: Option<NonZeroU64>) -> Result<()> {
@@ -148,6 +148,6 @@ mod tests {
     fn a_name_that_cannot_be_made_durable_is_refused() {
         let e = sync_name(File::open(".").unwrap()).unwrap_err();
         assert_eq!(e.kind(), io::ErrorKind::Unsupported);
-        assert!(e.to_string().ends_with("allow reading the directory above it"), "{e}");
+        assert!(e.to_string().ends_with("make the parent directory readable"), "{e}");
     }
 }

@@ -21,7 +21,7 @@ pub fn lock(_: &File) -> bool {
 pub fn unlock(_: &File) {}
 
 pub fn is_free(_: &File) -> io::Result<bool> {
-    Err(lacks("locks that last until a process's last write has ended", "assume that writes are in flight"))
+    Err(lacks("locks that last until a process's last write has completed", "assume that writes are in flight"))
 }
 
 pub fn share(file: &File) -> io::Result<()> {

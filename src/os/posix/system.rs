@@ -40,6 +40,6 @@ mod unknown {
     }
 
     pub fn peer(_: &OwnedFd) -> io::Result<Peer> {
-        Err(lacks("this call for the user of a socket", "make the request in the process that writes the volume"))
+        Err(lacks("this call to identify a socket's user", "make the request in the process that writes the volume"))
     }
 }

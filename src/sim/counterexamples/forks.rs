@@ -74,7 +74,7 @@ pub fn a_slot_that_went_on_apart_keeps_its_commits() -> Passed {
     let before = names(&testbed, "ABCE");
     match testbed.open_with("ABCE", |_| crate::sim::scenario::Fate::Proceed)? {
         Opening::Refused(OpenError::Quorum { slots, .. }) => {
-            ensure(slots.to_string().contains("slot 4: it went on apart"), "script: E is not named")?;
+            ensure(slots.to_string().contains("slot 4: it has diverged"), "script: E is not named")?;
         }
         Opening::Refused(e) => return Err(format!("script: expected too few slots: {e}")),
         _ => return Err("S1: a volume with three of its slots is open for writing".into()),

@@ -64,7 +64,7 @@ pub fn the_clean_mark_waits_for_zeroing() -> Passed {
         w.tick(if n < 20 { 0 } else { 1000 })?;
         match closing.step(&w.shared) {
             None if n < 40 => (),
-            Some(Err(CloseError::NotClean(why))) if why.contains("writes under way") => break,
+            Some(Err(CloseError::NotClean(why))) if why.contains("writes in progress") => break,
             Some(Err(e)) => return Err(format!("script: the close failed for another reason: {e}")),
             Some(Ok(())) => return Err("W2: the clean mark is written while F is being zeroed".into()),
             None => return Err("script: the close does not end".into()),
@@ -157,7 +157,7 @@ pub fn the_clean_mark_waits_for_space_that_is_given_back() -> Passed {
         w.tick(100)?;
         match closing.step(&w.shared) {
             None => (),
-            Some(Err(CloseError::NotClean(why))) if why.contains("giving back") => return Ok(()),
+            Some(Err(CloseError::NotClean(why))) if why.contains("releasing") => return Ok(()),
             Some(ended) => return Err(format!("W2: the clean mark is written while F gives back space: {ended:?}")),
         }
     }

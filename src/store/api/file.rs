@@ -288,7 +288,7 @@ pub(super) fn sought(position: u64, len: u64, to: SeekFrom) -> io::Result<u64> {
         SeekFrom::End(by) => len.checked_add_signed(by),
         SeekFrom::Current(by) => position.checked_add_signed(by),
     };
-    position.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "a position before the file's begin"))
+    position.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "cannot seek before the start of the file"))
 }
 
 impl io::Seek for ReadFile {

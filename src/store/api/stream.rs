@@ -110,7 +110,7 @@ impl<K: Key, V: StreamValue> ValueWriter<'_, '_, K, V> {
 
     fn add(&mut self, bytes: &[u8]) -> Result<usize, StoreError> {
         if self.has_failed {
-            return Err(StoreError::Other("an earlier write to this value has failed: begin a new one".into()));
+            return Err(StoreError::Other("an earlier write to this value failed: start a new one".into()));
         }
         self.has_failed = true;
         if self.part.len() == PART {

@@ -22,7 +22,7 @@ impl Reached {
         let word = self.0.entry(page.0 / 64).or_default();
         let bit = 1 << (page.0 % 64);
         if *word & bit != 0 {
-            return Err(StoreError::Damaged { page, what: "two places of the store lead to it" });
+            return Err(StoreError::Damaged { page, what: "it is referenced from two places in the store" });
         }
         *word |= bit;
         Ok(())
@@ -67,7 +67,7 @@ impl Reached {
         }
         for run in catalogue.all_runs(pages)? {
             if pages.catalogue_of_runs()?.is_none() || catalogue.tree_entry(pages, run.table)?.is_none() {
-                return Err(StoreError::Damaged { page: run.tree.root, what: "no table leads to its sorted run" });
+                return Err(StoreError::Damaged { page: run.tree.root, what: "no table refers to its sorted run" });
             }
             self.check_tree(pages, run.tree, run.table)?;
             self.check_tree(pages, run.filters, run.table)?;

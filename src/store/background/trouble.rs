@@ -61,7 +61,7 @@ impl MergeTrouble {
     pub fn cause(&self) -> Option<String> {
         let failed = self.failed.as_ref().map(|reason| format!("the write buffer cannot be merged: {reason}"));
         failed.or_else(|| {
-            self.left.as_ref().map(|(reason, _)| format!("some entries stay in the write buffer: {reason}"))
+            self.left.as_ref().map(|(reason, _)| format!("some entries remain in the write buffer: {reason}"))
         })
     }
 }

@@ -83,7 +83,8 @@ impl WriteBuffer {
         let bytes = FIRST_PLACE as usize + journal.limits.bytes as usize + entries * size_of::<VersionLinks>();
         let refused = |e: std::io::Error| {
             let why = format!(
-                "there is no memory for a write buffer of {bytes} bytes ({e}): lower `Options::write_buffer_bytes`"
+                "there is not enough memory for a write buffer of {bytes} bytes ({e}): lower \
+                 `Options::write_buffer_bytes`"
             );
             StoreError::Other(std::io::Error::new(e.kind(), why).into())
         };

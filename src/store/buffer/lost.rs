@@ -32,7 +32,7 @@ impl ListedPages {
         while let Some(list) = next.take() {
             match pages.read(list).map(|bytes| page_list::listed(&bytes)) {
                 Ok((Some(again), _)) if lists.contains(&again) => {
-                    listed.broken = Some((list, Damage("the list of its journal is a circle").at(list)));
+                    listed.broken = Some((list, Damage("its journal's page list contains a cycle").at(list)));
                 }
                 Ok((after, ids)) => {
                     listed.ids.extend(ids);

@@ -171,7 +171,7 @@ fn add(
     buffer.prefetch(page.entries().skip(known as usize).map(|(entry, _)| entry));
     match page.entries().skip(known as usize).all(|(entry, bytes)| filler.push(entry, bytes)) {
         true => Ok(()),
-        false => Err(Damage("its journal is longer than the catalogue says").at(id)),
+        false => Err(Damage("its journal is longer than the catalog says").at(id)),
     }
 }
 

@@ -97,7 +97,7 @@ pub(crate) fn check(pages: &impl ReadPages, run: &SortedRun) -> Result<(), Store
     Entries::new(run.tree, Bound::Unbounded, Bound::Unbounded).visit(pages, |key, value| match value {
         CellValue::Overflow { .. } => Err(LONG_VALUE.at(run.tree.root)),
         CellValue::Inline(_) if may_have(pages, run, key)? => Ok(true),
-        CellValue::Inline(_) => Err(Damage("the filters of its sorted run lack a key").at(run.filters.root)),
+        CellValue::Inline(_) => Err(Damage("the filters of its sorted run are missing a key").at(run.filters.root)),
     })
 }
 

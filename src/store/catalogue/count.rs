@@ -50,7 +50,9 @@ pub(crate) fn check_count(
     while walk.step(pages)?.is_none() {}
     match entry.tree == tree && entry.entries().is_none_or(|count| count == entries + walk.entries) {
         true => Ok(()),
-        false => Err(StoreError::Damaged { page: tree.root, what: "the catalogue has another count of its table" }),
+        false => {
+            Err(StoreError::Damaged { page: tree.root, what: "the catalog has a different entry count for its table" })
+        }
     }
 }
 

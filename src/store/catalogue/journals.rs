@@ -61,7 +61,7 @@ impl Catalogue {
         let (made_at, list, entries, bytes) = decode_value::<JournalFields>(value)?;
         let limits = JournalSize { entries, bytes };
         if !limits.fits(JournalSize::MAX) {
-            return Err(Damage("it names a journal that is longer than any can be").at(self.tree.root));
+            return Err(Damage("it refers to a journal that exceeds the maximum length").at(self.tree.root));
         }
         Ok(Journal { number, made_at: Lsn(made_at), list: PageId(list), limits })
     }

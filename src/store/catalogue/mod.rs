@@ -135,7 +135,7 @@ impl Part {
             7 => Part::Old(OldPart::Index, root),
             8 => Part::Old(OldPart::Contents, root),
             9 => Part::Range { series: level, root },
-            _ => return Err(DecodeError::new("a part of another release waits to be freed").into()),
+            _ => return Err(DecodeError::new("data from another release is waiting to be freed").into()),
         })
     }
 
@@ -246,7 +246,7 @@ impl Catalogue {
         match stored {
             Stored::Inline(bytes) => Ok(bytes),
             Stored::Overflow { .. } | Stored::Staged(_) => {
-                Err(StoreError::Damaged { page: self.tree.root, what: "an entry of the catalogue is too long" })
+                Err(StoreError::Damaged { page: self.tree.root, what: "a catalog entry is too long" })
             }
         }
     }
@@ -257,7 +257,7 @@ impl Catalogue {
         if key.len() > most {
             return Err(StoreError::KeyTooLong { len: key.len(), most });
         }
-        Undecodable::unless(self.decodes(key, value), "an entry of the catalogue").map_err(WriteError::from)?;
+        Undecodable::unless(self.decodes(key, value), "a catalog entry").map_err(WriteError::from)?;
         self.tree.insert(pages, key, CellValue::Inline(value)).map(drop)
     }
 
@@ -283,7 +283,7 @@ impl Catalogue {
             Some(last) => decode_value::<u64>(&last)?,
             None => 0,
         };
-        let next = last.checked_add(1).ok_or(Damage("a counter has no number left").at(self.tree.root))?;
+        let next = last.checked_add(1).ok_or(Damage("a counter has run out of numbers").at(self.tree.root))?;
         self.put(pages, &key, &own_value::<u64>(&next)).map(|()| next)
     }
 

@@ -73,7 +73,7 @@ impl Catalogue {
         let (_, table, journal, level) = decode_key::<RunKey>(key)?;
         let (tree, filters, entries, bytes) = decode_value::<RunFields>(value)?;
         if level > RUN_LEVEL_MAX {
-            return Err(Damage("it names a sorted run whose level is higher than any can be").at(self.tree.root));
+            return Err(Damage("it refers to a sorted run above the maximum level").at(self.tree.root));
         }
         let [tree, filters] = [tree, filters].map(|root| Tree { root: PageId(root) });
         Ok(SortedRun { table, id: SortedRunId { journal, level }, tree, filters, entries, bytes })

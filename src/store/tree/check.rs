@@ -83,14 +83,14 @@ fn check(
         return wrong("it belongs to another table or level");
     }
     if node.is_leaf() != (place.first == PageId(0)) {
-        return wrong("a branch has a first child, and a leaf has none");
+        return wrong("a branch must have a first child, and a leaf must not");
     }
     let entries = node.entries(0..node.len()).map_err(damaged)?;
     let keys: Vec<Vec<u8>> = entries.iter().map(|entry| entry.key()).collect();
     let is_between =
         |key: &Vec<u8>| fences[0].is_none_or(|from| from <= &key[..]) && fences[1].is_none_or(|to| &key[..] < to);
     if !keys.iter().all(is_between) {
-        return wrong("a key does not lie between the separators above");
+        return wrong("a key is outside the range of its parent's separators");
     }
     if node.is_leaf() {
         let size = pages.page_size();
@@ -103,7 +103,7 @@ fn check(
         let child = node.child(index).map_err(damaged)?;
         let bytes = pages.read(child)?;
         if Node::open(&bytes).is_ok_and(|node| node.is_blank()) {
-            return Err(Damage("it is empty, and not a root").at(child));
+            return Err(Damage("it is empty, but is not a root").at(child));
         }
         let from = index.checked_sub(1).map_or(fences[0], |before| Some(&keys[before][..]));
         let to = keys.get(index).map_or(fences[1], |key| Some(&key[..]));

@@ -97,7 +97,7 @@ struct Descent {
 fn open(bytes: &[u8], page: PageId, above: Option<u8>) -> Result<Node<'_>, StoreError> {
     let node = Node::open(bytes).map_err(|damage| damage.at(page))?;
     if above.is_some_and(|above| above != node.place().level + 1) {
-        return Err(Damage("its level does not follow from its parent's").at(page));
+        return Err(Damage("its level is inconsistent with its parent's").at(page));
     }
     Ok(node)
 }
@@ -233,7 +233,7 @@ impl Tree {
         let old = pages.read(self.root)?;
         let place = open(&old, self.root, None)?.place();
         if place.level == LEVEL_MAX {
-            return Err(Damage("its tree is higher than any can be").at(self.root));
+            return Err(Damage("its tree exceeds the maximum height").at(self.root));
         }
         let child = pages.alloc()?;
         pages.edit(child)?.copy_from_slice(&old);
@@ -326,7 +326,7 @@ fn split(
     }
     let (half, index) = if index <= at { (left, index) } else { (right, index - at - up) };
     if !node::insert(pages.edit(half)?, index, key, value).map_err(damaged)? {
-        return Err(Damage("half of it has no room for an entry").at(page));
+        return Err(Damage("half of it has no space for an entry").at(page));
     }
     Ok((left, separator, right))
 }
@@ -373,7 +373,7 @@ fn merge(pages: &mut impl PagesMut, step: Descent, page: PageId, node: Node<'_>)
         let to = pages.edit(neighbour)?;
         for (key, value) in entries.iter().rev() {
             if !node::insert(to, if is_left { len } else { 0 }, key, *value).map_err(damaged)? {
-                return Err(Damage("it has less room than it says").at(neighbour));
+                return Err(Damage("it has less free space than its header says").at(neighbour));
             }
         }
         node::set_first(to, left_first).map_err(damaged)?;

@@ -246,7 +246,7 @@ impl<'a> Node<'a> {
 
     #[inline]
     pub fn entry(&self, index: usize) -> Result<Entry<'a>, Damage> {
-        const OUTSIDE: Damage = Damage("a cell lies outside of it");
+        const OUTSIDE: Damage = Damage("a cell extends outside the page");
         let at = usize::from(self.slots.get(index).ok_or(Damage("an entry is missing"))?.cell.get());
         if at < self.page.len() - usize::from(self.header.cells.get()) {
             return Err(OUTSIDE);
@@ -273,7 +273,7 @@ impl<'a> Node<'a> {
             CellValue::Inline(bytes) => bytes.try_into().ok().map(|bytes| PageId(u64::from_le_bytes(bytes))),
             CellValue::Overflow { .. } => None,
         }
-        .ok_or(Damage("a child should be the number of a page"))
+        .ok_or(Damage("a child should be a page number"))
     }
 
     /// Where the key is, or where it would be.
@@ -330,7 +330,7 @@ impl<'a> Node<'a> {
             return Err(OUT_OF_ORDER);
         }
         if entries.iter().zip(self.slots).any(|(entry, slot)| slot.head.get() != head(entry.rest)) {
-            return Err(Damage("a slot does not begin like its key"));
+            return Err(Damage("a stored key prefix does not match its key"));
         }
         let mut cells: Vec<_> = self.slots.iter().map(|slot| usize::from(slot.cell.get())).zip(&entries).collect();
         cells.sort_unstable_by_key(|(at, _)| *at);
@@ -342,7 +342,7 @@ impl<'a> Node<'a> {
         }
         holes += (self.page.len() - self.prefix.len()).checked_sub(end).ok_or(OVERLAP)?;
         if holes != usize::from(self.header.holes.get()) {
-            return Err(Damage("it has other holes than it says"));
+            return Err(Damage("its unused space does not match its header"));
         }
         Ok(())
     }

@@ -37,7 +37,7 @@ fixed! {
         _ => Err(DecodeError::new("it is neither 0 nor 1")),
     };
     char, "char", |value| u32::from(value).to_be_bytes(), |bytes| {
-        char::from_u32(u32::from_be_bytes(bytes)).ok_or(DecodeError::new("no character has this number"))
+        char::from_u32(u32::from_be_bytes(bytes)).ok_or(DecodeError::new("it is not a valid Unicode character"))
     };
     Uuid, "Uuid", Uuid::into_bytes, |bytes| Ok(Uuid::from_bytes(bytes));
     SystemTime, "SystemTime", encode_time, decode_time;
@@ -135,7 +135,7 @@ fn decode_time(bytes: [u8; 12]) -> Result<SystemTime, DecodeError> {
         _ => SystemTime::UNIX_EPOCH.checked_sub(whole),
     };
     let time = time.zip(nanos).and_then(|(time, nanos)| time.checked_add(Duration::from_nanos(nanos.into())));
-    time.ok_or(DecodeError::new("there is no such time"))
+    time.ok_or(DecodeError::new("the time is out of range"))
 }
 
 /// Text and bytes: the type, the type with a lifetime, their name, the type of their beginnings, and the way back from
@@ -182,5 +182,5 @@ variable! {
 }
 
 fn text(bytes: &[u8]) -> Result<&str, DecodeError> {
-    std::str::from_utf8(bytes).map_err(|_| DecodeError::new("the text is no UTF-8"))
+    std::str::from_utf8(bytes).map_err(|_| DecodeError::new("the text is not valid UTF-8"))
 }

@@ -121,7 +121,7 @@ impl Encoder<'_> {
         if is_key {
             self.fixed(&[0]);
         } else if len > EMPTY_ITEMS_MAX && len > self.bytes.bytes.len() - begin {
-            self.fail(EncodeError::new("a list has more than 1,048,576 items without bytes: store their number"));
+            self.fail(EncodeError::new("a list has more than 1,048,576 zero-sized items: store their count instead"));
         }
     }
 }
@@ -204,7 +204,7 @@ impl<'a> Decoder<'_, 'a> {
         let (rest, original) = rest.len().checked_sub(len).map(|at| rest.split_at(at)).ok_or(ENDS_EARLY)?;
         *bytes = rest;
         if !replaced(original).eq(part.iter().copied()) {
-            return Err(DecodeError::new("a text and its copy differ"));
+            return Err(DecodeError::new("a string and its copy differ"));
         }
         Ok(original)
     }
@@ -222,7 +222,7 @@ impl<'a> Decoder<'_, 'a> {
                 match self.item(false).fixed()? {
                     [0] => return Ok(items),
                     [1] => items.push(read(self.item(false))?),
-                    _ => return Err(DecodeError::new("neither an item nor the end of a list follows")),
+                    _ => return Err(DecodeError::new("expected an item or the end of a list")),
                 }
             }
         }
@@ -302,11 +302,11 @@ fn not_of_type(DecodeError(what): DecodeError, bytes: &[u8], name: &str) -> Deco
     let more = if len > SHOWN_MAX { "..." } else { "" };
     // These names stay when the program's type changes.
     let advice = if name.contains(super::JSON) || name.contains("quorate::Postcard") {
-        "read them with a type that fits them, or write the entry anew: see \"Changing a type\" in the manual"
+        "read them with a matching type, or rewrite the entry: see \"Changing a type\" in the manual"
     } else {
-        "read them with the program that wrote them, and give a type that has changed a new name"
+        "read them with the program that wrote them, and use a new name whenever a type changes"
     };
-    DecodeError::new(format!("{len} bytes are no `{name}`: {what}; they are `{shown}`{more}; {advice}"))
+    DecodeError::new(format!("{len} bytes are not a valid `{name}`: {what}; they are `{shown}`{more}; {advice}"))
 }
 
 #[cold]

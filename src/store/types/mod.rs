@@ -106,7 +106,7 @@ pub trait Value: 'static {
     #[doc(hidden)]
     fn decode_array<'a, const N: usize>(mut from: Decoder<'_, 'a>) -> Result<[Self::SelfType<'a>; N], DecodeError> {
         let items: Result<Vec<_>, _> = (1..=N).map(|n| Self::decode(from.item(n == N))).collect();
-        items?.try_into().map_err(|_| DecodeError::new("an array has another length"))
+        items?.try_into().map_err(|_| DecodeError::new("an array has the wrong length"))
     }
 
     /// Writes a list. Bytes are written like text.
@@ -129,7 +129,7 @@ pub trait Value: 'static {
 /// `None` before `Some`. Floating-point numbers are in the order of [`f64::total_cmp`], so `-0.0` and `0.0` are two keys. A
 /// type of your own has the order of the type that it is stored as.
 #[diagnostic::on_unimplemented(
-    note = "keys need an order: take a number, text, or a tuple of the fields that name the entry"
+    note = "keys must be ordered: use a number, a string, or a tuple of the fields that identify the entry"
 )]
 pub trait Key: Value {}
 

@@ -174,7 +174,7 @@ fn parse(name: &str) -> Option<(TypeNode, &str)> {
 
 /// The JSON without line breaks and tabs, or why the text is not JSON. Within its strings they are escaped.
 fn one_line(text: &str) -> Result<String, String> {
-    let json: &RawValue = serde_json::from_str(text).map_err(|e| format!("this is no JSON: {e}"))?;
+    let json: &RawValue = serde_json::from_str(text).map_err(|e| format!("this is not valid JSON: {e}"))?;
     Ok(json.get().split(['\n', '\r', '\t']).map(str::trim_ascii_start).collect())
 }
 
@@ -212,11 +212,11 @@ impl TypeNode {
     }
 
     fn encode(&self, json: &str, mut to: Encoder<'_>) -> Result<(), String> {
-        let other = || format!("{json} does not fit");
+        let other = || format!("{json} does not match the type");
         let plain = || if json.starts_with('"') { serde_json::from_str(json).ok() } else { Some(json.to_string()) };
         let parts = |len: usize| {
             let parts: Vec<&RawValue> = serde_json::from_str(json).map_err(|_| other())?;
-            if parts.len() == len { Ok(parts) } else { Err(format!("{json} should have {len} parts")) }
+            if parts.len() == len { Ok(parts) } else { Err(format!("{json} should have {len} elements")) }
         };
         match self {
             TypeNode::Single(single) => plain().filter(|text| (single.encode)(text, to)).map(drop).ok_or_else(other),

@@ -78,7 +78,7 @@ impl SerdeFormat {
     }
 
     fn decode<T: DeserializeOwned>(self, from: Decoder<'_, '_>) -> Result<T, DecodeError> {
-        let not_read = |why| DecodeError::new(format!("they do not fit `{}`: {why}", std::any::type_name::<T>()));
+        let not_read = |why| DecodeError::new(format!("they do not match `{}`: {why}", std::any::type_name::<T>()));
         self.read(from.variable()?).map_err(not_read)
     }
 
@@ -92,24 +92,26 @@ impl SerdeFormat {
             return Ok(bytes);
         }
         Err(match self {
-            SerdeFormat::Json => "it would come back as another value, as `Some(None)` does, or a variant of an \
-                                  `untagged` enum that looks like an earlier one; use an enum with tags, or `Postcard`"
+            SerdeFormat::Json => "it would be read back as a different value, as `Some(None)` does, or a variant of \
+                an `untagged` enum that looks like an earlier one; use a tagged enum, or `Postcard`"
                 .into(),
-            SerdeFormat::Postcard => format!("it would come back as another value; {}", self.remedy()),
+            SerdeFormat::Postcard => format!("it would be read back as a different value; {}", self.remedy()),
         })
     }
 
     fn remedy(self) -> &'static str {
         match self {
-            SerdeFormat::Json => "nest it less than 128 deep, and let `Deserialize` accept what `Serialize` writes",
-            SerdeFormat::Postcard => "use `Json`, or let `Deserialize` read exactly what `Serialize` writes",
+            SerdeFormat::Json => {
+                "nest it fewer than 128 levels deep, and make `Deserialize` accept what `Serialize` writes"
+            }
+            SerdeFormat::Postcard => "use `Json`, or make `Deserialize` read exactly what `Serialize` writes",
         }
     }
 
     fn write<T: Serialize>(self, value: &T) -> Result<Vec<u8>, String> {
         match self {
             SerdeFormat::Json => serde_json::to_vec(value).map_err(|e| {
-                format!("{e}; the keys of a map in JSON are text or numbers: use a list of pairs, or `Postcard`")
+                format!("{e}; JSON map keys must be strings or numbers: use a list of pairs, or `Postcard`")
             }),
             SerdeFormat::Postcard => postcard::to_stdvec(value).map_err(|e| match e {
                 postcard::Error::SerializeSeqLengthUnknown => {

@@ -188,15 +188,15 @@ proptest! {
 #[test]
 fn an_error_names_the_type_and_the_fault() {
     let error = decode_key::<(u64, &str)>(&[1, 2, 3]).unwrap_err().to_string();
-    assert!(error.starts_with("3 bytes are no `(u64, str)`: the bytes end too early; "), "{error}");
+    assert!(error.starts_with("3 bytes are not a valid `(u64, str)`: the bytes end too early; "), "{error}");
     let faults: [(Result<(), DecodeError>, &str); 7] = [
         (decode_value::<u8>(&[1, 2]).map(drop), "bytes are left over"),
         (decode_value::<bool>(&[2]).map(drop), "it is neither 0 nor 1"),
-        (decode_value::<&str>(&[255]).map(drop), "the text is no UTF-8"),
+        (decode_value::<&str>(&[255]).map(drop), "the text is not valid UTF-8"),
         (decode_value::<(&str, ())>(&[255; 12]).map(drop), "a length has too many bytes"),
         (decode_value::<(&str, ())>(&[2, 0]).map(drop), "the bytes end too early"),
         (decode_value::<Vec<()>>(&[255, 255, 255, 255, 127]).map(drop), "the bytes end too early"),
-        (decode_key::<(&str, ())>(&[1, 1, 0, b'a']).map(drop), "a text and its copy differ"),
+        (decode_key::<(&str, ())>(&[1, 1, 0, b'a']).map(drop), "a string and its copy differ"),
     ];
     for (result, fault) in faults {
         let error = result.unwrap_err().to_string();
@@ -211,7 +211,7 @@ fn a_table_of_other_types_is_refused() {
     check_types(&Table::<&[u8], Vec<u8>>::with_types("users", ["u64", "str"]), &USERS.types()).unwrap();
     let error = check_types(&USERS, &["str", "str"].map(String::from)).unwrap_err().to_string();
     assert!(
-        error.contains("\"users\" has keys of type `str` and values of type `str`, and was opened for `u64`"),
+        error.contains("\"users\" has keys of type `str` and values of type `str`, but was opened with `u64`"),
         "{error}"
     );
 }

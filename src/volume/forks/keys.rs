@@ -81,7 +81,10 @@ impl ForksOf {
                 break;
             }
         }
-        ForksLeft::unless_empty("the new keys are set, and open all forks, but some still write as before", failures)
+        ForksLeft::unless_empty(
+            "the new keys are set and open all forks, but some forks still write with their previous encryption",
+            failures,
+        )
     }
 
     /// Reseals one fork after the other. Returns whether all have ended within `most`.
@@ -93,7 +96,8 @@ impl ForksOf {
             is_done = is_done && self.reseal_one(fork, &options, most.saturating_sub(begun.elapsed()))?;
             Ok(())
         });
-        ForksLeft::unless_empty("the volume is resealed, but not all of its forks", failures).map(|()| is_done)
+        ForksLeft::unless_empty("the volume was re-encrypted, but not all of its forks were", failures)
+            .map(|()| is_done)
     }
 
     fn reseal_one(&self, fork: &Placement, options: &Options, most: Duration) -> Result<bool, ForkError> {
@@ -173,7 +177,7 @@ pub(in crate::volume) fn condition(fork: &Placement, root: &Placement) -> Option
         ForkKey::Own { .. } => {
             format!("the fork opens only with the keys {:?}", read_keys::list_at(fork).ok()??.usable_ids())
         }
-        _ => "a change of keys is unfinished, so the fork is still plain or under a former key".into(),
+        _ => "a key change is unfinished, so the fork is still unencrypted or uses a former key".into(),
     };
     Some(Condition::new(ConditionKind::ForkKeysDiffer, cause))
 }

@@ -335,7 +335,7 @@ mod tests {
         for parent in [Parent::Here(&volume), Parent::Elsewhere(&reader, &options)] {
             let data_key = parent.key_store().newest_number();
             let ended = parent.hold(late.clone(), None, Some(data_key)).unwrap_err();
-            assert!(ended.to_string().contains("has ended"), "{ended}");
+            assert!(ended.to_string().contains("has exited"), "{ended}");
             let _at_work = DirectoryLocks::of_fork(parent.azs().unwrap().present(), late.id).unwrap();
             assert!(matches!(parent.hold(late.clone(), None, Some(data_key + 1)), Err(ForkError::KeysChanged)));
         }

@@ -121,12 +121,11 @@ fn share_to(volume: &Volume, at: Option<Point>, to: Placement) -> Result<Lsn, Re
 }
 
 fn rekey(volume: &Volume, message: &[u8], walks_family: bool) -> Result<(), Refusal> {
-    const WRONG: &str =
-        "the request was not made with the volume's present key, or this process lacks the feature `encrypt`";
+    const WRONG: &str = "the request was not made with the volume's current key, or this process was built without the feature \
+         `encrypt`";
     let writer = &volume.handle.writer;
     if !walks_family && writer.keys.is_in_family() {
-        let why =
-            "the request would leave out the volume's parent or its named forks: repeat it, with the newest release";
+        let why = "the request would skip the volume's parent or its named forks: repeat it with the newest release";
         return Err(Refusal::new(ErrorKind::Invalid, why));
     }
     let ring = Keyring::from_message(writer.geometry.log, message, writer.key_store().ring().as_deref());

@@ -200,7 +200,8 @@ impl Volume {
         let reader = Volume::open_read_only(at.clone(), options)?;
         let health = reader.own_health();
         let upstream = health.upstream.filter(|upstream| upstream.follows);
-        let upstream = upstream.ok_or_else(|| OpenError::Options("the volume is no standby: open it".into()))?;
+        let upstream =
+            upstream.ok_or_else(|| OpenError::Options("the volume is not a standby: open it normally".into()))?;
         if reader.is_fork() {
             return Err(OpenError::Options(NO_BACKUP_OF_FORK.into()));
         } else if let Some(holder) = health.holder {
@@ -430,7 +431,7 @@ fn open_control_socket(following: &Following, signal: &Arc<Signal>) -> Option<Co
         let mode = azs.file_mode;
         move |az| control_socket::listen(az, epoch, mode)
     });
-    const ONLY: &str = "the volume is a standby, and can only be read";
+    const ONLY: &str = "the volume is a standby, so it is read-only";
     let perform = move |request| match request {
         Request::StopFollowing => {
             signal.change(|state| state.stop = state.stop.or(Some(Asker::OtherProcess)));

@@ -29,7 +29,7 @@ fn json_is_shown_and_taken_as_json() {
     assert_eq!(ok(&["get", v, "json", "1", "--json"]), format!("{{\"key\":1,\"value\":{big}}}\n"));
     ok(&["put", v, "json", "3", "{\n  \"a\": \"b c\"\n}\n"]);
     for no_json in ["Ada", "", "{\"a\":1} x", "NaN", "\"a\nb\""] {
-        fails(&["put", v, "json", "4", no_json], 2, &["this is no JSON"]);
+        fails(&["put", v, "json", "4", no_json], 2, &["this is not valid JSON"]);
     }
     fails(&["put", v, "compact", "2", "1"], 2, &["only the program"]);
     assert_eq!(ok(&["scan", v, "json"]), format!("1\t{big}\n2\t\"a\\u009b\\n\"\n3\t{{\"a\": \"b c\"}}\n"));
@@ -48,7 +48,7 @@ fn json_is_shown_and_taken_as_json() {
         assert_eq!(ok(&["dump", v, &copy]), dump);
     }
     fs::write(&file, "{\"key\":5,\"value_hex\":\"7b\"}\n").unwrap();
-    fails(&["load", v, "json", text(&file)], 1, &["line 1", "this is no JSON"]);
+    fails(&["load", v, "json", text(&file)], 1, &["line 1", "this is not valid JSON"]);
     fs::write(&file, "id,name\n5,Eve\n").unwrap();
     ok(&["load", v, "json", text(&file)]);
     assert_eq!(ok(&["get", v, "json", "5"]), "{\"name\":\"Eve\"}\n");

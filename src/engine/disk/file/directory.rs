@@ -117,7 +117,7 @@ impl FileDir {
             let path = entry?.path();
             let name = path.file_name().and_then(|n| n.to_str()).unwrap_or_default();
             if path == self.path.with_extension("new") {
-                let what = format!("{}: replacing the slot was cut short; do it again", path.display());
+                let what = format!("{}: replacing the slot was interrupted; run it again", path.display());
                 return Err(io::Error::new(io::ErrorKind::InvalidData, what));
             }
             let same_az = slot(&path).is_some_and(|s| Some(s / 2) == slot(&self.path).map(|s| s / 2));

@@ -77,8 +77,9 @@ impl Parent {
         match place.superblock() {
             Some(own) if own.geometry.log == fork.id => fork_places::make_missing(&place.placement()),
             Some(_) => {
-                let why = "an earlier fork of this name is in use here, or has commits of its own; end its readers, or delete \
-                           it with `quorate fork --remove`: its commits cannot be read once the parent has released its state";
+                let why = "an earlier fork with this name is in use here, or has its own commits; close its readers, \
+                    or delete it with `quorate fork --remove`: its commits cannot be read once the parent has \
+                    released its state";
                 return Err(OpenError::Placement(why.into()).into());
             }
             None => {

@@ -165,8 +165,8 @@ impl FamilyPlace {
         let is_blank =
             left_over::may_be_cleared(&Slot::ALL.map(|slot| self.paths[slot.az()].join(format!("slot-{slot}"))), true);
         if !is_blank || !self.forks()?.is_empty() {
-            let why = "its directories have files that cannot be read; check their permissions, or delete them with `quorate \
-                       fork --remove`";
+            let why = "its directories contain files that cannot be read; check their permissions, or delete them \
+                with `quorate fork --remove`";
             return Err(OpenError::Placement(why.into()).into());
         }
         fork_removal::delete(&parent, self.own_name())?;

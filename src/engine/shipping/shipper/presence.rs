@@ -79,7 +79,8 @@ impl Shipper<'_> {
             return Ok(());
         }
         let shipped = log.head.map(|head| head.position.whole).unwrap_or_default();
-        let why = "it had more, so it is an older copy; put the newer one back, or run the backup again".into();
+        let why =
+            "it previously held more, so it is an older copy; put the newer one back, or run the backup again".into();
         Err(RemoteError::Late { bucket, shipped, why }.into())
     }
 

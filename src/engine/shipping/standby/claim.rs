@@ -63,7 +63,7 @@ impl<F: VolumeAccess> Following<F> {
         let log = RemoteLog::open(&calls)?;
         let shipped = log.head.as_ref().map_or(Lsn::NONE, |head| head.position.whole);
         if let Some(end) = promotion.end.filter(|end| *end > shipped) {
-            let why = format!("the switch has ended at LSN {end}; check that this is its bucket");
+            let why = format!("the switchover ended at LSN {end}; check that this is its bucket");
             return Err(RemoteError::Late { bucket: calls.name(), shipped, why }.into());
         }
         if log::is_newest(&calls, log.line.term)? {
@@ -122,7 +122,7 @@ impl<F: VolumeAccess> Following<F> {
         let last = owner::last_common(&self.log, has)?;
         let line = claimed.line(Some(&self.log), last.as_deref(), first_line(geometry));
         if promotion.vacancy.is_some() && (!has_caught_up || last != self.log.head) {
-            let why = "this standby has other log, so it does not take over by itself; see whether the bucket is an older copy".into();
+            let why = "this standby's log differs, so it will not take over automatically; check whether the bucket is an older copy".into();
             return Err(RemoteError::Late { bucket: calls.name(), shipped: self.log.end(), why }.into());
         }
         let line = claimed.own(line, Some(&self.log))?.line;

@@ -77,7 +77,10 @@ impl StripeJob {
             StripeJob::ReadFragment { spec, into, before_coding } => {
                 let may_swap = before_coding && may_have_fragment(dir, slot, &spec)?;
                 if may_swap && !dir.has_holes()? {
-                    return Err(io::Error::new(io::ErrorKind::Unsupported, "its file system has no holes"));
+                    return Err(io::Error::new(
+                        io::ErrorKind::Unsupported,
+                        "its file system does not support sparse files",
+                    ));
                 }
                 let fragment = read_fragment(dir, &spec)?;
                 Ok(StripeAnswer::Fragment { has_header: into.lock().add_fragment(slot, fragment), may_swap })

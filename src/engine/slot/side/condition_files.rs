@@ -82,7 +82,7 @@ impl SideFile for ConditionFile {
                 && is_stopped(*pid)
                 && has_open(*pid, &self.name(), metadata) != Some(false)
             {
-                let condition = Condition::new(kind, format!("process {pid} ships the log, and is stopped"));
+                let condition = Condition::new(kind, format!("process {pid} runs the backup, but is stopped"));
                 return Some(Recorded { condition, is_locked: false, is_of_process: true });
             }
             let text = file.bytes.ok().filter(|text| !text.is_empty());

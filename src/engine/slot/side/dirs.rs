@@ -126,7 +126,7 @@ impl SideDirs {
         };
         let asked: Vec<bool> = self.places.iter().map(Option::is_some).collect();
         let answers = side_by_side(&asked, deadline, run, Result::is_ok);
-        let silent = || Err(io::Error::new(io::ErrorKind::TimedOut, "its disk does not answer"));
+        let silent = || Err(io::Error::new(io::ErrorKind::TimedOut, "its disk is not responding"));
         answers.into_iter().map(|answer| answer.unwrap_or_else(silent)).collect()
     }
 

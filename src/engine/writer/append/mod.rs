@@ -146,7 +146,7 @@ impl Appender {
                 Ok(end)
             }
             Err(AppendError::Wrong(e)) => Err(e),
-            Err(_) => Err(WriteError::ReadOnly("no room for a filler now".into())),
+            Err(_) => Err(WriteError::ReadOnly("no space for a filler now".into())),
         }
     }
 

@@ -279,7 +279,7 @@ impl Checkpointer {
             }
             if self.core.clock.now() >= deadline {
                 let why = if self.errors.load(Ordering::Relaxed) > errors {
-                    "a part of the page table cannot be read; run `quorate verify`, or `quorate backup verify` for a restore"
+                    "part of the page table cannot be read; run `quorate verify`, or `quorate backup verify` for a restore"
                 } else {
                     "are there four slots with free space?"
                 };
@@ -298,7 +298,7 @@ impl Checkpointer {
     pub fn rewind(&self, view: ReadPoint, lsn: Lsn, deadline: Duration) -> Result<Lsn, HistoryError> {
         let mut rewind = Rewind::begin(self, view, lsn)?;
         self.wait(deadline, || rewind.step(self)).map_err(|e| match rewind.give_up(self) {
-            false => HistoryError::Late("it is in the log, and happens once four slots have it".into()),
+            false => HistoryError::Late("it is in the log, and takes effect once four slots have it".into()),
             true => e,
         })
     }

@@ -67,7 +67,7 @@ impl Rewind {
                 RewindPhase::Undo(_) => {
                     let pins = &owner.timeline.retention().pins;
                     let undo = pins.iter().rev().find(|p| p.is_undo()).map(|p| p.lsn);
-                    let lost = "the present state was not kept: please report this";
+                    let lost = "the current state was not kept: please report this";
                     self.phase = RewindPhase::Rewind(undo.ok_or_else(|| HistoryError::Late(lost.into()))?, None);
                 }
                 RewindPhase::Rewind(undo, None) => {

@@ -138,10 +138,10 @@ impl<'a> AppendAdmission<'a> {
             // After `stall_max` the append goes on without the checkpoint.
             AppendWait::Overlay if self.is_late() => AppendVerdict::Go,
             AppendWait::Backup if self.is_late() => {
-                let late = backup.late("run the backup, or end it with `quorate backup stop`");
+                let late = backup.late("run the backup, or disable it with `quorate backup stop`");
                 AppendVerdict::Refuse(WriteError::Backup(late))
             }
-            AppendWait::Pause if self.is_late() => self.stalled("a rewind or a hand-over has taken more than"),
+            AppendWait::Pause if self.is_late() => self.stalled("a rewind or a handover has taken more than"),
             _ => AppendVerdict::Wait(reason),
         }
     }

@@ -138,7 +138,7 @@ impl Closing {
                     let mut engine = w.replication.lock();
                     if !engine.is_clean() {
                         return (now >= until)
-                            .then(|| Err(CloseError::NotClean("a slot still has writes under way".into())));
+                            .then(|| Err(CloseError::NotClean("a slot still has writes in progress".into())));
                     }
                     // A slot that still writes an older superblock would not get the clean mark.
                     let by = marks.unwrap_or(self.deadline.min(now + MARKS_MAX));
@@ -154,7 +154,7 @@ impl Closing {
                     let waits = engine.gives_back_space();
                     seeded_bug!(CleanUnderGivingBack: waits = false);
                     if waits {
-                        let late = "a slot is still giving back the space ahead of the log";
+                        let late = "a slot is still releasing the space reserved ahead of the log";
                         return (now >= until).then(|| Err(CloseError::NotClean(late.into())));
                     }
                     // A slot may have rejoined meanwhile, and is sent what it lacks.
@@ -167,7 +167,7 @@ impl Closing {
                     // The bucket of a synchronous volume may be getting a last filler. The mark must not cut that off.
                     if w.tickets.vdl() < engine.quorum().vdl() {
                         return late
-                            .then(|| Err(CloseError::NotClean("the bucket has not taken the last record".into())));
+                            .then(|| Err(CloseError::NotClean("the bucket has not accepted the last record".into())));
                     }
                     // The clean mark says that the last checkpoint has all changes.
                     if w.key_store().is_locked() && !w.follows_clean {

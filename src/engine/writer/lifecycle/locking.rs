@@ -53,7 +53,7 @@ pub(crate) struct SynchronousOpen {
 
 impl OpenMode<'_> {
     pub(super) fn synchronous_steps(&self) -> Result<SynchronousOpen, RemoteError> {
-        let why = "and this program was built without the feature `backup`";
+        let why = "but this program was built without the feature `backup`";
         self.synchronous.ok_or_else(|| RemoteError::Synchronous { bucket: "its bucket".into(), why: why.into() })
     }
 }
@@ -75,7 +75,7 @@ impl Locking<'_> {
                 if short_timeout::is_on()
                     && self.mode.heir.is_none_or(|(heir, _)| heir.history().last().epoch != previous)
                 {
-                    return Err(refusal("a quick fail-over needs a slot that the last writer has written"));
+                    return Err(refusal("a fast failover needs a slot that the last writer has written"));
                 }
                 // The writer before an heir has hardly ended yet. The merge of tail files asks again.
                 if !short_timeout::is_on() && earlier_writes::have_ended(&self.reached, previous, *epoch, whole) {
@@ -114,11 +114,11 @@ impl Locking<'_> {
             locks::give_way(&self.reached, epoch, overrules)?;
             // A claim that fails would fence the writer for nothing.
             if heir.is_some() && overrules > 0 && taken.azs().len() < 2 {
-                return Err(refusal("the heir cannot make its lock file in two AZs"));
+                return Err(refusal("the failover candidate cannot create its lock file in two of the directories"));
             }
         }
         if claim_by.is_some_and(|time| SystemTime::now() > time) {
-            return Err(refusal("the time for the hand-over has passed"));
+            return Err(refusal("the handover timed out"));
         }
         self.taken = Some((epoch, Mutex::new(taken)));
         Ok(())

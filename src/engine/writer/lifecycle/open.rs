@@ -155,13 +155,13 @@ impl OpenVolume {
         }
         if w.key_store().list().is_some_and(|list| list.newest_from() == Lsn::MAX) && !w.key_store().is_locked() {
             let ended = w.checkpointer.wait(w.history_deadline(), || Ok((!w.keys.step()).then_some(())));
-            ended.map_err(|e| refusal(format!("an interrupted change of keys could not be finished: {e}")))?;
+            ended.map_err(|e| refusal(format!("an interrupted key change could not be finished: {e}")))?;
         }
         // An heir has read the root's keys long ago.
         if heir.is_none() && w.keys.lacks_keys_of_root() {
             w.keys
                 .take_key_of_root()
-                .map_err(|e| refusal(format!("the fork could not take its parent's keys: {e}")))?;
+                .map_err(|e| refusal(format!("the fork could not adopt its parent's keys: {e}")))?;
         }
         if follows_kill {
             handle.writer.cleaner.catch_up_at_open();

@@ -78,14 +78,14 @@ impl MemberServer {
     /// Answers a hello, and keeps the connection.
     pub fn admit(self: &Arc<Self>, peers: &ServerPeers, socket: &OwnedFd, hello: &str) -> io::Result<()> {
         let Some(MemberMessage::Hello { volume, tier, address }) = MemberMessage::decode(hello) else {
-            return Err(io::Error::other("it runs a release with another layout of shared memory"));
+            return Err(io::Error::other("it runs a release with a different shared memory layout"));
         };
         let mut state = self.0.lock();
         if volume != peers.core.geometry.volume || state.is_stopped {
-            return Err(io::Error::other("it does not write this volume"));
+            return Err(io::Error::other("it is not this volume's writer"));
         }
         if state.connections.len() >= MEMBERS_MAX {
-            return Err(io::Error::other(format!("it has {MEMBERS_MAX} members")));
+            return Err(io::Error::other(format!("it already has {MEMBERS_MAX} members")));
         }
         let ServerState { running, connections, admitted, .. } = &mut *state;
         let (memory, alarm) = match running {

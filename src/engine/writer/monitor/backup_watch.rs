@@ -259,7 +259,7 @@ impl BackupWatch {
             match checked {
                 Some(result) => return result,
                 None if left.is_zero() => {
-                    return Err(self.late("the time for the wait is over; is the backup running?"));
+                    return Err(self.late("the wait timed out; is the backup running?"));
                 }
                 None => self.bell.wait(turn, left),
             }
@@ -318,7 +318,7 @@ impl BackupWatch {
             } else if position() > last.0 {
                 last = (position(), self.core.clock.now());
             } else if self.core.clock.now() - last.1 >= most {
-                return Err(self.late("it does not answer in time; check the network, or choose a longer lease"));
+                return Err(self.late("it is not responding in time; check the network, or choose a longer lease"));
             }
             self.core.progress.wait(turn, POLL_INTERVAL);
         }

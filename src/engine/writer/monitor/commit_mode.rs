@@ -79,7 +79,7 @@ impl CommitMode {
             return Ok(());
         }
         if let Some(ended) = self.core.tickets.ended() {
-            return Err(refusal(format!("its writer has ended ({ended}): stop that process, and try again")));
+            return Err(refusal(format!("its writer has shut down ({ended}): stop that process, and try again")));
         }
         self.replication.lock().store_lease(lease, is_forced);
         self.replication.poll();

@@ -235,7 +235,7 @@ impl ConditionWatch {
         });
         found.extend(reports.refusal.iter().map(|(why, ..)| Condition::new(ConditionKind::OutOfSpace, why)));
         if reports.turn_began.is_some_and(|began| now.saturating_sub(began) > TURN_MAX) {
-            let cause = "the writer's background thread hangs, perhaps in the program's handler of events";
+            let cause = "the writer's background thread is hung, possibly in the program's event handler";
             found.push(Condition::new(ConditionKind::WriterSilent, cause));
         }
         found.extend(reports.conditions.values().cloned());

@@ -55,11 +55,8 @@ impl DamageFiles {
 
 fn cause(kind: ConditionKind, damage: &KnownDamage) -> Option<String> {
     if kind == ConditionKind::NoGoodCopy {
-        damage.no_copy.first().map(|gap| format!("repair has found no good copy of the log at LSN {}", gap.from))
+        damage.no_copy.first().map(|gap| format!("repair found no good copy of the log at LSN {}", gap.from))
     } else {
-        damage
-            .differing
-            .first()
-            .map(|gap| format!("repair has found copies that verify and differ at LSN {}", gap.from))
+        damage.differing.first().map(|gap| format!("repair found valid copies that differ at LSN {}", gap.from))
     }
 }

@@ -142,7 +142,7 @@ impl OpenVolume {
         let (Some(name), Some(azs)) = (&fork.name, self.azs()) else { return Ok(Vec::new()) };
         let named: Vec<(Uuid, String)> = self.writer.timeline.retention().named_forks().collect();
         if !fork_places::unused(azs, vec![fork.id]).is_empty() {
-            return Err(HistoryError::Late("the process that made the fork has ended".into()));
+            return Err(HistoryError::Late("the process that created the fork has exited".into()));
         }
         Ok(named.into_iter().filter(|(id, other)| other == name && *id != fork.id).map(|(id, _)| id).collect())
     }

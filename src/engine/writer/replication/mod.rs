@@ -427,7 +427,7 @@ pub(super) fn or_end(weak: &Weak<Replication>, work: impl FnOnce()) {
         replication
             .core
             .tickets
-            .end(EndReason::Stalled(format!("{why}; open it again, and please report what was printed")));
+            .end(EndReason::Stalled(format!("{why}; open it again, and please report the error output")));
         replication.notify();
         replication.core.background.wake_now();
     }

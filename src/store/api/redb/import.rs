@@ -15,7 +15,7 @@ type ImportedEntry = Result<(Vec<u8>, Vec<u8>), StoreError>;
 
 /// A type that takes the Rust values which redb's type `Old` gives. As a bound of the calls themselves, this condition
 /// would keep the compiler from inferring their types.
-#[diagnostic::on_unimplemented(message = "a table of `{Self}` does not take the values of redb's `{Old}`")]
+#[diagnostic::on_unimplemented(message = "a table of `{Self}` does not accept the values of redb's `{Old}`")]
 pub trait FromRedb<Old: redb::Value + 'static>: Value {
     /// The same value.
     fn of<'r, 'a>(old: &'r Old::SelfType<'a>) -> &'r Self::SelfType<'a>;

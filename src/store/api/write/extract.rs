@@ -52,7 +52,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
 }
 
 /// Entries that are removed while they are read: see [`WriteTable::extract`]. After an error there are no more.
-#[must_use = "entries are removed only while the iterator is read: `retain` removes them at once"]
+#[must_use = "entries are removed only while the iterator is consumed: `retain` removes them immediately"]
 pub struct Extract<'e, 't, K: Key, V: Value, F> {
     table: &'e mut WriteTable<'t, K, V>,
     cursor: EntryCursor,

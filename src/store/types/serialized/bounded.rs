@@ -29,10 +29,10 @@ pub(super) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
 fn explain(error: &postcard::Error) -> String {
     match error {
         postcard::Error::WontImplement => {
-            "postcard cannot read `untagged`, `tag`, `flatten`, or a type that takes any value".into()
+            "postcard cannot read `untagged`, `tag`, `flatten`, or a type that accepts any value".into()
         }
         postcard::Error::DeserializeUnexpectedEnd => "the bytes end too early".into(),
-        postcard::Error::SerdeDeCustom => "the type refuses a part, such as a variant that it does not have".into(),
+        postcard::Error::SerdeDeCustom => "the type rejects part of the data, such as an unknown variant".into(),
         other => other.to_string(),
     }
 }
@@ -70,7 +70,7 @@ impl<'a, X> Bounded<'a, X> {
 
     fn part<Y, E: de::Error>(&self, inner: Y) -> Result<Bounded<'a, Y>, E> {
         let left = self.allowance.parts.get().checked_sub(1);
-        self.allowance.parts.set(left.ok_or_else(|| self.exceeded::<E>("it has too many parts without bytes"))?);
+        self.allowance.parts.set(left.ok_or_else(|| self.exceeded::<E>("it has too many zero-sized elements"))?);
         Ok(self.wrap(inner))
     }
 }

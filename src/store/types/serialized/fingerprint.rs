@@ -51,7 +51,7 @@ impl Fingerprinter {
 
     fn float(self, number: f64, bits: impl Hash) -> Fingerprint {
         if self.format == SerdeFormat::Json && !number.is_finite() {
-            return Err(Unstorable(format!("JSON has no number {number}; use `None` in its place, or `Postcard`")));
+            return Err(Unstorable(format!("JSON cannot represent {number}; use `None` instead, or `Postcard`")));
         }
         Ok(hash(bits))
     }
@@ -192,7 +192,7 @@ macro_rules! named {
             match self.each.format {
                 SerdeFormat::Json => Ok(()),
                 SerdeFormat::Postcard => Err(Unstorable(format!(
-                    "postcard cannot leave out the field `{name}`; remove its `skip_serializing_if`, or use `Json`"
+                    "postcard cannot omit the field `{name}`; remove its `skip_serializing_if`, or use `Json`"
                 ))),
             }
         }

@@ -69,20 +69,20 @@ fn values_that_would_not_come_back_are_refused() {
         struct OneWay { #[serde(skip_serializing)] n: u8 }
         struct Unread { #[serde(skip_deserializing)] n: u8 }
     }
-    check(Some(f64::INFINITY), ["JSON has no number inf", OK]);
-    check(vec![Meters(f32::NEG_INFINITY)], ["JSON has no number -inf", OK]);
-    check(Some(None::<u8>), ["another value", OK]);
-    check(Some(()), ["another value", OK]);
+    check(Some(f64::INFINITY), ["JSON cannot represent inf", OK]);
+    check(vec![Meters(f32::NEG_INFINITY)], ["JSON cannot represent -inf", OK]);
+    check(Some(None::<u8>), ["a different value", OK]);
+    check(Some(()), ["a different value", OK]);
     check(BTreeMap::from([((1, 2), 3)]), ["a list of pairs", OK]);
     check(Sparse { note: None, n: 0 }, [OK, "the field `note`"]);
     check(Sparse { note: Some(1), n: 0 }, [OK, OK]);
     check(Flat { user: ada() }, [OK, "`flatten`"]);
     check(Untagged::Large(300), [OK, "`untagged`"]);
-    check(Untagged::Large(3), ["another value", "`untagged`"]);
+    check(Untagged::Large(3), ["a different value", "`untagged`"]);
     check(Tagged::One { n: 1 }, [OK, "`tag`"]);
-    check(serde_json::json!({ "a": [1, -1, 0.5, null] }), [OK, "takes any value"]);
+    check(serde_json::json!({ "a": [1, -1, 0.5, null] }), [OK, "accepts any value"]);
     check(OneWay { n: 1 }, ["missing field `n`", "end too early"]);
-    check(Unread { n: 1 }, ["another value", "left over"]);
+    check(Unread { n: 1 }, ["a different value", "left over"]);
     check(
         std::path::PathBuf::from(<std::ffi::OsStr as std::os::unix::ffi::OsStrExt>::from_bytes(&[255])),
         ["UTF-8"; 2],
@@ -95,8 +95,8 @@ fn values_that_would_not_come_back_are_refused() {
 fn depth_is_bounded() {
     let chain = |links: u32| (0..links).fold(Chain::End, |chain, _| Chain::Link(chain.into()));
     check(chain(127), [OK, OK]);
-    check(chain(128), ["less than 128 deep", OK]);
-    check(chain(256), ["less than 128 deep", OK]);
+    check(chain(128), ["fewer than 128 levels deep", OK]);
+    check(chain(256), ["fewer than 128 levels deep", OK]);
     check(chain(257), ["more than 256 levels"; 2]);
 }
 
@@ -106,8 +106,8 @@ fn bytes_of_other_types_are_an_error() {
     for (result, fault) in [
         (decode_value::<Postcard<u8>>(&[1, 2]).map(drop), "left over"),
         (decode_value::<Postcard<Chain>>(&vec![1; 1 << 20]).map(drop), "more than 256 levels"),
-        (decode_value::<Postcard<Vec<Unit>>>(&huge).map(drop), "too many parts"),
-        (decode_value::<Postcard<BTreeMap<(), ()>>>(&huge).map(drop), "too many parts"),
+        (decode_value::<Postcard<Vec<Unit>>>(&huge).map(drop), "too many zero-sized elements"),
+        (decode_value::<Postcard<BTreeMap<(), ()>>>(&huge).map(drop), "too many zero-sized elements"),
         (decode_value::<Postcard<HashMap<u64, u64>>>(&huge).map(drop), "end too early"),
         (decode_value::<Postcard<String>>(&huge).map(drop), "end too early"),
         (decode_value::<Json<u8>>(b"1 2").map(drop), "trailing characters"),

@@ -69,8 +69,8 @@ fn check_is_no_list(path: &Path) -> Result<(), OpenError> {
         _ => return Ok(()),
     };
     Err(OpenError::Placement(format!(
-        "{}: looks like a list of directories, so no volume is created there; pass three directories as an array, \
-         {array:?}, or make this one first if the commas are part of its name",
+        "{}: looks like a list of directories, so no volume was created there; pass three directories as an array, \
+         {array:?}, or create this one first if the commas are part of its name",
         path.printable()
     )))
 }
@@ -81,7 +81,7 @@ fn explain_one_of_three(at: &Placement, e: OpenError) -> OpenError {
     let Some(slot) = Slot::ALL.into_iter().find(|slot| only.join(format!("slot-{slot}")).is_dir()) else { return e };
     let which = ["first", "second", "third"][slot.az()];
     OpenError::Placement(format!(
-        "{}: is the {which} of a volume's three directories; pass all three as an array, in their order",
+        "{}: is the {which} of a volume's three directories; pass all three as an array, in their original order",
         only.printable()
     ))
 }
@@ -89,7 +89,7 @@ fn explain_one_of_three(at: &Placement, e: OpenError) -> OpenError {
 fn was_here(at: &Placement) -> OpenError {
     let paths: Vec<String> = at.paths().iter().map(|path| path.printable().to_string()).collect();
     refusal(format!(
-        "{}: a volume was here, and its files are gone; mount its disks or restore it, or empty the directories to begin anew",
+        "{}: a volume was here, but its files are gone; mount its disks or restore it, or empty the directories to start over",
         paths.join(",")
     ))
 }

@@ -19,7 +19,9 @@ impl OpenVolume {
             return Ok(());
         }
         self.leaving.fetch_add(1, Ordering::SeqCst);
-        let lost = |e| CloseError::NotDurable(format!("the mount cannot commit writes that it has answered ({e})"));
+        let lost = |e| {
+            CloseError::NotDurable(format!("the mount cannot commit writes that it has already acknowledged ({e})"))
+        };
         let queued = self.commit_queued().map_err(lost);
         if self.closing.swap(true, Ordering::SeqCst) {
             let is_first = *self.retired.lock() && !self.writer.reads.closed.swap(true, Ordering::SeqCst);
