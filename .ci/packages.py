@@ -3,12 +3,14 @@
 
 The last two also have the man pages, the completions and the units for systemd. A bill of materials and the checksums are put
 beside them. Needs cargo and binutils, and dpkg-deb for the Debian package. Prints the paths of the files.
+DEBFULLNAME and DEBEMAIL set the maintainer of the Debian package.
 """
 
 from __future__ import annotations
 
 import argparse
 import base64
+import email.utils
 import gzip
 import hashlib
 import io
@@ -32,6 +34,7 @@ KINDS = ["wheel", "npm", "tarball", "deb"]
 # The names of a processor in an ELF header, in a wheel's tag, in npm, and in Debian.
 PROCESSORS = {"X86-64": ("x86_64", "x64", "amd64"), "AArch64": ("aarch64", "arm64", "arm64")}
 COMPLETIONS = {"bash": "bash-completion/completions/quorate", "fish": "fish/vendor_completions.d/quorate.fish"}
+UNITS = ["quorate@.service", "quorate@.service.d/hardening.conf", "quorate@.socket"]
 DESCRIPTION = """tables, files and SQL databases in six verified copies
  quorate keeps one log in six copies on three disks of one machine, and
  repairs them in the background. SQLite, PostgreSQL and MariaDB run on it
@@ -48,10 +51,10 @@ def output(*command: str | Path) -> str:
     return subprocess.run(command, cwd=ROOT, check=True, stdout=subprocess.PIPE, text=True).stdout
 
 
-def stripped(binary: Path) -> bytes:
+def stripped(binary: Path, level: str) -> bytes:
     with tempfile.TemporaryDirectory() as directory:
         copy = Path(directory, binary.name)
-        output("strip", "--strip-debug", "-o", copy, binary)
+        output("strip", level, "-o", copy, binary)
         return copy.read_bytes()
 
 
@@ -202,14 +205,29 @@ def npm_archive(out: Path, crate: dict[str, Any], fields: dict[str, list[str]], 
 def installation(command: Path, binaries: Files, documents: Files) -> Files:
     """The files below /usr or /usr/local, but for the completions of zsh."""
     files = {f"bin/{COMMAND}": binaries[COMMAND], f"lib/{EXTENSION}": binaries[EXTENSION]}
-    files |= below("lib/systemd/system", read(ROOT / "examples/systemd", "quorate@.*"))
+    files |= {f"lib/systemd/system/{name}": (ROOT / "examples/systemd" / name).read_bytes() for name in UNITS}
     files |= {f"share/{name}": output(command, "completions", shell).encode() for shell, name in COMPLETIONS.items()}
     with tempfile.TemporaryDirectory() as pages:
         output(command, "man", pages)
         files |= {f"share/man/man1/{name}.gz": gzip.compress(page, mtime=0) for name, page in read(Path(pages), "*").items()}
-    documents = documents | read(ROOT, "CHANGELOG.md") | read(ROOT / "examples/monitoring", "alerts.yml", "grafana.json")
+    documents = documents | read(ROOT, "CHANGELOG.md", "SECURITY.md")
+    documents |= read(ROOT / "examples/monitoring", "alerts.yml", "grafana.json")
     manual = read(ROOT / "src/manual", "*.md") | below("pictures", read(ROOT / "src/manual/pictures", "*"))
     return files | below("share/doc/quorate", documents | below("manual", manual))
+
+
+def debian_files(installed: Files, command: Path, extension: Path) -> Files:
+    """The files below /usr. Debian's policy requires binaries without symbols, and a private directory for a plugin."""
+    files = {name: data for name, data in installed.items() if name != f"lib/{EXTENSION}"}
+    files[f"bin/{COMMAND}"] = stripped(command, "--strip-all")
+    files[f"lib/quorate/{EXTENSION}"] = stripped(extension, "--strip-unneeded")
+    return files
+
+
+def debian_changelog(version: str, maintainer: str, time: int) -> bytes:
+    entry = f"quorate ({version}) unstable; urgency=medium\n\n  * See CHANGELOG.md for the changes and the upgrade steps.\n\n"
+    date = email.utils.formatdate(time).replace("-0000", "+0000")
+    return gzip.compress(f"{entry} -- {maintainer}  {date}\n".encode(), mtime=0)
 
 
 def debian_package(out: Path, crate: dict[str, Any], fields: dict[str, str], contents: Files, time: int) -> Path:
@@ -219,7 +237,10 @@ def debian_package(out: Path, crate: dict[str, Any], fields: dict[str, str], con
     version = crate["version"].replace("-", "~")
     licences = contents["share/doc/quorate/LICENSE-MIT"]
     licences += b"\nOr, at your choice, LICENSE-APACHE. See also LICENSE-THIRD-PARTY.\n"
-    files = below("usr", contents | {"share/doc/quorate/copyright": licences})
+    # The field requires an address. The project has none, so the default uses a domain that is reserved as invalid.
+    maintainer = f"{os.getenv('DEBFULLNAME', 'The quorate authors')} <{os.getenv('DEBEMAIL', 'no-address@quorate.invalid')}>"
+    documents = {"copyright": licences, "changelog.gz": debian_changelog(version, maintainer, time)}
+    files = below("usr", contents | below("share/doc/quorate", documents))
     control = {
         "Package": "quorate",
         "Version": version,
@@ -227,7 +248,7 @@ def debian_package(out: Path, crate: dict[str, Any], fields: dict[str, str], con
         "Recommends": "ca-certificates, fuse3",
         "Suggests": "postgresql | mariadb-server, sqlite3",
         "Installed-Size": sum(len(data) // 1024 + 1 for data in files.values()),
-        "Maintainer": "The quorate authors",
+        "Maintainer": maintainer,
         "Section": "database",
         "Priority": "optional",
         "Description": DESCRIPTION,
@@ -241,6 +262,10 @@ def debian_package(out: Path, crate: dict[str, Any], fields: dict[str, str], con
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_bytes(data)
             file.chmod(mode(name))
+        # With this link SQLite finds the extension by its name alone.
+        link = Path(directory, "usr/lib", EXTENSION)
+        link.symlink_to(f"quorate/{EXTENSION}")
+        link.resolve().chmod(0o644)
         # The umask must not decide the modes of /usr and its directories.
         for inner, _, _ in os.walk(directory):
             Path(inner).chmod(0o755)
@@ -266,7 +291,7 @@ def main() -> None:
         sys.exit(f"{paths[0]} is not of version {crate['version']}: build it again")
     headers = output("env", "LC_ALL=C", "readelf", "--file-header", "--dynamic", "--version-info", "--wide", *paths)
     tag, npm_fields, debian_fields = platform(headers)
-    binaries = {path.name: stripped(path) for path in paths}
+    binaries = {path.name: stripped(path, "--strip-debug") for path in paths}
     licences = read(ROOT, "LICENSE-*") | {"LICENSE-THIRD-PARTY": notices(metadata)}
     out = arguments.out or target / "packages"
     out.mkdir(parents=True, exist_ok=True)
@@ -286,7 +311,8 @@ def main() -> None:
         files["share/doc/quorate/SHA256SUMS"] = checksums(files, "sha256")
         made.append(write_tar(out / f"{name}-{host}.tar.gz", below(name, files), time))
     if "deb" in arguments.only:
-        made.append(debian_package(out, crate, debian_fields, installed | {"share/zsh/vendor-completions/_quorate": zsh}, time))
+        files = debian_files(installed, *paths) | {"share/zsh/vendor-completions/_quorate": zsh}
+        made.append(debian_package(out, crate, debian_fields, files, time))
     (out / "SHA256SUMS").write_bytes(checksums({path.name: path.read_bytes() for path in made}, "sha256"))
     print(*made, out / "SHA256SUMS", sep="\n")
 

@@ -17,6 +17,7 @@ FILES = [
     "bin/quorate",
     "lib/libquorate_sqlite.so",
     "lib/systemd/system/quorate@.service",
+    "lib/systemd/system/quorate@.service.d/hardening.conf",
     "lib/systemd/system/quorate@.socket",
     "share/bash-completion/completions/quorate",
     "share/fish/vendor_completions.d/quorate.fish",
@@ -58,6 +59,10 @@ class SystemPackages(Case):
         self.assertNotIn("quorate", verified.stdout + verified.stderr)
         run("dpkg", "--remove", "quorate")
         self.assertEqual([name for name in FILES if Path("/usr", name).exists()], [])
+
+    def test_lintian_reports_no_error_and_no_warning(self) -> None:
+        (package,) = built().glob("quorate_*.deb")
+        run("lintian", "--allow-root", "--no-cfg", "--no-override", "--fail-on", "error,warning", package)
 
     def test_the_tarball_has_the_same_with_checksums(self):
         (archive,) = built().glob("quorate-*.tar.gz")
