@@ -1,11 +1,16 @@
 //! The command `metrics`, and the readings that `top` and `drill` compare.
 
+mod charts;
 mod exposition;
+mod hour;
 pub mod html;
 pub mod http;
 pub mod page;
+mod sampler;
 
+pub use hour::Gauges;
 pub use http::Resource;
+pub use sampler::Sampler;
 
 use crate::cli_error::CliError;
 use crate::context::{Context, warn};
@@ -152,8 +157,7 @@ impl Reading {
     }
 
     fn samples(&self) -> impl Iterator<Item = (&str, f64)> {
-        let pairs = self.text.lines().filter_map(|line| line.strip_prefix("quorate_")?.split_once(' '));
-        pairs.filter_map(|(name, value)| Some((name, value.parse().ok()?)))
+        exposition::samples(&self.text)
     }
 
     pub fn facts(&self) -> Value {
@@ -195,19 +199,19 @@ impl Commits {
 
 impl std::fmt::Display for Commits {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{:.0} commits a second", self.per_second)?;
+        write!(f, "{:.0} commits per second", self.per_second)?;
         let mut times = ["p50", "p99", "longest"].into_iter().zip(self.times.into_iter().flatten());
         times.try_for_each(|(name, seconds)| write!(f, ", {name} < {:.2} ms", seconds * 1e3))
     }
 }
 
-/// Print the metrics for Prometheus, or serve them
+/// Print Prometheus metrics, or serve them with a status page
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate metrics db", "quorate metrics db --listen 127.0.0.1:9187"]))]
 pub struct MetricsArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
-    /// Serve them by HTTP at this address, such as 127.0.0.1:9187, with a status page at /status. No password is asked
+    /// Serve /metrics and /status over HTTP at this address, such as 127.0.0.1:9187. There is no authentication
     #[arg(long, value_name = "ADDRESS")]
     listen: Option<SocketAddr>,
 }
@@ -223,10 +227,11 @@ pub fn run(ctx: &Context, arguments: &MetricsArguments) -> Result<(), CliError> 
     first.unreadable().into_iter().for_each(|e| warn(e.message));
     let listener = self::listen(address)?;
     let address = listener.local_addr().map_err(CliError::new)?;
+    let sampler = Sampler::start(ctx, path, None, |_| ())?;
     ctx.print(json!({ "listening": address.to_string() }), format_args!("serving http://{address}/metrics"))?;
     http::serve(&listener, None, |resource| match resource {
         Resource::Metrics => Some(meter.read_anew().text),
-        Resource::StatusPage => Some(page::render(path, &meter.read_anew(), html::Html::default())),
+        Resource::StatusPage => Some(page::render(path, &meter.read_anew(), sampler.charts(), html::Html::default())),
         // Only `serve` has endpoints.
         Resource::Primary | Resource::Replica => None,
     });
@@ -236,5 +241,12 @@ pub fn run(ctx: &Context, arguments: &MetricsArguments) -> Result<(), CliError> 
 /// A listener for [`http::serve`].
 pub fn listen(address: SocketAddr) -> Result<TcpListener, CliError> {
     let bound = TcpListener::bind(address).and_then(|listener| listener.set_nonblocking(true).map(|()| listener));
-    bound.map_err(|e| CliError::new(format!("cannot listen at {address}: {e}; name another address")))
+    let listener =
+        bound.map_err(|e| CliError::new(format!("cannot listen at {address}: {e}; choose another address")))?;
+    if !address.ip().to_canonical().is_loopback() {
+        warn(format!(
+            "the status page has no password: anyone who can reach {address} can see paths, ports and bucket names"
+        ));
+    }
+    Ok(listener)
 }

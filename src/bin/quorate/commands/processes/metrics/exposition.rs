@@ -15,6 +15,12 @@ pub fn merged<'a>(texts: impl IntoIterator<Item = &'a str>) -> String {
     metrics.into_iter().flat_map(|(_, block)| ["# HELP ", block]).collect()
 }
 
+/// Each sample's name, with its labels but without the prefix `quorate_`, and its value.
+pub fn samples(text: &str) -> impl Iterator<Item = (&str, f64)> {
+    let pairs = text.lines().filter_map(|line| line.strip_prefix("quorate_")?.split_once(' '));
+    pairs.filter_map(|(name, value)| Some((name, value.parse().ok()?)))
+}
+
 /// The metrics of a volume that cannot be opened: nothing writes it, and no slot is in use.
 pub fn of_unreadable_volume() -> String {
     let head = |name, help| format!("# HELP quorate_{name} {help}\n# TYPE quorate_{name} gauge\n");

@@ -4,6 +4,10 @@ use quorate::Severity;
 use quorate::printable::printable;
 use std::fmt::{self, Display};
 
+/// The coordinates of a [`plot`]. The style sheet decides its size on the screen.
+pub const PLOT_WIDTH: f64 = 1000.0;
+pub const PLOT_HEIGHT: f64 = 100.0;
+
 /// Markup in which all text is escaped.
 #[derive(Clone, Default)]
 pub struct Html(String);
@@ -24,6 +28,11 @@ impl Tone {
             Severity::Warning => Tone::Warning,
             _ => Tone::Critical,
         }
+    }
+
+    /// The tone of a volume whose worst condition has this severity.
+    pub fn overall(worst: Option<Severity>) -> Tone {
+        worst.filter(|worst| *worst > Severity::Notice).map_or(Tone::Good, Tone::of)
     }
 
     pub fn class(self) -> &'static str {
@@ -92,6 +101,14 @@ pub fn table<const N: usize>(names: [&'static str; N], rows: impl IntoIterator<I
 pub fn pairs(pairs: impl IntoIterator<Item = (&'static str, Html)>) -> Html {
     let pair = |(name, value)| [element("dt", "", [text(name)]), element("dd", "", [value])];
     element("dl", "", pairs.into_iter().flat_map(pair))
+}
+
+/// An SVG image from pairs of a class and a path. `label` is its tooltip, and its text for screen readers.
+pub fn plot(class: &'static str, label: &str, paths: impl IntoIterator<Item = (&'static str, String)>) -> Html {
+    let path = |(class, path)| Html(format!(r#"<path class="{class}" d="{}"/>"#, text(path)));
+    let paths = Html::from_iter(paths.into_iter().map(path));
+    let size = format!(r#"viewBox="0 0 {PLOT_WIDTH} {PLOT_HEIGHT}" preserveAspectRatio="none""#);
+    Html(format!(r#"<svg class="{class}" role="img" {size}><title>{}</title>{paths}</svg>"#, text(label)))
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::os::fd::BorrowedFd;
 
 const HTTP: RequestLoop = RequestLoop {
-    name: "the metrics' address",
+    name: "the metrics server",
     request_bytes_max: 16 << 10,
     clients_max: 32,
     is_complete: |request| request.windows(4).any(|end| end == b"\r\n\r\n"),
@@ -51,7 +51,7 @@ fn response(request: &[u8], get: impl FnOnce(Resource) -> Option<String>) -> Str
         Some((Resource::StatusPage, Some(body))) => ("200 OK", HTML, body),
         Some((_, Some(body))) => ("200 OK", TEXT, body),
         Some((_, None)) => ("503 Service Unavailable", TEXT, "no\n".into()),
-        None => ("404 Not Found", TEXT, "ask for /metrics or /status\n".into()),
+        None => ("404 Not Found", TEXT, "not found; try /metrics or /status\n".into()),
     };
     let len = body.len();
     let body = if request.starts_with(b"HEAD ") { "" } else { &body };
@@ -72,7 +72,7 @@ mod tests {
             let [get, head] =
                 ["GET ", "HEAD "].map(|method| response(&[method.as_bytes(), &rest].concat(), |_| Some("page".into())));
             assert!(head.ends_with("\r\n\r\n"));
-            assert!(matches!(get.strip_prefix(&head), Some("page" | "ask for /metrics or /status\n")), "{get}");
+            assert!(matches!(get.strip_prefix(&head), Some("page" | "not found; try /metrics or /status\n")), "{get}");
         }
     }
 

@@ -12,17 +12,15 @@ use std::time::{Duration, SystemTime};
 const REFRESH_SECONDS: u32 = 5;
 
 /// `cluster` has the sections that only `serve` knows.
-pub fn render(path: &VolumePath, reading: &Reading, cluster: Html) -> String {
+pub fn render(path: &VolumePath, reading: &Reading, charts: Html, cluster: Html) -> String {
     let name = text(path.to_argument().display());
     let worst = reading.conditions.iter().map(|condition| condition.severity).max();
-    let tone = worst.filter(|worst| *worst > Severity::Notice).map_or(Tone::Good, Tone::of).class();
+    let tone = Tone::overall(worst).class();
     let word = check::word(worst);
-    let summary = match (&reading.health, reading.conditions.len()) {
-        (None, _) => "The volume cannot be read.".into(),
-        (Some(_), 0) => "Six whole copies, and no condition.".into(),
-        (Some(_), count) => format!("{} to look at.", render::count(count, "condition")),
-    };
-    let mut sections = vec![conditions(&reading.conditions), cluster];
+    let shares_disk = reading.health.as_ref().is_some_and(|health| !health.shared_devices.is_empty());
+    let verdict = verdict(&reading.conditions, shares_disk);
+    let summary = reading.health.as_ref().map(|health| remark(&protection(reading, health))).unwrap_or_default();
+    let mut sections = vec![conditions(&reading.conditions), charts, cluster];
     if let Some(health) = &reading.health {
         sections.extend([
             copies(reading, health),
@@ -42,13 +40,45 @@ pub fn render(path: &VolumePath, reading: &Reading, cluster: Html) -> String {
 <meta http-equiv="refresh" content="{REFRESH_SECONDS}"><link rel="icon" href="data:,"><title>quorate: {name}</title>
 <style>{style}</style></head><body>
 <header><h1>{name}</h1></header>
-<div class="top"><div class="fresh"><div class="verdict {tone}"><strong>{word}</strong><p>{summary}</p></div></div>
-<div class="stale"><strong>No answer</strong><p>The last one came at {now}. The state is not known.</p></div></div>
+<div class="top"><div class="fresh"><div class="verdict {tone}"><b>{word}</b> <strong>{verdict}</strong>{summary}</div></div>
+<div class="stale"><strong>No answer</strong><p>The last update was at {now}. The current state is unknown.</p></div></div>
 <main class="fresh">{sections}</main>
-<footer>Read at {now} by quorate {version}. This page changes nothing. <a href="metrics">Metrics</a></footer>
+<footer>Read at {now} by quorate {version}. This page is read-only. <a href="metrics">Metrics</a></footer>
 </body></html>
 "#
     )
+}
+
+/// Answers whether the data is safe.
+fn verdict(conditions: &[Condition], shares_disk: bool) -> &'static str {
+    use ConditionKind::{CopiesDiffer, FilesOutside, MergeStuck, NoGoodCopy, TablesDamaged, VolumeUnreadable};
+    let has = |kind| conditions.iter().any(|condition| condition.kind() == Some(kind));
+    match conditions.iter().map(|condition| condition.severity).max() {
+        _ if super::own_condition(conditions, VolumeUnreadable).is_some() => "Your data cannot be read",
+        _ if [NoGoodCopy, CopiesDiffer, TablesDamaged].into_iter().any(has) => {
+            "Some of your data is damaged or unavailable"
+        }
+        None | Some(Severity::Notice) if shares_disk => "Your data is intact, but not safe from a disk failure",
+        None | Some(Severity::Notice) => "Your data is safe",
+        Some(Severity::Warning) if has(FilesOutside) || has(MergeStuck) => "Some of your data is at risk",
+        Some(Severity::Warning) => "Your data is intact, but the volume needs attention",
+        Some(_) => "Reads or commits are failing, or may fail at any time",
+    }
+}
+
+/// The facts behind the verdict.
+fn protection(reading: &Reading, health: &Health) -> String {
+    let disks = match health.shared_devices.len() {
+        0 => "",
+        1 => " Two of the three directories are on the same disk.",
+        _ => " All three directories are on the same disk.",
+    };
+    let backup = match (&health.backup, &health.upstream) {
+        (_, Some(upstream)) if upstream.follows => " This volume is a standby.",
+        (None, _) => " There is no backup, so the data would not survive the loss of this machine.",
+        (Some(_), _) => "",
+    };
+    format!("{} of 6 copies are complete.{disks}{backup}", reading.get("slots_whole"))
 }
 
 /// To the second.
@@ -77,15 +107,14 @@ fn copies(reading: &Reading, health: &Health) -> Html {
         let (tone, word, why) = match render_slot_state(slot) {
             why if slot.fault.is_some() || slot.away.is_some() => (Tone::Critical, "unavailable", why),
             _ if metric("full") => (Tone::Warning, "full", String::new()),
-            _ if !metric("up") => (Tone::Critical, "unavailable", "the writer has left it out".into()),
+            _ if !metric("up") => (Tone::Critical, "unavailable", "the writer is not using it".into()),
             _ if !slot.gaps.is_empty() => (Tone::Warning, "incomplete", String::new()),
             _ => (Tone::Good, "in use", String::new()),
         };
         let state = [badge(tone, word)].into_iter().chain((!why.is_empty()).then(|| remark(&why)));
         [text(slot.slot), state.collect(), element("code", "", [text(slot.path.display())])]
     };
-    let shared = render::shared_device(&health.shared_devices).map(|shared| remark(&format!("Note: {shared}.")));
-    section("Copies", [table(["Slot", "State", "Directory"], health.slots.iter().map(row))].into_iter().chain(shared))
+    section("Copies", [table(["Slot", "State", "Directory"], health.slots.iter().map(row))])
 }
 
 fn backup(reading: &Reading, health: &Health) -> Html {
@@ -101,7 +130,7 @@ fn backup(reading: &Reading, health: &Health) -> Html {
     let facts = [
         ("State", trouble.unwrap_or_else(|| badge(Tone::Good, "on time"))),
         ("Bucket", element("code", "", [text(&backup.bucket)])),
-        ("Lag", text(format_args!("{lag} of at most {rpo}; {} to ship", render::bytes(backup.bytes_left)))),
+        ("Lag", text(format_args!("{lag} (objective: {rpo}), {} left to upload", render::bytes(backup.bytes_left)))),
         ("Restore test", backup.proved.map_or_else(|| text("none yet"), time)),
     ];
     section("Backup", [pairs(facts)])
@@ -120,14 +149,14 @@ fn forks(path: &VolumePath, reading: &Reading, health: &Health) -> Html {
         match family::fork_names(&quorate::Options::default().allow_volatile(true), path) {
             Ok(names) => {
                 let names = if names.is_empty() { "none".into() } else { names.join(", ") };
-                remark(&format!("Without a key only the names of lasting forks are known: {names}."))
+                remark(&format!("Without a key, only named forks can be listed: {names}."))
             }
             Err(e) => remark(&e.message),
         }
     } else if reading.forks.is_empty() {
-        remark("The volume has no fork.")
+        remark("The volume has no forks.")
     } else {
-        table(["Fork", "State of", "Own writes", "Log held"], reading.forks.iter().map(row))
+        table(["Fork", "Forked at", "Space used", "Log retained"], reading.forks.iter().map(row))
     };
     section("Forks", [all])
 }
@@ -136,13 +165,37 @@ fn volume(health: &Health) -> Html {
     let history = history::info_line(&health.history);
     let [live, all] = [health.space.live, health.device_bytes].map(render::bytes);
     let mut facts = vec![
-        ("Identity", element("code", "", [text(health.volume)])),
+        ("ID", element("code", "", [text(health.volume)])),
         ("Writer", health.holder.map_or_else(|| text("none"), text)),
-        ("Space", text(format_args!("{live} live in one copy; {all} on the disks"))),
-        ("History", text(history.unwrap_or("no window, and no snapshot".into()))),
+        ("Space", text(format_args!("{live} of live data, {all} on all disks"))),
+        ("History", text(history.unwrap_or("no history window or snapshots".into()))),
         ("Encryption", text(if health.sealing.is_some() { "on" } else { "off" })),
     ];
     let standby = health.upstream.iter().filter(|upstream| upstream.follows);
     facts.extend(standby.map(|upstream| ("Standby of", element("code", "", [text(&upstream.url)]))));
     section("Volume", [pairs(facts)])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ConditionKind::*;
+
+    #[test]
+    fn only_a_healthy_volume_on_three_disks_is_called_safe() {
+        let cases: [(&[_], _, _); 8] = [
+            (&[], false, "is safe"),
+            (&[BackupNotPruned], false, "is safe"),
+            (&[], true, "not safe from a disk failure"),
+            (&[SlotUnavailable], false, "needs attention"),
+            (&[FilesOutside], false, "at risk"),
+            (&[WriterSilent, FilesOutside], false, "failing"),
+            (&[WriterSilent, NoGoodCopy], false, "damaged"),
+            (&[NoGoodCopy, VolumeUnreadable], false, "cannot be read"),
+        ];
+        for (kinds, shares_disk, part) in cases {
+            let conditions = Vec::from_iter(kinds.iter().map(|kind| Condition::new(*kind, "")));
+            assert!(verdict(&conditions, shares_disk).contains(part), "{kinds:?}");
+        }
+    }
 }

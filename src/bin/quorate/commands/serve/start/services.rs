@@ -5,7 +5,7 @@ use super::status;
 use crate::cli_error::CliError;
 use crate::cluster::report::StatusSource;
 use crate::commands::backup;
-use crate::commands::processes::metrics::{self, Meter, Resource, http, page};
+use crate::commands::processes::metrics::{self, Meter, Resource, Sampler, http, page};
 use crate::commands::settings::{self, Setting, Settings, SettingsWatch};
 use crate::commands::ties;
 use crate::context::{Context, note, warn};
@@ -88,13 +88,19 @@ impl RunningServices {
         ctx.options = ctx.options.caretaker(true);
         let path = self.path.clone();
         let source = self.status.clone();
+        let written = self.written.clone();
         ServiceThread::start("metrics", move |stopped| {
             let listener = metrics::listen(address)?;
             note(format!("the status page is at http://{address}/status, and the metrics at /metrics"));
+            let cluster = source.clone();
+            let add_lags = move |gauges: &mut _| status::add_lags(&cluster(), gauges);
+            let sampler = Sampler::start(&ctx, &path, written.clone(), add_lags)?;
             let mut meter = Meter::new(&ctx, &path);
             http::serve(&listener, Some(stopped.as_fd()), |resource| match resource {
                 Resource::Metrics => Some(meter.read_anew().text + &status::metrics(&source())),
-                Resource::StatusPage => Some(page::render(&path, &meter.read_anew(), status::sections(&source()))),
+                Resource::StatusPage => {
+                    Some(page::render(&path, &meter.read_anew(), sampler.charts(), status::sections(&source())))
+                }
                 Resource::Primary => source().takes_writes().then(|| "yes\n".into()),
                 Resource::Replica => source().takes_reads().then(|| "yes\n".into()),
             });
@@ -186,7 +192,7 @@ impl ServiceThread {
             })?;
             Ok(ServiceThread { name, stop: Some(stop), ended })
         });
-        started.inspect_err(|e| warn(format!("{name}: cannot start: {e}; raise the limits, and start again"))).ok()
+        started.inspect_err(|e| warn(format!("{name}: cannot start: {e}; raise the resource limits and restart"))).ok()
     }
 }
 
@@ -201,7 +207,7 @@ fn repeat(name: &str, stopped: &PipeReader, work: impl Fn(&PipeReader) -> Result
             told = None;
         }
         if told.as_ref() != Some(&e.message) {
-            let next = if is_stopped(stopped, Duration::ZERO) { "" } else { "; it is tried again" };
+            let next = if is_stopped(stopped, Duration::ZERO) { "" } else { "; retrying" };
             warn(format!("{name}: {}{next}", e.message));
             told = Some(e.message);
         }
@@ -215,7 +221,7 @@ impl Drop for ServiceThread {
     fn drop(&mut self) {
         self.stop = None;
         if self.ended.recv_timeout(STOP_MAX) == Err(RecvTimeoutError::Timeout) {
-            warn(format!("{}: has not ended within {} s, and is left to itself", self.name, STOP_MAX.as_secs()));
+            warn(format!("{}: did not stop within {} s; no longer waiting for it", self.name, STOP_MAX.as_secs()));
         }
     }
 }

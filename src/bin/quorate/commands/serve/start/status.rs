@@ -1,6 +1,7 @@
 //! The cluster's part of the metrics and of the status page.
 
 use crate::cluster::report::{ClusterStatus, EndpointStatus, ReplicaState, ReplicaStatus, ServerState, SiteState};
+use crate::commands::processes::metrics::Gauges;
 use crate::commands::processes::metrics::html::{
     Html, Tone, badge, element, message, pairs, remark, section, table, text,
 };
@@ -31,20 +32,16 @@ pub fn metrics(status: &ClusterStatus) -> String {
     let site_lag = status.site.lag.map(|lag| lag.as_secs_f64()).or(unknown).map(one).unwrap_or_default();
     let families = [
         ("site_role", "1 for the role of this site", roles.to_vec()),
-        ("site_lag_seconds", "The time since a standby site last had all that is in the bucket", site_lag),
+        ("site_lag_seconds", "Time since this standby site was last up to date with the bucket", site_lag),
         ("server_state", "1 for the state of the database server", states.to_vec()),
-        (
-            "server_crashes_total",
-            "Times that the server has ended unasked, or has not started",
-            one(status.crashes as f64),
-        ),
-        ("server_wakes_total", "Times that a connection has woken the server", one(status.wakes as f64)),
-        ("endpoint_connections", "Connections of the endpoint, with those that wait", connections.collect()),
-        ("replicas_min", "The least number of replicas that is set", one(status.readers.min as f64)),
-        ("replicas_max", "The highest number of replicas that is set", one(status.readers.max as f64)),
-        ("replicas_serving", "Replicas that get new connections", one(serving as f64)),
+        ("server_crashes_total", "Unexpected server exits and failed starts", one(status.crashes as f64)),
+        ("server_wakes_total", "Times a connection woke the server", one(status.wakes as f64)),
+        ("endpoint_connections", "Connections to the endpoint, including waiting ones", connections.collect()),
+        ("replicas_min", "Configured minimum number of replicas", one(status.readers.min as f64)),
+        ("replicas_max", "Configured maximum number of replicas", one(status.readers.max as f64)),
+        ("replicas_serving", "Replicas that accept new connections", one(serving as f64)),
         ("replica_lag_seconds", "How far the replica is behind", each_replica(|r| r.lag.map(|lag| lag.as_secs_f64()))),
-        ("replica_connections", "Connections of the replica", each_replica(|r| Some(r.connections as f64))),
+        ("replica_connections", "Connections to the replica", each_replica(|r| Some(r.connections as f64))),
         (
             "replica_own_bytes",
             "Bytes that the replica has written to its fork",
@@ -60,6 +57,12 @@ pub fn metrics(status: &ClusterStatus) -> String {
     text
 }
 
+/// Adds the cluster's values to the charts.
+pub fn add_lags(status: &ClusterStatus, gauges: &mut Gauges) {
+    gauges.replica_lag = status.replicas.iter().filter_map(|replica| replica.lag).max().map(|lag| lag.as_secs_f64());
+    gauges.standby_lag = status.site.lag.map(|lag| lag.as_secs_f64());
+}
+
 /// The sections of the status page.
 pub fn sections(status: &ClusterStatus) -> Html {
     let tone = match status.server {
@@ -68,7 +71,7 @@ pub fn sections(status: &ClusterStatus) -> Html {
         _ => Tone::Plain,
     };
     let counts = [render::count(status.crashes, "failure"), render::count(status.wakes, "wake-up")];
-    let mut facts = vec![(status.engine, badge(tone, status.server.name())), ("So far", text(counts.join(", ")))];
+    let mut facts = vec![(status.engine, badge(tone, status.server.name())), ("Since start", text(counts.join(", ")))];
     facts.extend((status.site.role != SiteState::Primary).then(|| ("Site", text(status.site.role.name()))));
     facts.extend(status.trouble.iter().map(|trouble| ("Cause", message(trouble))));
     let row =
@@ -89,12 +92,12 @@ fn replicas(status: &ClusterStatus) -> Html {
         [text(replica.number), badge(tone, replica.state.name()), text(lag), text(replica.connections), own]
     };
     let all = match status.replicas.is_empty() {
-        true => remark("No replica runs."),
-        false => table(["Replica", "State", "Lag", "Connections", "Own writes"], status.replicas.iter().map(row)),
+        true => remark("No replicas are running."),
+        false => table(["Replica", "State", "Lag", "Connections", "Space used"], status.replicas.iter().map(row)),
     };
-    let trouble = status.replica_trouble.iter().map(|trouble| remark(&format!("The last failure: {trouble}")));
+    let trouble = status.replica_trouble.iter().map(|trouble| remark(&format!("Last failure: {trouble}")));
     section(
         "Replicas",
-        [all, remark(&format!("The setting `readers` is {}.", status.readers))].into_iter().chain(trouble),
+        [all, remark(&format!("The `readers` setting is {}.", status.readers))].into_iter().chain(trouble),
     )
 }
