@@ -2,7 +2,7 @@
 rule_files: [alerts.yml]
 evaluation_interval: 1m
 tests:
-  - name: a volume and a standby that are well raise no alert
+  - name: a healthy volume and standby raise no alert
     interval: 1m
     input_series:
       - {series: 'up{job="quorate", instance="a"}', values: 1x90}
@@ -17,7 +17,7 @@ tests:
     promql_expr_test:
       - {expr: ALERTS, eval_time: 80m, exp_samples: []}
 
-  - name: the alert for a missing writer goes on when two disks are lost
+  - name: the alert for a missing writer keeps firing when two disks are lost
     interval: 1m
     input_series:
       - {series: 'quorate_status{job="quorate", instance="a"}', values: 0x9 2x10}
@@ -33,7 +33,7 @@ tests:
           - {labels: '{alertname="QuorateNoWriter"}', value: 1}
           - {labels: '{alertname="QuorateVolumeUnreadable"}', value: 1}
 
-  - name: a dead standby is no missing writer
+  - name: a dead standby is not a missing writer
     interval: 1m
     input_series:
       - {series: 'quorate_status{job="quorate", instance="b"}', values: 1x10}
@@ -43,7 +43,7 @@ tests:
     promql_expr_test:
       - {expr: *firing, eval_time: 5m, exp_samples: [{labels: '{alertname="QuorateStandbyStopped"}', value: 1}]}
 
-  - name: repair after a kill raises no alert, and a hung writer does until it goes on
+  - name: repair after a kill raises no alert, and a hung writer does until it resumes
     interval: 1m
     input_series:
       - {series: 'quorate_status{job="quorate", instance="a"}', values: 1x9 2x9 0x10}

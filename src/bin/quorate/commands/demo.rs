@@ -48,13 +48,14 @@ struct Demo<'a> {
 
 /// Watch a volume survive the loss of three of its six copies
 ///
-/// It stores a file, loses the copies, reads the file, and repairs the volume. That takes a minute.
+/// The demo stores a file in a temporary volume, destroys three copies, reads the file back, and repairs the volume. It then
+/// shows a rewind and a failover. This takes about a minute.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate demo"]))]
 pub struct DemoArguments {
-    /// Where to make the temporary directory of the demo [default: the current directory]
+    /// Where to create the temporary volume [default: the current directory]
     directory: Option<PathBuf>,
-    /// The file to store [default: the running program]
+    /// The file to store [default: the quorate executable]
     file: Option<PathBuf>,
 }
 
@@ -62,16 +63,17 @@ pub struct DemoArguments {
 pub fn run(ctx: &Context, arguments: &DemoArguments) -> Result<(), CliError> {
     let DemoArguments { directory, file } = arguments;
     let (directory, file) = (directory.clone(), file.clone());
-    let own_program =
-        || std::env::current_exe().map_err(|e| CliError::new(format!("the running program: {e}; name a file")));
+    let own_program = || {
+        std::env::current_exe().map_err(|e| CliError::new(format!("cannot find this executable: {e}; specify a file")))
+    };
     let original = file.map_or_else(own_program, Ok)?;
     if !original.metadata().map_err(at_path(&original))?.is_file() {
-        return Err(CliError::new(format!("{}: is not a regular file; name another", original.display())));
+        return Err(CliError::new(format!("{} is not a regular file; specify another", original.display())));
     }
     let Created { scratch, azs, volume, options } = create(ctx, directory)?;
     let demo = Demo { ctx, original: &original, options, azs };
     demo.step(format!(
-        "Created a volume in {}: six copies in three directories, which stand for three disks.",
+        "Created a volume in {}: six copies, with three directories standing in for disks.",
         scratch.path().display()
     ))?;
     demo.print_health(&volume.health())?;
@@ -106,18 +108,12 @@ impl Demo<'_> {
         let slots: Vec<String> = health.slots.iter().map(info::slot_state_fact).collect();
         let ok = slots.iter().filter(|state| *state == "ok").count();
         let facts = json!({ "health": { "slots_ok": ok, "slots": slots, "vdl": health.vdl.0 } });
-        let mut text = format!("    health: {ok} of 6 slots ok, VDL {}", health.vdl);
-        for slot in health.slots.iter().filter(|slot| slot.fault.is_some() || slot.away.is_some()) {
-            text += &format!("; slot {}: {}", slot.slot, info::render_slot_state(slot));
-        }
-        self.ctx.print(facts, text)
+        self.ctx.print(facts, format_args!("    {ok} of 6 copies available"))
     }
 
     fn print_space(&self, health: &Health) -> Result<(), CliError> {
-        if self.ctx.json {
-            return self.ctx.print(json!({ "space": space_chart::facts(health) }), "");
-        }
-        space_chart::print(self.ctx, health)
+        let live = render::bytes(health.space.live);
+        self.ctx.print(json!({ "space": space_chart::facts(health) }), format_args!("    {live} of live data"))
     }
 
     /// Reads the stored file back and compares it with the original, byte for byte.
@@ -137,8 +133,10 @@ impl Demo<'_> {
             compared += len as u64;
         }
         let (size, time) = (render::bytes(compared), render::elapsed(start.elapsed()));
-        self.ctx
-            .print(json!({ "compared": compared, "same": true }), format!("    read back {size} in {time}: the same"))
+        self.ctx.print(
+            json!({ "compared": compared, "same": true }),
+            format!("    read back {size} in {time}: identical to the original"),
+        )
     }
 
     fn store_file(&self, volume: &Volume) -> Result<(), CliError> {
@@ -146,7 +144,7 @@ impl Demo<'_> {
         let file = File::open(self.original).map_err(at_path(self.original))?;
         let size = store::put(&store::open(volume)?, FILE, store::Input { file, path: self.original })?;
         let (name, size, time) = (self.original.display(), render::bytes(size), render::elapsed(start.elapsed()));
-        self.step(format!("Stored {name}: {size} in {time}, acknowledged on at least 4 of 6 slots."))?;
+        self.step(format!("Stored {name}: {size} in {time}, durable in at least 4 of 6 copies."))?;
         self.compare(volume.view())
     }
 
@@ -160,7 +158,7 @@ impl Demo<'_> {
         store.wait_freed()?;
         let health = volume.health();
         let (size, time) = (render::bytes(size), render::elapsed(start.elapsed()));
-        self.step(format!("Stored {size} more in {time}: the log has grown past its first protection group."))?;
+        self.step(format!("Stored {size} of filler data in {time}. The volume grows as needed."))?;
         self.print_space(&health)?;
         if health.tail.0 <= PG_SIZE || space_chart::count_groups(&health) < 2 {
             return Err(bug("the volume has not grown"));
@@ -170,28 +168,26 @@ impl Demo<'_> {
 
     fn destroy_three_copies(&self) -> Result<(), CliError> {
         std::fs::remove_dir_all(&self.azs[1]).map_err(at_path(&self.azs[1]))?;
-        self.step("Destroyed the directory of AZ 1, which held slots 2 and 3.")?;
+        self.step("Destroyed disk-b, which held two copies (slots 2 and 3).")?;
         let segment = self.azs[2].join("slot-4").join("seg-00000000");
         std::fs::remove_file(&segment).map_err(at_path(&segment))?;
-        self.step(
-            "Destroyed the first segment of slot 4, in AZ 2. Four slots are left, and three of them are complete.",
-        )
+        self.step("Destroyed part of a third copy (slot 4) on disk-c. Only three complete copies remain.")
     }
 
     fn read_what_is_left(&self) -> Result<(), CliError> {
         let reader = Volume::open_read_only(self.placement(), &self.options)?;
-        self.step("Opened the volume for reading. Slot 4 counts as ok until its copy is checked.")?;
+        self.step("Opened the volume for reading. The damage to slot 4 has not been detected yet.")?;
         self.print_health(&reader.health())?;
         self.compare(reader.view())?;
         let bad = slots_with_differences(&reader.verify());
-        self.ctx.print(json!({ "verify": bad }), format!("    verify: bad copies on slots {bad:?}, and on no other"))
+        self.ctx.print(json!({ "verify": bad }), format!("    verify: slots {bad:?} are missing or damaged"))
     }
 
     fn write_to_four_copies(&self, volume: &Volume) -> Result<(), CliError> {
-        self.step("Opened the volume for writing: four slots can take new records.")?;
+        self.step("Opened the volume for writing. Four available copies are enough to commit.")?;
         self.print_health(&volume.health())?;
         store::put(&store::open(volume)?, "after", &b"written while an AZ was missing"[..])?;
-        self.step("Stored one more file, acknowledged on 4 of 6 slots.")?;
+        self.step("Stored another file while disk-b was missing.")?;
         self.compare(volume.view())
     }
 
@@ -199,7 +195,7 @@ impl Demo<'_> {
     /// else is missing.
     fn repair(&self, volume: &Volume) -> Result<(), CliError> {
         std::fs::create_dir(&self.azs[1]).map_err(at_path(&self.azs[1]))?;
-        self.step("Put an empty directory in place of AZ 1, as if its disk had been replaced.")?;
+        self.step("Replaced disk-b with an empty directory.")?;
         let start = Instant::now();
         let mut progress = RepairProgress::new(self.ctx, "repair");
         let mut is_scrubbing = false;
@@ -213,7 +209,7 @@ impl Demo<'_> {
             } else if all_available && !health.repair.busy {
                 progress.finish();
                 let (copied, time) = (render::bytes(health.repair.mended_bytes), render::elapsed(start.elapsed()));
-                self.step(format!("The volume has repaired itself: {copied} copied from the good slots in {time}."))?;
+                self.step(format!("The volume repaired itself: {copied} rebuilt from the good copies in {time}."))?;
                 return self.print_health(&health);
             }
             std::thread::sleep(Duration::from_millis(20));
@@ -231,7 +227,7 @@ impl Demo<'_> {
         compact::compact(self.ctx, &AnyWriter::Here(volume), TIMEOUT)?;
         let health = volume.health();
         let time = render::elapsed(start.elapsed());
-        self.step(format!("Removed what made the log grow, and reclaimed the space in {time}."))?;
+        self.step(format!("Deleted the filler data and reclaimed the space in {time}."))?;
         self.print_space(&health)?;
         // The disks' use says less: meanwhile slots may have taken space ahead of the log.
         if health.space.given_back <= before {
@@ -244,26 +240,26 @@ impl Demo<'_> {
     fn undo_a_mistake(&self, volume: &Volume) -> Result<(), CliError> {
         let expect_file = |expected: bool| match store::has(volume.view(), FILE)? == expected {
             true => Ok(()),
-            false => Err(bug("this is not the state that the volume went back to")),
+            false => Err(bug("the rewind restored the wrong state")),
         };
         volume.snapshot(SNAPSHOT)?;
         let store = store::open(volume)?;
         store::remove(&store, FILE)?;
         store.wait_freed()?;
         expect_file(false)?;
-        self.step("Took a snapshot, and then removed the file by mistake.")?;
+        self.step("Took a snapshot, then deleted the file \"by mistake\".")?;
         let start = Instant::now();
         let rewound = volume.backtrack(SNAPSHOT)?;
         let time = render::elapsed(start.elapsed());
-        self.step(format!("Went back to the snapshot, at LSN {}, in {time}: the file is there.", rewound.lsn))?;
+        self.step(format!("Rewound to the snapshot in {time}: the file is back."))?;
         self.compare(volume.view())?;
         let undone = volume.backtrack(rewound.undo)?;
         expect_file(false)?;
-        self.step("Undid that: the file is gone again.")?;
+        self.step("Undid the rewind: the file is gone again.")?;
         volume.backtrack(undone.undo)?;
         expect_file(true)?;
         volume.forget(SNAPSHOT)?;
-        self.step("Undid the undoing, too: it is there for good.")
+        self.step("Redid the rewind: the file is back for good.")
     }
 
     /// Another process writes the volume. This one follows it, kills it, and takes over.
@@ -278,14 +274,14 @@ impl Demo<'_> {
         // It prints a line once it has joined.
         child.stdout.as_mut().map_or(Ok(()), |out| out.read_exact(&mut [0])).map_err(at_path(program))?;
         let member = Volume::join(self.placement(), &self.options.clone().heir(0).silent_after(TIMEOUT))?;
-        self.step(format!("Started process {} as the writer, and joined it as a reader.", child.id()))?;
+        self.step(format!("Started process {} as the writer, and joined as a failover candidate.", child.id()))?;
         self.compare(member.view())?;
         let start = Instant::now();
         child.kill().map_err(at_path(program))?;
         let volume = member.wait_writer(TIMEOUT)?;
         store::put(&store::open(&volume)?, "heir", &b"written after the fail-over"[..])?;
         self.step(format!(
-            "Killed the writer. The reader took over and stored a file in {}.",
+            "Killed the writer. The candidate took over and stored a file in {}.",
             render::elapsed(start.elapsed())
         ))?;
         child.wait().map_err(at_path(program))?;
@@ -298,12 +294,13 @@ impl Demo<'_> {
         let verification = Volume::open_read_only(self.placement(), &self.options)?.verify();
         if !verification.is_clean() {
             let bad = slots_with_differences(&verification);
-            return Err(bug(format!("verify finds bad copies on slots {bad:?}")));
+            return Err(bug(format!("verify found bad copies in slots {bad:?}")));
         }
         let (records, bytes) = (verification.records, verification.bytes);
         let facts = json!({ "verify": [], "clean": true, "records": records, "bytes": bytes });
         let bytes = render::bytes(bytes);
-        self.ctx.print(facts, format!("    verify: {records} records, {bytes} in six copies: all whole and equal"))
+        self.ctx
+            .print(facts, format!("    verify: {records} records, {bytes} in six copies: all complete and identical"))
     }
 }
 
@@ -336,7 +333,7 @@ fn create(ctx: &Context, directory: Option<PathBuf>) -> Result<Created, CliError
             Err(e) => refusal = e,
         }
     }
-    warn(format!("{}; the demo runs in memory instead: name a directory on a disk to see it there", refusal.message));
+    warn(format!("{}; the demo runs in memory instead: specify a directory to run it on a disk", refusal.message));
     create_in(&std::env::temp_dir(), &options.allow_volatile(true))?.map_err(CliError::from)
 }
 
