@@ -36,6 +36,7 @@ modules! {
     sqlite_drivers
     disks
     servers
+    mount
     cluster
     moving
     server_history
@@ -44,7 +45,6 @@ modules! {
     sites
     logins
     production
-    systemd
     monitoring
     replace_a_disk
     full_disks
@@ -72,4 +72,4 @@ modules! {
 
 // Paths that earlier releases have published.
 #[doc(hidden)]
-pub use self::{disks as operating, pages as quick_start, servers as sql, testing as seeded_bugs};
+pub use self::{disks as operating, pages as quick_start, production as systemd, servers as sql, testing as seeded_bugs};
