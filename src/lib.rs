@@ -1,7 +1,9 @@
 #![cfg_attr(all(doc, not(doctest)), doc = include_str!("manual/rustdoc_links.txt"))]
 #![doc = include_str!("manual/overview.md")]
-// loom's models include their files by path: see tests/loom/main.rs.
-#![cfg(not(quorate_loom))]
+// Labels each item with the Cargo features that it needs.
+#![cfg_attr(docsrs, feature(doc_cfg))]
+// loom's models include their files by path: see tests/loom/main.rs. A plain `cfg` would show up in every label.
+#![cfg_attr(quorate_loom, cfg(false))]
 // Dead code is found by the build with all features.
 #![cfg_attr(
     not(all(feature = "sim", feature = "sqlite", feature = "mount", feature = "backup")),
@@ -17,12 +19,15 @@
 pub mod fuzzing;
 
 #[cfg(any(test, feature = "sim"))]
+#[doc(hidden)]
 pub mod explore;
 
 #[cfg(feature = "sim")]
 pub mod sim;
 
 // The public interfaces.
+mod topics;
+
 mod error_kind;
 
 #[cfg(feature = "mount")]
@@ -76,60 +81,69 @@ mod random;
 #[path = "../tests/common/waits.rs"]
 mod waits;
 
-pub use crate::base::cold::Cold;
-pub use crate::base::lsn::{EpochNumber, Lsn, PageId, Slot};
-pub use crate::base::page::Page;
-pub use crate::base::secret::Secret;
-pub use crate::base::states::{
-    Backtrack, Branch, Clock, Fork, HistoryBreak, Moment, PastCheckpoint, Relation, RestoredState, Snapshot, Unsettled,
-};
-pub use crate::config::keys::{KeyFault, KeyProvider, Keys};
+// The front page of the documentation shows only the main types and the topics.
 pub use crate::config::options::Options;
 pub use crate::config::placement::Placement;
-pub use crate::error::{
-    AskError, Branches, CloseError, ColdError, CommitId, ErrorKind, FollowError, ForkError, ForksLeft, HandOverError,
-    HistoryError, KeyError, NotHere, OpenError, ReadError, RemoteError, ReplaceError, SlotFault, SlotFaults, Stuck,
-    StuckKind, SuperFault, Undecodable, Unknown, WriteError,
-};
-pub use crate::health::commit_times::CommitTimes;
-pub use crate::health::condition::{Condition, ConditionKind, Severity};
-pub use crate::health::event::{Action, Event};
-pub use crate::health::members::{MemberHealth, MemberInfo, Via};
-pub use crate::health::verification::{Difference, DifferenceKind, LogKind, LogRecord, Verification};
-pub use crate::health::{
-    Away, AzHealth, BackupHealth, ColdHealth, FormSpace, Gap, Health, HistoryHealth, Holder, KeyUse, Limit,
-    RepairHealth, Rescue, Sealing, SlotHealth, Space, SpaceUsage, Upstream,
-};
+pub use crate::error::ErrorKind;
 pub use crate::store::Store;
-pub use crate::store::api::counter::Countable;
-pub use crate::store::api::file::{FileInfo, ReadFile, WriteFile};
-pub use crate::store::api::file_handle::File;
-pub use crate::store::api::member::StoreMember;
-pub use crate::store::api::range::{Range, RangeKeys};
-pub use crate::store::api::read::{Held, HeldEntry, ReadTable, ReadTxn, TableInfo};
-pub use crate::store::api::run::RunFuture;
-pub use crate::store::api::since::{Change, Changes};
-pub use crate::store::api::stats::TableStats;
-pub use crate::store::api::stream::{StreamValue, ValueWriter};
-pub use crate::store::api::watch::{ChangeBatch, ChangedFuture, Watch};
-pub use crate::store::api::write::{Extract, WriteTable, WriteTxn};
 pub use crate::store::error::StoreError;
-pub use crate::store::types::{
-    AsValue, DecodeError, Decoder, EncodeError, Encoder, Key, KeyPrefix, KeyRange, Table, Updatable, Value,
-};
+pub use crate::store::types::Table;
+pub use crate::topics::{encryption, errors, files, history, members, monitoring, pages, tables, values};
 pub use crate::volume::Volume;
 pub use crate::volume::commit::Commit;
-pub use crate::volume::family::Relative;
-pub use crate::volume::history::{Point, RestorePoint};
-pub use crate::volume::member::{Member, News};
-pub use crate::volume::mtr::Mtr;
-pub use crate::volume::reader::Reader;
-pub use crate::volume::requests::running_writer::RunningWriter;
-pub use crate::volume::view::View;
-#[cfg(feature = "serde")]
-pub use store::types::serialized::{Json, Postcard};
 
-// Not a part of the API: only the command and this crate's tests use these.
+// These paths are part of the API. They are hidden only because each name is documented under its topic.
+#[cfg(feature = "serde")]
+#[doc(hidden)]
+pub use crate::store::types::serialized::{Json, Postcard};
+#[doc(hidden)]
+pub use crate::{
+    base::cold::Cold,
+    base::lsn::{EpochNumber, Lsn, PageId, Slot},
+    base::page::Page,
+    base::secret::Secret,
+    base::states::{
+        Backtrack, Branch, Clock, Fork, HistoryBreak, Moment, PastCheckpoint, Relation, RestoredState, Snapshot,
+        Unsettled,
+    },
+    config::keys::{KeyFault, KeyProvider, Keys},
+    error::{
+        AskError, Branches, CloseError, ColdError, CommitId, FollowError, ForkError, ForksLeft, HandOverError,
+        HistoryError, KeyError, NotHere, OpenError, ReadError, RemoteError, ReplaceError, SlotFault, SlotFaults, Stuck,
+        StuckKind, SuperFault, Undecodable, Unknown, WriteError,
+    },
+    health::commit_times::CommitTimes,
+    health::condition::{Condition, ConditionKind, Severity},
+    health::event::{Action, Event},
+    health::members::{MemberHealth, MemberInfo, Via},
+    health::verification::{Difference, DifferenceKind, LogKind, LogRecord, Verification},
+    health::{
+        Away, AzHealth, BackupHealth, ColdHealth, FormSpace, Gap, Health, HistoryHealth, Holder, KeyUse, Limit,
+        RepairHealth, Rescue, Sealing, SlotHealth, Space, SpaceUsage, Upstream,
+    },
+    store::api::counter::Countable,
+    store::api::file::{FileInfo, ReadFile, WriteFile},
+    store::api::file_handle::File,
+    store::api::member::StoreMember,
+    store::api::range::{Range, RangeKeys},
+    store::api::read::{Held, HeldEntry, ReadTable, ReadTxn, TableInfo},
+    store::api::run::RunFuture,
+    store::api::since::{Change, Changes},
+    store::api::stats::TableStats,
+    store::api::stream::{StreamValue, ValueWriter},
+    store::api::watch::{ChangeBatch, ChangedFuture, Watch},
+    store::api::write::{Extract, WriteTable, WriteTxn},
+    store::types::{AsValue, DecodeError, Decoder, EncodeError, Encoder, Key, KeyPrefix, KeyRange, Updatable, Value},
+    volume::family::Relative,
+    volume::history::{Point, RestorePoint},
+    volume::member::{Member, News},
+    volume::mtr::Mtr,
+    volume::reader::Reader,
+    volume::requests::running_writer::RunningWriter,
+    volume::view::View,
+};
+
+// Not part of the API: only the command and this crate's tests use these.
 #[cfg(quorate_bugs)]
 #[doc(hidden)]
 pub use base::bugs;

@@ -8,6 +8,7 @@ mod rules;
 mod scaffolding;
 mod side_files;
 mod store;
+mod topics;
 mod writer;
 
 use std::path::{Path, PathBuf};

@@ -3,7 +3,7 @@
 In a checkout of the release:
 
     RUSTC_BOOTSTRAP=1 cargo rustdoc --lib --all-features -- -Z unstable-options --output-format json
-    python3 generate.py target/doc/quorate.json api_0_2_0.rs >api_0_3_0.rs
+    python3 generate.py target/doc/quorate.json api_0_2_0.rs api_0_3_0.rs >api_0_4_0.rs
 
 Further arguments are the files of earlier releases. Code that they have is left out.
 It reads version 57 of rustdoc's JSON, which Rust 1.95 writes.
@@ -24,6 +24,8 @@ UNUSABLE = {"Freeze", "UnsafeUnpin", "StructuralPartialEq", "Drop"}
 SEALED = {"StreamValue", "KeyPrefix", "AsValue", "Countable", "KeyRange", "Updatable"}
 # A bound that is not exported, so that no program can repeat it.
 UNNAMED = "quorate::FromRedb<"
+# These modules only group the names of the root, where rustdoc hides them.
+TOPIC = re.compile(r"(quorate::(?:encryption|errors|files|history|members|monitoring|pages|tables|values))::(\w+)")
 NO_GENERICS: Node = {"params": [], "where_predicates": []}
 
 
@@ -36,7 +38,13 @@ class Crate:
 
     def __init__(self, docs: Node) -> None:
         self.docs = docs
-        self.public = sorted(self.walk(self.item(docs["root"]), "quorate"), key=lambda found: found[0])
+        self.topics: dict[str, list[str]] = {}
+        public = {}
+        for path, item in self.walk(self.item(docs["root"]), "quorate"):
+            if in_topic := TOPIC.fullmatch(path):
+                self.topics.setdefault(in_topic[1], []).append(in_topic[2])
+            public[f"quorate::{in_topic[2]}" if in_topic else path] = item
+        self.public = sorted(public.items())
         self.names = {item["id"]: path for path, item in self.public}
         # The type that `Self` stands for.
         self.own = "Self"
@@ -237,6 +245,8 @@ class Crate:
             yield f"use {path};"
         elif kind == "function":
             yield self.call(path, it)
+        elif kind == "constant":
+            yield f"const C: {self.type(it['type'])} = {path};"
         elif kind == "type_alias":
             names = angled([param["name"] for param in it["generics"]["params"]])
             # The bounds of an alias are those of its parts, and rustdoc does not tell them.
@@ -262,6 +272,10 @@ def main() -> None:
     print(f"//! Each {items} of release {release}. `generate.py` has written this: never change it.")
     print('#![allow(warnings, unsafe_code, clippy::all, clippy::restriction, reason = "it only has to compile")]')
     print("\n/// A type of the program's own.\n#[derive(Debug)]\nstruct Own;")
+    for topic, names in sorted(crate.topics.items()):
+        block = f"const _: () = {{ use {topic}::{{{', '.join(sorted(names))}}}; }};"
+        if block not in earlier:
+            print(f"\n// {topic}\n{block}")
     for path, item in crate.public:
         blocks = [f"const _: () = {{ {code} }};" for code in crate.uses(path, item) if UNNAMED not in code]
         # Each file has its own `Own`, so it needs all implementations for that.

@@ -1,13 +1,16 @@
-//! Programs, scripts and data of releases 0.2.0 and 0.3.0 go on to work. A later release adds its own files beside these,
+//! Programs, scripts and data of the releases since 0.2.0 keep working. A later release adds its own files beside these,
 //! and takes nothing out.
 
-// These two tests pass if they compile.
+// These tests pass if they compile.
 #[cfg(all(feature = "full", feature = "sim", feature = "redb", feature = "metrics"))]
 #[rustfmt::skip]
 mod api_0_2_0;
 #[cfg(all(feature = "full", feature = "sim", feature = "redb", feature = "metrics"))]
 #[rustfmt::skip]
 mod api_0_3_0;
+#[cfg(all(feature = "full", feature = "sim", feature = "redb", feature = "metrics"))]
+#[rustfmt::skip]
+mod api_0_4_0;
 #[cfg(all(feature = "full", feature = "sim"))]
 mod command;
 #[cfg(feature = "full")]
