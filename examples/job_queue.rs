@@ -1,15 +1,15 @@
 //! A job queue with tokio: `cargo run --example job_queue`.
 //!
-//! A worker leases a job, and removes it when it is done. If the worker dies, the lease ends and another one takes the
-//! job. So each job runs at least once. A worker without a job sleeps on a watch.
+//! A worker leases a job, and removes it when it is done. If the worker dies, the lease expires and another one takes the
+//! job, so each job runs at least once. A worker without a job sleeps on a watch.
 
 use quorate::{Store, StoreError, Table};
 use std::time::{Duration, SystemTime};
 
-/// The jobs, by the time from which they may be taken and by their ids. A lease moves that time on.
+/// The jobs, keyed by the time they become available and by their ID. A lease moves that time forward.
 const QUEUE: Table<(SystemTime, u64), String> = Table::new("queue");
 const RESULTS: Table<u64, String> = Table::new("results");
-/// Choose it longer than a job takes.
+/// Make this longer than a job takes.
 const LEASE: Duration = Duration::from_secs(1);
 
 struct Job {

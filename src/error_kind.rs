@@ -13,8 +13,9 @@ use crate::store::types::{DecodeError, EncodeError};
 use std::error::Error;
 
 impl ErrorKind {
-    /// The kind of any error: that of the first error of this crate among it and its sources, also within an
-    /// [`io::Error`](std::io::Error). An error of the operating system goes by its number. All else is [`Other`](ErrorKind::Other).
+    /// The kind of any error: that of the first error of this crate among it and its sources, including one wrapped in an
+    /// [`io::Error`](std::io::Error). An operating system error is classified by its error number. Anything else is
+    /// [`Other`](ErrorKind::Other).
     ///
     /// ```
     /// use quorate::{ErrorKind, StoreError};

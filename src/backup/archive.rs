@@ -22,7 +22,23 @@ use crate::volume::view::View;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The backup in a bucket, as it was when this was opened. Its calls take `None` for the newest state.
+/// The backup in a bucket, as of the time it was opened. Pass `None` to its methods to select the newest state.
+///
+/// ```
+/// # use quorate::backup::{Archive, Backup, Bucket};
+/// # use quorate::{Options, Store, Table};
+/// # let [a, b, c] = [(); 3].map(|()| tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap());
+/// # let (disks, other_disks, bucket) = (a.path(), b.path(), Bucket::directory(c.path())?);
+/// # const USERS: Table<u64, &str> = Table::new("users");
+/// let store = Store::create(disks, &Options::default().backup(Backup::to(bucket.clone())))?;
+/// store.insert(USERS, 7, "Ada")?.wait()?;
+/// store.close()?; // waits for the upload
+///
+/// let archive = Archive::open(bucket, &Options::default())?;
+/// let restored = Store::over(archive.restore(None, other_disks)?)?;
+/// assert_eq!(restored.get(USERS, 7)?.unwrap().value(), "Ada");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub struct Archive {
     pub(super) states: Arc<StoredStates>,
     pub(super) options: Options,
@@ -44,10 +60,10 @@ pub(super) enum Way {
 }
 
 impl Archive {
-    /// Reads the newest line of a bucket. `options` has the keys, and is used for the volumes that are restored.
+    /// Opens the current backup in a bucket. `options` supplies the keys and applies to restored volumes.
     ///
-    /// With [`Options::rescue`] a backup whose newest pieces are lost or damaged opens, too. It ends before them: see
-    /// [`Archive::damage`].
+    /// With [`Options::rescue`], a backup opens even if its newest log objects are lost or damaged. It then ends before them:
+    /// see [`Archive::damage`].
     ///
     /// # Errors
     /// [`RemoteError::NoBackup`], and the other errors of a bucket.
@@ -57,8 +73,7 @@ impl Archive {
         Archive::of(&calls, line, options)
     }
 
-    /// Opens a branch that another copy of the volume has cut off: see
-    /// [`ArchiveStatus::branches`](super::ArchiveStatus).
+    /// Opens a branch that another instance of the volume has cut off: see [`ArchiveStatus::branches`](super::ArchiveStatus).
     ///
     /// # Errors
     /// [`BackupError::NotKept`] if the bucket has no such branch.
@@ -105,7 +120,7 @@ impl Archive {
         Ok((log, damage))
     }
 
-    /// The object before which a rescued backup ends. States that were shipped later are missing.
+    /// The damaged object at which a rescued backup ends. States shipped later are missing.
     pub fn damage(&self) -> Option<&RemoteError> {
         self.damage.as_ref()
     }
@@ -116,7 +131,7 @@ impl Archive {
         self.states.log.unfinished
     }
 
-    /// The time for which the backup keeps each state: see [`Backup::keep`](super::Backup::keep).
+    /// How long the backup keeps each state: see [`Backup::keep`](super::Backup::keep).
     pub fn keep(&self) -> Duration {
         Duration::from_secs(self.states.log.line.keep.unwrap_or(KEEP))
     }
@@ -124,7 +139,7 @@ impl Archive {
     /// The snapshots of the newest state.
     ///
     /// # Errors
-    /// Those of the bucket, and of keys.
+    /// The errors of the bucket, and of keys.
     pub fn snapshots(&self) -> Result<Vec<Snapshot>, BackupError> {
         Ok(report::snapshots(&self.states.open(&self.states.newest)?.past))
     }
@@ -133,7 +148,7 @@ impl Archive {
     /// see [`Archive::status`].
     ///
     /// # Errors
-    /// Those of the bucket, and of keys.
+    /// The errors of the bucket, and of keys.
     pub fn history(&self) -> Result<Vec<PastCheckpoint>, BackupError> {
         Ok(report::checkpoints(&self.states.open(&self.states.newest)?.past))
     }
@@ -143,10 +158,10 @@ impl Archive {
         self.states.newest.history.entries().iter().map(|entry| (entry.epoch, entry.begin)).collect()
     }
 
-    /// The keys that open the newest state, or none if it is not encrypted. It needs no key, and tries none.
+    /// The keys that open the newest state, or none if it is not encrypted. No key is needed or tried.
     ///
     /// # Errors
-    /// Those of the bucket.
+    /// The errors of the bucket.
     pub fn sealing(&self) -> Result<Option<Sealing>, BackupError> {
         let (log, newest) = (&self.states.log, &self.states.newest);
         let Some((outline, keyring)) = newest.outline.as_ref().zip(newest.keyring()) else { return Ok(None) };
@@ -159,7 +174,7 @@ impl Archive {
     /// Finds a state. It needs the key of an encrypted volume.
     ///
     /// # Errors
-    /// [`BackupError::NotKept`] tells which states there are.
+    /// [`BackupError::NotKept`] reports which states there are.
     pub fn find(&self, at: Option<Point>) -> Result<Moment, BackupError> {
         self.moment_of(&self.way_to(at)?)
     }
@@ -171,11 +186,11 @@ impl Archive {
         }
     }
 
-    /// A view whose pages are read straight from the bucket. Making it reads the log since the state's checkpoint.
-    /// [`ReadTxn::of`](crate::ReadTxn::of) gives its tables and files.
+    /// A view whose pages are read straight from the bucket. Creating it reads the log since the state's checkpoint.
+    /// [`ReadTxn::of`](crate::ReadTxn::of) opens its tables and files.
     ///
     /// # Errors
-    /// Those of [`Archive::find`].
+    /// The errors of [`Archive::find`].
     pub fn view(&self, at: Option<Point>) -> Result<View, BackupError> {
         let view = match self.way_to(at)? {
             Way::Direct(state) => self.states.open(state.as_ref().unwrap_or(&self.states.newest))?.view(),
@@ -211,6 +226,20 @@ impl Archive {
             Ok(_) | Err(HistoryError::NotKept { .. } | HistoryError::NotYet { .. }) => Err(self.not_kept(&what)?),
             Err(e) => Err(e.into()),
         }
+    }
+
+    /// The branch whose state at `time` is the latest, if that is later than this history's. Branches that have no such
+    /// state, or cannot be read, are skipped. For the command.
+    #[doc(hidden)]
+    pub fn closer_branch(&self, time: std::time::SystemTime) -> Result<Option<(u64, Moment)>, BackupError> {
+        let log = &self.states.log;
+        if log.line.geometry.is_fork {
+            return Ok(None);
+        }
+        let state_in = |term| Archive::open_branch(log.calls.0.clone(), term, &self.options)?.find(Some(Point::Time(time)));
+        let states = log.line.branches.iter().filter_map(|&(term, _)| Some((term, state_in(term).ok()?)));
+        let Some(latest) = states.max_by_key(|(_, state)| state.time) else { return Ok(None) };
+        Ok((latest.1.time > self.find(Some(Point::Time(time)))?.time).then_some(latest))
     }
 
     fn not_kept(&self, what: &str) -> Outcome<BackupError> {

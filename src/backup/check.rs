@@ -18,26 +18,26 @@ use crate::volume::reader::Reader;
 use crate::volume::view::View;
 use std::time::SystemTime;
 
-/// The contents of a backup. Without the key its times are those of whole pieces, in seconds.
+/// The contents of a backup. Without the key the times are those of entire log objects, to the second.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ArchiveStatus {
-    /// The copy of the volume that owns the backup.
+    /// The instance of the volume that owns the backup.
     pub volume: uuid::Uuid,
     /// The newest term.
     pub term: u64,
     /// The first state of the log. Snapshots may be older.
     pub oldest: Moment,
-    /// The last state that is whole.
+    /// The last complete state.
     pub newest: Moment,
     /// Every state from this address on can be restored. It is above `oldest` if the backup has had a gap.
     pub unbroken_from: Lsn,
     /// All of its pages are encrypted.
     pub encrypted: bool,
-    /// New pages are encrypted, and the backup or a branch has plain ones from before the volume had a key. It is also true
-    /// if damage hides the oldest pages.
+    /// New pages are encrypted, but the backup or a branch has unencrypted ones from before the volume had a key. It is also
+    /// true if damage hides the oldest pages.
     pub partly_encrypted: bool,
-    /// The number of objects with log.
+    /// The number of log objects.
     pub objects: u64,
     /// Their bytes.
     pub bytes: u64,
@@ -53,9 +53,9 @@ pub struct ArchiveStatus {
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Checked {
-    /// The pieces that were found.
+    /// The number of log objects found.
     pub pieces: u64,
-    /// The bytes of those that were read whole.
+    /// The total size of the objects that were read in full.
     pub bytes: u64,
 }
 
@@ -126,10 +126,10 @@ impl Archive {
         }
     }
 
-    /// Tells what the backup has. It lists all objects, and needs no key.
+    /// Reports what the backup contains. It lists all objects, and needs no key.
     ///
     /// # Errors
-    /// Those of the bucket.
+    /// The errors of the bucket.
     pub fn status(&self) -> Result<ArchiveStatus, BackupError> {
         let (log, newest, (mut objects, mut bytes)) = (&self.states.log, &self.states.newest, (0, 0));
         log.calls.list_on(PIECES, "", |name, len| {
@@ -159,12 +159,12 @@ impl Archive {
         })
     }
 
-    /// Checks that this is the backup of `volume`, and not of a copy of its directories that has gone another way. If the
-    /// volume ships to this bucket, it must also own the backup, and the bucket must have all that counted as shipped. Open
-    /// the reader before the archive, since a backup may go on meanwhile. The forks are checked in the same way.
+    /// Checks that this is the backup of `volume`, and not of a copy of its directories that has diverged. If the volume
+    /// ships to this bucket, it must also own the backup, and the bucket must have everything recorded as shipped. Open the
+    /// reader before the archive, since a backup may advance meanwhile. The forks are checked in the same way.
     ///
     /// # Errors
-    /// [`BackupError::Mismatch`], and those of the bucket.
+    /// [`BackupError::Mismatch`], and the errors of the bucket.
     pub fn check_volume(&self, volume: &Reader) -> Result<(), BackupError> {
         self.check_own_volume(volume).and_then(|()| self.check_forks_of(volume))
     }
@@ -214,9 +214,9 @@ impl Archive {
         }
     }
 
-    /// Checks that every piece is there that a state needs, and every claim. With `all` it verifies each record, and
-    /// otherwise each piece's header and length, and the records of one piece in a hundred. It needs no key, and
-    /// includes the forks.
+    /// Checks that every required log object and every ownership claim is present. With `all` it verifies each record, and
+    /// otherwise each object's header and length, and the records of one object in a hundred. It needs no key, and includes
+    /// the forks.
     ///
     /// # Errors
     /// [`RemoteError::Lost`](crate::RemoteError::Lost) or [`Damaged`](crate::RemoteError::Damaged) names the first bad
@@ -254,22 +254,22 @@ impl Archive {
         Ok(checked)
     }
 
-    /// Makes a state from the bucket alone, reads up to 1,000 random pages of it, and leaves a proof in the bucket. With
-    /// `own` it takes that view's state, and compares the pages. Returns the number of pages. Each
-    /// [`fork`](Archive::fork) has a drill of its own.
+    /// Reconstructs a state from the bucket alone, reads up to 1,000 random pages of it, and records the success in the
+    /// bucket. With `own` it uses that view's state, and compares the pages. Returns the number of pages. Each
+    /// [`fork`](Archive::fork) has its own drill.
     ///
-    /// It also passes if the bucket is full or may only be read, and then leaves no proof: see [`Archive::drill_report`].
+    /// It also passes if the bucket is full or read-only, in which case nothing is recorded: see [`Archive::drill_report`].
     ///
     /// # Errors
-    /// [`BackupError::Differs`], and those of [`Archive::view`].
+    /// [`BackupError::Differs`], and the errors of [`Archive::view`].
     pub fn drill(&self, own: Option<&View>) -> Result<u64, BackupError> {
         Ok(self.drill_report(own)?.pages)
     }
 
-    /// Does the same as [`Archive::drill`], and tells whether the bucket has taken the proof.
+    /// Like [`Archive::drill`], but also reports whether the result was recorded in the bucket.
     ///
     /// # Errors
-    /// Those of [`Archive::drill`].
+    /// The errors of [`Archive::drill`].
     pub fn drill_report(&self, own: Option<&View>) -> Result<Drilled, BackupError> {
         let state = match own {
             Some(own)

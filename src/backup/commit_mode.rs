@@ -16,12 +16,12 @@ use std::time::{Duration, Instant};
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Makes a volume [`synchronous`](Backup::synchronous) or [`asynchronous`](Backup::asynchronous), as `backup` says. A
-/// synchronous one also takes its [`keep`](Backup::keep). A running writer goes on with its commits, and from then on needs
-/// the bucket's credentials. If the bucket lacks much, this first ships that.
+/// synchronous one also adopts its [`keep`](Backup::keep). A running writer keeps committing, and from then on needs the
+/// bucket's credentials. If the bucket is far behind, the missing log is shipped first.
 ///
 /// # Errors
-/// Those of [`ship`](super::ship) and [`Volume::open`]. [`Health::synchronous`](crate::Health::synchronous) tells which mode
-/// the volume has afterwards.
+/// The errors of [`ship`](super::ship) and [`Volume::open`]. [`Health::synchronous`](crate::Health::synchronous) reports
+/// which mode the volume has afterwards.
 pub fn set_commit_mode(at: impl Into<Placement>, backup: &Backup, options: &Options) -> Result<(), BackupError> {
     let at = at.into();
     let before = lease_of(&at, options)?;
@@ -35,14 +35,14 @@ pub fn set_commit_mode(at: impl Into<Placement>, backup: &Backup, options: &Opti
     in_writer(&at, &options.clone().backup(backup.clone()), &request, OpenMode::default())
 }
 
-/// Switches synchronous commit off while the bucket is away.
+/// Switches synchronous commit off while the bucket is unavailable.
 ///
 /// **Stop all standby sites first, and make sure that none has taken over.**
 /// Start them only after the backup has run again. Until then the bucket says that it
 /// has every commit, and a standby would take over without the later ones.
 ///
 /// # Errors
-/// Those of [`Volume::open`], or the running writer does not answer.
+/// The errors of [`Volume::open`], or the running writer does not respond.
 pub fn force_asynchronous(at: impl Into<Placement>, options: &Options) -> Result<(), BackupError> {
     let at = at.into();
     if lease_of(&at, options)?.is_none() {

@@ -8,7 +8,7 @@ use crate::engine::slot::side::condition_files;
 use crate::health::condition::ConditionKind;
 
 /// Records the result of [`Archive::drill`](super::Archive::drill) in the volume that the backup belongs to. A `failure`
-/// is the condition `drill_failed` until a later drill passes. A running backup records its own drills.
+/// raises the condition `drill_failed` until a later drill passes. A running backup records its own drills.
 ///
 /// # Errors
 /// Fewer than two of the volume's directories can be written.
@@ -16,7 +16,7 @@ pub fn record_drill(at: impl Into<Placement>, options: &Options, failure: Option
     record(&at.into(), options, ConditionKind::DrillFailed, failure.map(|why| format!("the drill failed: {why}")))
 }
 
-/// The same for [`Archive::verify`](super::Archive::verify) and the condition `verify_failed`.
+/// Records the result in the same way for [`Archive::verify`](super::Archive::verify) and the condition `verify_failed`.
 ///
 /// # Errors
 /// Fewer than two of the volume's directories can be written.

@@ -19,7 +19,7 @@ impl Archive {
     /// The names of the forks that the backup has, parents first. The fork of a fork is `PARENT/NAME`. It needs no key.
     ///
     /// # Errors
-    /// Those of the bucket.
+    /// The errors of the bucket.
     pub fn forks(&self) -> Result<Vec<String>, BackupError> {
         let mut names = Vec::new();
         self.each_fork(|listed, fork| {
@@ -30,11 +30,12 @@ impl Archive {
         Ok(names)
     }
 
-    /// The names of the forks that the volume had at the newest state, and the backup lacks: they were made without a
-    /// backup, or their first upload has not finished. An encrypted backup of release 0.3.0 shows them only to a key.
+    /// The names of the forks that the volume had at the newest state, but that are not in the backup: they were created
+    /// without a backup, or their first upload has not finished. An encrypted backup of release 0.3.0 shows them only if a
+    /// key is provided.
     ///
     /// # Errors
-    /// Those of the bucket, and of keys.
+    /// The errors of the bucket, and of keys.
     pub fn forks_left_out(&self) -> Result<Vec<String>, BackupError> {
         let list = &self.states.log.line.forks;
         let mut held: Vec<(Uuid, String)> = match self.states.open(&self.states.newest) {

@@ -1,4 +1,4 @@
-//! Backups, restores and standbys through an object store. [The manual](crate::manual::backup) tells how they work.
+//! Backups, restores and standbys through an object store. [The manual](crate::manual::backup) explains how they work.
 //!
 //! ```
 //! use quorate::backup::{Archive, Backup, Bucket};
@@ -54,13 +54,13 @@ pub use token::{Authority, Grant, Limits, Rights, Token, TokenError, Usage};
 use crate::bucket::stream;
 use std::io;
 
-/// Answers the calls of a [`Bucket::stream`] until the stream ends.
+/// Serves requests from a [`Bucket::stream`] until the stream ends.
 ///
 /// With an `authority` the other side needs a token: one with [`Rights::READ`] to restore or follow, and with
-/// [`Rights::WRITE`] to back up or promote. Its bytes count for its subject. A token does not replace TLS.
+/// [`Rights::WRITE`] to back up or promote. Traffic is charged to the token's subject. A token does not replace TLS.
 ///
 /// # Errors
-/// The stream has failed, or the other side has sent something else than frames.
+/// The stream failed, or the other side sent invalid frames.
 pub fn serve(bucket: &Bucket, mut stream: impl io::Read + io::Write, authority: Option<&Authority>) -> io::Result<()> {
     stream::answer_all(&**bucket.store(), &mut stream, |token, request, bytes| {
         let Some(authority) = authority else { return Ok(()) };

@@ -25,16 +25,16 @@ use uuid::Uuid;
 /// The time between two checks whether the volume was moved.
 const MOVE_CHECK: Duration = Duration::from_secs(2);
 
-/// Ships a volume's log as a [member](crate::Volume::join), so other processes open, write and close the volume as they
-/// like. When `is_done` returns true it ships the rest, and returns the newest state in the bucket. `|| true` makes one
-/// backup. The named forks are shipped too, whichever process writes them.
+/// Ships a volume's log as a [member](crate::Volume::join), so other processes can open, write and close the volume freely.
+/// When `is_done` returns true it ships the rest, and returns the newest state in the bucket. `|| true` makes one backup. The
+/// named forks are shipped too, whichever process writes them.
 ///
-/// The volume's writers learn of the backup. They keep log for it, also after this has returned, until [`stop`].
+/// The volume's writers are notified of the backup. They keep log for it, even after this has returned, until [`stop`].
 ///
 /// # Errors
-/// A bucket that is out of reach is an error at the beginning and at the end. In between it is tried again.
-/// [`BackupError::Unsettled`] if the writer was killed, and its last commits are on too few slots to be shipped.
-/// [`BackupError::Fork`] if the rest of a fork cannot be shipped at the end. The volume and the other forks are shipped then.
+/// An unreachable bucket is an error at the beginning and at the end. In between it is retried. [`BackupError::Unsettled`] if
+/// the writer was killed, and its last commits are on too few slots to be shipped. [`BackupError::Fork`] if the rest of a
+/// fork cannot be shipped at the end. The volume and the other forks are still shipped.
 pub fn ship(
     at: impl Into<Placement>,
     backup: &Backup,
@@ -129,8 +129,8 @@ pub(super) fn ship_up_to(
     shipped
 }
 
-/// Ends the backup of a volume and its forks for good: their writers no longer keep log for it, or wait for it. The bucket
-/// stays as it is. Returns false if there was none.
+/// Permanently disables the backup of a volume and its forks: their writers no longer keep log for it, or wait for it. The
+/// bucket is left unchanged. Returns false if there was none.
 ///
 /// # Errors
 /// The volume's directories cannot be changed, or its running writer refuses because it ships the log itself.

@@ -41,9 +41,9 @@ use uuid::Uuid;
 pub struct Restored {
     /// The new volume.
     pub volume: Volume,
-    /// Its named forks, with the states that they have got. The fork of a fork is `PARENT/NAME`.
+    /// Its named forks, with the states they were restored to. The fork of a fork is `PARENT/NAME`.
     pub forks: Vec<(String, Moment)>,
-    /// The forks that it lacks, each with the reason.
+    /// The forks that were not restored, each with the reason.
     pub forks_left_out: Vec<(String, String)>,
 }
 
@@ -56,34 +56,39 @@ struct ForksRestore {
 }
 
 impl Archive {
-    /// Creates a volume with a state of the backup in empty directories, and opens it. That takes the time for one
-    /// checkpoint's log, whatever the volume's size.
+    /// Creates a volume with a state of the backup in empty directories, and opens it. This takes as long as fetching one
+    /// checkpoint's log, regardless of the volume's size.
     ///
     /// The rest is read from the bucket when it is needed, and repair fetches it in the background: see
-    /// [`Volume::wait_repaired`] and [`Health::upstream`](crate::Health::upstream). Later opens go on with that. It
-    /// must end before the backup's retention deletes the state.
+    /// [`Volume::wait_repaired`] and [`Health::upstream`](crate::Health::upstream). Later opens resume the download. It must
+    /// finish before the backup's retention deletes the state.
     ///
-    /// The new volume has an identity of its own, and the snapshots that the state had. It is encrypted if the options
-    /// have keys. It keeps cold log as the original did, unless [`Options::cold`] says otherwise.
+    /// The new volume has its own identity, and the snapshots that the state had. It is encrypted if the options have keys.
+    /// It keeps cold log as the original did, unless [`Options::cold`] says otherwise.
     ///
-    /// The named forks of that state come along, as they were at its time. Their own writes are fetched before this
-    /// returns. [`Archive::restore_report`] tells which forks the backup lacks.
+    /// The named forks of that state are restored too, as they were at that time. Their own writes are fetched before this
+    /// returns. [`Archive::restore_report`] reports which forks the backup is missing.
     ///
     /// # Errors
-    /// Those of [`Archive::find`] and [`Volume::create`]. After an error or a kill the directories may hold an
-    /// unfinished volume, which every open refuses. Restoring to them again begins anew.
+    /// The errors of [`Archive::find`] and [`Volume::create`]. After an error or a kill the directories may hold an
+    /// unfinished volume, which every open refuses. Restoring to them again starts over.
     pub fn restore(&self, at: Option<Point>, to: impl Into<Placement>) -> Result<Volume, BackupError> {
         Ok(self.restore_report(at, to)?.volume)
     }
 
-    /// Does the same as [`Archive::restore`], and reports the forks. One whose backup is damaged is an error, unless the
-    /// archive was opened with [`Options::rescue`].
+    /// Like [`Archive::restore`], but also reports the forks. A fork whose backup is damaged is an error, unless the archive
+    /// was opened with [`Options::rescue`].
     ///
     /// # Errors
-    /// Those of [`Archive::restore`].
+    /// The errors of [`Archive::restore`].
     pub fn restore_report(&self, at: Option<Point>, to: impl Into<Placement>) -> Result<Restored, BackupError> {
+        let to = to.into();
+        Volume::in_new_directory(&to, || self.restore_to(at, &to))
+    }
+
+    fn restore_to(&self, at: Option<Point>, to: &Placement) -> Outcome<Restored> {
         self.states.log.check_is_root()?;
-        let opened = self.open_unfinished(self.way_to(at.clone())?, &to.into(), new_id()?, None)?;
+        let opened = self.open_unfinished(self.way_to(at.clone())?, to, new_id()?, None)?;
         let w = &opened.writer;
         let mut forks = ForksRestore::default();
         let has_forks = w.timeline.retention().named_forks().next().is_some();
@@ -251,8 +256,8 @@ impl Archive {
 }
 
 impl Volume {
-    /// Tells a volume whose restore has not ended where its bucket is now. The volume remembers the bucket's URL.
-    /// [`Options::upstream`] does the same at an open.
+    /// Sets the bucket's new location for a volume whose restore has not finished. The volume remembers the URL.
+    /// [`Options::upstream`] does the same when opening.
     ///
     /// # Errors
     /// [`RemoteError::Moved`] if the bucket does not have the backup, and the other errors of a bucket.

@@ -28,16 +28,16 @@ const SHIPS_MAX: usize = 4;
 const PROGRESS_MAX: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Gives a volume up for a standby, without the loss of a commit. A running writer turns read-only, later opens for
+/// Demotes a primary in favor of a standby without losing any commits. A running writer turns read-only, later opens for
 /// writing are refused, and the rest of the log is shipped. The same happens to its named forks, except those without a
-/// backup. Returns the last state, for [`Standby::promote`](super::Standby::promote). A
-/// [`Site`](super::Site) takes over by itself.
+/// backup. Returns the last state, for [`Standby::promote`](super::Standby::promote). A [`Site`](super::Site) takes over
+/// automatically.
 ///
 /// To take the volume back, let it [follow](crate::Volume::follow) the bucket, and promote it.
 ///
 /// # Errors
-/// [`BackupError::SwitchUnfinished`] if the volume takes no commits, and the bucket may lack the last ones. Call this again
-/// then. Otherwise those of [`ship`](super::ship), and the volume is as it was before.
+/// [`BackupError::SwitchUnfinished`] if the volume does not accept commits, and the bucket may be missing the last ones. In
+/// that case, call this again. Otherwise, the errors of [`ship`](super::ship), and the volume is unchanged.
 pub fn switch_over(at: impl Into<Placement>, backup: &Backup, options: &Options) -> Result<Lsn, BackupError> {
     let at = &at.into();
     let is_unfinished = || azs_of(at, options).is_ok_and(|azs| azs.backup.fence.is_some_and(|fence| fence.is_paused));

@@ -31,7 +31,7 @@ const REMEMBERED_MAX: usize = 4096;
 const HEADER: usize = 1 + 4 + 16 + 16 + 1;
 const RESTRICTION: usize = 5 * 8;
 
-/// A set of things that a token allows. Join them with `|`.
+/// A set of permissions that a token grants. Combine them with `|`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Rights(u64);
 
@@ -44,7 +44,7 @@ impl Rights {
     pub const SNAPSHOT: Rights = Rights(4);
     /// Rewinding.
     pub const REWIND: Rights = Rights(8);
-    /// Looking after slots, keys and tokens.
+    /// Managing slots, keys and tokens.
     pub const ADMIN: Rights = Rights(16);
 }
 
@@ -55,7 +55,7 @@ impl std::ops::BitOr for Rights {
     }
 }
 
-/// All that a token allows. The server enforces the state and the pages.
+/// Everything that a token allows. The server enforces the state and the pages.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Grant {
@@ -67,7 +67,7 @@ pub struct Grant {
     pub state: Option<Lsn>,
     /// The pages that may be used.
     pub pages: Range<PageId>,
-    /// The token's end: 15 minutes after [`Grant::new`], and at most 24 hours after it is issued.
+    /// When the token expires: 15 minutes after [`Grant::new`], and at most 24 hours after it is issued.
     pub expires: SystemTime,
 }
 
@@ -93,23 +93,23 @@ impl Grant {
     }
 }
 
-/// Why a token was refused. No text names a path.
+/// Why a token was refused. The messages never contain a path.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TokenError {
-    /// It is no token, or not one of this server and volume, or its key was retired.
+    /// The token is malformed or belongs to another server or volume, or its key was retired.
     #[error("the token is not valid here; ask for a new one")]
     Invalid,
-    /// Its time is over.
+    /// The token has expired.
     #[error("the token has expired; ask for a new one")]
     Expired,
     /// It was revoked.
     #[error("the token was revoked")]
     Revoked,
-    /// It lacks a right.
+    /// The token does not grant the required permission.
     #[error("the token does not allow this")]
     Denied,
-    /// A limit was passed.
+    /// A limit was exceeded.
     #[error("{0}")]
     Limit(&'static str),
 }
@@ -123,7 +123,7 @@ impl TokenError {
     }
 }
 
-/// A token as text: `to_string` and `parse`. Its `Debug` hides it.
+/// An access token. Convert it to and from text with `to_string` and `parse`. Its `Debug` output is redacted.
 #[derive(Clone)]
 pub struct Token {
     /// The header with the subject, and the restrictions.
@@ -143,7 +143,7 @@ impl Token {
         self.body.split_at(HEADER + usize::from(self.body[HEADER - 1]))
     }
 
-    /// The same for all tokens that were narrowed from one.
+    /// The token's ID, which is shared by all tokens narrowed from it.
     pub fn id(&self) -> Uuid {
         Uuid::from_slice(&self.body[21..37]).unwrap_or_default()
     }
@@ -193,7 +193,7 @@ impl std::str::FromStr for Token {
     }
 }
 
-/// The most that one subject may use in a second. `None` is no limit.
+/// The most that one subject may use per second. `None` means unlimited.
 #[derive(Clone, Copy, Debug, Default)]
 #[allow(missing_docs, reason = "each field is the thing that it limits")]
 pub struct Limits {
@@ -202,7 +202,7 @@ pub struct Limits {
     pub views: Option<u64>,
 }
 
-/// A thing that a subject uses.
+/// A resource that a subject uses.
 #[derive(Clone, Copy, Debug)]
 #[allow(missing_docs, reason = "each variant counts for the limit of its name")]
 pub enum Usage {
@@ -240,7 +240,7 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// `number` names the server's `secret`, so that it can be replaced.
+    /// Creates an authority. `number` identifies the server's `secret`, so that it can be replaced.
     pub fn new(volume: Uuid, number: u32, secret: &Secret) -> Authority {
         let (keys, limits, revoked, spent) = Default::default();
         Authority { volume, keys, limits, audit: None, revoked, spent }.also(number, secret)
@@ -266,7 +266,7 @@ impl Authority {
     /// Issues a token.
     ///
     /// # Errors
-    /// [`TokenError::Limit`] if the subject or the life is too long.
+    /// [`TokenError::Limit`] if the subject or the lifetime is too long.
     pub fn issue(&self, grant: &Grant) -> Result<Token, TokenError> {
         let (subject, (number, key), mut id) = (grant.subject.as_bytes(), &self.keys[0], [0; 16]);
         if subject.len() > SUBJECT_MAX || grant.expires > SystemTime::now() + LIFE_MAX {
@@ -281,10 +281,10 @@ impl Authority {
         Token { tag: mac(key.key(), &[&body]).finalize().into_bytes().into(), body }.narrow(grant)
     }
 
-    /// Refuses a token from now on, and all that were narrowed from it. Only this process knows of it.
+    /// Refuses a token from now on, and all tokens narrowed from it. The revocation applies only to this process.
     ///
     /// # Errors
-    /// [`TokenError::Limit`] after 4,096 in 24 hours.
+    /// [`TokenError::Limit`] after 4,096 revocations in 24 hours.
     pub fn revoke(&self, id: Uuid) -> Result<(), TokenError> {
         let (mut revoked, now) = (self.revoked.lock(), SystemTime::now());
         revoked.retain(|_, at| *at + LIFE_MAX > now);
@@ -339,7 +339,7 @@ impl Authority {
         Some(restrictions.chunks(RESTRICTION).fold(Grant { expires: time_of(u64::MAX >> 8), ..all }, Grant::narrowed))
     }
 
-    /// Counts a use, and returns how long the subject must wait first. A second's share may be used at once.
+    /// Records usage, and returns how long the subject must wait first. One second's allowance may be used in a burst.
     pub fn charge(&self, subject: &str, usage: Usage) -> Duration {
         let (kind, limit, amount) = match usage {
             Usage::Commit => (0, self.limits.commits, 1),

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-/// The form in which a volume keeps *cold* log: log below the last checkpoint. Commits are always written to six copies.
-/// See [the manual](crate::manual::cold).
+/// How a volume stores *cold* log, which is the log before the last checkpoint. Commits are always written to six copies. See
+/// [the manual](crate::manual::cold).
 ///
 /// ```
 /// use quorate::Cold;
@@ -16,14 +16,14 @@ pub enum Cold {
     /// Six full copies. Each slot has everything.
     #[default]
     Off,
-    /// Six fragments of which any two give everything, and so does one disk of three.
+    /// Six fragments, any two of which can reconstruct the data. One of the three disks is enough.
     TwoPlusFour,
-    /// Six fragments of which any three give everything. One disk of three does not.
+    /// Six fragments, any three of which can reconstruct the data. One of the three disks is not enough.
     ThreePlusThree,
 }
 
 impl Cold {
-    /// The bytes that all slots together take for a byte of cold log: 6, 3 or 2.
+    /// The total bytes stored per byte of cold log: 6, 3 or 2.
     pub fn cost(self) -> u64 {
         6 / u64::from(self.number().max(1))
     }

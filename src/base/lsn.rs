@@ -52,14 +52,14 @@ impl fmt::Display for Lsn {
     }
 }
 
-/// The number of a page, below 2^34. [`Mtr::alloc`](crate::Mtr::alloc) gives out new ones; page 0 always exists.
+/// The number of a page, below 2^34. [`Mtr::alloc`](crate::Mtr::alloc) allocates new ones; page 0 always exists.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct PageId(pub u64);
 
 impl PageId {
     /// Page 0, which always exists: a program keeps its root there.
     pub const ROOT: PageId = PageId(0);
-    /// One more than the highest page id.
+    /// One more than the highest page ID.
     pub const LIMIT: u64 = 1 << 34;
 }
 
@@ -71,11 +71,11 @@ impl fmt::Display for PageId {
 
 /// The number of an epoch. Higher ones are newer.
 ///
-/// Its upper bits count the openings, and its lower 36 bits are drawn at random, so that two openings never share a
-/// number, not even when an older copy of the volume was put back between them. Numbers below 2^36 have no draw: the
+/// Its upper bits count how often the volume was opened, and its lower 36 bits are random, so that two opens never share a
+/// number, not even when an older copy of the volume was put back between them. Numbers below 2^36 have no random part: the
 /// first epoch of a volume, and those of the first release.
 ///
-/// It is shown as `5.9f3ac01b7`: the count, and the draw in hexadecimal digits. Without a draw it is shown as `5`.
+/// It is shown as `5.9f3ac01b7`: the count, and the random part in hexadecimal. Without a random part it is shown as `5`.
 ///
 /// ```
 /// use quorate::EpochNumber;
@@ -116,7 +116,7 @@ impl Slot {
     /// All six slots, in order.
     pub const ALL: [Slot; SLOTS] = [Slot(0), Slot(1), Slot(2), Slot(3), Slot(4), Slot(5)];
 
-    /// The AZ in which the slot lies, 0 to 2.
+    /// The index of the directory (AZ) that holds the slot, from 0 to 2.
     pub fn az(self) -> usize {
         usize::from(self.0 / 2)
     }

@@ -22,12 +22,12 @@ impl Page {
         self.id
     }
 
-    /// The address of the record that made this version; 0 if an MTR read its own changes.
+    /// The address of the record that created this version; 0 if an MTR read its own changes.
     pub fn lsn(&self) -> Lsn {
         self.lsn
     }
 
-    /// The contents, without a copy.
+    /// The contents, without copying.
     pub fn bytes(&self) -> Bytes {
         self.bytes.clone()
     }

@@ -5,11 +5,11 @@ use memmap2::MmapMut;
 use std::alloc::{Layout, handle_alloc_error};
 use std::hint::black_box;
 
-/// A key in memory of its own. It is wiped when the key is dropped, and under Linux core dumps leave it out.
+/// A key held in dedicated memory, which is wiped on drop and, on Linux, excluded from core dumps.
 pub struct Secret(MmapMut);
 
 impl Secret {
-    /// A copy of a key. The caller should wipe its own.
+    /// Copies a key. The caller should wipe the original.
     pub fn new(key: &[u8; 32]) -> Secret {
         Secret::copy(key)
     }

@@ -3,8 +3,8 @@
 use crate::base::lsn::{Lsn, Slot};
 use std::time::{Duration, SystemTime};
 
-/// Commits at the end of the log that may have been acknowledged, and are not known to be on four slots. This happens
-/// when the writer was killed and slots are lost. The next open for writing keeps them if it reads the same slots.
+/// Commits at the end of the log that may have been acknowledged, but are not known to be on four slots. This happens when
+/// the writer was killed and slots are lost. The next open for writing keeps them if it reads the same slots.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Unsettled {
@@ -14,7 +14,7 @@ pub struct Unsettled {
     pub visible: Lsn,
     /// The number of slots that were read.
     pub slots: usize,
-    /// The volume's commits wait for its bucket, so a standby may have gone on without these.
+    /// The volume's commits wait for its bucket, so a standby may have continued without these.
     pub is_synchronous: bool,
 }
 
@@ -52,7 +52,7 @@ pub enum Clock {
 pub struct Moment {
     /// Everything below this address belongs to the state. An MTR ends there.
     pub lsn: Lsn,
-    /// The wall clock of that MTR. If nothing was committed between the state and its checkpoint: that of the
+    /// The wall-clock time of that MTR. If nothing was committed between the state and its checkpoint, the time of the
     /// checkpoint.
     pub time: SystemTime,
     /// Whether the clock ran steadily between the checkpoints around the state.
@@ -65,13 +65,13 @@ pub struct Moment {
 pub enum HistoryBreak {
     /// Commits were discarded, by a rewind or by the choice of a branch.
     Rewind,
-    /// A standby has replaced its origin, and may lack the last commits.
+    /// A standby has replaced its primary, and may be missing the last commits.
     Promotion,
-    /// A standby has replaced its origin after a switch, with all commits.
+    /// A standby has replaced its primary after a switchover, with all commits.
     Switch,
 }
 
-/// Another name of [`Moment`].
+/// An alias for [`Moment`].
 pub type RestoredState = Moment;
 
 /// A state with a name, kept until it is deleted.
@@ -84,7 +84,7 @@ pub struct Snapshot {
     pub lsn: Lsn,
     /// When it was taken, by the wall clock.
     pub time: std::time::SystemTime,
-    /// Bytes of log, in one copy, that this snapshot has kept from being reclaimed. Log that reclaiming has not met yet
+    /// Bytes of log, in one copy, that this snapshot has kept from being reclaimed. Log that reclaiming has not examined yet
     /// is not counted, so it may keep more. Other snapshots may need the same bytes.
     pub held: u64,
 }
@@ -93,7 +93,7 @@ pub struct Snapshot {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Fork {
-    /// None for a scratch fork.
+    /// `None` for a scratch fork.
     pub name: Option<String>,
     /// The parent's state that it began with.
     pub lsn: Lsn,
@@ -101,21 +101,22 @@ pub struct Fork {
     pub time: SystemTime,
     /// Bytes of the parent's log, in one copy, that it has kept from being reclaimed: see [`Snapshot::held`].
     pub held: u64,
-    /// The bytes that all copies of its own writes take on the disks. 0 if its directories are missing. None for a
-    /// scratch fork, whose own [`health`](crate::Volume::health) tells them.
+    /// The bytes that all copies of its own writes take on the disks. 0 if its directories are missing. `None` for a scratch
+    /// fork, whose own [`health`](crate::Volume::health) reports them.
     pub device_bytes: Option<u64>,
-    /// Backups leave it out: it was [made so](crate::Volume::create_fork_without_backup), or is a scratch fork.
+    /// Whether backups exclude it: it was [created that way](crate::Volume::create_fork_without_backup), or is a scratch
+    /// fork.
     pub no_backup: bool,
 }
 
-/// A checkpoint from which past states can be made.
+/// A checkpoint from which past states can be reconstructed.
 #[doc(alias = "RestoreBase")]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct PastCheckpoint {
     /// The address of its manifest; 0 for the empty volume before the first checkpoint.
     pub lsn: Lsn,
-    /// States from this address on are made from it.
+    /// States from this address on are reconstructed from it.
     pub from: Lsn,
     /// When it began, by the wall clock.
     pub time: SystemTime,
@@ -123,23 +124,23 @@ pub struct PastCheckpoint {
     pub rewound: Option<Lsn>,
 }
 
-/// One of the ways in which a volume has gone on, after older copies of some slots were put back. See
+/// One of a volume's diverged histories, which arise after older copies of some slots were put back. See
 /// [`Volume::branches`](crate::Volume::branches).
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Branch {
     /// Its newest epoch, which is its name: see [`Options::branch`](crate::Options::branch).
     pub epoch: u64,
-    /// The epochs that no other branch has, the newest first. Each of them names the branch, too: an open gives it a newer
-    /// one.
+    /// The epochs that no other branch has, the newest first. Each of them also identifies the branch, because each open
+    /// gives it a newer one.
     pub own_epochs: Vec<u64>,
-    /// The slots that belong to it. Those from before the branches parted belong to all of them.
+    /// The slots that belong to it. Those from before the branches diverged belong to all of them.
     pub slots: Vec<Slot>,
-    /// The slots in reach that went on apart from it.
+    /// The reachable slots that diverged from it.
     pub apart: Vec<Slot>,
-    /// When its last commit was made, by the wall clock. None if its log cannot be read.
+    /// When its last commit was made, by the wall clock. `None` if its log cannot be read.
     pub last_commit: Option<SystemTime>,
-    /// The volume goes on with this one. False for all if the slots do not tell.
+    /// Whether this is the volume's current branch. False for all branches if the slots are inconclusive.
     pub in_work: bool,
 }
 
@@ -147,13 +148,14 @@ pub struct Branch {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Backtrack {
-    /// The state that is the newest one again: everything below this address.
+    /// The state that was restored: everything below this address.
     pub lsn: Lsn,
-    /// The wall clock of its last commit.
+    /// The wall-clock time of its last commit.
     pub time: SystemTime,
     /// Whether the clock ran steadily around it.
     pub clock: Clock,
-    /// Going back to this address undoes the rewind: for 24 hours, and as long as the history window reaches.
+    /// Rewinding to this address undoes the rewind. That is possible for 24 hours, or for as long as the history window
+    /// covers it.
     pub undo: Lsn,
 }
 
@@ -163,7 +165,7 @@ pub struct Backtrack {
 pub enum Relation {
     /// It is that volume.
     Itself,
-    /// Its parent (1), the parent of that (2), and so on.
+    /// Its parent (1), its grandparent (2), and so on.
     Parent(usize),
     /// Its named fork. The fork of a fork is named `PARENT/NAME`.
     Fork(String),

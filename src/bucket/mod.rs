@@ -20,29 +20,28 @@ use std::sync::Arc;
 /// The most bytes of a bucket's URL. It must fit into a superblock.
 pub(crate) const URL_MAX: usize = 1024;
 
-/// A store of named objects. Each call blocks, and must end by itself: a time limit of 30 s is usual.
+/// A store of named objects. Each call blocks, and must enforce its own timeout, typically 30 s.
 ///
-/// A read and a list must show every object whose `create` has returned. A call that fails is repeated for 10 s, and
-/// at least twice. These kinds of errors are final: `PermissionDenied`, `ReadOnlyFilesystem`, `StorageFull`,
-/// `QuotaExceeded`, `NotFound`, `NotADirectory`, `InvalidInput` and `Unsupported`. A failed call may have had its effect,
-/// or have it later.
+/// A read and a list must show every object whose `create` has returned. A call that fails is retried for 10 s, and at least
+/// twice. These kinds of errors are final: `PermissionDenied`, `ReadOnlyFilesystem`, `StorageFull`, `QuotaExceeded`,
+/// `NotFound`, `NotADirectory`, `InvalidInput` and `Unsupported`. A failed call may have taken effect, or may do so later.
 pub trait ObjectStore: Send + Sync {
-    /// Writes an object whole and durably, unless the name exists: then it returns false. Of two calls with one name at
-    /// most one may succeed.
+    /// Writes an object atomically and durably, or returns false if the name already exists. Of two calls with the same name,
+    /// at most one may succeed.
     fn create(&self, name: &str, bytes: &[u8]) -> io::Result<bool>;
 
-    /// The bytes of an object in `range`, and fewer at its end. None if there is no such object.
+    /// The bytes of an object in `range`, or fewer if the object ends first. `None` if there is no such object.
     fn read(&self, name: &str, range: Range<u64>) -> io::Result<Option<Vec<u8>>>;
 
-    /// The names and lengths of the first `most` objects that begin with `prefix` and sort behind `after`, in order. A
-    /// prefix ends with `/`. A store may stop after 1,000 names, also if `most` is higher.
+    /// The names and lengths of the first `most` objects that begin with `prefix` and sort after `after`, in order. A prefix
+    /// ends with `/`. A store may stop after 1,000 names, even if `most` is higher.
     fn list(&self, prefix: &str, after: &str, most: usize) -> io::Result<Vec<(String, u64)>>;
 
-    /// Removes objects. A name that does not exist is no error.
+    /// Removes objects. A name that does not exist is not an error.
     fn remove(&self, names: &[String]) -> io::Result<()>;
 }
 
-/// The place of one volume's backup. Making a `Bucket` sends no request.
+/// The location of one volume's backup. Creating a `Bucket` sends no request.
 #[derive(Clone)]
 pub struct Bucket {
     store: Arc<dyn ObjectStore>,
@@ -54,9 +53,9 @@ pub struct Bucket {
 }
 
 impl Bucket {
-    /// The bucket that a URL names.
+    /// Parses a bucket URL.
     ///
-    /// | URL | feature | credentials |
+    /// | URL | Feature | Credentials |
     /// |---|---|---|
     /// | `file:///path` | | |
     /// | `ssh://[user@]host[:port]/path` | | those of `ssh`, which runs `quorate backup serve` there |
@@ -65,7 +64,7 @@ impl Bucket {
     /// | `az://container/prefix` | `backup-azure` | `AZURE_*`, or the machine's identity |
     ///
     /// # Errors
-    /// [`RemoteError::Url`]. It never repeats a URL that may hold a secret.
+    /// [`RemoteError::Url`]. The message never includes a URL that may hold a secret.
     pub fn url(url: &str) -> Result<Bucket, RemoteError> {
         let refuse = |why: &str| Err(RemoteError::Url(why.into()));
         let Some((scheme, rest)) = url.split_once("://") else {
@@ -91,7 +90,7 @@ impl Bucket {
         Ok(Bucket { store, name: url.trim_end_matches('/').into(), is_url: true, root: None })
     }
 
-    /// A directory whose file system has hard links. The first upload makes it, if the directory above is there.
+    /// A directory whose file system has hard links. The first upload creates it if its parent exists.
     ///
     /// # Errors
     /// [`RemoteError::Url`] if the path is empty or too long.
@@ -113,8 +112,8 @@ impl Bucket {
         })
     }
 
-    /// A bucket at the other end of a byte stream, where [`serve`](crate::backup::serve) answers. `connect` is called
-    /// before the first call, and after each error. Give the stream time limits.
+    /// A bucket at the other end of a byte stream, where [`serve`](crate::backup::serve) answers. `connect` is called before
+    /// the first call, and after each error. Set timeouts on the stream.
     pub fn stream<S: io::Read + io::Write + Send + 'static>(
         name: &str,
         token: &str,
@@ -123,7 +122,8 @@ impl Bucket {
         Bucket::new(name, stream::StreamStore::new(token, connect))
     }
 
-    /// A store of your own. Errors and [`Health`](crate::Health) call it by `name`, which is cut to 200 characters.
+    /// Wraps your own object store. Errors and [`Health`](crate::Health) refer to it by `name`, which is truncated to 200
+    /// characters.
     pub fn new(name: &str, store: impl ObjectStore + 'static) -> Bucket {
         let name: String = name.chars().filter(|c| !c.is_control()).take(200).collect();
         Bucket { store: Arc::new(store), name: name.into(), is_url: false, root: None }
@@ -134,7 +134,7 @@ impl Bucket {
         &self.name
     }
 
-    /// The store itself, to wrap it in another one.
+    /// The underlying object store, for wrapping in another one.
     pub fn store(&self) -> &Arc<dyn ObjectStore> {
         &self.store
     }

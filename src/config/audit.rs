@@ -16,10 +16,10 @@ const TEXT_MAX: usize = 1000;
 const LINE_MAX: u64 = 16 << 10;
 const PREVIOUS: &str = ",\"previous\":\"";
 
-/// A file to which actions are appended. Several processes may share it.
+/// An audit trail: a file to which actions are appended. Several processes may share it.
 ///
-/// A line that is changed or removed breaks the chain of hashes. Lines that are cut from the end do not, so each piece of
-/// a backup carries the newest hash: see [`Audit::verify`].
+/// A line that is changed or removed breaks the chain of hashes. Lines that are cut from the end do not, so each log object
+/// of a backup carries the newest hash: see [`Audit::verify`].
 #[derive(Clone, Debug)]
 pub struct Audit(Arc<(PathBuf, Mutex<File>)>);
 
@@ -27,7 +27,7 @@ impl Audit {
     /// Opens the file, or creates it with mode 0600. A file that root creates belongs to the owner of its directory.
     ///
     /// # Errors
-    /// Those of the file system.
+    /// The errors of the file system.
     #[cfg(feature = "backup")]
     pub fn open(path: impl AsRef<std::path::Path>) -> io::Result<Audit> {
         use std::os::unix::fs::OpenOptionsExt;
@@ -43,7 +43,7 @@ impl Audit {
     /// Appends a line, durably. `at` is an epoch and an address, or zeros. `failure` is none if the action succeeded.
     ///
     /// # Errors
-    /// Those of the file system.
+    /// The errors of the file system.
     pub fn record(&self, action: Action, at: (u64, Lsn), subject: &str, failure: Option<&str>) -> io::Result<()> {
         let time = crate::base::time::utc(crate::base::time::micros_of(std::time::SystemTime::now()));
         let (subject, outcome, (epoch, Lsn(lsn))) = (quoted(subject), quoted(failure.unwrap_or("ok")), at);

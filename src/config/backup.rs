@@ -12,6 +12,18 @@ pub(crate) fn lease_of(millis: u128) -> Duration {
 }
 
 /// Where and how a volume is backed up. See [the manual](crate::manual::backup).
+///
+/// ```
+/// # #[cfg(feature = "backup")] {
+/// # use quorate::backup::{Backup, Bucket};
+/// # use std::time::Duration;
+/// let backup = Backup::to(Bucket::url("file:///backups/app")?)
+///     .rpo(Duration::from_secs(5))
+///     .keep(Duration::from_secs(30 * 24 * 3600));
+/// let options = quorate::Options::default().backup(backup);
+/// # }
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug)]
 pub struct Backup {
     pub(crate) bucket: Bucket,
@@ -32,7 +44,7 @@ pub struct Backup {
     pub(crate) promoted: Option<u64>,
 }
 
-/// The effect of a commit that is older than the [`rpo`](Backup::rpo), and not in the bucket.
+/// What happens when a commit is older than the [`rpo`](Backup::rpo) and not yet in the bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub enum Late {
@@ -68,9 +80,9 @@ impl Backup {
         Backup { rpo: time.clamp(Duration::from_secs(1), NEVER), ..self }
     }
 
-    /// Switches [synchronous commit](crate::manual::synchronous) on: a commit is acknowledged and shown when four slots
-    /// and the bucket have it. A standby site takes over when the primary has been silent for `lease`: 1 s to 1 h, and
-    /// usually 6 s. The volume keeps the mode for all later writers.
+    /// Switches [synchronous commit](crate::manual::synchronous) on: a commit is acknowledged and becomes visible when four
+    /// slots and the bucket have it. A standby site takes over when the primary has been silent for `lease`: 1 s to 1 h, and
+    /// typically 6 s. The volume keeps the mode for all later writers.
     pub fn synchronous(self, lease: Duration) -> Backup {
         Backup { mode: Some(Some(lease_of(lease.as_millis()))), ..self }
     }
@@ -80,19 +92,19 @@ impl Backup {
         Backup { mode: Some(None), ..self }
     }
 
-    /// The effect of a late backup: [`Late::Tell`] by default.
+    /// Sets what happens when the backup is late: [`Late::Tell`] by default.
     pub fn late(self, late: Late) -> Backup {
         Backup { late, ..self }
     }
 
-    /// Every state of this time can be restored. The newest state and its snapshots always can. The bucket remembers the
-    /// time, so it is by default that of the last run, and 7 days at first.
+    /// Sets the retention period, within which every state can be restored. The newest state and its snapshots always can.
+    /// The bucket remembers the period, so the default is the previous run's value, initially 7 days.
     pub fn keep(self, time: Duration) -> Backup {
         Backup { keep: Some(time.min(NEVER)), ..self }
     }
 
-    /// The most log that the volume keeps only because it is not shipped yet, in bytes of one copy: 10 GiB by default.
-    /// Beyond it the backup gets a gap.
+    /// The maximum amount of log that the volume keeps only because it is not shipped yet, in bytes of one copy: 10 GiB by
+    /// default. Beyond that, the backup will have a gap.
     pub fn hold(self, bytes: u64) -> Backup {
         Backup { hold: bytes, ..self }
     }
@@ -102,8 +114,8 @@ impl Backup {
         Backup { drill: period.min(NEVER), ..self }
     }
 
-    /// A process that has claimed the backup, and has not begun after this time, counts as dead: 60 s by default. The
-    /// time decides only who goes on, and never what is kept. For the claim of a standby it is at most half of
+    /// A process that has claimed the backup but has not started within this time is considered dead: 60 s by default. The
+    /// time decides only which process continues, and never what is kept. For the claim of a standby it is at most half of
     /// [`stall_max`](crate::Options::stall_max), because commits wait meanwhile.
     pub fn claim_wait(self, time: Duration) -> Backup {
         Backup { claim_wait: time.min(NEVER), ..self }
@@ -115,13 +127,13 @@ impl Backup {
         self.claim_wait.min(stall_max / 2)
     }
 
-    /// Lets pages that are not encrypted leave this machine. A directory takes them without it.
+    /// Allows unencrypted pages to leave this machine. Not required for a directory bucket.
     pub fn plain(self, allow: bool) -> Backup {
         Backup { plain: allow, ..self }
     }
 
-    /// Takes the backup over from another copy of the volume, such as the one from which this one was restored. States
-    /// that only the other copy had stay in the bucket as a branch, until `keep` is over.
+    /// Takes the backup over from another instance of the volume, such as the one from which this one was restored. States
+    /// that only the other instance had stay in the bucket as a branch, until `keep` expires.
     pub fn adopt(self, adopt: bool) -> Backup {
         Backup { adopt, ..self }
     }

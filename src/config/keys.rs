@@ -15,7 +15,7 @@ pub(crate) const ANSWER_MAX: Duration = Duration::from_secs(10);
 ///
 /// [The manual](crate::manual::encryption) has an example.
 pub trait KeyProvider: Send + Sync {
-    /// The key's name: 1 to 255 bytes. Everybody who has a disk of the volume can read it.
+    /// The key's name: 1 to 255 bytes. Anyone with access to one of the volume's disks can read it.
     fn id(&self) -> String;
 
     /// Encrypts a data key. The result may have up to 1,024 bytes.
@@ -35,7 +35,7 @@ pub trait KeyProvider: Send + Sync {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum KeyFault {
-    /// Another key has wrapped the bytes.
+    /// The bytes were wrapped by a different key.
     Wrong,
     /// The key cannot be used now. The text goes into an error message, so it must hold no secret.
     Unavailable(String),
@@ -44,24 +44,40 @@ pub enum KeyFault {
 /// Reads a key when it is needed.
 pub(crate) type KeySource = Arc<dyn Fn() -> Result<Arc<dyn KeyProvider>, KeyError> + Send + Sync>;
 
-/// One or more user keys. Any key of a volume opens it. Making them needs the feature `encrypt`.
+/// One or more encryption keys. Any one of a volume's keys opens it. Creating keys requires the `encrypt` feature.
+///
+/// ```
+/// # use quorate::{Keys, Options, Store};
+/// # #[cfg(feature = "encrypt")] {
+/// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
+/// # let key_dir = tempfile::tempdir()?;
+/// # let key_file = key_dir.path().join("key");
+/// Keys::create_file(&key_file)?;
+/// let options = Options::default().keys(Keys::file(&key_file));
+/// Store::create(dir.path(), &options)?.close()?;
+///
+/// assert!(Store::open(dir.path(), &Options::default()).is_err());
+/// Store::open(dir.path(), &options)?.close()?;
+/// # }
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone)]
 pub struct Keys(pub(crate) Vec<KeySource>);
 
 impl Keys {
-    /// A key of a provider. Each call of it runs on a thread of its own, and fails after 10 s.
+    /// A key held by a provider. Each call to the provider runs on its own thread and times out after 10 s.
     #[cfg(feature = "encrypt")]
     pub fn provider(provider: Arc<dyn KeyProvider>) -> Keys {
         Keys(vec![Arc::new(move || Ok(Arc::new(Timed(provider.clone()))))])
     }
 
-    /// These keys and the others.
+    /// Combines two sets of keys.
     pub fn and(mut self, others: Keys) -> Keys {
         self.0.extend(others.0);
         self
     }
 
-    /// The ids by which volumes name these keys.
+    /// The IDs by which volumes refer to these keys.
     ///
     /// # Errors
     /// [`KeyError::Unavailable`] if a key cannot be read.

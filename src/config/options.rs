@@ -168,45 +168,46 @@ impl Default for Options {
 }
 
 impl Options {
-    /// Reads the history that has this epoch, although the volume may have gone on apart from it:
-    /// [`Volume::branches`](crate::Volume::branches) lists what there is. A branch can only be read. As few slots may have
-    /// it, this also does what [`rescue`](Options::rescue) does.
+    /// Reads the history that has this epoch, even if the volume has diverged from it:
+    /// [`Volume::branches`](crate::Volume::branches) lists the branches. A branch can only be read. As few slots may have it,
+    /// this implies [`rescue`](Options::rescue).
     pub fn branch(mut self, epoch: u64) -> Options {
         self.branch = Some(epoch);
         self.rescue(true)
     }
 
-    /// Bytes of a page: a power of two from 4 KiB to 64 KiB, 16 KiB by default. Fixed at creation.
+    /// The page size in bytes: a power of two from 4 KiB to 64 KiB, 16 KiB by default. Fixed at creation.
     pub fn page_size(mut self, bytes: u32) -> Options {
         self.page_size = bytes;
         self
     }
 
-    /// Writes the log in blocks of 512 bytes in place of 4 KiB, so that a small commit writes as little as an eighth. Fixed at
-    /// creation, and only if all directories lie on ext4 or xfs over physical sectors of 512 bytes:
-    /// [`Health::block_size`](crate::Health::block_size) tells. While a copy lies on another disk, commits take 4 KiB again.
+    /// Writes the log in blocks of 512 bytes instead of 4 KiB, so that a small commit writes as little as an eighth as much.
+    /// Fixed at creation, and only if all directories are on ext4 or xfs over physical sectors of 512 bytes:
+    /// [`Health::block_size`](crate::Health::block_size) reports the result. While a copy is on another disk, commits take 4
+    /// KiB again.
     ///
-    /// Off by default, because virtual disks and many SSDs report 512 bytes whatever they write at once. Choose it if a power
-    /// cut cannot harm the sectors beside a write, as with a cloud's block storage or a protected cache. Release 0.3.0
+    /// Off by default, because virtual disks and many SSDs report 512 bytes regardless of their real write unit. Enable it if
+    /// a power cut cannot harm the sectors next to a write, as with cloud block storage or a protected cache. Release 0.3.0
     /// refuses such a volume.
     pub fn small_blocks(mut self, on: bool) -> Options {
         self.small_blocks = on;
         self
     }
 
-    /// Bytes of a protection group, the part of the log that one file holds: a multiple of 64 MiB up to 1 TiB, 10 GiB
-    /// by default. Choose a small one for small devices and for tests. Fixed at creation.
+    /// The size in bytes of a protection group, the part of the log that one file holds: a multiple of 64 MiB up to 1 TiB, 10
+    /// GiB by default. Choose a small one for small devices and for tests. Fixed at creation.
     pub fn pg_size(mut self, bytes: u64) -> Options {
         self.pg_size = bytes;
         self
     }
 
-    /// The most log that the volume may hold, in bytes of one copy: from 128 MiB to 64 TiB, which is the default. All
-    /// six copies together take six times as much. The log is counted in extents of 64 MiB.
+    /// The maximum amount of log that the volume may hold, in bytes of one copy: from 128 MiB to 64 TiB, which is the
+    /// default. All six copies together take six times as much. The log is counted in extents of 64 MiB.
     ///
-    /// At the limit a commit fails with [`WriteError::VolumeFull`](crate::WriteError::VolumeFull) before anything of it
-    /// is accepted, unless it only frees pages. Reading, closing and opening still work. A checkpoint may take the log
-    /// past the limit.
+    /// At the limit a commit fails with [`WriteError::VolumeFull`](crate::WriteError::VolumeFull) before any of it is
+    /// accepted, unless it only frees pages. Reading, closing and opening still work. A checkpoint may take the log past the
+    /// limit.
     ///
     /// The volume does not remember the limit: set it at each open.
     ///
@@ -226,35 +227,35 @@ impl Options {
         self
     }
 
-    /// Holds the log to about 1.2 times the live data, also beside commits. That takes several times as much reading and
-    /// writing. Off by default: then the log of a busy volume grows to twice the live data, as long as that takes no more
-    /// of a disk than stays free there. A volume with [`max_bytes`](Options::max_bytes) always reclaims eagerly.
+    /// Keeps the log to about 1.2 times the live data, even under write load. That takes several times as much reading and
+    /// writing. Off by default: then the log of a busy volume grows to twice the live data, as long as that uses no more disk
+    /// space than remains free. A volume with [`max_bytes`](Options::max_bytes) always reclaims eagerly.
     pub fn eager_reclaim(mut self, on: bool) -> Options {
         self.eager_reclaim = on;
         self
     }
 
-    /// The form of cold log: see [`Volume::set_cold`](crate::Volume::set_cold). The volume remembers it, and an open without
-    /// this option changes nothing. A new volume has six full copies by default. A clone, a named fork, a restore and a
-    /// new standby do as their origin does. A temporary volume always has full copies.
+    /// Sets how cold log is stored: see [`Volume::set_cold`](crate::Volume::set_cold). The volume remembers it, and an open
+    /// without this option changes nothing. A new volume has six full copies by default. A clone, a named fork, a restore and
+    /// a new standby inherit the setting from their source. A temporary volume always has full copies.
     pub fn cold(mut self, cold: Cold) -> Options {
         self.cold = Some(cold);
         self
     }
 
-    /// Memory for cached pages and nodes of the page table, never less than 64 pages. The default is 64 MiB, or an
-    /// eighth of the process's memory limit if that is less. That limit is the lowest one of the process's cgroup and of
-    /// those above it, or the machine's memory. Each open volume takes its share.
+    /// Memory for cached pages and nodes of the page table, never less than 64 pages. The default is 64 MiB, or an eighth of
+    /// the process's memory limit if that is less. That limit is the lowest limit among the process's cgroup and its
+    /// ancestors, or the machine's memory. Each open volume takes its share.
     pub fn cache_bytes(mut self, bytes: u64) -> Options {
         self.cache_bytes = bytes.min(MOST_BYTES);
         self
     }
 
-    /// Memory for the write buffer of tables, up to 2 GiB. The default is as much as the [cache](Options::cache_bytes) has, and
-    /// at most 64 MiB. It is taken only while tables are written. With 0 each commit changes its leaves itself.
+    /// Memory for the write buffer of tables, up to 2 GiB. The default is the size of the [cache](Options::cache_bytes), up
+    /// to 64 MiB. It is allocated only while tables are written. With 0 each commit updates the leaf pages directly.
     ///
-    /// More makes random writes to a large table faster. It also makes an open after a crash and the reading of a past state
-    /// slower, and a process that reads beside the writer needs as much.
+    /// A larger buffer makes random writes to a large table faster. It also makes an open after a crash and the reading of a
+    /// past state slower, and a process that reads alongside the writer needs the same amount.
     pub fn write_buffer_bytes(mut self, bytes: u64) -> Options {
         self.write_buffer_bytes = Some(bytes.min(2 << 30));
         self
@@ -264,17 +265,17 @@ impl Options {
         self.write_buffer_bytes.unwrap_or(self.cache_bytes.clamp(256 << 10, 64 << 20))
     }
 
-    /// How long commits wait while fewer than four slots can be written: 30 s by default, and at least 1 s, because a
-    /// healthy disk can take that long. Then they end in [`WriteError::Unknown`](crate::WriteError::Unknown), and the
-    /// volume takes no more writes.
+    /// How long commits wait while fewer than four slots can be written: 30 s by default, and at least 1 s, because a healthy
+    /// disk can take that long. Then they fail with [`WriteError::Unknown`](crate::WriteError::Unknown), and the volume no
+    /// longer accepts writes.
     pub fn stall_max(mut self, time: Duration) -> Options {
         self.stall_max = time.max(Duration::from_secs(1));
         self
     }
 
-    /// How long [`Volume::close`](crate::Volume::close) waits for slots that lack something, and get it from the others:
-    /// 10 s by default, and never more than half of `stall_max`. A slot that would take longer, hangs or fails is not
-    /// waited for: the next writer goes on with it.
+    /// How long [`Volume::close`](crate::Volume::close) waits for incomplete copies to be repaired: 10 s by default, and
+    /// never more than half of `stall_max`. A slot that would take longer, hangs or fails is not waited for: the next writer
+    /// continues the repair.
     pub fn whole_max(mut self, time: Duration) -> Options {
         self.whole_max = time.min(NEVER);
         self
@@ -288,15 +289,15 @@ impl Options {
         self
     }
 
-    /// Bytes of log between two checkpoints: 64 MiB by default. An open after a crash reads about as much.
+    /// The number of bytes of log between checkpoints: 64 MiB by default. An open after a crash reads about as much.
     pub fn checkpoint_bytes(mut self, bytes: u64) -> Options {
         self.checkpoint_bytes = bytes.clamp(format::FRAME, MOST_BYTES);
         self
     }
 
-    /// How long a [`View`](crate::View) may be kept, and how many bytes of log all open views may keep from being
-    /// freed: 24 hours and 10 GiB by default. If one of the limits is passed the oldest view is revoked: its reads then
-    /// fail with [`ReadError::ReadPointGone`](crate::ReadError::ReadPointGone).
+    /// How long a [`View`](crate::View) may be kept, and how many bytes of log all open views may keep from being freed: 24
+    /// hours and 10 GiB by default. If either limit is exceeded, the oldest view is revoked: its reads then fail with
+    /// [`ReadError::ReadPointGone`](crate::ReadError::ReadPointGone).
     ///
     /// ```
     /// # use quorate::{Options, PageId, ReadError, Volume};
@@ -316,10 +317,9 @@ impl Options {
         self
     }
 
-    /// Keeps past states for `time`, as long as they keep at most `bytes` of log, counted in one copy. If the byte
-    /// limit is reached first the window is shorter than `time`, and
-    /// [`HistoryHealth::cut_short`](crate::HistoryHealth::cut_short) is true.
-    /// [`Volume::backtrack`](crate::Volume::backtrack) goes back to any state in the window.
+    /// Keeps past states for `time`, as long as they keep at most `bytes` of log, counted in one copy. If the byte limit is
+    /// reached first the window is shorter than `time`, and [`HistoryHealth::cut_short`](crate::HistoryHealth::cut_short) is
+    /// true. [`Volume::backtrack`](crate::Volume::backtrack) can rewind to any state in the window.
     ///
     /// Off by default. The volume remembers the setting; a zero `time` turns it off.
     ///
@@ -344,10 +344,10 @@ impl Options {
         self
     }
 
-    /// Memory for each of three things: changes since the last checkpoint, old versions that open views keep, and
-    /// changes that are not in the leaves of the page table yet. When the first reaches the limit a checkpoint begins
-    /// early; for the second the oldest views are revoked; for the third checkpoints write more leaves. The default is
-    /// 64 MiB, or a sixteenth of the process's [memory limit](Options::cache_bytes) if that is less.
+    /// The memory limit for each of three things: changes since the last checkpoint, old versions that open views keep, and
+    /// changes that are not in the leaves of the page table yet. When the first reaches the limit a checkpoint begins early;
+    /// for the second the oldest views are revoked; for the third checkpoints write more leaves. The default is 64 MiB, or a
+    /// sixteenth of the process's [memory limit](Options::cache_bytes) if that is less.
     #[doc(alias = "dirty_bytes_max")]
     pub fn overlay_bytes(mut self, bytes: u64) -> Options {
         self.overlay_bytes = bytes.clamp(1 << 20, MOST_BYTES);
@@ -360,34 +360,34 @@ impl Options {
         self
     }
 
-    /// Allows network and user-space file systems (NFS, FUSE, 9p). You vouch for them: writes must be durable when they
-    /// return, exclusive creation atomic, and locks effective.
+    /// Allows network and user-space file systems (NFS, FUSE, 9p). You must ensure that they qualify: writes must be durable
+    /// when they return, exclusive creation atomic, and locks effective.
     pub fn allow_remote(mut self, allow: bool) -> Options {
         self.allow_remote = allow;
         self
     }
 
-    /// Lets [`Volume::open_read_only`](crate::Volume::open_read_only) read what is left of a volume of which fewer slots are
-    /// good than an open needs: one is enough. Nothing is written. [`Health::rescue`](crate::Health::rescue) tells what is
-    /// certain. A page without a good copy gives an error, and the others can be read.
+    /// Lets [`Volume::open_read_only`](crate::Volume::open_read_only) read what is left of a volume with fewer good copies
+    /// than a normal open needs: one is enough. Nothing is written. [`Health::rescue`](crate::Health::rescue) reports what is
+    /// certain. A page without a good copy returns an error, but the others can still be read.
     ///
-    /// It also opens a backup whose newest pieces are lost, at the state before them.
+    /// It also opens a backup whose newest log objects are lost, at the state before them.
     pub fn rescue(mut self, allow: bool) -> Options {
         self.rescue = allow;
         self
     }
 
-    /// Zeroes space ahead of the log on ext4 and xfs; on by default. Small commits then take half the time or less,
-    /// because the file system need not change its metadata for them, and their blocks are written twice. A bulk load
-    /// is not zeroed: a log that goes on to grow by more than 48 MiB a second, or by groups of more than 96 KiB.
+    /// Zeroes space ahead of the log on ext4 and xfs; on by default. Small commits then take half the time or less, because
+    /// the file system need not change its metadata for them, although their blocks are written twice. Zeroing is skipped
+    /// during bulk loads, when the log keeps growing by more than 48 MiB per second or in groups of more than 96 KiB.
     #[doc(alias = "prezero_log")]
     pub fn zero_ahead(mut self, zero: bool) -> Options {
         self.zero_chunk = if zero { ZERO_CHUNK } else { 0 };
         self
     }
 
-    /// The keys of an [encrypted volume](crate::manual::encryption). A new volume gets all of them. An open needs one
-    /// that fits, and refuses a plain volume: [`Volume::rekey`](crate::Volume::rekey) encrypts that.
+    /// The keys of an [encrypted volume](crate::manual::encryption). A new volume gets all of them. Opening needs one
+    /// matching key, and fails on an unencrypted volume: use [`Volume::rekey`](crate::Volume::rekey) to encrypt it.
     pub fn keys(mut self, keys: impl Into<Option<Keys>>) -> Options {
         self.keys = keys.into();
         self
@@ -400,51 +400,53 @@ impl Options {
         self
     }
 
-    /// Lets a [member](crate::Volume::join) become the writer when there is none. Tier 0 tries first, and each tier up
-    /// to 15 waits 20 ms longer. By default a member only follows.
+    /// Makes a [member](crate::Volume::join) a failover candidate, which becomes the writer when there is none. Tier 0 tries
+    /// first, and each tier up to 15 waits 20 ms longer. By default a member only follows.
     pub fn heir(mut self, tier: u8) -> Options {
         self.tier = Some(tier);
         self
     }
 
-    /// Tells other processes where they reach this one while it writes: any text of up to 200 bytes.
+    /// Advertises where other processes can reach this one while it is the writer: any text of up to 200 bytes.
     pub fn address(mut self, address: impl Into<String>) -> Options {
         self.address = address.into();
         self
     }
 
-    /// An heir takes over from a writer that neither commits nor answers for this time. The default is 300 ms, and the
-    /// least is 100 ms. The death of a writer is noticed at once.
+    /// A failover candidate takes over from a writer that neither commits nor responds for this long. The default is 300 ms,
+    /// and the minimum is 100 ms. A writer that exits is detected immediately.
     pub fn silent_after(mut self, time: Duration) -> Options {
         self.silent_after = time.clamp(Duration::from_millis(100), NEVER);
         self
     }
 
-    /// The mode of a new volume's files: `0o600` by default, and `0o640` or `0o644` for members of other users. The umask
-    /// applies. Later files get the mode that the superblocks have.
+    /// The mode of a new volume's files: `0o600` by default, and `0o640` or `0o644` for members run by other users. The umask
+    /// applies. Later files get the same mode as the superblocks.
     pub fn file_mode(mut self, mode: u32) -> Options {
         self.file_mode = mode;
         self
     }
 
-    /// Packs page images and long deltas with LZ4, where that saves an eighth. Packed pages are read whatever this says.
+    /// Compresses page images and long deltas with LZ4 when that saves at least an eighth. Compressed pages are readable
+    /// regardless of this setting.
     ///
-    /// By default a [`Store`](crate::Store) without a key packs, and tries few pages of data that does not pack. One that was
-    /// made with `pack(false)` or before release 0.3.0 does not, and neither does a volume of pages. `true` tries every page.
+    /// By default, an unencrypted [`Store`](crate::Store) compresses its pages, but tries only a few if the data is
+    /// incompressible. Compression is off for a store created with `pack(false)` or before release 0.3.0, and for a plain
+    /// page volume. `true` tries every page.
     ///
-    /// On an encrypted volume the length of a packed page tells something of its contents.
+    /// On an encrypted volume the length of a compressed page reveals something about its contents.
     #[doc(alias = "compress")]
     pub fn pack(mut self, pack: bool) -> Options {
         self.pack = Some(pack);
         self
     }
 
-    /// Writes a small commit to the four fastest slots at once, and to the other two together with the next commits. Off by
-    /// default.
+    /// Writes a small commit to the four fastest slots immediately, and to the other two together with the next commits. Off
+    /// by default.
     ///
-    /// Lone commits then return sooner, and take less processor time. A commit is acknowledged on four copies either way. The
-    /// other two lag by less than 64 KiB, and by up to about 20 ms. After a crash the next open for writing completes them. If
-    /// one of the four is late, a thread that waits for the commit has the other two written after 1 ms.
+    /// Isolated commits then return sooner, and use less CPU time. A commit is acknowledged on four copies either way. The
+    /// other two lag by less than 64 KiB, and by up to about 20 ms. After a crash the next open for writing completes them.
+    /// If one of the four is late, a thread that waits for the commit triggers the other two writes after 1 ms.
     pub fn stagger(mut self, on: bool) -> Options {
         self.stagger = on;
         self
@@ -456,8 +458,8 @@ impl Options {
         self
     }
 
-    /// The share of time, in per cent, that repair and the scrub take while commits are made: 1 to 100, 12 by default.
-    /// Without commits they run as fast as the disks allow.
+    /// The percentage of time that repair and scrubbing may use under write load: 1 to 100, 12 by default. Without commits
+    /// they run as fast as the disks allow.
     #[doc(alias = "repair_time_percent")]
     pub fn repair_share(mut self, per_cent: u32) -> Options {
         self.repair_share = per_cent.clamp(1, 100);
@@ -470,17 +472,16 @@ impl Options {
         self
     }
 
-    /// Lets other processes of the volume's owner, and root, ask this one for snapshots, rewinds, scrubs and the like
-    /// while it has the volume open for writing; on by default. The command `quorate` does so, and programs by
-    /// [`Reader::running_writer`](crate::Reader::running_writer). It takes one thread, which sleeps while nobody asks.
+    /// Enables the control socket, which lets processes run by the volume's owner or root ask this one for snapshots,
+    /// rewinds, scrubs and the like while it has the volume open for writing; on by default. The `quorate` command uses it,
+    /// as does [`Reader::running_writer`](crate::Reader::running_writer). It takes one thread, which sleeps while idle.
     pub fn door(mut self, open: bool) -> Options {
         self.door = open;
         self
     }
 
-    /// Calls `f` for every [`Event`]: one after the other, and outside of all locks. The caller is the background
-    /// thread, or a thread in [`Volume::wait_repaired`](crate::Volume::wait_repaired) or
-    /// [`Volume::close`](crate::Volume::close).
+    /// Calls `f` for every [`Event`]: one at a time, with no locks held. The caller is the background thread, or a thread in
+    /// [`Volume::wait_repaired`](crate::Volume::wait_repaired) or [`Volume::close`](crate::Volume::close).
     ///
     /// `f` may read, commit, and call [`Volume::health`](crate::Volume::health). It must not close the volume, and
     /// should not block for long, because checkpoints and repair wait meanwhile.
@@ -490,22 +491,23 @@ impl Options {
     }
 
     /// Ships the log to a bucket while this process writes the volume: see [the manual](crate::manual::backup). The bucket
-    /// also mends what all six slots have lost. An open does not wait for it, and a close waits until it has everything.
+    /// also repairs data that all six slots have lost. Opening does not wait for the bucket, but closing waits until it has
+    /// everything.
     #[cfg(feature = "backup")]
     pub fn backup(mut self, backup: impl Into<Option<Backup>>) -> Options {
         self.backup = backup.into();
         self
     }
 
-    /// The bucket of a volume whose restore has not ended. It is needed only if the bucket has no URL, or has moved.
+    /// The bucket of a volume whose restore has not finished. It is needed only if the bucket has no URL, or has moved.
     #[cfg(feature = "backup")]
     pub fn upstream(mut self, bucket: Bucket) -> Options {
         self.upstream = Some(bucket);
         self
     }
 
-    /// A [standby](crate::Volume::follow) asks its bucket after `time`, and doubles that up to `most` while nothing comes.
-    /// Both are 1 s by default, and at least 10 ms.
+    /// A [standby](crate::Volume::follow) polls its bucket after `time`, and doubles the interval up to `most` while nothing
+    /// new arrives. Both are 1 s by default, and at least 10 ms.
     #[cfg(feature = "backup")]
     pub fn poll(mut self, time: Duration, most: Duration) -> Options {
         let time = time.clamp(Duration::from_millis(10), NEVER);
@@ -513,7 +515,7 @@ impl Options {
         self
     }
 
-    /// Records opens, changes of keys, snapshots, rewinds and the other [actions](Action) in a file, and tells each as an
+    /// Records opens, key changes, snapshots, rewinds and the other [actions](Action) in a file, and reports each as an
     /// [`Event::Audited`].
     #[cfg(feature = "backup")]
     pub fn audit(mut self, audit: Audit) -> Options {

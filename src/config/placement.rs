@@ -15,8 +15,8 @@ pub(crate) fn is_fork_name(name: &str) -> bool {
 
 /// The directories of a volume: one path, or three.
 ///
-/// In a single directory quorate makes the three AZs itself. That is good for trying out, but all copies then share one
-/// disk. Three paths are the three AZs: give each a disk of its own.
+/// Given a single path, quorate creates the three directories inside it. That is convenient for experiments, but all copies
+/// then share one disk. Given three paths, put each on a separate disk.
 ///
 /// ```
 /// use quorate::Placement;
@@ -30,7 +30,7 @@ pub struct Placement {
 }
 
 impl Placement {
-    /// Takes any number of paths. Opening and creating refuse all numbers but one and three.
+    /// Takes any number of paths. Opening and creating require exactly one or three.
     pub fn new<P: Into<PathBuf>>(paths: impl IntoIterator<Item = P>) -> Placement {
         Placement { paths: paths.into_iter().map(Into::into).collect() }
     }
@@ -40,7 +40,7 @@ impl Placement {
         &self.paths
     }
 
-    /// The directories of this volume's named fork. Every call that opens a volume takes them.
+    /// The directories of this volume's named fork. Every call that opens a volume accepts them.
     ///
     /// # Errors
     /// [`ForkError::Name`]. Whether the fork exists is not checked.
@@ -55,7 +55,7 @@ impl Placement {
         Ok(Placement::new(azs.into_iter().map(|az: PathBuf| az.join(FORKS).join(name))))
     }
 
-    /// There is one path.
+    /// Whether there is only one path.
     pub fn is_single(&self) -> bool {
         self.paths.len() == 1
     }

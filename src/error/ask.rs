@@ -4,11 +4,11 @@ use crate::error::refusal::{Refusal, RefusalCause};
 use crate::error::{ForksLeft, KeyError, describe_holder};
 use std::io;
 
-/// Why the process that has the volume open for writing did not do what another one asked.
+/// Why a request to the volume's writer failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AskError {
-    /// It takes no requests: it runs an older release, or [`Options::door`](crate::Options::door) is off there.
+    /// It does not accept requests: it runs an older release, or [`Options::door`](crate::Options::door) is off there.
     #[error(
         "{} has the volume open for writing, but does not accept requests; call the method there, or close the volume there and try again",
         describe_holder(*.pid)
@@ -31,7 +31,7 @@ pub enum AskError {
         /// The process.
         pid: u32,
     },
-    /// It could not do it, or did not want to.
+    /// The writer refused the request or could not carry it out.
     #[error("{} (reported by {}, which has the volume open for writing)", Refusal::decode(.why).message, describe_holder(*.pid))]
     Refused {
         /// The process.
@@ -39,12 +39,12 @@ pub enum AskError {
         /// Its reason, and in brackets a code for [`kind`](AskError::kind).
         why: String,
     },
-    /// It did not answer, so what was asked may be done or not.
+    /// The writer did not respond, so the request may or may not have taken effect.
     #[error("{} has the volume open for writing, but did not respond: {source}; check whether the request took effect", describe_holder(*.pid))]
     Io {
         /// The process.
         pid: u32,
-        /// The error of the operating system.
+        /// The operating system error.
         #[source]
         source: io::Error,
     },

@@ -17,10 +17,10 @@ const LEAVE_SYNCHRONOUS: &str = "to commit without the bucket, run `quorate sett
 #[non_exhaustive]
 #[allow(missing_docs, reason = "the message of each variant explains its fields")]
 pub enum RemoteError {
-    /// The text names no bucket that this build can reach.
+    /// The URL is invalid or not supported by this build.
     #[error("{0}")]
     Url(String),
-    /// A call has failed, also when it was repeated.
+    /// A request failed, even after retries.
     #[error("{bucket}: cannot {call}: {why}{}", remedy(bucket, why))]
     Unavailable { bucket: String, call: String, why: String },
     /// The bucket has no backup.
@@ -32,23 +32,23 @@ pub enum RemoteError {
          start a new backup there with `backup run --anew` (`Backup::anew`)"
     )]
     Vanished { bucket: String, shipped: Lsn },
-    /// The restore of a volume has not ended, and the backup is no longer in its place.
+    /// The restore of a volume has not finished, and the backup is no longer in its place.
     #[error("part of the volume is still in a backup, but {bucket} does not contain it; put it back, or {MOVED}")]
     Moved { bucket: String },
-    /// The first upload of the volume has not ended.
+    /// The first upload of the volume has not finished.
     #[error("{bucket}: the first upload has not finished, so no state can be restored yet; let the backup continue")]
     Seeding { bucket: String },
-    /// An object that was written is not there.
+    /// An object that was written does not exist.
     #[error("{bucket} has lost the object {object}; {MEND}")]
     Lost { bucket: String, object: String },
-    /// An object is not as it was written.
+    /// An object is corrupt.
     #[error("{bucket}: the object {object} is damaged: {why}; {MEND}")]
     Damaged { bucket: String, object: String, why: String },
-    /// The store does not keep the promises that a backup needs.
+    /// The object store does not provide the guarantees that a backup needs.
     #[error("{bucket} cannot hold a backup: {why}; use another object store")]
     Unfit { bucket: String, why: &'static str },
     /// The bucket has the backup of an unrelated volume.
-    #[error("{bucket} holds the backup of another volume, {volume}; use another prefix")]
+    #[error("{bucket} holds the backup of another volume, {volume}; use another prefix, or restore that volume if it was lost")]
     OtherVolume { bucket: String, volume: uuid::Uuid },
     /// The bucket has newer commits than the volume.
     #[error(
@@ -57,11 +57,11 @@ pub enum RemoteError {
          from the backup and its standbys"
     )]
     Behind { bucket: String, shipped: Lsn, own: Lsn },
-    /// The bucket belongs to another copy of the volume.
+    /// The bucket belongs to another instance of the volume.
     #[error(
         "{bucket} is the backup of another instance of this volume, which reached LSN {shipped}; use another prefix, \
          or, only if that instance is no longer in use, take over the backup with `backup run --adopt`: that instance \
-         then has no backup, and standbys discard its commits"
+         then has no backup, and standbys discard its commits. In a program, use `Backup::adopt`"
     )]
     Diverged { bucket: String, shipped: Lsn },
     /// A volume that was told to follow has commits of its own.
@@ -84,7 +84,7 @@ pub enum RemoteError {
          review any later commits with `quorate diff`, then let it catch up with `quorate follow`"
     )]
     Fenced { bucket: String, shipped: Lsn },
-    /// A switch has begun. It is still running, has failed, or was killed.
+    /// A switchover has started. It is still running, has failed, or was killed.
     #[error(
         "{GIVEN_UP}: a switchover to a standby of {bucket} has started; unless `quorate switch` has printed the last \
          LSN, run it again before you promote"
@@ -96,13 +96,13 @@ pub enum RemoteError {
          allow this with `--plain` (`Backup::plain`)"
     )]
     Plain { bucket: String },
-    /// The bucket lacks commits, and the time for the wait is over.
+    /// The wait timed out before the commits reached the bucket.
     #[error("{bucket} has the log only up to LSN {shipped}: {why}")]
     Late { bucket: String, shipped: Lsn, why: String },
     /// An object that no restore could read was not uploaded.
     #[error(transparent)]
     Undecodable(#[from] Undecodable),
-    /// The volume's commits wait for its bucket, and that rules the call out.
+    /// The call is not allowed while the volume uses synchronous commit.
     #[error("commits to this volume wait for {bucket}, {why}; {LEAVE_SYNCHRONOUS}")]
     Synchronous { bucket: String, why: String },
 }

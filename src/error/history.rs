@@ -19,7 +19,7 @@ pub enum HistoryError {
         /// The oldest state of the window.
         oldest: Lsn,
     },
-    /// The address lies above everything that is durable.
+    /// The address is above everything that is durable.
     #[error("LSN {at} is beyond the last durable LSN ({durable}): wait for the commit first")]
     NotYet {
         /// The requested address.
@@ -27,7 +27,7 @@ pub enum HistoryError {
         /// Everything below is durable.
         durable: Lsn,
     },
-    /// The volume is mounted. Programs that use its files would go on with what they remember of the newer state.
+    /// The volume is mounted. Programs that use its files would keep using cached data from the newer state.
     #[error(
         "the volume is mounted at {}: stop the server and the mount first, or clone the past state instead",
         .0.printable()
@@ -36,30 +36,31 @@ pub enum HistoryError {
     /// No snapshot has that name.
     #[error("there is no snapshot {0:?}: list the snapshots to check the name")]
     NoSuchSnapshot(String),
-    /// A snapshot has that name.
+    /// A snapshot with that name already exists.
     #[error("snapshot {0:?} already exists: delete it first, or choose another name")]
     Exists(String),
     /// A name has 1 to 255 bytes and no control characters.
     #[error("{0:?} is not a valid snapshot name: use 1 to 255 bytes without control characters")]
     Name(String),
-    /// The volume has as many snapshots as it can have.
+    /// The volume has reached the maximum number of snapshots.
     #[error("there are already {0} snapshots: delete one first")]
     TooMany(usize),
     /// The volume keeps too many states for another fork.
     #[error("there are already {0} forks and snapshots: close or remove one first")]
     TooManyForks(usize),
-    /// Only the view kept this state, and a part of it was freed meanwhile.
+    /// Only the view kept this state, and part of it was freed meanwhile.
     #[error(
         "the view's state at LSN {0} was partly freed: to rewind to a state later, take a snapshot or set a history window"
     )]
     GivenBack(Lsn),
-    /// The view is of another volume.
+    /// The view belongs to another volume.
     #[error("the view belongs to another volume: use a view of this volume")]
     OtherVolume,
     /// Another call is rewinding the volume.
     #[error("another call is rewinding the volume: wait for it to finish")]
     Busy,
-    /// The call did not end in time, or before the handle ended. It may still take effect: look at [`Volume::history`](crate::Volume::history).
+    /// The call did not finish in time, or before the handle shut down. It may still take effect: check
+    /// [`Volume::history`](crate::Volume::history).
     #[error("it did not end in time, and may still take effect: {0}")]
     Late(String),
     /// A page or record that the call needs could not be read.
@@ -74,7 +75,7 @@ pub enum HistoryError {
     /// The keys cannot be used.
     #[error(transparent)]
     Key(#[from] KeyError),
-    /// A reseal lacks space. The work that it has done is kept.
+    /// There is not enough space to re-encrypt. Progress so far is kept.
     #[error(
         "re-encrypting needs {} MiB of free space on each disk, but the disk of slot {slot} has {} MiB: free up space \
          and run it again; it needs less without snapshots, forks and a history window",
@@ -94,7 +95,7 @@ pub enum HistoryError {
     Forks(#[from] ForksLeft),
 }
 
-/// A change of keys or a reseal is done on the volume, and has failed on some of its named forks. It can be repeated.
+/// A key change or re-encryption succeeded on the volume, but failed on some of its named forks. It can be repeated.
 #[derive(Debug, thiserror::Error)]
 #[error("{outcome}: {}; then run it again", .forks.iter().map(|(name, e)| format!("fork {name}: {e}")).collect::<Vec<_>>().join("; "))]
 pub struct ForksLeft {
@@ -121,16 +122,16 @@ impl HistoryError {
     }
 }
 
-/// Why a fork was not made, opened or removed.
+/// Why a fork could not be created, opened or removed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ForkError {
-    /// The text cannot name a fork.
+    /// The fork name is invalid.
     #[error(
         "{0:?} is not a valid fork name: use 1 to 64 letters, digits, `.`, `_` and `-`, starting with a letter or digit"
     )]
     Name(String),
-    /// A fork has that name.
+    /// A fork with that name already exists.
     #[error("the fork {0:?} already exists: remove it first, or choose another name")]
     Exists(String),
     /// No fork has that name.
@@ -142,7 +143,7 @@ pub enum ForkError {
     /// The fork has named forks of its own.
     #[error("the fork {0:?} has its own forks: remove them first")]
     HasForks(String),
-    /// The volume's keys were changed after this handle had read them. No fork was made.
+    /// The volume's keys were changed after this handle had read them. No fork was created.
     #[error("the volume's keys changed in the meantime, so no fork was created: reopen the volume and try again")]
     KeysChanged,
     /// A temporary volume or a scratch fork has no place for a named fork.
@@ -157,10 +158,10 @@ pub enum ForkError {
     /// The new fork's files could not be completed.
     #[error(transparent)]
     Close(#[from] CloseError),
-    /// The parent's writer did not do it.
+    /// The request to the parent's writer failed.
     #[error(transparent)]
     Ask(#[from] AskError),
-    /// A reset needs all disks, because one that is away would keep the old fork.
+    /// A reset needs all disks, because one that is unavailable would keep the old fork.
     #[error(
         "the fork {name:?} can be reset only with all its disks, and {} is unavailable or empty: reconnect or replace the disk, then run `quorate repair`",
         path.printable()

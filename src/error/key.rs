@@ -9,26 +9,26 @@ pub enum KeyError {
         "the volume is encrypted: provide one of the keys {needed:?} (`--key`, QUORATE_KEY_FILE, or `Options::keys` with the feature `encrypt`)"
     )]
     Missing {
-        /// The ids of the keys that open it.
+        /// The IDs of the keys that open it.
         needed: Vec<String>,
     },
     /// The key is not one of the volume's.
     #[error("the key {id:?} does not open the volume: provide one of the keys {needed:?}")]
     Wrong {
-        /// The id of the key that was given.
+        /// The ID of the key that was given.
         id: String,
-        /// The ids of the keys that open the volume.
+        /// The IDs of the keys that open the volume.
         needed: Vec<String>,
     },
     /// The key cannot be read, or its provider has failed.
     #[error("the key {id:?} cannot be used: {why}")]
     Unavailable {
-        /// The key's id, file or variable.
+        /// The key's ID, file or variable.
         id: String,
         /// The reason.
         why: String,
     },
-    /// Keys were given, and the volume is plain. Another volume may have been put in its place.
+    /// Keys were given, but the volume is not encrypted. Another volume may have been put in its place.
     #[error(
         "a key was given, but the volume is not encrypted: check its path, or open it without a key and encrypt it (`quorate key set`)"
     )]
@@ -41,7 +41,7 @@ pub enum KeyError {
     /// The keys exceed a limit.
     #[error("the keys cannot be set: {0}")]
     Limit(&'static str),
-    /// A named fork could not follow a change of keys, so none was made.
+    /// A named fork could not be updated, so the keys were not changed.
     #[error(
         "the keys were not changed, because the fork {name} could not be updated: {why}; alternatively, remove that fork"
     )]

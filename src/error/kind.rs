@@ -11,34 +11,50 @@ use ErrorKind::{
 };
 use std::{fmt, io};
 
-/// Tells a program what to do about an error. Every error of this crate has a method `kind`.
+/// Classifies errors by how a program should respond. Every error type in this crate has a `kind` method.
 ///
-/// Only [`OutcomeUnknown`](ErrorKind::OutcomeUnknown) leaves a doubt. After any other kind, the write that failed is not
-/// in the store, and never will be. See [Errors](crate::manual::errors).
+/// Only [`OutcomeUnknown`](ErrorKind::OutcomeUnknown) leaves the result in doubt. After any other kind, the write that failed
+/// is not in the store, and never will be. See [Errors](crate::manual::errors).
+///
+/// ```
+/// # use quorate::{ErrorKind, Table};
+/// # let store = quorate::Store::temporary()?;
+/// const USERS: Table<u64, &str> = Table::new("users");
+///
+/// let count = match store.read()?.table(USERS) {
+///     Ok(users) => users.len()?,
+///     Err(error) if error.kind() == ErrorKind::NotFound => 0,
+///     Err(error) => return Err(error.into()),
+/// };
+/// assert_eq!(count, 0);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// Something else was under way, or was late. Make the same call again after a pause.
+    /// Another operation was in progress or took too long. Retry the call after a pause.
     Retry,
     /// The state that was read has changed, or is gone. Begin a new transaction or read, and run it again.
     Conflict,
     /// Another process writes the store, has taken it over, or is about to. Send the write there.
     NotWriter,
-    /// A disk or a bucket has no space, or the store has reached a limit. Remove data, or make room. Reads still work.
+    /// A disk or a bucket has no space, or the store has reached a limit. Remove data, or free up space. Reads still work.
     Full,
-    /// The change may take effect or not. Find out which before you repeat it, unless it is safe to repeat.
+    /// The change may or may not take effect. Find out which before you repeat it, unless it is safe to repeat.
     OutcomeUnknown,
     /// The call cannot succeed as it stands: an argument, an option, a type or a key is wrong. Correct it.
     Invalid,
-    /// Stored data is lost, or is not what was written. Bring back a disk, or restore a backup.
+    /// Stored data is lost, or is not what was written. Reconnect a disk, or restore a backup.
     Damaged,
     /// There is no such store, table, file, snapshot, past state or backup.
     NotFound,
-    /// This handle has ended: it was closed, or could not write for too long. Drop it, and open or join the store again.
+    /// This handle is no longer usable: it was closed, or could not write for too long. Drop it, and open or join the store
+    /// again.
     Reopen,
-    /// A disk, a bucket, a key's provider, another process or the operating system has failed. A person may have to act.
+    /// A disk, a bucket, a key provider, another process or the operating system has failed. An operator may need to
+    /// intervene.
     Unavailable,
-    /// An error of your own code, or one that no other kind describes. Read its message.
+    /// An error from your own code, or one that no other kind describes. Read its message.
     Other,
 }
 
@@ -70,7 +86,8 @@ impl fmt::Display for ErrorKind {
     }
 }
 
-/// No kind becomes `Interrupted`, `WouldBlock` or `BrokenPipe`: callers repeat the first two at once, and ignore the third.
+/// No kind becomes `Interrupted`, `WouldBlock` or `BrokenPipe`: callers retry the first two immediately, and ignore the
+/// third.
 impl From<ErrorKind> for io::ErrorKind {
     fn from(kind: ErrorKind) -> io::ErrorKind {
         match kind {
@@ -91,7 +108,7 @@ pub(crate) fn of_own_call(error: &io::Error) -> ErrorKind {
 }
 
 impl OpenError {
-    /// Tells a program what to do.
+    /// The error's kind, which indicates how to respond.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Undecodable(e) => e.kind(),
@@ -135,7 +152,7 @@ impl SlotFaults {
 }
 
 impl SlotFault {
-    /// Tells a program what to do.
+    /// The error's kind, which indicates how to respond.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Bucket(e) => e.kind(),
@@ -151,7 +168,7 @@ impl SlotFault {
 }
 
 impl SuperFault {
-    /// Tells a program what to do.
+    /// The error's kind, which indicates how to respond.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Damaged => Damaged,
@@ -161,7 +178,7 @@ impl SuperFault {
 }
 
 impl ReadError {
-    /// Tells a program what to do.
+    /// The error's kind, which indicates how to respond.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Backup(e) => e.kind(),
@@ -180,7 +197,7 @@ impl ReadError {
 }
 
 impl WriteError {
-    /// Tells a program what to do.
+    /// The error's kind, which indicates how to respond.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Read(e) => e.kind(),
@@ -204,15 +221,15 @@ impl WriteError {
 }
 
 impl Undecodable {
-    /// Tells a program what to do: always [`ErrorKind::Other`].
+    /// The error's kind, which is always [`ErrorKind::Other`].
     pub fn kind(&self) -> ErrorKind {
         Other
     }
 }
 
 impl CloseError {
-    /// Tells a program what to do. All commits are safe on the disks unless it is [`ErrorKind::OutcomeUnknown`], or
-    /// [`ErrorKind::Reopen`]: then only the first close has told whether they are.
+    /// The error's kind, which indicates how to respond. All commits are safe on the disks unless it is
+    /// [`ErrorKind::OutcomeUnknown`], or [`ErrorKind::Reopen`]: then only the first close reported whether they are.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::NotDurable(_) => OutcomeUnknown,
@@ -224,7 +241,7 @@ impl CloseError {
 }
 
 impl HistoryError {
-    /// Tells a program what to do.
+    /// The error's kind, which indicates how to respond.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Read(e) => e.kind(),
@@ -242,7 +259,7 @@ impl HistoryError {
 }
 
 impl ForkError {
-    /// Tells a program what to do.
+    /// The error's kind, which indicates how to respond.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::History(e) => e.kind(),
@@ -259,7 +276,7 @@ impl ForkError {
 }
 
 impl ColdError {
-    /// Tells a program what to do.
+    /// The error's kind, which indicates how to respond.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Write(error) => error.kind(),
@@ -271,7 +288,7 @@ impl ColdError {
 }
 
 impl ReplaceError {
-    /// Tells a program what to do.
+    /// The error's kind, which indicates how to respond.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Io { source, .. } => of_own_call(source),
@@ -296,7 +313,7 @@ impl ReplaceError {
 }
 
 impl AskError {
-    /// Tells a program what to do. A refusal has the kind of the error in the other process.
+    /// The error's kind, which indicates how to respond. A refusal has the kind of the error in the other process.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Key(e) => e.kind(),
@@ -312,7 +329,7 @@ impl AskError {
 }
 
 impl KeyError {
-    /// Tells a program what to do.
+    /// The error's kind, which indicates how to respond.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Missing { .. } | Self::Wrong { .. } | Self::NotSealed | Self::Limit(_) => Invalid,
@@ -332,7 +349,7 @@ impl NotHere {
 }
 
 impl Stuck {
-    /// Tells a program what to do. The field of the same name tells the cause.
+    /// The error's kind, which indicates how to respond. The field of the same name reports the cause.
     pub fn kind(&self) -> ErrorKind {
         match self.kind {
             StuckKind::LockedOut => Invalid,
@@ -343,7 +360,7 @@ impl Stuck {
 }
 
 impl FollowError {
-    /// Tells a program what to do.
+    /// The error's kind, which indicates how to respond.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Read(e) => e.kind(),
@@ -356,7 +373,7 @@ impl FollowError {
 }
 
 impl HandOverError {
-    /// Tells a program what to do.
+    /// The error's kind, which indicates how to respond.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Write(e) => e.kind(),
@@ -367,7 +384,7 @@ impl HandOverError {
 }
 
 impl RemoteError {
-    /// Tells a program what to do.
+    /// The error's kind, which indicates how to respond.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Seeding { .. } | Self::Late { .. } => Retry,

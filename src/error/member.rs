@@ -14,7 +14,7 @@ pub struct Stuck {
     pub kind: StuckKind,
     /// The time of the first error.
     pub since: SystemTime,
-    /// The last state that it has shown.
+    /// The last state that it has reached.
     pub seen: Lsn,
     /// The newest error.
     pub cause: String,
@@ -26,14 +26,14 @@ pub struct Stuck {
 pub enum StuckKind {
     /// None of its keys opens the volume.
     LockedOut,
-    /// The log went on without commits that it has shown. This does not pass.
+    /// The log continued without commits that the member has already read. This is permanent.
     Diverged,
     /// The log, the slots or its keys cannot be read.
     Unreadable,
 }
 
 impl StuckKind {
-    /// The step that a person takes next.
+    /// The recommended action for an operator.
     pub fn action(self) -> &'static str {
         match self {
             StuckKind::LockedOut => "restart it with a current key, or put one in its key file",
@@ -47,7 +47,7 @@ impl StuckKind {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NotHere {
-    /// Another process is.
+    /// Another process is the writer.
     #[error("another process is the volume's writer (epoch {}, address {address:?}): send writes there", EpochNumber(*.epoch))]
     Elsewhere {
         /// Its epoch. Of two answers the one with the higher epoch is newer.
@@ -71,11 +71,11 @@ pub enum NotHere {
     NoLease,
 }
 
-/// A member cannot show the state that was asked for.
+/// A member cannot provide the requested state.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum FollowError {
-    /// The time is over.
+    /// The wait timed out.
     #[error(
         "the member did not reach the requested state in time, and is at LSN {seen}: wait longer, or check its health"
     )]
@@ -83,13 +83,13 @@ pub enum FollowError {
         /// The newest state that it shows.
         seen: Lsn,
     },
-    /// The files do not tell whether the last commit was acknowledged.
+    /// The files do not show whether the last commit was acknowledged.
     #[error(
         "a fresh read needs the writer's shared memory, but this member follows the files: use `read` or `read_at_least` (`view` or `view_at_least` of a `Member`), or turn on `Options::door` in the writer; on a standby, send the read to the primary"
     )]
     NoBoard,
-    /// The log went on without commits that this member has shown: a standby has discarded them, or more copies were
-    /// lost than a volume can bear. [`Member::last_view`](crate::Member::last_view) may still read them.
+    /// The log continued without commits that this member has already read: a standby has discarded them, or more copies were
+    /// lost than a volume can tolerate. [`Member::last_view`](crate::Member::last_view) may still read them.
     #[error(
         "the member has diverged: it has already read LSN {seen}, but a new writer continued from {end}; join again"
     )]
@@ -102,7 +102,7 @@ pub enum FollowError {
     /// The member has left.
     #[error("the member has left the volume: join again")]
     Closed,
-    /// The log could not be read. A member that is stuck gives [`ReadError::Stuck`].
+    /// The log could not be read. A member that is stuck returns [`ReadError::Stuck`].
     #[error(transparent)]
     Read(#[from] ReadError),
     /// The slots could not be read.
@@ -114,18 +114,18 @@ pub enum FollowError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum HandOverError {
-    /// No member has a tier, or each such member is stuck.
+    /// There is no failover candidate, or all candidates are stuck.
     #[error(
         "no heir has joined the volume as a failover candidate, or all candidates are stuck: start a process with `Options::heir`, `quorate run --heir`, or a second `quorate serve`"
     )]
     NoHeir,
-    /// The time is over. This process goes on writing, unless the heir has claimed the volume.
+    /// The handover timed out. This process continues writing, unless the failover candidate has claimed the volume.
     #[error("no heir has opened the volume in time: check which process is the writer, and try again")]
     Late,
-    /// The heir has died, or its open has failed.
+    /// The failover candidate has died, or its open has failed.
     #[error("the heir could not open the volume: {0}; check which process is the writer, and try again")]
     Heir(String),
-    /// This handle takes no writes.
+    /// This handle does not accept writes.
     #[error(transparent)]
     Write(#[from] WriteError),
 }

@@ -8,7 +8,7 @@ use crate::error::{KeyError, ReadError, RemoteError, SlotFaults, Undecodable, de
 use std::io;
 use std::path::PathBuf;
 
-/// The ways in which a volume has gone on, as part of an error.
+/// A volume's diverged branches, as part of an error.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Branches(pub Vec<Branch>);
 
@@ -26,11 +26,11 @@ impl std::fmt::Display for Branches {
     }
 }
 
-/// Why a volume was not created or opened. A later open copes with everything that this one may have changed.
+/// Why a volume could not be created or opened. A later open recovers from anything that this one may have changed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// The backup refuses the volume, or the volume was given up for a standby.
+    /// The backup refuses the volume, or the volume was demoted in favor of a standby.
     #[error(transparent)]
     Backup(#[from] RemoteError),
     /// The volume follows the bucket with this URL, and can only be read.
@@ -45,7 +45,7 @@ pub enum OpenError {
     /// A directory does not exist.
     #[error("{path}: no such directory; create it, or mount its disk", path = .0.printable())]
     Missing(PathBuf),
-    /// It is a file.
+    /// The path is not a directory.
     #[error("{path}: is not a directory; specify a directory", path = .0.printable())]
     NotADirectory(PathBuf),
     /// No volume is created there, because the disk that should hold it is not mounted.
@@ -56,11 +56,11 @@ pub enum OpenError {
     NotMounted {
         /// The mount point.
         path: PathBuf,
-        /// The file that names it: `/etc/fstab`, or a unit of systemd.
+        /// The file that names it: `/etc/fstab`, or a systemd unit.
         named_in: PathBuf,
     },
     /// A volume is created in empty directories only.
-    #[error("{path}: is not empty; specify an empty directory, or open the volume that is there", path = .0.printable())]
+    #[error("{path} is not empty; specify an empty directory, or open the volume that is there", path = .0.printable())]
     NotEmpty(PathBuf),
     /// A directory holds no volume.
     #[error("{path}: holds no volume; create one first, or check the path", path = .0.printable())]
@@ -68,7 +68,7 @@ pub enum OpenError {
     /// A clone was begun there, and did not finish. The directory holds no usable volume.
     #[error("{path}: holds a clone or restore that was not finished and cannot be used: run the same clone or restore again (a restore starts over), or delete it", path = .0.printable())]
     UnfinishedClone(PathBuf),
-    /// The history with which the volume was to go on may not hold the states of these named forks. Nothing was changed.
+    /// The history with which the volume was to continue may not hold the states of these named forks. Nothing was changed.
     #[error(
         "the history that would continue may not include the state of these forks: {}; save each with `quorate clone \
          VOLUME TARGET --fork NAME --rescue`, and remove it with `quorate fork VOLUME NAME --remove`; if that cannot \
@@ -76,7 +76,7 @@ pub enum OpenError {
         .0.join(", ")
     )]
     ForksAtRisk(Vec<String>),
-    /// The directories hold a fork whose parent does not give the state that it began with.
+    /// The directories hold a fork whose parent cannot provide the state that it began with.
     #[error("{path}: holds a fork, and {why}", path = path.printable())]
     Fork {
         /// The fork's first directory.
@@ -84,25 +84,25 @@ pub enum OpenError {
         /// The cause, and what to do.
         why: String,
     },
-    /// The file system cannot keep the promises.
+    /// The file system does not provide the required guarantees.
     #[error("{path}: {kind} is refused: {why}", path = path.printable())]
     FileSystem {
         /// The directory.
         path: PathBuf,
         /// The file system's name.
         kind: &'static str,
-        /// Which promise it cannot keep, and which option allows it anyway.
+        /// Which guarantee is missing, and which option allows it anyway.
         why: &'static str,
     },
     /// Another process has the volume open for writing.
     #[error("{} has the volume open for writing (epoch {}); to write here, close it there or stop that process; you can still read the volume", describe_holder(*.pid), EpochNumber(*.epoch))]
     Locked {
-        /// The process; 0 if it cannot be told here, because it runs in another container or on another machine.
+        /// The process; 0 if it cannot be determined, because it runs in another container or on another machine.
         pid: u32,
         /// Its epoch.
         epoch: u64,
     },
-    /// The process that had the volume open for writing has ended, but a process that it forked still holds its lock.
+    /// The process that had the volume open for writing has exited, but a process that it forked still holds its lock.
     #[error(
         "the volume's lock (epoch {}) is stale: its process has exited, but {} was forked from it and still holds the lock; stop that process, or call `Volume::take_over`",
         EpochNumber(*.epoch),
@@ -111,25 +111,25 @@ pub enum OpenError {
     LockInherited {
         /// The process that holds the lock; 0 if it could not be found.
         pid: u32,
-        /// The epoch of the process that has ended.
+        /// The epoch of the process that has exited.
         epoch: u64,
     },
     /// Another process opened the volume at the same time and won. Try again.
-    #[error("another process opened the volume at the same time (epoch {}); try again", EpochNumber(*epoch))]
+    #[error("another process opened the volume at the same time (epoch {}); open again", EpochNumber(*epoch))]
     Outbid {
         /// The higher epoch.
         epoch: u64,
     },
-    /// Too few slots took part.
+    /// Too few slots were usable.
     #[error("{what}{}{slots}", if slots.0.is_empty() { "" } else { ": " })]
     Quorum {
         /// The step that failed.
         what: String,
-        /// Each slot that took no part, and why. Empty if the opened volume could not be written.
+        /// Each slot that was unusable, and why. Empty if the opened volume could not be written.
         slots: SlotFaults,
     },
-    /// Older copies of some slots were put back, and the volume has gone on in several ways. The reachable slots do not
-    /// tell which one is in work. Nothing was changed.
+    /// Older copies of some slots were put back, and the volume has diverged. The reachable slots do not show which branch is
+    /// current. Nothing was changed.
     #[error(
         "the volume has diverged into several branches, and the reachable slots do not show which one is current: {0}; reconnect missing disks, or pick a branch with `quorate choose VOLUME BRANCH`; to read one first, use `--branch BRANCH`"
     )]
@@ -140,9 +140,9 @@ pub enum OpenError {
         .page.map_or(String::new(), |p| format!("page {p}: "))
     )]
     Lost {
-        /// Where the record should be; where its group begins, if nothing tells the record's own address.
+        /// Where the record should be; where its group begins, if the record's own address is unknown.
         lsn: Lsn,
-        /// The page that it changes, according to most of the damaged copies' headers. None if they disagree or say
+        /// The page that it changes, according to most of the damaged copies' headers. `None` if they disagree or say
         /// nothing, or if the record belongs to no page.
         page: Option<PageId>,
         /// Commits were acknowledged up to this address at least.
@@ -172,16 +172,16 @@ pub enum OpenError {
     /// The device is full.
     #[error("{path}: no space left; free up space: a new volume needs about 1 MiB per copy", path = .0.printable())]
     OutOfSpace(PathBuf),
-    /// The operating system refused a call outside of the slots.
+    /// The operating system refused a call outside the slots.
     #[error("{path}: {source}", path = path.printable())]
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// The error of the operating system.
+        /// The operating system error.
         #[source]
         source: io::Error,
     },
-    /// The keys do not fit the volume. Nothing was claimed or written.
+    /// The keys do not match the volume. Nothing was claimed or written.
     #[error(transparent)]
     Key(#[from] KeyError),
     /// A file that no later open could read was not written.

@@ -3,11 +3,11 @@
 use crate::base::lsn::{EpochNumber, Lsn, PageId};
 use crate::error::{KeyError, RemoteError, SlotFaults, WriteError};
 
-/// Why a page was not read.
+/// Why a page could not be read.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {
-    /// No slot has the record, and the bucket that should have it cannot give it.
+    /// No slot has the record, and the bucket that should have it cannot provide it.
     #[error(transparent)]
     Backup(RemoteError),
     /// The page was never allocated, or was freed.
@@ -37,7 +37,7 @@ pub enum ReadError {
         page: PageId,
         /// The record.
         lsn: Lsn,
-        /// The field that does not fit.
+        /// The field that does not match.
         what: &'static str,
     },
     /// The view's state is gone: the view was revoked because it was too old or held too much, or a writer in another
@@ -54,7 +54,7 @@ pub enum ReadError {
     /// The member cannot follow the log, so its last state may not be the newest.
     #[error(transparent)]
     Stuck(Box<crate::error::Stuck>),
-    /// The two views are of different volumes.
+    /// The two views belong to different volumes.
     #[error("the views belong to different volumes: compare two states of one volume")]
     OtherVolume,
     /// The commit's outcome is not decided yet, as far as this handle can tell.

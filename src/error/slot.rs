@@ -7,27 +7,27 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Why a slot takes no part in an open, or what is wrong with its copy of a record.
+/// Why a slot could not be used to open the volume, or what is wrong with its copy of a record.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SlotFault {
-    /// The slot lacks the record, and the bucket cannot give it either.
+    /// The slot is missing the record, and the bucket cannot provide it either.
     #[error("{0}")]
     Bucket(RemoteError),
-    /// Its directory is not there.
+    /// Its directory does not exist.
     #[error("its directory is missing: is the disk mounted?")]
     Missing,
-    /// Its disk is not mounted, and the mount point is a plain directory on another disk: no copy is made there. Holds
-    /// the path of the slot's directory, which tells the volume to make one all the same if it exists.
+    /// Its disk is not mounted, and the mount point is a plain directory on another disk: no copy is made there. Holds the
+    /// path of the slot's directory; create that directory to keep a copy there anyway.
     #[error(
         "{az} should be a separate disk, but is now a plain directory: mount the disk. To keep a copy here anyway: mkdir {slot}",
         az = .0.parent().unwrap_or(.0).printable(), slot = .0.printable()
     )]
     NotMounted(PathBuf),
-    /// It did not answer in time.
+    /// It did not respond in time.
     #[error("it did not respond within {}: the disk is hung", readable(*.0))]
     TimedOut(Duration),
-    /// The operating system refused.
+    /// The operating system returned an error.
     #[error("{0}{hint}", hint = files_hint(.0))]
     Io(#[source] io::Error),
     /// Its directory is empty. The next open for writing formats it.
@@ -39,14 +39,14 @@ pub enum SlotFault {
     /// It holds the files of another slot of this volume.
     #[error("it holds the files of slot {0}: swap the directories back")]
     Swapped(Slot),
-    /// It has files but no superblock that verifies.
+    /// It has files but no valid superblock.
     #[error("it has files but no valid superblock; move them away to have it rebuilt from the other copies")]
     NoSuperblock,
     /// Its superblock cannot be used by this version.
     #[error("its superblock: {0}")]
     Superblock(SuperFault),
-    /// It went on apart from the volume, because older copies of other slots were put back. It may hold the only copy of
-    /// commits, so it is left alone.
+    /// It diverged from the volume, because older copies of other slots were put back. It may hold the only copy of commits,
+    /// so it is left alone.
     #[error(
         "it has diverged from this volume and was left untouched; to read it, use `--branch {}`; to rebuild it, run `quorate choose VOLUME {}`",
         EpochNumber(*epoch), EpochNumber(*volume)
@@ -63,7 +63,7 @@ pub enum SlotFault {
     /// It has no copy of the record: the file is missing, or holds only zeros there.
     #[error("it has no copy")]
     NoCopy,
-    /// Its copy of the record does not verify: rotten, torn, or replaced by something else.
+    /// Its copy of the record fails verification: corrupted, torn, or replaced by something else.
     #[error("its copy is damaged: {0}")]
     Damaged(String),
     /// It has a fragment in place of a copy, which may well be good. Holds the number of good ones that are needed.

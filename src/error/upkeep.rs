@@ -35,11 +35,11 @@ pub enum ReplaceError {
     /// Neither the directory nor its parent exists.
     #[error("{path}: neither this directory nor its parent exists; check the path, or mount its disk", path = .0.printable())]
     Missing(PathBuf),
-    /// It is a file.
+    /// The path is not a directory.
     #[error("{path}: is not a directory; specify a directory", path = .0.printable())]
     NotADirectory(PathBuf),
     /// Only an empty directory can become a slot.
-    #[error("{path}: is not empty; specify an empty directory, or one that does not exist yet", path = .0.printable())]
+    #[error("{path} is not empty; specify an empty directory, or one that does not exist yet", path = .0.printable())]
     NotEmpty(PathBuf),
     /// It is the slot's directory already.
     #[error("{path}: is already the directory of slot {slot}; specify another one", path = path.printable())]
@@ -49,7 +49,7 @@ pub enum ReplaceError {
         /// The directory.
         path: PathBuf,
     },
-    /// The directory lies inside one of the volume's own.
+    /// The directory is inside one of the volume's own.
     #[error("{path}: is inside {own}, which belongs to the volume; specify a directory elsewhere, ideally on another disk", path = path.printable(), own = own.printable())]
     Inside {
         /// The directory.
@@ -57,14 +57,14 @@ pub enum ReplaceError {
         /// The volume's directory.
         own: PathBuf,
     },
-    /// The file system cannot keep the promises.
+    /// The file system does not provide the required guarantees.
     #[error("{path}: {kind} is refused: {why}", path = path.printable())]
     FileSystem {
         /// The directory.
         path: PathBuf,
         /// The file system's name.
         kind: &'static str,
-        /// Which promise it cannot keep, and which option allows it anyway.
+        /// Which guarantee is missing, and which option allows it anyway.
         why: &'static str,
     },
     /// The device needs larger blocks than the volume writes.
@@ -77,29 +77,29 @@ pub enum ReplaceError {
         /// The volume's block size.
         block: u32,
     },
-    /// A directory takes the place of an AZ's only with both slots in it.
+    /// A directory can replace one of the volume's three only if it contains both slots.
     #[error("{path}: does not hold slot {slot} of this volume; move the slot there first", path = path.printable())]
     NotThere {
         /// The slot.
         slot: Slot,
-        /// Where it should lie.
+        /// Where it should be.
         path: PathBuf,
     },
     /// Fewer than four other slots are live, so no commit would be possible meanwhile.
-    #[error("slot {slot} was not replaced or disabled: only {} of the other slots can be written, but four are needed; repair one of them first", .live.len())]
+    #[error("slot {slot} was not replaced or taken offline: only {} of the other slots can be written, but four are needed; repair one of them first", .live.len())]
     TooFew {
         /// The slot.
         slot: Slot,
         /// The other slots that are live.
         live: Vec<Slot>,
     },
-    /// Named forks lie in the AZ's directory, and would be left behind.
+    /// Named forks are in the AZ's directory, and would be left behind.
     #[error("{path}: has named forks that were not moved; remove any that `quorate forks` lists as unfinished, then run `quorate move` again", path = .0.printable())]
     HasForks(PathBuf),
     /// Another call is replacing the slot.
     #[error("another call is replacing slot {0}; wait for it, and check the slot's directory")]
     Busy(Slot),
-    /// The volume takes no more writes.
+    /// The volume no longer accepts writes.
     #[error("{}", read_only(.0))]
     ReadOnly(String),
     /// This process was forked from the one that opened the volume, and has none of its threads.
@@ -111,28 +111,28 @@ pub enum ReplaceError {
     /// A temporary or simulated volume has no directories.
     #[error("the volume is simulated or temporary: its slots have no directories to replace; use a volume on disks")]
     Simulated,
-    /// The operating system refused.
+    /// The operating system returned an error.
     #[error("{path}: {source}; fix that, and try again", path = path.printable())]
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// The error of the operating system.
+        /// The operating system error.
         #[source]
         source: io::Error,
     },
 }
 
-/// Why the cold log cannot get another form.
+/// Why the cold log cannot be converted.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ColdError {
-    /// The text names no form.
+    /// The erasure coding scheme is not recognized.
     #[error("{0:?} is not a valid erasure coding scheme: use 2+4, 3+3 or off")]
     Name(String),
-    /// The volume ends with its process.
+    /// The volume is temporary.
     #[error("a temporary volume always keeps six full copies: create a volume on disk to use erasure coding")]
     Temporary,
-    /// A file system cannot free a part of a file. Nothing was changed.
+    /// A file system does not support sparse files. Nothing was changed.
     #[error("the file system of {} does not support sparse files, so erasure coding would save no space: use ext4, xfs or btrfs{}", .0.display(), if crate::os::file::FINDS_HOLES { "" } else { " on Linux, because quorate does not detect sparse files on this system" })]
     NoHoles(PathBuf),
     /// A member could not read the volume any more. Nothing was changed.
@@ -159,7 +159,7 @@ pub enum ColdError {
     /// The work cannot continue now. The volume remembers the choice, and continues once the cause is removed.
     #[error("cold log cannot be converted right now: {0}")]
     Stuck(String),
-    /// The volume takes no writes.
+    /// The volume does not accept writes.
     #[error(transparent)]
     Write(#[from] WriteError),
 }

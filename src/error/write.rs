@@ -20,7 +20,7 @@ impl Undecodable {
     }
 }
 
-/// Identifies a commit, so that its outcome can be asked after a crash: store it, reopen the volume, and call
+/// Identifies a commit, so that its outcome can be looked up after a crash: store it, reopen the volume, and call
 /// [`Volume::outcome`](crate::Volume::outcome).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct CommitId {
@@ -33,14 +33,14 @@ pub struct CommitId {
 /// The former name of [`CommitId`].
 pub type Unknown = CommitId;
 
-/// Why a commit was refused, or was not acknowledged. [`kind`](WriteError::kind) tells a program what to do.
+/// Why a commit was refused, or was not acknowledged. [`kind`](WriteError::kind) indicates how to respond.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum WriteError {
     /// The commit has waited too long for a backup that is late. It is not in the log.
     #[error("commits are waiting for the backup: {0}")]
     Backup(RemoteError),
-    /// The commit is in the log, and not in the backup. [`Commit::wait`](crate::Commit::wait) tells whether it is durable.
+    /// The commit is in the log, and not in the backup. [`Commit::wait`](crate::Commit::wait) reports whether it is durable.
     #[error("the commit is not in the backup: {0}")]
     NotShipped(RemoteError),
     /// The commit would store something that no open could read. It is not in the log.
@@ -88,7 +88,7 @@ pub enum WriteError {
     /// Page 0 cannot be freed.
     #[error("page 0 always exists and cannot be freed")]
     RootPage,
-    /// All page ids are in use.
+    /// All page IDs are in use.
     #[error("the volume has reached the maximum number of pages: remove data first")]
     OutOfPages,
     /// The [`Mtr`](crate::Mtr) would take more of the log than one commit may.
@@ -106,7 +106,7 @@ pub enum WriteError {
         /// The bytes that the commit needs.
         needed: u64,
     },
-    /// The log has reached [`Options::max_bytes`](crate::Options::max_bytes). Nothing of the commit was accepted. Reading,
+    /// The log has reached [`Options::max_bytes`](crate::Options::max_bytes). No part of the commit was accepted. Reading,
     /// removing data and closing still work.
     #[error(
         "the volume is full: its log uses {holds} of {most} bytes; remove data to free pages, delete snapshots, or open the volume with a higher `max_bytes`"
@@ -117,7 +117,7 @@ pub enum WriteError {
         /// The limit.
         most: u64,
     },
-    /// The volume went back to a past state after the transaction began.
+    /// The volume was rewound to a past state after the transaction began.
     #[error(
         "the volume was rewound to a past state after the transaction began, and nothing was written: run the transaction again"
     )]
@@ -131,7 +131,7 @@ pub enum WriteError {
         /// The reason.
         why: String,
     },
-    /// This handle takes no more writes, because too few slots could be written for too long, or another process took
+    /// This handle no longer accepts writes, because too few slots could be written for too long, or another process took
     /// over.
     #[error("{}", read_only(.0))]
     ReadOnly(String),
@@ -144,7 +144,7 @@ pub enum WriteError {
     /// The volume was closed.
     #[error("the volume is closed: open it again")]
     Closed,
-    /// The volume was handed over to another process. Nothing of the commit was logged.
+    /// The volume was handed over to another process. No part of the commit was logged.
     #[error("the volume was handed over to another process, and nothing was written: send the write there")]
     Moved,
 }
@@ -153,7 +153,7 @@ pub enum WriteError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CloseError {
-    /// The volume is closed, and its backup lacks the last commits. The next open ships them.
+    /// The volume is closed, and its backup is missing the last commits. The next open ships them.
     #[error("the last commits are safe on the disks, but not in the backup: {0}")]
     NotShipped(RemoteError),
     /// A commit's outcome is not known.

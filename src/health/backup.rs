@@ -19,9 +19,9 @@ pub struct BackupHealth {
     pub bytes_left: u64,
     /// The time of the last drill that passed.
     pub proved: Option<SystemTime>,
-    /// The last error, until a call succeeds again. That of a drill stays until a drill passes.
+    /// The last error, until a call succeeds again. A drill's error remains until a drill passes.
     pub trouble: Option<String>,
-    /// Why old objects could not be deleted. Uploads go on, and the bucket grows.
+    /// Why old objects could not be deleted. Uploads continue, and the bucket grows.
     pub not_deleted: Option<String>,
 }
 
@@ -31,7 +31,7 @@ pub struct BackupHealth {
 pub struct Upstream {
     /// The bucket's URL. It is empty for a bucket that has none.
     pub url: String,
-    /// The volume is a standby. Otherwise it was restored or promoted, and a part of its log has not arrived yet.
+    /// The volume is a standby. Otherwise it was restored or promoted, and part of its log has not arrived yet.
     pub follows: bool,
     /// Why the last frame could not be fetched. Only the writer knows it.
     pub trouble: Option<String>,

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-/// The commits of a writer since it opened the volume. One commit at a time is timed, from its call to its
+/// Commit statistics of a writer since it opened the volume. One commit at a time is timed, from its call to its
 /// acknowledgement.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct CommitTimes {
     /// All commits.
     pub count: u64,
-    /// The timed ones. Bucket `i` has those below 2<sup>i</sup> × 32 µs that no earlier one has, and the last one the rest.
+    /// A latency histogram of the timed commits. Bucket `i` counts those below 2<sup>i</sup> × 32 µs that are not in an
+    /// earlier bucket, and the last bucket counts the rest.
     pub buckets: [u64; 20],
     /// The sum of their times.
     pub sum: Duration,

@@ -11,13 +11,13 @@ use std::time::SystemTime;
 /// The most characters of a cause or an action.
 pub(crate) const TEXT_CHARS_MAX: usize = 1000;
 
-/// How urgent a [`Condition`] is. The order is that of urgency.
+/// How urgent a [`Condition`] is. Values are ordered by urgency.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[non_exhaustive]
 pub enum Severity {
     /// Nothing is at risk, and the state may be intended. The check says `OK`.
     Notice,
-    /// Reads and commits work, with less protection or room than they should have.
+    /// Reads and commits work, with less protection or free space than they should have.
     Warning,
     /// Reads or commits fail, or may fail at any time.
     Critical,
@@ -35,7 +35,7 @@ impl fmt::Display for Severity {
 
 macro_rules! table {
     ($($kind:ident, $name:literal, $severity:ident, $meaning:literal, $action:literal;)*) => {
-        /// The conditions that this release knows. [The manual](crate::manual::troubleshooting) tells more of each.
+        /// The conditions that this release knows. [The manual](crate::manual::troubleshooting) describes each one.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
         #[non_exhaustive]
         pub enum ConditionKind {
@@ -172,13 +172,13 @@ impl ConditionKind {
         self.row().2
     }
 
-    /// The steps that end it.
+    /// The steps that resolve it.
     pub fn action(self) -> &'static str {
         self.row().3
     }
 }
 
-/// A thing that is wrong with a volume now. See [`Health::conditions`](crate::Health::conditions).
+/// A problem that a volume currently has. See [`Health::conditions`](crate::Health::conditions).
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Condition {
@@ -186,18 +186,18 @@ pub struct Condition {
     pub name: String,
     /// How urgent it is.
     pub severity: Severity,
-    /// It has held since this time at least. Where nothing has recorded its beginning, this is the time of the call.
+    /// The condition has been active since at least this time. If its start was not recorded, this is the time of the call.
     pub since: SystemTime,
-    /// The facts, in one line of at most 1,000 characters.
+    /// The cause, in one line of at most 1,000 characters.
     pub cause: String,
-    /// The steps that end it.
+    /// The steps that resolve it.
     pub action: String,
     /// The volume of the family that has it. The cause of a parent's or a fork's condition begins with this, too.
     pub relation: Relation,
 }
 
 impl Condition {
-    /// A condition that holds from now on.
+    /// A condition that starts now.
     pub fn new(kind: ConditionKind, cause: impl fmt::Display) -> Condition {
         Condition::at(kind, crate::base::time::wall_now(), cause)
     }
@@ -214,7 +214,7 @@ impl Condition {
         }
     }
 
-    /// None if only a later release knows it.
+    /// The condition's kind, or `None` if only a later release knows it.
     pub fn kind(&self) -> Option<ConditionKind> {
         ConditionKind::ALL.iter().copied().find(|kind| kind.name() == self.name)
     }

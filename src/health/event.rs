@@ -6,7 +6,7 @@ use crate::health::{Away, Limit};
 use std::collections::VecDeque;
 use std::fmt;
 
-/// A thing that the audit trail records.
+/// An action that the audit trail records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Action {
@@ -16,7 +16,7 @@ pub enum Action {
     TakenOver,
     /// A key has opened it.
     KeyUsed,
-    /// A key was missing, wrong or out of reach.
+    /// A key was missing, wrong or unavailable.
     KeyRefused,
     /// Its keys were changed.
     KeyChanged,
@@ -30,21 +30,21 @@ pub enum Action {
     Restored,
     /// It was a standby, and was promoted.
     Promoted,
-    /// It was given up for a standby.
+    /// It was demoted in favor of a standby.
     Fenced,
-    /// It was handed over to an heir.
+    /// It was handed over to a failover candidate.
     HandedOver,
     /// A server has refused a token.
     TokenRefused,
-    /// A named fork was made.
+    /// A named fork was created.
     ForkCreated,
     /// A named fork was removed.
     ForkRemoved,
-    /// A named fork was put on another state.
+    /// A named fork was reset to another state.
     ForkReset,
 }
 
-/// A thing that a volume found or repaired. See [`Options::on_event`](crate::Options::on_event).
+/// Something that a volume found or repaired. See [`Options::on_event`](crate::Options::on_event).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Event {
@@ -55,33 +55,33 @@ pub enum Event {
         /// The reason.
         why: Away,
     },
-    /// A slot went on apart from the volume, because older copies of other slots were put back. It may hold the only copy
-    /// of commits, so it is left alone.
+    /// A slot diverged from the volume, because older copies of other slots were put back. It may hold the only copy of
+    /// commits, so it is left alone.
     SlotApart {
         /// The slot.
         slot: Slot,
         /// Its newest epoch.
         epoch: u64,
     },
-    /// A slot takes writes again. Missing data is copied to it from the other slots.
+    /// A slot accepts writes again. Missing data is copied to it from the other slots.
     SlotReturned {
         /// The slot.
         slot: Slot,
         /// Bytes of log that are checked on it, and copied where they are missing.
         lacks: u64,
     },
-    /// A disk was mounted over the directory in which the slot lay, and the slot gets a new copy on that disk. The older
-    /// copy is hidden below the mount.
+    /// A disk was mounted over the directory in which the slot was, and the slot gets a new copy on that disk. The older copy
+    /// is hidden below the mount.
     Covered {
         /// The slot.
         slot: Slot,
     },
-    /// A slot has everything again.
+    /// A slot is complete again.
     SlotWhole {
         /// The slot.
         slot: Slot,
     },
-    /// A read met a bad copy, and another copy answered.
+    /// A read encountered a damaged copy and used another one.
     BadCopy {
         /// The record's address.
         lsn: Lsn,
@@ -100,7 +100,7 @@ pub enum Event {
         /// The slot.
         slot: Slot,
     },
-    /// Two copies verify and differ. Neither is changed: compare the files of the two slots.
+    /// Two copies have valid checksums but differ. Neither is changed: compare the files of the two slots.
     Differs {
         /// The log group's address.
         lsn: Lsn,
@@ -111,13 +111,12 @@ pub enum Event {
     NoCopy {
         /// The first address without one.
         lsn: Lsn,
-        /// The end of the stretch.
+        /// The end of the range.
         end: Lsn,
     },
     /// A scrub was completed.
     Scrubbed,
-    /// The volume has met a limit of its process or its machine, which is no fault of a slot. It goes on more slowly, or
-    /// waits.
+    /// The volume has hit a process or system resource limit, which is not a disk fault. It continues more slowly, or waits.
     LimitMet {
         /// The limit.
         limit: Limit,
@@ -129,7 +128,7 @@ pub enum Event {
     },
     /// Log that members held was freed, because space is short. Their older views may fail.
     HoldEnded {
-        /// The views below this address are concerned.
+        /// The views below this address are affected.
         lsn: Lsn,
     },
     /// A commit is older than the backup's objective, and not in the bucket.
@@ -137,14 +136,14 @@ pub enum Event {
         /// The newest state in the bucket.
         shipped: Lsn,
     },
-    /// The backup keeps its objective again.
+    /// The backup meets its objective again.
     BackupCaughtUp {
         /// The newest state in the bucket.
         shipped: Lsn,
     },
     /// A call to the bucket has failed. [`Health::backup`](crate::Health::backup) has the error.
     BackupFailed,
-    /// Old objects could not be deleted from the bucket. Uploads go on.
+    /// Old objects could not be deleted from the bucket. Uploads continue.
     BackupNotDeleted,
     /// Log that is not shipped may be freed, because it exceeds the backup's limit or space is short.
     BackupHoldEnded {
@@ -155,7 +154,7 @@ pub enum Event {
     BackupGap {
         /// The last state before the gap.
         from: Lsn,
-        /// The address of the manifest from which states can be made again.
+        /// The address of the manifest from which states can be reconstructed again.
         to: Lsn,
     },
     /// A drill has compared pages in the bucket with the volume's.
@@ -165,14 +164,14 @@ pub enum Event {
         /// All pages were equal.
         passed: bool,
     },
-    /// The volume was given up for a standby, and takes no more commits.
+    /// The volume was demoted in favor of a standby, and no longer accepts commits.
     Fenced {
         /// The newest state that this volume has seen in the bucket.
         shipped: Lsn,
         /// The end of its own commits.
         vdl: Lsn,
     },
-    /// An action for the audit trail. It is told only if the options have one.
+    /// An action for the audit trail. It is reported only if an audit trail is configured.
     Audited {
         /// The action.
         action: Action,
@@ -190,7 +189,7 @@ pub enum Event {
         /// The condition.
         kind: ConditionKind,
     },
-    /// A condition has ended.
+    /// A condition has cleared.
     ConditionEnded {
         /// The condition.
         kind: ConditionKind,

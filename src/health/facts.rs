@@ -134,7 +134,11 @@ impl Facts {
 
     fn of_slots(&self, holds: &mut impl FnMut(ConditionKind, Duration, String)) {
         let mut holds = |kind, cause| holds(kind, Duration::ZERO, cause);
-        let unusable = joined(self.unusable.iter().map(|(slot, why)| format!("slot {slot}: {why}")));
+        let with_same_cause = self.unusable.chunk_by(|a, b| a.1 == b.1);
+        let unusable = joined(with_same_cause.map(|group| {
+            let slots = Vec::from_iter(group.iter().map(|(slot, _)| format!("slot {slot}")));
+            format!("{}: {}", slots.join(", "), group[0].1)
+        }));
         let left = SLOTS - self.unusable.len();
         if left < SLOTS_NEEDED {
             let has_blank = self.unusable.iter().any(|(_, why)| older_releases::is_fault(why, &SlotFault::Blank));

@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-/// Names a data key. A provider should bind it to the wrapped bytes, as associated data.
+/// Identifies a data key. A provider should bind it to the wrapped bytes, as associated data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct KeyUse {
@@ -25,20 +25,20 @@ impl KeyUse {
 pub struct Sealing {
     /// The newest data key.
     pub data_key: KeyUse,
-    /// The id of each user key, and the data key as that key has wrapped it.
+    /// The ID of each user key, and the data key as that key has wrapped it.
     pub keys: Vec<(String, Vec<u8>)>,
     /// Whether this handle has a key.
     pub unlocked: bool,
-    /// Bytes of one copy that are plain, or sealed with older data keys. [`Volume::reseal`](crate::Volume::reseal)
+    /// Bytes of one copy that are unencrypted, or encrypted with older data keys. [`Volume::reseal`](crate::Volume::reseal)
     /// rewrites them.
     pub old_bytes: u64,
-    /// The part of `old_bytes` that is plain.
+    /// The part of `old_bytes` that is unencrypted.
     pub plain_bytes: u64,
     /// The part of `old_bytes` that only snapshots, forks and the history window still hold.
     pub held_bytes: u64,
-    /// The forks whose inherited states keep a part of `held_bytes`, until they are reset or removed. A scratch fork has
-    /// no name.
+    /// The forks whose inherited states keep part of `held_bytes`, until they are reset or removed. A scratch fork has no
+    /// name.
     pub held_by_forks: Vec<Option<String>>,
-    /// Whether a snapshot, the history window or the undo of a rewind keeps a part of `held_bytes`.
+    /// Whether a snapshot, the history window or the undo of a rewind keeps part of `held_bytes`.
     pub held_by_history: bool,
 }

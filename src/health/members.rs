@@ -36,7 +36,7 @@ pub struct MemberHealth {
     pub trouble: Option<String>,
     /// Set while it cannot follow the log. Its reads fail then.
     pub stuck: Option<Stuck>,
-    /// All that is wrong with the member now, the worst first. While it is the writer, the volume's conditions, too.
+    /// The member's current conditions, worst first. While it is the writer, this includes the volume's conditions.
     pub conditions: Vec<Condition>,
 }
 
@@ -50,8 +50,8 @@ pub struct MemberInfo {
     pub tier: Option<u8>,
     /// See [`Options::address`](crate::Options::address).
     pub address: String,
-    /// The distance from the state that it has last reported to the last acknowledged commit. It reports up to ten
-    /// times a second.
+    /// The distance from the state that it has last reported to the last acknowledged commit. It reports up to ten times per
+    /// second.
     pub bytes_behind: u64,
     /// The state that it has last reported; 0 if the writer runs an older release.
     pub seen: Lsn,
@@ -60,7 +60,7 @@ pub struct MemberInfo {
 }
 
 impl MemberInfo {
-    /// Whether it is an heir, and not stuck.
+    /// Whether it is a failover candidate, and not stuck.
     pub fn can_take_over(&self) -> bool {
         self.tier.is_some() && self.stuck.is_none()
     }

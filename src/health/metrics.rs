@@ -165,8 +165,8 @@ impl Health {
         as_text(self.families())
     }
 
-    /// Gives the same metrics to the recorder of the crate `metrics`, with the label `volume`. Call it before each scrape,
-    /// or every few seconds. All are gauges there, because counts begin again with each writer.
+    /// Sends the same metrics to the recorder of the `metrics` crate, with the label `volume`. Call it before each scrape, or
+    /// every few seconds. All are gauges there, because counters restart with each writer.
     #[cfg(feature = "metrics")]
     pub fn record_metrics(&self) {
         for (name, _, samples) in self.families() {

@@ -37,15 +37,15 @@ pub struct SlotHealth {
     pub slot: Slot,
     /// Its directory.
     pub path: PathBuf,
-    /// Why the slot is unavailable; none while it takes writes.
+    /// Why the slot is unavailable; `None` while it accepts writes.
     pub away: Option<Away>,
     /// The slot's fault. For a reader: the fault that it found when it opened. For a writer: the last error
     /// of an unavailable slot.
     pub fault: Option<String>,
-    /// SCL (segment complete LSN): how far the slot's copy is durable without a gap since the last one. None while the
-    /// slot is unavailable.
+    /// SCL (segment complete LSN): how far the slot's copy is durable without a gap since the last one. `None` while the slot
+    /// is unavailable.
     pub scl: Option<Lsn>,
-    /// Stretches of the log that the slot is known to lack.
+    /// Ranges of the log that the slot is known to be missing.
     pub gaps: Vec<Gap>,
     /// Its device is full.
     pub full: bool,
@@ -74,7 +74,7 @@ pub struct AzHealth {
     pub direct_io: bool,
     /// Its contents do not survive a restart.
     pub volatile: bool,
-    /// Its disk takes [small blocks](crate::Options::small_blocks).
+    /// Its disk supports [small blocks](crate::Options::small_blocks).
     pub small_sectors: bool,
 }
 
@@ -86,11 +86,11 @@ pub(crate) const DURABILITY: &str = "dsync";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Holder {
-    /// The process id; 0 if it cannot be told here, because the process runs in another container or on another machine.
+    /// The process ID; 0 if it cannot be determined, because the process runs in another container or on another machine.
     pub pid: u32,
     /// Its epoch.
     pub epoch: u64,
-    /// The process that opened the volume has ended, and this one, which it had forked, still holds its lock. It cannot
+    /// The process that opened the volume has exited, and this one, which it had forked, still holds its lock. It cannot
     /// write the volume.
     pub inherited: bool,
 }
@@ -101,7 +101,7 @@ impl std::fmt::Display for Holder {
     }
 }
 
-/// How far repair and the scrub are, and what was repaired since the volume was opened.
+/// The progress of repair and scrubbing, and what was repaired since the volume was opened.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct RepairHealth {
@@ -115,9 +115,9 @@ pub struct RepairHealth {
     pub bytes_done: u64,
     /// The rate since this repair began.
     pub bytes_per_second: u64,
-    /// How long the rest takes at that rate; none if it is not known.
+    /// The estimated time remaining at that rate; `None` if it is not known.
     pub left: Option<std::time::Duration>,
-    /// The stretch of the log that must still be checked on all slots, because a writer died.
+    /// The range of the log that must still be checked on all slots, because a writer died.
     pub unchecked: Gap,
     /// Writes that repaired missing or damaged data.
     pub mends: u64,
@@ -125,7 +125,7 @@ pub struct RepairHealth {
     pub mended_bytes: u64,
     /// Damaged superblocks that were rewritten.
     pub superblocks_mended: u64,
-    /// Log groups with two copies that verify and differ. Neither copy was changed.
+    /// Log groups with two valid copies that differ. Neither copy was changed.
     pub differences: u64,
     /// Mebibytes of log in which some data has no good copy on a reachable slot.
     pub unmendable: usize,
@@ -140,32 +140,42 @@ pub struct RepairHealth {
 /// The result of a rescue: a read-only open with fewer good slots than other opens need.
 ///
 /// Commits below [`Reader::settled`](crate::Reader::settled) were acknowledged. Those from there up to
-/// [`Reader::visible`](crate::Reader::visible) may have been dropped later. Nothing tells whether the missing slots hold
-/// newer ones.
+/// [`Reader::visible`](crate::Reader::visible) may have been dropped later. There is no way to know whether the missing slots
+/// hold newer ones.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Rescue {
     /// The slots that are read.
     pub slots: Vec<Slot>,
-    /// Commits up to here were acknowledged. Where this lies above [`Reader::visible`](crate::Reader::visible), no slot in
-    /// reach has those in between.
+    /// Commits up to here were acknowledged. Where this is above [`Reader::visible`](crate::Reader::visible), no reachable
+    /// slot has those in between.
     pub acknowledged: Lsn,
 }
 
-/// The state of an open volume, as plain numbers.
+/// A report on the state of an open volume.
+///
+/// ```
+/// # let store = quorate::Store::temporary()?;
+/// let health = store.volume().health();
+/// println!("{} of 6 copies are complete", health.whole());
+/// for condition in &health.conditions {
+///     eprintln!("{}: {}; {}", condition.severity, condition.cause, condition.action);
+/// }
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Health {
-    /// All that is wrong now, the worst first. See [the manual](crate::manual::troubleshooting). It includes the
-    /// conditions of named forks, and those of a fork's parents that put its data at risk: see [`Condition::relation`].
+    /// All current conditions, worst first. See [the manual](crate::manual::troubleshooting). It includes the conditions of
+    /// named forks, and those of a fork's parents that put its data at risk: see [`Condition::relation`].
     pub conditions: Vec<Condition>,
     /// The six slots.
     pub slots: Vec<SlotHealth>,
-    /// The three AZs.
+    /// The three directories (AZs).
     pub azs: Vec<AzHealth>,
-    /// Pairs of AZs on one device. They fail together, so they are one failure domain.
+    /// Pairs of directories on one device. They fail together, so they are one failure domain.
     pub shared_devices: Vec<(usize, usize)>,
-    /// The process that has the volume open for writing, according to the locks in the AZs.
+    /// The process that has the volume open for writing, according to the locks in the directories.
     pub holder: Option<Holder>,
     /// The volume's identity.
     pub volume: uuid::Uuid,
@@ -173,8 +183,7 @@ pub struct Health {
     pub epoch: u64,
     /// VCL (volume complete LSN): everything below is durable on at least four slots.
     pub vcl: Lsn,
-    /// VDL (volume durable LSN): the end of the last MTR that lies wholly below VCL. Commits up to here are
-    /// acknowledged.
+    /// VDL (volume durable LSN): the end of the last MTR that is wholly below VCL. Commits up to here are acknowledged.
     pub vdl: Lsn,
     /// The end of the log: the next byte to be written.
     pub tail: Lsn,
@@ -182,11 +191,11 @@ pub struct Health {
     pub manifest: Lsn,
     /// The redo point: recovery would read the log from here.
     pub redo: Lsn,
-    /// Bytes of a page.
+    /// The page size in bytes.
     pub page_size: u32,
-    /// Bytes of a block of the log.
+    /// The log's block size in bytes.
     pub block_size: u32,
-    /// Bytes of a protection group.
+    /// The size of a protection group in bytes.
     pub pg_size: u64,
     /// How log writes are done: `io_uring` or `threads`.
     pub io: &'static str,
@@ -209,13 +218,13 @@ pub struct Health {
     pub log_bytes_max: u64,
     /// Commits that waited until the slots had allocated space for the log, since the volume was opened.
     pub space_waits: u64,
-    /// A checkpoint is under way.
+    /// A checkpoint is in progress.
     pub checkpointing: bool,
     /// The history window and the snapshots, and how much of the log they keep.
     pub history: HistoryHealth,
     /// Open views.
     pub views: usize,
-    /// Copies that failed their check in a read, which another copy then answered.
+    /// Copies that failed their check in a read, which then used another copy.
     pub bad_copies: u64,
     /// Repair and the scrub.
     pub repair: RepairHealth,
@@ -224,23 +233,23 @@ pub struct Health {
     /// Set for a reader that was opened by [`Options::rescue`](crate::Options::rescue) on a volume of which too few slots
     /// are good.
     pub rescue: Option<Rescue>,
-    /// None if the volume is not encrypted.
+    /// `None` if the volume is not encrypted.
     pub sealing: Option<Sealing>,
-    /// Limits of the process or the machine that hold up the volume now.
+    /// Process or system resource limits that currently affect the volume.
     pub limits: Vec<Limit>,
-    /// Why this handle takes no more writes; none while it takes them.
+    /// Why this handle no longer accepts writes; `None` while it accepts them.
     pub ended: Option<String>,
-    /// The members that follow this writer's board.
+    /// The members that follow this writer through shared memory.
     pub members: Vec<MemberInfo>,
     /// The commits of this writer.
     pub commits: CommitTimes,
-    /// None if the volume has no backup. A reader tells it by the backup's last note.
+    /// `None` if the volume has no backup. A reader reports the last status that the backup recorded.
     pub backup: Option<BackupHealth>,
     /// The lease, if this is a primary whose commits [wait for its bucket](crate::manual::synchronous).
     pub synchronous: Option<std::time::Duration>,
-    /// Set for a standby, and while a part of the log is only in a bucket.
+    /// Set for a standby, and while part of the log is only in a bucket.
     pub upstream: Option<Upstream>,
-    /// For a reader beside a running standby: the last time at which the bucket had nothing newer.
+    /// For a reader alongside a running standby: the last time at which the bucket had nothing newer.
     pub caught_up: Option<SystemTime>,
 }
 
@@ -307,12 +316,12 @@ impl Health {
         }
     }
 
-    /// The severity of the worst condition; none if there is none.
+    /// The severity of the worst condition; `None` if there is none.
     pub fn severity(&self) -> Option<Severity> {
         self.conditions.iter().map(|condition| condition.severity).max()
     }
 
-    /// The condition of this kind, if it holds. The volume's own comes before that of a parent or a fork.
+    /// The condition of this kind, if it is active. The volume's own comes before that of a parent or a fork.
     pub fn condition(&self, kind: ConditionKind) -> Option<&Condition> {
         self.conditions.iter().find(|condition| condition.name == kind.name())
     }
@@ -323,12 +332,12 @@ impl Health {
     }
 }
 
-/// A stretch of the log that a slot lacks, or on which it has still to be checked.
+/// A range of the log that a slot is missing, or that has yet to be checked.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Gap {
     /// Where it begins.
     pub from: Lsn,
-    /// Its end: the first address behind it.
+    /// Its end: the first address after it.
     pub to: Lsn,
 }
 
@@ -336,7 +345,7 @@ impl Gap {
     /// The empty stretch.
     pub(crate) const NONE: Gap = Gap { from: Lsn::NONE, to: Lsn::NONE };
 
-    /// The stretch is empty.
+    /// The range is empty.
     pub fn is_empty(&self) -> bool {
         self.from >= self.to
     }
@@ -364,7 +373,7 @@ pub enum Away {
     Error,
     /// The device is full.
     Full,
-    /// It was too slow, or hung: the log that it lacks is no longer in memory.
+    /// It was too slow, or hung: the log that it is missing is no longer in memory.
     Behind,
     /// Its disk is not mounted: its mount point is a plain directory on another disk, where no copy is made.
     NotMounted,
@@ -382,18 +391,18 @@ impl std::fmt::Display for Away {
     }
 }
 
-/// A limit of the process or the machine that holds up a volume. It is no fault of a slot.
+/// A process or system resource limit that affects a volume. It is not a disk fault.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum Limit {
-    /// The process or the system has no file descriptor left. The volume closes files that it does not need just now, and
+    /// The process or the system has no file descriptor left. The volume closes files that it does not need right now, and
     /// waits.
     Files,
-    /// The process may lock no more memory, so page reads do without io_uring.
+    /// The process may lock no more memory, so page reads run without io_uring.
     LockedMemory,
-    /// No more threads can be started. The threads that are there do more.
+    /// No more threads can be started. The existing threads take on more work.
     Threads,
-    /// The kernel refuses io_uring since the volume was opened. Log writes and page reads do without it.
+    /// The kernel refuses io_uring since the volume was opened. Log writes and page reads run without it.
     IoUring,
     /// inotify has no instance or watch left, or has lost events. Each commit then asks the slots whether another process
     /// has taken over.
@@ -419,13 +428,13 @@ impl std::fmt::Display for Limit {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct HistoryHealth {
-    /// How long past states are kept; none if the history window is off.
+    /// How long past states are kept; `None` if the history window is off.
     pub window: Option<Duration>,
-    /// The most log that the window may keep, in bytes of one copy.
+    /// The maximum amount of log that the window may keep, in bytes of one copy.
     pub window_bytes: u64,
     /// The oldest state in the window.
     pub oldest: Lsn,
-    /// The window is shorter than its time, because it reached its limit of bytes.
+    /// The window is shorter than configured, because it reached its size limit.
     pub cut_short: bool,
     /// Bytes of log, in one copy, that only the window keeps.
     pub held_by_window: u64,

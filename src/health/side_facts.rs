@@ -26,6 +26,7 @@ fn with_action(kind: ConditionKind, cause: String, action: impl Into<String>) ->
 }
 
 /// The condition of named forks without files.
+#[doc(hidden)]
 pub fn of_missing_forks(names: &[String]) -> Option<Condition> {
     let (subject, name) = match names {
         [] => return None,
@@ -39,6 +40,7 @@ pub fn of_missing_forks(names: &[String]) -> Option<Condition> {
 }
 
 /// The condition of a database's standbys and subscribers that a rewind has cut off.
+#[doc(hidden)]
 pub fn of_stale_peers(peers: &BTreeSet<String>) -> Option<Condition> {
     let names = Vec::from_iter(peers.iter().map(String::as_str)).join(", ");
     let cause = format!(

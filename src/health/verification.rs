@@ -11,11 +11,11 @@ pub(crate) const LISTED: usize = 4096;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum DifferenceKind {
-    /// It does not verify, or something else is in its place.
+    /// It fails verification, or something else is in its place.
     Damaged,
     /// It verifies, but most other slots hold something else.
     Differs,
-    /// There is nothing in its place, or only a part of it.
+    /// There is nothing in its place, or only part of it.
     Missing,
 }
 
@@ -29,7 +29,7 @@ impl fmt::Display for DifferenceKind {
     }
 }
 
-/// An error in one slot's copy. Errors that follow each other without a break are one.
+/// An error in one slot's copy. Adjacent errors are merged.
 #[doc(alias = "CopyError")]
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
@@ -40,11 +40,11 @@ pub struct Difference {
     pub file: String,
     /// The first wrong address; 0 for a superblock, a claim or a whole slot.
     pub lsn: Lsn,
-    /// The end of the wrong stretch.
+    /// The end of the wrong range.
     pub end: Lsn,
     /// The kind of fault.
     pub kind: DifferenceKind,
-    /// The page of the record there, if another copy tells it.
+    /// The page of the record there, if another copy identifies it.
     pub page: Option<PageId>,
     /// The details, in words.
     pub what: String,
@@ -114,7 +114,7 @@ impl Verification {
 pub enum LogKind {
     /// The whole page.
     Image,
-    /// Bytes of a page.
+    /// The page size in bytes.
     Delta,
     /// Frees the page.
     Free,
@@ -142,7 +142,7 @@ impl fmt::Display for LogKind {
     }
 }
 
-/// A record of the log, as plain numbers.
+/// A record of the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct LogRecord {
@@ -154,7 +154,7 @@ pub struct LogRecord {
     pub epoch: u64,
     /// Its kind.
     pub kind: LogKind,
-    /// The page that it changes; none for other records.
+    /// The page that it changes; `None` for other records.
     pub page: Option<PageId>,
     /// Where in the page a delta begins.
     pub offset: u32,

@@ -39,7 +39,7 @@ pub enum MountError {
         /// The reason.
         source: io::Error,
     },
-    /// The mount did not end, or was detached while it was in use.
+    /// Unmounting failed, or the mount was detached while it was in use.
     #[error("unmounting {}: {}", path.printable(), describe_unmount(source))]
     Unmount {
         /// The mount point.
@@ -50,7 +50,7 @@ pub enum MountError {
 }
 
 impl MountError {
-    /// Tells a program what to do.
+    /// The error's kind, which indicates how to respond.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Store(e) => e.kind(),
@@ -75,21 +75,21 @@ fn describe_unmount(source: &io::Error) -> String {
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Notice {
-    /// A call has failed with `EIO`, for this reason. At most one is told each second.
+    /// A call has failed with `EIO`, for this reason. At most one is reported per second.
     Failed(StoreError),
-    /// The files of PostgreSQL are in use. Told once.
+    /// The files of PostgreSQL are in use. Reported once.
     PostgreSql,
-    /// The files of MariaDB are in use. Told once.
+    /// The files of MariaDB are in use. Reported once.
     MariaDb,
-    /// The kernel may have split a write within a page of a database. Told once, and only after a server was seen.
+    /// The kernel may have split a write within a page of a database. Reported once, and only after a server was seen.
     SplitWrite,
     /// The file system was unmounted.
     Unmounted,
     /// Queued writes could not be committed, for this reason. No change and no fsync succeeds until they are. At most one is
-    /// told each second.
+    /// reported per second.
     NotCommitted(StoreError),
-    /// A program has written only a part of a page to a file that the kernel caches for PostgreSQL, or was killed in the
-    /// middle of one. The page is as it was before. At most one is told each second.
+    /// A program has written only part of a page to a file that the kernel caches for PostgreSQL, or was killed in the middle
+    /// of one. The page is as it was before. At most one is reported per second.
     PartOfPage,
 }
 

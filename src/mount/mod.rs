@@ -1,4 +1,4 @@
-//! The files of a [`Store`] as a file system, through FUSE. It is made for the files of database servers.
+//! The files of a [`Store`] as a file system, through FUSE. It is designed for the files of database servers.
 //!
 //! ```no_run
 //! use quorate::{Options, Store, mount::Mount};
@@ -11,7 +11,7 @@
 //! # Ok(()) }
 //! ```
 //!
-//! [The manual](crate::manual::servers) tells what it promises, and where it differs from other file systems.
+//! [The manual](crate::manual::mount) describes its guarantees and how it differs from other file systems.
 
 mod contents;
 mod error;
@@ -58,7 +58,7 @@ const THREADS: usize = 8;
 
 /// A mounted store. Dropping it unmounts.
 ///
-/// The files are for other processes. A process that is killed while it waits for its own mount cannot end.
+/// The files are for other processes. A process that is killed while it waits for its own mount cannot exit.
 pub struct Mount {
     session: BackgroundSession,
     /// It is dropped after the session, and commits the last writes.
@@ -112,10 +112,11 @@ impl Mount {
         }
     }
 
-    /// Answers writes from a queue, and commits many of them together. That is faster, and keeps all promises of the mount.
+    /// Acknowledges writes once they are queued, and commits many of them together. That is faster, and keeps all guarantees
+    /// of the mount.
     ///
-    /// Use it if this process leaves the files to the mount. For up to 10 ms the store's own calls, and
-    /// [`Volume::sync`](crate::Volume::sync), do not know of a write. A snapshot, a hand-over and a close include it.
+    /// Use it if this process accesses the files only through the mount. For up to 10 ms the store's own calls, and
+    /// [`Volume::sync`](crate::Volume::sync), may not see a write. A snapshot, a handover and a close include it.
     ///
     /// # Errors
     /// [`MountError::Store`] if no thread can be started.
@@ -126,22 +127,22 @@ impl Mount {
         Ok(self)
     }
 
-    /// Closes the files that a program has stored to all users but the one who mounts. By default they have the modes 0644 and
-    /// 0755. Files that a mount has made or changed keep their own modes.
+    /// Makes files stored through the API inaccessible to all users but the one who mounts. By default they have the modes
+    /// 0644 and 0755. Files that a mount has created or changed keep their own modes.
     ///
     /// Call it before another process can reach the mount, because the kernel caches modes.
     pub fn keep_stored_files_private(&self) {
         self.files.stored.umask.store(0o077, std::sync::atomic::Ordering::Relaxed);
     }
 
-    /// Keeps the sorts and temporary tables of PostgreSQL, MariaDB and MySQL out of the store, and so out of its history and its
-    /// backup. The same holds for a new directory [`TEMPORARY_DIRECTORY`]. **All of these files end with the mount.**
+    /// Keeps the sorts and temporary tables of PostgreSQL, MariaDB and MySQL out of the store, and so out of its history and
+    /// its backup. The same holds for a new directory [`TEMPORARY_DIRECTORY`]. **All of these files are lost on unmount.**
     ///
     /// They have one copy, which is encrypted if the volume is. It takes space in `directory`, and on the volume's disks when
     /// that is nearly full. Call it before another process can reach the mount; the first call decides.
     ///
     /// # Errors
-    /// The system gives no random bytes for a key.
+    /// The system cannot provide random bytes for a key.
     pub fn keep_temporary_files_apart(&self, directory: impl Into<PathBuf>) -> io::Result<()> {
         let health = self.files.stored.store.volume().own_health();
         let directories = [directory.into()].into_iter().chain(health.azs.into_iter().map(|az| az.path));
@@ -150,11 +151,11 @@ impl Mount {
         Ok(())
     }
 
-    /// Lets the kernel cache the tables and indexes that PostgreSQL opens from now on. `block_size` is the server's setting of
-    /// that name, usually 8192; the first call decides. Those files must change only through the mount. Opened with
-    /// `O_RDWR`, they take only whole pages: see [the manual](crate::manual::servers).
+    /// Lets the kernel cache the tables and indexes that PostgreSQL opens from now on. `block_size` is the server's setting
+    /// of that name, usually 8192; the first call decides. Those files must change only through the mount. Opened with
+    /// `O_RDWR`, they accept only whole pages: see [the manual](crate::manual::mount).
     ///
-    /// Returns false, and caches nothing, if the kernel is too old or PostgreSQL has no such size.
+    /// Returns false, and caches nothing, if the kernel is too old or PostgreSQL does not support that size.
     #[must_use]
     pub fn cache_postgres(&self, block_size: u64) -> bool {
         let can_cache =
@@ -167,11 +168,12 @@ impl Mount {
 
     /// While this is on, the tables of PostgreSQL cannot grow into the last 64 MiB of the mount, or its last eighth if that is less.
     /// A statement then fails, while a full log would stop the server. Switch it off for a recovery, which may need that space.
+    #[doc(hidden)]
     pub fn reserve_room_for_wal(&self, is_on: bool) {
         self.files.stored.quota.keeps_reserve.store(is_on, std::sync::atomic::Ordering::Relaxed);
     }
 
-    /// Unmounts, and waits until all that was written is durable.
+    /// Unmounts, and waits until everything that was written is durable.
     ///
     /// # Errors
     /// [`MountError::Unmount`] if files are still open after five seconds, or the volume cannot be written.
@@ -194,6 +196,7 @@ impl std::fmt::Debug for Mount {
 /// It is the same in each process that opens the volume at the same place. So a new writer can find the mounts of earlier
 /// ones. A copy of the volume's directories gets another name.
 #[must_use]
+#[doc(hidden)]
 pub fn source(store: &Store) -> String {
     let health = store.volume().own_health();
     let mut place = crc32fast::Hasher::new();

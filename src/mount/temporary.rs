@@ -17,8 +17,8 @@ use std::io;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// The name of a directory at the top of a mount that is temporary with all that it holds.
-/// See [`Mount::keep_temporary_files_apart`](super::Mount::keep_temporary_files_apart).
+/// The name of a directory at the top of a mount whose contents are all temporary. See
+/// [`Mount::keep_temporary_files_apart`](super::Mount::keep_temporary_files_apart).
 pub const TEMPORARY_DIRECTORY: &str = "quorate.tmp";
 
 /// Whether a server deletes a new file of this name at its next start. `directory` is the last part of its directory's path.

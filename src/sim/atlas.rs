@@ -6,18 +6,18 @@
 
 use crate::base::lsn::{SLOTS, Slot, SlotSet};
 
-/// Whether faults stay within the promise that six copies give.
+/// Whether faults stay within what six copies are guaranteed to survive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub enum Mode {
-    /// Faults stay within the promise: everything must succeed.
+    /// Faults stay within the guarantee: everything must succeed.
     #[default]
     Atlas,
     /// More faults than six copies can survive: operations may fail, but each answer must be true.
     #[doc(alias = "overload")]
     Beyond,
-    /// Older copies of any slots are put back, so that the volume has several histories. Nothing that the one in work
-    /// has acknowledged may be lost while two of its slots are bad at most. No other faults strike but kills.
+    /// Older copies of any slots are put back, so that the volume has several histories. Nothing that the current one has
+    /// acknowledged may be lost while at most two of its slots are bad. The only other faults are kills.
     Restores,
 }
 

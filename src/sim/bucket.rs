@@ -9,12 +9,12 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The faults of a [`SimulatedStore`]. The first three are chances in per cent for each call.
+/// The faults of a [`SimulatedStore`]. The first three are percentage probabilities for each call.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StoreFaults {
     /// The call is throttled, and does nothing.
     pub refused: u32,
-    /// The call has its effect, and its answer is lost. Its repetition is a doubled call.
+    /// The call takes effect, but its response is lost, so a retry duplicates it.
     pub unanswered: u32,
     /// A create fails, and lands during a later call. One in two says that the name exists, as S3 does.
     pub late: u32,
@@ -24,7 +24,7 @@ pub struct StoreFaults {
     pub ignores_conditions: bool,
 }
 
-/// The calls that a store has got.
+/// The calls that a store has received.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[allow(missing_docs, reason = "each field counts the calls or bytes of its name")]
 pub struct StoreCalls {

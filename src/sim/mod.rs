@@ -5,9 +5,8 @@
 //! fails, and other writers take over. Equal seeds give equal runs, to the byte and on every machine: compare
 //! [`Report::hash`].
 //!
-//! [`Simulation`] tests the volume itself. [`Stage`] runs your own code on a simulated [`Volume`](crate::Volume),
-//! process after process, under the same faults and beside readers and other writers ([`Others`]); `examples/btree.rs`
-//! shows it.
+//! [`Simulation`] tests the volume itself. [`Stage`] runs your own code on a simulated [`Volume`](crate::Volume), process
+//! after process, under the same faults and alongside readers and other writers ([`Others`]); `examples/btree.rs` shows it.
 //!
 //! ```
 //! use quorate::sim::{Mode, Simulation};

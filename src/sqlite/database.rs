@@ -348,10 +348,11 @@ impl Drop for Database {
     }
 }
 
-/// Checks that the stored database at `path` is whole by itself, as it must be before it is copied out.
+/// Checks that the stored database at `path` is self-contained, as it must be before it is copied out.
 ///
 /// # Errors
 /// [`SqliteError::Journal`] if a journal or a WAL was imported with it, or left through a mount.
+#[doc(hidden)]
 pub fn check_no_journal(txn: &ReadTxn, path: &str) -> Result<(), SqliteError> {
     for journal in [format!("{path}-journal"), format!("{path}-wal")] {
         let mut first = [0];

@@ -8,7 +8,7 @@ use libsqlite3_sys as ffi;
 use std::cell::Cell;
 use std::ffi::c_int;
 
-/// Why a call of SQLite on a store failed.
+/// Why an SQLite call on a store failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SqliteError {
@@ -33,7 +33,7 @@ pub enum SqliteError {
         "the transaction writes a stored database together with an ordinary one ({0:?}), which cannot be atomic, and was rolled back: commit them one after the other, the ordinary one without BEGIN IMMEDIATE"
     )]
     MixedCommit(String),
-    /// The transaction has changed databases of several volumes, or several stored ones beside an ordinary main database.
+    /// The transaction has changed databases of several volumes, or several stored ones alongside an ordinary main database.
     #[error(
         "the transaction cannot be atomic, and was rolled back: a transaction can change several stored databases only if they and the main database are in one volume"
     )]
@@ -71,22 +71,25 @@ pub enum SqliteError {
         /// The cause.
         why: String,
     },
-    /// The writer had begun the commit, and no writer has told its outcome since, for this reason.
+    /// The writer had begun the commit, and no writer has reported its outcome since, for this reason.
     #[error("the outcome of the commit is not known ({0}): check the database once its writer is working again")]
     InDoubt(String),
     /// SQLite has written without a lock.
     #[error("a database in a store cannot be written without locks: remove `nolock` from its URI")]
     NoLock,
-    /// A write has failed, and the transaction went on.
+    /// A write has failed, and the transaction continued.
     #[error("an earlier write in the transaction failed: run the transaction again")]
     Aborted,
     /// The temporary file of a large transaction has failed.
     #[error("the temporary file of a large transaction: {0}; check the directory in TMPDIR")]
     Temporary(#[from] std::io::Error),
+    /// The URI has this parameter, which was probably meant to select a fork.
+    #[error("the URI has the unknown parameter `{0}`: to open a fork, use fork=NAME")]
+    UnknownParameter(String),
 }
 
 impl SqliteError {
-    /// Tells a program what to do. After [`ErrorKind::Reopen`] open the connection again, too.
+    /// The error's kind, which indicates how to respond. After [`ErrorKind::Reopen`] open the connection again, too.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Store(e) => e.kind(),
@@ -101,6 +104,7 @@ impl SqliteError {
             | Self::MixedCommit(_)
             | Self::NotAtomic
             | Self::Switch(..)
+            | Self::UnknownParameter(_)
             | Self::Name
             | Self::Journal(_)
             | Self::Wal

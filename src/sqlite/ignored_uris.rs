@@ -45,7 +45,7 @@ unsafe extern "C" fn check<const AT: usize>(
     let (full_pathname, host) = CHECKED[AT].wait();
     // SAFETY: SQLite passes a name that ends with a zero.
     let text = unsafe { CStr::from_ptr(name) }.to_string_lossy();
-    if names_this_vfs(&text) {
+    if names_this_vfs(&text) || is_uri_without_query(&text) {
         // Other parameters may be secrets of the driver.
         let name = printable(text.split('?').next().unwrap_or_default());
         host.warn(&format!(
@@ -62,9 +62,25 @@ fn names_this_vfs(name: &str) -> bool {
     name.split_once('?').is_some_and(|(_, query)| query.split(['?', '&', '#']).any(|pair| pair == "vfs=quorate"))
 }
 
+/// Whether this would create a file such as `file:app.db`. Unless URIs are enabled, SQLAlchemy removes the parameters.
+fn is_uri_without_query(name: &str) -> bool {
+    let path = std::path::Path::new(name);
+    let is_uri = path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"file:"));
+    is_uri && !name.contains('?') && !path.exists()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_uri_without_parameters_is_refused_unless_that_file_exists() {
+        let dir = tempfile::tempdir().unwrap();
+        let name = format!("{}/file:app.db", dir.path().display());
+        assert!(is_uri_without_query(&name) && !is_uri_without_query("/data/app.db"));
+        std::fs::write(&name, "").unwrap();
+        assert!(!is_uri_without_query(&name));
+    }
 
     #[test]
     fn only_a_name_with_the_parameter_is_refused() {

@@ -17,8 +17,8 @@
 //! # Ok(()) }
 //! ```
 //!
-//! [`Options::pack`](crate::Options::pack) and [`Options::stagger`](crate::Options::stagger) suit SQLite. The extension and the
-//! command use both. [The manual](crate::manual::sqlite) tells how transactions, locks and journals work here.
+//! [`Options::pack`](crate::Options::pack) and [`Options::stagger`](crate::Options::stagger) suit SQLite. The extension and
+//! the command use both. [The manual](crate::manual::sqlite) explains how transactions, locks and journals work here.
 
 mod access;
 mod attached;
@@ -54,7 +54,7 @@ pub use extension::{init_extension, register_by_uri};
 /// Registers a VFS whose databases are files of the store, and returns its name. That is `quorate`, or `quorate-2` and
 /// so on while other stores have the names before it. A second call for a store returns the same name.
 ///
-/// From now on other processes can write the store's databases by the loadable extension.
+/// From now on other processes can write the store's databases through the loadable extension.
 ///
 /// Connections keep the store open, and the VFS does not. The name is free for another store once all handles and
 /// connections are dropped.
@@ -65,7 +65,7 @@ pub fn register(store: &Store) -> Result<&'static str, SqliteError> {
     register_source(&Source::Store(store.clone()))
 }
 
-/// The same for a member. Its connections read on every member and stay valid through fail-overs. They write while the
+/// Registers a VFS for a member. Its connections read on every member and stay valid through failovers. They write while the
 /// member is the writer, and get `SQLITE_READONLY` otherwise. As the writer it commits for the loadable extension, too.
 ///
 /// # Errors

@@ -18,6 +18,10 @@ use std::sync::Arc;
 /// sixteenth of the memory limit.
 const JOURNAL_MAX: usize = 64 << 20;
 
+/// Drivers add URI parameters of their own, so unknown ones are ignored. These are refused, because the user expects a fork
+/// or a past state and would write to the live database instead.
+const MISTAKEN_FOR_FORK: [&CStr; 8] = [c"branch", c"snapshot", c"at", c"Fork", c"FORK", c"forks", c"frok", c"fokr"];
+
 /// A registered VFS. It is never freed, because SQLite may use it at any time.
 pub(super) struct Vfs {
     name: &'static str,
@@ -163,6 +167,10 @@ unsafe extern "C" fn open(
         }
         vfs.host.answer(ffi::SQLITE_CANTOPEN, || {
             let opened = if flags & ffi::SQLITE_OPEN_MAIN_DB != 0 {
+                let has = |key: &CStr| !(vfs.host.uri_parameter)(name, key.as_ptr()).is_null();
+                if let Some(key) = MISTAKEN_FOR_FORK.into_iter().find(|key| has(key)) {
+                    return Err(SqliteError::UnknownParameter(key.to_string_lossy().into()));
+                }
                 let values = [c"volume", c"fork", c"pack", c"stagger", c"settled", c"linger"]
                     .map(|key| (vfs.host.uri_parameter)(name, key.as_ptr()));
                 let values = values.map(|value| (!value.is_null()).then(|| CStr::from_ptr(value)));

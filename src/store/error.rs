@@ -4,14 +4,24 @@ use crate::base::lsn::{Lsn, PageId};
 use crate::error::{CloseError, ErrorKind, HistoryError, OpenError, ReadError, WriteError};
 use crate::store::types::{DecodeError, EncodeError, Key, Table, Value};
 
-/// Why a call on a table or a file failed. [`kind`](StoreError::kind) tells a program what to do.
+/// Why a call on a table or a file failed. [`kind`](StoreError::kind) indicates how to respond.
+///
+/// ```
+/// # use quorate::{StoreError, Table};
+/// # let store = quorate::Store::temporary()?;
+/// store.insert(Table::<u64, &str>::new("users"), 7, "Ada")?.wait()?;
+///
+/// let wrong_types = store.get(Table::<u64, u64>::new("users"), 7);
+/// assert!(matches!(wrong_types, Err(StoreError::OtherTypes { .. })));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
     /// The volume could not be opened.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// The volume could not be closed clean.
+    /// The volume could not be closed cleanly.
     #[error(transparent)]
     Close(#[from] CloseError),
     /// The volume could not be read.
@@ -23,7 +33,7 @@ pub enum StoreError {
     /// The past state cannot be read.
     #[error(transparent)]
     History(#[from] HistoryError),
-    /// A fork could not be made, opened or removed.
+    /// A fork could not be created, opened or removed.
     #[error(transparent)]
     Fork(Box<crate::error::ForkError>),
     /// A page does not hold what should be there, although its checksum is right: another program has written it, or
@@ -41,7 +51,7 @@ pub enum StoreError {
     )]
     Unreached(PageId),
     /// Two names, given without their directories, lead to one file or directory, and are not hard links. Releases up to
-    /// 0.3.0 could cause this when they made a file in a fork or a clone.
+    /// 0.3.0 could cause this when they created a file in a fork or a clone.
     #[error(
         "{:?} and {:?} are the same file or directory, so one has overwritten the other; rewind to a state before the newer one was created, or export the files, check them, and import them into a new volume",
         .0[0], .0[1]
@@ -50,7 +60,7 @@ pub enum StoreError {
     /// A key or value is not of the table's type.
     #[error(transparent)]
     Decode(#[from] DecodeError),
-    /// A key or value cannot be stored. The call has changed nothing, and its transaction can go on.
+    /// A key or value cannot be stored. The call has changed nothing, and its transaction can continue.
     #[error(transparent)]
     Encode(#[from] EncodeError),
     /// The table has keys or values of other types.
@@ -74,15 +84,15 @@ pub enum StoreError {
     KeyTooLong {
         /// Its length.
         len: usize,
-        /// The longest possible.
+        /// The maximum length.
         most: usize,
     },
-    /// A file or value would be longer than any can be.
+    /// A file or value would exceed the maximum length.
     #[error("{len} bytes exceeds the maximum size of a file or value ({most}): split it")]
     TooLong {
         /// The length that it would have.
         len: u64,
-        /// The longest possible.
+        /// The maximum length.
         most: u64,
     },
     /// A value does not fit into memory.
@@ -91,14 +101,14 @@ pub enum StoreError {
         /// Its length.
         len: u64,
     },
-    /// The transaction read something that another one has changed since. Nothing of it was written.
+    /// The transaction read something that another one has changed since. Nothing was written.
     #[error(
         "another transaction has changed what this one read: run it again. `Store::update` retries automatically, but \
          gives up if its closure commits to the tables that it reads, waits for such a commit, or takes much longer \
          each time"
     )]
     Conflict,
-    /// The transaction changes more than one commit can hold. Nothing of it was written.
+    /// The transaction changes more than one commit can hold. Nothing was written.
     #[error(
         "the transaction changes more than {most} bytes of pages: split it, or load the entries with `Store::load`"
     )]
@@ -106,7 +116,7 @@ pub enum StoreError {
         /// The limit.
         most: u64,
     },
-    /// A transaction that writes has read more of files than can be checked for conflicts.
+    /// A write transaction has read more file data than can be checked for conflicts.
     #[error(
         "the transaction has read more than {most} pages: use `Store::read` for data that does not need to be current"
     )]
@@ -120,7 +130,7 @@ pub enum StoreError {
     /// There is no such table.
     #[error("there is no table {0:?}: check the name, or write to it first")]
     NoSuchTable(String),
-    /// The transaction has this table open already.
+    /// The transaction already has this table open.
     #[error("table {0:?} is already open in this transaction: drop the first handle before you open it again")]
     TableIsOpen(String),
     /// The target of a rename exists.
@@ -132,10 +142,10 @@ pub enum StoreError {
     /// There is no such file.
     #[error("there is no file {0:?}: check the path, or write it first")]
     NoSuchFile(String),
-    /// The transaction has this file open already.
+    /// The transaction already has this file open.
     #[error("file {0:?} is already open in this transaction: drop the first handle before you open it again")]
     FileIsOpen(String),
-    /// A mount has made something else at this path, or a link or a special file above it.
+    /// A mount has created something else at this path, or a link or a special file above it.
     #[error(
         "{0:?} is a directory, or refers to a symbolic link or a special file: choose another name, or remove it through a mount"
     )]
@@ -143,13 +153,13 @@ pub enum StoreError {
     /// The target of a rename is a directory that is not empty.
     #[error("{0:?} is a directory with files in it: move or remove them first")]
     DirectoryExists(String),
-    /// A directory cannot lie below itself.
+    /// A directory cannot be moved into itself.
     #[error("{0:?} is inside the directory being moved: choose a destination outside it")]
     WithinItself(String),
     /// The file was removed while it was open.
     #[error("the file was removed while it was open: open its path again to create a new one")]
     FileIsGone,
-    /// All numbers of tables were used.
+    /// The volume has run out of table numbers.
     #[error(
         "the volume has reached its lifetime limit of 4,294,967,295 tables: copy the ones you need to a new volume"
     )]
@@ -157,10 +167,10 @@ pub enum StoreError {
     /// The closure of an update has failed with an error of its own.
     #[error(transparent)]
     Other(Box<dyn std::error::Error + Send + Sync>),
-    /// The caller's code has panicked during a change, which may be done in part. Nothing of the transaction was written.
+    /// The caller's code has panicked during a change, which may be partly applied. No part of the transaction was written.
     #[error("a panic interrupted a change in this transaction, so it cannot commit: begin a new one")]
     Poisoned,
-    /// The state from which a watch should go on is not kept.
+    /// The state from which a watch should continue is not kept.
     #[error(
         "the changes since LSN {since} cannot be listed, because that state is not kept: read the table again and \
          watch it from there; `Options::window` or a snapshot keeps such states"
@@ -178,7 +188,7 @@ pub enum StoreError {
         crate::base::printable::readable(*.waited)
     )]
     Busy {
-        /// The time for which nothing has moved.
+        /// How long the call waited without progress.
         waited: std::time::Duration,
     },
     /// The type of a counter cannot hold its sum. Nothing of the call, or of the commit, was written.
@@ -187,14 +197,15 @@ pub enum StoreError {
         /// The table's name.
         table: String,
     },
-    /// A page of the write buffer's journal cannot be read, for this reason. Nothing tells which keys it had, so no table can be
-    /// read or written. Files can. See [A lost journal](crate::manual::troubleshooting#a-lost-journal).
+    /// A page of the write buffer's journal cannot be read, for this reason. There is no way to know which keys it had, so no
+    /// table can be read or written. Files are not affected. See
+    /// [A lost journal](crate::manual::troubleshooting#a-lost-journal).
     #[error(
         "recent commits to tables cannot be read, because a page of their journal is lost ({0}): restore the backup, \
          rewind to an earlier state, or save what is left with `quorate --rescue dump` and then drop all tables"
     )]
     JournalLost(Box<StoreError>),
-    /// The volume is full, and removing these keys needs space that cannot be gained. Nothing was written. See
+    /// The volume is full, and removing these keys needs space that cannot be reclaimed. Nothing was written. See
     /// [Full disks](crate::manual::full_disks#remove-keys).
     #[error("no space to remove keys, because the volume is full and {why}; or give the volume more space")]
     NoSpaceToRemove {
@@ -204,13 +215,14 @@ pub enum StoreError {
     /// This member is not the writer.
     #[error(transparent)]
     NotHere(#[from] crate::error::NotHere),
-    /// This member cannot show the state.
+    /// This member cannot provide the requested state.
     #[error(transparent)]
     Follow(#[from] crate::error::FollowError),
 }
 
 impl StoreError {
-    /// Tells a program what to do. [`StoreError::Other`] has the kind that [`ErrorKind::of`] finds in it.
+    /// The error's kind, which indicates how to respond. [`StoreError::Other`] has the kind that [`ErrorKind::of`] finds in
+    /// it.
     pub fn kind(&self) -> ErrorKind {
         match self {
             // A table or file leads to this page.

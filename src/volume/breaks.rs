@@ -5,8 +5,8 @@ use crate::base::states::HistoryBreak;
 use crate::engine::slot::side::break_files;
 
 impl Volume {
-    /// The newest break of each kind, oldest first. Their numbers rise, and a rewind does not take them back. So a program that
-    /// stores the last number with its data can tell at its start whether that data was rewound.
+    /// The newest break of each kind, oldest first. Their numbers only increase, even across a rewind. So a program that
+    /// stores the last number with its data can tell at startup whether that data was rewound.
     ///
     /// A break is recorded just after its event, so a crash or full disks can leave it out. [`history`](Volume::history) has such
     /// a rewind, too. Forks, clones and restored volumes begin without breaks.

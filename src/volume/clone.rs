@@ -15,18 +15,17 @@ use crate::volume::view::View;
 const BATCH_BYTES: usize = 1 << 20;
 
 impl View {
-    /// Creates a new volume in empty directories with the pages of this view, under the same ids, and opens it. The two
+    /// Creates a new volume in empty directories with the pages of this view, under the same IDs, and opens it. The two
     /// volumes are independent of each other. Snapshots and earlier states are not cloned.
     ///
-    /// If each AZ of the clone lies on the same xfs or btrfs file system as the origin's, the files share their blocks
-    /// (`FICLONE`): the clone then takes moments and almost no space, whatever the volume's size. Otherwise all pages
-    /// are read, and written six times. That is also done for views of a [`Reader`](crate::Reader), and while fewer
-    /// than four slots have all of the log.
+    /// If each directory of the clone is on the same xfs or btrfs file system as the origin's, the files share their blocks
+    /// (`FICLONE`): the clone then takes moments and almost no space, regardless of the volume's size. Otherwise all pages
+    /// are read, and written six times. That is also done for views of a [`Reader`](crate::Reader), and while fewer than four
+    /// slots have all of the log.
     ///
-    /// The clone has the origin's page size, whatever `options` says. A clone that shares blocks has the origin's
-    /// protection group size as well. The clone of an encrypted volume is encrypted: with the keys in `options`, or
-    /// else with those of this handle. It shares blocks only if these are keys of the origin. It has no backup until it
-    /// is opened with one.
+    /// The clone has the origin's page size, regardless of `options`. A clone that shares blocks has the origin's protection
+    /// group size as well. The clone of an encrypted volume is encrypted: with the keys in `options`, or else with those of
+    /// this handle. It shares blocks only if these are keys of the origin. It has no backup until it is opened with one.
     ///
     /// ```
     /// # use quorate::{Options, PageId, Volume};
@@ -50,9 +49,9 @@ impl View {
     /// ```
     ///
     /// # Errors
-    /// The errors of [`Volume::create`], [`View::read`] and [`Mtr::commit`](crate::Mtr::commit). After an error, a kill
-    /// or a power cut the new directories may hold an unfinished clone. Opening it is refused with
-    /// [`OpenError::UnfinishedClone`](crate::OpenError::UnfinishedClone). Cloning to them again begins anew.
+    /// The errors of [`Volume::create`], [`View::read`] and [`Mtr::commit`](crate::Mtr::commit). After an error, a kill or a
+    /// power cut the new directories may hold an unfinished clone. Opening it is refused with
+    /// [`OpenError::UnfinishedClone`](crate::OpenError::UnfinishedClone). Cloning to them again starts over.
     pub fn clone_to(&self, to: impl Into<Placement>, options: &Options) -> Result<Volume, HistoryError> {
         let to = to.into();
         if let Some(clone) = self.share_to(to.clone(), options)? {
@@ -70,11 +69,11 @@ impl View {
         Ok(Options { page_size: self.page_size() as u32, small_blocks, keys, backup: None, ..options.clone() })
     }
 
-    /// As [`clone_to`](View::clone_to), if the clone can share its blocks with this volume. None if the pages would
-    /// have to be copied: nothing is made then.
+    /// Like [`clone_to`](View::clone_to), if the clone can share its blocks with this volume. `None` if the pages would have
+    /// to be copied: nothing is created in that case.
     ///
     /// # Errors
-    /// Those of `clone_to`.
+    /// The errors of `clone_to`.
     pub fn share_to(&self, to: impl Into<Placement>, options: &Options) -> Result<Option<Volume>, HistoryError> {
         self.state().reads().check_here()?;
         let Some(origin) = self.origin() else { return Ok(None) };

@@ -8,11 +8,11 @@ use crate::volume::reader::Reader;
 use std::time::Duration;
 
 impl Volume {
-    /// Chooses the form of cold log, beside commits. The volume remembers the choice, and changes its log in the
+    /// Sets how cold log is stored, without blocking commits. The volume remembers the choice, and converts its log in the
     /// background. No key is needed. See [the manual](crate::manual::cold).
     ///
-    /// Releases before 0.3.0 refuse the volume until it has gone back to [`Cold::Off`]. The way from one code to the
-    /// other leads over full copies.
+    /// Releases before 0.3.0 refuse the volume until it has gone back to [`Cold::Off`]. Converting from one scheme to the
+    /// other goes through full copies.
     ///
     /// ```
     /// # use quorate::{Cold, Options, Volume};
@@ -28,17 +28,17 @@ impl Volume {
     /// ```
     ///
     /// # Errors
-    /// [`ColdError::NoHoles`], [`ColdError::NoRoom`], [`ColdError::OlderMember`] and [`ColdError::Temporary`]; or the
-    /// volume takes no writes.
+    /// [`ColdError::NoHoles`], [`ColdError::NoRoom`], [`ColdError::OlderMember`] and [`ColdError::Temporary`]; or the volume
+    /// does not accept writes.
     pub fn set_cold(&self, cold: Cold) -> Result<(), ColdError> {
         self.handle.set_cold(cold)
     }
 
-    /// Gives all log so far the chosen form without waiting for its age, and waits for at most `most`. Returns whether
-    /// it has that form. The last 8 MiB stay in copies. [`Health::cold`](crate::Health::cold) tells the progress.
+    /// Converts all existing log to the chosen form regardless of its age, and waits for at most `most`. Returns whether the
+    /// conversion is complete. The last 8 MiB stay in copies. [`Health::cold`](crate::Health::cold) reports the progress.
     ///
     /// # Errors
-    /// [`ColdError::Stuck`] if the work has stood still for five seconds; or the volume takes no writes.
+    /// [`ColdError::Stuck`] if the work has made no progress for five seconds; or the volume does not accept writes.
     pub fn wait_cold(&self, most: Duration) -> Result<bool, ColdError> {
         self.handle.writer.cold.wait(self.handle.writer.appended(), most)
     }

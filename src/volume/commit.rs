@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// The ticket of a commit. It resolves when the commit is acknowledged: four of the six slots have it, and no
-/// other writer has taken over. On a [synchronous](crate::manual::synchronous) volume the bucket has it, too.
+/// A ticket for a commit, which you can wait for or await. It resolves when the commit is acknowledged: four of the six slots
+/// have it, and no other writer has taken over. On a [synchronous](crate::manual::synchronous) volume the bucket has it, too.
 ///
 /// A commit that changes nothing writes nothing. Its ticket resolves when all earlier commits are acknowledged, and the
 /// slots have shown after the call that no other writer has taken over.
@@ -86,9 +86,9 @@ impl Commit {
         self.awaited.end
     }
 
-    /// The commit's identity. Store it outside of the volume to ask [`Volume::outcome`](crate::Volume::outcome) after a
-    /// crash. A commit that changed nothing has the identity of the one before it, so `outcome` does not tell whether
-    /// it was acknowledged. If in doubt, run it again.
+    /// The commit's identity. Store it outside the volume to ask [`Volume::outcome`](crate::Volume::outcome) after a crash. A
+    /// commit that changed nothing has the identity of the one before it, so `outcome` does not show whether it was
+    /// acknowledged. If in doubt, run it again.
     pub fn id(&self) -> CommitId {
         CommitId { lsn: self.lsn(), epoch: self.writer.epoch }
     }
@@ -132,10 +132,10 @@ impl Commit {
     }
 
     /// Waits until the commit is acknowledged, and can be restored from the volume's [backup](crate::manual::backup). A
-    /// backup in this process ships it at once.
+    /// backup in this process ships it immediately.
     ///
     /// # Errors
-    /// Those of [`Commit::wait`]. [`WriteError::NotShipped`] after `most`, or if the backup has ended.
+    /// The errors of [`Commit::wait`]. [`WriteError::NotShipped`] after `most`, or if the backup has ended.
     pub fn wait_shipped(&self, most: Duration) -> Result<(), WriteError> {
         let begun = std::time::Instant::now();
         // A commit that is not acknowledged in time is not shipped either.

@@ -24,11 +24,11 @@ use crate::volume::reader::Reader;
 use uuid::Uuid;
 
 impl Volume {
-    /// Opens a scratch fork of a kept state, or of the newest one: a writable volume that copies nothing, and is gone
-    /// once it is closed or its process ends. It costs a checkpoint of this volume, whatever the size of the data.
+    /// Opens a scratch fork of a kept state, or of the newest one: a writable volume that copies nothing, and is gone once it
+    /// is closed or its process exits. It costs a checkpoint of this volume, regardless of the size of the data.
     ///
-    /// Its writes go to six unnamed files in this volume's directories. If this volume is encrypted, they are sealed
-    /// with a key that only this process knows. It reads all else through this handle, which must stay open.
+    /// Its writes go to six unnamed files in this volume's directories. If this volume is encrypted, they are encrypted with
+    /// a key that only this process knows. It reads everything else through this handle, which must stay open.
     ///
     /// ```
     /// # use quorate::{Options, PageId, Volume};
@@ -43,15 +43,15 @@ impl Volume {
     /// ```
     ///
     /// # Errors
-    /// Those of [`Volume::find`] and [`Volume::snapshot`]; no file can be made in the volume's directories.
+    /// The errors of [`Volume::find`] and [`Volume::snapshot`]; no file can be created in the volume's directories.
     pub fn scratch_fork(&self, at: Option<Point>, options: &Options) -> Result<Volume, ForkError> {
         let id = new_id()?;
         let base = self.handle.scratch_base(id, self.found(at)?)?;
         open_scratch(id, base, self.handle.scratch_directories(), options)
     }
 
-    /// Makes a named fork of a kept state, or of the newest one. It lasts until it is [removed](Volume::remove_fork),
-    /// and this volume holds that state so long. Open it like any volume, at [`Placement::fork`], with the same keys.
+    /// Creates a named fork of a kept state, or of the newest one. It lasts until it is [removed](Volume::remove_fork), and
+    /// this volume retains that state until then. Open it like any volume, at [`Placement::fork`], with the same keys.
     ///
     /// ```
     /// # use quorate::{Options, Placement, Volume};
@@ -68,16 +68,16 @@ impl Volume {
     /// ```
     ///
     /// # Errors
-    /// [`ForkError::Name`], [`ForkError::Exists`], and those of [`Volume::create`], [`Volume::find`] and
+    /// [`ForkError::Name`], [`ForkError::Exists`], and the errors of [`Volume::create`], [`Volume::find`] and
     /// [`Volume::snapshot`].
     pub fn create_fork(&self, name: &str, at: Option<Point>) -> Result<Fork, ForkError> {
         Parent::Here(self).create(name, at, false)
     }
 
-    /// Does the same, but backups, restores and standbys leave the fork out, and its own forks too.
+    /// Like [`create_fork`](Self::create_fork), but excludes the fork and its own forks from backups, restores and standbys.
     ///
     /// # Errors
-    /// Those of [`Volume::create_fork`].
+    /// The errors of [`Volume::create_fork`].
     pub fn create_fork_without_backup(&self, name: &str, at: Option<Point>) -> Result<Fork, ForkError> {
         Parent::Here(self).create(name, at, true)
     }
@@ -86,7 +86,7 @@ impl Volume {
     /// does not need this handle.
     ///
     /// # Errors
-    /// [`ForkError::Missing`], and those of [`Volume::open`].
+    /// [`ForkError::Missing`], and the errors of [`Volume::open`].
     pub fn open_fork(&self, name: &str, options: &Options) -> Result<Volume, ForkError> {
         let writer = &self.handle.writer;
         writer.reads.check_here().map_err(HistoryError::from)?;
@@ -103,10 +103,10 @@ impl Volume {
         Ok(Volume::open(at, &Options { keys, ..options.clone() })?)
     }
 
-    /// Removes a named fork with all that it has written, and releases its state.
+    /// Removes a named fork with everything that it has written, and releases its state.
     ///
     /// # Errors
-    /// [`ForkError::Missing`], [`ForkError::InUse`], [`ForkError::HasForks`], and those of [`Volume::delete_snapshot`].
+    /// [`ForkError::Missing`], [`ForkError::InUse`], [`ForkError::HasForks`], and the errors of [`Volume::delete_snapshot`].
     pub fn remove_fork(&self, name: &str) -> Result<(), ForkError> {
         Parent::Here(self).remove(name)
     }
@@ -126,7 +126,7 @@ impl Volume {
         self.handle.writer.geometry.is_fork
     }
 
-    /// Why the parent does not hold the state of this scratch fork: see [`Reader::scratch_fork`]. None if it does.
+    /// Why the parent does not hold the state of this scratch fork: see [`Reader::scratch_fork`]. `None` if it does.
     pub fn why_unheld(&self) -> Option<String> {
         self.handle.writer.reads.base()?.unheld.clone()
     }
@@ -146,16 +146,15 @@ impl Volume {
 }
 
 impl Reader {
-    /// Does what [`Volume::scratch_fork`] does, beside a writer or without one. `options` need the keys of the volume.
-    /// The fork does not need this reader.
+    /// Like [`Volume::scratch_fork`], alongside a writer or without one. `options` need the keys of the volume. The fork does
+    /// not need this reader.
     ///
-    /// The writer is asked to hold the state. If there is none, the volume is opened for writing for a moment. Where
-    /// neither works, as on a standby, the fork is opened all the same, and [`Volume::why_unheld`] tells the cause. Its
-    /// reads then fail with [`ReadError::ParentGone`](crate::ReadError::ParentGone) once a writer has freed what they
-    /// need.
+    /// The writer is asked to hold the state. If there is none, the volume is briefly opened for writing. Where neither
+    /// works, as on a standby, the fork is opened anyway, and [`Volume::why_unheld`] reports the cause. Its reads then fail
+    /// with [`ReadError::ParentGone`](crate::ReadError::ParentGone) once a writer has freed what they need.
     ///
     /// # Errors
-    /// Those of [`Reader::find`]; no file can be made in the volume's directories.
+    /// The errors of [`Reader::find`]; no file can be created in the volume's directories.
     pub fn scratch_fork(&self, at: Option<Point>, options: &Options) -> Result<Volume, ForkError> {
         let azs = self.inner.azs().ok_or(ForkError::NoDirectories)?;
         at.clone().map(|point| self.find(point)).transpose()?;
@@ -177,20 +176,20 @@ impl Reader {
         Ok(newer.inner.held_base(id, locks).ok_or_else(lost)??)
     }
 
-    /// Does what [`Volume::create_fork`] does. The writer is asked; if there is none, the volume is opened for writing
-    /// for a moment, with `options`.
+    /// Like [`Volume::create_fork`]. The request goes to the writer; if there is none, the volume is briefly opened for
+    /// writing, with `options`.
     ///
     /// # Errors
-    /// Those of `Volume::create_fork`; the writer cannot be asked.
+    /// The errors of `Volume::create_fork`; the writer cannot be reached.
     pub fn create_fork(&self, name: &str, at: Option<Point>, options: &Options) -> Result<Fork, ForkError> {
         at.clone().map(|point| self.find(point)).transpose()?;
         Parent::Elsewhere(self, options).with_present_keys(|parent| parent.create(name, at, false))
     }
 
-    /// Does what [`Volume::create_fork_without_backup`] does, in the same way.
+    /// Like [`Volume::create_fork_without_backup`], through the writer.
     ///
     /// # Errors
-    /// Those of [`Reader::create_fork`].
+    /// The errors of [`Reader::create_fork`].
     pub fn create_fork_without_backup(
         &self,
         name: &str,
@@ -201,11 +200,11 @@ impl Reader {
         Parent::Elsewhere(self, options).with_present_keys(|parent| parent.create(name, at, true))
     }
 
-    /// Does what [`Volume::remove_fork`] does, in the same way. A volume that was given up for a standby cannot release
-    /// the state, so there only the fork's files are deleted.
+    /// Like [`Volume::remove_fork`], through the writer. A volume that was demoted in favor of a standby cannot release the
+    /// state, so there only the fork's files are deleted.
     ///
     /// # Errors
-    /// Those of `Volume::remove_fork`; the writer cannot be asked.
+    /// The errors of `Volume::remove_fork`; the writer cannot be reached.
     pub fn remove_fork(&self, name: &str, options: &Options) -> Result<(), ForkError> {
         Parent::Elsewhere(self, options).remove(name)
     }

@@ -14,15 +14,28 @@ use crate::volume::view::View;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-/// Names a past state.
+/// Identifies a past state by LSN, time, snapshot or view.
+///
+/// ```
+/// # use quorate::Table;
+/// # let store = quorate::Store::temporary()?;
+/// const USERS: Table<u64, &str> = Table::new("users");
+/// store.insert(USERS, 7, "Ada")?.wait()?;
+/// store.volume().snapshot("before")?;
+/// store.remove(USERS, 7)?.wait()?;
+///
+/// // A name, an `Lsn`, a `SystemTime` and a `&View` all convert into a `Point`.
+/// assert!(store.read_at("before")?.table(USERS)?.contains(7)?);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Point {
     /// The state that ends at an address, or at the last MTR before it.
     Lsn(Lsn),
-    /// The state after the last MTR that was committed at or before a time of the wall clock. An MTR is passed over if
-    /// an earlier one, also of that time or before it, is more than a day newer: its clock was wrong. [`Moment::clock`]
-    /// tells if the order of the times leaves a doubt.
+    /// The state after the last MTR that was committed at or before a wall-clock time. An MTR is skipped if an earlier one,
+    /// also of that time or before it, is more than a day newer: its clock was wrong. [`Moment::clock`] reports whether the
+    /// order of the times is ambiguous.
     Time(SystemTime),
     /// A snapshot's state.
     Snapshot(String),
@@ -30,7 +43,7 @@ pub enum Point {
     View(View),
 }
 
-/// Another name of [`Point`].
+/// An alias for [`Point`].
 pub type RestorePoint = Point;
 
 impl From<Lsn> for Point {
@@ -75,9 +88,9 @@ pub(crate) fn find_state(finder: &StateFinder<'_>, point: &Point) -> Result<Foun
 }
 
 impl Volume {
-    /// Keeps the newest state under a name until the snapshot is [deleted](Volume::delete_snapshot). Views and restarts
-    /// do not affect it. Taking a snapshot takes a checkpoint, whose cost depends on what changed since the last one,
-    /// and not on the volume's size.
+    /// Keeps the newest state under a name until the snapshot is [deleted](Volume::delete_snapshot). Views and restarts do
+    /// not affect it. Taking a snapshot writes a checkpoint, whose cost depends on what changed since the last one, and not
+    /// on the volume's size.
     ///
     /// ```
     /// # use quorate::{PageId, Volume};
@@ -99,7 +112,7 @@ impl Volume {
     ///
     /// # Errors
     /// [`HistoryError::Exists`], [`HistoryError::Name`], [`HistoryError::TooMany`], or [`HistoryError::Late`] if the
-    /// checkpoint did not end in time.
+    /// checkpoint did not finish in time.
     pub fn snapshot(&self, name: &str) -> Result<Snapshot, HistoryError> {
         let writer = &self.handle.writer;
         self.handle.commit_queued()?;
@@ -121,7 +134,7 @@ impl Volume {
     /// Deletes a snapshot. Space that only it used is reclaimed in the background.
     ///
     /// # Errors
-    /// [`HistoryError::NoSuchSnapshot`], or [`HistoryError::Late`] if the checkpoint did not end in time.
+    /// [`HistoryError::NoSuchSnapshot`], or [`HistoryError::Late`] if the checkpoint did not finish in time.
     pub fn delete_snapshot(&self, name: &str) -> Result<(), HistoryError> {
         let writer = &self.handle.writer;
         writer.checkpoint_with(RetentionChange::Forget(name.into()), writer.history_deadline())
@@ -139,14 +152,14 @@ impl Volume {
     /// window off.
     ///
     /// # Errors
-    /// [`HistoryError::Late`] if the checkpoint did not end in time.
+    /// [`HistoryError::Late`] if the checkpoint did not finish in time.
     pub fn set_window(&self, time: Duration, bytes: u64) -> Result<(), HistoryError> {
         let time_us = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         let writer = &self.handle.writer;
         writer.checkpoint_with(RetentionChange::Window(Window { time_us, bytes }), writer.history_deadline())
     }
 
-    /// Finds a past state: the one that [`Volume::backtrack`] would go back to. Changes nothing.
+    /// Finds a past state: the one that [`Volume::backtrack`] would rewind to. Changes nothing.
     ///
     /// # Errors
     /// [`HistoryError::NotKept`], [`HistoryError::NotYet`] or [`HistoryError::NoSuchSnapshot`] if there is no such
@@ -156,7 +169,7 @@ impl Volume {
         Ok(self.handle.writer.views.find(|finder| find_state(finder, &point))?.moment)
     }
 
-    /// A view of a past state. Making it reads the log between two checkpoints.
+    /// A view of a past state. Creating it reads the log between two checkpoints.
     ///
     /// # Errors
     /// The errors of [`Volume::find`].
@@ -169,16 +182,16 @@ impl Volume {
         Ok((View::of_volume(state, &self.handle), moment))
     }
 
-    /// Rewinds the volume: a past state becomes the newest one again. The time that this takes does not depend on the
-    /// volume's size. The later states are not lost: going back to [`Backtrack::undo`] restores them.
+    /// Rewinds the volume: a past state becomes the newest one again. The time this takes does not depend on the volume's
+    /// size. The later states are not lost: rewinding to [`Backtrack::undo`] restores them.
     ///
-    /// MTRs that were begun before fail with [`WriteError::Rewound`](crate::WriteError::Rewound). Commits wait while
-    /// the volume is being rewound. Views and snapshots do not change. Page ids that were allocated since are not
-    /// allocated again.
+    /// MTRs that were begun before fail with [`WriteError::Rewound`](crate::WriteError::Rewound). Commits wait while the
+    /// volume is being rewound. Views and snapshots do not change. Page IDs that were allocated since are not allocated
+    /// again.
     ///
     /// # Errors
-    /// The errors of [`Volume::find`]; [`HistoryError::GivenBack`] if only a view kept the state, and a part of it was
-    /// freed; [`HistoryError::Late`] if too few slots could be written.
+    /// The errors of [`Volume::find`]; [`HistoryError::GivenBack`] if only a view kept the state, and part of it was freed;
+    /// [`HistoryError::Late`] if too few slots could be written.
     #[doc(alias = "rewind")]
     pub fn backtrack(&self, to: impl Into<Point>) -> Result<Backtrack, HistoryError> {
         let (point, writer) = (to.into(), &self.handle.writer);
@@ -212,7 +225,7 @@ impl Volume {
         Ok(Backtrack { lsn: moment.lsn, time: moment.time, clock: moment.clock, undo })
     }
 
-    /// The checkpoints from which states of the past are made, oldest first.
+    /// The checkpoints from which past states are reconstructed, oldest first.
     pub fn history(&self) -> Vec<PastCheckpoint> {
         let writer = &self.handle.writer;
         if writer.reads.is_here() { report::checkpoints(&writer.timeline.retention()) } else { Vec::new() }
@@ -225,12 +238,12 @@ impl Reader {
         report::snapshots(self.inner.past())
     }
 
-    /// The checkpoints from which past states are made, oldest first.
+    /// The checkpoints from which past states are reconstructed, oldest first.
     pub fn history(&self) -> Vec<PastCheckpoint> {
         report::checkpoints(self.inner.past())
     }
 
-    /// Does the same as [`Volume::find`], for states that are certain to stay.
+    /// Like [`Volume::find`], for states that are final.
     ///
     /// # Errors
     /// The errors of [`Volume::find`].
@@ -239,8 +252,8 @@ impl Reader {
         self.inner.look_back(|finder| Ok(find_state(finder, &point)?.moment))
     }
 
-    /// Does the same as [`Volume::view_at`], for states that are certain to stay. A writer in another process may free
-    /// log that the view needs: its reads then fail with [`ReadError::ReadPointGone`](crate::ReadError::ReadPointGone).
+    /// Like [`Volume::view_at`], for states that are final. A writer in another process may free log that the view needs: its
+    /// reads then fail with [`ReadError::ReadPointGone`](crate::ReadError::ReadPointGone).
     ///
     /// # Errors
     /// The errors of [`Volume::view_at`].

@@ -25,8 +25,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-/// A process's place in a volume: it reads the newest commits of any writer, and may become the writer. The handle
-/// stays valid through every fail-over. [The manual](crate::manual::members) has the rules.
+/// A process's membership in a volume: it reads the newest commits of any writer, and may become the writer. The handle stays
+/// valid through every failover. [The manual](crate::manual::members) has the rules.
 ///
 /// ```
 /// # use quorate::{Options, PageId, Volume};
@@ -69,10 +69,10 @@ impl Volume {
     /// Joins a volume: follows its writer, and becomes the writer where [`Options::heir`] allows it. There need not be
     /// a writer. A member that only follows needs no permission to write.
     ///
-    /// With a [synchronous](crate::manual::synchronous) backup in the options, the bucket gives the machine its role.
+    /// With a [synchronous](crate::manual::synchronous) backup in the options, the bucket determines the machine's role.
     ///
     /// # Errors
-    /// Those of [`Volume::open_read_only`], and [`OpenError::Io`] for an heir that may not write.
+    /// The errors of [`Volume::open_read_only`], and [`OpenError::Io`] for a failover candidate that may not write.
     pub fn join(at: impl Into<Placement>, options: &Options) -> Result<Member, OpenError> {
         Volume::check_backup(options, options.keys.is_some())?;
         let at = at.into();
@@ -101,11 +101,12 @@ impl Volume {
         })))
     }
 
-    /// Gives the volume to the heir with the lowest tier, and returns its epoch. Commits wait meanwhile, and then get
-    /// [`WriteError::Moved`](crate::WriteError::Moved). It takes at most `most`, and half of [`Options::stall_max`].
+    /// Hands the volume over to the failover candidate with the lowest tier, and returns its epoch. Commits wait meanwhile,
+    /// and then get [`WriteError::Moved`](crate::WriteError::Moved). It takes at most `most`, and no more than half of
+    /// [`Options::stall_max`].
     ///
     /// # Errors
-    /// [`HandOverError`]. Unless the heir has claimed the volume, this handle goes on writing.
+    /// [`HandOverError`]. Unless the failover candidate has claimed the volume, this handle continues writing.
     pub fn hand_over(&self, most: Duration) -> Result<u64, HandOverError> {
         self.handle.hand_over(None, most)
     }
@@ -142,17 +143,17 @@ impl Member {
         View::new(self.inner().last_view())
     }
 
-    /// The commits that [`view`](Member::view) lacks, although they may have been acknowledged. There are some if the
+    /// The commits that [`view`](Member::view) is missing, although they may have been acknowledged. There are some if the
     /// member has joined after the writer was killed and slots were lost: see [`Reader`].
     pub fn unsettled(&self) -> Option<Unsettled> {
         self.inner().unsettled()
     }
 
-    /// The same as [`view`](Member::view), but with the [`unsettled`](Member::unsettled) commits. A later view lacks
+    /// The same as [`view`](Member::view), but with the [`unsettled`](Member::unsettled) commits. A later view is missing
     /// them if the next writer discards them.
     ///
     /// # Errors
-    /// Those of [`Member::reader`].
+    /// The errors of [`Member::reader`].
     pub fn view_visible(&self) -> Result<View, OpenError> {
         let Some(unsettled) = self.unsettled() else {
             // In a forked child the lock may be held for ever.
@@ -172,17 +173,17 @@ impl Member {
     /// it shows that commit.
     ///
     /// # Errors
-    /// [`FollowError::Late`] after `most`. A member that is stuck fails at once.
+    /// [`FollowError::Late`] after `most`. A member that is stuck fails immediately.
     pub fn view_at_least(&self, lsn: Lsn, most: Duration) -> Result<View, FollowError> {
         self.inner().wait_until(lsn, most)?;
         Ok(self.view())
     }
 
     /// A view with every commit that any writer has acknowledged before this call. It lists the slots' directories, and
-    /// during a fail-over it waits for the new writer. On a synchronous volume the writer also asks the bucket.
+    /// during a failover it waits for the new writer. On a synchronous volume the writer also asks the bucket.
     ///
     /// # Errors
-    /// [`FollowError::Late`] after `most`, and [`FollowError::NoBoard`]. A member that is stuck fails at once.
+    /// [`FollowError::Late`] after `most`, and [`FollowError::NoBoard`]. A member that is stuck fails immediately.
     pub fn view_fresh(&self, most: Duration) -> Result<View, FollowError> {
         let begun = Instant::now();
         self.wait_for_confirmation(most)?;
@@ -249,12 +250,12 @@ impl Member {
     /// Opens the volume for reading, to verify it, list its log, or ask its writer.
     ///
     /// # Errors
-    /// Those of [`Volume::open_read_only`].
+    /// The errors of [`Volume::open_read_only`].
     pub fn reader(&self) -> Result<Reader, OpenError> {
         Volume::open_read_only(self.inner().at.clone(), &self.inner().options)
     }
 
-    /// A notice of the first state above `after`. Checkpoints and fillers make new states, too.
+    /// Returns a notification for the first state above `after`. Checkpoints and fillers create new states, too.
     pub fn news(&self, after: Lsn) -> News {
         News::new(self.0.membership.clone(), after)
     }
@@ -270,10 +271,10 @@ impl Member {
         Feed::Member(self.0.membership.clone())
     }
 
-    /// The volume, if this member writes it. After a fail-over that handle takes no writes: ask again.
+    /// The volume, if this member writes it. After a failover that handle does not accept writes: call this again.
     ///
     /// # Errors
-    /// [`NotHere`] tells where the writer is.
+    /// [`NotHere`] reports where the writer is.
     pub fn writer(&self) -> Result<Volume, NotHere> {
         match self.inner().writer() {
             Ok(own) if own.writer.backup.mode().has_lost_lease() => Err(NotHere::NoLease),
@@ -308,7 +309,7 @@ impl Member {
     /// Becomes the writer now, by force, with any tier or none.
     ///
     /// # Errors
-    /// Those of [`Volume::take_over`].
+    /// The errors of [`Volume::take_over`].
     pub fn promote(&self) -> Result<Volume, OpenError> {
         self.inner().promote().map(|handle| Volume { handle })
     }
@@ -338,10 +339,11 @@ impl Member {
         health
     }
 
-    /// Ends the membership for all clones. If this member writes the volume, it closes it, and an heir takes over.
+    /// Ends the membership for all clones. If this member writes the volume, it closes it, and a failover candidate takes
+    /// over.
     ///
     /// # Errors
-    /// Those of [`Volume::close`].
+    /// The errors of [`Volume::close`].
     pub fn leave(self) -> Result<(), CloseError> {
         drop(self.0.visible.try_lock().and_then(|mut kept| kept.take()));
         #[cfg(feature = "backup")]
@@ -399,7 +401,8 @@ impl std::fmt::Debug for Member {
     }
 }
 
-/// The notice of [`Member::news`]. Wait for it, or await it on any runtime. Its result is the newest state's address.
+/// The notification returned by [`Member::news`]. Wait for it, or await it on any runtime. Its result is the newest state's
+/// address.
 #[must_use = "a notice does nothing unless it is waited for"]
 pub struct News {
     member: Arc<Membership>,
@@ -423,8 +426,8 @@ impl News {
     /// Waits for the state.
     ///
     /// # Errors
-    /// [`FollowError::Closed`] and [`FollowError::Diverged`]: it will never come. [`ReadError::Stuck`]: it comes only
-    /// when the cause is mended.
+    /// [`FollowError::Closed`] and [`FollowError::Diverged`]: it will never come. [`ReadError::Stuck`]: it comes only when
+    /// the cause is fixed.
     pub fn wait(&self) -> Result<Lsn, FollowError> {
         self.wait_for(NEVER)
     }
@@ -432,7 +435,7 @@ impl News {
     /// Waits for at most `most`.
     ///
     /// # Errors
-    /// Those of [`News::wait`], and [`FollowError::Late`].
+    /// The errors of [`News::wait`], and [`FollowError::Late`].
     pub fn wait_for(&self, most: Duration) -> Result<Lsn, FollowError> {
         self.member.wait(most, || self.member.reached(self.key.0))
     }

@@ -52,8 +52,8 @@ use std::sync::{Arc, Weak};
 /// [`close`](Volume::close) to learn whether that succeeded.
 ///
 /// Open the volume after a `fork`, not before: in a forked child calls on the parent's handles fail with
-/// [`ReadError::Forked`] or [`WriteError::Forked`](crate::WriteError::Forked), those that return no error do nothing,
-/// and the parent goes on. Closing or dropping a handle there leaves the parent's volume open.
+/// [`ReadError::Forked`] or [`WriteError::Forked`](crate::WriteError::Forked), those that return no error do nothing, and the
+/// parent is unaffected. Closing or dropping a handle there leaves the parent's volume open.
 ///
 /// ```
 /// use quorate::{Options, PageId, Volume};
@@ -85,8 +85,8 @@ impl Volume {
         Volume::opened_by(Action::Opened, options, || OpenVolume::create(&at.into(), options))
     }
 
-    /// Opens a volume for writing, after a clean close or a crash. At least four slots must be reachable. A process
-    /// that has it open only by the SQLite extension is asked to close it.
+    /// Opens a volume for writing, after a clean close or a crash. At least four slots must be reachable. A process that has
+    /// it open only through the SQLite extension is asked to close it.
     ///
     /// # Errors
     /// [`OpenError::Locked`] while another process has it open, [`OpenError::Quorum`] with each slot's fault,
@@ -95,11 +95,11 @@ impl Volume {
         Volume::opened_by(Action::Opened, options, || requests::let_go::open_after_asking(&at.into(), options))
     }
 
-    /// Opens the volume for writing although another process, running or stopped, still has it open. From then on that
-    /// other process acknowledges no commits.
+    /// Opens the volume for writing even if another process, running or stopped, still has it open. From then on that other
+    /// process acknowledges no commits.
     ///
     /// # Errors
-    /// As [`Volume::open`], but for the lock.
+    /// The same errors as [`Volume::open`], except that the lock is ignored.
     pub fn take_over(at: impl Into<Placement>, options: &Options) -> Result<Volume, OpenError> {
         let at = at.into();
         Volume::settle_reset(&at, options)?;
@@ -108,17 +108,17 @@ impl Volume {
         })
     }
 
-    /// Opens the volume read-only, beside a writer or without one. It takes no lock and writes nothing. At least three
+    /// Opens the volume read-only, alongside a writer or without one. It takes no lock and writes nothing. At least three
     /// slots must be reachable.
     ///
     /// # Errors
-    /// As [`Volume::open`], but for the lock.
+    /// The same errors as [`Volume::open`], except that the lock is ignored.
     pub fn open_read_only(at: impl Into<Placement>, options: &Options) -> Result<Reader, OpenError> {
         Ok(Reader { inner: engine::reader::open(&at.into(), options)? })
     }
 
-    /// The ways in which the volume has gone on, the one in work first. There is more than one after older copies of
-    /// some slots were put back while others were away. Changes nothing.
+    /// Lists the volume's branches, the current one first. There is more than one after older copies of some slots were put
+    /// back while others were unavailable. Changes nothing.
     ///
     /// # Errors
     /// No slot can be read, or the placement is wrong.
@@ -126,8 +126,8 @@ impl Volume {
         engine::recovery::choose::branches(&at.into(), options)
     }
 
-    /// Lets the volume go on with the branch whose newest epoch is `epoch`. The directories of slots that went on apart
-    /// from it are renamed to `slot-<s>.apart-<n>`, and the next open fills these slots anew. Returns the new paths.
+    /// Makes the volume continue with the branch whose newest epoch is `epoch`. The directories of slots that diverged from
+    /// it are renamed to `slot-<s>.apart-<n>`, and the next open rebuilds these slots. Returns the new paths.
     ///
     /// # Errors
     /// There is no such branch, fewer than three slots have it, or a process has the volume open for writing.
@@ -147,9 +147,8 @@ impl Volume {
         Mtr::new(self.handle.writer.clone())
     }
 
-    /// Reads the newest version of a page, which may not be durable yet. Before you act on it outside of the volume,
-    /// wait for [`sync`](Volume::sync), or read from a [`view`](Volume::view) instead. A cached page is returned
-    /// without a copy.
+    /// Reads the newest version of a page, which may not be durable yet. Before you act on it outside the volume, wait for
+    /// [`sync`](Volume::sync), or read from a [`view`](Volume::view) instead. A cached page is returned without a copy.
     ///
     /// # Errors
     /// [`ReadError::NoSuchPage`], or [`ReadError::Lost`] with each slot's fault.
@@ -157,7 +156,7 @@ impl Volume {
         self.handle.writer.read_newest(page)
     }
 
-    /// Bytes in a page: the [`Options::page_size`] that the volume was created with.
+    /// The page size in bytes: the [`Options::page_size`] that the volume was created with.
     pub fn page_size(&self) -> usize {
         self.handle.writer.geometry.page_size as usize
     }
@@ -322,18 +321,18 @@ impl Volume {
         Ok(history.includes(commit.epoch, commit.lsn))
     }
 
-    /// The state of the slots, the log, repair and memory, as plain numbers.
+    /// Reports the state of the copies, the log, repair and memory.
     ///
-    /// Its conditions include those of the volume's [family](Volume::family), as a thread has last found them. A call
-    /// starts that thread if its result is older than 20 times its duration, 1 s at least and 60 s at most. It then waits
-    /// for up to 1 s, and a later call gets the result of a survey that takes longer.
+    /// Its conditions include those of the volume's [family](Volume::family), as last checked by a background thread. A call
+    /// starts that thread if its result is older than 20 times its duration, clamped to between 1 s and 60 s. It then waits
+    /// for up to 1 s, and a later call gets the result of a check that takes longer.
     pub fn health(&self) -> Health {
         let mut health = self.own_health();
         self.add_relatives(&mut health);
         health
     }
 
-    /// The same without the conditions of parents and forks.
+    /// Like [`health`](Self::health), but without the conditions of parents and forks.
     pub fn own_health(&self) -> Health {
         self.notice_successor();
         let mut health = self.handle.health();
@@ -360,8 +359,8 @@ impl Volume {
         }
     }
 
-    /// Starts a scrub in the background: it compares all six copies of everything, and repairs missing and damaged
-    /// data. See [`Health::repair`]. A scrub also starts by itself once in [`Options::scrub_period`].
+    /// Starts a scrub in the background: it compares all six copies of everything, and repairs missing and damaged data. See
+    /// [`Health::repair`]. A scrub also starts automatically once per [`Options::scrub_period`].
     pub fn scrub(&self) {
         let writer = &self.handle.writer;
         if !writer.reads.is_here() {
@@ -375,7 +374,7 @@ impl Volume {
         writer.background.wake_now();
     }
 
-    /// Pauses repair and scrubs, or resumes them. Bad copies that reads meet are repaired even while paused.
+    /// Pauses repair and scrubs, or resumes them. Bad copies that reads encounter are repaired even while paused.
     pub fn pause_repair(&self, pause: bool) {
         let writer = &self.handle.writer;
         if writer.reads.is_here() {
@@ -389,16 +388,16 @@ impl Volume {
         self.handle.writer.reads.is_here()
     }
 
-    /// Waits until there is nothing left to repair, check or scrub, but at most `most`. Returns whether every reachable
-    /// slot has everything. Data without a good copy on a reachable slot is not waited for: see
+    /// Waits until there is nothing left to repair, check or scrub, but at most `most`. Returns whether every reachable slot
+    /// is complete. Data without a good copy on a reachable slot is not waited for: see
     /// [`RepairHealth::unmendable`](crate::RepairHealth::unmendable).
     pub fn wait_repaired(&self, most: std::time::Duration) -> bool {
         self.handle.writer.wait_repaired(most)
     }
 
-    /// Reclaims all the space that can be reclaimed, for at most `most`: live pages in mostly dead extents are
-    /// relocated, and the extents are freed. Returns whether nothing is left to reclaim. If not, a call within the next
-    /// two seconds goes on with the same work.
+    /// Reclaims all the space that can be reclaimed, for at most `most`: live pages in mostly dead extents are relocated, and
+    /// the extents are freed. Returns whether nothing is left to reclaim. If not, a call within the next two seconds
+    /// continues with the same work.
     ///
     /// You need not call this: space is reclaimed in the background once the log is larger than its live part by a
     /// fifth and one extent.
@@ -416,8 +415,8 @@ impl Volume {
         self.handle.writer.compact(most) && is_released
     }
 
-    /// Makes `keys` the volume's only user keys, beside commits. That adds, removes or rotates keys, or encrypts a
-    /// plain volume. A new data key seals all that is written from now on. Nothing is rewritten: see
+    /// Makes `keys` the volume's only user keys, without blocking commits. That adds, removes or rotates keys, or encrypts an
+    /// unencrypted volume. A new data key encrypts everything that is written from now on. Nothing is rewritten: see
     /// [`reseal`](Volume::reseal). The named forks get the keys, too, whether they are open or not.
     ///
     /// # Errors
@@ -428,29 +427,29 @@ impl Volume {
         self.rekey_family(&keys)
     }
 
-    /// Rewrites all that is older than the last [`rekey`](Volume::rekey), and frees the old log. Returns whether that
-    /// has ended within `most`; call it again if not. [`Health::sealing`] tells the progress. Open views hold it up,
-    /// and snapshots and the history window keep their part of the old log until they end. So do forks: see
+    /// Re-encrypts everything that is older than the last [`rekey`](Volume::rekey), and frees the old log. Returns whether
+    /// that finished within `most`; call it again if not. [`Health::sealing`] reports the progress. Open views delay it, and
+    /// snapshots and the history window keep their part of the old log until they end. So do forks: see
     /// [`Sealing::held_by_forks`](crate::Sealing::held_by_forks).
     ///
-    /// Then it reseals the named forks' own writes. One that is closed is opened, and may take ten seconds beyond `most`.
+    /// Then it re-encrypts the named forks' own writes. One that is closed is opened, and may take ten seconds beyond `most`.
     ///
     /// # Errors
-    /// The volume is not encrypted, or cannot be written. [`HistoryError::NoRoom`] names the space that it lacks.
+    /// The volume is not encrypted, or cannot be written. [`HistoryError::NoRoom`] reports how much space is needed.
     pub fn reseal(&self, most: std::time::Duration) -> Result<bool, HistoryError> {
         self.reseal_family(most)
     }
 
-    /// Moves a slot to another directory while the volume works. `directory` must be empty, or not exist yet in a
-    /// directory that does. The slot's name in its AZ becomes a link to it, so every later open finds it. The slot
-    /// becomes unavailable, rejoins within a second without data, and is rebuilt from the other slots: see
-    /// [`Health::repair`] and [`wait_repaired`](Volume::wait_repaired).
+    /// Moves a slot to another directory while the volume is in use. `directory` must be empty, or not exist yet in a
+    /// directory that does. The slot's name in its AZ becomes a link to it, so every later open finds it. The slot becomes
+    /// unavailable, rejoins within a second without data, and is rebuilt from the other slots: see [`Health::repair`] and
+    /// [`wait_repaired`](Volume::wait_repaired).
     ///
     /// Returns the new path of the old directory, `slot-<s>.replaced-<n>`, if there was one. The volume no longer uses
     /// it: delete it once the slot is rebuilt.
     ///
-    /// Name a directory *below* a disk's mount point. If that disk is not mounted one day, the directory is missing,
-    /// and is not mistaken for a blank disk. If the directory of a whole AZ is gone, mount a disk at its path instead.
+    /// Choose a directory *below* a disk's mount point. If that disk is ever not mounted, the directory is missing, and is
+    /// not mistaken for a blank disk. If the directory of a whole AZ is gone, mount a disk at its path instead.
     ///
     /// ```
     /// use quorate::{Options, Slot, Volume};
@@ -466,8 +465,8 @@ impl Volume {
     /// ```
     ///
     /// # Errors
-    /// [`ReplaceError::TooFew`] if fewer than four other slots are available. Other variants tell what is wrong with
-    /// the directory.
+    /// [`ReplaceError::TooFew`] if fewer than four other slots are available. Other variants describe what is wrong with the
+    /// directory.
     pub fn replace(
         &self,
         slot: Slot,
@@ -486,7 +485,7 @@ impl Volume {
     }
 
     /// Takes slots out of the quorum for `time`, at most a day, as if their disks had failed. Then they rejoin and are
-    /// repaired. It returns at once. A time of zero ends a drill.
+    /// repaired. It returns immediately. A time of zero ends a drill.
     ///
     /// # Errors
     /// [`ReplaceError::TooFew`] if fewer than four slots would be left. If another slot fails meanwhile, the drill
@@ -496,8 +495,8 @@ impl Volume {
         self.handle.drill(slots, time)
     }
 
-    /// Makes everything durable, writes a checkpoint and the clean mark, and releases the lock. Clones of this handle,
-    /// MTRs and views that still exist fail with `Closed` from then on.
+    /// Makes everything durable, writes a checkpoint and the clean-shutdown marker, and releases the lock. Clones of this
+    /// handle, MTRs and views that still exist fail with `Closed` from then on.
     ///
     /// # Errors
     /// [`CloseError::NotDurable`] if the outcome of a commit is not known; [`CloseError::NotClean`] if the next open

@@ -17,7 +17,7 @@ use bytes::{Bytes, BytesMut};
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-/// A mini-transaction (MTR): changes to pages that are applied all or none.
+/// A mini-transaction (MTR): changes to pages that are applied atomically.
 ///
 /// Nothing is written before [`commit`](Mtr::commit). To abort, drop the MTR. The first invalid call is remembered, and
 /// `commit` and [`read`](Mtr::read) return its error.
@@ -108,7 +108,7 @@ impl Mtr {
     /// Allocates a page. Until the MTR changes it, the page contains zeros.
     ///
     /// # Errors
-    /// [`WriteError::OutOfPages`] if all page ids are in use, and the error of an earlier invalid call.
+    /// [`WriteError::OutOfPages`] if all page IDs are in use, and the error of an earlier invalid call.
     pub fn alloc(&mut self) -> Result<PageId, WriteError> {
         if let Some(wrong) = &self.wrong {
             return Err(again(wrong));
@@ -228,7 +228,7 @@ impl Mtr {
         self.change(page, ChangeKind::Patch { patch, after })
     }
 
-    /// Frees the page. Its id may be allocated again. Page 0 cannot be freed.
+    /// Frees the page. Its ID may be allocated again. Page 0 cannot be freed.
     pub fn free(&mut self, page: PageId) -> &mut Mtr {
         if page == PageId::ROOT {
             return self.is_wrong(WriteError::RootPage);
@@ -245,7 +245,7 @@ impl Mtr {
         self.change(page, ChangeKind::Free)
     }
 
-    /// Makes the commit fail with [`WriteError::Conflict`] if the page has changed since `seen` was read. With this two
+    /// Makes the commit fail with [`WriteError::Conflict`] if the page has changed since `seen` was read. This way, two
     /// threads that read a page and write it back cannot lose each other's update.
     pub fn expect(&mut self, seen: &Page) -> &mut Mtr {
         self.content.expected.push((seen.id(), seen.lsn()));
@@ -358,8 +358,8 @@ impl Mtr {
     ///
     /// # Errors
     /// The error of the first invalid call; [`WriteError::Conflict`] if an expected page has changed;
-    /// [`WriteError::OutOfSpace`] and others if the volume cannot take the MTR. After an error nothing of the MTR is in
-    /// the log.
+    /// [`WriteError::OutOfSpace`] and others if the volume cannot take the MTR. After an error no part of the MTR is in the
+    /// log.
     pub fn commit(self) -> Result<Commit, WriteError> {
         let commit = self.append()?;
         commit.send();

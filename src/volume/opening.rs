@@ -11,21 +11,21 @@ use crate::volume::Volume;
 use crate::volume::member::Member;
 
 impl Volume {
-    /// Opens a volume for writing, and creates it first if there has never been one.
+    /// Opens a volume for writing, creating it if none has ever existed there.
     ///
-    /// | it finds | it does |
+    /// | Found | Result |
     /// |---|---|
-    /// | a volume or any part of one, be it damaged, a standby, or an unfinished restore | what [`open`](Volume::open) does, errors included |
+    /// | a volume or any part of one, even a damaged one, a standby, or an unfinished restore | what [`open`](Volume::open) does, errors included |
     /// | empty directories; `lost+found` does not count | what [`create`](Volume::create) does |
-    /// | a creation that a kill or a full disk has cut short | finishes it, or begins anew |
-    /// | no directory at the only path | makes it, durably, and creates the volume. The directory above must exist |
+    /// | a creation that a kill or a full disk interrupted | finishes it, or starts over |
+    /// | no directory at the only path | durably creates the directory and the volume. The parent directory must exist |
     /// | no directory at one of three paths | [`OpenError::Missing`] |
     /// | a missing path such as `a,b,c`, or only one of a volume's three directories | [`OpenError::Placement`] |
     /// | other files | [`OpenError::NotEmpty`] |
     /// | the lock file of a killed writer, but nothing in the slots | [`OpenError::Quorum`] |
     /// | nothing, at or below a mount point whose disk is not mounted | [`OpenError::NotMounted`] |
     ///
-    /// Of several callers at once one gets the volume, and the others [`OpenError::Locked`] or [`OpenError::Outbid`].
+    /// Among concurrent callers, one gets the volume and the others get [`OpenError::Locked`] or [`OpenError::Outbid`].
     ///
     /// # Disks that are not mounted
     /// It knows the mount points in `/etc/fstab`, and those of the systemd units that are written or enabled in
@@ -34,11 +34,11 @@ impl Volume {
     /// Nor can it know that a volume was moved away, that all its files were deleted, or that a relative path has another
     /// working directory.
     ///
-    /// A path that is missing without its disk is safe from any mount: `/disk/app/store`, if `app` lies on the disk,
-    /// or each of three paths below its mount point. Where no new volume must ever appear, call `open`.
+    /// A path that does not exist without its disk is safe however the disk is mounted: `/disk/app/store`, if `app` is on the
+    /// disk, or each of three paths below its mount point. If a new volume must never be created, call `open`.
     ///
     /// # Errors
-    /// Those above, and those of `open` and `create`.
+    /// The errors above, and those of `open` and `create`.
     pub fn open_or_create(at: impl Into<Placement>, options: &Options) -> Result<Volume, OpenError> {
         let at = at.into();
         let open = || super::requests::let_go::open_after_asking(&at, options);
@@ -46,11 +46,11 @@ impl Volume {
     }
 
     /// [Joins](Volume::join) a volume, and creates it first where [`open_or_create`](Volume::open_or_create) would. Any
-    /// number of processes may call it at once: all become members of one volume. With a
+    /// number of processes may call it concurrently: all become members of one volume. With a
     /// [synchronous](crate::manual::synchronous) backup so may any number of machines.
     ///
     /// # Errors
-    /// Those of `join` and `open_or_create`.
+    /// The errors of `join` and `open_or_create`.
     pub fn join_or_create(at: impl Into<Placement>, options: &Options) -> Result<Member, OpenError> {
         let at = at.into();
         let join = || Volume::join(at.clone(), options);
@@ -88,12 +88,12 @@ impl Volume {
     /// An empty volume in memory, for tests: see [`temporary_with`](Volume::temporary_with).
     ///
     /// # Errors
-    /// The process may start no more threads.
+    /// The process cannot start any more threads.
     pub fn temporary() -> Result<Volume, OpenError> {
         Volume::temporary_with(&Options::default())
     }
 
-    /// An empty volume in memory, with options. It is gone once it is closed or dropped, or the process ends.
+    /// An empty volume in memory, with options. It is gone once it is closed or dropped, or the process exits.
     ///
     /// It is the same engine: each record is written to six segment files, and acknowledged on four. But these files
     /// are in the memory of this process. So the volume needs no file system and no file descriptor, and:
@@ -104,7 +104,7 @@ impl Volume {
     ///   if that is more.
     ///
     /// # Errors
-    /// An option is out of range, a key cannot be used, or the process may start no more threads.
+    /// An option is out of range, a key cannot be used, or the process cannot start any more threads.
     pub fn temporary_with(options: &Options) -> Result<Volume, OpenError> {
         Volume::opened_by(Action::Opened, options, || OpenVolume::temporary(options))
     }

@@ -12,13 +12,13 @@ use std::ops::ControlFlow;
 
 /// A volume that is open read-only. Reading takes no lock and writes nothing.
 ///
-/// It shows the state at the time when it was opened. A commit below [`settled`](Reader::settled) is certain to stay.
-/// One between `settled` and [`visible`](Reader::visible) may still be dropped by the next writer, because too few
-/// slots are known to have it.
+/// It shows the state at the time when it was opened. A commit below [`settled`](Reader::settled) is final. One between
+/// `settled` and [`visible`](Reader::visible) may still be dropped by the next writer, because too few slots are known to
+/// have it.
 ///
-/// **[`view`](Reader::view) can lack the last acknowledged commits.** Only a later record, or four copies, prove that a
-/// commit stays. If the writer was killed and slots are lost, neither may be left. With three slots this is the rule,
-/// and with four or five it can happen. [`unsettled`](Reader::unsettled) tells when it is so.
+/// **[`view`](Reader::view) can be missing the last acknowledged commits.** Only a later record, or four copies, prove that a
+/// commit is final. If the writer was killed and slots are lost, neither may be left. With three slots this is typical, and
+/// with four or five it can happen. [`unsettled`](Reader::unsettled) reports when this is the case.
 /// [`view_visible`](Reader::view_visible) has every acknowledged commit, as long as three slots are good.
 ///
 /// ```
@@ -39,8 +39,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// A view of the commits that are certain to stay. It can lack acknowledged ones: see
-    /// [`unsettled`](Reader::unsettled).
+    /// A view of the commits that are final. It can be missing acknowledged ones: see [`unsettled`](Reader::unsettled).
     pub fn view(&self) -> View {
         View::new(self.inner.view())
     }
@@ -66,7 +65,7 @@ impl Reader {
         self.inner.epochs()
     }
 
-    /// Commits below this address are certain to stay.
+    /// Commits below this address are final.
     #[doc(alias = "durable_end")]
     pub fn settled(&self) -> Lsn {
         self.inner.settled()
@@ -78,7 +77,7 @@ impl Reader {
         self.inner.visible()
     }
 
-    /// Whether a commit survived. None while that is not decided, and if it can no longer be determined.
+    /// Whether a commit survived. `None` while that is not decided, and if it can no longer be determined.
     #[doc(alias = "commit_status")]
     pub fn outcome(&self, commit: CommitId) -> Option<bool> {
         self.inner.outcome(commit)
@@ -100,15 +99,15 @@ impl Reader {
     }
 
     /// Calls `each` with the records of the log, from the one that contains the address `from` up to
-    /// [`visible`](Reader::visible), or until `each` breaks. For a stretch without a good copy `each` gets one error,
-    /// and then the records behind it.
+    /// [`visible`](Reader::visible), or until `each` breaks. For a range without a good copy `each` gets one error, and then
+    /// the records after it.
     pub fn log(&self, from: Lsn, each: impl FnMut(Result<LogRecord, ReadError>) -> ControlFlow<()>) {
         self.inner.log(from, each)
     }
 
-    /// Does the same as [`Volume::replace`](crate::Volume::replace) for a volume that another process has open for
-    /// writing. That process notices the change, and rebuilds the slot in the new directory. Of a reader's methods only
-    /// this one, [`replace_az`](Reader::replace_az), and those that make or remove forks change anything.
+    /// Like [`Volume::replace`](crate::Volume::replace) for a volume that another process has open for writing. That process
+    /// notices the change, and rebuilds the slot in the new directory. Of a reader's methods only this one,
+    /// [`replace_az`](Reader::replace_az), and those that create or remove forks change anything.
     ///
     /// # Errors
     /// The errors of [`Volume::replace`](crate::Volume::replace). A reader does not know which slots the writer can
@@ -121,16 +120,16 @@ impl Reader {
         self.inner.replace(slot, directory.as_ref())
     }
 
-    /// Makes another directory the place of an AZ (0 to 2), also while a process has the volume open for writing. Both
-    /// slots of the AZ must lie in it, as `slot-<s>`: move them there first with [`replace`](Reader::replace), and those
-    /// of each named fork to `forks/NAME/slot-<s>`. The AZ's
-    /// old path becomes a link to it, so the volume can be opened under its old name and under its new one.
+    /// Makes another directory the location of one of the volume's three directories, or AZs (0 to 2), even while a process
+    /// has the volume open for writing. Both slots of the AZ must be in it, as `slot-<s>`: move them there first with
+    /// [`replace`](Reader::replace), and those of each named fork to `forks/NAME/slot-<s>`. The AZ's old path becomes a link
+    /// to it, so the volume can be opened under its old name and under its new one.
     ///
     /// Returns the new path of the old directory, which the volume no longer uses.
     ///
     /// # Errors
-    /// [`ReplaceError::NotThere`] if a slot lies elsewhere, and [`ReplaceError::TooFew`] unless the other four slots
-    /// are available.
+    /// [`ReplaceError::NotThere`] if a slot is elsewhere, and [`ReplaceError::TooFew`] unless the other four slots are
+    /// available.
     pub fn replace_az(
         &self,
         az: usize,
@@ -139,8 +138,8 @@ impl Reader {
         self.inner.replace_az(az, directory.as_ref())
     }
 
-    /// The state of the slots and the log when the reader was opened, as plain numbers. A process that writes the
-    /// volume or keeps the standby is asked for its present conditions. If it hangs, that takes four seconds.
+    /// The state of the slots and the log when the reader was opened. A process that writes the volume or runs the standby is
+    /// asked for its current conditions. If it hangs, that takes four seconds.
     ///
     /// The conditions include those of the volume's [family](crate::Volume::family). Each call opens these volumes for
     /// reading, one after the other.
@@ -150,7 +149,7 @@ impl Reader {
         health
     }
 
-    /// The same without the conditions of parents and forks.
+    /// Like [`health`](Self::health), but without the conditions of parents and forks.
     pub fn own_health(&self) -> Health {
         let mut health = self.health_of_log();
         // A child of the process that has opened the volume knows no slots.

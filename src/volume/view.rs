@@ -43,16 +43,16 @@ impl View {
         self.state.read(page)
     }
 
-    /// Brings pages into the cache, with reads that are in flight at the same time. It skips pages that cannot
-    /// be read: [`read`](View::read) tells why.
+    /// Loads pages into the cache, using concurrent reads. It skips pages that cannot be read: [`read`](View::read) reports
+    /// why.
     pub fn prefetch(&self, pages: &[PageId]) {
         self.state.prefetch(pages);
     }
 
     /// Lets a thread of the volume [`prefetch`](View::prefetch) pages, and does not wait for it.
-    /// [`is_cached`](View::is_cached) tells when a page has come.
+    /// [`is_cached`](View::is_cached) reports when a page has arrived.
     ///
-    /// Returns the number of pages that were taken, from the first one on. At most 64 batches of 16 pages wait for that
+    /// Returns the number of pages that were accepted, from the first one on. At most 64 batches of 16 pages wait for that
     /// thread, and they keep the view open.
     pub fn start_prefetch(&self, pages: &[PageId]) -> usize {
         self.state.start_prefetch(pages)
@@ -69,7 +69,7 @@ impl View {
         self.state.lsn()
     }
 
-    /// The ids of all pages that existed, in order. Reads the page table, one node at a time.
+    /// The IDs of all pages that existed, in order. Reads the page table, one node at a time.
     ///
     /// # Errors
     /// The errors of [`View::read`].
@@ -86,9 +86,9 @@ impl View {
         self.state.page_count()
     }
 
-    /// The ids of the pages that differ between two views, in order: changed, new and freed ones. Reads only the
-    /// page-table nodes that differ, and no pages. Pages that were relocated between the two views are listed as well,
-    /// although their contents are equal.
+    /// The IDs of the pages that differ between two views, in order: changed, new and freed ones. Reads only the page-table
+    /// nodes that differ, and no pages. Pages that were relocated between the two views are listed as well, although their
+    /// contents are equal.
     ///
     /// ```
     /// # use quorate::{PageId, Volume};
@@ -106,7 +106,7 @@ impl View {
     /// ```
     ///
     /// # Errors
-    /// The errors of [`View::read`], for either view; [`ReadError::OtherVolume`] if the views are of two volumes.
+    /// The errors of [`View::read`], for either view; [`ReadError::OtherVolume`] if the views belong to different volumes.
     pub fn diff(&self, other: &View) -> Result<Vec<PageId>, ReadError> {
         diff::changed_pages(&self.state, &other.state)
     }
@@ -146,7 +146,7 @@ impl View {
         any.downcast().unwrap_or_else(|_| unreachable!("only the tables keep one"))
     }
 
-    /// Bytes in a page.
+    /// The page size in bytes.
     pub fn page_size(&self) -> usize {
         self.state.reads().pages.reader.page_size() as usize
     }

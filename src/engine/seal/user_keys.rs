@@ -27,7 +27,8 @@ impl Keys {
         Keys::in_file(path.into(), RawKey::parse)
     }
 
-    /// The key in an environment variable, as 64 hexadecimal digits. Core dumps and child processes have the environment.
+    /// The key in an environment variable, as 64 hexadecimal digits. The environment is visible in core dumps and to child
+    /// processes.
     pub fn env(name: &str) -> Keys {
         let variable = name.to_string();
         Keys::from(without_key(format!("${name}")), move || {
@@ -41,13 +42,13 @@ impl Keys {
         Keys(vec![Arc::new(move || Ok(key.clone()))])
     }
 
-    /// A key from a passphrase, by Argon2id. Each open takes 64 MiB of memory for a fraction of a second.
+    /// A key derived from a passphrase with Argon2id. Each open takes 64 MiB of memory for a fraction of a second.
     pub fn passphrase(text: impl AsRef<[u8]>) -> Keys {
         let key = Passphrase::parse(text.as_ref());
         Keys::from("passphrase".into(), move || key.clone())
     }
 
-    /// A key in a key service, which this program calls. The process remembers its answers until it ends.
+    /// A key in a key service, accessed through the given program. Its responses are cached until the process exits.
     ///
     /// [The manual](crate::manual::key_services) describes the program, and has recipes.
     pub fn program(path: impl Into<PathBuf>) -> Keys {
@@ -57,8 +58,8 @@ impl Keys {
         Keys::from(format!("program:{}", path.display()), move || key_program::load(&path))
     }
 
-    /// A key as the command names it: `env:VARIABLE`, `passphrase:FILE` for the first line of a file, `program:FILE`, or
-    /// a key's file. The name can start a program, so take it only from a source that you trust.
+    /// Parses a key in the command's syntax: `env:VARIABLE`, `passphrase:FILE` for the first line of a file, `program:FILE`,
+    /// or a key file. The name can start a program, so take it only from a source that you trust.
     pub fn named(name: impl Into<PathBuf>) -> Keys {
         let name = name.into();
         let behind = |kind: &[u8]| name.as_os_str().as_bytes().strip_prefix(kind).map(OsStr::from_bytes);
@@ -73,10 +74,10 @@ impl Keys {
         }
     }
 
-    /// Draws a key, and writes it durably to a new file that only its owner can read.
+    /// Generates a random key, and writes it durably to a new file that only its owner can read.
     ///
     /// # Errors
-    /// The file exists already, or cannot be written.
+    /// The file already exists, or cannot be written.
     pub fn create_file(path: impl AsRef<Path>) -> io::Result<Keys> {
         let path = path.as_ref();
         let line = RawKey::draw_line().map_err(io::Error::other)?;

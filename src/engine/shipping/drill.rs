@@ -21,7 +21,7 @@ const PAGES: u64 = 1000;
 pub struct Drilled {
     /// The pages that were read.
     pub pages: u64,
-    /// Why the bucket has no proof of it: this process may not write there, or the bucket is full.
+    /// Why the result was not recorded in the bucket: this process may not write there, or the bucket is full.
     pub no_proof: Option<RemoteError>,
 }
 

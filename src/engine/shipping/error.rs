@@ -15,13 +15,13 @@ pub enum BackupError {
     /// A key is missing or wrong.
     #[error(transparent)]
     Key(#[from] KeyError),
-    /// The backup does not have the state. The text tells which states it has.
+    /// The backup does not have the state. The message says which states it has.
     #[error("{0}")]
     NotKept(String),
-    /// The bucket does not have the backup that the volume has shipped. The text tells why, and what to do.
+    /// The bucket does not have the backup that the volume has shipped. The message says why, and what to do.
     #[error("{0}")]
     Mismatch(String),
-    /// A drill has read other bytes in the bucket than in the volume.
+    /// A drill found that the bucket's data differs from the volume's.
     #[error("page {page} at LSN {lsn} {DIFFERS}; report this, and run `backup run --anew`")]
     Differs {
         /// The page.
@@ -38,20 +38,20 @@ pub enum BackupError {
     /// The volume cannot be written.
     #[error(transparent)]
     Write(#[from] WriteError),
-    /// A state cannot be made.
+    /// A state cannot be reconstructed.
     #[error(transparent)]
     History(HistoryError),
     /// The volume's writer cannot be followed.
     #[error(transparent)]
     Follow(#[from] FollowError),
-    /// All that is certain to stay was shipped, and newer commits may have been acknowledged. A bucket must not have
-    /// what the next writer may discard.
+    /// All final commits were shipped, but newer commits may have been acknowledged. A bucket must not contain commits that
+    /// the next writer may discard.
     #[error(
         "{0}, so the backup does not include them; once four slots are available, run `quorate repair` and then the \
          backup again, or save them with `quorate clone`"
     )]
     Unsettled(crate::base::states::Unsettled),
-    /// A switch has stopped the volume's commits, and has then failed with this error.
+    /// A switchover stopped the volume's commits and then failed with this error.
     #[error(
         "{0}; the switchover is unfinished: the volume accepts no commits, and the bucket may be missing the last \
          ones, so run `quorate switch` again before you promote"
@@ -68,13 +68,13 @@ pub enum BackupError {
         /// Its error.
         cause: Box<BackupError>,
     },
-    /// The running writer has refused, or does not answer.
+    /// The running writer has refused, or does not respond.
     #[error(transparent)]
     Ask(#[from] crate::error::AskError),
 }
 
 impl BackupError {
-    /// Tells a program what to do.
+    /// The error's kind, which indicates how to respond.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Remote(e) => e.kind(),

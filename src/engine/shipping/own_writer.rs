@@ -21,13 +21,14 @@ use crate::engine::slot::side::{backup_files, condition_files};
 use crate::engine::writer::Writer;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::engine::writer::monitor::commit_mode::CommitMode;
-use crate::error::OpenError;
+use crate::error::{OpenError, RemoteError};
 use crate::health::condition::ConditionKind;
 use crate::health::event::Event;
 use crate::health::panics;
 use crossbeam_channel::{Receiver, Sender};
 use parking_lot::Mutex;
 use std::cell::{Cell, RefCell};
+use std::io::Write;
 use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
@@ -53,6 +54,9 @@ pub fn start(volume: &OpenVolume, backup: Backup) {
         let result = panics::caught(|| ship_family(&origin, &backup, note, Default::default()));
         if !w.backup.is_shipper(number) {
             return;
+        }
+        if let Ok(Err(BackupError::Remote(e))) = &result {
+            origin.report_refusal(e);
         }
         w.backup.shipper_ended(match result {
             Ok(Ok(_)) if !w.tickets.is_over() => Ok(()),
@@ -121,6 +125,21 @@ struct OwnWriter {
 }
 
 impl OwnWriter {
+    /// Reports that the bucket will never accept this volume's log. Commits still succeed, so a program that handles no
+    /// events would not find out before it closes the volume. The condition outlasts the process.
+    fn report_refusal(&self, error: &RemoteError) {
+        use RemoteError::{Behind, Diverged, OtherVolume, Unfit};
+        if !matches!(error, Behind { .. } | Diverged { .. } | OtherVolume { .. } | Unfit { .. }) || !self.files.are_own() {
+            return;
+        }
+        let cause = format!("commits are not being backed up: {error}");
+        if self.writer.options.on_event.is_none() {
+            drop(writeln!(std::io::stderr(), "quorate: {}", crate::base::printable::printable(&cause)));
+        }
+        // If this fails, the writer's health and its close still report the error.
+        drop(condition_files::set(self.azs(), ConditionKind::BackupStopped, Some(cause)));
+    }
+
     /// Starts or ends the threads of a synchronous volume.
     fn follow_mode(&self) -> Result<(), OpenError> {
         let lease = self.writer.backup.mode().lease();

@@ -35,12 +35,11 @@ type Done = Result<(), Box<dyn Error>>;
 /// process that has just opened the volume, while disks fail, processes are killed and the power is cut.
 ///
 /// The [`Volume`] that your code gets is the real one, with all of its calls; only the disks, the clock and the other
-/// processes are simulated. Everything happens in one thread: when your code waits in a call, the simulation goes on,
-/// and a fault may strike. The seed decides every fault and its moment, so the same seed and the same code give the
-/// same run.
+/// processes are simulated. Everything happens in one thread: when your code waits in a call, the simulation continues, and a
+/// fault may strike. The seed decides every fault and its moment, so the same seed and the same code give the same run.
 ///
-/// Your code checks what it finds. In this example each process counts up in page 0, and checks that the count before
-/// it was kept. Variables outside of the closure outlive the processes, as a client that was sent an answer would.
+/// Your code checks what it finds. In this example each process counts up in page 0, and checks that the count before it was
+/// kept. Variables outside the closure outlive the processes, as a client that was sent an answer would.
 ///
 /// ```
 /// use quorate::sim::Stage;
@@ -121,23 +120,24 @@ impl Stage {
     /// Rules for `process`:
     ///
     /// - Return the volume's errors, for example with `?`. Once a process was killed, or another one has taken over the
-    ///   volume, each call on its volume gives an error. `play` knows which errors a fault explains, and goes on after them.
+    ///   volume, each call on its volume gives an error. `play` knows which errors a fault explains, and continues after
+    ///   them.
     /// - Any other error and any panic mean that a check of yours failed, and end the run.
     /// - Return after some work, also without an error: the next process begins only then.
     /// - Use the volume from this thread only, otherwise a seed does not repeat.
     ///
     /// # Errors
-    /// A [`Failure`] with the seed: an error of `process` that no fault explains, or a promise that the volume itself
+    /// A [`Failure`] with the seed: an error of `process` that no fault explains, or a guarantee that the volume itself
     /// broke.
     ///
     /// # Panics
-    /// When `process` panics. The seed is printed before.
+    /// When `process` panics. The seed is printed first.
     pub fn play(&self, mut process: impl FnMut(Volume) -> Result<(), Box<dyn Error>>) -> Result<Report, Box<Failure>> {
         self.play_beside(|volume, _| process(volume))
     }
 
-    /// As [`play`](Stage::play), for code that also opens the volume from other processes at the same time: with
-    /// readers, and with writers that take over. `process` does so through the [`Others`] that it gets.
+    /// Like [`play`](Stage::play), for code that also opens the volume from other processes at the same time: with readers,
+    /// and with writers that take over. `process` does so through the [`Others`] that it gets.
     ///
     /// ```
     /// use quorate::PageId;
@@ -174,7 +174,7 @@ impl Stage {
     /// As [`play`](Stage::play).
     ///
     /// # Panics
-    /// When `process` panics. The seed is printed before.
+    /// When `process` panics. The seed is printed first.
     pub fn play_beside(
         &self,
         mut process: impl FnMut(Volume, &Others) -> Result<(), Box<dyn Error>>,

@@ -12,16 +12,16 @@ use crate::{Reader, Volume};
 use parking_lot::MutexGuard;
 use std::sync::Arc;
 
-/// Opens the volume from other processes, beside the one that [`Stage::play_beside`](super::Stage::play_beside) runs.
-/// They are killed when that process returns, at the latest.
+/// Opens the volume from other processes, alongside the one that [`Stage::play_beside`](super::Stage::play_beside) runs. They
+/// are killed when that process returns, at the latest.
 ///
-/// An open that fails was kept from opening by a fault or by another opener, and `process` may go on or return the
-/// error. An open that fails without either breaks a promise of the volume, and the run fails by itself.
+/// An open that fails was kept from opening by a fault or by another opener, and `process` may continue or return the error.
+/// An open that fails without either breaks a guarantee of the volume, and the run fails automatically.
 #[doc(alias = "rivals")]
 pub struct Others(pub(super) Arc<Stagehand>);
 
 impl Others {
-    /// As [`Volume::open_read_only`], while writers go on.
+    /// Like [`Volume::open_read_only`], while writers continue.
     ///
     /// # Errors
     /// As [`Volume::open_read_only`].
@@ -29,11 +29,11 @@ impl Others {
         self.0.0.lock().read_only()
     }
 
-    /// As [`Volume::take_over`]. The writers before it go on without knowing that they were overtaken. At most two of
+    /// Like [`Volume::take_over`]. The writers before it continue without knowing that they were overtaken. At most two of
     /// these are kept; an older one is killed. Also after an error the present writer may have been overtaken.
     ///
     /// # Errors
-    /// As [`Volume::take_over`]. The opener may also be killed, or lose to another opener that comes between its calls.
+    /// Like [`Volume::take_over`]. The opener may also be killed, or lose to another opener that comes between its calls.
     pub fn take_over(&self) -> Result<Volume, OpenError> {
         let mut scene = self.0.0.lock();
         scene.make_room();

@@ -7,7 +7,7 @@ use crate::store::transaction::addition::Addition;
 use crate::store::types::{AsValue, Key, Table, Value, decode_value, key_bytes, own_value};
 use crate::volume::commit::Commit;
 
-/// The integers: the values that [`WriteTable::add`] can raise and lower.
+/// The integer types, which [`WriteTable::add`] can increment and decrement.
 pub trait Countable: Value {
     /// The bytes of a value plus an amount. None if the type cannot hold that.
     #[doc(hidden)]
@@ -33,13 +33,14 @@ countable! {
 }
 
 impl<K: Key, V: Countable> WriteTable<'_, K, V> {
-    /// Adds an amount to a key's value, which is 0 if the key is not there. A negative amount lowers it.
+    /// Adds an amount to a key's value, which is 0 if the key does not exist. A negative amount lowers it.
     ///
-    /// The commit adds to the value that is the newest one then. So transactions that add to the same key do not conflict,
+    /// The commit adds to whatever the value is at commit time, so transactions that add to the same key do not conflict,
     /// unless they also read it.
     ///
     /// # Errors
-    /// [`StoreError::Overflow`] if the type cannot hold the sum, here or at the commit. Those of [`replace`](Self::replace).
+    /// [`StoreError::Overflow`] if the type cannot hold the sum, here or at the commit. Also the errors of
+    /// [`replace`](Self::replace).
     pub fn add<'k, How>(&mut self, key: impl AsValue<'k, K, How>, amount: i64) -> Result<(), StoreError> {
         let key = self.encoded_key(key)?;
         self.add_encoded(key, amount)
@@ -63,8 +64,8 @@ impl<K: Key, V: Countable> WriteTable<'_, K, V> {
 }
 
 impl Store {
-    /// Adds an amount to a key's value, in a commit of its own: see [`WriteTable::add`]. Any number of threads can do that at
-    /// once, and none has to try again.
+    /// Adds an amount to a key's value, in its own commit: see [`WriteTable::add`]. Any number of threads can do that
+    /// concurrently without retries.
     ///
     /// ```
     /// # use quorate::{Store, Table};
@@ -78,7 +79,7 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// [`StoreError::Overflow`], and those of [`insert`](Store::insert).
+    /// [`StoreError::Overflow`], and the errors of [`insert`](Store::insert).
     pub fn add<'k, K: Key, V: Countable, How>(
         &self,
         table: Table<'_, K, V>,

@@ -119,10 +119,10 @@ impl ReadTxn {
         }
     }
 
-    /// All files, in order of their paths.
+    /// All files, sorted by path.
     ///
     /// # Errors
-    /// They cannot be read.
+    /// The files cannot be read.
     pub fn files(&self) -> Result<Vec<FileInfo>, StoreError> {
         match self.file_tables()? {
             Some((names, contents)) => list_tables(&names, &contents),
@@ -130,11 +130,11 @@ impl ReadTxn {
         }
     }
 
-    /// The names of the files and directories directly in a directory, in order. There are none if it does not exist. An empty
-    /// path names the top.
+    /// The names of the files and directories directly in a directory, in order. There are none if it does not exist. An
+    /// empty path means the root directory.
     ///
     /// # Errors
-    /// They cannot be read.
+    /// The files cannot be read.
     pub fn file_names(&self, directory: &str) -> Result<Vec<String>, StoreError> {
         let Some((names, _)) = self.file_tables()? else {
             let prefix = if directory.is_empty() { String::new() } else { format!("{directory}/") };
@@ -151,7 +151,7 @@ impl ReadTxn {
     /// Counts the files and their pages, as [`ReadTable::stats`] does for a table. A file's holes count like other pages.
     ///
     /// # Errors
-    /// They cannot be read.
+    /// The files cannot be read.
     pub fn file_stats(&self, time: Duration) -> Result<TableStats, StoreError> {
         if let Some((_, contents)) = self.file_tables()? {
             return contents.stats(time);
@@ -255,7 +255,7 @@ impl ReadFile {
         (0..count).filter_map(|block| blocks.page(&self.pages, block).transpose()).collect()
     }
 
-    /// Reads from `offset` on, and returns how many bytes there were. Fewer than `out` takes are the file's last ones.
+    /// Reads from `offset` and returns the number of bytes read. A short read means that the end of the file was reached.
     ///
     /// # Errors
     /// The volume cannot be read.
@@ -347,7 +347,7 @@ impl WriteTxn {
         Ok(number)
     }
 
-    /// Opens a file, and makes it if there is none. A file can be open once at a time.
+    /// Opens a file, creating it if it does not exist. A file can have only one open handle at a time.
     ///
     /// # Errors
     /// [`StoreError::FileIsOpen`], [`StoreError::NotAFile`], or the files cannot be read.
@@ -431,11 +431,11 @@ impl WriteTxn {
         }
     }
 
-    /// Gives a file or a directory another path. A file that has this path is replaced.
+    /// Renames a file or directory, replacing any file at the new path.
     ///
     /// # Errors
-    /// [`StoreError::NoSuchFile`], [`StoreError::FileIsOpen`], or [`StoreError::WithinItself`] if a directory would lie
-    /// below itself.
+    /// [`StoreError::NoSuchFile`], [`StoreError::FileIsOpen`], or [`StoreError::WithinItself`] if a directory would be moved
+    /// into itself.
     pub fn rename_file(&self, from: &str, to: &str) -> Result<(), StoreError> {
         let _alone = self.naming.lock();
         if from == to && find(&*self.names()?, from)?.is_some() {
@@ -470,10 +470,10 @@ impl WriteTxn {
         from.rsplit_once('/').map_or(Ok(()), |(above, _)| self.remove_names(above))
     }
 
-    /// All files as the transaction sees them, in order of their paths.
+    /// All files as the transaction sees them, sorted by path.
     ///
     /// # Errors
-    /// They cannot be read.
+    /// The files cannot be read.
     pub fn files(&self) -> Result<Vec<FileInfo>, StoreError> {
         let _alone = self.naming.lock();
         let (names, contents) = (self.names()?, self.contents()?);
@@ -513,7 +513,7 @@ impl WriteFile<'_> {
         self.len() == 0
     }
 
-    /// Reads from `offset` on, and returns how many bytes there were. Fewer than `out` takes are the file's last ones.
+    /// Reads from `offset` and returns the number of bytes read. A short read means that the end of the file was reached.
     ///
     /// # Errors
     /// The volume cannot be read.
@@ -521,7 +521,7 @@ impl WriteFile<'_> {
         self.changes.read_at(&self.pages(), offset, out)
     }
 
-    /// Writes from `offset` on. The file becomes longer if need be; bytes that were never written are zeros.
+    /// Writes from `offset` on. The file grows as needed; bytes that were never written are zeros.
     ///
     /// # Errors
     /// [`StoreError::TooLarge`] if the transaction takes too much memory, or the volume cannot be read.
@@ -538,7 +538,7 @@ impl WriteFile<'_> {
         self.txn.take_memory(self.changes.memory(page_size) - before)
     }
 
-    /// Replaces the contents by all that `from` gives, and returns their length. They may be of any length, because
+    /// Replaces the contents with everything read from `from`, and returns their length. They may be of any length, because
     /// they are written ahead of the commit, in bounded memory.
     ///
     /// # Errors
@@ -565,7 +565,7 @@ impl WriteFile<'_> {
         Ok(contents.len)
     }
 
-    /// Makes the file shorter, or longer by zeros that take no space.
+    /// Truncates the file, or extends it with zeros that take no space.
     ///
     /// # Errors
     /// [`StoreError::TooLong`].

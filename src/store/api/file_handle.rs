@@ -22,7 +22,7 @@ const WRITE_MAX: usize = 4 << 20;
 /// Other commits to files wait at most this long for the commit of contents that are written already.
 const RESERVED: Duration = Duration::from_secs(10);
 
-/// A file, for reading and writing outside of a transaction. It reads the newest state, and each write is a commit.
+/// A file, for reading and writing outside a transaction. It reads the newest state, and each write is a commit.
 ///
 /// [`io::Write`] does not wait until a write is durable: [`sync`](File::sync) does.
 ///
@@ -43,26 +43,35 @@ const RESERVED: Duration = Duration::from_secs(10);
 /// # Ok(()) }
 /// ```
 pub struct File {
-    store: Store,
-    number: u64,
+    pub(super) store: Store,
+    pub(super) number: u64,
     position: u64,
+    /// Marks this handle as the one through which redb has the file open.
+    #[cfg(feature = "redb")]
+    pub(super) identity: std::sync::Arc<()>,
 }
 
 impl Store {
-    /// Opens a file, and makes it if there is none.
+    /// Opens a file, creating it if it does not exist.
     ///
     /// # Errors
     /// The files cannot be read or written.
     pub fn file(&self, path: &str) -> Result<File, StoreError> {
         let (number, _) = self.update(|txn| Ok(txn.file(path)?.number))?;
-        Ok(File { store: self.clone(), number, position: 0 })
+        Ok(File {
+            store: self.clone(),
+            number,
+            position: 0,
+            #[cfg(feature = "redb")]
+            identity: Default::default(),
+        })
     }
 
-    /// Replaces the contents of a file by all that `from` gives, and makes the file if there is none. Returns their
-    /// length, and the ticket of the commit.
+    /// Replaces the contents of a file with everything read from `from`, creating the file if needed. Returns their length,
+    /// and the ticket of the commit.
     ///
-    /// They are written before the transaction begins. So no state that it reads keeps a volume that is nearly full
-    /// from freeing space for them.
+    /// The contents are written before the transaction begins, so the transaction does not prevent a nearly full volume from
+    /// freeing space for them.
     ///
     /// # Errors
     /// [`StoreError::Other`] if `from` fails, or the volume cannot be written.
@@ -106,15 +115,15 @@ impl File {
     /// Whether it has no bytes.
     ///
     /// # Errors
-    /// Those of [`len`](File::len).
+    /// The errors of [`len`](File::len).
     pub fn is_empty(&self) -> Result<bool, StoreError> {
         Ok(self.len()? == 0)
     }
 
-    /// Reads from `offset` on, and returns how many bytes there were. Fewer than `out` takes are the file's last ones.
+    /// Reads from `offset` and returns the number of bytes read. A short read means that the end of the file was reached.
     ///
     /// # Errors
-    /// Those of [`len`](File::len).
+    /// The errors of [`len`](File::len).
     pub fn read_at(&self, offset: u64, out: &mut [u8]) -> Result<usize, StoreError> {
         self.newest()?.read_at(offset, out)
     }
@@ -133,8 +142,8 @@ impl File {
         )?))
     }
 
-    /// Writes from `offset` on, all bytes or none. The file becomes longer if need be; bytes that were never written
-    /// are zeros. The ticket resolves when the write is durable.
+    /// Writes atomically at `offset`. The file grows as needed; bytes that were never written are zeros. The ticket resolves
+    /// when the write is durable.
     ///
     /// # Errors
     /// [`StoreError::FileIsGone`], [`StoreError::TooLong`], or the volume cannot be written.
@@ -147,10 +156,10 @@ impl File {
         })
     }
 
-    /// Makes the file shorter, or longer by zeros that take no space.
+    /// Truncates the file, or extends it with zeros that take no space.
     ///
     /// # Errors
-    /// Those of [`write_at`](File::write_at).
+    /// The errors of [`write_at`](File::write_at).
     pub fn set_len(&self, len: u64) -> Result<Commit, StoreError> {
         self.commit(|edit, blocks| blocks.set_len(edit, len))
     }
@@ -158,7 +167,7 @@ impl File {
     /// Waits until everything that was written is durable.
     ///
     /// # Errors
-    /// Those of [`Commit::wait`].
+    /// The errors of [`Commit::wait`].
     pub fn sync(&self) -> Result<(), StoreError> {
         Ok(self.store.volume().sync().wait()?)
     }

@@ -8,7 +8,8 @@ use crate::store::error::StoreError;
 
 impl Store {
     /// A writable store that begins with this one's newest state, and copies nothing. It is gone once it is closed or
-    /// dropped, or the process ends. [`Volume::scratch_fork`](crate::Volume::scratch_fork) tells more, and forks past states.
+    /// dropped, or the process exits. [`Volume::scratch_fork`](crate::Volume::scratch_fork) has the details, and can also
+    /// fork past states.
     ///
     /// ```
     /// use quorate::{Options, Store, Table};
@@ -25,12 +26,12 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// Those of `Volume::scratch_fork`.
+    /// The errors of `Volume::scratch_fork`.
     pub fn scratch_fork(&self, options: &Options) -> Result<Store, StoreError> {
         Store::over(self.volume().scratch_fork(None, options).map_err(of_fork)?)
     }
 
-    /// Makes a named fork of the newest state, which copies nothing and lasts until it is removed.
+    /// Creates a named fork of the newest state, which copies nothing and lasts until it is removed.
     /// [`Volume::create_fork`](crate::Volume::create_fork) forks past states.
     ///
     /// ```
@@ -51,15 +52,15 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// [`StoreError::Fork`] with those of `Volume::create_fork`.
+    /// [`StoreError::Fork`] with the errors of `Volume::create_fork`.
     pub fn create_fork(&self, name: &str) -> Result<Fork, StoreError> {
         self.volume().create_fork(name, None).map_err(of_fork)
     }
 
-    /// Does the same, but backups, restores and standbys leave the fork out.
+    /// Like [`create_fork`](Self::create_fork), but excludes the fork from backups, restores and standbys.
     ///
     /// # Errors
-    /// Those of [`Store::create_fork`].
+    /// The errors of [`Store::create_fork`].
     pub fn create_fork_without_backup(&self, name: &str) -> Result<Fork, StoreError> {
         self.volume().create_fork_without_backup(name, None).map_err(of_fork)
     }
@@ -73,23 +74,24 @@ impl Store {
     /// this store is closed.
     ///
     /// # Errors
-    /// [`StoreError::Fork`] with those of [`Volume::open_fork`](crate::Volume::open_fork).
+    /// [`StoreError::Fork`] with the errors of [`Volume::open_fork`](crate::Volume::open_fork).
     pub fn open_fork(&self, name: &str, options: &Options) -> Result<Store, StoreError> {
         Store::over(self.volume().open_fork(name, options).map_err(of_fork)?)
     }
 
-    /// Puts a named fork on this store's newest state, and deletes all that it has written. A fork that is in use is not reset.
+    /// Resets a named fork to this store's newest state, and deletes everything that it has written. A fork that is in use is
+    /// not reset.
     ///
     /// # Errors
-    /// [`StoreError::Fork`] with those of [`Volume::reset_fork`](crate::Volume::reset_fork).
+    /// [`StoreError::Fork`] with the errors of [`Volume::reset_fork`](crate::Volume::reset_fork).
     pub fn reset_fork(&self, name: &str) -> Result<Fork, StoreError> {
         self.volume().reset_fork(name, None).map_err(of_fork)
     }
 
-    /// Removes a named fork with all that it has written. A fork that is in use is not removed.
+    /// Removes a named fork with everything that it has written. A fork that is in use is not removed.
     ///
     /// # Errors
-    /// [`StoreError::Fork`] with those of [`Volume::remove_fork`](crate::Volume::remove_fork).
+    /// [`StoreError::Fork`] with the errors of [`Volume::remove_fork`](crate::Volume::remove_fork).
     pub fn remove_fork(&self, name: &str) -> Result<(), StoreError> {
         self.volume().remove_fork(name).map_err(of_fork)
     }

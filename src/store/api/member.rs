@@ -15,6 +15,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A [`Member`] with tables and files: every member reads them, and the writer changes them.
+///
+/// ```
+/// # use quorate::{Options, Store, Table};
+/// # use std::time::Duration;
+/// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
+/// const USERS: Table<u64, &str> = Table::new("users");
+/// let store = Store::create(dir.path(), &Options::default())?;
+/// let member = Store::join(dir.path(), &Options::default())?; // usually in another process
+///
+/// let commit = store.insert(USERS, 7, "Ada")?;
+/// let txn = member.read_at_least(commit.lsn(), Duration::from_secs(60))?;
+/// assert_eq!(txn.table(USERS)?.get(7)?.unwrap().value(), "Ada");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug)]
 pub struct StoreMember(pub(in crate::store) Arc<JoinedStore>);
 
@@ -34,10 +48,10 @@ impl std::fmt::Debug for JoinedStore {
 }
 
 impl Store {
-    /// Joins a store beside other processes. See [`Volume::join`].
+    /// Joins a store alongside other processes. See [`Volume::join`].
     ///
     /// # Errors
-    /// Those of `Volume::join`, and [`StoreError::NoStore`].
+    /// The errors of `Volume::join`, and [`StoreError::NoStore`].
     pub fn join(at: impl Into<Placement>, options: &Options) -> Result<StoreMember, StoreError> {
         StoreMember::over(Volume::join(at, options)?)
     }
@@ -52,7 +66,7 @@ impl StoreMember {
         Ok(joined)
     }
 
-    /// The member: notices, outcomes, promotion and health.
+    /// The underlying member, for notifications, outcomes, promotion and health.
     pub fn member(&self) -> &Member {
         &self.0.member
     }
@@ -60,16 +74,16 @@ impl StoreMember {
     /// Reads [`Member::view`].
     ///
     /// # Errors
-    /// Those of [`ReadTxn::of`], and [`ReadError::Stuck`](crate::ReadError::Stuck).
+    /// The errors of [`ReadTxn::of`], and [`ReadError::Stuck`](crate::ReadError::Stuck).
     pub fn read(&self) -> Result<ReadTxn, StoreError> {
         ReadTxn::of(self.member().view())
     }
 
-    /// Reads [`Member::view_visible`]. Unlike [`read`](StoreMember::read) it has the last acknowledged commits also after
-    /// the writer was killed and slots were lost.
+    /// Reads [`Member::view_visible`]. Unlike [`read`](StoreMember::read) it has the last acknowledged commits even after the
+    /// writer was killed and slots were lost.
     ///
     /// # Errors
-    /// Those of [`Member::view_visible`] and [`ReadTxn::of`].
+    /// The errors of [`Member::view_visible`] and [`ReadTxn::of`].
     pub fn read_visible(&self) -> Result<ReadTxn, StoreError> {
         ReadTxn::of(self.member().view_visible()?)
     }
@@ -93,7 +107,7 @@ impl StoreMember {
     /// The store, if this member writes it.
     ///
     /// # Errors
-    /// [`StoreError::NotHere`] tells where the writer is.
+    /// [`StoreError::NotHere`] reports where the writer is.
     pub fn writer(&self) -> Result<Store, StoreError> {
         self.wait_writer(Duration::ZERO)
     }

@@ -47,7 +47,7 @@ use std::borrow::Borrow;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// Tables in a volume: ordered maps from keys to values, in six copies.
+/// A transactional store of tables and files, kept in six copies. Tables are ordered maps from keys to values.
 ///
 /// Clones of this handle share the open volume.
 ///
@@ -83,7 +83,7 @@ impl Store {
     /// Creates a volume in empty directories, and opens it.
     ///
     /// # Errors
-    /// Those of [`Volume::create`].
+    /// The errors of [`Volume::create`].
     pub fn create(at: impl Into<Placement>, options: &Options) -> Result<Store, StoreError> {
         Store::over(Volume::create(at, options)?)
     }
@@ -91,13 +91,13 @@ impl Store {
     /// Opens a store.
     ///
     /// # Errors
-    /// Those of [`Volume::open`], or [`StoreError::NoStore`] if the volume holds another program's pages.
+    /// The errors of [`Volume::open`], or [`StoreError::NoStore`] if the volume holds another program's pages.
     pub fn open(at: impl Into<Placement>, options: &Options) -> Result<Store, StoreError> {
         Store::over(Volume::open(at, options)?)
     }
 
-    /// The tables of a volume that is open. The caller must not change its pages; a second store over it is the same
-    /// one. Files that `quorate import` stored before there were tables are moved into them, without a copy of their
+    /// Opens the store in a volume that is already open. The caller must not change its pages; a second store over it is the
+    /// same one. Files that `quorate import` stored before there were tables are moved into them, without a copy of their
     /// contents.
     ///
     /// # Errors
@@ -121,7 +121,7 @@ impl Store {
         Ok(store)
     }
 
-    /// The same, if the volume has tables or files. Otherwise it is left as it is.
+    /// Like [`over`](Self::over), but only if the volume already has tables or files. Otherwise the volume is left unchanged.
     ///
     /// # Errors
     /// The volume cannot be read.
@@ -144,7 +144,7 @@ impl Store {
         &self.inner.volume
     }
 
-    /// The length of the longest key in bytes: 32 less than a quarter of a page.
+    /// The maximum key length in bytes: 32 less than a quarter of a page.
     pub fn key_max(&self) -> usize {
         node::key_max(self.volume().page_size())
     }
@@ -152,7 +152,7 @@ impl Store {
     /// Reads the newest durable state. See [`Commit::wait`](crate::Commit::wait).
     ///
     /// # Errors
-    /// The catalogue cannot be read.
+    /// The catalog cannot be read.
     pub fn read(&self) -> Result<ReadTxn, StoreError> {
         Ok(ReadTxn { snapshot: self.inner.volume.shared_state(TxnSnapshot::of_tables)? })
     }
@@ -176,7 +176,7 @@ impl Store {
     /// has none.
     ///
     /// # Errors
-    /// [`StoreError::OtherTypes`], or the catalogue cannot be read.
+    /// [`StoreError::OtherTypes`], or the catalog cannot be read.
     pub fn range<K: Key, V: Value, How>(
         &self,
         table: Table<'_, K, V>,
@@ -186,10 +186,10 @@ impl Store {
         Ok(Range::within(&table, KeyRange::encode_range(&keys)).into_owned())
     }
 
-    /// Reads a past state: of a time, a snapshot, or an address in the log.
+    /// Reads a past state, identified by a time, a snapshot or an LSN.
     ///
     /// # Errors
-    /// Those of [`Volume::view_at`].
+    /// The errors of [`Volume::view_at`].
     pub fn read_at(&self, point: impl Into<Point>) -> Result<ReadTxn, StoreError> {
         ReadTxn::of(self.inner.volume.view_at(point)?)
     }
@@ -198,13 +198,13 @@ impl Store {
     /// [`update`](Store::update) the store runs the transaction again.
     ///
     /// # Errors
-    /// The catalogue cannot be read.
+    /// The catalog cannot be read.
     pub fn write(&self) -> Result<WriteTxn, StoreError> {
         WriteTxn::begin(self, None)
     }
 
     /// Begins a transaction that never conflicts, because no other commit is made until it ends. It waits for exclusive
-    /// transactions that have begun before. Readers go on.
+    /// transactions that began earlier. Readers are not blocked.
     ///
     /// Keep it short, and make no other commit from within it: that would wait for this one. A call that has waited for
     /// [`Options::stall_max`] fails with [`StoreError::Busy`].
@@ -224,23 +224,23 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// [`StoreError::Busy`], or the catalogue cannot be read.
+    /// [`StoreError::Busy`], or the catalog cannot be read.
     #[doc(alias = "begin_write")]
     pub fn write_exclusive(&self) -> Result<WriteTxn, StoreError> {
         WriteTxn::begin(self, Some(self.inner.locks.take_turn(TableScope::All, TurnKind::Exclusive)?))
     }
 
-    /// Runs a transaction, and runs it again if another one has changed what it had read: the commit tells that, or
-    /// `transaction` returns [`StoreError::Conflict`]. Returns the result of `transaction`, and the ticket of its commit.
-    /// Nothing is written if `transaction` returns another error.
+    /// Runs a transaction, and retries it if another one changed what it read, that is, if the commit or `transaction`
+    /// returns [`StoreError::Conflict`]. Returns the result of `transaction`, and the ticket of its commit. Nothing is
+    /// written if `transaction` returns another error.
     ///
-    /// After conflicts other commits to the tables that it uses wait for it, so even a long one gets through.
+    /// After conflicts, other commits to the tables that it uses wait for it, so even a long one eventually succeeds.
     /// [The manual](crate::manual::tables) has the bounds.
     ///
     /// For `?` on errors of your own, call [`try_update`](Store::try_update).
     ///
     /// # Errors
-    /// Those of `transaction` and of [`WriteTxn::commit`].
+    /// The errors of `transaction` and of [`WriteTxn::commit`].
     pub fn update<R>(
         &self,
         transaction: impl FnMut(&WriteTxn) -> Result<R, StoreError>,
@@ -266,7 +266,7 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// Those of `transaction` as they are, and those of [`WriteTxn::commit`].
+    /// The errors of `transaction` as they are, and those of [`WriteTxn::commit`].
     pub fn try_update<R, E: From<StoreError>>(
         &self,
         transaction: impl FnMut(&WriteTxn) -> Result<R, E>,
@@ -321,8 +321,8 @@ impl Store {
         Ok(commit)
     }
 
-    /// Writes one entry, and makes the table if there is none. The key and the value have the table's types, or are
-    /// references to them. So declare text as `&str`, and pass a `String` by `as_str`.
+    /// Writes one entry, creating the table if needed. The key and the value have the table's types, or are references to
+    /// them. So declare text as `&str`, and pass a `String` with `as_str`.
     ///
     /// # Errors
     /// [`StoreError::OtherTypes`], [`StoreError::KeyTooLong`], [`StoreError::Encode`], or the volume cannot be written.
@@ -336,7 +336,7 @@ impl Store {
         self.change(table, key, Some(encode_value::<V>(value.borrow())?.into()))
     }
 
-    /// Removes one entry, if it is there.
+    /// Removes one entry, if it exists.
     ///
     /// # Errors
     /// [`StoreError::OtherTypes`], or the volume cannot be written.
@@ -348,7 +348,7 @@ impl Store {
         self.change(table, encode_key::<K>(key.borrow())?, None)
     }
 
-    /// Writes many entries, in any order, all or none: see [`WriteTable::load`](crate::WriteTable::load).
+    /// Writes many entries atomically, in any order: see [`WriteTable::load`](crate::WriteTable::load).
     ///
     /// ```
     /// # use quorate::{Store, Table};
@@ -362,7 +362,7 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// Those of [`WriteTable::load`](crate::WriteTable::load), and [`StoreError::Conflict`] if the table was changed
+    /// The errors of [`WriteTable::load`](crate::WriteTable::load), and [`StoreError::Conflict`] if the table was changed
     /// meanwhile.
     pub fn load<'k, 'v, K: Key, V: Value>(
         &self,
@@ -374,9 +374,9 @@ impl Store {
         txn.commit()
     }
 
-    /// Merges the write buffer, frees the pages of all that was removed or replaced, and returns when they are free. Without
-    /// this it goes on in the background. [`Volume::compact`] finishes it, and mostly [`close`](Store::close) does. Dropping the
-    /// store leaves the rest to the next open.
+    /// Merges the write buffer, frees the pages of everything that was removed or replaced, and returns when they are free.
+    /// Otherwise this work happens in the background. [`Volume::compact`] also completes it, and [`close`](Store::close)
+    /// usually does. Dropping the store leaves the rest to the next open.
     ///
     /// # Errors
     /// The volume cannot be read or written.
@@ -406,14 +406,14 @@ impl Store {
     }
 
     /// Closes the volume: see [`Volume::close`]. First it does what [`wait_freed`](Store::wait_freed) does, for half of
-    /// [`Options::stall_max`] at most. The next open does the rest. If an [heir](Options::heir) waits, all of it is left to
-    /// that one, which begins at its first [`writer`](crate::StoreMember::writer).
+    /// [`Options::stall_max`] at most. The next open does the rest. If a [failover candidate](Options::heir) is waiting, all
+    /// of this work is left to it, starting with its first call to [`writer`](crate::StoreMember::writer).
     ///
     /// Buffered inserts that are scattered over a large table are left to the next writer, too. Until it has merged them, the
     /// first read and each `len` take longer. Call `wait_freed` first if only readers follow.
     ///
     /// # Errors
-    /// Those of [`Volume::close`].
+    /// The errors of [`Volume::close`].
     pub fn close(self) -> Result<(), StoreError> {
         self.inner.watches.catch_up();
         Ok(self.inner.volume.clone().close()?)

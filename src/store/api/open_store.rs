@@ -42,6 +42,9 @@ pub(crate) struct OpenStore {
     pub(super) watches: Arc<WatchHub>,
     /// For [`Store::run`](super::Store::run).
     pub(super) pool: Arc<Pool>,
+    /// The files that redb has open, by number.
+    #[cfg(feature = "redb")]
+    pub(super) databases: parking_lot::Mutex<std::collections::BTreeMap<u64, Weak<()>>>,
 }
 
 impl OpenStore {
@@ -80,6 +83,8 @@ impl OpenStore {
             ),
             watches: WatchHub::new(volume.feed()),
             pool: run::pool(),
+            #[cfg(feature = "redb")]
+            databases: Default::default(),
             numbers: FileNumbers::new(volume.id()),
             volume,
             stager,

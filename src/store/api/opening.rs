@@ -8,7 +8,7 @@ use crate::store::error::StoreError;
 use crate::volume::Volume;
 
 impl Store {
-    /// Opens a store, and creates it first if there has never been one. A single directory is made if it is missing.
+    /// Opens a store, creating it if none has ever existed there. A single directory is created if it is missing.
     ///
     /// ```
     /// use quorate::{Options, Store, Table};
@@ -28,25 +28,25 @@ impl Store {
     /// # Ok(()) }
     /// ```
     ///
-    /// It creates nothing over a damaged store, beside other files, or where it can tell that a disk is not mounted.
+    /// It never creates a store over a damaged one, among other files, or where it can tell that a disk is not mounted.
     /// [`Volume::open_or_create`] lists the cases, and what it cannot know.
     ///
     /// # Errors
-    /// Those of [`Volume::open_or_create`], or [`StoreError::NoStore`] if the volume holds another program's pages.
+    /// The errors of [`Volume::open_or_create`], or [`StoreError::NoStore`] if the volume holds another program's pages.
     pub fn open_or_create(at: impl Into<Placement>, options: &Options) -> Result<Store, StoreError> {
         Store::over(Volume::open_or_create(at, options)?)
     }
 
-    /// [Joins](Store::join) a store, and creates it first where [`open_or_create`](Store::open_or_create) would. Any
-    /// number of processes may call it at once: all become members of one store.
+    /// [Joins](Store::join) a store, and creates it first where [`open_or_create`](Store::open_or_create) would. Any number
+    /// of processes may call it concurrently: all become members of one store.
     ///
     /// # Errors
-    /// Those of [`Volume::join_or_create`], and [`StoreError::NoStore`].
+    /// The errors of [`Volume::join_or_create`], and [`StoreError::NoStore`].
     pub fn join_or_create(at: impl Into<Placement>, options: &Options) -> Result<StoreMember, StoreError> {
         StoreMember::over(Volume::join_or_create(at, options)?)
     }
 
-    /// An empty store in memory, for tests. It is gone once it is closed or dropped, or the process ends.
+    /// An empty store in memory, for tests. It is gone once it is closed or dropped, or the process exits.
     ///
     /// ```
     /// use quorate::{Store, Table};
@@ -60,10 +60,10 @@ impl Store {
     /// # Ok(()) }
     /// ```
     ///
-    /// [`Volume::temporary_with`] tells how it differs from a store on disks.
+    /// [`Volume::temporary_with`] explains how it differs from a store on disks.
     ///
     /// # Errors
-    /// The process may start no more threads.
+    /// The process cannot start any more threads.
     #[doc(alias = "in_memory")]
     pub fn temporary() -> Result<Store, StoreError> {
         Store::temporary_with(&Options::default())
@@ -72,7 +72,7 @@ impl Store {
     /// A [temporary](Store::temporary) store with options, such as keys or a history window.
     ///
     /// # Errors
-    /// Those of [`Volume::temporary_with`].
+    /// The errors of [`Volume::temporary_with`].
     pub fn temporary_with(options: &Options) -> Result<Store, StoreError> {
         Store::over(Volume::temporary_with(options)?)
     }

@@ -57,9 +57,9 @@ impl EntryCursor {
     }
 }
 
-/// Entries of a table in order of their keys, from both ends. After an error there are no more.
+/// A double-ended iterator over a table's entries, in key order. Iteration ends after an error.
 ///
-/// That of a [`ReadTable`] borrows nothing, so a function can return it as `Range<'static, K, V>`.
+/// A range from a [`ReadTable`] borrows nothing, so a function can return it as `Range<'static, K, V>`.
 pub struct Range<'t, K, V> {
     pages: Cow<'t, TxnSnapshot>,
     changes: Cow<'t, Option<Arc<TableChanges>>>,
@@ -105,12 +105,12 @@ impl<'t, K: Key, V: Value> Range<'t, K, V> {
         }
     }
 
-    /// The keys alone. Long values are not read.
+    /// Iterates over the keys only. Long values are not read.
     pub fn keys(self) -> RangeKeys<'t, K, V> {
         RangeKeys(self)
     }
 
-    /// Leaves out all entries below a key, without reading them.
+    /// Skips all entries below a key, without reading them.
     ///
     /// # Errors
     /// The table cannot be read.
@@ -138,7 +138,7 @@ impl<'t, K: Key, V: Value> Range<'t, K, V> {
     /// ```
     ///
     /// # Errors
-    /// The table cannot be read, or an entry is not of its types.
+    /// The table cannot be read, or an entry does not match its types.
     pub fn visit(self, mut each: impl FnMut(K::SelfType<'_>, V::SelfType<'_>) -> bool) -> Result<(), StoreError> {
         let EntryCursor { mut entries, refused } = self.cursor;
         refused.map_or(Ok(()), |e| Err(*e))?;
@@ -204,7 +204,7 @@ impl<K: Key, V: Value> DoubleEndedIterator for Range<'_, K, V> {
 
 impl<K: Key, V: Value> FusedIterator for Range<'_, K, V> {}
 
-/// Keys of a table in order, from both ends: see [`Range::keys`]. After an error there are no more.
+/// A double-ended iterator over a table's keys: see [`Range::keys`]. Iteration ends after an error.
 pub struct RangeKeys<'t, K, V>(Range<'t, K, V>);
 
 impl<K: Key, V: Value> Iterator for RangeKeys<'_, K, V> {

@@ -24,7 +24,19 @@ use std::marker::PhantomData;
 use std::ops::RangeBounds;
 use std::sync::Arc;
 
-/// All tables in one state, which later commits do not change. Reading never waits for writing.
+/// A read transaction: a consistent view of all tables and files, unaffected by later commits. Reads never wait for writes.
+///
+/// ```
+/// # use quorate::Table;
+/// # let store = quorate::Store::temporary()?;
+/// const USERS: Table<u64, &str> = Table::new("users");
+/// store.insert(USERS, 7, "Ada")?.wait()?;
+///
+/// let txn = store.read()?;
+/// store.insert(USERS, 7, "Grace")?.wait()?;
+/// assert_eq!(txn.table(USERS)?.get(7)?.unwrap().value(), "Ada");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub struct ReadTxn {
     pub(super) snapshot: TxnSnapshot,
 }
@@ -50,7 +62,7 @@ impl TableInfo {
 }
 
 impl ReadTxn {
-    /// The tables of a view: of a past state, or of a volume that another process writes.
+    /// Opens the tables of a view, such as a view of a past state, or of a volume that another process writes.
     ///
     /// # Errors
     /// [`StoreError::NoStore`] if the volume holds another program's pages.
@@ -83,10 +95,10 @@ impl ReadTxn {
         &self.snapshot
     }
 
-    /// All tables, in order of their names.
+    /// All tables, sorted by name.
     ///
     /// # Errors
-    /// The catalogue cannot be read.
+    /// The catalog cannot be read.
     pub fn tables(&self) -> Result<Vec<TableInfo>, StoreError> {
         let Some(catalogue) = self.snapshot.catalogue()? else { return Ok(Vec::new()) };
         let all = catalogue.tables(&self.snapshot)?.into_iter();
@@ -96,11 +108,11 @@ impl ReadTxn {
     /// The same state for a rescue, without the pages of the write buffer's journal that are lost: see
     /// [`StoreError::JournalLost`]. `lost` is given the error of each. If it is not called, nothing is missing.
     ///
-    /// Otherwise this is **no state that a commit has made**. Any key of any table may be missing, have an older value, or be
-    /// there although it was removed, and a transaction may show in part.
+    /// Otherwise this is **not a state that any commit produced**. Any key of any table may be missing, have an older value,
+    /// or be there although it was removed, and a transaction may be partly visible.
     ///
     /// # Errors
-    /// The catalogue cannot be read.
+    /// The catalog cannot be read.
     pub fn tables_left(&self, mut lost: impl FnMut(StoreError)) -> Result<ReadTxn, StoreError> {
         let pages = self.snapshot();
         let Some(catalogue) = pages.catalogue()? else { return Ok(ReadTxn { snapshot: pages.clone() }) };
@@ -116,7 +128,7 @@ impl ReadTxn {
     /// Opens a table that exists. [`table_or_empty`](Self::table_or_empty) also opens one that was never written.
     ///
     /// # Errors
-    /// [`StoreError::NoSuchTable`], or [`StoreError::OtherTypes`] if its keys or values have other types.
+    /// [`StoreError::NoSuchTable`], or [`StoreError::OtherTypes`] if its keys or values have different types.
     pub fn table<K: Key, V: Value>(&self, table: Table<'_, K, V>) -> Result<ReadTable<K, V>, StoreError> {
         check_name(table.name())?;
         self.open(table)
@@ -125,7 +137,7 @@ impl ReadTxn {
     /// Opens a table. One that was never written has no entries.
     ///
     /// # Errors
-    /// [`StoreError::OtherTypes`] if its keys or values have other types.
+    /// [`StoreError::OtherTypes`] if its keys or values have different types.
     pub fn table_or_empty<K: Key, V: Value>(&self, table: Table<'_, K, V>) -> Result<ReadTable<K, V>, StoreError> {
         check_name(table.name())?;
         self.open_or_empty(table)
@@ -160,7 +172,23 @@ impl std::fmt::Debug for ReadTxn {
     }
 }
 
-/// A table, for reading.
+/// A table opened for reading.
+///
+/// ```
+/// # use quorate::Table;
+/// # let store = quorate::Store::temporary()?;
+/// const USERS: Table<u64, &str> = Table::new("users");
+/// store.insert(USERS, 7, "Ada")?.wait()?;
+///
+/// let txn = store.read()?;
+/// let users = txn.table(USERS)?;
+/// assert_eq!(users.len()?, 1);
+/// for entry in users.range(1..10) {
+///     let (id, name) = entry?;
+///     println!("{}: {}", id.value(), name.value());
+/// }
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub struct ReadTable<K, V> {
     pub(in crate::store) pages: TxnSnapshot,
     /// None for a table that the transaction has made, or that was never written.
@@ -170,7 +198,7 @@ pub struct ReadTable<K, V> {
     types: PhantomData<fn() -> (K, V)>,
 }
 
-/// A key or a value that was read. If it lies in a cached page, it keeps that page in memory, and copies nothing.
+/// A key or a value that was read. If it is in a cached page, it keeps that page in memory, and copies nothing.
 pub struct Held<T: Value> {
     bytes: SmallBytes,
     is_key: bool,
@@ -277,7 +305,7 @@ impl<K: Key, V: Value> ReadTable<K, V> {
     /// The value of a key.
     ///
     /// # Errors
-    /// The table cannot be read, or its value is not of the type `V`.
+    /// The table cannot be read, or its value is not of type `V`.
     pub fn get<'k, How>(&self, key: impl AsValue<'k, K, How>) -> Result<Option<Held<V>>, StoreError> {
         self.get_encoded(&key_bytes(&key)?)
     }
@@ -295,7 +323,7 @@ impl<K: Key, V: Value> ReadTable<K, V> {
         Ok(self.get_stored(&key_bytes(&key)?)?.is_some())
     }
 
-    /// All entries, in order of their keys.
+    /// All entries, in key order.
     ///
     /// The iterator borrows nothing, so a function can return it. It holds the table's state until it is dropped.
     pub fn iter(&self) -> Range<'static, K, V> {
@@ -312,7 +340,7 @@ impl<K: Key, V: Value> ReadTable<K, V> {
         self.iter().keys()
     }
 
-    /// The entries whose keys lie in a range, in order. The iterator has two ends: `rev` gives the last one first.
+    /// The entries whose keys are in a range, in order. The iterator has two ends: `rev` gives the last one first.
     ///
     /// The bounds have the type of the keys. [`iter_in`](Self::iter_in) also takes a bare `..`, from which the compiler
     /// cannot infer `B`, and `&str` for keys of `String`.
@@ -320,7 +348,7 @@ impl<K: Key, V: Value> ReadTable<K, V> {
         Range::within(self, encode_bounds::<K, Exact, B>(&keys)).into_owned()
     }
 
-    /// The entries whose keys begin with `prefix`: the first parts of a tuple, or the beginning of text or bytes.
+    /// The entries whose keys begin with `prefix`: the leading elements of a tuple, or the beginning of text or bytes.
     pub fn prefix(&self, prefix: impl KeyPrefix<K>) -> Range<'static, K, V> {
         Range::with_prefix(self, prefix).into_owned()
     }
@@ -341,8 +369,8 @@ impl<K: Key, V: Value> ReadTable<K, V> {
         Range::all(self).next_back().transpose()
     }
 
-    /// The number of entries. The store keeps a count, so only the leaves of keys that were written lately are read.
-    /// During many random inserts into a large table these may be half of its keys.
+    /// The number of entries. The store keeps a count, so only the leaves of keys that were written recently are read. During
+    /// many random inserts into a large table these may be half of its keys.
     ///
     /// # Errors
     /// The table cannot be read.

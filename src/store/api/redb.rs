@@ -5,12 +5,13 @@ mod import;
 use crate::store::api::file_handle::File;
 use redb::{BackendError, StorageBackend};
 use std::io;
+use std::sync::Arc;
 
 fn failed(e: impl Into<io::Error>) -> BackendError {
     BackendError::Io(e.into())
 }
 
-/// A redb database can lie in a file of a store, so that it has six copies, snapshots and past states:
+/// A redb database can be stored in a file of a store, so that it has six copies, snapshots and past states:
 ///
 /// ```
 /// # use quorate::Store;
@@ -30,10 +31,24 @@ fn failed(e: impl Into<io::Error>) -> BackendError {
 /// # Ok(()) }
 /// ```
 ///
-/// Writes are applied in their order, also after a crash. Open a file as one database at a time.
+/// Writes are applied in their order, also after a crash. A file can only be open as one database at a time.
 impl StorageBackend for File {
     fn len(&self) -> Result<u64, BackendError> {
+        // redb calls this first when it opens a database. Two databases on one file would corrupt it.
+        let mut open = self.store.inner.databases.lock();
+        open.retain(|_, handle| handle.strong_count() > 0);
+        let own = Arc::downgrade(&self.identity);
+        if !open.entry(self.number).or_insert(own.clone()).ptr_eq(&own) {
+            let cause = "the file is already open as a redb database: share that `Database`, or drop it first";
+            return Err(failed(io::Error::new(io::ErrorKind::ResourceBusy, cause)));
+        }
+        drop(open);
         File::len(self).map_err(failed)
+    }
+
+    fn close(&self) -> Result<(), BackendError> {
+        self.store.inner.databases.lock().retain(|_, handle| handle.as_ptr() != Arc::as_ptr(&self.identity));
+        Ok(())
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
@@ -53,5 +68,23 @@ impl StorageBackend for File {
 
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.write_at(offset, data).map(drop).map_err(failed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::store::Store;
+
+    #[test]
+    fn a_file_is_open_as_one_database_at_a_time() {
+        let store = Store::temporary().unwrap();
+        let open = |name| redb::Database::builder().create_with_backend(store.file(name).unwrap());
+        let first = open("a").unwrap();
+        for _ in 0..2 {
+            assert!(open("a").unwrap_err().to_string().contains("already open"));
+        }
+        open("b").unwrap();
+        drop(first);
+        open("a").unwrap();
     }
 }

@@ -22,11 +22,11 @@ pub(crate) fn pool() -> Arc<Pool> {
 impl Store {
     /// Runs a closure on another thread, so that the task that awaits it never blocks. It works on any executor.
     ///
-    /// The closure begins after the first poll. At most 16 closures of a store run at a time, and the others wait in
-    /// order. The threads start on demand, and end after two seconds without work. Return a [`Commit`](crate::Commit) and
-    /// await it outside of the closure: that takes no thread.
+    /// The closure begins after the first poll. At most 16 closures of a store run at a time, and the others wait in order.
+    /// The threads start on demand, and exit after two seconds without work. Return a [`Commit`](crate::Commit) and await it
+    /// outside the closure: that takes no thread.
     ///
-    /// If the future is dropped before the closure has begun, it never runs. Otherwise it runs to its end, and its commits
+    /// If the future is dropped before the closure has begun, it never runs. Otherwise it runs to completion, and its commits
     /// stand.
     ///
     /// ```
@@ -44,10 +44,10 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// Those of the closure, and [`StoreError::NoThread`].
+    /// The errors of the closure, and [`StoreError::NoThread`].
     ///
     /// # Panics
-    /// A panic of the closure goes on in the task that awaits it.
+    /// A panic in the closure propagates to the task that awaits it.
     pub fn run<R: Send + 'static>(
         &self,
         work: impl FnOnce(&Store) -> Result<R, StoreError> + Send + 'static,
@@ -60,7 +60,7 @@ impl StoreMember {
     /// See [`Store::run`].
     ///
     /// # Errors
-    /// Those of the closure, and [`StoreError::NoThread`].
+    /// The errors of the closure, and [`StoreError::NoThread`].
     pub fn run<R: Send + 'static>(
         &self,
         work: impl FnOnce(&StoreMember) -> Result<R, StoreError> + Send + 'static,

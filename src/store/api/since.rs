@@ -26,18 +26,18 @@ use std::marker::PhantomData;
 use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 
-/// An entry that is not the same in two states.
+/// An entry that differs between two states.
 pub struct Change<K: Value, V: Value> {
     /// Its key.
     pub key: Held<K>,
-    /// Its older value. None: it was added.
+    /// The old value, or `None` if the entry was added.
     pub old: Option<Held<V>>,
-    /// Its newer value. None: it was removed.
+    /// The new value, or `None` if the entry was removed.
     pub new: Option<Held<V>>,
 }
 
-/// The entries of a table that differ between two states, in order of their keys: see [`ReadTxn::changes`]. After an
-/// error there are no more.
+/// The entries of a table that differ between two states, in key order: see [`ReadTxn::changes`]. Iteration ends after an
+/// error.
 pub struct Changes<K, V> {
     entries: ChangedEntries,
     failed: bool,
@@ -300,8 +300,8 @@ impl StateEntries {
 impl ReadTxn {
     /// The entries of a table that were added, changed or removed between an older state and this one.
     ///
-    /// Only the leaves of keys that were written or merged are read, and branches above them, unless the table was loaded or made anew in between. To
-    /// wait for changes, use [`Store::watch`](crate::Store::watch).
+    /// Only the leaves of keys that were written or merged are read, and branches above them, unless the table was loaded or
+    /// recreated in between. To wait for changes, use [`Store::watch`](crate::Store::watch).
     ///
     /// ```
     /// # use quorate::{Store, Table};

@@ -12,7 +12,7 @@ use crate::store::tree::{Tree, check};
 use crate::store::types::{Key, Value};
 use std::time::{Duration, Instant};
 
-/// The size of a table: see [`ReadTable::stats`]. If it is not complete, each number is the least that it can be.
+/// The size of a table: see [`ReadTable::stats`]. If the count is incomplete, each number is a lower bound.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct TableStats {
@@ -24,11 +24,11 @@ pub struct TableStats {
     pub branch_pages: u64,
     /// Pages of the tree that hold entries.
     pub leaf_pages: u64,
-    /// Pages of long values, which lie outside of the tree.
+    /// Pages of long values, which are outside the tree.
     pub overflow_pages: u64,
     /// Bytes of all these pages. The volume keeps them six times.
     pub bytes: u64,
-    /// Everything was counted in the time that there was.
+    /// Whether everything was counted within the time limit.
     pub is_complete: bool,
 }
 

@@ -36,7 +36,7 @@ impl StreamValue for String {
 }
 
 impl<K: Key, V: StreamValue> ReadTable<K, V> {
-    /// The bytes of a key's value, as a stream with `Read` and `Seek`. It takes no more memory for a longer value.
+    /// The bytes of a key's value, as a stream with `Read` and `Seek`. Memory use does not depend on the value's length.
     ///
     /// # Errors
     /// The table cannot be read.
@@ -47,10 +47,11 @@ impl<K: Key, V: StreamValue> ReadTable<K, V> {
 }
 
 impl<'t, K: Key, V: StreamValue> WriteTable<'t, K, V> {
-    /// Writes a key's value as a stream. It takes no more memory for a longer value, which can be as long as a file.
+    /// Writes a key's value as a stream. Memory use does not depend on the value's length, which has the same limit as a
+    /// file's.
     ///
-    /// The key keeps its old value until [`finish`](ValueWriter::finish). A writer that is dropped before leaves
-    /// nothing.
+    /// The key keeps its old value until [`finish`](ValueWriter::finish). Dropping the writer before then discards what was
+    /// written.
     ///
     /// ```
     /// # use quorate::{Store, Table};
@@ -122,7 +123,7 @@ impl<K: Key, V: StreamValue> ValueWriter<'_, '_, K, V> {
         Ok(len)
     }
 
-    /// Gives the key this value, and returns its length. Others see it when the transaction commits.
+    /// Stores the value under its key, and returns its length. Others see it when the transaction commits.
     ///
     /// # Errors
     /// [`StoreError::Decode`] if it should be text and is not UTF-8, an earlier write has failed, or the volume cannot be

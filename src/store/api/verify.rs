@@ -9,8 +9,8 @@ use crate::store::catalogue::{Catalogue, old_files};
 use crate::store::error::StoreError;
 
 impl ReadTxn {
-    /// Checks every page of all tables and files: keys are in order and between those above, each page is reached once,
-    /// and none is lost. Damaged copies are no concern here: see [`Reader::verify`](crate::Reader::verify).
+    /// Checks every page of all tables and files: keys are in order and within their parent's range, each page is reached
+    /// once, and none is lost. Damaged copies are not checked here: see [`Reader::verify`](crate::Reader::verify).
     ///
     /// # Errors
     /// [`StoreError::Damaged`] for the first page that breaks a rule, [`StoreError::Unreached`],

@@ -39,12 +39,25 @@ use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicUsize, Ordering};
 /// The most memory that the changes of a transaction take.
 const CHANGES_MAX: isize = 256 << 20;
 
-/// Changes to tables that become visible together, or not at all.
+/// A write transaction: changes to tables and files that become visible together or not at all.
 ///
-/// Dropping it is the abort. See [`Store::write`] and [`Store::update`].
+/// Dropping it aborts the transaction. See [`Store::write`] and [`Store::update`].
 ///
 /// It cannot commit after a panic in code that one of its changes has called: a closure, an iterator, a reader, or the
 /// encoding of a key or value.
+///
+/// ```
+/// # use quorate::Table;
+/// # let store = quorate::Store::temporary()?;
+/// const USERS: Table<u64, &str> = Table::new("users");
+/// const IDS: Table<&str, u64> = Table::new("ids");
+///
+/// let txn = store.write()?;
+/// txn.table(USERS)?.insert(7, "Ada")?;
+/// txn.table(IDS)?.insert("Ada", 7)?;
+/// txn.commit()?.wait()?; // both entries are now durable
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub struct WriteTxn {
     store: Store,
     snapshot: TxnSnapshot,
@@ -167,7 +180,7 @@ impl WriteTxn {
         self.with(name, |now| Ok(!matches!(now, Now::Missing)))
     }
 
-    /// Opens a table, and makes it if there is none. A table can be open once at a time.
+    /// Opens a table, creating it if it does not exist. A table can have only one open handle at a time.
     ///
     /// # Errors
     /// [`StoreError::OtherTypes`], or [`StoreError::TableIsOpen`].
@@ -201,8 +214,8 @@ impl WriteTxn {
         Ok(WriteTable { txn: self, name: name.into(), entry, types, read })
     }
 
-    /// Removes a table with all that it holds. The time that this takes does not depend on its size. Returns whether
-    /// there was one.
+    /// Removes a table with everything that it holds. The time this takes does not depend on its size. Returns whether there
+    /// was one.
     ///
     /// # Errors
     /// [`StoreError::TableIsOpen`].
@@ -217,7 +230,7 @@ impl WriteTxn {
         Ok(true)
     }
 
-    /// Gives a table another name.
+    /// Renames a table.
     ///
     /// # Errors
     /// [`StoreError::NoSuchTable`], [`StoreError::TableExists`], or [`StoreError::TableIsOpen`].
@@ -238,10 +251,10 @@ impl WriteTxn {
         })
     }
 
-    /// All tables as the transaction sees them, in order of their names.
+    /// All tables as the transaction sees them, sorted by name.
     ///
     /// # Errors
-    /// The catalogue cannot be read, or a table is open.
+    /// The catalog cannot be read, or a table is open.
     pub fn tables(&self) -> Result<Vec<TableInfo>, StoreError> {
         let before = self.catalogue.tables(&self.snapshot)?;
         // A table that is made meanwhile is a conflict.
@@ -260,12 +273,11 @@ impl WriteTxn {
         Ok(TableInfo::all(all))
     }
 
-    /// Commits. The ticket resolves when the changes are durable; later transactions see them at once.
+    /// Commits the transaction. The ticket resolves when the changes are durable; later transactions see them immediately.
     ///
     /// # Errors
-    /// [`StoreError::Conflict`] if another transaction has changed what this one read: nothing of this one was written,
-    /// and it can be run again. [`StoreError::TooLarge`] if one commit cannot hold it. [`StoreError::Poisoned`] after a
-    /// panic in a change.
+    /// [`StoreError::Conflict`] if another transaction has changed what this one read: nothing was written, and it can be run
+    /// again. [`StoreError::TooLarge`] if one commit cannot hold it. [`StoreError::Poisoned`] after a panic in a change.
     pub fn commit(self) -> Result<Commit, StoreError> {
         self.commit_keeping_set().0
     }

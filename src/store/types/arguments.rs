@@ -14,15 +14,15 @@ pub enum Exact {}
 /// The argument is another type of text or bytes than the table's.
 pub enum Converted {}
 
-/// An argument that stands for a key or a value of the type `T`.
+/// An argument that stands for a key or a value of type `T`.
 ///
-/// | the table has | a call takes |
+/// | Table type | Accepted arguments |
 /// |---|---|
 /// | any type | that type, or a reference to it |
 /// | `&str` or `String` | `&str`, `String`, `&String` |
 /// | `&[u8]` or `Vec<u8>` | `&[u8]`, `Vec<u8>`, `&Vec<u8>`, `&[u8; N]` |
 ///
-/// The parts of a tuple have exactly the table's types. The compiler infers `How`.
+/// The elements of a tuple have exactly the table's types. The compiler infers `How`.
 #[diagnostic::on_unimplemented(
     message = "the table has keys or values of the type `{T}`, and `{Self}` is not one",
     label = "pass a `{T}`, or a reference to one"
@@ -84,7 +84,7 @@ pub(crate) fn encode_bounds<'k, K: Key, How, A: AsValue<'k, K, How>>(
     Ok((encode(keys.start_bound())?, encode(keys.end_bound())?))
 }
 
-/// A range of keys of the type `K`: `..`, `1..5`, `"a"..`, `..=&key`, or a pair of [`Bound`]s.
+/// A range of keys of type `K`: `..`, `1..5`, `"a"..`, `..=&key`, or a pair of [`Bound`]s.
 ///
 /// Its bounds are arguments as [`AsValue`] lists them. Pass any other [`RangeBounds`] as
 /// `(keys.start_bound(), keys.end_bound())`. The compiler infers `How`.

@@ -14,7 +14,7 @@ use super::{Key, Value};
 use crate::error::ErrorKind;
 use std::borrow::Cow;
 
-/// Bytes that are not of the type as which they are read.
+/// The stored bytes are not valid for the type they are read as.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct DecodeError(Cow<'static, str>);
@@ -52,7 +52,7 @@ impl EncodeError {
     }
 }
 
-/// Takes one value: see [`Value::encode`].
+/// Encodes one value: see [`Value::encode`].
 pub struct Encoder<'e> {
     bytes: &'e mut Encoded,
     /// Nothing follows.
@@ -70,8 +70,8 @@ struct Encoded {
 }
 
 impl Encoder<'_> {
-    /// Refuses the value, and with it each tuple, list or option that holds it. The call that was given the value
-    /// returns [`StoreError::Encode`](crate::StoreError::Encode) and writes nothing. Its transaction can go on.
+    /// Refuses the value, and with it each tuple, list or option that holds it. The call that was given the value returns
+    /// [`StoreError::Encode`](crate::StoreError::Encode) and writes nothing. Its transaction can continue.
     #[cold]
     pub fn fail(self, error: EncodeError) {
         self.bytes.error.get_or_insert(error);
@@ -143,7 +143,7 @@ fn replaced(plain: &[u8]) -> impl Iterator<Item = u8> {
     })
 }
 
-/// Gives one value: see [`Value::decode`].
+/// Decodes one value: see [`Value::decode`].
 pub struct Decoder<'d, 'a> {
     rest: &'d mut Rest<'a>,
     /// Nothing follows.

@@ -30,7 +30,7 @@ const JSON: &str = "quorate::Json";
 
 /// A type that a table can hold as values, and as keys if it is a [`Key`] as well.
 ///
-/// | type | comes back |
+/// | Type | Read back |
 /// |---|---|
 /// | `()`, `bool`, `char`, `u8` to `u128`, `i8` to `i128`, `f32`, `f64`, `Uuid`, `SystemTime` | as itself |
 /// | `&str`, `&[u8]` | borrowed from the page, without a copy |
@@ -38,12 +38,12 @@ const JSON: &str = "quorate::Json";
 /// | `Option<T>`, `Vec<T>`, `[T; N]`, tuples of up to eight types | as itself, with its parts as above |
 /// | `Json<T>`, `Postcard<T>` (feature `serde`; values only) | as a `T` |
 ///
-/// `String` is stored like `&str`, and `Vec<u8>` like `&[u8]`: a table can be opened with either. `usize` is missing
-/// because its size differs between machines: take `u64`.
+/// `String` is stored like `&str`, and `Vec<u8>` like `&[u8]`: a table can be opened with either. `usize` is missing because
+/// its size differs between machines: use `u64`.
 ///
 /// # A type of your own
 ///
-/// A type is stored as one that exists already, in most cases a tuple:
+/// Store your type as an existing one, usually a tuple:
 ///
 /// ```
 /// use quorate::{DecodeError, Decoder, Encoder, Key, Table, Value};
@@ -84,8 +84,8 @@ pub trait Value: 'static {
     /// The type with references that live for `'a`: `&'a str` for `&str`, and the type itself if it has none.
     type SelfType<'a>;
 
-    /// The name that a table keeps of the type. A table that is opened with a type of another name is refused, so the
-    /// name stays the same for as long as the bytes mean the same. Begin it with the name of your program or crate.
+    /// The type name that is stored with a table. A table that is opened with a type of another name is refused, so the name
+    /// must stay the same for as long as the bytes mean the same. Begin it with the name of your program or crate.
     fn type_name() -> Cow<'static, str>;
 
     /// Writes the value, or refuses it with [`Encoder::fail`].
@@ -122,19 +122,18 @@ pub trait Value: 'static {
     }
 }
 
-/// A type that a table can have as keys.
+/// A type that a table can use for its keys.
 ///
-/// Keys are in the order of their encoded bytes. For all types of [`Value`]'s list that is the order of the type
-/// itself: numbers by size, text and bytes from the first byte on, tuples, arrays and lists from the first part on,
-/// `None` before `Some`. Floating-point numbers are in the order of [`f64::total_cmp`], so `-0.0` and `0.0` are two keys. A
-/// type of your own has the order of the type that it is stored as.
+/// Keys are in the order of their encoded bytes. For all types of [`Value`]'s list that is the order of the type itself:
+/// numbers by value, text and bytes lexicographically, tuples, arrays and lists element by element, `None` before `Some`.
+/// Floating-point numbers are in the order of [`f64::total_cmp`], so `-0.0` and `0.0` are two keys. A type of your own has
+/// the order of the type that it is stored as.
 #[diagnostic::on_unimplemented(
     note = "keys must be ordered: use a number, a string, or a tuple of the fields that identify the entry"
 )]
 pub trait Key: Value {}
 
-/// The beginnings that keys of the type `K` can have: the first parts of a tuple, as a tuple, or the beginning of text
-/// or bytes.
+/// A prefix of keys of type `K`: the leading elements of a tuple, as a tuple, or the beginning of text or bytes.
 ///
 /// Keys `(&str, u64, bool)` can begin with `("Ada",)`, and with `("Ada", 7)`.
 pub trait KeyPrefix<K: Key> {
@@ -168,13 +167,13 @@ pub struct Table<'a, K, V> {
 }
 
 impl<'a, K: Key, V: Value> Table<'a, K, V> {
-    /// Names a table. Nothing is looked up or made yet.
+    /// Declares a table. Nothing is looked up or created yet.
     pub const fn new(name: &'a str) -> Table<'a, K, V> {
         Table { name, stored_types: None, types: PhantomData }
     }
 
-    /// Names a table that keeps other names of its types than those of `K` and `V`, because a type was renamed. For
-    /// programs that copy tables of any types, `K` and `V` can be bytes: those as which the named types are stored. See
+    /// Declares a table whose stored type names differ from those of `K` and `V`, for example because a type was renamed. For
+    /// programs that copy tables of any types, `K` and `V` can be bytes, which gives access to the raw encoding. See
     /// [`TableInfo`](crate::TableInfo).
     pub const fn with_types(name: &'a str, [key, value]: [&'a str; 2]) -> Table<'a, K, V> {
         Table { name, stored_types: Some([key, value]), types: PhantomData }

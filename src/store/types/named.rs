@@ -105,7 +105,7 @@ pub fn from_hex(digits: &str) -> Option<Vec<u8>> {
 }
 
 impl NamedType {
-    /// None for the type of a program's own: only that program can read it.
+    /// `None` for the type of a program's own: only that program can read it.
     pub fn new(name: &str) -> Option<NamedType> {
         let (node, rest) = parse(name)?;
         rest.is_empty().then_some(NamedType(node))

@@ -19,16 +19,30 @@ const LEVELS_MAX: u32 = 256;
 
 /// Stores a `T` as JSON, which the command can show, and which lets the type gain and lose fields.
 ///
-/// It only names the encoding: a `Table<u64, Json<User>>` takes and gives a plain `User`. A value that would not come
-/// back as it is, such as NaN, is refused with [`StoreError::Encode`](crate::StoreError::Encode). The manual's page
+/// It only selects the encoding: a `Table<u64, Json<User>>` accepts and returns a plain `User`. A value that would not
+/// survive a round trip, such as NaN, is refused with [`StoreError::Encode`](crate::StoreError::Encode). The manual's page
 /// "Your own types" has examples, and says how a type may change.
+///
+/// ```
+/// # use quorate::{Json, Table};
+/// # let store = quorate::Store::temporary()?;
+/// #[derive(serde::Serialize, serde::Deserialize)]
+/// struct User {
+///     name: String,
+/// }
+/// const USERS: Table<u64, Json<User>> = Table::new("users");
+///
+/// store.insert(USERS, 7, User { name: "Ada".into() })?.wait()?;
+/// assert_eq!(store.get(USERS, 7)?.unwrap().value().name, "Ada");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub struct Json<T>(PhantomData<fn() -> T>);
 
-/// Stores a `T` in the compact encoding of the crate `postcard`, which keeps no names and no types of fields.
+/// Stores a `T` in the compact encoding of the `postcard` crate, which stores neither field names nor types.
 ///
-/// It only names the encoding: a `Table<u64, Postcard<User>>` takes and gives a plain `User`. A value that would not
-/// come back as it is, such as an `untagged` enum, is refused with [`StoreError::Encode`](crate::StoreError::Encode).
-/// The manual's page "Your own types" has examples, and says how a type may change.
+/// It only selects the encoding: a `Table<u64, Postcard<User>>` accepts and returns a plain `User`. A value that would not
+/// survive a round trip, such as an `untagged` enum, is refused with [`StoreError::Encode`](crate::StoreError::Encode). The
+/// manual's page "Your own types" has examples, and says how a type may change.
 pub struct Postcard<T>(PhantomData<fn() -> T>);
 
 impl<T: Serialize + DeserializeOwned + 'static> Value for Json<T> {

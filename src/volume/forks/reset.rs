@@ -20,12 +20,12 @@ use crate::volume::reader::Reader;
 use uuid::Uuid;
 
 impl Volume {
-    /// Puts a named fork on a kept state of this volume, or on the newest one. All that the fork has written is deleted, with
-    /// its snapshots. It keeps its settings, its history window and its disks, and gets a new identity. After a crash it is
-    /// the old fork or the new one.
+    /// Resets a named fork to a kept state of this volume, or to the newest one. Everything that the fork has written is
+    /// deleted, with its snapshots. It keeps its settings, its history window and its disks, and gets a new identity. After a
+    /// crash it is the old fork or the new one.
     ///
     /// # Errors
-    /// [`ForkError::Missing`], [`ForkError::InUse`], [`ForkError::HasForks`], [`ForkError::DiskAway`], and those of
+    /// [`ForkError::Missing`], [`ForkError::InUse`], [`ForkError::HasForks`], [`ForkError::DiskAway`], and the errors of
     /// [`Volume::create_fork`]. Only after [`ForkError::ResetUnfinished`] may the fork have changed.
     pub fn reset_fork(&self, name: &str, at: Option<Point>) -> Result<Fork, ForkError> {
         self.found(at.clone())?;
@@ -72,11 +72,11 @@ impl Volume {
 }
 
 impl Reader {
-    /// Does what [`Volume::reset_fork`] does. The writer is asked; if there is none, the volume is opened for writing for a
-    /// moment, with `options`.
+    /// Like [`Volume::reset_fork`]. The request goes to the writer; if there is none, the volume is briefly opened for
+    /// writing, with `options`.
     ///
     /// # Errors
-    /// Those of `Volume::reset_fork`; the writer cannot be asked.
+    /// The errors of `Volume::reset_fork`; the writer cannot be reached.
     pub fn reset_fork(&self, name: &str, at: Option<Point>, options: &Options) -> Result<Fork, ForkError> {
         at.clone().map(|point| self.find(point)).transpose()?;
         Parent::Elsewhere(self, options).with_present_keys(|parent| parent.reset(name, at))

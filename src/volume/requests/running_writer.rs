@@ -36,11 +36,11 @@ const OPENING_MAX: Duration = Duration::from_secs(10);
 /// The pause between two checks for that control socket.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The process that has a volume open for writing, seen from another process. It does what the methods of the same names
-/// of [`Volume`] do there.
+/// The process that has a volume open for writing, seen from another process. Each method runs the method of the same name on
+/// [`Volume`] in that process.
 ///
-/// Only the user of that process and root may ask; if it runs as root, the volume's owner, too.
-/// [`Options::door`] switches this off for the process that answers.
+/// Only the user of that process and root may send requests; if it runs as root, the volume's owner, too. [`Options::door`]
+/// switches this off for the writer.
 #[derive(Clone, Debug)]
 pub struct RunningWriter {
     holder: Holder,
@@ -60,7 +60,7 @@ struct KnownVolume {
 }
 
 impl Reader {
-    /// The process that has the volume open for writing. None if there is none.
+    /// The process that has the volume open for writing. `None` if there is none.
     ///
     /// ```
     /// # use quorate::{Options, Volume};
@@ -97,7 +97,7 @@ impl RunningWriter {
         self.holder
     }
 
-    /// Its [`Options::address`], as its lock file tells it.
+    /// Its [`Options::address`], as recorded in its lock file.
     pub fn address(&self) -> String {
         let lock = self.azs.iter().filter_map(|az| locks::highest_in(az)).find(|lock| lock.0 == self.holder.epoch);
         lock.and_then(|(_, text)| text).map(|text| text.address).unwrap_or_default()
@@ -127,7 +127,7 @@ impl RunningWriter {
         self.ask_within(&Request::Metrics, SILENT_AFTER)
     }
 
-    /// See [`Volume::hand_over`]. `to` is the [`MemberInfo::pid`] of the heir, if it must be a certain one.
+    /// See [`Volume::hand_over`]. `to` is the [`MemberInfo::pid`] of the failover candidate, to select a specific one.
     ///
     /// # Errors
     /// [`AskError`].
@@ -176,12 +176,13 @@ impl RunningWriter {
         self.ask(Request::Backtrack { to: name_of(to.into()) })
     }
 
-    /// Has the process call [`View::share_to`](crate::View::share_to) for a past state, or for the newest one, and close
-    /// the clone. Returns the state's address. None if the pages would have to be copied, if the process does not own
-    /// the volume's directories, or if a path is not one line of UTF-8.
+    /// Has the process call [`View::share_to`](crate::View::share_to) for a past state, or for the newest one, and close the
+    /// clone. Returns the state's address. `None` if the pages would have to be copied, if the process does not own the
+    /// volume's directories, or if a path is not one line of UTF-8.
     ///
     /// # Errors
-    /// The process cannot be asked, or the call has failed there.
+    /// The process cannot be reached, or the call has failed there.
+    #[doc(hidden)]
     pub fn share_to(&self, at: Option<Point>, to: &Placement) -> Result<Option<Lsn>, AskError> {
         let text = |path| std::path::absolute(path).ok()?.to_str().filter(|p| !p.contains('\n')).map(String::from);
         let Some(paths) = to.paths().iter().map(text).collect() else { return Ok(None) };
@@ -198,7 +199,7 @@ impl RunningWriter {
         self.ask(Request::ReleaseFork { id })
     }
 
-    /// See [`Volume::rekey`]. The reader must have been opened with a present key. The new keys stay in this process.
+    /// See [`Volume::rekey`]. The reader must have been opened with a current key. The new keys stay in this process.
     ///
     /// # Errors
     /// [`AskError`].
@@ -221,7 +222,7 @@ impl RunningWriter {
         self.ask(Request::Rekey { message: ring.to_message(self.volume.key_store.ring().as_deref()), walks_family })
     }
 
-    /// See [`Volume::reseal`]. Waits for half a second at most, and then reseals the named forks from this process.
+    /// See [`Volume::reseal`]. Waits for at most half a second, and then re-encrypts the named forks from this process.
     ///
     /// # Errors
     /// [`AskError`].
@@ -244,6 +245,7 @@ impl RunningWriter {
     ///
     /// # Errors
     /// [`AskError`].
+    #[doc(hidden)]
     pub fn stop_following(&self) -> Result<(), AskError> {
         self.ask(Request::StopFollowing)
     }
@@ -265,7 +267,8 @@ impl RunningWriter {
         self.ask(Request::SetUpstream { url: url.into() })
     }
 
-    /// See [`Volume::wait_repaired`]. Waits for half a second at most, and enters into `health` how repair stands there.
+    /// See [`Volume::wait_repaired`]. Waits for at most half a second, and updates `health` with the writer's repair
+    /// progress.
     ///
     /// # Errors
     /// [`AskError`].
@@ -273,7 +276,7 @@ impl RunningWriter {
         self.ask_progress(Request::WaitRepaired { most: most.min(TURN) }, health)
     }
 
-    /// See [`Volume::compact`]. Works for half a second at most, and enters into `health` how the space stands there.
+    /// See [`Volume::compact`]. Works for at most half a second, and updates `health` with the writer's space usage.
     ///
     /// # Errors
     /// [`AskError`].
@@ -289,8 +292,8 @@ impl RunningWriter {
         self.ask(Request::SetCold { cold })
     }
 
-    /// See [`Volume::wait_cold`]; it is for the log below `health.tail`. Waits for half a second at most, and enters the
-    /// progress into `health`. Its `bytes_left` leaves out later log.
+    /// See [`Volume::wait_cold`]; it is for the log below `health.tail`. Waits for at most half a second, and updates
+    /// `health` with the progress. Its `bytes_left` leaves out later log.
     ///
     /// # Errors
     /// [`AskError`].

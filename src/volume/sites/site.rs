@@ -26,13 +26,14 @@ use std::time::{Duration, Instant};
 /// The pause while the slots become a standby.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// One machine's copy of a volume, kept in the role that the bucket gives it. See [the manual](crate::manual::synchronous).
+/// One machine's instance of a volume, kept in the role that the bucket assigns to it. See
+/// [the manual](crate::manual::synchronous).
 ///
-/// A standby follows the bucket. It is promoted when the primary's lease has run out, or after a
-/// [switch](crate::backup::switch_over), and an [heir](Options::heir) then opens it. A primary that was replaced becomes a
-/// standby, unless that would discard commits which it has acknowledged.
+/// A standby follows the bucket. It is promoted when the primary's lease has expired, or after a
+/// [switchover](crate::backup::switch_over), and a [failover candidate](Options::heir) then opens it. A primary that was
+/// replaced becomes a standby, unless that would discard commits which it has acknowledged.
 ///
-/// [`Volume::join`] starts a site by itself if its options have a synchronous backup. Dropping a site stops it.
+/// [`Volume::join`] starts a site automatically if its options have a synchronous backup. Dropping a site stops it.
 #[derive(Debug)]
 pub struct Site {
     shared: Arc<SharedSite>,
@@ -53,7 +54,7 @@ pub enum SiteRole {
     Replaced,
 }
 
-/// How a [`Site`] stands.
+/// The status of a [`Site`].
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct SiteHealth {
@@ -110,7 +111,7 @@ impl Site {
     /// once it has a [tier](Site::set_tier).
     ///
     /// # Errors
-    /// Those of [`Volume::follow`] for empty directories. Later errors are in its [`health`](Site::health).
+    /// The errors of [`Volume::follow`] for empty directories. Later errors are in its [`health`](Site::health).
     pub fn start(at: impl Into<Placement>, bucket: Bucket, options: &Options) -> Result<Site, BackupError> {
         let at = at.into();
         let shared =
@@ -156,7 +157,8 @@ impl Site {
         }
     }
 
-    /// Its place among the standbys, from 0 to 15. Each tier waits one second longer. Without one it never takes over.
+    /// Sets the site's priority among the standbys, from 0 to 15. Each tier waits one second longer. Without one it never
+    /// takes over.
     pub fn set_tier(&self, tier: Option<u8>) {
         self.shared.state.lock().tier = tier.map(|tier| tier.min(TIER_MAX));
     }
@@ -169,7 +171,7 @@ impl Site {
         }
     }
 
-    /// How it stands.
+    /// Reports the current status.
     pub fn health(&self) -> SiteHealth {
         // In a forked child the lock may be held for ever.
         if self.process == std::process::id() { self.shared.state.lock().health() } else { SiteHealth::default() }
@@ -185,7 +187,7 @@ impl Site {
     /// Joins the volume. Unlike a member of another process, this one sees each state as soon as it has arrived.
     ///
     /// # Errors
-    /// Those of [`Volume::join`].
+    /// The errors of [`Volume::join`].
     pub fn join(&self, options: &Options) -> Result<Member, OpenError> {
         let begun = Instant::now();
         let member = loop {

@@ -39,7 +39,24 @@ use std::time::{Duration, Instant, SystemTime};
 /// The slots' directories are checked, and filled gaps written down, this often.
 const SLOT_CHECK: Duration = Duration::from_secs(5);
 
-/// A read-only copy of a volume that follows its backup: see [`Volume::follow`]. Dropping it stops following.
+/// A read-only volume that follows a backup and can be promoted: see [`Volume::follow`]. Dropping it stops following.
+///
+/// ```
+/// # use quorate::backup::{Backup, Bucket};
+/// # use quorate::{Options, Store, Table, Volume};
+/// # let [a, b, c] = [(); 3].map(|()| tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap());
+/// # let (disks, other_disks, bucket) = (a.path(), b.path(), Bucket::directory(c.path())?);
+/// # const USERS: Table<u64, &str> = Table::new("users");
+/// let store = Store::create(disks, &Options::default().backup(Backup::to(bucket.clone())))?;
+/// store.insert(USERS, 7, "Ada")?.wait()?;
+/// store.close()?; // waits for the upload
+///
+/// // On another machine:
+/// let standby = Volume::follow(other_disks, bucket, &Options::default())?;
+/// let primary = Store::over(standby.promote(None)?)?;
+/// assert_eq!(primary.get(USERS, 7)?.unwrap().value(), "Ada");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Debug)]
 pub struct Standby {
     at: Placement,
@@ -49,7 +66,7 @@ pub struct Standby {
     thread: Option<JoinHandle<Option<Following>>>,
 }
 
-/// How a standby stands.
+/// The status of a standby.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct StandbyHealth {
@@ -57,20 +74,20 @@ pub struct StandbyHealth {
     pub lsn: Lsn,
     /// The time of that state's commit, in whole seconds.
     pub committed: Option<SystemTime>,
-    /// The last time at which the bucket had nothing newer, also of the named forks.
+    /// The last time at which the bucket had nothing newer, including for the named forks.
     pub level: Option<SystemTime>,
-    /// Bytes of older log that have still to come.
+    /// Bytes of older log that have yet to be downloaded.
     pub bytes_left: u64,
-    /// Log that this volume had and the bucket's has not. It was discarded.
+    /// Log that this volume had but the bucket does not. It was discarded.
     pub dropped: Option<(Lsn, Lsn)>,
     /// The same for its forks, with their names.
     pub dropped_in_forks: Vec<(String, Lsn, Lsn)>,
     /// The last error, until a poll succeeds again.
     pub trouble: Option<String>,
-    /// It follows no more, because another process has asked for that, or because its thread has panicked. After a panic
-    /// `trouble` is set.
+    /// It has stopped following, because another process has asked for that, or because its thread has panicked. After a
+    /// panic `trouble` is set.
     pub stopped: bool,
-    /// All that is wrong now, the worst first.
+    /// All current conditions, worst first.
     pub conditions: Vec<Condition>,
 }
 
@@ -175,9 +192,9 @@ impl Signal {
 }
 
 impl Volume {
-    /// Makes the directories a standby: a read-only copy that follows the backup in `bucket`. They are empty, or hold a
-    /// standby, or the volume that a standby has replaced. That one catches up, and its commits that never reached the
-    /// bucket are discarded. No key is needed.
+    /// Makes the directories a standby: a read-only volume that follows the backup in `bucket`. They must be empty, or hold a
+    /// standby, or the volume that a standby has replaced. A replaced volume catches up, and its commits that never reached
+    /// the bucket are discarded. No key is needed.
     ///
     /// When this returns, any process can [join](Volume::join) the volume or [read](Volume::open_read_only) it. Older log
     /// is read from the bucket until it has arrived. The named forks are there once [`StandbyHealth::level`] is set.
@@ -190,11 +207,11 @@ impl Volume {
         Standby::start(at.into(), bucket, options, LocalMembers::default())
     }
 
-    /// Makes a standby a writer without its bucket, because that is gone as well. Nothing fences the old writer, and
-    /// commits that the standby has not fetched are missing.
+    /// Makes a standby the primary without its bucket, for when the bucket is lost as well. Nothing fences the old writer,
+    /// and commits that the standby has not fetched are missing.
     ///
     /// # Errors
-    /// Those of [`Volume::open`]. The volume must be a standby that is not following just now.
+    /// The errors of [`Volume::open`]. The volume must be a standby that is not following right now.
     pub fn promote_alone(at: impl Into<Placement>, options: &Options) -> Result<Volume, OpenError> {
         let at = at.into();
         let reader = Volume::open_read_only(at.clone(), options)?;
@@ -231,12 +248,12 @@ impl Standby {
         Ok(Standby { at, bucket, options: options.clone(), signal, thread: Some(thread) })
     }
 
-    /// How it stands.
+    /// Reports the current status.
     pub fn health(&self) -> StandbyHealth {
         self.signal.health()
     }
 
-    /// Has it ask the bucket now, because you know of a commit.
+    /// Polls the bucket immediately. Use this when you know of a new commit.
     pub fn wake(&self) {
         self.signal.change(|state| state.is_woken = true);
     }
@@ -251,15 +268,17 @@ impl Standby {
         self.thread.take()?.join().ok()?
     }
 
-    /// Makes the standby the volume's writer. It has every commit that counted as shipped, and the old writer is fenced
-    /// within its [`rpo`](Backup::rpo). `end` is the state that [`switch_over`](crate::backup::switch_over) has returned, if
-    /// there was a switch. Its named forks are promoted with it.
+    /// Makes the standby the primary. It has every commit that was reported as shipped, and the old writer is fenced within
+    /// its [`rpo`](Backup::rpo). `end` is the state that [`switch_over`](crate::backup::switch_over) has returned, if there
+    /// was a switchover. Its named forks are promoted with it.
     ///
-    /// The volume goes on with the backup, by [`Options::backup`]. Without that it has the default settings.
+    /// The volume continues the backup as configured by [`Options::backup`]. Without that option it uses the default
+    /// settings.
     ///
     /// # Errors
     /// [`OtherPromoted`](crate::RemoteError::OtherPromoted) if another standby was promoted after this one's last poll, or
-    /// after `end`. Follow that one then. After the errors of the bucket and of [`Volume::open`], follow and promote again.
+    /// after `end`. In that case, follow the new primary. After the errors of the bucket and of [`Volume::open`], follow and
+    /// promote again.
     pub fn promote(self, end: Option<Lsn>) -> Result<Volume, BackupError> {
         self.promote_as_of(None, end)
     }

@@ -39,8 +39,8 @@ impl WriteTxn {
     ///
     /// # Errors
     /// [`StoreError::TableExists`]; [`StoreError::Encode`] if an entry cannot be stored, also for a key that is too long;
-    /// [`StoreError::Other`] if redb cannot read the table; or those of a load.
-    /// The transaction is then without the new table, and can go on.
+    /// [`StoreError::Other`] if redb cannot read the table; or the errors of a load. The transaction can then continue
+    /// without the new table.
     pub fn import_redb<OldK, OldV, K, V>(
         &self,
         database: &ReadTransaction,
@@ -62,11 +62,11 @@ impl WriteTxn {
         self.import(name, to, entries)
     }
 
-    /// The same for a multimap table, which becomes a set of pairs. Each pair is a key, and must not be longer than
+    /// Imports a multimap table, which becomes a set of pairs. Each pair is a key, and must not be longer than
     /// [`Store::key_max`](crate::Store::key_max).
     ///
     /// # Errors
-    /// Those of [`import_redb`](Self::import_redb).
+    /// The errors of [`import_redb`](Self::import_redb).
     pub fn import_redb_multimap<OldK, OldV, K, V>(
         &self,
         database: &ReadTransaction,

@@ -30,9 +30,9 @@ use std::time::{Duration, Instant};
 
 /// Reports the durable changes of a table, or of some of its keys. [The manual](crate::manual::watches) has the rules.
 ///
-/// It misses no change after its making, whether or not anything waits for it. It merges the commits since its last batch:
-/// a key comes once, with its value then and its value now, and not at all if these are equal. It does not keep the store
-/// open.
+/// A watch sees every change made after its creation, whether or not anything is waiting on it. It merges the commits since
+/// its last batch: each key appears once, with its old and new values, and is omitted if they are equal. It does not keep the
+/// store open.
 ///
 /// ```
 /// # use quorate::{Store, Table};
@@ -58,14 +58,14 @@ pub struct Watch<K, V> {
     types: PhantomData<fn() -> (K, V)>,
 }
 
-/// The changes that a [`Watch`] reports at once. A `for` loop takes them.
+/// The changes that a [`Watch`] reports together. Iterate over them with a `for` loop.
 #[non_exhaustive]
 pub struct ChangeBatch<K: Value, V: Value> {
-    /// The changes, in order of their keys. Only the batch after a partial one can have none.
+    /// The changes, in key order. Only the batch after a partial one can have none.
     pub changes: Vec<Change<K, V>>,
-    /// All changes up to this state were reported. [`Watch::since`] goes on from it.
+    /// All changes up to this state were reported. [`Watch::since`] continues from it.
     pub lsn: Lsn,
-    /// The changes had more than 4 MiB, and the rest comes next. A commit may be split here, and `lsn` has not moved.
+    /// The changes exceeded 4 MiB, and the rest is in the next batch. A commit may be split here, and `lsn` has not moved.
     pub is_partial: bool,
 }
 
@@ -83,7 +83,7 @@ macro_rules! makers {
         /// Watches the keys in a range. `key..=key` is a single one.
         ///
         /// # Errors
-        /// Those of [`watch`](Self::watch).
+        /// The errors of [`watch`](Self::watch).
         pub fn watch_range<K: Key, V: Value, How>(
             &self,
             table: Table<'_, K, V>,
@@ -95,7 +95,7 @@ macro_rules! makers {
         /// Watches the keys that begin with `prefix`: see [`ReadTable::prefix`](crate::ReadTable::prefix).
         ///
         /// # Errors
-        /// Those of [`watch`](Self::watch).
+        /// The errors of [`watch`](Self::watch).
         pub fn watch_prefix<K: Key, V: Value>(
             &self,
             table: Table<'_, K, V>,
@@ -143,7 +143,7 @@ impl<K: Key, V: Value> Watch<K, V> {
         Ok(Watch { subscription, watched, undecoded: None, reported, types: PhantomData })
     }
 
-    /// Lets the watch report the changes after another state: an LSN that it has reported before a restart, the name of a
+    /// Makes the watch report the changes after another state: an LSN that it has reported before a restart, the name of a
     /// snapshot, a time, or a [`ReadTxn`] that is still open.
     ///
     /// # Errors
@@ -163,7 +163,7 @@ impl<K: Key, V: Value> Watch<K, V> {
         Watch::after(hub, self.watched, Arc::new(base))
     }
 
-    /// All changes up to this state were reported. It also moves on while nothing that is watched changes, so store it from
+    /// All changes up to this state were reported. It also advances while nothing that is watched changes, so store it from
     /// time to time even without a batch.
     pub fn lsn(&self) -> Lsn {
         let is_current = self.undecoded.is_none() && self.subscription.hub.feed.check_here().is_ok();
@@ -174,9 +174,9 @@ impl<K: Key, V: Value> Watch<K, V> {
     ///
     /// # Errors
     /// The store was closed, dropped or taken over, or has turned read-only. The member has left or is stuck.
-    /// [`StoreError::ChangesGone`] if the watch has fallen too far behind. [`StoreError::OtherTypes`] if a table of other
-    /// types has got the name. An error loses no change, and the next wait tries again. So a
-    /// [`StoreError::Decode`] stays, even if the entry is corrected: only a new watch gets past it.
+    /// [`StoreError::ChangesGone`] if the watch has fallen too far behind. [`StoreError::OtherTypes`] if a table with
+    /// different types now has the name. An error loses no change, and the next wait tries again. So a [`StoreError::Decode`]
+    /// persists, even if the entry is corrected: only a new watch gets past it.
     pub fn wait(&mut self) -> Result<ChangeBatch<K, V>, StoreError> {
         loop {
             if let Some(batch) = self.wait_for(NEVER)? {
@@ -188,7 +188,7 @@ impl<K: Key, V: Value> Watch<K, V> {
     /// Waits for at most `most`. Even a time of zero finds the changes that [`Store::read`] showed before the call.
     ///
     /// # Errors
-    /// Those of [`Watch::wait`].
+    /// The errors of [`Watch::wait`].
     pub fn wait_for(&mut self, most: Duration) -> Result<Option<ChangeBatch<K, V>>, StoreError> {
         let begun = Instant::now();
         self.subscription.hub.feed.check_here()?;

@@ -20,7 +20,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         self.retain_in(.., keep)
     }
 
-    /// The same within a range of keys. Entries outside of it stay, and are not read.
+    /// Like [`retain`](Self::retain), within a range of keys. Entries outside it stay, and are not read.
     ///
     /// # Errors
     /// The table cannot be read, or [`StoreError::TooLarge`].
@@ -32,8 +32,8 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         self.extract_in(keys, |key, value| !keep(key, value)).try_for_each(|entry| entry.map(drop))
     }
 
-    /// Removes and returns the entries for which `take` is true, while the iterator is read from either end. Entries
-    /// that it has not come to stay.
+    /// Removes and returns the entries for which `take` is true, while the iterator is read from either end. Entries that it
+    /// has not reached are kept.
     pub fn extract<F>(&mut self, take: F) -> Extract<'_, 't, K, V, F>
     where
         F: for<'v> FnMut(K::SelfType<'v>, V::SelfType<'v>) -> bool,
@@ -41,7 +41,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         self.extract_in(.., take)
     }
 
-    /// The same within a range of keys.
+    /// Like [`extract`](Self::extract), within a range of keys.
     pub fn extract_in<How, F>(&mut self, keys: impl KeyRange<K, How>, take: F) -> Extract<'_, 't, K, V, F>
     where
         F: for<'v> FnMut(K::SelfType<'v>, V::SelfType<'v>) -> bool,
@@ -51,7 +51,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     }
 }
 
-/// Entries that are removed while they are read: see [`WriteTable::extract`]. After an error there are no more.
+/// An iterator that removes entries as it yields them: see [`WriteTable::extract`]. Iteration ends after an error.
 #[must_use = "entries are removed only while the iterator is consumed: `retain` removes them immediately"]
 pub struct Extract<'e, 't, K: Key, V: Value, F> {
     table: &'e mut WriteTable<'t, K, V>,

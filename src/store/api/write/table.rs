@@ -30,6 +30,21 @@ use std::ops::{Deref, RangeBounds};
 use std::sync::Arc;
 
 /// A table within a transaction, for reading and writing. It reads the transaction's own changes.
+///
+/// ```
+/// # use quorate::Table;
+/// # let store = quorate::Store::temporary()?;
+/// const USERS: Table<u64, &str> = Table::new("users");
+///
+/// let (old, commit) = store.update(|txn| {
+///     let mut users = txn.table(USERS)?;
+///     users.insert(7, "Ada")?;
+///     users.replace(7, "Grace")
+/// })?;
+/// commit.wait()?;
+/// assert_eq!(old.unwrap().value(), "Ada");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub struct WriteTable<'t, K: Key, V: Value> {
     pub(in crate::store) txn: &'t WriteTxn,
     pub(in crate::store) name: String,
@@ -117,7 +132,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         Ok(())
     }
 
-    /// All entries, in order of their keys. To change the table meanwhile, call [`Range::into_owned`].
+    /// All entries, in key order. To change the table meanwhile, call [`Range::into_owned`].
     pub fn iter(&self) -> Range<'_, K, V> {
         Range::all(&self.read)
     }
@@ -132,7 +147,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         self.iter().keys()
     }
 
-    /// The entries whose keys lie in a range: see [`ReadTable::range`].
+    /// The entries whose keys are in a range: see [`ReadTable::range`].
     pub fn range<'k, B: Borrow<K::SelfType<'k>>>(&self, keys: impl RangeBounds<B>) -> Range<'_, K, V> {
         Range::within(&self.read, encode_bounds::<K, Exact, B>(&keys))
     }
@@ -142,8 +157,8 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         Range::with_prefix(&self.read, prefix)
     }
 
-    /// Writes a value, in place of one that the key may have. It reads nothing, so transactions that write different
-    /// keys do not conflict.
+    /// Writes a value, replacing any existing one. It reads nothing, so transactions that write different keys do not
+    /// conflict.
     ///
     /// # Errors
     /// [`StoreError::KeyTooLong`], [`StoreError::Encode`], or [`StoreError::TooLarge`].
@@ -157,7 +172,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         self.put(key, value)
     }
 
-    /// Removes a key, if it is there. It reads nothing.
+    /// Removes a key, if it exists. It reads nothing.
     ///
     /// # Errors
     /// [`StoreError::TooLarge`].
@@ -165,10 +180,10 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         self.set(self.encoded_key(key)?, None)
     }
 
-    /// Writes a value, and returns the one that the key had.
+    /// Writes a value, and returns the previous one.
     ///
     /// # Errors
-    /// Those of [`insert`](Self::insert), or the table cannot be read.
+    /// The errors of [`insert`](Self::insert), or the table cannot be read.
     pub fn replace<'k, 'v, KeyHow, ValueHow>(
         &mut self,
         key: impl AsValue<'k, K, KeyHow>,
@@ -193,12 +208,12 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         Ok(old)
     }
 
-    /// Makes a new value from the old one. `None` stands for a key that is not there, and removes it.
+    /// Computes a new value from the old one. `None` stands for a missing key, and returning `None` removes the key.
     ///
     /// In a table of `&str` the closure returns a `String`, and in one of `&[u8]` a `Vec<u8>`.
     ///
     /// # Errors
-    /// Those of [`replace`](Self::replace).
+    /// The errors of [`replace`](Self::replace).
     pub fn update<'k, T>(
         &mut self,
         key: impl Borrow<K::SelfType<'k>>,
@@ -237,8 +252,8 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         Ok(last)
     }
 
-    /// Removes all entries whose keys lie in a range. The time that this takes does not depend on their number. But a
-    /// transaction that also calls [`len`](ReadTable::len) reads the range's leaves once.
+    /// Removes all entries whose keys are in a range. The time this takes does not depend on their number. But a transaction
+    /// that also calls [`len`](ReadTable::len) reads the range's leaves once.
     ///
     /// # Errors
     /// [`StoreError::TooLarge`].
@@ -264,11 +279,11 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         Ok(())
     }
 
-    /// Writes many entries, in any order, at the speed of the log. They may be more than memory holds, because they are
-    /// written ahead of the commit. Of several with the same key the last one counts.
+    /// Writes many entries, in any order, at the speed of the log. They need not fit in memory, because they are written
+    /// ahead of the commit. If a key appears more than once, the last entry wins.
     ///
-    /// The table gets a new tree, so this is for loads that are large beside what it has. It counts as a read
-    /// of all keys, and as a write of the range from its lowest key to its highest.
+    /// The table gets a new tree, so this is for loads that are large relative to the existing table. It counts as a read of
+    /// all keys, and as a write of the range from its lowest key to its highest.
     ///
     /// # Errors
     /// [`StoreError::KeyTooLong`]; [`StoreError::Conflict`] if another transaction has changed what this one has read; or
@@ -280,11 +295,11 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         self.txn.guard(|| self.load_entries(entries.into_iter().map(encode_entry::<K, V>), false)).map(drop)
     }
 
-    /// Like [`load`](Self::load), for entries whose reading can fail: those of a file, or of another table.
+    /// Like [`load`](Self::load), for entries from a source that can fail, such as a file or another table.
     ///
     /// # Errors
-    /// Those of `load`, or the first error among the entries. Then nothing was loaded. An error of another type comes
-    /// as [`StoreError::Other`].
+    /// The errors of `load`, or the first error among the entries. In that case nothing is loaded. An error of another type
+    /// is returned as [`StoreError::Other`].
     pub fn try_load<'k, 'v, KeyHow, ValueHow, E: Into<Box<dyn Error + Send + Sync>>>(
         &mut self,
         entries: impl IntoIterator<Item = Result<(impl AsValue<'k, K, KeyHow>, impl AsValue<'v, V, ValueHow>), E>>,
@@ -386,7 +401,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         table.is_merged(&self.pages)
     }
 
-    /// Removes all entries. The time that this takes does not depend on their number.
+    /// Removes all entries. The time this takes does not depend on their number.
     ///
     /// # Errors
     /// [`StoreError::TooLarge`].
