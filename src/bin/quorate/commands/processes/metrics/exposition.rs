@@ -24,8 +24,8 @@ pub fn samples(text: &str) -> impl Iterator<Item = (&str, f64)> {
 /// The metrics of a volume that cannot be opened: nothing writes it, and no slot is in use.
 pub fn of_unreadable_volume() -> String {
     let head = |name, help| format!("# HELP quorate_{name} {help}\n# TYPE quorate_{name} gauge\n");
-    let mut text = head("writer", "1 if a process writes the volume") + "quorate_writer 0\n";
-    text += &(head("slots_whole", "Slots that have everything") + "quorate_slots_whole 0\n");
+    let mut text = head("writer", "1 if a process has the volume open for writing") + "quorate_writer 0\n";
+    text += &(head("slots_whole", "Number of complete copies") + "quorate_slots_whole 0\n");
     text += &head("slot_up", "1 if the slot is in use");
     text.extend((0..6).map(|slot| format!("quorate_slot_up{{slot=\"{slot}\"}} 0\n")));
     text
