@@ -19,11 +19,11 @@ BLOCK = re.compile(r"<!-- table (\w+) -->\n(.*?)<!-- end -->", re.DOTALL)
 CHARTS = {
     "src/manual/pictures/chart_commits.svg": (
         "engines",
-        {"One durable insert, p50 in µs": "commit_1 p50", "Durable inserts a second from 16 threads": "commit_16"},
+        {"One durable insert, p50 in µs": "commit_1 p50", "Durable inserts per second from 16 threads": "commit_16"},
     ),
     "src/manual/pictures/chart_loads.svg": (
         "loads",
-        {"Entries loaded a second, in random order": "load random", "Entries scanned a second": "scan after a random load"},
+        {"Entries loaded per second, in random order": "load random", "Entries scanned per second": "scan after a random load"},
     ),
 }
 
@@ -45,18 +45,17 @@ def block(subject: Subject, result: results.Result) -> str:
     return f"```sh\n{result['command']}\n```\n\n{markdown(table)}\n\n{paragraph('Measured on ' + machine.line(result['machine']))}"
 
 
-def mirror_blocks(stored: list[results.Result]) -> tuple[str, str]:
-    """The block of the page, and that of the README. They have the rows whose results are stored."""
+def mirror_block(stored: list[results.Result]) -> str:
+    """The comparison of databases, with the rows whose results are stored."""
     command = f"benches/measure.py --only {mirrors.GROUP}"
     if not stored:
-        note = f"No results are stored. `{command}` measures them."
-        return note, note
+        return f"No results are stored. `{command}` measures them."
     rows = [tables.Row(**result["results"], sizes=result["sizes"]) for result in stored]
     summary = [markdown(table) for table in tables.summary(rows)]
     commands = "\n".join(["```sh", command, *(result["command"] for result in stored if "--set" in result["command"]), "```"])
     machines = machine.lines(result["machine"] for result in stored)
     page = [commands, *summary, *map(markdown, tables.details(rows)), paragraph(f"Measured on {machines}")]
-    return "\n\n".join(page), "\n\n".join([*summary, paragraph(f"Measured by `{command}` on {machines}")])
+    return "\n\n".join(page)
 
 
 def filled(path: Path, names: list[str], blocks: dict[str, str]) -> str:
@@ -87,10 +86,10 @@ def render(root: Path, subjects: dict[str, Subject]) -> dict[str, str]:
         table, below = headline.headline(stored)
         readme["headline"] = f"{markdown(table)}\n\n{paragraph(below)}"
     rows = [stored[name] for name, subject in subjects.items() if subject.group == mirrors.GROUP and name in stored]
-    blocks[mirrors.GROUP], readme[mirrors.GROUP] = mirror_blocks(rows)
+    blocks[mirrors.GROUP] = mirror_block(rows)
     groups = list({subject.group for subject in subjects.values() if subject.group})
     alone = [name for name, subject in subjects.items() if not subject.group]
-    files = {PAGE: filled(root / PAGE, groups + alone, blocks), README: filled(root / README, [*groups, "headline"], readme)}
+    files = {PAGE: filled(root / PAGE, groups + alone, blocks), README: filled(root / README, ["headline"], readme)}
     for path, (name, panels) in CHARTS.items():
         if name in stored:
             files[path] = chart({title: metric(stored[name]["results"], work) for title, work in panels.items()})
