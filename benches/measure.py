@@ -2,8 +2,8 @@
 """Measures the tables of src/manual/performance.md, and writes them, their charts and the README's figures.
 
 The results of each table are stored in benches/results as soon as it is done. A table that fails keeps its old results, and the
-others go on. All tables take about 80 minutes after the builds, on a machine that does nothing else. The table `mirrors` takes 35
-of them. Each of its rows has a name, and is measured and stored like a table.
+others continue. Use an idle machine; --list shows how long each table takes. Each row of the table `mirrors` has a name,
+and is measured and stored like a table.
 """
 
 import argparse
@@ -16,7 +16,7 @@ import sys
 import time
 from pathlib import Path
 
-from measuring import build, cluster, cold, databases, disks, engines, failures, machine, mirrors, pages, results, volume
+from measuring import build, cluster, cold, databases, disks, engines, failures, machine, mirrors, pages, results, store, volume
 from measuring.comparison.side import BUILDS
 from measuring.process import Failed, Runner
 from measuring.subject import Job, Sizes, Subject
@@ -29,6 +29,7 @@ SUBJECTS = {
         *[failures.REPAIR, failures.BACKUP, failures.SYNCHRONOUS, failures.SLOTS],
         *[volume.ENCRYPTION, volume.OPTIONS, databases.WINDOW],
         *[engines.SUSTAINED, engines.RAM_DISKS, volume.SCALE, volume.CHURN, cluster.ENDPOINT, *cold.SUBJECTS],
+        *[store.RUNS, store.WATCHES],
     ]
 }
 LOGS = build.TARGET / "measure"
@@ -167,7 +168,7 @@ def measure(subject: Subject, args: argparse.Namespace, programs: dict[str, Path
 def keep(root: Path, subject: Subject, result: results.Result) -> None:
     """Stores the result, if it has every figure of the table."""
     try:
-        pages.block(subject, result)
+        pages.markdown(subject.show(result["results"], result["sizes"]))
     except (LookupError, TypeError, ValueError, ArithmeticError) as error:
         results.store(LOGS / f"{subject.name}.json", result)
         raise Failed(f"a figure is missing ({error!r}). The results are in {LOGS / subject.name}.json") from error
@@ -184,11 +185,11 @@ def write(root: Path) -> None:
 
 def check_disk(at: Path) -> None:
     if not at.is_dir() or not os.access(at, os.W_OK):
-        raise Failed(f"{at} is no directory that you can write to: name one with --at")
+        raise Failed(f"{at} is not a writable directory: specify one with --at")
     if "," in str(at):
         raise Failed(f"the benchmarks take a comma in {at} for a list of directories: name another with --at")
     if machine.facts(at)["file_system"] in ("tmpfs", "ramfs"):
-        raise Failed(f"{at} lies in memory: name a directory on a disk with --at")
+        raise Failed(f"{at} is in memory: specify a directory on a disk with --at")
     if shutil.disk_usage(at).free < FREE_GIB << 30:
         raise Failed(f"{at} has less than {FREE_GIB} GiB free: name another directory with --at")
 

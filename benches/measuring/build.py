@@ -26,6 +26,7 @@ PACKAGES = {
     "quorate": [
         *["--target-dir", str(TARGET), "--features", "cli,sqlite,mount,serve,encrypt-aws-lc,backup-s3"],
         *["--bins", "--example=quorate_sqlite", "--bench=members", "--bench=backup", "--bench=sealed", "--bench=cold"],
+        "--bench=tables",
     ],
     "peers": ["--target-dir", str(TARGET / "peers"), "--manifest-path", "benches/peers/Cargo.toml"],
     "modeldisk": ["--target-dir", str(TARGET / "modeldisk"), "--manifest-path", "benches/modeldisk/Cargo.toml", "--locked"],

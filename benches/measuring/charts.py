@@ -14,7 +14,7 @@ def chart(panels: dict[str, Metric]) -> str:
     lines = []
     top = 10
     for title, metric in panels.items():
-        better = "more" if metric.more_is_better else "less"
+        better = "higher" if metric.more_is_better else "lower"
         lines.append(f'<text x="10" y="{top + 14}" font-weight="bold">{title} ({better} is better)</text>')
         top += 24
         values = {name: metric.medians[name] for name in metric.ranking() if name != "pages"}

@@ -25,10 +25,10 @@ LOOK = 0.0002
 WORKS = {"select-only": ("-S",), "tpcb-like": ()}
 # The label of each list of seconds.
 TIMES = {
-    "server": "from a killed server to the next commit, s",
-    "serve": "from a killed `serve` to the next commit through its standby, s",
-    "replica": "from asking for a replica to its first answer, s",
-    "wake": "from sleep to the first answer, s",
+    "server": "next commit after the server is killed, s",
+    "serve": "next commit after `serve` is killed and a candidate takes over, s",
+    "replica": "first response from a new replica, s",
+    "wake": "first response from a sleeping server, s",
 }
 
 
@@ -215,16 +215,16 @@ def show(results: Any, sizes: Sizes) -> Table:
 
     lag = results["lag"]
     rows = [row(label, results[name]) for name, label in TIMES.items()]
-    rows.append(["from a commit until a replica shows it, ms (p50 and p99)", number(lag["p50"] * 1e3), number(lag["p99"] * 1e3)])
+    rows.append(["replica lag, ms (p50 and p99)", number(lag["p50"] * 1e3), number(lag["p99"] * 1e3)])
     for past in results["past"]:
-        rows.append(row(f"`--at` on {number(past['bytes'] / 1e6)} MB, to the first answer, s", past["seconds"]))
+        rows.append(row(f"first response with `--at`, {number(past['bytes'] / 1e6)} MB database, s", past["seconds"]))
     text = (
         f"PostgreSQL {results['version']} and pgbench at scale {sizes['scale']}, without TLS, in {sizes['rounds']} rounds. Each kill "
-        f"comes after a checkpoint and {sizes['seconds']} s of {CLIENTS} clients; more log takes longer to recover. Replicas are "
-        f"measured beside {number(lag['rate'])} transactions a second. The past states follow a checkpoint. Each time in seconds "
-        "includes the start of `psql` and its login."
+        f"follows a checkpoint and {sizes['seconds']} s of load from {CLIENTS} clients; more log takes longer to recover. Replicas are "
+        f"measured at {number(lag['rate'])} transactions per second. Past states are taken after a checkpoint. Times in seconds "
+        "include starting `psql` and logging in."
     )
-    return Table(text, ["", "median", "worst"], rows)
+    return Table(text, ["Measurement", "Median", "Worst"], rows)
 
 
 def measure_endpoint(job: Job) -> Any:
@@ -247,10 +247,10 @@ def show_endpoint(results: Any, sizes: Sizes) -> Table:
     rows = [[work, median(one["direct"] for one in results[work]), ratio(work, "tcp"), ratio(work, "unix")] for work in WORKS]
     text = (
         f"PostgreSQL {results['version']} and pgbench at scale {sizes['scale']}, with {CLIENTS} clients and without TLS. The three "
-        f"ways take turns of {sizes['seconds']} s, in {sizes['rounds']} rounds. Each ratio is to TCP on the server's own port: the "
-        "median of the rounds, and their range."
+        f"routes alternate every {sizes['seconds']} s for {sizes['rounds']} rounds. Endpoint throughput is relative to a direct "
+        "TCP connection, and is shown as the median and range."
     )
-    return Table(text, ["", "direct, transactions a second", "endpoint by TCP", "endpoint by Unix socket"], rows)
+    return Table(text, ["Workload", "Direct, transactions/s", "TCP endpoint", "Unix socket endpoint"], rows)
 
 
 ENDPOINT = Subject(

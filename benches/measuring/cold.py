@@ -10,7 +10,7 @@ from .sides import OWN_MOUNTS
 from .subject import Job, Sizes, Subject, Table, median, number
 
 FORMS = ["off", "2+4", "3+3"]
-HEAD = ["", "six copies", "2+4", "3+3"]
+HEAD = ["Measurement", "Six copies", "2+4", "3+3"]
 
 
 def measure(part: str, job: Job) -> Any:
@@ -27,27 +27,27 @@ def rows(results: Any, labels: dict[str, str]) -> list[list[str]]:
 
 def show_space(results: Any, sizes: Sizes) -> Table:
     labels = {
-        "log": f"a byte of log, with {sizes['mb']:,} MB of pages that do not compress",
-        "rows": f"a byte of keys and rows, with {sizes['rows']:,} made-up orders in JSON",
+        "log": f"per byte of log, {sizes['mb']:,} MB of incompressible pages",
+        "rows": f"per byte of keys and values, {sizes['rows']:,} synthetic JSON orders",
     }
-    return Table("Bytes on the disks of a closed volume. The rows are loaded in order, and compressed.", HEAD, rows(results, labels))
+    return Table("Bytes on disk after closing the volume. The orders are loaded in key order and compressed.", HEAD, rows(results, labels))
 
 
 def show_speed(results: Any, sizes: Sizes) -> Table:
     labels = {
-        "read, p50": "a cold read of 16 KiB, p50, µs",
-        "read, p90": "the same, p90",
-        "read around a disk, p50": "a cold read without one directory, p50, µs",
-        "read around a disk, p90": "the same, p90, which is a decoded read",
-        "fill": "fill a blank directory, MiB/s of log",
-        "coding": "coding on an idle volume, MiB/s of log",
-        "processor": "its processor time, s a GiB",
-        "memory": "its memory, MiB",
-        "coding beside 16": "coding beside commits of 16 threads, MiB/s",
-        "p99 of 16": "p99 of those commits, ratio to no coding",
-        "p99 of 1": "the same for lone commits",
+        "read, p50": "cold read of 16 KiB, p50, µs",
+        "read, p90": "cold read of 16 KiB, p90, µs",
+        "read around a disk, p50": "cold read with one directory missing, p50, µs",
+        "read around a disk, p90": "cold read with one directory missing, p90 (decoded), µs",
+        "fill": "rebuilding a directory, MiB/s of log",
+        "coding": "encoding on an idle volume, MiB/s of log",
+        "processor": "encoding CPU time, s/GiB",
+        "memory": "encoding memory, MiB",
+        "coding beside 16": "encoding while 16 threads commit, MiB/s",
+        "p99 of 16": "commit p99 relative to no encoding, 16 threads",
+        "p99 of 1": "commit p99 relative to no encoding, 1 thread",
     }
-    text = f"{sizes['mb']:,} MB of pages. Medians of {sizes['rounds']} rounds. The first half of the reads does not count."
+    text = f"Medians of {sizes['rounds']} rounds on {sizes['mb']:,} MB of pages, excluding the first half of the reads."
     return Table(text, HEAD, rows(results, labels))
 
 
@@ -78,8 +78,8 @@ def show_history(results: Any, sizes: Sizes) -> Table:
         f"PostgreSQL after `pgbench -i` at scale {sizes['scale']} and {results['transactions']:,} transactions in "
         f"{sizes['seconds']:,} s. The history window holds all of them."
     )
-    closed = ["GB on the disks after `quorate cold`", *(number(results[form] / 1e9) for form in FORMS)]
-    return Table(text, HEAD, [closed, ["GB while the server still runs", "-", number(results["running"] / 1e9), "-"]])
+    closed = ["space after `quorate cold`, GB", *(number(results[form] / 1e9) for form in FORMS)]
+    return Table(text, HEAD, [closed, ["space while the server is running, GB", "-", number(results["running"] / 1e9), "-"]])
 
 
 SUBJECTS = [

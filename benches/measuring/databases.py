@@ -41,7 +41,7 @@ def measure_sqlite(job: Job) -> Any:
 
 def show_sqlite(results: Any, sizes: Sizes) -> Table:
     text = (
-        f"SQLite {results['version']['text']}, called from Python, with {sizes['scale'] * 100_000:,} made-up orders in JSON. "
+        f"SQLite {results['version']['text']}, called from Python, with {sizes['scale'] * 100_000:,} synthetic JSON orders. "
         f"On plain files it uses WAL and `synchronous=FULL`. Medians of {8 * sizes['rounds']} rounds of {ROUND} s "
         f"({2 * sizes['rounds']} for selects)."
     )
@@ -50,8 +50,8 @@ def show_sqlite(results: Any, sizes: Sizes) -> Table:
         rounds = results[name]["rounds"]
         rates = [median(one[side] for one in rounds) for side in ["volume", "plain"]]
         rows.append([label, *rates, median(one["volume"] / one["plain"] for one in rounds)])
-    rows.append(["bytes on the disk for a byte of its files", number(results["space"]["volume"]), "", ""])
-    return Table(text, ["", "volume", "plain files", "ratio"], rows)
+    rows.append(["bytes on disk per database byte", number(results["space"]["volume"]), "", ""])
+    return Table(text, ["Workload", "Volume", "Plain files", "Ratio"], rows)
 
 
 def measure_window(job: Job) -> Any:
@@ -80,12 +80,12 @@ def measure_window(job: Job) -> Any:
 
 def show_window(results: Any, sizes: Sizes) -> Table:
     text = (
-        f"pgbench (tpcb-like) at scale {sizes['scale']} for {sizes['seconds']} s and a checkpoint, on a volume with a history "
-        "window. In a longer run more transactions share the pages of a checkpoint."
+        f"pgbench (tpcb-like) runs at scale {sizes['scale']} for {sizes['seconds']} s, followed by a checkpoint. "
+        "A longer run would spread the checkpoint's cost over more transactions."
     )
-    labels = {"slow": f"4 clients, {RATE} transactions a second", "fast": "16 clients at full speed"}
+    labels = {"slow": f"4 clients, {RATE} transactions per second", "fast": "16 clients at full speed"}
     rows = [[label, number(results[name]["log_bytes"] / results[name]["transactions"] / 1e3)] for name, label in labels.items()]
-    return Table(text, ["", "KB that the window holds for a transaction, in each copy"], rows)
+    return Table(text, ["Workload", "History per transaction and copy, KB"], rows)
 
 
 SQLITE = Subject("sqlite", measure_sqlite, show_sqlite, sizes={"rounds": (3, 1), "scale": (20, 1)}, seconds=30, needs=(PYTHON,))

@@ -1,4 +1,4 @@
-"""quorate beside other engines: benches/peers."""
+"""quorate compared with other engines: benches/peers."""
 
 import json
 import re
@@ -15,43 +15,43 @@ OURS = ("quorate", "pages", "floor")
 
 # The label of each metric that the page shows.
 SHORT = {
-    "commit_1 p50": "a lone commit, p50",
-    "commit_1 p99": "a lone commit, p99",
-    "commit_16": "commits of 16 threads",
-    "commit_16_grouped": "the same, grouped by the program",
+    "commit_1 p50": "single commit, p50",
+    "commit_1 p99": "single commit, p99",
+    "commit_16": "commits from 16 threads",
+    "commit_16_grouped": "16 threads, batched by the application",
     "pipelined_64": "64 commits in flight",
     "transactions": "transactions of 100 inserts",
-    "mixed_90_10": "16 threads, nine reads for each commit",
-    "put_8_pages p50": "a commit of 8 large values, p50",
+    "mixed_90_10": "16 threads, nine reads per commit",
+    "put_8_pages p50": "commit of 8 large values, p50",
     "batch_load": "commits of 64 large values",
     "read_hot 1 thread": "cached read of a large value",
     "read_cold p50": "cold read of a large value, p50",
     "read_cold p99": "cold read of a large value, p99",
     "reopen_after_kill": "open after a kill",
-    "open_journal full": "the same after 175,000 inserts, which fill a journal",
-    "open_journal merged": "the same after their merge",
-    "read_at full": "`read_at` of a state with that journal",
-    "read_at merged": "the same after its merge",
+    "open_journal full": "open after a kill, full journal (175,000 inserts)",
+    "open_journal merged": "open after a kill, journal merged",
+    "read_at full": "`read_at`, full journal",
+    "read_at merged": "`read_at`, journal merged",
 }
 LOADS = {
     "load random": "load in random order",
-    "load sorted": "load in the order of the keys",
+    "load sorted": "load in key order",
     "load random, on disk": "space after the random load",
     "load sorted, on disk": "space after the sorted load",
     "scan after a random load": "scan after the random load",
     "scan after a burst": "first scan after a burst of inserts",
-    "get_hot 1 thread": "cached read, 64 in a transaction",
-    "get_hot alone": "cached read, alone",
+    "get_hot 1 thread": "cached read, 64 per transaction",
+    "get_hot alone": "cached read, one per transaction",
     "get_cold p50": "cold read, p50",
     "get_cold p99": "cold read, p99",
 }
 
 # The label of each sustained workload.
 SUSTAINED_WORKS = {
-    "sustained_16": "commits of 16 threads",
+    "sustained_16": "commits from 16 threads",
     "sustained_64": "64 commits in flight",
     "sustained_cached": "transactions that overwrite a cached table",
-    "sustained_large": "transactions of new keys, large table",
+    "sustained_large": "transactions that insert into a large table",
 }
 RAM_WORKS = {"sustained_cached": SUSTAINED_WORKS["sustained_cached"]}
 
@@ -63,7 +63,7 @@ class Metric(NamedTuple):
     medians: dict[str, float]
 
     def ranking(self) -> list[str]:
-        """The engines, the best first. The floor is no engine."""
+        """The engines, the best first. The floor is not an engine."""
         return sorted((name for name in self.medians if name != "floor"), key=self.medians.__getitem__, reverse=self.more_is_better)
 
 
@@ -107,17 +107,17 @@ def table(results: Any, labels: dict[str, str], text: str) -> Table:
         best = cells[one.ranking()[0]]
         cells |= {engine: f"**{best}**" for engine in one.ranking() if cells[engine] == best}
         rows.append([f"{label}, {one.unit}", *(cells.get(engine, "-") for engine in engines)])
-    return Table(f"{text} Versions: {', '.join(results['versions'].values())}.", ["", *engines], rows)
+    return Table(f"{text} Versions: {', '.join(results['versions'].values())}.", ["Workload", *engines], rows)
 
 
 def show_short(results: Any, sizes: Sizes) -> Table:
-    text = f"Medians of {sizes['rounds']} rounds of {sizes['seconds']} s. A commit inserts a value of 100 bytes."
-    return table(results, SHORT, f"{text} Large values have 16 KiB, and {sizes['data-mib']} MiB together.")
+    text = f"Medians of {sizes['rounds']} rounds of {sizes['seconds']} s. Each commit inserts a 100-byte value."
+    return table(results, SHORT, f"{text} Large values are 16 KiB each and total {sizes['data-mib']} MiB.")
 
 
 def show_loads(results: Any, sizes: Sizes) -> Table:
-    text = f"A table of {sizes['entries']:,} entries of 116 bytes. Medians of {sizes['rounds']} rounds."
-    return table(results, LOADS, f"{text} Engines get {sizes['settle']} s for work in the background before space is measured.")
+    text = f"The table has {sizes['entries']:,} entries of 116 bytes. Medians of {sizes['rounds']} rounds."
+    return table(results, LOADS, f"{text} Engines get {sizes['settle']} s for background work before space is measured.")
 
 
 def sustained_table(results: Any, labels: dict[str, str], text: str) -> Table:
@@ -126,23 +126,23 @@ def sustained_table(results: Any, labels: dict[str, str], text: str) -> Table:
         rates = [rate["quorate"], rate["RocksDB"], rate["quorate"] / rate["RocksDB"]]
         return [labels[work], *map(number, [*rates, p99["quorate"], p99["RocksDB"], log["quorate"]])]
 
-    head = ["", "quorate, /s", "RocksDB, /s", "ratio", "quorate, p99, ms", "RocksDB, p99, ms", "quorate, log bytes an insert"]
+    head = ["Workload", "quorate, /s", "RocksDB, /s", "Ratio", "quorate, p99, ms", "RocksDB, p99, ms", "Log bytes per insert"]
     return Table(f"{text} Versions: {', '.join(results['versions'].values())}.", head, [row(work) for work in labels])
 
 
 def runs(sizes: Sizes) -> str:
     count = "One run" if sizes["rounds"] == 1 else f"Medians of {sizes['rounds']} runs"
-    return f"{count} of {sizes['seconds']:g} s for each row, without the first quarter. A transaction writes 100 values."
+    return f"{count} of {sizes['seconds']:g} s per row, excluding the first quarter. Each transaction writes 100 values."
 
 
 def show_sustained(results: Any, sizes: Sizes) -> Table:
     text = f"**Sustained commits** include the merges that short rounds hide. {runs(sizes)}"
-    large = f"The large table begins with {sizes['entries']:,} entries, whose leaves take ten times the cache."
+    large = f"The large table starts with {sizes['entries']:,} entries and is ten times the size of the cache."
     return sustained_table(results, SUSTAINED_WORKS, f"{text} {large}")
 
 
 def show_ram(results: Any, sizes: Sizes) -> Table:
-    return sustained_table(results, RAM_WORKS, f"**On three RAM disks** the bytes of six copies count less. {runs(sizes)}")
+    return sustained_table(results, RAM_WORKS, f"**On three RAM disks**, write bandwidth matters less. {runs(sizes)}")
 
 
 ENGINES = Subject(

@@ -13,15 +13,15 @@ MIB = 1 << 20
 
 # The label of each result of benches/members.rs.
 MEMBER_ROWS = {
-    "acknowledged to read, 1 waiting": "from acknowledged to readable in 1 other process, µs",
-    "acknowledged to read, 5 waiting": "the same in 5, µs",
-    "a commit with 15 members": "a commit with 15 members that follow, ratio to none",
-    "killed with 2 GiB": "fail-over from a killed writer with 2 GiB of memory, ms",
-    "killed with a full journal": "from a killed writer of tables with a full journal, ms",
-    "killed while it hangs on a disk": "from a writer that is killed while it hangs on a disk, ms",
-    "stopped": "from a stopped writer, ms",
-    "stopped beside a frozen AZ": "from a stopped writer beside a frozen directory, ms",
-    "hand-over": "pause of commits in a hand-over, ms",
+    "acknowledged to read, 1 waiting": "visibility delay with 1 member, µs",
+    "acknowledged to read, 5 waiting": "visibility delay with 5 members, µs",
+    "a commit with 15 members": "commit latency with 15 members, relative to none",
+    "killed with 2 GiB": "failover from a killed writer with 2 GiB of memory, ms",
+    "killed with a full journal": "failover from a killed writer with a full journal, ms",
+    "killed while it hangs on a disk": "failover from a writer killed during hung I/O, ms",
+    "stopped": "failover from a stopped writer, ms",
+    "stopped beside a frozen AZ": "failover from a stopped writer with one directory frozen, ms",
+    "hand-over": "commit pause during a handover, ms",
 }
 
 
@@ -39,9 +39,9 @@ def show_members(results: Any, sizes: Sizes) -> Table:
 
     # Results that are older than a row do not have it.
     rows = [row(label, results[name]) for name, label in MEMBER_ROWS.items() if name in results]
-    idle = f"first commit after {sizes['pause']} idle seconds, ratio to the others"
+    idle = f"first commit after {sizes['pause']} idle seconds, relative to normal"
     rows.append(row(idle, results["the first after a pause"], results["a commit"]["p50"]))
-    return Table(f"Each change of the writer is measured {sizes['rounds']} times.", ["", "p50", "p10 to p90"], rows)
+    return Table(f"Each failover and handover is measured {sizes['rounds']} times.", ["Measurement", "p50", "p10 to p90"], rows)
 
 
 def measure_repair(job: Job) -> Any:
@@ -54,13 +54,13 @@ def show_repair(results: Any, sizes: Sizes) -> Table:
         return [number(results[key] / MIB) for key in keys]
 
     rows = [
-        ["fill the two slots of a blank directory, MiB/s of log", *rates("rebuild_per_s", "floor_copy_per_s")],
-        ["the same beside commits of 16 threads", *rates("rebuild_beside_per_s"), ""],
-        ["p99 of those commits, ratio to no repair", number(results["commit_p99_x"]), ""],
-        ["scrub, MiB/s read of all copies", *rates("scrub_per_s", "floor_read_per_s")],
+        ["rebuilding a directory (two copies), MiB/s of log", *rates("rebuild_per_s", "floor_copy_per_s")],
+        ["rebuilding while 16 threads commit, MiB/s", *rates("rebuild_beside_per_s"), ""],
+        ["commit p99 relative to no repair", number(results["commit_p99_x"]), ""],
+        ["scrub, MiB/s across all copies", *rates("scrub_per_s", "floor_read_per_s")],
     ]
-    text = f"{sizes['mib']:,} MiB of log. Medians of {sizes['rounds']} rounds. The plain program copies and reads with `O_DIRECT`."
-    return Table(text, ["", "quorate", "plain program"], rows)
+    text = f"Medians of {sizes['rounds']} rounds on {sizes['mib']:,} MiB of log. The baseline only copies and reads with `O_DIRECT`."
+    return Table(text, ["Measurement", "quorate", "Baseline"], rows)
 
 
 def measure_slots(job: Job) -> Any:
@@ -79,8 +79,8 @@ def show_slots(results: Any, sizes: Sizes) -> Table:
     for name in ["commit, 1 thread", "commit, 16 threads", "cold read"]:
         rounds = list(zip(results[name]["ill"], results[name]["healthy"], strict=True))
         rows.append([name, *(median(ill[quantile] / healthy[quantile] for ill, healthy in rounds) for quantile in [0, 1])])
-    text = f"Times as ratios to a healthy volume, in turns. Medians of {sizes['rounds']} rounds of {sizes['seconds']} s."
-    return Table(text, ["", "p50", "p99"], rows)
+    text = f"Latency is relative to a healthy volume. Medians of {sizes['rounds']} alternating rounds of {sizes['seconds']} s."
+    return Table(text, ["Workload", "p50", "p99"], rows)
 
 
 def measure_backup(job: Job) -> Any:
@@ -110,37 +110,37 @@ def measure_backup(job: Job) -> Any:
 def show_backup(results: Any, sizes: Sizes) -> Table:
     commit = results["commit"]
     rows = [
-        ["p99 of a commit beside a backup, ratio to none", number(commit["p99_beside_us"] / commit["p99_alone_us"])],
-        ["a standby's lag, p50, s", median(results["standby"]["lags_s"])],
-        [f"promotion up to the first commit, the slowest of {sizes['rounds']}, s", number(max(results["standby"]["promotions_s"]))],
+        ["commit p99 relative to no backup", number(commit["p99_beside_us"] / commit["p99_alone_us"])],
+        ["standby lag, p50, s", median(results["standby"]["lags_s"])],
+        [f"promotion to first commit, slowest of {sizes['rounds']}, s", number(max(results["standby"]["promotions_s"]))],
     ]
     for store in ["near", "far"]:
         restore = results[f"{store} restore"]
-        rows.append([f"restore from the {store} store, up to the first page, s", number(restore["first_page_s"])])
-        rows.append(["the same into six whole copies, MiB/s", number(restore["mib"] / restore["whole_s"])])
+        rows.append([f"time to first page when restoring from the {store} bucket, s", number(restore["first_page_s"])])
+        rows.append([f"full restore from the {store} bucket, MiB/s", number(restore["mib"] / restore["whole_s"])])
     text = (
-        "The *near* store is MinIO on the same cores and disk. The *far* one is that server behind 20 ms a request and 50 MiB/s. "
+        "The *near* bucket is MinIO on the same machine. The *far* bucket adds 20 ms per request and is limited to 50 MiB/s. "
         f"`rpo` is 1 s. A volume of {sizes['mib']:,} MiB is restored once from each."
     )
-    return Table(text, ["", "measured"], rows)
+    return Table(text, ["Measurement", "Result"], rows)
 
 
 def show_synchronous(results: Any, _sizes: Sizes) -> Table:
     stores = [results["near synchronous"], results["far synchronous"]]
     rows = [
-        ["a bare write to the store, p50, ms", *(number(store["bare_us"] / 1000) for store in stores)],
-        ["a commit of one thread, p50, ratio to that", *(number(store["one_us"] / store["bare_us"]) for store in stores)],
-        ["the same with 16 threads", *(number(store["sixteen_us"] / store["bare_us"]) for store in stores)],
-        ["from acknowledged to readable at a standby, p50, s", *(median(store["lags_s"]) for store in stores)],
-        ["from the primary's end to the next commit, once, s", *(number(store["fail_over_s"]) for store in stores)],
-        ["a promotion by hand, once, s", *(number(store["promotion_s"]) for store in stores)],
-        ["its requests", *(str(store["promotion_requests"]) for store in stores)],
+        ["plain write to the bucket, p50, ms", *(number(store["bare_us"] / 1000) for store in stores)],
+        ["commit p50 relative to that write, 1 thread", *(number(store["one_us"] / store["bare_us"]) for store in stores)],
+        ["commit p50 relative to that write, 16 threads", *(number(store["sixteen_us"] / store["bare_us"]) for store in stores)],
+        ["standby lag, p50, s", *(median(store["lags_s"]) for store in stores)],
+        ["loss of the primary to next commit (one run), s", *(number(store["fail_over_s"]) for store in stores)],
+        ["manual promotion (one run), s", *(number(store["promotion_s"]) for store in stores)],
+        ["requests per promotion", *(str(store["promotion_requests"]) for store in stores)],
     ]
     text = (
-        "The *near* store is MinIO on the same cores and disk. The *far* one is that server with 50 ms more for a write, and "
-        "20 ms more for other requests. The lease is 6 s."
+        "The *near* bucket is MinIO on the same machine. The *far* bucket adds 50 ms to writes and "
+        "20 ms to other requests. The lease is 6 s."
     )
-    return Table(text, ["", "near", "far"], rows)
+    return Table(text, ["Measurement", "Near", "Far"], rows)
 
 
 MEMBERS = Subject(

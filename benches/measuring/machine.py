@@ -1,4 +1,4 @@
-"""The facts about the machine that stand above each table."""
+"""Describes the machines on which the tables were measured."""
 
 import os
 import platform
@@ -35,15 +35,21 @@ def facts(at: Path) -> Machine:
     )
 
 
-def line(machine: Machine) -> str:
+def description(machine: Machine) -> str:
     kind = "virtual " if machine["virtual"] else ""
     return (
         f"{machine['cores']} {kind}cores ({machine['processor']}), {machine['memory_gib']} GiB of memory, "
-        f"one {kind}disk with {machine['file_system']}, Linux {machine['linux']}, {machine['date']}."
+        f"one {kind}disk with {machine['file_system']}, Linux {machine['linux']}"
     )
 
 
 def lines(machines: Iterable[Machine]) -> str:
     """Names each machine once, with its last date."""
     by_date = sorted(machines, key=lambda facts: facts["date"])
-    return " Also on ".join({line(facts).removesuffix(f"{facts['date']}."): line(facts) for facts in by_date}.values())
+    dates = {description(facts): facts["date"] for facts in by_date}
+    return " Also on ".join(f"{text}, {date}." for text, date in dates.items())
+
+
+def numbered(machines: Iterable[Machine]) -> dict[str, int]:
+    """Assigns a number to each distinct description."""
+    return {text: number for number, text in enumerate(sorted(set(map(description, machines))), 1)}

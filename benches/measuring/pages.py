@@ -40,21 +40,27 @@ def markdown(table: Table) -> str:
     return "\n".join([paragraph(table.text), "", row(table.head), rule, *map(row, table.rows)])
 
 
-def block(subject: Subject, result: results.Result) -> str:
+def source(commands: list[str], stored: list[results.Result], machines: dict[str, int]) -> str:
+    """The note below a table: where, when and how it was measured."""
+    used = sorted({machines[machine.description(result["machine"])] for result in stored})
+    date = max(result["machine"]["date"] for result in stored)
+    return f"Machine {' and '.join(map(str, used))}, {date}: " + ",\n".join(f"`{command}`" for command in commands)
+
+
+def block(subject: Subject, result: results.Result, machines: dict[str, int]) -> str:
     table = subject.show(result["results"], result["sizes"])
-    return f"```sh\n{result['command']}\n```\n\n{markdown(table)}\n\n{paragraph('Measured on ' + machine.line(result['machine']))}"
+    return "\n\n".join([markdown(table), source([result["command"]], [result], machines)])
 
 
-def mirror_block(stored: list[results.Result]) -> str:
+def mirror_block(stored: list[results.Result], machines: dict[str, int]) -> str:
     """The comparison of databases, with the rows whose results are stored."""
     command = f"benches/measure.py --only {mirrors.GROUP}"
     if not stored:
         return f"No results are stored. `{command}` measures them."
     rows = [tables.Row(**result["results"], sizes=result["sizes"]) for result in stored]
     summary = [markdown(table) for table in tables.summary(rows)]
-    commands = "\n".join(["```sh", command, *(result["command"] for result in stored if "--set" in result["command"]), "```"])
-    machines = machine.lines(result["machine"] for result in stored)
-    page = [commands, *summary, *map(markdown, tables.details(rows)), paragraph(f"Measured on {machines}")]
+    commands = [command, *(result["command"] for result in stored if "--set" in result["command"])]
+    page = [*summary, *map(markdown, tables.details(rows)), source(commands, stored, machines)]
     return "\n\n".join(page)
 
 
@@ -80,16 +86,18 @@ def render(root: Path, subjects: dict[str, Subject]) -> dict[str, str]:
     stored = results.load(root)
     for name in stored.keys() - subjects.keys():
         raise Failed(f"{results.DIRECTORY}/{name}.json belongs to no table: remove it")
-    blocks = {name: block(subjects[name], result) for name, result in stored.items() if not subjects[name].group}
+    machines = machine.numbered(result["machine"] for result in stored.values())
+    blocks = {name: block(subjects[name], result, machines) for name, result in stored.items() if not subjects[name].group}
+    blocks["machines"] = "\n".join(f"- Machine {number}: {text}." for text, number in machines.items())
     readme = {}
     if all(name in stored for name in headline.SOURCES):
         table, below = headline.headline(stored)
         readme["headline"] = f"{markdown(table)}\n\n{paragraph(below)}"
     rows = [stored[name] for name, subject in subjects.items() if subject.group == mirrors.GROUP and name in stored]
-    blocks[mirrors.GROUP] = mirror_block(rows)
+    blocks[mirrors.GROUP] = mirror_block(rows, machines)
     groups = list({subject.group for subject in subjects.values() if subject.group})
     alone = [name for name, subject in subjects.items() if not subject.group]
-    files = {PAGE: filled(root / PAGE, groups + alone, blocks), README: filled(root / README, ["headline"], readme)}
+    files = {PAGE: filled(root / PAGE, ["machines", *groups, *alone], blocks), README: filled(root / README, ["headline"], readme)}
     for path, (name, panels) in CHARTS.items():
         if name in stored:
             files[path] = chart({title: metric(stored[name]["results"], work) for title, work in panels.items()})

@@ -8,20 +8,20 @@ from .subject import Job, Sizes, Subject, Table, median, number
 
 # The label of each row, its flag, and its workload of `quorate bench`.
 OPTION_ROWS = [
-    ("`stagger(true)`: a lone commit", "--stagger", "commit_1"),
-    ("`io_uring(false)`: a lone commit", "--threads", "commit_1"),
-    ("`pack(true)`: a commit of 960 KiB of JSON", "--pack", "load_json"),
-    ("`pack(true)`: a cold read of JSON", "--pack", "read_cold_json"),
+    ("`stagger(true)`: single commit", "--stagger", "commit_1"),
+    ("`io_uring(false)`: single commit", "--threads", "commit_1"),
+    ("`pack(true)`: commit of 960 KiB of JSON", "--pack", "load_json"),
+    ("`pack(true)`: cold read of JSON", "--pack", "read_cold_json"),
 ]
 # The label of each line of `quorate bench scale` that the page shows.
 SCALE_ROWS = {
     "4 threads, 100 bytes": "4 threads",
     "16 threads, 100 bytes": "16 threads",
     "64 threads, 100 bytes": "64 threads",
-    "1 thread, 1024 bytes": "1 KiB a commit",
-    "1 thread, 4096 bytes": "4 KiB a commit",
-    "1 thread, 16384 bytes": "16 KiB a commit",
-    "1 thread, 131072 bytes": "128 KiB a commit",
+    "1 thread, 1024 bytes": "1 KiB per commit",
+    "1 thread, 4096 bytes": "4 KiB per commit",
+    "1 thread, 16384 bytes": "16 KiB per commit",
+    "1 thread, 131072 bytes": "128 KiB per commit",
     "1 thread, 1024 MiB of pages": "1 GiB of pages",
 }
 # These lines all measure the same: one thread, 100 bytes, and 64 MiB of pages.
@@ -48,8 +48,8 @@ def show_options(results: Any, sizes: Sizes) -> Table:
     for label, flag, work in OPTION_ROWS:
         rounds = list(zip(results[f"{work} {flag}"], results[work], strict=True))
         rows.append([label, *(median(one[key] / usual[key] for one, usual in rounds) for key in ["p50_us", "cpu_us"])])
-    text = f"Ratios to the default options. Medians of {sizes['rounds']} rounds of {sizes['seconds'] / 2:g} s."
-    return Table(text, ["", "time, p50", "processor time"], rows)
+    text = f"Each row changes one option, and times are relative to the defaults. Medians of {sizes['rounds']} rounds of {sizes['seconds'] / 2:g} s."
+    return Table(text, ["Option and workload", "Latency, p50", "CPU time"], rows)
 
 
 def measure_encryption(job: Job) -> Any:
@@ -58,14 +58,14 @@ def measure_encryption(job: Job) -> Any:
 
 def show_encryption(results: Any, sizes: Sizes) -> Table:
     labels = {
-        "cold read": "a cold read of 16 KiB",
-        "1,000 cached reads": "a cached read",
-        "lone commit": "a lone commit",
-        "100 commits from each of 16 threads": "commits of 16 threads",
+        "cold read": "cold read of 16 KiB",
+        "1,000 cached reads": "cached read",
+        "lone commit": "single commit",
+        "100 commits from each of 16 threads": "commits from 16 threads",
     }
     rows = [[label, number(results[name]["encrypted_us"] / results[name]["plain_us"])] for name, label in labels.items()]
-    text = f"The cipher of AWS-LC. Medians of short turns on {sizes['rounds']} pairs of volumes with 64 MiB of pages."
-    return Table(text, ["", "time, ratio to a plain volume"], rows)
+    text = f"Medians of alternating runs on {sizes['rounds']} pairs of 64 MiB volumes, using AWS-LC."
+    return Table(text, ["Workload", "Time relative to no encryption"], rows)
 
 
 def measure_scale(job: Job) -> Any:
@@ -77,10 +77,10 @@ def show_scale(results: Any, sizes: Sizes) -> Table:
     usual = {key: statistics.median(results[name][key] for name in SCALE_BASE) for key in keys}
     rows = [[label, *(number(results[name][key] / usual[key]) for key in keys)] for name, label in SCALE_ROWS.items()]
     text = (
-        "Ratios to one thread that changes 100 bytes a commit in 64 MiB of pages. "
-        f"Each row has a new volume, and is the median of 5 rounds of {sizes['seconds'] / 5:g} s."
+        "Figures are relative to one thread that changes 100 bytes per commit in 64 MiB of pages. "
+        f"Each row uses a new volume and is the median of 5 rounds of {sizes['seconds'] / 5:g} s."
     )
-    return Table(text, ["", "commits a second", "p50", "p99", "processor time of a commit"], rows)
+    return Table(text, ["Variation", "Commit rate", "p50", "p99", "CPU time per commit"], rows)
 
 
 def measure_churn(job: Job) -> Any:
@@ -95,15 +95,15 @@ def show_churn(results: Any, _: Sizes) -> Table:
     samples = results["second_half"]
     text = (
         f"{summary['live'] / 1e6:.0f} MB of pages are written {summary['user'] / summary['live']:.0f} times in "
-        f"{summary['seconds']:.0f} s, without a cache. A third of the writes are whole pages, and the others change 200 bytes. "
-        "Medians of the second half."
+        f"{summary['seconds']:.0f} s, without a cache. A third of the writes are full pages, and the rest change 200 bytes. "
+        "Figures are medians over the second half of the run."
     )
     rows = [
         ["pages written, MB/s", median(rate / 1e6 for rate in samples["user_per_s"])],
-        ["bytes of log for a byte of pages", median(samples["log_per_user"])],
-        ["log kept in one copy, MB", median(size / 1e6 for size in samples["allocated"])],
+        ["log bytes per byte written", median(samples["log_per_user"])],
+        ["log size per copy, MB", median(size / 1e6 for size in samples["allocated"])],
     ]
-    return Table(text, ["", "measured"], rows)
+    return Table(text, ["Measurement", "Result"], rows)
 
 
 OPTIONS = Subject("options", measure_options, show_options, sizes={"rounds": (3, 1), "seconds": (2, 1)}, seconds=65)

@@ -13,7 +13,7 @@ from unittest import mock
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "benches"))
 
 import measure
-from measuring import build, engines, headline, pages, process, results
+from measuring import build, engines, headline, pages, process, results, store
 from measuring.subject import Job, Subject, Table, number
 
 
@@ -37,7 +37,7 @@ class Measure(unittest.TestCase):
         self.at = self.root / "disk"
         self.at.mkdir()
         self.page = self.root / pages.PAGE
-        results.replace(self.page, "".join(f"<!-- table {name} -->\nold {name}\n<!-- end -->\n" for name in "ab"))
+        results.replace(self.page, "".join(f"<!-- table {name} -->\nold {name}\n<!-- end -->\n" for name in ["machines", "a", "b"]))
         results.replace(self.root / pages.README, "<!-- table headline -->\n<!-- end -->\n")
         self.enterContext(mock.patch.multiple(build, ROOT=self.root, build=lambda _: {}))
         self.enterContext(mock.patch.multiple(measure, LOGS=self.root / "logs", check_disk=lambda _: None))
@@ -53,8 +53,22 @@ class Measure(unittest.TestCase):
 
     def test_a_table_gets_its_figures_command_and_machine_and_the_others_stay(self):
         self.assertEqual(self.measure(good("a")), [])
-        for part in ["| time | 12.5 |", "benches/measure.py --only a\n", "3 rounds.", "GiB of memory", "old b"]:
+        for part in ["| time | 12.5 |", "benches/measure.py --only a`", "3 rounds.", "GiB of memory", "old b"]:
             self.assertIn(part, self.page.read_text())
+
+    def test_each_machine_is_described_once_and_tables_refer_to_it(self):
+        self.measure(good("a"), good("b"))
+        self.assertEqual(self.page.read_text().count("GiB of memory"), 1)
+        other = results.load(self.root)["a"]
+        other["machine"] |= {"cores": 999, "date": "2020-01-02"}
+        results.store(self.root / results.DIRECTORY / "a.json", other)
+        page = pages.render(self.root, self.subjects)[pages.PAGE]
+        self.assertIn("- Machine 2: 999 ", page)
+        self.assertIn("Machine 2, 2020-01-02: `benches/measure.py --only a`", page)
+
+    def test_cpu_times_are_converted_to_seconds_and_the_first_is_kept(self):
+        output = "a, b: 9.00s, with 500.00ms of CPU time\nc: 3.00s, with 2.00s of CPU time\nc: 1.00µs, with 1.00µs of CPU time\n"
+        self.assertEqual(store.cpu_seconds(output), {"a, b": 0.5, "c": 2})
 
     def test_a_failed_benchmark_yields_no_figure_and_the_next_one_runs(self):
         self.measure(good("a"))

@@ -137,7 +137,7 @@ class Tables(unittest.TestCase):
     def test_modelled_disks_and_a_run_that_was_cut_short_are_labelled(self):
         both = rows(result("mariacold", {"quorate": figures([8], rewrites=2.5), side.PERFECT: figures([4], cost=3)}), lone_commits())
         labels = [table.head[0] for table in tables.summary(both) + tables.details(both)]
-        self.assertEqual(labels, ["modelled cloud disks", "images on one disk"] * 3)
+        self.assertEqual(labels, ["Modeled cloud disks", "Images on one disk"] * 3)
         self.assertEqual(tables.summary(both)[0].rows[0][2:], ["2.00", "3.00", "2.50 times (cut short)"])
 
     def test_a_slower_load_has_a_ratio_below_one(self):

@@ -13,7 +13,7 @@ BUILDS = ("quorate", "release")
 PEERS = ("mirror", "raid1c3", "standbys", "ext4")
 # The two forms of the side `mirror`, as the tables name them.
 MD = "md RAID 1"
-PERFECT = "modelled mirror"
+PERFECT = "modeled mirror"
 MD_NEEDS = ("md", "mdadm")
 
 
@@ -32,7 +32,7 @@ def of_build(name: str, quorate: Path, sizes: Sizes) -> Side:
 
 
 def mirror_on(kind: Storage) -> Side:
-    """Without md, only modelled disks have a mirror. Elsewhere one plain copy is the nearest to it."""
+    """Without md, only modeled disks have a mirror. Elsewhere one plain copy is the nearest to it."""
     if not build.missing(MD_NEEDS):
         return Side(MD)
     return Side(PERFECT if kind is storage.MODELLED else "ext4")

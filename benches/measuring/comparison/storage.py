@@ -1,4 +1,4 @@
-"""The disks of one side: images on a file system, or modelled cloud disks in memory."""
+"""The disks of one side: images on a file system, or modeled cloud disks in memory."""
 
 import os
 from collections.abc import Callable, Iterator
@@ -11,7 +11,7 @@ from ..subject import Job
 from . import devices
 from .file_systems import mount_point
 
-# A modelled disk: the time of a write and of a read, and its limits for a second.
+# A modeled disk: the time of a write and of a read, and its limits for a second.
 WRITE_US = 700
 READ_US = 500
 OPERATIONS = 3000
@@ -57,7 +57,7 @@ def modelled(job: Job, count: int, mirrors: int = 1) -> Iterator[Disks]:
     with ExitStack() as program, mount_point(at), ExitStack() as stack:
         program.enter_context(job.runner.started(command, None, {}))
         if not until(lambda: os.path.ismount(at), 10):
-            raise job.runner.failure("the modelled disks did not start")
+            raise job.runner.failure("the modeled disks did not start")
         loops = [stack.enter_context(devices.loop(job.runner, at / str(number))) for number in range(count)]
         for loop in loops:
             stack.enter_context(devices.without_write_cache(loop))
@@ -65,4 +65,4 @@ def modelled(job: Job, count: int, mirrors: int = 1) -> Iterator[Disks]:
 
 
 IMAGES = Storage("images on one disk", images)
-MODELLED = Storage("modelled cloud disks", modelled)
+MODELLED = Storage("modeled cloud disks", modelled)

@@ -10,17 +10,17 @@ from .side import MD, PERFECT
 Figures = dict[str, Any]
 # The title of each cost, with its key and its unit.
 COSTS = {
-    "reads": ("reads", 1),
-    "writes": ("writes", 1),
-    "flushes": ("flushes", 1),
+    "Reads": ("reads", 1),
+    "Writes": ("writes", 1),
+    "Flushes": ("flushes", 1),
     "KB read": ("read_bytes", 1e3),
     "KB written": ("written_bytes", 1e3),
-    "server CPU, µs": ("server_seconds", 1e-6),
-    "all CPU, µs": ("machine_seconds", 1e-6),
+    "Server CPU, µs": ("server_seconds", 1e-6),
+    "Total CPU, µs": ("machine_seconds", 1e-6),
 }
 MODEL = (
-    f" The disks are modelled in memory: {storage.WRITE_US / 1e3} ms a write, {storage.READ_US / 1e3} ms a read, "
-    f"and {storage.OPERATIONS:,} operations and {storage.MEGABYTES} MB a second each."
+    f" Each disk takes {storage.WRITE_US / 1e3} ms per write and {storage.READ_US / 1e3} ms per read, "
+    f"and is limited to {storage.OPERATIONS:,} IOPS and {storage.MEGABYTES} MB/s."
 )
 
 
@@ -80,8 +80,8 @@ def without_empty_columns(text: str, head: list[str], rows: list[list[str]]) -> 
 
 def speeds(rows: list[Row]) -> Table:
     first, *others = dict.fromkeys(name for row in rows for name in row.sides)
-    text = f"How many times as fast {first} is on {rows[0].disks}, with the 95 % interval. Below 1 it is slower."
-    head = [rows[0].disks, first, *(f"to {name}" for name in others), "the mirror's operations for one of ours", "log rewritten"]
+    text = f"Speedup of {first} on {rows[0].disks}, with 95% confidence intervals. A value below 1 means that it is slower."
+    head = [rows[0].disks.capitalize(), first, *(f"Ratio to {name}" for name in others), "Mirror I/O ratio", "Log rewritten"]
     cells = [
         [row.work, speed(row, row.ours), *(speed_ratio(row, name) for name in others), operations_ratio(row), rewrites(row, row.ours)]
         for row in rows
@@ -93,9 +93,9 @@ def stalls(row: Row) -> Table:
     def share(side: Figures, disk: str) -> str:
         return f"{100 * side['stalls'][disk] / rate(side):.0f} %" if disk in side["stalls"] else "-"
 
-    text = f"The share of its own rate ({row.work}) that each side keeps during one stall of {row.sizes['stall']} s."
+    text = f"Throughput ({row.work}) relative to each side's normal rate while a disk stalls for {row.sizes['stall']} s."
     cells = [[f"{disk} disk stalled", *(share(side, disk) for side in row.sides.values())] for disk in ["first", "third"]]
-    return Table(text, [row.disks, *row.sides], cells)
+    return Table(text, [row.disks.capitalize(), *row.sides], cells)
 
 
 def costs(rows: list[Row]) -> Table:
@@ -105,8 +105,9 @@ def costs(rows: list[Row]) -> Table:
             each = [number(sum(side[key]) / sum(side["count"]) / unit) for key, unit in COSTS.values()]
             label = row.work if side is row.ours else ""
             cells.append([label, name, speed(row, side), *each, number(side["memory_bytes"] / 1e6), rewrites(row, side)])
-    text = "The costs of one transaction or load, on all disks of a side together."
-    return without_empty_columns(text, [rows[0].disks, "side", "speed", *COSTS, "memory, MB", "log rewritten"], cells)
+    text = "Cost per transaction or load, summed over all disks."
+    head = [rows[0].disks.capitalize(), "Side", "Speed", *COSTS, "Memory, MB", "Log rewritten"]
+    return without_empty_columns(text, head, cells)
 
 
 def setups(rows: list[Row]) -> Table:
@@ -114,8 +115,8 @@ def setups(rows: list[Row]) -> Table:
         sizes = [f"{name} {row.sizes[name]:,}" for name in ["scale", "rows", "buffers", "cache", "wal", "redo"] if name in row.sizes]
         return [row.work, row.database, ", ".join(sizes), str(len(row.ours["count"])), number(sum(row.ours["seconds"]))]
 
-    head = [rows[0].disks, "database", "sizes", "rounds", f"seconds of {next(iter(rows[0].sides))}"]
-    return Table("What ran. Memory and logs are in MiB.", head, [setup(row) for row in rows])
+    head = [rows[0].disks.capitalize(), "Database", "Sizes", "Rounds", f"Seconds on {next(iter(rows[0].sides))}"]
+    return Table("Workload parameters, with memory and log sizes in MiB.", head, [setup(row) for row in rows])
 
 
 def by_disks(rows: list[Row]) -> list[list[Row]]:
