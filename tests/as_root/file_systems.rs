@@ -139,7 +139,7 @@ fn without_holes_whole_protection_groups_are_removed() {
             .output()
             .unwrap();
         let said = String::from_utf8_lossy(&out.stdout);
-        assert!(out.status.success() && said.contains("slots 0 1: their file systems punch no holes"), "{out:?}");
+        assert!(out.status.success() && said.contains("slots 0 1: their file systems cannot punch holes"), "{out:?}");
     }
 }
 

@@ -24,7 +24,7 @@ fn a_snapshot_of_a_removed_file_does_not_seem_to_hold_nothing() {
     ok(&["import", volume, file]);
     ok(&["snapshot", volume, "monday"]);
     ok(&["rm", volume, "file"]);
-    assert!(ok(&["snapshots", volume]).contains("size not counted yet"));
+    assert!(ok(&["snapshots", volume]).contains("size not measured yet"));
     assert!(ok(&["info", volume]).contains(" 1 snapshot\n"));
 }
 
@@ -61,7 +61,7 @@ fn the_advice_for_a_standby_works() {
     assert!(verified.contains("quorate follow") && !verified.contains("repair"), "{verified}");
     // The end of the log counts as not fetched yet, so `verify` has recorded nothing.
     let reader = Volume::open_read_only(&paths[1], &Options::default()).unwrap();
-    reader.record_finding(ConditionKind::CopiesDamaged, Some("the copy on slot 0 is bad".into())).unwrap();
+    reader.record_finding(ConditionKind::CopiesDamaged, Some("the copy in slot 0 is damaged".into())).unwrap();
     let checked = run(&["info", standby, "--check"]).out;
     assert!(checked.contains("empty the damaged slot's directory") && !checked.contains("scrub"), "{checked}");
     fs::remove_dir_all(&slot).unwrap();

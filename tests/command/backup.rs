@@ -47,9 +47,9 @@ fn any_state_is_restored_or_read_from_the_bucket() {
     facts("backup verify", &["backup", "verify", &url]);
     assert_eq!(ok(&["get", &url, "t", "k", "--at", "monday"]).trim(), "old");
     fails(&["restore", &url, &a], 1, &[&a]);
-    fails(&["branches", &url], 1, &["not a bucket's URL"]);
+    fails(&["branches", &url], 1, &["not a bucket URL"]);
     fails(&["restore", &url, &at(&dir, "b"), "--at", "2001-01-01 12:00"], 1, &["it covers the states from"]);
-    for (moment, what) in [("2001-01-01 12:00", "12:00:00"), ("2200-01-01 12:00", "the states are from")] {
+    for (moment, what) in [("2001-01-01 12:00", "12:00:00"), ("2200-01-01 12:00", "the available states range from")] {
         let refused = ran(command(&["ls", &url, "--at", moment]).env("TZ", "<+09>-9").output().unwrap());
         assert!(refused.err.contains(what) && !refused.err.contains("Z)"), "{}", refused.err);
     }
@@ -109,7 +109,11 @@ fn a_backup_is_called_encrypted_only_without_plain_pages() {
         let shipped = run(&["backup", "run", volume, url, "--once", "--key", &key]);
         assert_eq!(shipped.code, 0, "{}", shipped.err);
         let status = json(&ok(&["backup", "status", url, "--json"]));
-        (shipped.err.contains("are plain"), status["encrypted"] == true, status["partly_encrypted"] == true)
+        (
+            shipped.err.contains("will be uploaded unencrypted"),
+            status["encrypted"] == true,
+            status["partly_encrypted"] == true,
+        )
     };
     ok(&["put", &a, "t", "k", "plain"]);
     ok(&["key", "new", &key]);
@@ -168,7 +172,7 @@ fn a_backup_tells_that_its_volume_has_lost_its_name() {
     fs::remove_dir_all(&a).unwrap();
     until(|| {
         ok(&["put", &azs.join(","), "t", "k", "1"]);
-        fs::read_to_string(at(&dir, "errors")).unwrap().contains("its new name")
+        fs::read_to_string(at(&dir, "errors")).unwrap().contains("its new path")
     });
 }
 

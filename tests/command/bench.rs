@@ -15,7 +15,7 @@ fn the_figures_of_bench_churn_add_up() {
         let args = ["--live-mib", "8", "--minutes", minutes, "--times", "1000", "--every-mib", "1", "--json"];
         ran(command(&["bench", "churn", text(&at), "--svg", text(&svg)]).args(args).output().unwrap())
     });
-    let ended = runs.find(|ended| !ended.err.contains("too short to be judged")).expect("a run that is long enough");
+    let ended = runs.find(|ended| !ended.err.contains("too short to evaluate")).expect("a run that is long enough");
     check_keys("bench churn", &ended.out);
     let mut lines: Vec<Value> = ended.out.lines().map(json).collect();
     let result = lines.pop().unwrap();

@@ -61,7 +61,7 @@ fn a_clock_that_was_ahead_hides_no_late_backup() {
     ok(&["key", "set", volume, new, "--key", old]);
     let writer = quorate::Volume::open(volume, &quorate::Options::default().keys(quorate::Keys::file(new))).unwrap();
     let refused = run(&["reseal", volume, "--key", new]);
-    assert!(refused.code == 1 && refused.err.contains("kept for a backup that is late"), "{}", refused.err);
+    assert!(refused.code == 1 && refused.err.contains("kept for a backup that is behind"), "{}", refused.err);
     writer.close().unwrap();
     ok(&["backup", "run", volume, &url, "--once", "--key", new]);
     ok(&["info", volume, "--check"]);

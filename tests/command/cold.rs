@@ -63,7 +63,7 @@ fn an_encrypted_volume_is_coded_repaired_moved_and_verified_without_its_key() {
     let path = "/usage/forms/2+4/bytes";
     assert!(number(&with_key, path).abs_diff(number(&without, path)) < 4 << 20);
     assert!(ok(&["cold", v, "2+4"]).contains("2+4 fragments"));
-    assert!(ok(&["info", v, "--verbose"]).contains("2+4; on all slots 48."));
+    assert!(ok(&["info", v, "--verbose"]).contains("2+4; in total 48."));
     std::fs::remove_dir_all(crate::cold::slot(&paths[0], 3)).unwrap();
     ok(&["repair", v, "--wait"]);
     let [a, b, c, spare] = ["a", "b", "c", "spare"].map(|name| dir.path().join(name));
@@ -92,7 +92,7 @@ fn the_check_tells_of_an_unfinished_change_and_of_lost_pages() {
 
     std::fs::rename(paths[0].join("az-2"), away).unwrap();
     let stopped = run(&["cold", v, "2+4", "--timeout", "1"]);
-    assert!(stopped.code != 0 && stopped.err.contains("`quorate cold VOLUME 3+3` takes it back"), "{}", stopped.err);
+    assert!(stopped.code != 0 && stopped.err.contains("`quorate cold VOLUME 3+3` to revert it"), "{}", stopped.err);
     std::fs::rename(away, paths[0].join("az-2")).unwrap();
     let check = || run(&["info", v, "--check"]).out;
     assert!(check().contains("partly converted from 3+3 to 2+4"), "{}", check());
@@ -184,7 +184,7 @@ fn import_load_and_restore_code_to_the_end_and_a_standby_takes_its_own_form() {
     std::fs::rename(paths[2].join("az-1"), dir.path().join("away")).unwrap();
     for args in [&["import", restored, file][..], &["load", restored, "other", file]] {
         let ran = run(args);
-        assert!(ran.code == 0 && ran.err.contains("stored, but not all in fragments"), "{}", ran.err);
+        assert!(ran.code == 0 && ran.err.contains("stored, but erasure coding is incomplete"), "{}", ran.err);
     }
 }
 

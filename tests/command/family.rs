@@ -263,5 +263,5 @@ fn the_check_of_a_parent_finds_a_closed_fork_with_data_outside() {
         ok(&["import", &db, text(&file), "--name", name, "--fork", "trial"]);
     }
     let check = run(&["info", &db, "--check"]);
-    assert!(check.code == 1 && check.out.contains("fork trial: postgres/pg_wal leads to /far"), "{}", check.out);
+    assert!(check.code == 1 && check.out.contains("fork trial: postgres/pg_wal points to /far"), "{}", check.out);
 }

@@ -115,7 +115,7 @@ fn bad_usage_is_reported_in_one_line() {
         (&["import", v, this, "--name", "a\nb"], 2, &["control"]),
         (&["import", v, this, "--name", ""], 2, &["255"]),
         (&["import", v, this, this, "--name", "x"], 2, &["one file"]),
-        (&["import", d, this], 1, &["holds no volume"]),
+        (&["import", d, this], 1, &["contains no volume"]),
         (&["ls", &missing], 1, &["missing"]),
     ] {
         fails(args, code, words);
@@ -132,7 +132,11 @@ fn one_directory_causes_a_warning_and_a_second_writer_is_refused() {
     let one = dir.path().join("one");
     std::fs::create_dir(&one).unwrap();
     let made = run(&["create", text(&one)]);
-    assert!(made.code == 0 && made.err.contains("failure domain") && made.err.lines().count() == 1, "{}", made.err);
+    assert!(
+        made.code == 0 && made.err.contains("a single disk failure") && made.err.lines().count() == 1,
+        "{}",
+        made.err
+    );
     let three: Vec<PathBuf> = ["a", "b", "c"].iter().map(|d| dir.path().join(d)).collect();
     three.iter().for_each(|d| std::fs::create_dir(d).unwrap());
     let at = three.iter().map(|d| text(d)).collect::<Vec<_>>().join(",");
@@ -278,8 +282,8 @@ fn info_reports_damage_and_works_beside_a_writer() {
     let oks = |info: &serde_json::Value| info["slots"].as_array().unwrap().iter().filter(|s| s["ok"] == true).count();
     let whole = info(0);
     assert_eq!((oks(&whole), whole["shared_devices"].as_array().unwrap().len()), (6, 3));
-    assert!(whole["durability"] == "dsync" && ok(&["info", v]).contains("durability    dsync"));
-    assert!(whole["writer"].is_null() && ok(&["info", v]).contains("writer        none"));
+    assert!(whole["durability"] == "dsync" && ok(&["info", v, "--verbose"]).contains("durability    dsync"));
+    assert!(whole["writer"].is_null() && ok(&["info", v, "--verbose"]).contains("writer        none"));
     assert!(whole["slots"][5]["bytes_allocated"].as_u64().unwrap() > 3_000_000 && whole["settled"] == whole["vdl"]);
     assert!(whole["azs"][0]["file_system"].is_string() && whole["io_uring"]["available"].is_boolean());
 
@@ -294,8 +298,8 @@ fn info_reports_damage_and_works_beside_a_writer() {
     assert!(beside["settled"].as_u64().unwrap() >= commit.lsn().0, "an acknowledged commit is not settled");
     let (pid, epoch) = (std::process::id(), beside["epoch"].as_u64().unwrap());
     assert_eq!(beside["writer"], serde_json::json!({ "pid": pid, "epoch": epoch }));
-    let said = format!("writer        process {pid} has it open for writing (epoch {})", quorate::EpochNumber(epoch));
-    assert!(ok(&["info", v]).contains(&said));
+    let said = format!("writer        process {pid} has it open for writing");
+    assert!(ok(&["info", v, "--verbose"]).contains(&said));
     assert!(export(&at, "file") == contents && ok(&["verify", v]).contains("records"));
     writer.close().unwrap();
 
@@ -304,7 +308,7 @@ fn info_reports_damage_and_works_beside_a_writer() {
     std::fs::rename(slot(&at, 4), dir.path().join("slot-away")).unwrap();
     let damaged = info(0);
     assert_eq!((oks(&damaged), damaged["azs"][1]["present"].as_bool()), (3, Some(false)));
-    assert!(ok(&["info", v]).contains("slot 2        its directory is missing"));
+    assert!(ok(&["info", v, "--verbose"]).contains("slot 2        its directory is missing"));
     assert!(export(&at, "file") == contents);
     assert_eq!(run(&["verify", v]).code, 1);
     // Without one more nothing can be read, and each slot's fault is still shown.
@@ -335,7 +339,7 @@ fn protection_groups_are_created_as_the_log_grows() {
     assert_eq!((pgs[0]["pg"].as_u64(), pgs[1]["pg"].as_u64()), (Some(0), Some(1)), "{grown}");
     assert_eq!(pgs[0]["bytes"].as_u64(), Some(64 << 20), "the first one is full: {grown}");
     assert!(grown["space"]["log_bytes"].as_u64() >= Some(128 << 20) && grown["vdl"].as_u64() > Some(70 << 20));
-    let text_of = ok(&["info", v]);
+    let text_of = ok(&["info", v, "--verbose"]);
     assert!(text_of.contains(&format!("PG 0          {}  64.0 MiB of 64.0 MiB", "#".repeat(32))), "{text_of}");
     assert!(text_of.contains("PG 1          #") && text_of.contains("at most 64.0 TiB"), "{text_of}");
     assert!(export(&at, "file") == contents);
@@ -375,14 +379,14 @@ fn the_demo_shows_each_step() {
     let file = dir.path().join("file");
     std::fs::write(&file, bytes(100_000, 3)).unwrap();
     let out = ok(&["demo", text(dir.path()), text(&file)]);
-    assert_eq!(out.matches("the same").count(), 6, "{out}");
-    for step in ["the file is there", "the file is gone again", "it is there for good", "The reader took over"] {
+    assert_eq!(out.matches("identical to the original").count(), 6, "{out}");
+    for step in ["the file is back.", "the file is gone again", "back for good", "The candidate took over"] {
         assert!(out.contains(step), "{out}");
     }
-    assert!(out.contains("reclaimed the space") && out.contains("disk use on all slots"), "{out}");
-    assert!(out.contains("4 of 6 slots ok") && out.contains("{2, 3, 4}"), "{out}");
-    assert!(out.contains("grown past its first protection group") && out.contains("PG 1  "), "{out}");
-    assert!(out.contains("all whole and equal") && out.ends_with("Six healthy copies again.\n"), "{out}");
+    assert!(out.contains("reclaimed the space") && out.contains("total disk usage"), "{out}");
+    assert!(out.contains("4 of 6 copies available") && out.contains("{2, 3, 4}"), "{out}");
+    assert!(out.contains("The volume grows as needed") && out.contains("of live data"), "{out}");
+    assert!(out.contains("all complete and identical") && out.ends_with("Six healthy copies again.\n"), "{out}");
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1, "the demo left files");
     fails(&["demo", text(&dir.path().join("missing"))], 1, &["check the path"]);
 }
@@ -466,11 +470,11 @@ fn compact_reclaims_the_space_of_removed_files() {
     assert!(unused > 100 << 20 && number(&before, "live") < 60 << 20, "{before}");
     ok(&["forget", v, "kept"]);
     let out = ok(&["compact", v]);
-    assert!(out.contains("disk use on all slots"), "{out}");
+    assert!(out.contains("total disk usage"), "{out}");
     let after = space();
     let bytes_of = |s: &serde_json::Value| s["device_bytes"].as_u64().unwrap();
     assert!(bytes_of(&after) < bytes_of(&before) / 2 && number(&after, "allocated") < 100 << 20, "{before} {after}");
-    let chart = ok(&["info", v]);
+    let chart = ok(&["info", v, "--verbose"]);
     assert!(chart.contains("one copy") && chart.contains("pinned 0 B"), "{chart}");
     assert!(export(&at, "small") == bytes(1 << 20, 5));
     ok(&["verify", v]);

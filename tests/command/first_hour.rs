@@ -13,7 +13,7 @@ fn a_locked_store_and_a_fenced_writer_name_the_process_to_end() {
     let process = format!("process {}", std::process::id());
     let refused = run(&["put", v, "t", "k", "v"]).err;
     assert!(refused.contains(&process) && refused.contains("stop that") && !refused.contains("force"), "{refused}");
-    fails(&["promote", v, "--force"], 1, &["is fenced", &format!("end {process}")]);
+    fails(&["promote", v, "--force"], 1, &["is fenced", &format!("stop {process}")]);
     drop(store);
     ok(&["put", v, "t", "k", "v"]);
 }
@@ -79,12 +79,12 @@ fn slips_on_the_command_line_get_a_hint() {
     let dir = common::dir();
     let azs = common::make_azs(dir.path());
     let names = azs.each_ref().map(|az| text(az));
-    fails(&["tables", names[0]], 1, &["holds no volume", "`quorate create`"]);
+    fails(&["tables", names[0]], 1, &["contains no volume", "`quorate create`"]);
     fails(&["tables", text(&dir.path().join("nope"))], 1, &["no such directory", "`quorate create`"]);
-    fails(&["create", &names.join(", ")], 1, &["write none beside the commas"]);
+    fails(&["create", &names.join(", ")], 1, &["remove any spaces around the commas"]);
     ok(&["create", &names.join(",")]);
-    fails(&["create", &names.join(",")], 1, &["a volume is there already"]);
-    fails(&["tables", &names.join(", ")], 1, &[&format!("\" {}\"", names[2]), "write none beside the commas"]);
+    fails(&["create", &names.join(",")], 1, &["it already contains a volume"]);
+    fails(&["tables", &names.join(", ")], 1, &[&format!("\" {}\"", names[2]), "remove any spaces around the commas"]);
     fails(&["create", names[0], names[1], names[2]], 2, &["with commas"]);
     fails(&["status", names[0]], 2, &["`quorate info`"]);
     fails(&["tabels"], 2, &["'tabels'; a similar subcommand exists: 'tables'; see"]);

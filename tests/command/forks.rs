@@ -15,6 +15,14 @@ fn volume(dir: &tempfile::TempDir) -> String {
     db
 }
 
+/// Checks that the command prints one warning, and then fails with one line that contains all of `words`.
+fn warns_and_fails(args: &[&str], warning: &str, words: &[&str]) {
+    let ran = run(args);
+    let lines: Vec<&str> = ran.err.lines().collect();
+    assert_eq!((ran.code, lines.len()), (1, 2), "{args:?}: {}", ran.err);
+    assert!(lines[0].contains(warning) && words.iter().all(|word| lines[1].contains(word)), "{args:?}: {}", ran.err);
+}
+
 #[test]
 fn commands_work_on_a_fork_and_leave_its_parent_alone() {
     let dir = common::dir();
@@ -35,14 +43,18 @@ fn commands_work_on_a_fork_and_leave_its_parent_alone() {
     fails(&["fork", db, "trial"], 1, &["already exists"]);
     fails(&["fork", db, "../trial"], 2, &["is not a valid fork name"]);
     fails(&["ls", db, "--fork", "other"], 1, &["there is no fork", "quorate forks"]);
-    fails(&["create", &other, "--fork", "trial"], 2, &["--fork is for commands that open"]);
+    fails(&["create", &other, "--fork", "trial"], 2, &["--fork only applies to commands that open"]);
     fails(&["forget", db, "trial"], 1, &["there is no snapshot"]);
     let bucket = format!("file://{}", text(dir.path()));
-    fails(&["backup", "run", db, &bucket, "--once", "--plain", "--fork", "trial"], 1, &["cannot be backed up"]);
+    warns_and_fails(
+        &["backup", "run", db, &bucket, "--once", "--plain", "--fork", "trial"],
+        "same disk",
+        &["cannot be backed up"],
+    );
     let three = common::make_azs(dir.path()).map(|az| text(&az).to_string()).join(",");
     fails(&["move", db, &three, "--fork", "trial"], 2, &["cannot be moved", "quorate clone"]);
     fails(&["window", db, "19000y", "--fork", "trial"], 2, &["too long", "8000y"]);
-    assert!(run(&["clone", db, &other]).err.contains("forks (trial), and they are not cloned"));
+    assert!(run(&["clone", db, &other]).err.contains("forks (trial) that are not cloned"));
     assert_eq!(ok(&["forks", &other]), "");
 
     assert!(ok(&["fork", db, "second", "--fork", "trial"]).contains("--fork trial/second"));
@@ -102,7 +114,7 @@ fn a_fork_whose_settings_are_damaged_may_be_protected() {
     for slot in 0..6 {
         fs::write(dir.path().join(format!("db/az-{}/forks/trial/slot-{slot}/settings", slot / 2)), "damaged").unwrap();
     }
-    fails(&["fork", db, "trial", "--remove"], 1, &["may be protected", "--destroy"]);
+    fails(&["fork", db, "trial", "--remove"], 1, &["may therefore be protected", "--destroy"]);
     ok(&["fork", db, "trial", "--remove", "--destroy"]);
     // A killed creation leaves such a directory.
     fs::create_dir_all(dir.path().join("db/az-0/forks/unfinished")).unwrap();
@@ -118,7 +130,7 @@ fn a_restore_names_the_forks_that_it_leaves_out_and_only_lost_ones_get_a_warning
     let bucket = format!("file://{}", text(&dir.path().join("bucket")));
     ok(&["backup", "run", db, &bucket, "--once", "--plain"]);
     let restored = text(&dir.path().join("restored")).to_string();
-    assert!(run(&["restore", &bucket, &restored, "--wait"]).err.contains("the fork local is left out"));
+    assert!(run(&["restore", &bucket, &restored, "--wait"]).err.contains("the fork local was not restored"));
     ok(&["info", &restored, "--check"]);
     (0..3).for_each(|az| fs::remove_dir_all(format!("{restored}/az-{az}/forks")).unwrap());
     assert!(ok(&["forks", &restored]).contains("its files are missing"));
@@ -172,7 +184,11 @@ fn the_advice_of_a_refused_follow_saves_the_fork_and_lets_the_volume_follow() {
     let check = run(&["info", db, "--check"]).out;
     assert!(check.contains("volume_fenced") && !check.contains("backup run"), "{check}");
     let follow = ["follow", db, "--from", bucket, "--once"];
-    fails(&follow, 1, &["these forks: trial;", "--fork NAME --rescue", "NAME --remove"]);
+    warns_and_fails(
+        &follow,
+        "never reached the bucket",
+        &["these forks: trial;", "--fork NAME --rescue", "NAME --remove"],
+    );
     ok(&["clone", db, &saved, "--fork", "trial", "--rescue"]);
     ok(&["fork", db, "trial", "--remove"]);
     ok(&follow);

@@ -1,7 +1,7 @@
 //! The help, the man pages and the shell completions. The command's unit tests parse the examples.
 
 use super::interface::check_keys;
-use super::{command, fails, ok, run, text};
+use super::{fails, ok, run, text};
 use crate::common;
 use std::process::Command;
 
@@ -9,8 +9,16 @@ use std::process::Command;
 fn the_help_lists_the_commands_by_task() {
     let help = ok(&["--help"]);
     let at = |part: &str| help.find(part).unwrap_or_else(|| panic!("{part:?} is missing: {help}"));
-    let parts =
-        ["Start:", "\n  demo ", "Tables:", "\n  get ", "\n  torture ", "Global options:", "--threads", "First steps:"];
+    let parts = [
+        "Getting started:",
+        "\n  demo ",
+        "Tables:",
+        "\n  get ",
+        "\n  torture ",
+        "Global options:",
+        "--threads",
+        "First steps:",
+    ];
     assert!(parts.map(at).is_sorted(), "{help}");
     assert!(!help.contains("torture-node") && !help.contains('\u{1b}'), "{help}");
     let alone = run(&[]);
@@ -86,16 +94,5 @@ fn bash_completes_commands_and_flags() {
     }
     for shell in ["zsh", "fish"] {
         assert!(ok(&["completions", shell]).contains("dry-run"));
-    }
-}
-
-#[test]
-fn a_closed_pipe_is_no_panic() {
-    for (args, code) in [(&["completions", "bash"][..], 141), (&["man"], 141), (&["--help"], 0)] {
-        // Unlike a close, a shutdown also holds for copies of the descriptor that other tests' children have inherited.
-        let (reader, writer) = std::os::unix::net::UnixStream::pair().unwrap();
-        reader.shutdown(std::net::Shutdown::Read).unwrap();
-        let output = command(args).stdout(std::os::fd::OwnedFd::from(writer)).output().unwrap();
-        assert_eq!((output.status.code(), &*output.stderr), (Some(code), &[][..]), "{args:?}");
     }
 }

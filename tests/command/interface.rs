@@ -309,7 +309,7 @@ fn json_output_of_keys_and_processes_keeps_its_keys() {
     until(|| run(&["members", v]).code == 0);
     let heir = super::start(&["run", v, "--json", "--silent-after", "1h"]);
     check_keys("run", &heir.1);
-    until(|| super::ok(&["members", v]).contains("heir"));
+    until(|| super::ok(&["members", v]).contains("candidate"));
     check("who", &["who", v]);
     check("members", &["members", v]);
     check("metrics", &["metrics", v]);

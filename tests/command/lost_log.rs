@@ -117,12 +117,12 @@ fn damage_is_critical_until_its_file_is_removed() {
         scene.flip(0..6, "seg-00000000", IN_OLD);
         let scrub = run(&["scrub", &scene.volume]);
         assert!(scrub.code == 1 && scrub.err.contains("run `quorate compact`"), "{}", scrub.err);
-        assert!(run(&["compact", &scene.volume]).err.contains("log without a good copy stays"));
+        assert!(run(&["compact", &scene.volume]).err.contains("log without a good copy cannot be freed"));
         assert!(scene.is_critical());
         scene.ok(&["rm", "old"]);
         let writer = has_writer.then(|| Store::open(Path::new(&scene.volume), &Options::default()).unwrap());
         let compact = run(&["compact", &scene.volume]);
-        assert!(compact.code == 0 && !compact.err.contains("stays"), "{}", compact.err);
+        assert!(compact.code == 0 && !compact.err.contains("cannot be freed"), "{}", compact.err);
         scene.ok(&["info", "--check"]);
         drop(writer);
         scene.assert_well();

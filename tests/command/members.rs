@@ -11,10 +11,10 @@ fn a_command_runs_wherever_the_writer_is() {
     let (at, log) = (dir.path().join("volume"), dir.path().join("log"));
     let at = text(&at);
     ok(&["create", at]);
-    fails(&["who", at], 1, &["no process writes"]);
-    fails(&["run", at, "--heir", "--", "sh", "-c", "exit 7"], 7, &["sh has ended"]);
-    fails(&["run", at, "--", "sh", "-c", "kill -s USR1 $$"], 138, &["sh has ended"]);
-    fails(&["run", at, "--silent-after", "off"], 2, &["write a length of time"]);
+    fails(&["who", at], 1, &["has no writer"]);
+    fails(&["run", at, "--heir", "--", "sh", "-c", "exit 7"], 7, &["sh exited"]);
+    fails(&["run", at, "--", "sh", "-c", "kill -s USR1 $$"], 138, &["sh exited"]);
+    fails(&["run", at, "--silent-after", "off"], 2, &["expected a duration"]);
     // The process that is watched is a child of the command.
     let script = r#"sleep 600 & echo "$0 $!" > "$1.new" && mv "$1.new" "$1"; wait"#;
     let heir = |name| {
@@ -34,7 +34,7 @@ fn a_command_runs_wherever_the_writer_is() {
     assert!(ok(&["hand-over", at]).contains("at b"));
     runs("b");
     has_heir();
-    fails(&["promote", at, "1"], 1, &["no heir"]);
+    fails(&["promote", at, "1"], 1, &["not a failover candidate"]);
     ok(&["promote", at, &a.0.id().to_string()]);
     let second = runs("a");
     drop(a);
@@ -75,9 +75,9 @@ fn a_live_volume_is_shown_measured_and_drilled() {
     store.insert(Table::<&str, &str>::new("t"), "key", "newest").unwrap().wait().unwrap();
     assert!(ok(&["scan", at, "t"]).contains("newest"));
     // On a busy machine a slot may be behind for a while.
-    until(|| ok(&["top", at]).contains("6 of 6 slots whole"));
+    until(|| ok(&["top", at]).contains("6 of 6 copies complete"));
     for (victim, number) in [("--az", "1"), ("--slot", "5")] {
-        until(|| ok(&["drill", at, victim, number, "--for", "100ms"]).contains("6 of 6 slots are whole"));
+        until(|| ok(&["drill", at, victim, number, "--for", "100ms"]).contains("6 of 6 copies are complete"));
     }
     fails(&["drill", at, "--writer"], 1, &["no heir"]);
     let server = start(&["metrics", at, "--listen", "127.0.0.1:0", "--json"]);

@@ -77,8 +77,8 @@ mod as_root {
             String::from_utf8(ended.stderr).unwrap()
         };
         let told = mounted(&[], &|| common::run("cmp", &[text(&file), text(&at.join("file"))]));
-        assert!(told.contains("the cache gets 24.0 MiB, because the memory limit is 96.0 MiB"), "{told}");
+        assert!(told.contains("the cache is set to 24.0 MiB because the memory limit is 96.0 MiB"), "{told}");
         let told = mounted(&["--cache", "512MiB"], &|| true);
-        assert!(told.contains("warning: --cache is 512.0 MiB, and the memory limit is 96.0 MiB"), "{told}");
+        assert!(told.contains("warning: --cache is 512.0 MiB, but the memory limit is 96.0 MiB"), "{told}");
     }
 }

@@ -16,7 +16,7 @@ fn argument(azs: &[PathBuf; 3]) -> String {
 
 fn moved(trial: &Path, azs: &[PathBuf; 3]) {
     let said = ok(&["move", text(trial), &argument(azs)]);
-    assert!(said.contains(&format!("the volume is in {}", argument(azs))), "{said}");
+    assert!(said.contains(&format!("the volume is now in {}", argument(azs))), "{said}");
 }
 
 #[test]
@@ -43,7 +43,7 @@ fn a_trial_volume_moves_to_three_directories_while_it_is_open() {
         stop.store(true, Ordering::Relaxed);
         committing.join().unwrap()
     });
-    assert!(ok(&["info", text(&trial)]).contains(&format!("  in {}", text(&azs[2]))));
+    assert!(ok(&["info", text(&trial)]).contains(&format!("(in {})", text(&azs[2]))));
     // Others find the program under both names.
     let new = Placement::from(azs.clone());
     for name in [Placement::from(&trial), new.clone()] {
@@ -114,8 +114,8 @@ fn a_volume_moves_only_to_three_empty_directories_elsewhere() {
     ok(&["create", text(&trial)]);
     let v = text(&trial);
     let [a, b, c] = azs.each_ref().map(|az| text(az));
-    fails(&["move", v, a], 2, &["name three directories"]);
-    fails(&["move", v, &format!("{a},{b},{a}")], 2, &["named twice"]);
+    fails(&["move", v, a], 2, &["specify three directories"]);
+    fails(&["move", v, &format!("{a},{b},{a}")], 2, &["listed twice"]);
     fails(&["move", v, &format!("{a},{b},{c}/no")], 1, &["no such directory", "mount its disk"]);
     fails(&["move", v, &format!("{a},{b},{v}/az-1")], 1, &["volume's own directory"]);
     fs::write(azs[2].join("file"), "mine").unwrap();
@@ -126,7 +126,7 @@ fn a_volume_moves_only_to_three_empty_directories_elsewhere() {
     ok(&["create", &argument(&azs)]);
     let refused = run(&["move", v, &argument(&azs)]);
     assert!(refused.code == 1 && refused.err.contains("another volume"), "{}", refused.err);
-    fails(&["move", &argument(&azs), v], 2, &["three directories already", "quorate replace"]);
+    fails(&["move", &argument(&azs), v], 2, &["already in three directories", "quorate replace"]);
     ok(&["verify", v]);
     ok(&["verify", &argument(&azs)]);
 }

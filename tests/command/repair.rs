@@ -96,8 +96,8 @@ fn verify_tells_the_unfinished_writes_of_a_killed_writer_from_damage() {
     erase(4, groups[2] + 512, 512);
     writable(superblock(0)).set_len(16 << 10).unwrap();
     let unfinished = run(&["verify", v]);
-    let verdict = "NOT OK: the last writes of a process that did not close the volume are unfinished on slots 0, 4, 5, and no \
-                   copy is damaged: `quorate repair` or the next open for writing completes them\n";
+    let verdict = "NOT OK: a process exited without closing the volume and left unfinished writes on slots 0, 4, 5, but no \
+                   copy is damaged: `quorate repair` or the next writer will complete them\n";
     assert!(unfinished.code == 1 && unfinished.out.starts_with(verdict), "{}", unfinished.out);
     assert_eq!(unfinished.out.matches(": missing: ").count(), 3, "{}", unfinished.out);
     assert!(!run(&["info", v, "--check"]).out.contains("copies_damaged"));
@@ -125,7 +125,7 @@ fn repair_and_scrub_make_verify_clean_again() {
     let dir = common::dir();
     let at = dir.path();
     let v = &closed(at);
-    assert_eq!(ok(&["repair", v]), "whole: six copies, and nothing was wrong\n");
+    assert_eq!(ok(&["repair", v]), "all six copies are complete, and nothing was wrong\n");
     assert!(ok(&["info", v, "--verbose"]).contains("repair        complete"));
 
     flip(&slot(at, 3).join("seg-00000000"), 900_000);
@@ -133,7 +133,10 @@ fn repair_and_scrub_make_verify_clean_again() {
     fails(&["verify", v], 1, &["2 differences"]);
     assert!(ok(&["info", v, "--verbose"]).contains("repair        5 of 6 copies are complete"));
     let out = ok(&["repair", v]);
-    assert!(out.contains("slot 1: ") && out.contains("slot 3: ") && out.contains("whole: six copies"), "{out}");
+    assert!(
+        out.contains("slot 1: ") && out.contains("slot 3: ") && out.contains("all six copies are complete"),
+        "{out}"
+    );
     ok(&["verify", v]);
 
     flip(&slot(at, 5).join("seg-00000000"), 700_000);
@@ -181,7 +184,7 @@ fn a_slot_is_replaced_under_load_and_again_when_it_is_a_link() {
             // By another process: first a directory is replaced, then a link.
             for new in &news[..2] {
                 let out = ok(&["replace", &v, "2", text(new), "--wait", "--timeout", "60"]);
-                assert!(out.contains("delete it once the slot is whole"), "{out}");
+                assert!(out.contains("delete it once the slot is complete"), "{out}");
                 assert_eq!(fs::read_link(slot(at, 2)).unwrap(), *new);
                 commits_go_on();
             }
@@ -373,14 +376,14 @@ fn beside_a_writer_repair_reports_what_is_left() {
     let volume = volume(at);
     let v = &named(at);
     let out = ok(&["repair", v]);
-    assert!(out.contains("whole, according to the superblocks"), "{out}");
+    assert!(out.contains("complete, as far as the writer knows"), "{out}");
     let pid = std::process::id().to_string();
-    assert!(ok(&["scrub", v]).contains("whole"));
+    assert!(ok(&["scrub", v]).contains("are complete"));
     volume.pause_repair(true);
     empty(&slot(at, 1));
     until(|| slot(at, 1).join("seg-00000000").is_file() && all_live(&volume));
-    fails(&["repair", v], 1, &["not whole", &pid]);
-    fails(&["repair", v, "--wait", "--timeout", "1"], 1, &["not whole"]);
+    fails(&["repair", v], 1, &["not complete", &pid]);
+    fails(&["repair", v, "--wait", "--timeout", "1"], 1, &["not complete"]);
     volume.pause_repair(false);
     ok(&["repair", v, "--wait"]);
     volume.close().unwrap();
@@ -452,13 +455,13 @@ fn data_without_a_good_copy_is_a_condition_until_a_scrub_finds_none() {
     let dir = common::dir();
     let (v, segments) = &with_a_file(dir.path());
     segments.iter().for_each(|segment| flip(segment, IN_THE_FILE));
-    fails(&["repair", v], 1, &["without a good copy", "restore the backup"]);
+    fails(&["repair", v], 1, &["without a good copy", "restore from a backup"]);
     assert!(checks_as_lost(v));
 
     // A later writer shows it, and does not end it.
     let volume = Volume::open(Path::new(v), &Options::default()).unwrap();
     assert!(is_lost(&volume) && checks_as_lost(v));
-    fails(&["repair", v], 1, &["not whole", "no_good_copy"]);
+    fails(&["repair", v], 1, &["not complete", "no_good_copy"]);
     volume.close().unwrap();
     assert!(checks_as_lost(v));
 
@@ -533,7 +536,7 @@ fn damaged_tables_are_a_condition_until_verify_passes() {
     volume.close().unwrap();
     fails(&["verify", v], 1, &["tables or files are damaged"]);
     ok(&["scrub", v]);
-    assert!(run(&["info", v, "--check"]).out.starts_with("CRITICAL: the copies are equal"));
+    assert!(run(&["info", v, "--check"]).out.starts_with("CRITICAL: the copies are identical"));
     ok(&["backtrack", v, "--to", "before"]);
     ok(&["verify", v]);
     ok(&["info", v, "--check"]);
@@ -555,5 +558,5 @@ fn a_repair_that_waits_for_a_missing_disk_says_so() {
     std::io::BufRead::read_line(&mut std::io::BufReader::new(repair.process.stderr.take().unwrap()), &mut said)
         .unwrap();
     repair.kill();
-    assert!(said.contains("waits for slot 2: its directory is missing"), "{said}");
+    assert!(said.contains("is waiting for slot 2: its directory is missing"), "{said}");
 }

@@ -29,12 +29,12 @@ fn files_are_exported_from_two_slots_and_losses_are_named() {
     let listed = run(&["--rescue", "ls", v]);
     assert_eq!((listed.code, listed.out.lines().count()), (0, 2), "{}", listed.err);
     assert!(listed.err.contains("slot 1 and 4 alone"), "{}", listed.err);
-    assert!(run(&["info", v, "--rescue"]).out.contains("read from slot 1 and 4 alone"));
+    assert!(run(&["info", v, "--rescue"]).out.contains("reading only slot 1 and 4"));
     assert_eq!(run(&["export", v, "b", text(&out), "--rescue"]).code, 0);
     assert_eq!(fs::read(&out).unwrap(), b"another file");
     let exported = run(&["export", v, "a", text(&out), "--rescue"]);
     assert_eq!(exported.code, 1, "{}", exported.err);
-    assert!(exported.err.contains("1 part that no slot in reach has"), "{}", exported.err);
+    assert!(exported.err.contains("1 part missing from every reachable copy"), "{}", exported.err);
     assert!(exported.err.contains("zeros in place of 4.0 KiB of its 80.0 KiB"), "{}", exported.err);
     let (got, mut want) = (fs::read(&out).unwrap(), fs::read(&a).unwrap());
     want[4096 * lost as usize..][..4096].fill(0);

@@ -39,7 +39,7 @@ fn a_running_program_does_what_the_command_asks() {
     assert!(volume.health().repair.scrubs > scrubs);
     ok(&["repair", v, "--wait"]);
     assert!(volume.health().repair.scrubs > scrubs + 1);
-    assert!(ok(&["compact", v]).contains("disk use on all slots"));
+    assert!(ok(&["compact", v]).contains("total disk usage"));
     volume.close().unwrap();
     assert_eq!(sockets(&at), 0);
     ok(&["verify", v]);

@@ -38,7 +38,7 @@ fn entries_are_written_read_and_removed() {
     fails(&["get", v, "notes", "a"], 1, &["table \"notes\" has no key \"a\"", "`quorate scan`"]);
     assert_eq!(ok(&["get", v, "notes", "a", "--at", "before"]), "-7");
     fails(&["get", v, "note", "a"], 1, &["there is no table \"note\"", "`quorate tables`"]);
-    fails(&["put", v, "", "a", "b"], 2, &["a name must have 1 to 255 bytes"]);
+    fails(&["put", v, "", "a", "b"], 2, &["a name must be 1 to 255 bytes"]);
 }
 
 #[test]
@@ -53,7 +53,11 @@ fn tables_of_programs_are_shown_changed_and_copied() {
 
     assert_eq!(ok(&["get", v, "users", "7"]), "Ada");
     ok(&["put", v, "users", "300", "Bob"]);
-    fails(&["put", v, "users", "x", "Eve"], 2, &["the table's keys have the type `u64`, and \"x\" does not fit"]);
+    fails(
+        &["put", v, "users", "x", "Eve"],
+        2,
+        &["the table's keys have the type `u64`, and \"x\" does not match the type"],
+    );
     let dump = ok(&["dump", v, "groups"]);
     assert_eq!(
         dump,
@@ -92,7 +96,7 @@ fn a_text_is_loaded_whole_or_not_at_all() {
     for (content, line, why) in [
         (&*long_key, 3, "a key is 5000 bytes long"),
         ("id,name\n9,Eve\n10\n", 3, "the row has 1 columns"),
-        ("id,name\n9,Eve\n10,Dan\n9,Eva\n", 4, "its key is in line 2, too"),
+        ("id,name\n9,Eve\n10,Dan\n9,Eva\n", 4, "the same key is also on line 2"),
     ] {
         let refused = load(content.as_bytes());
         assert_eq!((refused.code, refused.err.lines().count()), (1, 1), "{}", refused.err);
@@ -101,10 +105,10 @@ fn a_text_is_loaded_whole_or_not_at_all() {
     fs::write(&file, b"id,name\n\xc6\xf3\xea,1\n").unwrap();
     assert_eq!(ok(&["load", v, "words", text(&file), "--encoding", "windows-1251"]), "loaded words 1\n");
     assert_eq!(ok(&["scan", v, "words", "--from", "Ж"]), "Жук\t{\"name\":\"1\"}\n");
-    fails(&["load", v, "words", text(&file), "--encoding", "klingon"], 2, &["\"klingon\" is no known", "shift_jis"]);
+    fails(&["load", v, "words", text(&file), "--encoding", "klingon"], 2, &["\"klingon\" is not a known", "shift_jis"]);
     // Standard input cannot be read again.
     let refused = with_input(&["load", v, "users", "-"], b"id,name\n9,Eve\n10,Dan\n9,Eva\n");
-    assert!(refused.err.contains("several entries have the key 9: leave one"), "{}", refused.err);
+    assert!(refused.err.contains("several entries have the key 9: keep only one"), "{}", refused.err);
     assert_eq!(ok(&["scan", v, "users"]).lines().count(), 2);
 }
 
@@ -148,6 +152,6 @@ fn two_files_of_one_name_are_refused_before_either_is_stored() {
     for file in &files {
         fs::create_dir(file.parent().unwrap()).and_then(|()| fs::write(file, "1")).unwrap();
     }
-    fails(&["import", v, text(&files[0]), text(&files[1])], 2, &["would both be \"x\"", "--name"]);
+    fails(&["import", v, text(&files[0]), text(&files[1])], 2, &["would both be stored as \"x\"", "--name"]);
     assert_eq!(ok(&["ls", v]), "");
 }

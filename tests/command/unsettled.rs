@@ -63,10 +63,10 @@ fn commands_show_the_last_commit_and_say_that_it_is_not_final() {
     ] {
         let shown = run(args);
         assert!(shown.code == 0 && shown.out.contains("new"), "{args:?}: {} {}", shown.out, shown.err);
-        assert!(shown.err.contains("included, and --settled") && shown.err.lines().count() == 1, "{}", shown.err);
+        assert!(shown.err.contains("included; --settled") && shown.err.lines().count() == 1, "{}", shown.err);
         assert_eq!(run(&[args, &["--visible"]].concat()).out, shown.out);
         let settled = run(&[args, &["--settled"]].concat());
-        assert!(!settled.out.contains("new") && settled.err.contains("left out, and --visible"), "{args:?}");
+        assert!(!settled.out.contains("new") && settled.err.contains("excluded; --visible"), "{args:?}");
     }
     for args in [&["log", v][..], &["diff", v, "before", &end], &["info", v], &["history", v], &["snapshots", v]] {
         assert!(run(args).err.contains("not final"), "{args:?}");
@@ -161,7 +161,7 @@ fn sqlite_shows_the_last_commit() {
     let last = |name| open(name, vfs).query_row(LAST, [], |row| row.get::<_, i64>(0)).unwrap();
     assert_eq!((last("db"), last("file:db?settled=1")), (2, 1));
     for (flag, out, said) in
-        [(None, "2", "included"), (Some("--visible"), "2", "included"), (Some("--settled"), "1", "left out")]
+        [(None, "2", "included"), (Some("--visible"), "2", "included"), (Some("--settled"), "1", "excluded")]
     {
         let ran = run(&[&["sqlite", text(&at), "db", LAST][..], flag.as_slice()].concat());
         assert!(ran.out.trim() == out && ran.err.contains(said), "{flag:?}: {} {}", ran.out, ran.err);

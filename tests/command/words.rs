@@ -91,7 +91,7 @@ fn moments_are_dates_in_the_users_zone() {
     for (to, why) in [("30d ago", "is not kept"), ("2999-01-01", "is in the future")] {
         for args in [&["backtrack", v, "--to", to][..], &["ls", v, "--at", to]] {
             let ran = in_zone(args);
-            assert!(ran.code == 1 && ran.err.contains(why) && ran.err.contains("newest of"), "{}", ran.err);
+            assert!(ran.code == 1 && ran.err.contains(why) && ran.err.contains("newest from"), "{}", ran.err);
             assert!(ran.err.matches("+05:30").count() == 3 && !ran.err.contains("1970-"), "{}", ran.err);
         }
     }
@@ -159,7 +159,7 @@ fn monitoring_gets_a_word_and_an_exit_status() {
     ok(&["create", v]);
     let check = || run(&["info", v, "--check"]);
     let well = check();
-    assert_eq!((well.code, well.out.as_str(), well.err.as_str()), (0, "OK: six whole copies\n", ""));
+    assert_eq!((well.code, well.out.as_str(), well.err.as_str()), (0, "OK: six complete copies\n", ""));
     assert!(ok(&["verify", v]).starts_with("OK: "));
     std::fs::rename(&azs[2], dir.path().join("away")).unwrap();
     let missing = check();

@@ -182,8 +182,8 @@ fn a_switch_to_another_bucket_warns_and_can_be_run_again() {
     let a = &at("a");
     ok(&["put", a, "t", "k", "2"]);
     let typo = run(&["switch", a, &format!("file://{}", at("bukcet"))]);
-    assert!(typo.code == 0 && typo.err.contains(&format!("standbys of {url} will lack commits")), "{}", typo.err);
+    assert!(typo.code == 0 && typo.err.contains(&format!("standbys of {url} will miss commits")), "{}", typo.err);
     ok(&["switch", a, &url]);
     assert_eq!(shipped_value(&url), "2");
-    assert!(!run(&["switch", a]).err.contains("will lack"));
+    assert!(!run(&["switch", a]).err.contains("will miss"));
 }

@@ -36,7 +36,7 @@ class Changes(ClusterCase):
         good = settings(volume)
 
         run(QUORATE, "settings", volume, "bindir=/nonexistent")
-        self.assertIn("is undone", run(QUORATE, "cluster", "restart", volume, status=1))
+        self.assertIn("was undone", run(QUORATE, "cluster", "restart", volume, status=1))
         self.assertEqual(settings(volume), good)
         run(QUORATE, "settings", volume, "server-options=-c shared_buffers=x")
         self.kill(first)
@@ -78,7 +78,7 @@ class Changes(ClusterCase):
         until(lambda: shows("second.example", False) and shows("second.example", True), serve.log)
         key.write_text("half a key")
         serve.send_signal(signal.SIGHUP)
-        serve.logged("the old certificate stays")
+        serve.logged("the old certificate remains in use")
         self.assertEqual((serve.sql("SELECT 1", reader=True), serve.status()["server_pid"]), ("1", serve.facts["pid"]))
 
     def test_postgres_takes_a_renewed_certificate(self):
@@ -132,7 +132,7 @@ class Changes(ClusterCase):
         with closing(serve.connect(reader=True)) as idle, closing(serve.connect(reader=True)) as busy, closing(serve.connect()) as other:
             ask(busy, "BEGIN; SELECT 1")
             run(QUORATE, "settings", serve.volume, "readers=2", "cool-down=1s", "reader-lag=1h")
-            serve.logged("ended 1 idle session")
+            serve.logged("closed 1 idle session")
             self.assertRaises(psycopg2.Error, ask, idle, "SELECT pg_sleep(100)")
             self.assertEqual([ask(busy, "SELECT 1"), ask(other, "SELECT 1")], [1, 1])
         serve.replicas(2)
@@ -159,7 +159,7 @@ class Changes(ClusterCase):
         self.addCleanup(run, BINDIR / "pg_ctl", "-D", files, "-mimmediate", "stop", user="postgres")
         serve.sql("CREATE TABLE t AS SELECT 7")
         until(lambda: run(*serve.client(), f"-p{port}", "-c", "SELECT to_regclass('t')", env=serve.environment) == "t")
-        serve.logged("full_page_writes is on")
+        serve.logged("full_page_writes is now on")
         until(lambda: serve.sql("SHOW full_page_writes") == "on")
         self.assertNotIn("unix_socket_directories", serve.log())
         run(QUORATE, "cluster", "restart", serve.volume)
@@ -173,7 +173,7 @@ class Changes(ClusterCase):
         with subprocess.Popen(app, stdin=subprocess.PIPE, env=serve.environment):
             until(lambda: "app" in serve.sql("SHOW PROCESSLIST"))
             run(QUORATE, "settings", serve.volume, "readers=1", "cool-down=1s", "reader-lag=1h")
-            serve.logged("ended 1 idle session")
+            serve.logged("closed 1 idle session")
         report = "CREATE TEMPORARY TABLE sums SELECT SUM(n) + @@read_only FROM t; SELECT * FROM sums"
         self.assertEqual(run(*app, input=report, env=serve.environment), "8")
         self.assertIn("read-only", run(*app, input="DELETE FROM t", env=serve.environment, status=1))

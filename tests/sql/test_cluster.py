@@ -87,7 +87,7 @@ class Life(ClusterCase):
         names = [f"quorate-{identity}-127.0.0.1:{serve.port()}", f"quorate-{identity}-{epoch}"]
         greet = "import socket, sys; s = socket.socket(socket.AF_UNIX); s.connect('\\0' + sys.argv[1]); print(s.recv(99))"
         nothing, refusal = [run(sys.executable, "-c", greet, name, user="nobody") for name in names]
-        self.assertEqual((nothing, "only its user and root" in refusal), ("b''", True))
+        self.assertEqual((nothing, "only from root and the user who runs it" in refusal), ("b''", True))
 
         with open(Path(serve.facts["data"]) / "postgresql.conf", "a") as settings:
             settings.write("work_mem = 7MB\n")
@@ -114,7 +114,7 @@ class Life(ClusterCase):
                 (2, ["--engine=postgres", "--readers=1"], "--reader-port"),
                 (2, ["--engine=postgres", "--port=7", "--reader-port=7"], "both endpoints"),
                 (1, ["--engine=postgres", "--bindir=/usr/share"], "has no postgres"),
-                (1, ["--engine=postgres", "--bindir=/nonexistent"], "--bindir takes"),
+                (1, ["--engine=postgres", "--bindir=/nonexistent"], "--bindir must be"),
                 (1, ["--engine=postgres", "--port", taken.getsockname()[1]], "choose another port with --port"),
             ]:
                 self.assertIn(message, run(QUORATE, "serve", volume, *arguments, status=status))
@@ -130,7 +130,7 @@ class Life(ClusterCase):
             self.stop(serve)
         failed = run(*self.command(volume, "postgres", "--", "-c", "no_such_setting=1"), status=1)
         self.assertIn("no_such_setting", json.loads(failed.splitlines()[-1])["error"])
-        self.assertIn("files of PostgreSQL", run(*self.command(volume, "mariadb"), status=2))
+        self.assertIn("contains a PostgreSQL database", run(*self.command(volume, "mariadb"), status=2))
         self.assertEqual(self.serve(volume, "postgres", *SMALL).sql("SELECT 1"), "1")
 
     def test_a_server_that_cannot_start_shows_why_and_clients_wait_for_it(self):
@@ -163,7 +163,7 @@ class Life(ClusterCase):
         with ThreadPoolExecutor() as pool:
             try:
                 answer = pool.submit(serve.sql, "SELECT 1")
-                until(lambda: "answered no new connection" in conditions(serve.volume).get("server_down", ""))
+                until(lambda: "not responded to new connections" in conditions(serve.volume).get("server_down", ""))
             finally:
                 os.kill(serve.facts["pid"], signal.SIGCONT)
             self.assertEqual(answer.result(), "1")
@@ -200,7 +200,7 @@ class Life(ClusterCase):
         run(QUORATE, "settings", volume, f"bindir={programs}", "readers=0")
         self.while_a_client_connects(serve, "cluster", "restart", volume, "--", "-c", "shared_buffers=48MB")
         self.assertEqual(serve.sql("SHOW client_encoding"), "LATIN1")
-        self.assertIn("former", run(QUORATE, "cluster", "restart", volume, "--", "-c", "shared_buffers=x", status=1))
+        self.assertIn("previous binaries and options", run(QUORATE, "cluster", "restart", volume, "--", "-c", "shared_buffers=x", status=1))
         self.assertEqual(serve.sql("SHOW shared_buffers"), "48MB")
 
     def while_a_client_connects(self, serve, *command):
@@ -508,7 +508,7 @@ class FailOver(ClusterCase):
         self.serve(volume, "postgres", "--reader-port", free_port(), "--readers", 0, *SMALL)
         settings = run(QUORATE, "settings", volume)
         for flag, value in [("--port", free_port()), ("--reader-port", free_port()), ("--listen", "127.0.0.2")]:
-            self.assertIn("its standby cannot have", run(QUORATE, "serve", volume, flag, value, status=2))
+            self.assertIn("a failover candidate cannot use", run(QUORATE, "serve", volume, flag, value, status=2))
         self.assertEqual(run(QUORATE, "settings", volume), settings)
         port = free_port()
         run(QUORATE, "settings", volume, f"port={port}")
@@ -521,6 +521,6 @@ class FailOver(ClusterCase):
         (self.dir / "postgres").chmod(0o755)
         bad = self.serve(volume, "postgres", env=os.environ | {"PATH": f"{self.dir}:{os.environ['PATH']}"})
         run(QUORATE, "hand-over", volume)
-        bad.logged("a standby has got the volume")
+        bad.logged("handed the volume over to a failover candidate")
         self.assertEqual(good.sql("SELECT 1"), "1")
         self.assertEqual(good.status()["pid"], good.pid)

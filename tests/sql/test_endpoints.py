@@ -165,7 +165,7 @@ class Postgres(Endpoints):
         os.kill(pid, signal.SIGSTOP)
         self.addCleanup(os.kill, pid, signal.SIGCONT)
         for info in conninfo(self.writer, "sslmode=require"), conninfo(self.reader, "sslmode=disable"):
-            self.assertIn("no server took the connection within 1s", psql(info, status=2))
+            self.assertIn("no server accepted the connection within 1s", psql(info, status=2))
 
     @pytest.mark.long
     def test_direct_tls_and_long_cancel_keys(self):

@@ -150,7 +150,7 @@ class Rewinds(HistoryCase):
             ["backup", "run", volume, f"file://{self.dir}/bucket", "--once"],
             ["settings", volume, f"backup=file://{self.dir}/bucket"],
         ):
-            self.assertIn("outside of the volume", run(QUORATE, *command, status=1))
+            self.assertIn("outside the volume", run(QUORATE, *command, status=1))
         bucket, restored = f"file://{self.dir}/bucket", self.dir / "restored"
         self.stop(serve)
         run(QUORATE, "settings", volume, "outside-files=ignore", f"backup={bucket}")
@@ -161,11 +161,11 @@ class Rewinds(HistoryCase):
         run(QUORATE, "settings", volume, "outside-files=ignore", "backup=")
         run(QUORATE, "backup", "run", volume, bucket, "--once")
         for command in "drill", "verify", "status":
-            self.assertIn("lacks a part", warnings("backup", command, volume))
+            self.assertIn("is missing part", warnings("backup", command, volume))
         run(QUORATE, "settings", volume, "outside-files=")
         for named in bucket, volume:
             for command in "drill", "verify":
-                self.assertIn("lacks a part", run(QUORATE, "backup", command, named, status=1))
+                self.assertIn("is missing part", run(QUORATE, "backup", command, named, status=1))
         run(QUORATE, "restore", bucket, restored, "--wait")
         run(QUORATE, "settings", restored, "replaces-origin=on")
         self.assertIn("could damage", run(*self.command(restored), status=1))
@@ -173,7 +173,7 @@ class Rewinds(HistoryCase):
         serve.sql("ALTER TABLE t SET TABLESPACE pg_default; DROP TABLESPACE far")
         until(lambda: "files_outside" not in conditions(volume))
         run(QUORATE, "fork", volume, "trial")
-        self.assertIn("outside of the volume", run(QUORATE, "backtrack", volume, "--to", "before", status=1))
+        self.assertIn("outside the volume", run(QUORATE, "backtrack", volume, "--to", "before", status=1))
 
     @pytest.mark.long
     def test_a_table_of_mysql_outside_is_not_forgotten_with_its_option(self):
@@ -182,8 +182,8 @@ class Rewinds(HistoryCase):
         serve = self.serve(volume, "mysql", "--", f"--innodb-directories={far}")
         serve.sql(f"CREATE DATABASE d; CREATE TABLE d.t (n INT) DATA DIRECTORY '{far}'")
         run(QUORATE, "cluster", "restart", volume, "--")
-        self.assertIn("innodb-directories stays", serve.log())
-        self.assertIn("outside of the volume", run(QUORATE, "fork", volume, "trial", status=1))
+        self.assertIn("keeping the option innodb-directories", serve.log())
+        self.assertIn("outside the volume", run(QUORATE, "fork", volume, "trial", status=1))
         run(QUORATE, "settings", volume, "outside-files=ignore")
         run(QUORATE, "fork", volume, "trial")
         self.assertIn("must not share", run(*self.command(volume, "mysql", "--fork", "trial", "--port", free_port()), status=1))

@@ -89,7 +89,7 @@ class Logins(ClusterCase):
         """Kills in the first run, a password that is made, its change, a second `serve`, and a backup."""
         volume = self.volume()
         with self.never_open(engine):
-            for moment in "creating the files", "the password of":
+            for moment in "creating the files", "the password for":
                 killed = self.spawn(volume, engine, self.command(volume, engine, password=False))
                 killed.logged(moment)
                 self.kill(killed)
@@ -130,7 +130,7 @@ class Logins(ClusterCase):
         file.rename(restored / "password")
         server = self.serve(restored, engine)
         self.lets_in(server, PASSWORD)
-        self.assertIn(f"{restored}/password has an earlier password", server.log())
+        self.assertIn(f"{restored}/password contains an earlier password", server.log())
         self.assertIn("CREATE USER", run(QUORATE, "token", restored, "--user", "nobody", status=1))
 
     def check_open_volume(self, engine, accounts):
@@ -170,7 +170,7 @@ class Logins(ClusterCase):
 
     def check_tokens(self, engine):
         volume = self.served_volume(engine)
-        self.assertIn("no `quorate serve` runs", run(QUORATE, "token", volume, "--user", "app", status=1))
+        self.assertIn("no `quorate serve` is running", run(QUORATE, "token", volume, "--user", "app", status=1))
         server = self.serve(volume, engine, "--reader-port", free_port())
         with_password = "PASSWORD" if engine == "postgres" else "IDENTIFIED BY"
         server.sql(f"CREATE USER app {with_password} 'Old-1'; CREATE USER other {with_password} 'Old-2'")

@@ -38,7 +38,7 @@ class Memory(Case):
         volume = self.volume()
         server = self.serve("postgres", volume)
         self.assertEqual(psql(server, "SHOW shared_buffers"), "96MB")
-        self.assertIn("the cache gets 48.0 MiB", server.log())
+        self.assertIn("the cache is set to 48.0 MiB", server.log())
         # The files have the usual size, for a start without a limit.
         setting = "SELECT setting FROM pg_file_settings WHERE name = 'shared_buffers' ORDER BY seqno DESC LIMIT 1"
         self.assertEqual(psql(server, setting), "512MB")
@@ -46,7 +46,7 @@ class Memory(Case):
         self.stop(server)
         server = self.serve("postgres", volume)
         self.assertEqual(psql(server, "SHOW shared_buffers"), "320MB")
-        self.assertIn("shared_buffers is 320.0 MiB, and the memory limit is 384.0 MiB", server.log())
+        self.assertIn("shared_buffers is 320.0 MiB, but the memory limit is 384.0 MiB", server.log())
 
     def test_mariadb(self):
         server = self.serve("mariadb", self.volume(), "--", "--key_buffer_size=2M")
@@ -57,8 +57,8 @@ class Memory(Case):
     def test_the_advised_option_chooses_another_size(self):
         volume = self.volume()
         server = self.serve("mariadb", volume)
-        self.assertIn("`-- --innodb-buffer-pool-size=SIZE` chooses another size", server.log())
+        self.assertIn("`-- --innodb-buffer-pool-size=SIZE` to choose another size", server.log())
         self.stop(server)
         server = self.serve("mariadb", volume, "--", "--innodb-buffer-pool-size=64M")
         self.assertEqual(mariadb(server, "SELECT @@innodb_buffer_pool_size >> 20"), "64")
-        self.assertNotIn("innodb-buffer-pool-size gets", server.log())
+        self.assertNotIn("innodb-buffer-pool-size is set to", server.log())

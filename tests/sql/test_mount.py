@@ -324,7 +324,7 @@ class Mount(Case):
         for name, parent, is_copy in [("shared", disk, False), ("copy", self.dir, True)]:
             begun = time.monotonic()
             said = run("sh", "-c", '"$@" 2>&1', "-", QUORATE, "clone", volume, parent / "clone", "--at", "old")
-            self.assertEqual("cannot be shared" in said, is_copy, said)
+            self.assertEqual("cannot share blocks" in said, is_copy, said)
             self.assertEqual((self.mount(parent / "clone", name)[1] / "file").read_text(), "old")
             print(f"{name}: cloned and mounted in {time.monotonic() - begun:.1f} s")
         self.stop(process)

@@ -54,14 +54,14 @@ class Imports(HistoryCase):
     def follow(self, volume):
         command = [QUORATE, "cluster", "import", volume, f"postgresql://postgres@127.0.0.1:{self.port}"]
         importer = self.spawn(volume, "postgres", command, env=os.environ | {"PGPASSWORD": PASSWORD})
-        importer.logged("Stop the old server")
+        importer.logged("Shut down the old server")
         return importer
 
     def test_a_stopped_postgres(self):
         self.old_postgres()
         volume = self.volume()
-        self.assertIn("its server runs", run(QUORATE, "cluster", "import", volume, self.etc, status=1))
-        self.assertIn("name a data directory", run(QUORATE, "cluster", "import", volume, self.dir, status=2))
+        self.assertIn("its server is running", run(QUORATE, "cluster", "import", volume, self.etc, status=1))
+        self.assertIn("specify a data directory", run(QUORATE, "cluster", "import", volume, self.dir, status=2))
         self.control("stop")
         run(QUORATE, "cluster", "import", volume, self.data)
         self.assertIn("already", run(QUORATE, "cluster", "import", volume, self.data, status=1))
@@ -132,7 +132,7 @@ class Imports(HistoryCase):
 
         def follow():
             importer = self.spawn(volume, engine, [QUORATE, "cluster", "import", volume, *source])
-            importer.logged("Stop the old server")
+            importer.logged("Shut down the old server")
             return importer
 
         self.kill(follow())
@@ -161,7 +161,7 @@ class Imports(HistoryCase):
         self.stop(old)
         for undo in far.glob("undo/undo*"):
             undo.rename(source[0] / undo.name)
-        self.assertRegex(run(QUORATE, "cluster", "import", volume, *source, status=1), r"d/t\.i.*outside of the data directory")
+        self.assertRegex(run(QUORATE, "cluster", "import", volume, *source, status=1), r"d/t\.i.*outside the data directory")
 
     @pytest.mark.long
     def test_a_mariadb_with_data_elsewhere_is_refused(self):
@@ -206,7 +206,7 @@ class Upgrades(HistoryCase):
 
     def test_one_without_a_newer_version_is_refused_and_the_locale_can_be_chosen(self):
         serve = self.serve(self.volume(), "postgres", "--locale", "de-x-icu", *SMALL)
-        self.assertIn("no PostgreSQL after", run(QUORATE, "cluster", "upgrade", serve.volume, "--bindir", BINDIR, status=1))
+        self.assertIn("no PostgreSQL newer than", run(QUORATE, "cluster", "upgrade", serve.volume, "--bindir", BINDIR, status=1))
         self.assertEqual((serve.sql("SELECT 'ä' < 'B'"), serve.status()["server_pid"]), ("t", serve.facts["pid"]))
 
     @pytest.mark.long

@@ -88,11 +88,11 @@ class Services(ClusterCase):
         self.until_metrics('server_state{state="running"} 1', "status 0")
         first.sql("INSERT INTO t VALUES (3)")
         self.stop(first)
-        self.assertNotIn("has not ended", first.log())
+        self.assertNotIn("did not stop within", first.log())
         # After the backup's rpo, log that is not shipped would count as late.
         time.sleep(2.5)
         self.assertEqual(json.loads(run(QUORATE, "--json", "backup", "status", volume))["backup"]["bytes_left"], 0)
-        self.assertEqual(run(QUORATE, "info", volume, "--check"), "OK: six whole copies")
+        self.assertEqual(run(QUORATE, "info", volume, "--check"), "OK: six complete copies")
 
         restored = self.dir / "restored"
         run(QUORATE, "restore", self.bucket, restored, "--wait", *key)

@@ -235,14 +235,14 @@ class Postgres(ReplicaCase):
         self.assertEqual(serve.sql("SHOW archive_mode; SHOW transaction_isolation", reader=True), "off\nrepeatable read")
 
         serve.sql("ALTER SYSTEM SET synchronous_standby_names = '*'; SELECT pg_reload_conf()")
-        self.trouble(serve, "would count as a synchronous standby")
+        self.trouble(serve, "would count as a synchronous replica")
         serve.sql("ALTER SYSTEM RESET synchronous_standby_names")
         serve.send_signal(signal.SIGHUP)
         serve.replicas(1)
 
         # The running replica must end before it writes there, and no new one may start.
         serve.sql(f"CREATE TABLESPACE far LOCATION '{self.outside('postgres')}'; CREATE TABLE t TABLESPACE far AS SELECT 7")
-        self.trouble(serve, "leads to files outside")
+        self.trouble(serve, "points to files outside")
         self.assertIn("could not create symbolic link", serve.log())
         self.assertEqual(serve.sql("TABLE t", reader=True), "7")
 
@@ -334,7 +334,7 @@ class BinaryLog(ReplicaCase):
         # The replica must end before it touches the writer's file, and no new one may start.
         serve.replicas(1)
         serve.sql(f"CREATE TABLE d.far (n int) DATA DIRECTORY = '{self.outside('mysql')}'; INSERT INTO d.far VALUES (7)")
-        self.trouble(serve, "leads to files outside")
+        self.trouble(serve, "points to files outside")
         self.assertEqual(serve.sql("FLUSH TABLES; SELECT n FROM d.far; DROP TABLE d.far"), "7")
         serve.send_signal(signal.SIGHUP)
 
@@ -349,7 +349,7 @@ class BinaryLog(ReplicaCase):
 
         serve.sql("CREATE TABLE d.m (n int) ENGINE = MEMORY")
         os.kill(replica["pid"], signal.SIGKILL)
-        self.trouble(serve, '"d.m", whose engine is MEMORY')
+        self.trouble(serve, '"d.m" uses the MEMORY engine')
 
         # The files keep their binary log under any command, so no acknowledged commit stays merely prepared.
         wanted = serve.sql(f"INSERT INTO d.InnoDB VALUES (8); {rows}")
@@ -363,4 +363,4 @@ class BinaryLog(ReplicaCase):
         [replica] = serve.replicas(1)
         serve.sql("CREATE TABLE d.m (n int) ENGINE = MyISAM")
         os.kill(replica["pid"], signal.SIGKILL)
-        self.trouble(serve, '"d.m", whose engine is MyISAM')
+        self.trouble(serve, '"d.m" uses the MyISAM engine')

@@ -99,7 +99,7 @@ class Life(Case):
         until(is_paused_in_recovery)
         server.terminate()
         self.assertEqual(server.wait(PATIENCE), 1)
-        self.assertIn("was stopped while it recovered", server.log())
+        self.assertIn("was stopped during crash recovery", server.log())
         server = self.serve("postgres", volume)
         self.assertEqual(psql(server, "SELECT count(*) FROM t"), "300000")
 
@@ -117,7 +117,7 @@ class Life(Case):
         groups = os.getgrouplist("postgres", pwd.getpwnam("postgres").pw_gid)
         self.assertIn(grp.getgrnam("ssl-cert").gr_gid, groups)
         self.assertCountEqual(map(int, re.search(r"Groups:(.*)", status)[1].split()), groups)
-        self.assertNotIn("the server's files set", server.log())
+        self.assertNotIn("the server's configuration files set", server.log())
 
         psql(server, "ALTER SYSTEM SET full_page_writes = on; ALTER SYSTEM SET listen_addresses = '*'")
         with open(Path(server.facts["data"]) / "postgresql.conf", "a") as settings:
@@ -126,13 +126,13 @@ class Life(Case):
             settings.write("work_mem = 9MB\n")
         server.send_signal(signal.SIGHUP)
         until(lambda: psql(server, "SHOW full_page_writes; SHOW wal_recycle; SHOW wal_init_zero").split() == ["on", "on", "off"])
-        self.assertIn("work_mem will not last", server.log())
+        self.assertIn("work_mem will be lost", server.log())
         self.stop(server)
 
         server = self.serve("postgres", volume, "--", "-c", "wal_recycle=off", "-c", "max_prepared_transactions=3")
         shown = psql(server, "SHOW full_page_writes; SHOW wal_recycle; SHOW listen_addresses")
         self.assertEqual(shown.split(), ["on", "off", "127.0.0.1"])
-        self.assertIn("the server's files set listen_addresses", server.log())
+        self.assertIn("the server's configuration files set listen_addresses", server.log())
 
         # Without the option a server cannot recover a prepared transaction.
         psql(server, "BEGIN; CREATE TABLE t(n int); PREPARE TRANSACTION 'p'")
@@ -160,7 +160,7 @@ class Life(Case):
         self.assertEqual(called("--bindir", self.dir / "own"), {"own/initdb", "own/postgres"})
         with mock.patch.dict("os.environ", PATH=f"{self.dir}/newer:{self.dir}/own:{os.environ['PATH']}"):
             self.assertEqual(called(), {"own/postgres"})
-        for directory, message in [("newer", "99.1"), ("volume", "has no postgres"), ("nowhere", "--bindir takes")]:
+        for directory, message in [("newer", "99.1"), ("volume", "has no postgres"), ("nowhere", "--bindir must be")]:
             refusal = run(QUORATE, "postgres", volume, "--port", free_port(), "--bindir", self.dir / directory, status=1)
             self.assertIn(message, refusal)
 

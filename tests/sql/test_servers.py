@@ -147,7 +147,7 @@ class Servers(Case):
         def refusal(volume, *more):
             return run(QUORATE, "mariadb", volume, "--port", free_port(), *more, status=1)
 
-        self.assertIn("outside of the clone", refusal(volume, "--at", "empty", *options))
+        self.assertIn("outside the clone", refusal(volume, "--at", "empty", *options))
         (outside / "#sql-of-the-origin").touch()
         self.stop(self.serve("mariadb", volume, "--at", "empty", "--", f"--tmpdir={outside}"))
         self.assertEqual(sorted(path.name for path in outside.iterdir()), ["#sql-of-the-origin", "log.err"])

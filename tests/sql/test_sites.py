@@ -248,7 +248,7 @@ class AsynchronousSites(SiteCase):
         token = run(QUORATE, "token", near.volume, "--user", "app")
         run(QUORATE, "export", near.volume, "serve-ca.crt", self.dir / "ca.crt")
         far = self.site("far")
-        far.logged("another certificate authority")
+        far.logged("a different certificate authority")
         self.shows(far, "SELECT count(*) FROM pg_roles WHERE rolname = 'app'", 1)
         self.session(far, user="app", dbname="postgres", password=run(QUORATE, "token", far.volume, "--user", "app"))
         with self.assertRaisesRegex(psycopg2.OperationalError, "authentication failed"):
@@ -312,7 +312,7 @@ class SwitchedSites(SiteCase):
         self.assertEqual(self.write([near, far], "SELECT 1"), [(1,)])
 
     def test_mariadb(self):
-        self.switch_and_back("backup-sync=on", engine="mariadb").logged("MariaDB has no replicas at a standby")
+        self.switch_and_back("backup-sync=on", engine="mariadb").logged("MariaDB cannot run replicas on a standby")
 
 
 @pytest.mark.long

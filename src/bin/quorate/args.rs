@@ -33,22 +33,23 @@ pub struct Global {
     /// Print results as JSON, one object per line
     #[arg(long, global = true)]
     pub json: bool,
-    /// A key: its file, `env:VARIABLE`, `passphrase:FILE` or `program:FILE`; may be repeated [default: $QUORATE_KEY_FILE]
+    /// Encryption key: a key file, `env:VARIABLE`, `passphrase:FILE` or `program:FILE`. Can be repeated [default:
+    /// $QUORATE_KEY_FILE]
     #[arg(long = "key", global = true, value_name = "KEY_FILE")]
     pub key_files: Vec<PathBuf>,
-    /// Record opens, snapshots, rewinds and the like in this file [default: $QUORATE_AUDIT_FILE]
+    /// Record opens, snapshots, rewinds and similar events in this file [default: $QUORATE_AUDIT_FILE]
     #[arg(long, global = true, value_name = "FILE")]
     pub audit: Option<PathBuf>,
-    /// Compress written pages with LZ4 [default without a key for SQL and for new stores]
+    /// Compress written pages with LZ4 [default for SQL and for new stores, unless there is a key]
     #[arg(long, global = true)]
     pub pack: bool,
     /// Do not compress written pages
     #[arg(long, global = true, conflicts_with = "pack")]
     pub no_pack: bool,
-    /// Defer two of the six copies of small commits by about 20 ms [default for sqlite, postgres and mariadb]
+    /// For small commits, defer two of the six copies by about 20 ms [default for sqlite, serve, postgres and mariadb]
     #[arg(long, global = true)]
     pub stagger: bool,
-    /// Write each commit to all six copies at once
+    /// Write each commit to all six copies immediately
     #[arg(long, global = true, conflicts_with = "stagger")]
     pub no_stagger: bool,
     /// Keep the log near 1.2 times the live data, at the cost of more I/O [default: up to 2 times, if there is space]
@@ -57,25 +58,25 @@ pub struct Global {
     /// Use threads for I/O, even if io_uring is available
     #[arg(long, global = true)]
     pub threads: bool,
-    /// Read what is left when too few copies are good, and write nothing
+    /// Read the remaining data when too few copies are intact, without writing anything
     #[arg(long, global = true)]
     pub rescue: bool,
-    /// Read a diverged branch, named by a prefix: see `branches`
+    /// Read the diverged branch whose name has this prefix (see `branches`)
     #[arg(long, global = true, value_name = "BRANCH")]
     pub branch: Option<String>,
-    /// Work on this named fork of VOLUME: see `fork`
+    /// Operate on this named fork of VOLUME (see `fork`)
     #[arg(long, global = true, value_name = "NAME")]
     pub fork: Option<String>,
-    /// Read all of the log, also changes that the next writer may discard [default: if they may have been acknowledged]
+    /// Include recent changes that the next writer may discard [default: only if they may have been acknowledged]
     #[arg(long, global = true)]
     pub visible: bool,
-    /// Read only changes that are certain to stay. After a kill the last acknowledged ones may be missing
+    /// Read only changes that are final. After a crash, the last acknowledged ones may be missing
     #[arg(long, global = true, conflicts_with = "visible")]
     pub settled: bool,
-    /// Allow directories that do not survive a restart, such as those on a tmpfs
+    /// Allow directories that do not survive a reboot, such as those on a tmpfs
     #[arg(long, global = true)]
     pub allow_volatile: bool,
-    /// Destroy data or history although the volume has deletion protection
+    /// Override deletion protection
     #[arg(long, global = true)]
     pub destroy: bool,
     /// Shift this process's wall clock, for `torture`

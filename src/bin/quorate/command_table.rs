@@ -28,10 +28,11 @@ const SERVE: CommandTrait = Feature("serve", cfg!(feature = "serve"));
 const ENCRYPT: CommandTrait = Feature("encrypt", cfg!(feature = "encrypt"));
 const SIM: CommandTrait = Feature("sim", cfg!(feature = "sim"));
 
-pub const OPENS_NO_VOLUME: &str = "--fork is for commands that open a volume; `quorate fork` makes a fork";
-const HAS_FORKS: &str = "the command works on a backup with all its forks: leave --fork out";
+pub const OPENS_NO_VOLUME: &str =
+    "--fork only applies to commands that open a volume; to create a fork, use `quorate fork`";
+const HAS_FORKS: &str = "this command operates on a backup with all its forks: omit --fork";
 const FORK_NOT_MOVED: &str =
-    "a fork lies in its parent's directories, and cannot be moved; `quorate clone` copies it elsewhere";
+    "a fork is stored in its parent's directories and cannot be moved; use `quorate clone` to copy it elsewhere";
 
 /// A subcommand also has the traits of its command.
 type CommandRow = (&'static str, &'static [CommandTrait]);
@@ -39,7 +40,7 @@ type CommandRow = (&'static str, &'static [CommandTrait]);
 /// The commands by task, in the order of the help. A test fails if one is missing.
 #[rustfmt::skip]
 pub const GROUPS: &[(&str, &[CommandRow])] = &[
-    ("Start", &[
+    ("Getting started", &[
         ("demo", &[]),
         ("create", &[NoFork(OPENS_NO_VOLUME)]),
         ("settings", &[MayDestroy]),
@@ -111,14 +112,14 @@ pub const GROUPS: &[(&str, &[CommandRow])] = &[
         ("backup status", &[NoKey, NoFork(HAS_FORKS)]),
         ("backup verify", &[NoKey, NoFork(HAS_FORKS)]),
         ("backup drill", &[NoFork(HAS_FORKS)]),
-        ("backup stop", &[NoKey, Destroys("end the backup")]),
+        ("backup stop", &[NoKey, Destroys("stop the backup")]),
         ("backup serve", &[NoKey]),
         ("restore", &[OnlyReads, NoFork(HAS_FORKS)]),
         ("follow", &[NoKey, NoFork(OPENS_NO_VOLUME), MayDestroy]),
         ("switch", &[]),
         ("promote", &[NoKey]),
     ]),
-    ("Fail-over between processes", &[
+    ("Failover between processes", &[
         ("run", &[NoKey]),
         ("who", &[NoKey, OnlyWatches]),
         ("members", &[NoKey, OnlyWatches]),

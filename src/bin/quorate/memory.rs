@@ -21,7 +21,7 @@ pub fn cache(asked: Option<u64>, usual: u64, parts: u64) -> u64 {
 /// Tells that a default was lowered, and how to choose another size.
 pub fn note_smaller(what: &str, bytes: u64, option: &str) {
     let [bytes, limit] = [bytes, memory::limit()].map(render::bytes);
-    note(format!("{what} gets {bytes}, because the memory limit is {limit}; {option} chooses another size"));
+    note(format!("{what} is set to {bytes} because the memory limit is {limit}; use {option} to choose another size"));
 }
 
 /// Warns of a size that the user has chosen, if it takes more than three quarters of the limit.
@@ -29,7 +29,7 @@ pub fn warn_if_large(setting: &str, bytes: u64) {
     if bytes > memory::limit() / 4 * 3 {
         let [bytes, limit] = [bytes, memory::limit()].map(render::bytes);
         warn(format!(
-            "{setting} is {bytes}, and the memory limit is {limit}: lower it, or the kernel may kill the process"
+            "{setting} is {bytes}, but the memory limit is {limit}: lower it, or the kernel may kill the process"
         ));
     }
 }

@@ -66,7 +66,7 @@ impl RequestLoop {
                 }
                 Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => (),
                 Err(e) => {
-                    warn(format!("{} takes no client: {e}", self.name));
+                    warn(format!("{} cannot accept a client: {e}", self.name));
                     std::thread::sleep(PAUSE);
                 }
             }

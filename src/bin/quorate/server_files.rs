@@ -40,7 +40,7 @@ pub fn outside(state: &ReadTxn) -> Result<Option<String>, StoreError> {
             |path: &str| path.starts_with('/') && volumes.iter().all(|volume| stored_name(path, volume).is_none());
         if let Some((path, name)) = links.chain(data_options(&record("quorate.options"))).find(|(path, _)| leaves(path))
         {
-            return Ok(Some(format!("{name} leads to {}, outside of the volume", path.trim_end())));
+            return Ok(Some(format!("{name} points to {}, outside the volume", path.trim_end())));
         }
     }
     Ok(None)

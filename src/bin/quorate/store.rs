@@ -32,7 +32,7 @@ pub fn freeing_after<R, E>(store: &Store, work: impl FnOnce(&Store) -> Result<R,
 }
 
 fn warn_not_freed(e: &CliError) {
-    warn(format!("the space of removed data was not freed: {}; `quorate compact` tries again", e.message));
+    warn(format!("the space used by removed data was not freed: {}; run `quorate compact` to try again", e.message));
 }
 
 /// Frees the pages of all that was removed or replaced. A failure stops no command: files do not depend on the merge of tables.

@@ -44,7 +44,7 @@ fn reseal_names_the_forks_that_keep_old_log_and_its_advice_ends_that() {
         assert!(warnings.contains(advice), "{warnings}");
     }
     open.close().unwrap();
-    assert!(!ok(&["reseal", db, "--key", key]).contains("is sealed"));
+    assert!(!ok(&["reseal", db, "--key", key]).contains("is encrypted"));
     let is_plain = || common::run("grep", &["-rqF", "-D", "skip", "inherited", db]);
     assert!(is_plain());
     ok(&["fork", db, "inner", "--fork", "outer", "--remove", "--key", key]);

@@ -76,7 +76,9 @@ impl Drop for ControlSocket {
 /// An error of the connection is left to the other side, which sees it as well.
 fn admit(stream: UnixStream, answer: &Arc<impl Fn(&Value) -> Result<Value, ClusterError> + Send + Sync + 'static>) {
     let refusal = match Arc::strong_count(answer) {
-        _ if !local_socket::is_trusted(&stream) => "only its user and root may ask `quorate serve`",
+        _ if !local_socket::is_trusted(&stream) => {
+            "`quorate serve` accepts requests only from root and the user who runs it"
+        }
         count if count > REQUESTS_MAX => "`quorate serve` has too many requests; try again",
         _ => {
             let answer = answer.clone();
@@ -105,8 +107,8 @@ fn write_line(mut stream: &UnixStream, line: &Value) -> io::Result<()> {
 fn read_line(stream: &UnixStream) -> io::Result<Value> {
     let mut line = String::new();
     match BufReader::new(stream.take(LINE_MAX)).read_line(&mut line)? {
-        0 => Err(io::Error::new(ErrorKind::UnexpectedEof, "it has ended the connection")),
-        _ if !line.ends_with('\n') => Err(io::Error::other("the line is cut off, or longer than 64 KiB")),
+        0 => Err(io::Error::new(ErrorKind::UnexpectedEof, "it closed the connection")),
+        _ if !line.ends_with('\n') => Err(io::Error::other("the line is truncated or longer than 64 KiB")),
         _ => Ok(serde_json::from_str(&line)?),
     }
 }
@@ -135,9 +137,10 @@ pub fn find<E: From<ClusterError>>(open: impl Fn() -> Result<Reader, E>) -> Resu
             Err(_) if begun.elapsed() < OPENING_MAX => std::thread::sleep(RETRY_PAUSE),
             Err(_) => {
                 return Err(ClusterError::new(format!(
-                    "`quorate serve` ({holder}) takes no requests: it is starting or stopping, or runs in another network \
-                     namespace; try again, or run this command there"
-                )).into());
+                    "`quorate serve` ({holder}) is not accepting requests: it is starting or stopping, or runs in \
+                     another network namespace; try again, or run this command there"
+                ))
+                .into());
             }
         }
     }
@@ -164,8 +167,8 @@ pub fn connect(volume: &str, epoch: u64) -> Result<Served, ClusterError> {
 
 fn failed(pid: u32, e: &io::Error) -> ClusterError {
     ClusterError::new(match e.kind() {
-        ErrorKind::WouldBlock => format!("`quorate serve` (process {pid}) does not answer: it is stopped, or hangs"),
-        _ => format!("`quorate serve` (process {pid}) has not answered: {e}; see its log"),
+        ErrorKind::WouldBlock => format!("`quorate serve` (process {pid}) is not responding: it is suspended or hung"),
+        _ => format!("`quorate serve` (process {pid}) did not respond: {e}; see its log"),
     })
 }
 
@@ -175,7 +178,7 @@ impl Served {
         let peer = local_socket::peer(&stream).map_err(|e| failed(pid, &e))?;
         if !local_socket::is_trusted(&stream) && (pid == 0 || peer.pid.cast_unsigned() != pid) {
             return Err(ClusterError::new(
-                "the control socket belongs to another user: run this as the user of `quorate serve`",
+                "the control socket belongs to another user: run this as the user who runs `quorate serve`",
             ));
         }
         let served = Served { stream, pid };
@@ -185,7 +188,9 @@ impl Served {
 
     pub fn ask(self, request: Value) -> Result<Value, ClusterError> {
         if request.to_string().len() as u64 >= LINE_MAX {
-            return Err(ClusterError::usage("a request to `quorate serve` has at most 64 KiB: shorten the arguments"));
+            return Err(ClusterError::usage(
+                "a request to `quorate serve` is limited to 64 KiB: shorten the arguments",
+            ));
         }
         let sent = write_line(&self.stream, &request).and_then(|()| local_socket::limit(&self.stream, ANSWER_MAX));
         sent.map_err(|e| failed(self.pid, &e))?;

@@ -271,13 +271,10 @@ impl ClusterDriver {
                 let health = self.term.as_ref().map(|term| term.volume.own_health());
                 let no_quorum = health.as_ref().and_then(|health| health.condition(ConditionKind::NoWriteQuorum));
                 if let Some(Condition { cause, action, .. }) = no_quorum.filter(|_| self.is_stopping) {
-                    self.error = Some(ClusterError::new(format!("the stop was not clean: {cause}; {action}")));
+                    self.error = Some(ClusterError::new(format!("the shutdown was not clean: {cause}; {action}")));
                 }
                 let why = health.and_then(|health| health.ended);
-                note(format!(
-                    "this process no longer writes the volume: {}",
-                    why.as_deref().unwrap_or("it was replaced")
-                ));
+                note(format!("this process is no longer the writer: {}", why.as_deref().unwrap_or("it was replaced")));
                 ClusterEvent::Demoted
             }
             RoleNews::Standby(address) => {
@@ -293,9 +290,9 @@ impl ClusterDriver {
             }
             RoleNews::Lease(has_lease) => {
                 match has_lease {
-                    true => note("the lease is back, so the writer endpoint takes connections again"),
+                    true => note("the lease was renewed, so the writer endpoint accepts connections again"),
                     false => {
-                        warn("the lease has run out, so the writer endpoint refuses clients until the bucket answers")
+                        warn("the lease has expired, so the writer endpoint refuses clients until the bucket responds")
                     }
                 }
                 self.status.site.role = if has_lease { SiteState::Primary } else { SiteState::NoLease };
@@ -375,7 +372,10 @@ impl ClusterDriver {
             RunnerEvent::Rewound(result) => {
                 match (result, &mut self.change) {
                     (Ok(done), change) => {
-                        note(format!("the volume has gone back to LSN {}; LSN {} undoes that", done.lsn, done.undo));
+                        note(format!(
+                            "the volume was rewound to LSN {}; to undo this, rewind to LSN {}",
+                            done.lsn, done.undo
+                        ));
                         change.iter_mut().for_each(|change| change.stage = ChangeStage::Rewound(done.undo));
                     }
                     (Err(e), change) => {
@@ -391,13 +391,14 @@ impl ClusterDriver {
                     self.error.get_or_insert(e);
                 }
                 self.term = None;
-                let ended = "`quorate serve` has stopped or lost the volume meanwhile: see its log, and try again";
+                let ended =
+                    "`quorate serve` stopped or lost the volume during the request: check its log and try again";
                 let cut_off = self.change.take_if(|change| self.is_stopping || !change.ends_driver());
                 cut_off.into_iter().for_each(|change| change.finish(Some(ended)));
                 ClusterEvent::Released
             }
             RunnerEvent::Panicked => {
-                return Err(ClusterError::new("a thread has panicked: report what it has printed"));
+                return Err(ClusterError::new("a thread has panicked: please report this with its output"));
             }
         })
     }
@@ -419,7 +420,9 @@ impl ClusterDriver {
         };
         let pending = PendingChange { stage: ChangeStage::Asked(change), reply };
         if self.change.is_some() || !self.decisions.stays_writer() {
-            pending.finish(Some("`quorate serve` is restarting, rewinding or stopping already: try again afterwards"));
+            pending.finish(Some(
+                "`quorate serve` is already restarting, rewinding or stopping: try again when it has finished",
+            ));
             return ClusterEvent::Poll;
         }
         self.change = Some(pending);

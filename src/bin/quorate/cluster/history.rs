@@ -162,8 +162,9 @@ impl FoundHistory {
     fn check_outside(&self, store: &Store) -> Result<(), ClusterError> {
         match server_files::outside(&store.read()?)?.filter(|_| !self.notes.ignores_outside_files) {
             Some(what) => Err(ClusterError::new(format!(
-                "the volume was rewound, restored or promoted, but {what}, and the server could damage that data: make sure that \
-                 those files are from the same moment, and then set outside-files=ignore with `quorate settings`"
+                "the volume was rewound, restored or promoted, but {what}, and the server could damage that data: \
+                 make sure that those files are from the same point in time, and then set outside-files=ignore with \
+                 `quorate settings`"
             ))),
             None => Ok(()),
         }

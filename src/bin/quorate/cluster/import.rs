@@ -49,14 +49,13 @@ impl ImportSource {
             None if words.contains('=') && !text.exists() => return Ok(ImportSource::Running(words.into())),
             Some(_) => {
                 return Err(ClusterError::usage(
-                    "only PostgreSQL is imported through a connection: name the server's data directory",
+                    "only PostgreSQL can be imported over a connection: specify the server's data directory",
                 ));
             }
             None => {
-                let why =
-                    text.read_dir().map_or_else(|e| e.to_string(), |_| "has no files of a database server".into());
+                let why = text.read_dir().map_or_else(|e| e.to_string(), |_| "contains no database files".into());
                 return Err(ClusterError::usage(format!(
-                    "{words}: {why}; name a data directory, or postgresql://USER@HOST:PORT"
+                    "{words}: {why}; specify a data directory or postgresql://USER@HOST:PORT"
                 )));
             }
         };
@@ -88,7 +87,7 @@ impl DatabaseImport<'_> {
             [&POSTGRES, &MARIADB, &MYSQL].into_iter().find(|kind| names.iter().any(|name| name == kind.directory))
         {
             return Err(ClusterError::new(format!(
-                "the volume has files of {} already: import into a new volume",
+                "the volume already contains a {} database: import into a new volume",
                 kind.name
             )));
         }
@@ -97,7 +96,7 @@ impl DatabaseImport<'_> {
         let options = self.copy(source).map_err(|e| {
             super::server::leftovers::end_servers(&self.data()).and_then(|()| clear()).unwrap_or_else(warn);
             let why = if (self.is_stopped)() { "the command was stopped" } else { &e.message };
-            ClusterError::new(format!("nothing is imported, and the source is as it was: {why}"))
+            ClusterError::new(format!("nothing was imported, and the source is unchanged: {why}"))
         })?;
         (self.store_options)(options)?;
         output(Command::new("mv").arg("-T").arg(self.data()).arg(self.site.data(source.kind()))).map(drop)
@@ -110,7 +109,7 @@ impl DatabaseImport<'_> {
                 .args(["-d", "-m700", "-o", &self.account.uid.to_string()])
                 .args([self.data(), self.tablespaces()]),
         )?;
-        note(format!("copying the files of {}", source.kind().name));
+        note(format!("copying the {} data files", source.kind().name));
         let mut options = Vec::new();
         match source {
             ImportSource::Directory(path, kind) if kind.engine == Engine::Postgres => {

@@ -26,13 +26,13 @@ impl Isolation {
             trial.status().map(|_| network)
         };
         let begun =
-            self.0.get_or_init(|| create().map_err(|e| format!("the kernel allows this process no namespaces ({e})")));
+            self.0.get_or_init(|| create().map_err(|e| format!("no namespaces are available to this process ({e})")));
         begun.clone().map(drop)
     }
 
     /// The servers of this process stay in the machine's network, unless they have left it. Its sockets cannot move later.
     pub fn forgo(&self) {
-        self.0.get_or_init(|| Err("this process has run a server outside already".into()));
+        self.0.get_or_init(|| Err("this process has already run a server without isolation".into()));
     }
 
     pub fn network(&self) -> Option<&Arc<OwnNetwork>> {

@@ -50,7 +50,7 @@ pub fn record_writer_options(launch: &Launch, data: &std::path::Path) {
     if launch.kind.engine == Engine::Postgres
         && let Err(e) = life::run_script(launch, data, standby::RECORD_SENDERS)
     {
-        warn(format!("a standby from a base backup will need max_wal_senders=40: {e}"));
+        warn(format!("an external replica created from a base backup will need max_wal_senders=40: {e}"));
     }
 }
 
@@ -93,11 +93,12 @@ impl LiveReplica {
         let run = move || {
             let live = || life::live(&*source, order, &own, &woken, &|| on_event(ReplicaEvent::Ready));
             let lived = catch_unwind(AssertUnwindSafe(live));
-            let lived = lived.unwrap_or_else(|_| Err(ClusterError::new("its thread has panicked: report this").into()));
+            let lived =
+                lived.unwrap_or_else(|_| Err(ClusterError::new("its thread has panicked: please report this").into()));
             on_event(ReplicaEvent::Ended(lived.err().filter(|_| !own.is_stopped())));
         };
         let thread = std::thread::Builder::new().name(format!("replica-{}", order.number)).spawn(run);
-        let thread = thread.map_err(|e| ClusterError::new(format!("cannot start the thread of a replica: {e}")))?;
+        let thread = thread.map_err(|e| ClusterError::new(format!("cannot start a replica thread: {e}")))?;
         Ok(LiveReplica { port: order.port, state, wake, thread: Some(thread) })
     }
 
@@ -147,7 +148,7 @@ impl Drop for LiveReplica {
     fn drop(&mut self) {
         self.stop();
         if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
-            warn("the thread of a replica has panicked: report this");
+            warn("a replica thread has panicked: please report this");
         }
     }
 }

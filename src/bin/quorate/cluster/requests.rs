@@ -58,7 +58,8 @@ pub fn answer(cluster: &ClusterAccess, request: &Value) -> Result<Value, Cluster
             Ok(cluster.status())
         }
         "rewind" => {
-            let point = named_state(request).ok_or_else(|| ClusterError::new("the request names no state"))?;
+            let point =
+                named_state(request).ok_or_else(|| ClusterError::new("the request does not specify a state"))?;
             // The view keeps the state while the servers stop.
             cluster.change(ClusterChange::Rewind(cluster.volume.view_at(point)?))
         }
@@ -72,7 +73,9 @@ pub fn answer(cluster: &ClusterAccess, request: &Value) -> Result<Value, Cluster
             Ok(json!(server.map(|server| review::peers(&cluster.logins, &server.launch, &server.data)).transpose()?))
         }
         "token" => cluster.token(request),
-        other => Err(ClusterError::new(format!("`quorate serve` knows no request {other:?}: it runs another release"))),
+        other => Err(ClusterError::new(format!(
+            "`quorate serve` does not support the request {other:?}: it is running a different release"
+        ))),
     }
 }
 
@@ -85,7 +88,7 @@ pub fn answer_at_standby(status: &StatusSource, logins: &Logins, request: &Value
             Ok(facts)
         }
         Some("token") => token(request, |user, expires| logins.token_at_standby(user, expires)),
-        _ => Err(ClusterError::new("this site is not the primary: run the command there")),
+        _ => Err(ClusterError::new("this site is not the primary: run the command on the primary")),
     }
 }
 
@@ -94,8 +97,10 @@ fn token(
     issue: impl Fn(&str, Timestamp) -> Result<String, ClusterError>,
 ) -> Result<Value, ClusterError> {
     let seconds = request["seconds"].as_u64().filter(|seconds| *seconds <= TOKEN_SECONDS_MAX);
-    let (user, seconds) =
-        request["user"].as_str().zip(seconds).ok_or_else(|| ClusterError::new("the request lacks a user or a time"))?;
+    let (user, seconds) = request["user"]
+        .as_str()
+        .zip(seconds)
+        .ok_or_else(|| ClusterError::new("the request is missing a user or a time"))?;
     let expires = Timestamp::from_second(Timestamp::now().as_second() + seconds.cast_signed());
     let expires = expires.map_err(|e| ClusterError::new(format!("the clock is wrong: {e}")))?;
     let token = issue(user, expires)?;
@@ -133,19 +138,20 @@ impl ClusterAccess {
         let is_own =
             |name: &&str| self.volume.is_fork() && self.logins.directories().iter().all(|az| az.ends_with(name));
         let name = request["fork"].as_str().filter(is_own);
-        let name = name.ok_or_else(|| ClusterError::new("the request does not name the fork that is served"))?;
+        let name = name.ok_or_else(|| ClusterError::new("the request is not for the fork being served"))?;
         // A candidate would take the fork over. The backup is a member, too, and goes on with the new fork.
         if let Some(member) = self.volume.own_health().members.iter().find(|member| member.tier.is_some()) {
             return Err(ClusterError::new(format!(
-                "the fork {name:?} is also in use by process {}: stop that process for the reset",
+                "the fork {name:?} is also in use by process {}: stop that process before resetting the fork",
                 member.pid
             )));
         }
         // The keys may have changed since the start.
         Volume::open_read_only(Placement::new(self.logins.directories()), &self.options).map_err(|e| {
-            ClusterError::new(format!("`quorate serve` could not open the fork again, so restart it first: {e}"))
+            ClusterError::new(format!("`quorate serve` could not reopen the fork, so restart it first: {e}"))
         })?;
-        let tokens = self.stored_tokens().inspect_err(|e| warn(format!("the tokens end with the reset: {e}")));
+        let tokens =
+            self.stored_tokens().inspect_err(|e| warn(format!("existing tokens will not survive the reset: {e}")));
         let order = ResetOrder { name: name.into(), at: named_state(request), tokens: tokens.unwrap_or_default() };
         self.change(ClusterChange::Reset(order))
     }
@@ -181,7 +187,9 @@ impl ClusterAccess {
     fn change(&self, change: ClusterChange) -> Result<Value, ClusterError> {
         let (reply, answer) = crossbeam_channel::bounded(1);
         self.tell(DriverMessage::Change(change, reply));
-        let late = || ClusterError::new("the change is not finished, and may go on: see `quorate cluster status`");
+        let late = || {
+            ClusterError::new("the change has not finished and may still be in progress: see `quorate cluster status`")
+        };
         answer.recv_timeout(ANSWER_MAX - WAKE_MAX).map_err(|_| late())?
     }
 
@@ -192,8 +200,9 @@ impl ClusterAccess {
         self.tell(DriverMessage::Poll);
         let mut server = self.shared.server.lock();
         self.shared.server_changed.wait_while_for(&mut server, |server| server.is_none(), WAKE_MAX);
-        let server =
-            server.clone().ok_or_else(|| ClusterError::new("the server does not run: see `quorate cluster status`"))?;
+        let server = server
+            .clone()
+            .ok_or_else(|| ClusterError::new("the server is not running: see `quorate cluster status`"))?;
         Ok((server, kept))
     }
 }

@@ -207,7 +207,9 @@ impl RunnerThread {
                 }
                 self.tell(RunnerEvent::Rewound(rewound));
             }
-            RunnerOrder::HandOver => self.term.iter().for_each(|t| hand_over(&t.volume, "the server fails here")),
+            RunnerOrder::HandOver => {
+                self.term.iter().for_each(|t| hand_over(&t.volume, "the server keeps failing in this process"))
+            }
             RunnerOrder::FreeMemory => self.term.iter().for_each(RunnerTerm::free_memory),
             RunnerOrder::ShareSettings => self.term.iter().for_each(RunnerTerm::share_settings),
             RunnerOrder::Release => {
@@ -225,7 +227,7 @@ impl RunnerThread {
         // Without endpoints PostgreSQL recovers by itself. If it is asked to stop then, it can wait for its checkpointer for ever.
         if self.config.endpoints().is_none() && run.process.is_recovering() {
             run.process.abort().unwrap_or_else(warn);
-            return self.kill("was stopped while it recovered from a crash");
+            return self.kill("was stopped during crash recovery");
         }
         run.is_stopping = true;
         run.hurry_at =
@@ -249,7 +251,9 @@ impl RunnerThread {
         let Some(run) = self.run.take() else { return };
         drop(run);
         let name = self.config.kind.name;
-        self.tell(RunnerEvent::Ended(Err(ClusterError::new(format!("{name} {what}: it recovers at its next start")))));
+        self.tell(RunnerEvent::Ended(Err(ClusterError::new(format!(
+            "{name} {what}: it will recover at its next start"
+        )))));
     }
 
     /// Clients wait meanwhile. So if it takes long, a standby gets `volume`, and ships the rest.
@@ -259,14 +263,14 @@ impl RunnerThread {
         // Without a thread they end here.
         spawn("services", move || drop((services, ending))).map(drop).unwrap_or_else(warn);
         if ended.recv_timeout(SERVICES_PATIENCE).is_err_and(|e| e.is_timeout()) {
-            volume.inspect(|volume| hand_over(volume, "the backup is slow to end"));
+            volume.inspect(|volume| hand_over(volume, "the backup is slow to stop"));
             // It fails when they have ended.
             let _ = ended.recv();
         }
     }
 
     fn term(&mut self) -> Result<&mut RunnerTerm, ClusterError> {
-        self.term.as_mut().ok_or_else(|| ClusterError::new("this process does not write the volume"))
+        self.term.as_mut().ok_or_else(|| ClusterError::new("this process is not the writer"))
     }
 
     fn choose(&mut self, options: Option<Vec<OsString>>) {
@@ -282,7 +286,8 @@ impl RunnerThread {
         let trial = self.trial.take()?;
         let Err(why) = self.config.owner.keep_choice(&trial.plan, &self.choice) else { return trial.failure };
         let why = format!(
-            "the server runs, but a fail-over would lose its options: {why}; run `quorate cluster restart` then"
+            "the server is running, but a failover would lose its options: {why}; once that is fixed, run `quorate \
+             cluster restart`"
         );
         warn(&why);
         trial.failure.or(Some(why))
@@ -332,11 +337,10 @@ impl RunnerThread {
         if let Some(trial) = &mut self.trial
             && let Some(fallback) = trial.plan.fallback.take_if(|fallback| was_upgrade || *fallback != self.choice)
         {
-            warn(
-                trial
-                    .failure
-                    .insert(format!("{e}; the change is undone, and the server gets its former programs and options")),
-            );
+            warn(trial.failure.insert(format!(
+                "{e}; the change was undone, and the server is restarting with its previous binaries and \
+                         options"
+            )));
             self.choice = fallback;
             return self.start();
         }
@@ -351,7 +355,7 @@ impl RunnerThread {
         if let Some(term) = &self.term {
             term.reload_logins();
             term.reload_certificate(self.run.is_some())
-                .unwrap_or_else(|e| warn(format!("the old certificate stays: {e}")));
+                .unwrap_or_else(|e| warn(format!("the old certificate remains in use: {e}")));
         }
         self.run.iter_mut().for_each(|run| run.process.reload().unwrap_or_else(warn));
         self.tell(RunnerEvent::Reloaded);
@@ -390,7 +394,7 @@ impl RunnerThread {
             if may_end && status.success() || is_stopping && starting.is_some() {
                 return Ok(());
             }
-            let what = if starting.is_some() { "has not started" } else { "has ended" };
+            let what = if starting.is_some() { "failed to start" } else { "has exited" };
             Err(ClusterError::new(format!("{name} {what} ({status}): {}", cause.as_deref().unwrap_or("see its log"))))
         });
         match result {
@@ -402,7 +406,7 @@ impl RunnerThread {
 
 fn hand_over(volume: &Volume, reason: &str) {
     match volume.hand_over(HAND_OVER_MAX) {
-        Ok(_) => note(format!("a standby has got the volume, because {reason}")),
+        Ok(_) => note(format!("handed the volume over to a failover candidate because {reason}")),
         Err(HandOverError::NoHeir) => (),
         Err(e) => warn(e),
     }

@@ -119,7 +119,7 @@ impl StandbyReaders {
             DriverMessage::Policy(policy) => self.events.push_back(ClusterEvent::Policy(policy)),
             DriverMessage::Reload => {
                 if let Err(e) = self.endpoints.reload_certificate() {
-                    warn(format!("the old certificate stays: {e}"));
+                    warn(format!("the old certificate remains in use: {e}"));
                 }
                 self.replicas.reload();
                 self.events.push_back(ClusterEvent::Reloaded);

@@ -31,7 +31,7 @@ pub fn passed_listeners() -> Result<Vec<TcpListener>, ClusterError> {
     if count > 2 {
         return Err(wrong(&format!("{count} sockets were passed")));
     }
-    let take = |descriptor| listener_at(descriptor).ok_or_else(|| wrong("a descriptor is no TCP socket that listens"));
+    let take = |descriptor| listener_at(descriptor).ok_or_else(|| wrong("a descriptor is not a listening TCP socket"));
     (FIRST_DESCRIPTOR..).take(count as usize).map(take).collect()
 }
 
@@ -58,6 +58,9 @@ pub fn notify(lines: &str) {
         socket.send_to_addr(lines.as_bytes(), &address)
     };
     if let Err(e) = send() {
-        warn(format!("NOTIFY_SOCKET {}: {e}; systemd does not learn the state of this process", name.display()));
+        warn(format!(
+            "NOTIFY_SOCKET {}: {e}; systemd will not receive status updates from this process",
+            name.display()
+        ));
     }
 }

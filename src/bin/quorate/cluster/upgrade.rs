@@ -67,7 +67,8 @@ fn run_script(mut shell: Command, site: &Site, script: &str) -> Result<String, C
 pub fn target(server: &RunningServer, bindir: Option<&Path>) -> Result<Programs, ClusterError> {
     if server.launch.kind.engine != Engine::Postgres {
         return Err(ClusterError::new(
-            "this is for PostgreSQL; for MariaDB and MySQL take a snapshot, change the setting bindir, and run `quorate cluster restart`",
+            "this command only upgrades PostgreSQL; for MariaDB and MySQL, take a snapshot, change the bindir \
+             setting, and run `quorate cluster restart`",
         ));
     }
     if let Some(what) = server_files::outside(&server.store.read()?)? {
@@ -79,14 +80,14 @@ pub fn target(server: &RunningServer, bindir: Option<&Path>) -> Result<Programs,
     let newest = Programs::installed(&POSTGRES, bindir)?.into_iter().rev().max_by_key(Programs::major_version);
     let newer = newest.filter(|newest| newest.major_version() > present).ok_or_else(|| {
         ClusterError::new(format!(
-            "no PostgreSQL after {present} was found: install one, or name its directory with --bindir"
+            "no PostgreSQL newer than {present} was found: install one, or specify its directory with --bindir"
         ))
     })?;
     newer.path("pg_upgrade")?;
     let mut read_settings = server.launch.account.command(newer.server());
     read_settings.arg("-D").arg(&server.data).args(&server.launch.options).args(["-C", "port"]);
     output(&mut read_settings)
-        .map_err(|e| ClusterError::new(format!("the new version refuses these settings, so remove them first: {e}")))?;
+        .map_err(|e| ClusterError::new(format!("the new version rejects these settings, so remove them first: {e}")))?;
     Ok(newer)
 }
 
@@ -208,7 +209,7 @@ pub fn follow_up(logins: &Logins, server: &RunningServer) -> Vec<String> {
     let queries = [ARCHIVE, if server.launch.programs.major_version() >= 15 { COLLATIONS } else { "" }].concat();
     let steps = logins
         .sql(&server.launch, &server.data, &queries)
-        .unwrap_or_else(|e| format!("the collations are not checked: {e}"));
+        .unwrap_or_else(|e| format!("cannot check the collations: {e}"));
     let statistics = analyze(logins, server)
         .map_err(|e| format!("queries may be slow until you run `vacuumdb --all --analyze-only`: {e}"));
     steps.lines().map(String::from).chain(statistics.err()).collect()

@@ -8,37 +8,36 @@ use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use std::path::PathBuf;
 
-/// Show, restart, upgrade or import a database of `serve`
+/// Inspect, restart, upgrade or import a database for `serve`
 #[derive(clap::Subcommand)]
 #[command(after_help = examples(&["quorate cluster status db", "quorate cluster restart db"]))]
 pub enum ClusterCommand {
-    /// Show the server, the endpoints, the replicas and the standbys
+    /// Show the server, endpoints, replicas and failover candidates
     #[command(after_help = examples(&["quorate cluster status db"]))]
     Status {
         #[arg(help = VOLUME)]
         volume: VolumePath,
     },
-    /// Restart the server, while new connections wait
+    /// Restart the server while new connections wait
     ///
-    /// The programs are chosen again, so this upgrades to an installed minor version. If the server does not start, it
-    /// gets its former options back.
+    /// Picks up a newly installed minor version. If the server fails to start, its previous options are restored.
     #[command(after_help = examples(&["quorate cluster restart db", "quorate cluster restart db -- -c shared_buffers=8GB"]))]
     Restart {
         #[arg(help = VOLUME)]
         volume: VolumePath,
-        /// The options that replace the server's stored ones. `--` alone removes all
+        /// Replace the stored server options. A bare `--` removes them all
         #[arg(last = true, value_name = "SERVER_OPTIONS")]
         options: Vec<String>,
     },
     /// Upgrade PostgreSQL to a new major version
     ///
-    /// New connections wait, and no table is copied. If the upgrade fails, the old version runs again.
-    /// If it works, a snapshot has the state before it.
+    /// New connections wait, and no tables are copied. If the upgrade fails, the old version restarts. If it succeeds,
+    /// a snapshot keeps the previous state.
     #[command(after_help = examples(&["quorate cluster upgrade db"]))]
     Upgrade {
         #[arg(help = VOLUME)]
         volume: VolumePath,
-        /// The directory of the new programs [default: the newest that are installed]
+        /// Directory of the new server binaries [default: the newest installed version]
         #[arg(long, value_name = "DIR")]
         bindir: Option<PathBuf>,
     },
@@ -47,18 +46,18 @@ pub enum ClusterCommand {
 
 /// Copy an existing database into a new volume
 ///
-/// A running server is copied and then followed. The command ends once you have stopped that server cleanly.
+/// If the source server is running, the command keeps copying its changes until you shut it down cleanly.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate cluster import db /var/lib/postgresql/15/main", "quorate cluster import db postgresql://postgres@127.0.0.1:5432"]))]
 pub struct ImportDatabaseArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
-    /// The directory of MariaDB, MySQL or a stopped PostgreSQL, or the connection string of a running PostgreSQL
+    /// The data directory of MariaDB, MySQL or a stopped PostgreSQL, or the connection string of a running PostgreSQL
     source: PathBuf,
-    /// The account as which root reads the source, and runs the server [default: postgres, or mysql]
+    /// When started as root, read the source and run the server as this OS user [default: postgres or mysql]
     #[arg(long)]
     user: Option<String>,
-    /// The directory of the server's programs [default: the first in PATH that fits the files, else the distribution's]
+    /// Directory of the server binaries [default: the first compatible version in PATH, then the distribution's]
     #[arg(long, value_name = "DIR")]
     bindir: Option<PathBuf>,
 }

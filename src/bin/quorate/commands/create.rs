@@ -18,9 +18,9 @@ use std::time::Duration;
 /// A choice of the window and the settings.
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum VolumeTemplate {
-    /// Insist on three disks; a window of 1d, settled log in 2+4 fragments, and deletion protection
+    /// Requires three disks, and enables a 1d history window, 2+4 erasure coding and deletion protection
     Production,
-    /// Any disks; a window of 1h, and `serve` sleeps after 5m without connections
+    /// Accepts any disks, sets a 1h history window, and lets `serve` sleep after 5m without connections
     Dev,
 }
 
@@ -40,32 +40,34 @@ impl VolumeTemplate {
     }
 }
 
-/// Make a new volume in one directory or in three
+/// Create a volume in one or three directories
 ///
-/// The directories must be empty. A single directory is made if it is missing.
+/// The directories must be empty. A single directory is created if it does not exist.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate create db", "quorate create /disk-a/db,/disk-b/db,/disk-c/db --template production", "quorate create db --window 2h"]))]
 pub struct CreateArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
-    /// Choose the window and the settings for a purpose
+    /// Apply a preset history window and settings
     #[arg(long, value_enum)]
     template: Option<VolumeTemplate>,
-    /// The size of a page: a power of two from 4KiB to 64KiB
+    /// Page size: a power of two from 4KiB to 64KiB
     #[arg(long, value_name = "SIZE", default_value = "16KiB", value_parser = parse::page_size)]
     page_size: u32,
-    /// Write blocks of 512 bytes, for disks on which a power cut cannot harm the sectors beside a write
+    /// Write 512-byte blocks. Safe only on disks where a power failure cannot damage the sectors next to a write
     #[arg(long)]
     small_blocks: bool,
-    /// The size of a protection group, the part of the log that one file holds: a multiple of 64MiB, up to 1024GiB
+    /// Amount of log stored in each file (a protection group): a multiple of 64MiB, up to 1024GiB
     #[arg(long, value_name = "SIZE", default_value = "10GiB", value_parser = parse::pg_size)]
     pg_size: u64,
-    /// How long past states are kept (the history window): 90s, 2h30m, 7d, or off [default: the template's, or off]
+    /// How long past states are kept (the history window): 90s, 2h30m, 7d, or off [default: set by the template,
+    /// otherwise off]
     #[arg(long, value_name = "TIME", value_parser = parse::window)]
     window: Option<Duration>,
     #[arg(long, value_name = "SIZE", default_value = "10GiB", value_parser = parse::size, help = WINDOW_BYTES)]
     window_bytes: u64,
-    /// Keep settled log in fragments: 2+4 takes half the space, and 3+3 a third [default: the template's, or off]
+    /// Erasure coding for older data: 2+4 uses half the space, 3+3 a third [default: set by the template, otherwise
+    /// off]
     #[arg(long, value_name = "FORM")]
     cold: Option<Cold>,
 }
@@ -75,7 +77,7 @@ fn explain(ctx: &Context, path: &VolumePath, e: OpenError) -> CliError {
     let has_volume = || Volume::open_read_only(path.0.clone(), &ctx.options).map_or_else(|e| is_of_key(&e), |_| true);
     let message = match &e {
         OpenError::NotEmpty(_) if has_volume() => format!(
-            "{}: is not empty, because a volume is there already; go on with that one, or name another place",
+            "{} is not empty: it already contains a volume; use that volume, or choose another location",
             path.to_argument().display()
         ),
         OpenError::Missing(_) => format!("{e}{}", misnamed::spaces_hint(path)),
@@ -104,12 +106,14 @@ pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
     let is_production = template == Some(VolumeTemplate::Production);
     if is_production && path.0.is_single() {
         return Err(CliError::usage(
-            "a production volume needs three directories on three disks: name them with commas, as in \
+            "a production volume needs three directories on three disks: separate them with commas, as in \
              /disk-a/db,/disk-b/db,/disk-c/db",
         ));
     }
     if is_production && (window.is_zero() || window_bytes == 0) {
-        return Err(CliError::usage("a production volume has a history window: give it a time and some bytes"));
+        return Err(CliError::usage(
+            "a production volume needs a history window: specify a duration and a size above zero",
+        ));
     }
     let mut options = ctx.options.clone().page_size(page_size).small_blocks(small_blocks).pg_size(pg_size);
     if !window.is_zero() {
@@ -124,16 +128,17 @@ pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
     if let Some(shared) = render::shared_device(&health.shared_devices).filter(|_| is_production) {
         // Only an open volume tells which disks lie below its directories.
         remove()?;
-        return Err(CliError::new(format!("{shared}: a production volume needs three disks, so none was created")));
+        return Err(CliError::new(format!("{shared}: a production volume needs three disks, so it was not created")));
     }
     if let Err(e) = chosen {
         remove()?;
-        let message = format!("{e}; no volume was created, and `--cold off` makes one with six full copies");
+        let message = format!("{e}; no volume was created; use `--cold off` to create one with six full copies");
         return Err(CliError { message, ..e.into() });
     }
     if path.0.is_single() {
         warn(
-            "all six copies are in one directory, so on one disk, which is one failure domain: name three directories on three disks",
+            "all six copies are in one directory, so a single disk failure would lose them all: for redundancy, use \
+             three directories on three disks",
         );
     } else if let Some(shared) = render::shared_device(&health.shared_devices) {
         warn(format!("{shared}: put them on different disks"));
@@ -141,7 +146,8 @@ pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
     if small_blocks && health.block_size > 512 {
         let block = render::bytes(health.block_size.into());
         warn(format!(
-            "the volume has blocks of {block}: smaller ones need ext4 or xfs on disks with physical sectors of 512 bytes"
+            "the volume uses blocks of {block}: smaller ones need ext4 or xfs on disks with physical sectors of 512 \
+             bytes"
         ));
     }
     warn_of_risk(&health);
@@ -150,21 +156,25 @@ pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
         "block_size": health.block_size, "cold": health.cold.wanted.to_string(), "capacity_bytes": capacity });
     let mut text = format!("created volume {} with pages of {}", health.volume, render::bytes(u64::from(page_size)));
     if health.cold.wanted != Cold::Off {
-        text += &format!(", cold log in {} fragments", health.cold.wanted);
+        text += &format!(", {} erasure coding", health.cold.wanted);
     }
     if let Some((setting, value)) = template.map(VolumeTemplate::setting) {
         let change = format!("{}={value}", setting.name());
         settings::change(ctx, path, |settings| settings.set(setting, value)).map_err(|mut e| {
-            e.message += &format!("; the volume is there, and `quorate settings VOLUME {change}` completes it");
+            e.message +=
+                &format!("; the volume was created, so run `quorate settings VOLUME {change}` to finish setting it up");
             e
         })?;
-        let window =
-            if window.is_zero() { "no window".into() } else { format!("a window of {}", render::duration(window)) };
+        let window = if window.is_zero() {
+            "no history window".into()
+        } else {
+            format!("a history window of {}", render::duration(window))
+        };
         text += &format!(", {window}, and the setting {change}");
     }
     if let Some(bytes) = capacity {
         let history = if window.is_zero() { "" } else { " and history" };
-        text += &format!("; there is room for about {} of data{history}", render::bytes(bytes));
+        text += &format!("; there is space for about {} of data{history}", render::bytes(bytes));
     }
     ctx.print(facts, text)
 }

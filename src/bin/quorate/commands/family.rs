@@ -104,8 +104,8 @@ fn warn_of_unfinished(ctx: &Context, relative: &Relative) {
     let flag = if parent.is_empty() { String::new() } else { format!(" --fork {}", parent.join("/")) };
     for name in &relative.unfinished {
         warn(format!(
-            "the fork {name} cannot be opened, because it is unfinished or its state is of another history: \
-             `quorate fork VOLUME {name} --remove{flag}` deletes it"
+            "the fork {name} cannot be opened because it is unfinished or belongs to another history: `quorate fork \
+             VOLUME {name} --remove{flag}` deletes it"
         ));
     }
 }

@@ -16,10 +16,10 @@ use clap::{Arg, Command};
 use quorate::{Condition, Fork, ForkError, Reader};
 use serde_json::{Value, json};
 
-/// Make a writable fork without a copy; or reset or remove one
+/// Create, reset or remove a writable fork
 ///
-/// A fork reads the volume's state for all that it has not written, and keeps six copies of its own writes. Other commands
-/// work on it with `--fork NAME`. The volume holds that state until the fork is removed.
+/// A fork shares unchanged data with its parent and keeps six copies of its own writes. Pass `--fork NAME` to other
+/// commands to use it. The parent retains the shared state until the fork is removed.
 #[derive(clap::Args)]
 #[command(after_help = examples(&[
     "quorate fork db trial --at monday",
@@ -32,17 +32,17 @@ pub struct ForkArguments {
     volume: VolumePath,
     /// The name of the fork: up to 64 letters, digits, `.`, `_` and `-`
     name: String,
-    /// A snapshot's name, an LSN, or a time: see `backtrack --help` [default: the newest state]
+    /// The state to fork: a snapshot name, an LSN, or a time (see `backtrack --help`) [default: the latest]
     #[arg(long, value_name = "RESTORE_POINT")]
     at: Option<String>,
-    /// Leave the fork and its own forks out of backups, restores and standbys
+    /// Exclude the fork and its descendants from backups, restores and standbys
     #[arg(long, conflicts_with = "remove")]
     no_backup: bool,
-    /// Put the fork on the newest state, or that of `--at`, and delete all that it has written. It keeps its settings, and a
-    /// running `serve` goes on with the new state
+    /// Discard the fork's writes and move it to the latest state, or to `--at`. Its settings are kept, and a running
+    /// `serve` continues with the new state
     #[arg(long, conflicts_with_all = ["remove", "no_backup"])]
     reset: bool,
-    /// Remove the fork, with all that it has written
+    /// Remove the fork and everything written to it
     #[arg(long, conflicts_with = "at")]
     remove: bool,
 }
@@ -62,12 +62,15 @@ pub fn fork(ctx: &Context, arguments: &ForkArguments) -> Result<(), CliError> {
         reader.remove_fork(name, &ctx.options)?;
         for slot in away {
             warn(format!(
-                "the fork had a copy in {}, which is not in reach: delete it if it comes back",
+                "the fork had a copy in {}, which is unavailable: delete it if it comes back",
                 slot.display()
             ));
         }
         if reader.own_health().slots.iter().any(|slot| slot.fault.is_some()) {
-            note("if a disk that is away has files of the fork, `quorate scrub` deletes them once it is back");
+            note(
+                "if an unavailable disk contains files from the fork, run `quorate scrub` to delete them once it is \
+                 back",
+            );
         }
         return ctx.print(json!({ "removed": name }), format_args!("removed the fork {name}"));
     }
@@ -76,7 +79,7 @@ pub fn fork(ctx: &Context, arguments: &ForkArguments) -> Result<(), CliError> {
     let create = if *no_backup { Reader::create_fork_without_backup } else { Reader::create_fork };
     let fork = create(&reader, name, point, &ctx.options)?;
     if fork.no_backup && !no_backup {
-        note("backups leave the fork out, because its parent was made with --no-backup");
+        note("the fork is excluded from backups because its parent was created with --no-backup");
     }
     let name = ctx.fork.as_ref().map_or_else(|| name.clone(), |parent| format!("{parent}/{name}"));
     ctx.print(facts(&fork), format_args!("forked the state at LSN {}; use it with --fork {name}", fork.lsn))
@@ -90,7 +93,8 @@ fn check_not_elsewhere(ctx: &Context, reader: &Reader, name: &str) -> Result<(),
         return Ok(());
     }
     Err(CliError::new(format!(
-        "the fork {name} has no files here, and this would end it on a former primary that has them; add --destroy if you mean it"
+        "the fork {name} has no files here, but this would also delete it on a former primary that has them; add \
+         --destroy to confirm"
     )))
 }
 
@@ -100,16 +104,19 @@ fn check_protection(ctx: &Context, path: &VolumePath, own: &VolumePath, verb: &s
     // An unfinished fork has too few slots to read settings from.
     if settings::may_exist(own) {
         let unknown = |e: CliError| {
-            CliError::new(format!("{}. So the fork may be protected: add --destroy to {verb} it anyway", e.message))
+            CliError::new(format!(
+                "{}. The fork may therefore be protected: add --destroy to {verb} it anyway",
+                e.message
+            ))
         };
         Protection::read(ctx, own).map_err(unknown)?.check(format!("{verb} it"))?;
     }
     Ok(())
 }
 
-/// List the forks, with the space that their own writes take
+/// List the forks and the space that they use
 ///
-/// The log that a fork holds of the volume is counted when reclaiming meets it. `compact` brings the count up to date.
+/// The space retained in the parent is measured during cleanup, so it can lag. Run `compact` to update it.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate forks db"]))]
 pub struct ForksArguments {
@@ -123,7 +130,7 @@ pub fn list(ctx: &Context, arguments: &ForksArguments) -> Result<(), CliError> {
         let own = match fork.device_bytes {
             None => "in unnamed files".into(),
             Some(0) => "its files are missing".into(),
-            Some(bytes) => format!("{} on the disks", render::bytes(bytes)),
+            Some(bytes) => format!("{} on disk", render::bytes(bytes)),
         };
         let held = format!("holds {}", render::bytes(fork.held));
         let time = render::time_column(fork.time);
@@ -145,7 +152,7 @@ pub fn info_line(reader: &Reader) -> Option<String> {
     let scratch = forks.iter().filter(|fork| fork.name.is_none()).count();
     let names: Vec<String> = forks.into_iter().filter_map(|fork| fork.name).collect();
     let parts = [
-        reader.is_fork().then(|| "this is one: the copies and the space here are those of its own writes".into()),
+        reader.is_fork().then(|| "this is a fork: the copies and space shown cover only its own writes".into()),
         (scratch > 0).then(|| render::count(scratch as u64, "scratch fork")),
         (!names.is_empty()).then(|| format!("{}: `--fork NAME` shows the state of their copies", names.join(", "))),
     ];
@@ -174,7 +181,7 @@ pub fn note_left_out(ctx: &Context, path: &VolumePath, what: &str) -> Vec<String
 /// The same for forks whose names are known.
 pub fn note_names(names: &[String], what: &str) {
     if !names.is_empty() {
-        note(format!("the volume has forks ({}), and they are not {what}", names.join(", ")));
+        note(format!("the volume has forks ({}) that are not {what}", names.join(", ")));
     }
 }
 

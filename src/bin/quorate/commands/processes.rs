@@ -22,39 +22,39 @@ const HAND_OVER_MAX: Duration = Duration::from_secs(15);
 
 #[derive(Subcommand)]
 pub enum ProcessCommand {
-    /// Name the process that writes the volume, and its address
+    /// Show the writer's process and address
     ///
-    /// It fails if there is none.
+    /// Fails if the volume has no writer.
     #[command(after_help = examples(&["quorate who db"]))]
     Who {
         #[arg(help = VOLUME)]
         volume: VolumePath,
     },
-    /// List the writer, and the processes that follow it
+    /// List the writer and the processes that follow it
     #[command(after_help = examples(&["quorate members db"]))]
     Members {
         #[arg(help = VOLUME)]
         volume: VolumePath,
     },
-    /// Make the writer hand over to the first fail-over candidate
+    /// Make the writer hand over to the first failover candidate
     #[command(after_help = examples(&["quorate hand-over db"]))]
     HandOver {
         #[arg(help = VOLUME)]
         volume: VolumePath,
     },
-    /// Make a standby writable, or a candidate process the writer
+    /// Promote a standby to primary, or a candidate to writer
     #[command(after_help = examples(&["quorate promote standby --end 33248", "quorate promote db 4711"]))]
     Promote {
         #[arg(help = VOLUME)]
         volume: VolumePath,
-        /// The fail-over candidate's process, as `members` lists it [default: the first candidate]
+        /// The failover candidate's process ID, as listed by `members` [default: the first candidate]
         pid: Option<u32>,
-        /// Fence a writer that does not answer or is an older release. Its commits fail from then on, and the
-        /// candidates choose by their tiers. Without a candidate nobody can write until you end the fenced process. For
-        /// a standby: promote it without its bucket
+        /// Fence a writer that is unresponsive or runs an older release. Its commits then fail, and a candidate takes
+        /// over by tier. Without a candidate, no process can write until you stop the fenced one. On a standby, promote
+        /// without the bucket
         #[arg(long, conflicts_with = "pid")]
         force: bool,
-        /// For a standby: refuse unless the bucket has this state, which `switch` has printed
+        /// On a standby, refuse unless the bucket has reached this LSN, which `switch` prints
         #[arg(long, value_name = "LSN", conflicts_with_all = ["pid", "force"])]
         end: Option<u64>,
     },
@@ -75,7 +75,7 @@ pub fn run(ctx: &Context, command: ProcessCommand) -> Result<(), CliError> {
         ProcessCommand::HandOver { volume } => hand_over(ctx, &volume, None),
         ProcessCommand::Promote { volume, pid, force, end } => match ctx.open_reader(&volume)?.own_health().upstream {
             Some(upstream) if upstream.follows => standby::promote(ctx, &volume, &upstream.url, end.map(Lsn), force),
-            _ if end.is_some() => Err(CliError::new("the volume is no standby: `quorate follow` makes one")),
+            _ if end.is_some() => Err(CliError::new("the volume is not a standby: use `quorate follow` to create one")),
             _ if force => fence(ctx, &volume),
             _ => hand_over(ctx, &volume, pid),
         },
@@ -91,9 +91,9 @@ fn writer(ctx: &Context, path: &VolumePath) -> Result<RunningWriter, CliError> {
         let conditions = ctx.open_reader(path).map(|reader| reader.own_health().conditions).unwrap_or_default();
         let why = match conditions.iter().find(|c| ["volume_fenced", "switch_unfinished"].contains(&&*c.name)) {
             Some(fence) => {
-                format!("no process writes the volume, because it is fenced: {}; {}", fence.cause, fence.action)
+                format!("the volume has no writer because it is fenced: {}; {}", fence.cause, fence.action)
             }
-            None => "no process writes the volume; start one".into(),
+            None => "the volume has no writer; start one".into(),
         };
         CliError::new(format!("{}: {why}", path.to_argument().display()))
     })
@@ -112,11 +112,15 @@ fn print_writer(ctx: &Context, writer: &RunningWriter) -> Result<(), CliError> {
 fn describe(member: &MemberInfo) -> (Value, String) {
     let MemberInfo { pid, tier, address, bytes_behind, .. } = member;
     let role = if tier.is_some() { "heir" } else { "follower" };
+    let label = if tier.is_some() { "candidate" } else { "member" };
     let of_tier = tier.map(|tier| format!(", tier {tier}")).unwrap_or_default();
     let stuck = member.stuck.as_ref().map(ToString::to_string);
     let why = stuck.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
-    let text =
-        format!("{role:10}process {pid}{of_tier}, {} behind{}{why}", render::bytes(*bytes_behind), at_address(address));
+    let text = format!(
+        "{label:10}process {pid}{of_tier}, {} behind{}{why}",
+        render::bytes(*bytes_behind),
+        at_address(address)
+    );
     (
         json!({ "role": role, "pid": pid, "tier": tier, "address": address, "bytes_behind": bytes_behind, "stuck": stuck }),
         text,
@@ -128,7 +132,9 @@ fn hand_over(ctx: &Context, path: &VolumePath, to: Option<u32>) -> Result<(), Cl
     if let Some(pid) = to
         && !before.members()?.iter().any(|member| member.pid == pid && member.tier.is_some())
     {
-        return Err(CliError::new(format!("process {pid} is no heir of the volume: `quorate members` lists them")));
+        return Err(CliError::new(format!(
+            "process {pid} is not a failover candidate for this volume: `quorate members` lists them"
+        )));
     }
     before.hand_over(to, HAND_OVER_MAX)?;
     print_writer(ctx, &writer(ctx, path)?)
@@ -145,7 +151,7 @@ fn fence(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
     crate::context::close(volume);
     handed.map_err(|e| match (fenced, e) {
         (Some(fenced), HandOverError::NoHeir) => CliError::new(format!(
-            "the last writer is fenced, and its commits fail, but no fail-over candidate has taken over: end {fenced}, \
+            "the last writer is fenced and its commits fail, but no failover candidate has taken over: stop {fenced}, \
              which still holds the lock, and then start a writer"
         )),
         (_, e) => CliError::new(format!("the last writer is fenced, but {e}")),

@@ -39,7 +39,7 @@ impl<'a> Protection<'a> {
             return Ok(());
         }
         Err(CliError::new(format!(
-            "{} has deletion protection, and this would {loss}; add --destroy if you mean it",
+            "{} has deletion protection, and this would {loss}; add --destroy to confirm",
             self.path.to_argument().display()
         )))
     }

@@ -15,10 +15,11 @@ use endpoint_arguments::EndpointArguments;
 use std::ffi::OsString;
 use std::time::Duration;
 
-/// Run a database server with endpoints, replicas and fail-over
+/// Run PostgreSQL, MariaDB or MySQL with replicas and failover
 ///
-/// The first run creates the server's files. A second `serve` on the volume stands by, and takes over the address too.
-/// Options that have the name of a setting are kept with the volume, so later runs need none of them: see `settings`.
+/// The first run initializes the database. A second `serve` on the same volume becomes a failover candidate for the
+/// same address. Flags that correspond to a setting are saved with the volume, so later runs can omit them (see
+/// `settings`).
 #[derive(clap::Args)]
 #[command(after_help = examples(&[
     "quorate serve db --engine postgres --port 5432 --reader-port 5433",
@@ -29,48 +30,48 @@ use std::time::Duration;
 pub struct ServeArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
-    /// Make this a site of the database in that bucket: it follows, serves readers, and can take over. The URL is stored as
-    /// the setting `backup`
+    /// Run a standby site that follows this bucket, serves reads, and can take over. The URL is saved as the `backup`
+    /// setting
     #[arg(long, value_name = "URL")]
     from: Option<String>,
-    /// The server [default: the one whose files are in the volume]
+    /// The database server [default: detected from the volume]
     #[arg(long)]
     engine: Option<Engine>,
-    /// The IP address of the endpoints. Clients beyond loopback must use TLS [default: 127.0.0.1]
+    /// IP address of the endpoints. Non-loopback clients must use TLS [default: 127.0.0.1]
     #[arg(long, value_name = "ADDRESS")]
     listen: Option<String>,
-    /// The port of the writer endpoint [default: 5432 for PostgreSQL, else 3306]
+    /// Port of the writer endpoint [default: 5432 for PostgreSQL, otherwise 3306]
     #[arg(long)]
     port: Option<String>,
-    /// The port of the reader endpoint [default: there is none]
+    /// Port of the reader endpoint [default: none]
     #[arg(long, value_name = "PORT")]
     reader_port: Option<String>,
-    /// Also give each endpoint a Unix socket in this directory. Not for MySQL [default: only TCP]
+    /// Also listen on Unix sockets in this directory. Not supported for MySQL [default: TCP only]
     #[arg(long, value_name = "DIR")]
     socket_dir: Option<String>,
-    /// The number of replicas, up to 16. With a range such as 1..5 it follows the connections [default: 1 with a reader
+    /// Number of replicas, up to 16. A range such as 1..5 scales with the connection count [default: 1 with a reader
     /// endpoint]
     #[arg(long, value_name = "COUNT")]
     readers: Option<String>,
-    /// Stop the servers after this time without connections. The next connection wakes them [default: off]
+    /// Stop the servers after this long without connections. The next connection wakes them [default: off]
     #[arg(long, value_name = "TIME")]
     sleep_after: Option<String>,
-    /// The account as which root runs the server [default: postgres, or mysql]
+    /// When started as root, run the server as this OS user [default: postgres or mysql]
     #[arg(long)]
     user: Option<String>,
-    /// The directory of the server's programs [default: the first in PATH that fits the files, else the distribution's]
+    /// Directory of the server binaries [default: the first compatible version in PATH, then the distribution's]
     #[arg(long, value_name = "DIR")]
     bindir: Option<String>,
     #[arg(long, value_name = "SIZE", help = CACHE)]
     cache: Option<String>,
-    /// As a standby, take over from a writer that does not answer for this time
+    /// As a failover candidate, take over when the writer has been unresponsive for this long
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = parse::time)]
     silent_after: Duration,
     #[command(flatten)]
     access: AccessArguments,
     #[command(flatten)]
     endpoints: EndpointArguments,
-    /// More options for the server, such as `-- -c shared_buffers=4GB`. They are stored once it has started with them
+    /// Extra server options, such as `-- -c shared_buffers=4GB`. They are saved after a successful start
     #[arg(last = true, value_name = "SERVER_OPTIONS")]
     options: Vec<OsString>,
 }

@@ -28,11 +28,11 @@ use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use serde_json::{Map, Value};
 
-/// Show or change the settings that are kept with the volume
+/// Show or change the settings stored with the volume
 ///
-/// It needs no key, and also works while the volume is in use. Without a change it lists all settings with their
-/// meanings. A rewind leaves the settings as they are. A clone and a restored volume begin without any.
-/// A standby site takes over those that protect the database.
+/// Without changes, lists and explains all settings. The command needs no key and works while the volume is in use. A
+/// rewind does not affect settings. Clones and restored volumes start with none, and a standby site inherits those that
+/// protect the database.
 #[derive(clap::Args)]
 #[command(after_help = examples(&[
     "quorate settings db",
@@ -43,10 +43,10 @@ use serde_json::{Map, Value};
 pub struct SettingsArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
-    /// The changes, which are made all or none. `NAME=` removes a setting
+    /// The changes, applied atomically. `NAME=` removes a setting
     #[arg(value_name = "NAME=VALUE")]
     changes: Vec<String>,
-    /// With backup-sync=off: leave the mode although the bucket is away. Stop all standbys first
+    /// Apply backup-sync=off even though the bucket is unavailable. Stop all standbys first
     #[arg(long, requires = "changes")]
     force: bool,
 }
@@ -82,19 +82,18 @@ pub fn run(ctx: &Context, arguments: &SettingsArguments) -> Result<(), CliError>
     let settings = change(ctx, path, |settings| edit(settings).map(|()| settings.unset(Setting::BackupSync)))?;
     if health.upstream.as_ref().is_some_and(|upstream| upstream.follows) && settings.get(Setting::Backup).is_some() {
         for setting in named.iter().filter(|setting| shared::SHARED.contains(setting)) {
-            note(format!("a standby site takes {} from its primary: change it there", setting.name()));
+            note(format!("a standby site inherits {} from its primary: change it there", setting.name()));
         }
     }
     if health.holder.is_some() {
         for setting in named.iter().filter(|setting| !setting.is_live()) {
             let is_of_server = matches!(setting, Setting::Bindir | Setting::ServerOptions);
-            let moment =
-                if is_of_server { "the next `quorate cluster restart` or fail-over" } else { "its next start" };
-            note(format!("a running `quorate serve` takes {} at {moment}", setting.name()));
+            let moment = if is_of_server { "the next `quorate cluster restart` or failover" } else { "its next start" };
+            note(format!("a running `quorate serve` will apply {} at {moment}", setting.name()));
         }
     }
     if named.contains(&Setting::Backup) && settings.get(Setting::Backup).is_none() && health.backup.is_some() {
-        note("the volume keeps log for its backup until `quorate backup stop` ends that");
+        note("the volume retains log for its backup until you run `quorate backup stop`");
     }
     print(ctx, &wanted, &named)
 }
@@ -102,7 +101,7 @@ pub fn run(ctx: &Context, arguments: &SettingsArguments) -> Result<(), CliError>
 /// Refuses changes with which `serve` cannot work.
 fn check(ctx: &Context, settings: &Settings, changed: &[Setting]) -> Result<(), CliError> {
     if let Some(port) = settings.get(Setting::Port).filter(|port| settings.get(Setting::ReaderPort) == Some(*port)) {
-        return Err(CliError::usage(format!("port and reader-port would both be {port}: choose two ports")));
+        return Err(CliError::usage(format!("port and reader-port would both be {port}: choose different ports")));
     }
     #[cfg(feature = "mount")]
     if changed.contains(&Setting::ServerOptions)
@@ -111,18 +110,18 @@ fn check(ctx: &Context, settings: &Settings, changed: &[Setting]) -> Result<(), 
         crate::cluster::server::private::check_options(engine, &settings.server_choice().options)?;
     }
     if ctx.fork.is_some() && changed.contains(&Setting::Backup) && settings.get(Setting::Backup).is_some() {
-        return Err(CliError::usage("a fork cannot be backed up alone: the backup of its parent carries it"));
+        return Err(CliError::usage("a fork cannot be backed up alone: it is included in its parent's backup"));
     }
     Ok(())
 }
 
 fn split(change: &str) -> Result<(Setting, &str), CliError> {
     let Some((name, text)) = change.split_once('=') else {
-        return Err(CliError::usage(format!("{change}: write NAME=VALUE to set a setting, or NAME= to remove it")));
+        return Err(CliError::usage(format!("{change}: use NAME=VALUE to set a setting, or NAME= to remove it")));
     };
     let setting = Setting::ALL.iter().find(|setting| setting.name() == name).ok_or_else(|| {
         let names: Vec<&str> = Setting::ALL.iter().map(|setting| setting.name()).collect();
-        CliError::usage(format!("there is no setting {name:?}; there are: {}", names.join(", ")))
+        CliError::usage(format!("there is no setting {name:?}; the settings are: {}", names.join(", ")))
     })?;
     Ok((*setting, text))
 }

@@ -20,16 +20,16 @@ use std::path::PathBuf;
 pub struct SqliteArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
-    /// The name of the database among the stored files; it is made if there is none
+    /// The database's file name in the volume. It is created if it does not exist
     #[arg(value_name = "DB", value_parser = parse::name)]
     database: String,
-    /// The statements [default: those from standard input]
+    /// The statements to run [default: read from standard input]
     #[arg(group = "work")]
     sql: Option<String>,
-    /// Replace the database by a copy of this one, which may be in WAL mode and in use
+    /// Replace the database with a copy of this file, which may be in WAL mode and in use
     #[arg(long, value_name = "FILE", group = "work")]
     import: Option<PathBuf>,
-    /// Write the database to this file, also while a program has the volume open
+    /// Write the database to this file, even while the volume is in use
     #[arg(long, value_name = "FILE", group = "work")]
     pub export: Option<PathBuf>,
 }

@@ -23,11 +23,10 @@ use stored::{HEX, StoredType};
 use text::{Field, to_line, types_line};
 
 /// Help for `--at` of the commands that read tables.
-const TABLES_AT: &str =
-    "Use the tables as they were at this restore point: a snapshot's name, an LSN, or a time (see `backtrack --help`)";
+const TABLES_AT: &str = "Read a past state: a snapshot name, an LSN, or a time (see `backtrack --help`)";
 
 /// Help for KEY.
-const KEY: &str = "The key: text, a number, or JSON for a key of several parts, such as `'[\"Ada\",7]'`";
+const KEY: &str = "The key: text, a number, or JSON for a composite key, such as `'[\"Ada\",7]'`";
 
 /// The type of keys and of values in a table that is made here.
 pub const TEXT: &str = "str";
@@ -68,7 +67,7 @@ impl AnyTable {
             }
             let array = Some(format!("[{text}]")).filter(|array| self.key.store(Field::Text(array.clone())).is_ok());
             let array = quoted(array.as_deref().unwrap_or(r#"["Ada",7]"#).as_ref());
-            CliError::usage(format!("{why}; write a key of several parts as JSON, such as {array}"))
+            CliError::usage(format!("{why}; write a composite key as JSON, such as {array}"))
         })
     }
 
@@ -87,7 +86,7 @@ impl AnyTable {
 }
 
 fn no_table(name: &str) -> CliError {
-    CliError::new(format!("there is no table {name:?}: `quorate tables` lists those that there are"))
+    CliError::new(format!("there is no table {name:?}: `quorate tables` lists the existing tables"))
 }
 
 fn no_key(table: &str, key: &str) -> CliError {
@@ -119,7 +118,7 @@ fn with_entries(
         let mut lost = 0;
         let left = txn.tables_left(|e| {
             lost += 1;
-            warn(format!("rescue: the commits in a part of the journal are left out: {e}"));
+            warn(format!("rescue: skipping the commits in part of the journal: {e}"));
         })?;
         let result = read(&left);
         if lost == 0 {
@@ -127,14 +126,14 @@ fn with_entries(
         }
         result.unwrap_or_else(|e| warn(e.message));
         Err(CliError::new(format!(
-            "the table was read without {} of the journal: any key may be missing, have an older value, or be there \
-             although it was removed",
+            "the table was read without {} of the journal: any key may be missing, have an older value, or reappear \
+             after being deleted",
             crate::output::render::count(lost, "lost part")
         )))
     })
 }
 
-/// List the tables, with the types of their keys and values
+/// List the tables with their key and value types
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate tables db"]))]
 pub struct TablesArguments {
@@ -158,7 +157,7 @@ pub fn list(ctx: &Context, arguments: &TablesArguments) -> Result<(), CliError> 
 
 /// Print the value of a key
 ///
-/// A table of JSON values prints a line of JSON. Other values end with a line feed only on a terminal.
+/// A JSON value is printed as one line. Other values get a trailing newline only on a terminal.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate get db notes monday", r#"quorate get db notes monday --at "1h ago""#]))]
 pub struct GetArguments {
@@ -209,10 +208,9 @@ pub fn get(ctx: &Context, arguments: &GetArguments) -> Result<(), CliError> {
     })
 }
 
-/// Write one entry into a table
+/// Insert or replace one entry in a table
 ///
-/// It replaces an entry with the same key. A missing table is made, with text as keys and values.
-/// A table of JSON values takes JSON.
+/// A missing table is created with text keys and values. If the table stores JSON, the value must be JSON.
 #[derive(clap::Args)]
 #[command(after_help = examples(&[r#"quorate put db notes monday "buy milk""#]))]
 pub struct PutArguments {
@@ -274,7 +272,7 @@ pub fn delete(ctx: &Context, arguments: &DeleteArguments) -> Result<(), CliError
     })
 }
 
-/// Remove a table with all its entries
+/// Remove a table and all its entries
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate drop db notes"]))]
 pub struct DropArguments {
@@ -298,9 +296,9 @@ pub fn drop_table(ctx: &Context, arguments: &DropArguments) -> Result<(), CliErr
     })
 }
 
-/// Print the entries of a table in the order of their keys
+/// Print the entries of a table in key order
 ///
-/// Bytes that are no text are shown as hex:00ff. The other commands take a key in that form, too.
+/// Binary data is shown as hex:00ff. The other commands also accept keys in that form.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate scan db notes", "quorate scan db notes --from a --to n --limit 10"]))]
 pub struct ScanArguments {
@@ -308,10 +306,10 @@ pub struct ScanArguments {
     volume: VolumePath,
     /// The name of the table
     table: String,
-    /// The first key
+    /// Start at this key
     #[arg(long, value_name = "KEY", allow_negative_numbers = true)]
     from: Option<String>,
-    /// The key before which to stop
+    /// Stop before this key
     #[arg(long, value_name = "KEY", allow_negative_numbers = true)]
     to: Option<String>,
     /// Print at most this many entries
@@ -333,9 +331,9 @@ pub fn scan(ctx: &Context, arguments: &ScanArguments) -> Result<(), CliError> {
     })
 }
 
-/// Print a table as JSON Lines, which `load` reads
+/// Print a table as JSON Lines for `load`
 ///
-/// Unless keys and values are text, the first line has their types: `{"key_type":"u64","value_type":"str"}`.
+/// Unless keys and values are both text, the first line declares their types: `{"key_type":"u64","value_type":"str"}`.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate dump db notes"]))]
 pub struct DumpArguments {

@@ -33,13 +33,13 @@ pub fn check_outside(ctx: &Context, path: &VolumePath, at: Option<&str>, what: &
 /// setting that allows that.
 pub fn check_backup(ctx: &Context, named: &VolumePath, state: View) -> Result<(), CliError> {
     let Some(found) = outside(state) else { return Ok(()) };
-    let why = format!("{found}, so the backup lacks a part of the database");
+    let why = format!("{found}, so the backup is missing part of the database");
     if named.url().is_none() && settings::read(ctx, named)?.ignores_outside_files() {
         warn(why);
         return Ok(());
     }
     Err(CliError::new(format!(
-        "{why}: move that data into the server's directory, or set outside-files=ignore and name the volume"
+        "{why}: move that data into the server's directory, or set outside-files=ignore and specify the volume"
     )))
 }
 
@@ -49,7 +49,7 @@ pub fn warn_of_unlogged(ctx: &Context, path: &VolumePath, to: &str) {
         server_files::loses_unlogged_rows(&ReadTxn::of(past_state::view(&reader, Some(to)).ok()?).ok()?).ok()
     };
     if ctx.open_reader(path).ok().and_then(loses) == Some(true) {
-        warn("PostgreSQL recovers that state as after a crash, which empties its unlogged tables");
+        warn("PostgreSQL will run crash recovery on that state, which empties its unlogged tables");
     }
 }
 
@@ -79,6 +79,6 @@ pub fn record_stale(ctx: &Context, path: &VolumePath, peers: Vec<String>) {
     warn(message);
     if let Err(e) = settings::change(ctx, path, |settings| settings.set_stale_peers(&(&settings.stale_peers() | &all)))
     {
-        warn(format!("no condition will name them: {}", e.message));
+        warn(format!("cannot record them as a condition: {}", e.message));
     }
 }

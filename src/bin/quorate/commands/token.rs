@@ -10,19 +10,19 @@ use std::time::Duration;
 
 const VALID_MAX: Duration = Duration::from_secs(15 * 60);
 
-/// Print a database password that is good for 15 minutes
+/// Print a database password that is valid for 15 minutes
 ///
-/// The database's user must be a member of the role `quorate_token`. Only root and the user who runs `quorate serve` can
-/// make a token. A session lasts beyond the end of its token.
+/// The database user must be a member of the `quorate_token` role. Only root and the OS user running `quorate serve`
+/// can create tokens. Sessions stay open after their token expires.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate token db --user app", "quorate token db --user app --valid-for 30s"]))]
 pub struct TokenArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
-    /// The database's user, without a host
+    /// The database user, without a host part
     #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
     user: String,
-    /// How long it is good, from 2s to 15m
+    /// Lifetime of the token, from 2s to 15m
     #[arg(long, value_name = "TIME", default_value = "15m", value_parser = valid_for)]
     valid_for: Duration,
 }
@@ -30,7 +30,7 @@ pub struct TokenArguments {
 /// A token ends at a whole second, so one of a second could end at once.
 fn valid_for(text: &str) -> Result<Duration, String> {
     let time = Some(parse::time(text)?).filter(|time| (Duration::from_secs(2)..=VALID_MAX).contains(time));
-    time.ok_or_else(|| format!("{text}: a token is good for 2s to 15m"))
+    time.ok_or_else(|| format!("{text}: a token's lifetime must be 2s to 15m"))
 }
 
 #[cfg(feature = "serve")]
@@ -38,11 +38,10 @@ pub fn run(ctx: &Context, arguments: &TokenArguments) -> Result<(), CliError> {
     let TokenArguments { volume, user, valid_for } = arguments;
     let Some(served) = crate::cluster::control::find_at_any_site(|| ctx.open_reader(volume))? else {
         let name = volume.to_argument();
-        return Err(CliError::new(format!("no `quorate serve` runs on {}: start it first", name.display())));
+        return Err(CliError::new(format!("no `quorate serve` is running on {}: start it first", name.display())));
     };
     let answer = served.ask(serde_json::json!({ "request": "token", "user": user, "seconds": valid_for.as_secs() }))?;
-    let token =
-        answer["token"].as_str().ok_or_else(|| CliError::new("`quorate serve` has answered without a token"))?;
+    let token = answer["token"].as_str().ok_or_else(|| CliError::new("`quorate serve` did not return a token"))?;
     ctx.print(answer.clone(), token)
 }
 

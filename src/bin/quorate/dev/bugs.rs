@@ -34,11 +34,11 @@ fn detect(bug: Bug, runs_max: u64) -> Option<Detection> {
     })
 }
 
-/// Simulate each seeded bug, until a check notices it
+/// Simulate each seeded bug until a check detects it
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate bugs --lives 200"]))]
 pub struct BugsArguments {
-    /// The most runs for each bug
+    /// Maximum number of runs per bug
     #[arg(long, value_name = "RUNS", default_value_t = 2000)]
     lives: u64,
     /// Only these bugs [default: all]

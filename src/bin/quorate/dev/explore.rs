@@ -19,17 +19,17 @@ pub enum Size {
 
 /// Model-check the protocol within bounds
 ///
-/// It tries every order of the events of writers, openers and faults, and reports which searches were complete.
+/// Tries every interleaving of writers, opening processes and faults, and reports which searches were exhaustive.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate explore --bounds small"]))]
 pub struct ExploreArguments {
-    /// How much is searched
+    /// Size of the search
     #[arg(long, value_enum, default_value = "small")]
     bounds: Size,
-    /// Only scenarios whose names contain this text
+    /// Run only scenarios whose names contain this text
     #[arg(long, value_name = "TEXT")]
     only: Option<String>,
-    /// Search as far as memory allows, for this many minutes in all scenarios together
+    /// Search as far as memory allows, for this many minutes in total
     #[arg(long, value_parser = parse::minutes)]
     minutes: Option<Duration>,
 }
@@ -56,7 +56,7 @@ pub fn run(ctx: &Context, arguments: &ExploreArguments) -> Result<(), CliError> 
         )));
     }
     if scenarios == 0 {
-        return Err(CliError::new("no scenario has such a name; `quorate explore` without --only lists them all"));
+        return Err(CliError::new("no scenario matches that name; `quorate explore` without --only lists them all"));
     }
     if !ctx.json {
         outln!("{scenarios} scenarios, {states} states: no invariant was broken");

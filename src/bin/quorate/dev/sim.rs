@@ -64,7 +64,7 @@ struct Totals {
 
 /// Run simulated volumes with injected faults
 ///
-/// A seed determines a run, and repeats it exactly.
+/// The same seed always reproduces the same run.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate sim --seeds 0..100", "quorate sim --seed 7 --verbose"]))]
 pub struct SimArguments {
@@ -77,22 +77,22 @@ pub struct SimArguments {
     /// Stop after this many minutes
     #[arg(long, value_parser = parse::minutes)]
     minutes: Option<Duration>,
-    /// Operations of each run
+    /// Operations per run
     #[arg(long, default_value_t = 500)]
     steps: u64,
-    /// Threads, each of which does runs of its own
+    /// Number of runs to execute in parallel
     #[arg(long, value_name = "THREADS", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=256))]
     workers: u64,
-    /// Inject more faults than six copies can survive, and check only that each answer is true, or an error
+    /// Inject more faults than six copies can survive, and check only that each answer is either correct or an error
     #[arg(long)]
     beyond: bool,
-    /// Put older copies of slots back, so that the volume gets several branches
+    /// Restore some copies from older images, so that the history diverges
     #[arg(long, conflicts_with = "beyond")]
     restores: bool,
-    /// Keep cold log in fragments, and change its form now and then
+    /// Use erasure coding, and change its form occasionally
     #[arg(long)]
     cold: bool,
-    /// Leave out these faults of the run: their numbers, separated by commas
+    /// Skip the faults with these numbers, separated by commas
     #[arg(long, value_name = "FAULTS", value_delimiter = ',')]
     without: Vec<u64>,
     /// Print every event

@@ -29,10 +29,10 @@ _quorate() {
 }
 "#;
 
-/// Print the script that completes commands and flags in a shell
+/// Print a shell completion script
 ///
 /// For bash, add `source <(quorate completions bash)` to `~/.bashrc`. For zsh, save the script as `_quorate` in a
-/// directory of `$fpath`. For fish, save it as `~/.config/fish/completions/quorate.fish`.
+/// directory on `$fpath`. For fish, save it as `~/.config/fish/completions/quorate.fish`.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate completions bash"]))]
 pub struct CompletionsArguments {

@@ -11,13 +11,14 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::PathBuf;
 
-/// Write the man pages, one for each command
+/// Write a man page for each command
 ///
-/// `man quorate` and `man quorate-backup-run` find them in `~/.local/share/man/man1` or `/usr/local/share/man/man1`.
+/// Install them in `~/.local/share/man/man1` or `/usr/local/share/man/man1`, then run `man quorate` or `man
+/// quorate-backup-run`.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate man ~/.local/share/man/man1"]))]
 pub struct ManArguments {
-    /// Where to write them; it is made if it is missing [default: print the page `quorate.1` alone]
+    /// The output directory, created if necessary [default: print only `quorate.1` to standard output]
     directory: Option<PathBuf>,
 }
 
@@ -89,7 +90,7 @@ fn last_sections(command: &Command) -> Roff {
     if is_root(command) {
         roff.control("SH", ["EXIT STATUS"]).text([roman(EXIT_STATUS)]);
     } else {
-        roff.control("SH", ["SEE ALSO"]).text([bold("quorate"), roman("(1), which has the global options")]);
+        roff.control("SH", ["SEE ALSO"]).text([bold("quorate"), roman("(1), which describes the global options")]);
     }
     roff
 }

@@ -20,7 +20,7 @@ pub fn find(path: &VolumePath, options: &Options, name: &str) -> Result<Branch, 
         [branch] => Ok(branch.clone()),
         _ => {
             let what = if found.is_empty() { "no branch is" } else { "more than one branch is" };
-            Err(CliError::usage(format!("{what} called {name}; there are: {}", names.join(", "))))
+            Err(CliError::usage(format!("{what} called {name}; the branches are: {}", names.join(", "))))
         }
     }
 }

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 const SEARCHED_MAX: usize = 200;
 
 /// The URL is not repeated, because it may have a password.
-const NO_URL: &str = "this command needs a volume's directories, and not a bucket's URL";
+const NO_URL: &str = "this command needs a volume's directories, not a bucket URL";
 
 /// An open's error, with what the user may have meant.
 pub fn explain(path: &VolumePath, e: OpenError) -> CliError {
@@ -25,14 +25,14 @@ pub fn explain(path: &VolumePath, e: OpenError) -> CliError {
         Some(misnamed) => CliError::new(misnamed),
         None => match &e {
             OpenError::Io { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => {
-                CliError::new(format!("{e}; run this as the user to whom the volume belongs"))
+                CliError::new(format!("{e}; run this as the user who owns the volume"))
             }
             OpenError::Quorum { slots, .. }
                 if !slots.0.is_empty() && slots.0.iter().all(|(_, fault)| is_denied(fault)) =>
             {
                 let volume = path.to_argument();
                 CliError::new(format!(
-                    "{}: Permission denied; run this as the user to whom the volume belongs",
+                    "{}: Permission denied; run this as the user who owns the volume",
                     volume.to_string_lossy()
                 ))
             }
@@ -46,12 +46,12 @@ pub fn explain(path: &VolumePath, e: OpenError) -> CliError {
 
 /// The command's words for a volume, or for directories of one, that are not there.
 fn not_found(path: &VolumePath, e: &OpenError) -> Option<String> {
-    let create = "or make a volume with `quorate create`";
+    let create = "or create a volume with `quorate create`";
     match e {
         OpenError::Missing(at) => {
             Some(format!("{}: no such directory; check the path, mount its disk, {create}", at.display()))
         }
-        OpenError::NoVolume(at) => Some(format!("{}: holds no volume; check the path, {create}", at.display())),
+        OpenError::NoVolume(at) => Some(format!("{}: contains no volume; check the path, {create}", at.display())),
         OpenError::Quorum { slots, .. } if !path.0.is_single() => {
             let missing = slots.0.iter().filter(|(_, fault)| matches!(fault, SlotFault::Missing));
             let directories = missing.filter_map(|(slot, _)| path.0.paths().get(usize::from(slot.0 / 2)));
@@ -68,7 +68,7 @@ pub fn spaces_hint(path: &VolumePath) -> String {
     let has_space = |directory: &&PathBuf| directory.to_str().is_some_and(|name| name.trim() != name);
     let spaced = path.0.paths().iter().find(has_space).filter(|_| !path.0.is_single());
     spaced
-        .map(|name| format!("; the space is part of the name {name:?}: write none beside the commas"))
+        .map(|name| format!("; the space is part of the name {name:?}: remove any spaces around the commas"))
         .unwrap_or_default()
 }
 
@@ -103,7 +103,7 @@ fn rightly_named(path: &VolumePath) -> Option<String> {
                     command(path, all.join(",").as_ref())
                 }
             };
-            Some(format!("{what}: name all three: {command}"))
+            Some(format!("{what}; specify all three: {command}"))
         }
         three => {
             let mut right = vec![None; 3];

@@ -11,7 +11,7 @@ const NAME_MAX: usize = 255;
 
 /// A number of bytes with a binary unit. `16K` is refused, because it means 16,000 to some and 16,384 to others.
 pub fn size(text: &str) -> Result<u64, String> {
-    let refuse = || format!("{text}: write a whole number and one of B, KiB, MiB, GiB, such as 16KiB");
+    let refuse = || format!("{text}: expected a whole number followed by B, KiB, MiB or GiB, such as 16KiB");
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let unit = &text[digits.len()..];
     if digits.is_empty() || !digits.bytes().all(|b| b.is_ascii_digit()) || !matches!(unit, "B" | "KiB" | "MiB" | "GiB")
@@ -43,8 +43,8 @@ pub fn pg_size(text: &str) -> Result<u64, String> {
 pub fn encoding(text: &str) -> Result<&'static Encoding, String> {
     Encoding::for_label_no_replacement(text.as_bytes()).ok_or_else(|| {
         format!(
-            "{text:?} is no known encoding: write the name that browsers have for it, such as windows-1252, \
-             windows-1250, windows-1251, iso-8859-2, macintosh, shift_jis, gb18030, big5 or euc-kr"
+            "{text:?} is not a known encoding: use a standard web encoding name, such as windows-1252, windows-1250, \
+             windows-1251, iso-8859-2, macintosh, shift_jis, gb18030, big5 or euc-kr"
         )
     })
 }
@@ -52,10 +52,13 @@ pub fn encoding(text: &str) -> Result<&'static Encoding, String> {
 /// The name of a stored file.
 pub fn name(text: &str) -> Result<String, String> {
     if text.is_empty() || text.len() > NAME_MAX {
-        return Err(format!("a name must have 1 to {NAME_MAX} bytes, and this one has {}: choose another", text.len()));
+        return Err(format!(
+            "a name must be 1 to {NAME_MAX} bytes long, but this one has {}: choose another",
+            text.len()
+        ));
     }
     if text.chars().any(char::is_control) {
-        return Err(format!("{text:?}: a name must not have control characters: choose another"));
+        return Err(format!("{text:?}: a name must not contain control characters: choose another"));
     }
     Ok(text.to_string())
 }
@@ -64,10 +67,10 @@ pub fn name(text: &str) -> Result<String, String> {
 pub fn snapshot_name(text: &str) -> Result<String, String> {
     let name = name(text)?;
     if name.bytes().all(|b| b.is_ascii_digit()) {
-        return Err(format!("{text:?} would be taken for an LSN: choose a name that is not a number"));
+        return Err(format!("{text:?} would be mistaken for an LSN: choose a name that is not a number"));
     }
     if name.parse::<Timestamp>().is_ok() {
-        return Err(format!("{text:?} would be taken for a time: choose another name"));
+        return Err(format!("{text:?} would be mistaken for a time: choose another name"));
     }
     Ok(name)
 }
@@ -77,11 +80,11 @@ pub fn window(text: &str) -> Result<Duration, String> {
     if text == "off" {
         return Ok(Duration::ZERO);
     }
-    let refuse = || format!("{text}: write a length of time such as 90s, 2h30m or 7d, or `off`");
+    let refuse = || format!("{text}: expected a duration such as 90s, 2h30m or 7d, or `off`");
     let span: Span = text.parse().map_err(|_| refuse())?;
     // In UTC every day has 24 hours.
     let epoch = Timestamp::UNIX_EPOCH.to_zoned_datetime(TimeZone::UTC);
-    let end = epoch.checked_add(span).map_err(|_| format!("{text} is too long: write at most 8000y"))?;
+    let end = epoch.checked_add(span).map_err(|_| format!("{text} is too long: the maximum is 8000y"))?;
     let length = end.timestamp().as_duration();
     Duration::try_from(length).ok().filter(|length| !length.is_zero()).ok_or_else(refuse)
 }
@@ -89,33 +92,35 @@ pub fn window(text: &str) -> Result<Duration, String> {
 /// A length of time that is not zero: `90s`, `2h30m`, `7d`.
 pub fn time(text: &str) -> Result<Duration, String> {
     let time = window(text).ok().filter(|time| !time.is_zero());
-    time.ok_or_else(|| format!("{text}: write a length of time such as 500ms, 90s, 2h30m or 7d"))
+    time.ok_or_else(|| format!("{text}: expected a duration such as 500ms, 90s, 2h30m or 7d"))
 }
 
 /// A recovery point objective.
 pub fn rpo(text: &str) -> Result<Duration, String> {
-    Some(time(text)?).filter(|time| time.as_secs() > 0).ok_or_else(|| format!("{text}: the objective is at least 1s"))
+    Some(time(text)?)
+        .filter(|time| time.as_secs() > 0)
+        .ok_or_else(|| format!("{text}: the objective must be at least 1s"))
 }
 
 /// A number of minutes, also a fraction.
 pub fn minutes(text: &str) -> Result<Duration, String> {
-    let minutes: f64 = text.parse().map_err(|e| format!("{text}: {e}; write a number of minutes such as 1.5"))?;
+    let minutes: f64 = text.parse().map_err(|e| format!("{text}: {e}; expected a number of minutes such as 1.5"))?;
     if !(0.01..=100_000.0).contains(&minutes) {
-        return Err(format!("{text}: write a number of minutes from 0.01 to 100000"));
+        return Err(format!("{text}: expected a number of minutes from 0.01 to 100000"));
     }
     Ok(Duration::from_secs_f64(minutes * 60.0))
 }
 
 /// A number of seconds.
 pub fn seconds(text: &str) -> Result<Duration, String> {
-    text.parse().map(Duration::from_secs).map_err(|e| format!("{text}: {e}; write a whole number of seconds"))
+    text.parse().map(Duration::from_secs).map_err(|e| format!("{text}: {e}; expected a whole number of seconds"))
 }
 
 /// A range of seeds, `A..B`, without B.
 #[cfg(feature = "sim")]
 pub fn seeds(text: &str) -> Result<std::ops::Range<u64>, String> {
-    let (from, to) = text.split_once("..").ok_or("write two numbers as A..B")?;
-    let number = |s: &str| s.parse::<u64>().map_err(|_| format!("{s:?} is not a number: write two numbers as A..B"));
+    let (from, to) = text.split_once("..").ok_or("expected two numbers as A..B")?;
+    let number = |s: &str| s.parse::<u64>().map_err(|_| format!("{s:?} is not a number: expected two numbers as A..B"));
     let seeds = number(from)?..number(to)?;
     if seeds.is_empty() { Err("the second number must be larger than the first".into()) } else { Ok(seeds) }
 }
@@ -125,7 +130,7 @@ pub fn variable(text: &str) -> Result<String, String> {
     let is_name = !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
     is_name
         .then(|| text.into())
-        .ok_or_else(|| "write only the names of variables, such as WALG_S3_PREFIX,HTTPS_PROXY".into())
+        .ok_or_else(|| "expected only variable names, such as WALG_S3_PREFIX,HTTPS_PROXY".into())
 }
 
 #[cfg(test)]

@@ -96,11 +96,11 @@ fn kept(states: &impl States) -> String {
     let went_back = if oldest > newest { ", because the system clock was set back" } else { "" };
     match (known(oldest), known(newest)) {
         (Some(oldest), Some(newest)) if begins_empty => {
-            format!("the volume's oldest state is of {oldest}, and its newest of {newest}{went_back}")
+            format!("the volume's oldest state is from {oldest}, and its newest from {newest}{went_back}")
         }
         (Some(oldest), Some(newest)) => format!(
-            "the oldest state that is kept is of {oldest}, and the newest of {newest}{went_back}; snapshots are kept \
-             besides, and `quorate window` sets how long states are kept from now on"
+            "the oldest retained state is from {oldest}, and the newest from {newest}{went_back}; snapshots are kept \
+             separately, and `quorate window` sets how long future states are kept"
         ),
         _ => "`quorate history` shows which states are kept".into(),
     }

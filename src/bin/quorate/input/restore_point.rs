@@ -7,7 +7,8 @@ use quorate::{Lsn, Point, Snapshot};
 use std::time::{Duration, SystemTime};
 
 /// The end of every error here.
-const ACCEPTED: &str = "write an LSN, a snapshot's name, or a time: 2026-11-26T16:00:00Z, `2026-11-26 16:00`, `16:00`, `yesterday 16:00`, `2h30m ago`";
+const ACCEPTED: &str = "specify an LSN, a snapshot name, or a time: 2026-11-26T16:00:00Z, `2026-11-26 16:00`, `16:00`, `yesterday \
+     16:00`, `2h30m ago`";
 
 /// The restore point that `text` names, and a description of how `text` was understood. Digits are an LSN, and RFC 3339
 /// is a time; a snapshot's name takes precedence over every other form.

@@ -8,11 +8,12 @@ pub const SOURCE: &str =
     "The volume's directory, or its three directories separated by commas, or the URL of its backup";
 /// Help for the place where a new volume is made.
 pub const PARENT: &str =
-    "Where to make the volume: one directory, or three separated by commas, ideally on three disks";
+    "Where to create the volume: one directory, or three separated by commas, ideally on three disks";
 /// Help for `--window-bytes` and `window --bytes`.
-pub const WINDOW_BYTES: &str = "The most log that past states may hold, counted in one copy. If they reach it, the window is shorter than its time";
+pub const WINDOW_BYTES: &str =
+    "Maximum log, per copy, retained for past states. Reaching this limit shortens the history window";
 /// Help for `--cache`.
 pub const CACHE: &str =
-    "Memory for the volume's cached pages [default: 512MiB; less beside InnoDB, and within a memory limit]";
+    "Size of the volume's page cache [default: 512MiB, or less with InnoDB or under a memory limit]";
 /// A day: the default of `--timeout`.
 pub const DAY: &str = "86400";

@@ -33,7 +33,7 @@ pub fn choose(ctx: &Context, mut reader: Reader) -> Reader {
     match unsettled {
         Some(unsettled) => tell(&unsettled, shows_visible),
         None if shows_visible && visible > settled => {
-            warn(format!("the log from LSN {settled} to {visible} is included, and the next writer may discard it"));
+            warn(format!("the log from LSN {settled} to {visible} is included, but the next writer may discard it"));
         }
         None => (),
     }
@@ -44,8 +44,7 @@ pub fn choose(ctx: &Context, mut reader: Reader) -> Reader {
 pub fn tell(unsettled: &Unsettled, are_shown: bool) {
     static TOLD: AtomicU64 = AtomicU64::new(0);
     if TOLD.swap(unsettled.visible.0, Ordering::Relaxed) != unsettled.visible.0 {
-        let how =
-            if are_shown { "included, and --settled leaves them out" } else { "left out, and --visible includes them" };
+        let how = if are_shown { "included; --settled excludes them" } else { "excluded; --visible includes them" };
         warn(format!("{unsettled}; they are {how}"));
     }
 }

@@ -33,17 +33,17 @@ impl VolumePath {
         if paths.len() > 1 && whole.url().is_some() {
             return Ok(whole);
         }
-        let hint = "name one directory, or three separated by commas, best on three disks";
+        let hint = "specify one directory, or three separated by commas, ideally on three disks";
         let are_directories = paths.len() == 3 && paths.iter().all(|path| path.is_dir());
         if paths.len() > 1 && !are_directories && Path::new(text).is_dir() {
             return Ok(whole);
         }
         if paths.iter().any(|path| path.as_os_str().is_empty()) {
-            return Err(format!("the name of a directory is missing: {hint}"));
+            return Err(format!("a directory name is missing: {hint}"));
         }
         if !matches!(paths.len(), 1 | 3) {
             return Err(format!(
-                "a volume lies in one or three directories, not in {}: {hint}; write \\, for a comma in a name",
+                "a volume has one or three directories, not {}: {hint}; write \\, for a comma in a name",
                 paths.len()
             ));
         }

@@ -41,7 +41,8 @@ impl ClusterDriver {
             }
             ClusterAction::ReportSilence(true) => {
                 let why = format!(
-                    "{} has answered no new connection for over {} s: if it hangs, run `quorate cluster restart`",
+                    "{} has not responded to new connections for over {} s: if it is hung, run `quorate cluster \
+                     restart`",
                     self.config.kind.name,
                     SILENCE_MAX.as_secs()
                 );
@@ -144,7 +145,7 @@ impl ClusterDriver {
         let stage = self.change.as_mut().map(|change| std::mem::replace(&mut change.stage, ChangeStage::Rewinding));
         match stage {
             Some(ChangeStage::Asked(ClusterChange::Rewind(view))) => self.runner.order(RunnerOrder::Rewind(view)),
-            _ => self.error = Some(ClusterError::new("a rewind has no state: report this")),
+            _ => self.error = Some(ClusterError::new("the rewind has no target state: please report this")),
         }
     }
 

@@ -60,7 +60,7 @@ impl ClusterDriver {
         self.query("read the server's settings for TCP keepalive", |run| {
             let answer = run(sql)?;
             let numbers: Vec<u32> = answer.split_whitespace().filter_map(|word| word.parse().ok()).collect();
-            let numbers = numbers.try_into().map_err(|_| ClusterError::new(format!("its answer is {answer:?}")))?;
+            let numbers = numbers.try_into().map_err(|_| ClusterError::new(format!("it returned {answer:?}")))?;
             Ok(DriverMessage::Keepalive(Keepalive::of(numbers)))
         });
     }
@@ -81,11 +81,11 @@ impl ClusterDriver {
                 "SELECT COUNT(*) FROM performance_schema.replication_connection_status WHERE service_state <> 'OFF'"
             }
         };
-        self.query("tell whether the server receives changes, so it stays awake", move |run| {
+        self.query("determine whether the server receives changes, so it stays awake", move |run| {
             if run(sql)? == "0" {
                 return Ok(DriverMessage::ReceivesNothing(admitted));
             }
-            note("the server stays awake, because it is a subscriber or a replica of another one");
+            note("the server stays awake because it is a subscriber or replica of another server");
             Ok(DriverMessage::Poll)
         });
     }
@@ -109,7 +109,8 @@ impl ClusterDriver {
             };
             if !ended.is_empty() {
                 let count = crate::output::render::count(ended.lines().count(), "idle session");
-                note(format!("ended {count} of the reader endpoint on the writer, because a replica serves again"));
+                note(format!("closed {count} that the reader endpoint had sent to the writer, because a replica is available \
+                     again"));
             }
             Ok(DriverMessage::Poll)
         });

@@ -60,7 +60,7 @@ impl KeptReplicas {
         // The driver is gone only while the process ends.
         let tell = move |event| _ = messages.send(DriverMessage::Replica(number, event));
         let start = || {
-            let source = source.ok_or_else(|| ClusterError::new("the writer does not run"))?;
+            let source = source.ok_or_else(|| ClusterError::new("the writer is not running"))?;
             let reservation = ReservedPort::any(&config.isolation)?;
             let port = reservation.number;
             let order = ReplicaOrder { number: number.into(), port, readers_max: policy.readers.max };
@@ -79,13 +79,15 @@ impl KeptReplicas {
         let Some(replica) = self.0.get(&number) else { return };
         if replica.live.own_bytes() >= policy.reader_bytes {
             warn(format!(
-                "replica {number} has written as much as reader-bytes allows, and is stopped with the sessions that it \
-                 still has: raise that setting, or let sessions end sooner"
+                "replica {number} reached the reader-bytes limit, so it is being stopped and its sessions closed: \
+                 raise that setting, or use shorter sessions"
             ));
         }
         let has_sessions = status.replicas.iter().any(|last| last.number == number && last.connections > 0);
         if has_sessions && replica.live.lag().is_some_and(|lag| lag > policy.reader_lag) {
-            warn(format!("replica {number} does not follow the writer, and is stopped with its sessions"));
+            warn(format!(
+                "replica {number} is not following the writer, so it is being stopped and its sessions closed"
+            ));
         }
         replica.live.stop();
     }

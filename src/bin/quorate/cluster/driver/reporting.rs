@@ -77,7 +77,7 @@ pub(in crate::cluster) fn enter(
     status.replicas = decisions.replica_states().map(replica).collect();
     status.replica_trouble.take_if(|_| !decisions.lacks_replicas());
     if let Some(number) = decisions.overdue_replica() {
-        let why = || format!("replica {number} has been left out for over a minute, because it lags");
+        let why = || format!("replica {number} is lagging and has received no new connections for over a minute");
         status.replica_trouble.get_or_insert_with(why);
     }
 }

@@ -58,7 +58,7 @@ async fn listen(
             Err(e) if e.kind() == ErrorKind::ConnectionAborted => (),
             Err(e) => {
                 let hint = if e.raw_os_error() == Some(libc::EMFILE) { "; raise `ulimit -n`" } else { "" };
-                proxy.warn(format!("new connections wait, because they cannot be accepted: {e}{hint}"));
+                proxy.warn(format!("new connections are waiting because they cannot be accepted: {e}{hint}"));
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
         }
@@ -101,7 +101,7 @@ async fn serve(visit: ClientVisit, client: Transport, login: watch::Receiver<()>
     if let Transport::Tcp(client) = &client
         && let Err(e) = client.set_nodelay(true)
     {
-        return visit.proxy.warn(format!("the connection of {} cannot be set up: {e}", visit.peer));
+        return visit.proxy.warn(format!("cannot set up the connection from {}: {e}", visit.peer));
     }
     // The boxes keep the state of a login out of the memory of a session.
     let session = match visit.proxy.config.engine {

@@ -127,8 +127,9 @@ impl AuthorityPlace<'_> {
         self.store.remove(OLD_TABLE, OLD_ENTRY)?.wait()?;
         if is_in_use {
             warn(format!(
-                "earlier states, forks, clones and backups of the volume hold its private keys for TLS: for new keys, stop \
-                 `serve`, delete {TLS_KEYS} in the volume's directories, and give clients the new {AUTHORITY_FILE}"
+                "earlier states, forks, clones and backups of the volume contain its private TLS keys: to replace \
+                 them, stop `serve`, delete {TLS_KEYS} in the volume's directories, and give clients the new \
+                 {AUTHORITY_FILE}"
             ));
         }
         Ok(())
@@ -153,7 +154,8 @@ impl AuthorityPlace<'_> {
 
 fn unusable(cause: impl std::fmt::Display) -> ClusterError {
     ClusterError::new(format!(
-        "{TLS_KEYS} in the volume's directories cannot be used: {cause}; delete it for a new authority, or give --tls-cert"
+        "{TLS_KEYS} in the volume's directories cannot be used: {cause}; delete it to generate a new authority, or \
+         pass --tls-cert"
     ))
 }
 

@@ -39,12 +39,14 @@ impl ServerCertificate {
 
     pub(super) fn parse(chain_pem: Vec<u8>, key_pem: Vec<u8>) -> Result<ServerCertificate, String> {
         let chain: Vec<_> = CertificateDer::pem_slice_iter(&chain_pem).collect::<Result<_, _>>().unwrap_or_default();
-        let leaf = chain.first().cloned().ok_or("no certificate was found: give one in PEM format")?;
+        let leaf = chain.first().cloned().ok_or("no certificate was found: provide one in PEM format")?;
         let key = PrivateKeyDer::from_pem_slice(&key_pem)
-            .map_err(|_| "no private key was found: give one in PEM format, without a passphrase")?;
+            .map_err(|_| "no private key was found: provide one in PEM format, without a passphrase")?;
         let unusable = |e| match e {
             rustls::Error::InconsistentKeys(_) => {
-                "the key is not that of the first certificate: give its key, and put it before its chain".into()
+                "the key does not match the first certificate: provide the matching key, and put the server \
+                 certificate before its chain"
+                    .into()
             }
             e => format!("{e}; use an X.509 v3 certificate with an ECDSA key, or an RSA key of 2048 bits or more"),
         };

@@ -57,7 +57,7 @@ impl EndpointConfig {
             None => None,
         };
         if let Some(name) = arguments.tls_name.iter().find(|name| !authority::is_name(name)) {
-            return Err(ClusterError::usage(format!("--tls-name {name:?}: write a host name or an IP address")));
+            return Err(ClusterError::usage(format!("--tls-name {name:?}: specify a host name or an IP address")));
         }
         Ok(EndpointConfig {
             engine,
@@ -81,9 +81,8 @@ impl EndpointConfig {
             return place.certificate(&authority::names(&self.names, listening));
         };
         // A standby may have waited for months. Files that have gone bad since must not stop a fail-over.
-        let read = self
-            .read_given()
-            .inspect_err(|e| warn(format!("{e}. The certificate from the start of this process is used")));
+        let read =
+            self.read_given().inspect_err(|e| warn(format!("{e}. The certificate loaded at startup remains in use")));
         Ok(read.ok().flatten().unwrap_or_else(|| at_start.clone()))
     }
 
@@ -93,7 +92,7 @@ impl EndpointConfig {
         let certificate = ServerCertificate::read(chain, key)?;
         if !certificate.is_current() {
             warn(format!(
-                "{} has expired or is not valid yet, so clients that check it fail: renew it",
+                "{} has expired or is not valid yet, so clients that verify it cannot connect: renew it",
                 chain.display()
             ));
         }
@@ -132,12 +131,12 @@ fn raise_file_limit(asked: Option<u32>) -> Result<u32, ClusterError> {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let connections = connection_limit(asked, maximum.unwrap_or(u64::MAX)).map_err(ClusterError::new)?;
     if asked.is_none() && connections < DEFAULT_MAX_CONNECTIONS {
-        warn(format!("the limit of open files allows only {connections} connections: raise `ulimit -Hn`"));
+        warn(format!("the open file limit allows only {connections} connections: raise `ulimit -Hn`"));
     }
     let needed = descriptors(connections);
     if current.is_some_and(|current| current < needed) {
         setrlimit(Resource::Nofile, Rlimit { current: Some(needed), maximum })
-            .map_err(|e| ClusterError::new(format!("the limit of open files cannot be raised to {needed}: {e}")))?;
+            .map_err(|e| ClusterError::new(format!("the open file limit cannot be raised to {needed}: {e}")))?;
     }
     Ok(connections)
 }
@@ -152,7 +151,7 @@ pub(super) fn connection_limit(asked: Option<u32>, files: u64) -> Result<u32, St
     let connections = asked.unwrap_or(possible.clamp(1, DEFAULT_MAX_CONNECTIONS.into()) as u32);
     if u64::from(connections) > possible {
         return Err(format!(
-            "{connections} connections need {} open files, and the limit is {files}: raise `ulimit -Hn`, or lower \
+            "{connections} connections need {} open files, but the limit is {files}: raise `ulimit -Hn`, or lower \
              --max-connections",
             descriptors(connections)
         ));

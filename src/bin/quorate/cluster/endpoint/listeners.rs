@@ -90,9 +90,10 @@ pub fn listen(
     shared.map_err(|e| {
         ClusterError::new(match e.kind() {
             ErrorKind::WouldBlock => format!(
-                "{address}: another `quorate serve` has this address, and does not answer; continue or end that process"
+                "{address}: another `quorate serve` is using this address but is not responding; resume or stop that \
+                 process"
             ),
-            ErrorKind::AddrNotAvailable => format!("{address}: {e}; name an address of this machine with --listen"),
+            ErrorKind::AddrNotAvailable => format!("{address}: {e}; specify an address of this machine with --listen"),
             _ => match address {
                 ListenAddress::Tcp { flag, .. } => format!("{address}: {e}; choose another port with {flag}"),
                 ListenAddress::Unix { .. } => format!("{address}: {e}; choose another directory with --socket-dir"),
@@ -125,7 +126,7 @@ fn bind_or_fetch(
 }
 
 fn fetch(name: &str) -> io::Result<(UnixListener, OwnedFd)> {
-    let other_user = || io::Error::other("a process of another user has this address");
+    let other_user = || io::Error::other("another user's process is using this address");
     let stream = local_socket::connect(name, ANSWER_MAX)?;
     if !local_socket::is_trusted(&stream) {
         return Err(other_user());
@@ -145,7 +146,7 @@ fn pass_on(source: &UnixListener, listener: &OwnedFd, stopped: &PipeReader) {
         match waited.and_then(|_| source.accept()) {
             Ok((stream, _)) if local_socket::is_trusted(&stream) => {
                 let sent = local_socket::send_sockets(&stream, &[source.as_fd(), listener.as_fd()]);
-                sent.unwrap_or_else(|e| warn(format!("a standby has not got the listening socket: {e}")));
+                sent.unwrap_or_else(|e| warn(format!("cannot pass the listening socket to a failover candidate: {e}")));
             }
             Ok(_) => (),
             Err(e) if local_socket::is_passing(&e) => (),

@@ -42,7 +42,7 @@ async fn greet(visit: &ClientVisit, destination: Destination, header: &str) -> i
     loop {
         let mut server = visit.connect(destination.port).await?;
         send(&mut server, header.as_bytes()).await?;
-        let packet = read_packet(&mut server, 0).await?.ok_or_else(|| io::Error::other("it sends no greeting"))?;
+        let packet = read_packet(&mut server, 0).await?.ok_or_else(|| io::Error::other("it sent no greeting"))?;
         match packets::greeting(&packet[HEADER_LEN..]) {
             Greeting::Hello { thread_id } if !visit.claim_thread_id(thread_id) => (),
             Greeting::Stopping => return Err(io::Error::other("it is stopping")),

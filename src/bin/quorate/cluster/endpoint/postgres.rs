@@ -153,7 +153,7 @@ async fn ask_for_tls(visit: &ClientVisit, port: u16) -> io::Result<Transport> {
     send(&mut server, &SSL_REQUEST).await?;
     match server.read_u8().await? {
         b'S' => Ok(server),
-        _ => Err(io::Error::other("it does not begin TLS")),
+        _ => Err(io::Error::other("it did not start TLS")),
     }
 }
 

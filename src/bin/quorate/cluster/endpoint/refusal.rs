@@ -7,21 +7,22 @@ pub enum LoginRefusal {
     #[error("too many connections: the limit of `quorate serve` is {0}; close some, or raise --max-connections")]
     TooMany(usize),
     #[error(
-        "no server took the connection within {held:?} ({cause}): see the log of `quorate serve`, or raise --hold-timeout"
+        "no server accepted the connection within {held:?} ({cause}): see the log of `quorate serve`, or raise \
+         --hold-timeout"
     )]
     NoServer { held: Duration, cause: String },
-    #[error("`quorate serve` is shutting down: connect again")]
+    #[error("`quorate serve` is shutting down: please reconnect")]
     Closing,
-    #[error("this site has lost its lease, because its bucket does not answer: connect to another site, or try again")]
+    #[error("this site has lost its lease because its bucket is not responding: connect to another site, or try again")]
     NoLease,
-    #[error("the login took longer than {0:?}: connect again, or raise --login-timeout of `quorate serve`")]
+    #[error("the login took longer than {0:?}: reconnect, or raise --login-timeout for `quorate serve`")]
     TooSlow(Duration),
-    #[error("a client that is not on loopback must use TLS: turn it on in the client")]
+    #[error("non-loopback clients must use TLS: enable it in the client")]
     NoTls,
     #[error("the client does not speak this server's protocol: check the port")]
     BadPacket,
     /// Nobody is left to tell.
-    #[error("the client has hung up")]
+    #[error("the client disconnected")]
     Gone,
 }
 

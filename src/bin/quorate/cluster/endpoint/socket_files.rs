@@ -27,14 +27,14 @@ pub fn endpoint_path(engine: Engine, directory: &Path, port: u16) -> Result<Path
         Engine::Mariadb => format!("mariadb.{port}.sock"),
         Engine::Mysql => {
             return Err(ClusterError::usage(
-                "socket-dir: MySQL's clients send a password unencrypted on a Unix socket, and the server behind an \
-                 endpoint refuses that; remove the option or the setting, and connect to 127.0.0.1",
+                "socket-dir: MySQL clients send passwords unencrypted over a Unix socket, which the server behind an \
+                 endpoint rejects; remove the option or setting, and connect to 127.0.0.1",
             ));
         }
     });
     if path.as_os_str().len() > PATH_BYTES_MAX {
         return Err(ClusterError::usage(format!(
-            "{}: the path of a socket can have at most {PATH_BYTES_MAX} bytes; choose a shorter --socket-dir",
+            "{}: a socket path is limited to {PATH_BYTES_MAX} bytes; choose a shorter --socket-dir",
             path.display()
         )));
     }
@@ -78,7 +78,7 @@ impl SocketFile {
         let file =
             File::from(rustix::fs::open(path, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?);
         let is_socket = file.metadata()?.file_type().is_socket();
-        if is_socket { Ok(SocketFile(file)) } else { Err(io::Error::other("it exists, and is not a socket")) }
+        if is_socket { Ok(SocketFile(file)) } else { Err(io::Error::other("it exists but is not a socket")) }
     }
 
     fn path(&self) -> String {

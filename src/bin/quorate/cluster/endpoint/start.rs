@@ -70,8 +70,8 @@ impl EndpointStarter for BoundEndpoints {
         let own = records::in_state(&store.read()?, AUTHORITY_FILE)?;
         if own.is_some() && own != records::in_state(state, AUTHORITY_FILE)? {
             warn(format!(
-                "this site has another certificate authority than the primary: if clients verify the server, copy the \
-                 primary's {TLS_KEYS} into each of the volume's directories, and start again"
+                "this site has a different certificate authority than the primary: if clients verify the server, copy \
+                 the primary's {TLS_KEYS} into each of the volume's directories, and restart"
             ));
         }
         Ok(Arc::new(self.start_with(&certificate, on_event)?))

@@ -122,7 +122,7 @@ impl ClientVisit {
                     if answered.is_ok() {
                         self.proxy.state.lock().routes.hear(destination.port);
                     }
-                    match answered.unwrap_or_else(|_| Err(io::Error::other("it does not answer"))) {
+                    match answered.unwrap_or_else(|_| Err(io::Error::other("it is not responding"))) {
                         Ok((wire, answer)) => {
                             self.proxy.state.lock().routes.set_source(self.number, wire.socket().local_address());
                             if self.proxy.count(|state| state.routes.join(self.number, destination)) {
@@ -171,7 +171,7 @@ impl ClientVisit {
                 self.proxy.state.lock().routes.doubt(server.port);
             },
             watched = keepalive::vanished(socket, self.proxy.keepalive.subscribe()), if !self.is_local() => if let Err(e) = watched {
-                self.proxy.warn(format!("the connection of {} cannot be watched, and is closed: {e}", self.peer));
+                self.proxy.warn(format!("closing the connection from {} because it cannot be monitored: {e}", self.peer));
             },
         }
     }

@@ -52,7 +52,10 @@ pub fn begin(
         keep_only_last_file(&mut server)?;
     }
     server.stop()?;
-    note(format!("{} goes on with a new binary log, so its former replicas stop: make them anew", launch.kind.name));
+    note(format!(
+        "{} is starting a new binary log, so its external replicas will stop: rebuild them",
+        launch.kind.name
+    ));
     Ok(NewHistory { number, stale_peers: Vec::new() })
 }
 
@@ -64,7 +67,7 @@ fn keep_only_last_file(server: &mut OfflineMysql<'_>) -> Result<(), ClusterError
     let end = Instant::now() + PURGE_MAX;
     while let [_, .., last] = &files(server)?[..] {
         if server.pause()?.is_some() || Instant::now() > end {
-            return Err(ClusterError::new("MariaDB does not remove its old binary log: see its log above"));
+            return Err(ClusterError::new("MariaDB did not remove its old binary log: see its log above"));
         }
         server.run(&format!("PURGE BINARY LOGS TO {}", crate::cluster::login::mysql::literal(last)))?;
     }

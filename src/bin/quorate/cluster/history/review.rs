@@ -69,7 +69,7 @@ pub fn watch(config: Arc<ClusterConfig>, server: &RunningServer) -> Result<Sende
             if waited == Err(RecvTimeoutError::Timeout) {
                 drop::<Result<(), ClusterError>>(forget_peers_that_are_back(&launch, &data));
                 page_writes::protect_standbys(&launch, &volume, &data, pid)
-                    .unwrap_or_else(|e| warn(format!("cannot switch full_page_writes on for a standby: {e}")));
+                    .unwrap_or_else(|e| warn(format!("cannot enable full_page_writes for an external replica: {e}")));
             }
         }
     })?;

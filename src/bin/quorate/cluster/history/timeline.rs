@@ -74,13 +74,14 @@ pub fn begin(
             offline::single_user(&prepared, &[], DISABLE, is_stopped)?;
         }
         ServerHistory::Successor { .. } => warn(format!(
-            "these go on without any changes that only the origin has got, so compare their tables: {}",
+            "these subscriptions continue without the changes that only the original volume received, so compare \
+             their tables: {}",
             subscriptions.join(", ")
         )),
         _ => (),
     }
     let number = ControlData::read(launch, &data)?.timeline;
-    note(format!("PostgreSQL goes on with timeline {number}, and without its former replication slots"));
+    note(format!("PostgreSQL continues on timeline {number}, without its previous replication slots"));
     Ok(NewHistory {
         number,
         stale_peers: values("synchronous=").flat_map(standby_names).map(|name| peer("standby", name)).collect(),

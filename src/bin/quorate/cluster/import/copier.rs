@@ -27,7 +27,9 @@ impl Copier {
         let mut command = account.command(Path::new("/proc/self/exe"));
         command.arg0("quorate").arg(COPIER_ARGUMENT).args([from, to]).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut process = OwnedChild(command.spawn().map_err(|e| {
-            ClusterError::new(format!("cannot run this command as the server's account: {e}; let all users run it"))
+            ClusterError::new(format!(
+                "cannot run this command as the server's OS user: {e}; make it executable for all users"
+            ))
         })?);
         let lines = process.0.stdout.take().into_iter().flat_map(|output| BufReader::new(output).lines());
         let (sender, answers) = crossbeam_channel::bounded(1);
@@ -39,7 +41,7 @@ impl Copier {
 
     /// Fails soon after `is_stopped` holds.
     pub fn pass(&mut self, pass: CopyPass, is_stopped: &dyn Fn() -> bool) -> Result<(), ClusterError> {
-        let ended = || ClusterError::new("the process that copies the files has ended");
+        let ended = || ClusterError::new("the process that copies the files has exited");
         let order = [u8::from(pass == CopyPass::Last)];
         self.process.0.stdin.iter_mut().try_for_each(|input| input.write_all(&order)).map_err(|_| ended())?;
         while !is_stopped() {
@@ -47,7 +49,8 @@ impl Copier {
                 Ok(error) if error.is_empty() => return Ok(()),
                 Ok(error) => {
                     return Err(ClusterError::new(format!(
-                        "{error}; the volume needs room, and the account in --user must be able to read all files"
+                        "{error}; check that the volume has free space and that the user given by --user can read all \
+                         files"
                     )));
                 }
                 Err(RecvTimeoutError::Disconnected) => return Err(ended()),

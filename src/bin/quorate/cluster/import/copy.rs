@@ -112,7 +112,7 @@ impl CopyWalk<'_> {
     ) -> Result<(), CopyError> {
         let inode = SourceVersion::of(found).inode;
         if self.above.contains(&inode) {
-            return Err(at(from)(io::Error::other("the link leads to a directory above it")));
+            return Err(at(from)(io::Error::other("the link points to one of its parent directories")));
         }
         let present = self.list(from)?;
         // Deleted files are removed first, so that a renamed table does not take its space twice.
@@ -301,7 +301,7 @@ mod tests {
             ("mysql.sock", "gone", None),
             ("shop", "gone", Some("No such file")),
             ("space.ibd", "gone", Some("No such file")),
-            ("loop", ".", Some("above it")),
+            ("loop", ".", Some("one of its parent directories")),
         ] {
             let (_temp, from, to) = directories();
             symlink(target, from.join(name)).unwrap();

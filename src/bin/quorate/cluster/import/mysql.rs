@@ -99,7 +99,8 @@ fn follow(copier: &mut Copier, locks: &ServerLocks<'_>, is_stopped: &dyn Fn() ->
                 if !std::mem::replace(&mut has_invited, true) {
                     let seconds = (DOWN_MIN + begun.elapsed()).as_secs() + 1;
                     note(format!(
-                        "the copy is current. Stop the old server cleanly now, and the import ends about {seconds} s later"
+                        "the copy is current. Shut down the old server cleanly now; the import will finish about \
+                         {seconds} s later"
                     ));
                 }
             }
@@ -111,7 +112,9 @@ fn follow(copier: &mut Copier, locks: &ServerLocks<'_>, is_stopped: &dyn Fn() ->
             }
             // Its supervisor may be about to start it again.
             if !std::mem::replace(&mut has_warned, true) {
-                warn("the old server has crashed, so the import goes on: start it, and stop it cleanly");
+                warn(
+                    "the old server has crashed, so the import cannot finish yet: start it, then shut it down cleanly",
+                );
             }
         }
         std::thread::sleep(TURN);

@@ -19,7 +19,7 @@ pub fn check_complete(data: &Path, engine: Engine) -> Result<(), ClusterError> {
     let require = |names: &[&str], what: &str, option: &str| match names.iter().any(|name| data.join(name).exists()) {
         true => Ok(()),
         false => Err(ClusterError::new(format!(
-            "{}: has no {what}; stop the server, move that there from its {option}, and remove this option",
+            "{}: contains no {what}; stop the server, move the log here from its {option}, and remove that option",
             data.display()
         ))),
     };
@@ -41,7 +41,7 @@ pub fn check_complete(data: &Path, engine: Engine) -> Result<(), ClusterError> {
     };
     outside.map_or(Ok(()), |file: PathBuf| {
         Err(ClusterError::new(format!(
-            "{}: belongs to a table or tablespace outside of the data directory; move it in first",
+            "{}: belongs to a table or tablespace outside the data directory; move it into that directory first",
             file.display()
         )))
     })

@@ -55,16 +55,17 @@ pub fn take_over(
         words.clear();
     }
     if !are_its_own || in_files.is_err() {
-        warn("the old server's options are not known: give `quorate serve` those that it needs after `--`");
+        warn("the old server's options are unknown: pass any that it needs to `quorate serve` after `--`");
     }
     let (kept, missed) = choose(engine, options::parse(&words));
     let names = |all: &[ServerOption]| Vec::from_iter(all.iter().map(|option| option.name.as_str())).join(", ");
     if !kept.is_empty() {
-        note(format!("the setting server-options gets {}", names(&kept)));
+        note(format!("setting server-options to {}", names(&kept)));
     }
     if !missed.is_empty() {
         warn(format!(
-            "these options are left out: {}. Give `quorate serve` those that it needs after `--`, but no file of the old server",
+            "these options were not imported: {}. Pass any that the server needs to `quorate serve` after `--`, \
+             unless they refer to the old server's files",
             names(&missed)
         ));
     }

@@ -43,7 +43,8 @@ pub fn copy_and_follow(import: &DatabaseImport<'_>, address: &str) -> Result<(),
     let version = source.ask("SELECT current_setting('server_version_num')::int / 10000 WHERE current_setting('is_superuser')::bool AND NOT pg_is_in_recovery()")?;
     if version.parse::<u32>().unwrap_or(0) < 13 {
         return Err(ClusterError::new(
-            "this needs a superuser on a primary of PostgreSQL 13 or later; otherwise use its directory, or pg_dump",
+            "importing over a connection requires a superuser on a primary running PostgreSQL 13 or later; otherwise \
+             import its data directory, or use pg_dump",
         ));
     }
     source.programs = Programs::for_version(&POSTGRES, import.bindir, Some(&version))?;
@@ -110,7 +111,7 @@ impl RunningSource<'_> {
     }
 
     fn warn_of_losses(&self) -> Result<(), ClusterError> {
-        let remedy = "to keep them, end this command, stop the server, and import its directory";
+        let remedy = "to keep them, cancel this command, stop the server, and import its directory";
         if !self.import.in_data("find -L base pg_tblspc -name '*_init' -print -quit", "")?.is_empty() {
             warn(format!("the rows of unlogged tables are not copied from a running server: {remedy}"));
         }
@@ -156,7 +157,7 @@ impl RunningSource<'_> {
         let mut seen_up = Instant::now();
         loop {
             if self.pause(&mut server)?.is_some() {
-                return Err(ClusterError::new("PostgreSQL does not run on the copy: see its log above"));
+                return Err(ClusterError::new("PostgreSQL is not running on the copy: see its log above"));
             }
             // It refuses clients until it has replayed the log of the copy's own time.
             if last.0.is_empty()
@@ -172,7 +173,7 @@ impl RunningSource<'_> {
             }
             match state {
                 "current" if slot.take().is_some() => {
-                    note("the copy is current. Stop the old server cleanly now, and the import ends")
+                    note("the copy is current. Shut down the old server cleanly now to finish the import")
                 }
                 "complete" if seen_up.elapsed() >= DOWN_MIN => break,
                 // Only then does the standby show the last checkpoint that it has replayed.
@@ -183,18 +184,19 @@ impl RunningSource<'_> {
                 last = (progress, Instant::now());
             } else if last.1.elapsed() > STALL_MAX {
                 return Err(ClusterError::new(
-                    "the old server sends no log, and has not ended it with a clean stop, so commits may be missing: start it, and try again",
+                    "the old server stopped sending WAL without a clean shutdown, so commits may be missing: start it \
+                     and try again",
                 ));
             }
         }
         kill_process(Pid::from_child(&server.0), POSTGRES.stop)
-            .map_err(|e| ClusterError::new(format!("cannot stop the standby: {e}")))?;
+            .map_err(|e| ClusterError::new(format!("cannot stop the temporary replica: {e}")))?;
         loop {
             if let Some(is_clean) = self.pause(&mut server)? {
                 return if is_clean {
                     Ok(())
                 } else {
-                    Err(ClusterError::new("the standby has not stopped cleanly: see its log above"))
+                    Err(ClusterError::new("the temporary replica did not shut down cleanly: see its log above"))
                 };
             }
         }

@@ -25,8 +25,8 @@ pub fn copy(import: &DatabaseImport<'_>, named: &Path) -> Result<(), ClusterErro
     {
         true => Ok(()),
         false => Err(ClusterError::new(format!(
-            "{}: its server runs, or was not stopped cleanly; stop it, or name a running one as postgresql://USER@HOST:PORT. \
-             A standby must be promoted first",
+            "{}: its server is running or was not stopped cleanly; stop it, or specify a running server as \
+             postgresql://USER@HOST:PORT. A replica must be promoted first",
             data.display()
         ))),
     };
@@ -44,7 +44,10 @@ pub fn copy(import: &DatabaseImport<'_>, named: &Path) -> Result<(), ClusterErro
         .chain(usual)
         .find(|file| file.is_file());
     let config = config.ok_or_else(|| {
-        ClusterError::new(format!("{}: has no postgresql.conf; name the directory that has it", named.display()))
+        ClusterError::new(format!(
+            "{}: has no postgresql.conf; specify the directory that contains it",
+            named.display()
+        ))
     })?;
     let config_directory = config.parent().unwrap_or(named);
     let mut given = options::parse(last_start);
@@ -84,9 +87,12 @@ fn data_directory(of_config: &Path) -> Result<PathBuf, ClusterError> {
     let text = String::from_utf8_lossy(&fs::read(&file).map_err(at_path(&file))?).into_owned();
     let named =
         text.lines().rev().find_map(|line| line.trim_start().strip_prefix("data_directory")?.split('\'').nth(1));
-    named
-        .map(PathBuf::from)
-        .ok_or_else(|| ClusterError::new(format!("{}: sets no data_directory; name that directory", file.display())))
+    named.map(PathBuf::from).ok_or_else(|| {
+        ClusterError::new(format!(
+            "{}: does not set data_directory; specify the data directory instead",
+            file.display()
+        ))
+    })
 }
 
 fn copy_tablespaces(import: &DatabaseImport<'_>, data: &Path, version: &str) -> Result<(), ClusterError> {

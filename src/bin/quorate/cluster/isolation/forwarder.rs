@@ -53,7 +53,9 @@ impl Drop for PortForwarder {
 /// `open` has a reference for each connection.
 fn join(client: TcpStream, isolation: &Isolation, address: SocketAddr, open: &Arc<()>) -> io::Result<()> {
     if Arc::strong_count(open) > CONNECTIONS_MAX {
-        return Err(io::Error::other(format!("it has {CONNECTIONS_MAX} connections; use `quorate serve` for more")));
+        return Err(io::Error::other(format!(
+            "it already has {CONNECTIONS_MAX} connections; use `quorate serve` for more"
+        )));
     }
     let server = TcpStream::from(isolation.socket()?);
     rustix::net::connect(&server, &address)?;

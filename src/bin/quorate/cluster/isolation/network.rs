@@ -93,7 +93,7 @@ impl SocketHelper {
         (&self.stream).write_all(&[0])?;
         local_socket::receive_sockets(&self.stream)?
             .pop()
-            .ok_or_else(|| io::Error::other("the helper has sent no socket"))
+            .ok_or_else(|| io::Error::other("the helper process did not send a socket"))
     }
 }
 

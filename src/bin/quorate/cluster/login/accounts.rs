@@ -69,7 +69,7 @@ impl AccountSession {
             Err(_) if self.session.as_ref().is_some_and(|session| !session.is_open()) => self.run(query)?,
             rows => rows?,
         };
-        rows.pop().ok_or_else(|| ClusterError::new("the server has answered without a row"))
+        rows.pop().ok_or_else(|| ClusterError::new("the server returned no rows"))
     }
 
     /// The tokens that are good now.
@@ -118,10 +118,10 @@ impl AccountSession {
         self.run(&format!("{};", change.text("statement")?.replace(r"\\", r"\")))?;
         let account = change.text("account")?;
         match change.text("step")? {
-            "0" => warn(format!("the account {account} has no password, and is locked")),
+            "0" => warn(format!("the account {account} has no password, so it is locked")),
             "4" => warn(format!(
-                "{account} has an account for the loopback range, so remote clients cannot log in with that name: if they \
-                 must, give that account the host 127.0.0.1"
+                "{account} has an account for the loopback range, so remote clients cannot log in with that name: to \
+                 allow them, change that account's host to 127.0.0.1"
             )),
             _ => (),
         }
@@ -145,7 +145,7 @@ impl AccountSession {
             "0" => return Err(no_member(user)),
             _ if found.number::<u32>("tokens")? >= most => {
                 return Err(ClusterError::new(format!(
-                    "{user:?} has {most} tokens, which is the most for {}: use one of them, or wait {} s",
+                    "{user:?} already has {most} tokens, the maximum for {}: use one of them, or wait {} s",
                     self.engine.kind().name,
                     found.text("seconds")?
                 )));

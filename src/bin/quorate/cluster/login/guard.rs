@@ -101,7 +101,7 @@ impl AccountGuard {
                 drop(jobs.send(GuardJob::Login(permit)));
             }
             None if state.has_ended_token(now) => {
-                permit(Err("a token has ended, and only the writer can remove it".into()))
+                permit(Err("a token has expired, and only the writer can remove it".into()))
             }
             _ => permit(Ok(())),
         }
@@ -137,7 +137,7 @@ impl AccountGuard {
         drop(self.0.lock().jobs.as_ref().map(|jobs| jobs.send(job)));
         answer
             .recv()
-            .unwrap_or_else(|_| Err(ClusterError::new("the server does not run: see `quorate cluster status`")))
+            .unwrap_or_else(|_| Err(ClusterError::new("the server is not running: see `quorate cluster status`")))
     }
 
     fn work(
@@ -192,8 +192,8 @@ impl AccountGuard {
             }
             Err(e) if was_due => {
                 return Some(Err(format!(
-                    "new connections wait, because a token has ended and cannot be removed: {e}; end what locks the accounts, \
-                     or run `quorate cluster restart`"
+                    "new connections are waiting because an expired token cannot be removed: {e}; end the session \
+                     that is locking the accounts, or run `quorate cluster restart`"
                 )));
             }
             Err(_) => (),

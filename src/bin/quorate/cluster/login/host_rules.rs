@@ -113,7 +113,7 @@ impl Sources {
             if self.ranges.len() > RANGES_MAX {
                 let number = rule.line.number;
                 return Err(format!(
-                    "line {number}: over {RANGES_MAX} address ranges since the start; name fewer, and restart"
+                    "line {number}: over {RANGES_MAX} address ranges since startup; use fewer and restart"
                 ));
             }
         }
@@ -130,7 +130,10 @@ impl Sources {
             text.extend(of_socket.map(|rule| rule.for_source(None, token_port)));
         }
         let warning = |rule: &HostRule| {
-            format!("line {}: `serve` has no login without a secret, and asks for a password instead", rule.line.number)
+            format!(
+                "line {}: `serve` does not allow logins without credentials, and asks for a password instead",
+                rule.line.number
+            )
         };
         Ok(HostRules { text, warnings: rules.iter().filter(|rule| rule.is_open()).map(warning).collect() })
     }
@@ -151,21 +154,24 @@ impl HostRule {
             "" | "local" => return Ok(None),
             "host" | "hostssl" | "hostnossl" | "hostgssenc" | "hostnogssenc" => (),
             word if word.starts_with("include") => {
-                return Err("`serve` follows no include; copy those rules here".into());
+                return Err("`serve` does not support include directives; copy those rules into this file".into());
             }
-            word => return Err(format!("{word:?} is no type of connection; write host or hostssl")),
+            word => return Err(format!("{word:?} is not a connection type; use host or hostssl")),
         }
         let fields = line.fields();
         let method = line.word(line.method_index());
         if !["trust", "ident", SCRAM, "md5", "password"].iter().chain(&OTHER_METHODS).any(|known| *known == method) {
-            return Err(format!("{method:?} is no method; write TYPE DATABASE USER ADDRESS METHOD, such as {SCRAM}"));
+            return Err(format!(
+                "{method:?} is not an authentication method; write TYPE DATABASE USER ADDRESS METHOD, with a method \
+                 such as {SCRAM}"
+            ));
         }
         let mut names = fields[1..3].iter().flat_map(|list| list.split(',')).map(str::trim);
         if let Some(name) = names.find(|name| name.starts_with('@') && !name.starts_with("@/")) {
-            return Err(format!("`serve` cannot find {name}; write the names here, or the file's absolute path"));
+            return Err(format!("`serve` cannot find {name}; list the names here, or use the file's absolute path"));
         }
         let address = fields[3];
-        let unknown = || format!("`serve` cannot match {address}; write `all`, or a range such as 10.0.0.0/8");
+        let unknown = || format!("`serve` cannot match {address}; use `all` or a range such as 10.0.0.0/8");
         let range = (address != "all").then(|| AddressRange::parse(&line.word(3), &line.word(4)).ok_or_else(unknown));
         Ok(Some(HostRule { range: range.transpose()?, method, line }))
     }
@@ -304,8 +310,8 @@ mod tests {
             ("host all a,@admins all md5", "@admins"),
             ("include more.conf", "include"),
             ("hots all all all md5", "hots"),
-            ("host all all all scram", "no method"),
-            ("host all", "no method"),
+            ("host all all all scram", "not an authentication method"),
+            ("host all", "not an authentication method"),
         ] {
             let why = Sources::default().translate(&format!("\n{line}"), None).err().unwrap();
             assert!(why.starts_with("line 2: ") && why.contains(cause), "{why}");

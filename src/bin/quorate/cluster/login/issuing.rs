@@ -26,9 +26,9 @@ impl TokenOrder<'_> {
         let user = self.user;
         match is_member.as_str() {
             // The server would not pass such a name on.
-            "t" if user.contains(['*', '(', ')', '\\', '/']) => {
-                Err(ClusterError::new(format!("{user:?} cannot log in by token: its name has one of * ( ) \\ /")))
-            }
+            "t" if user.contains(['*', '(', ')', '\\', '/']) => Err(ClusterError::new(format!(
+                "{user:?} cannot log in with a token: its name contains one of * ( ) \\ /"
+            ))),
             "t" => signed::issue(directories, user, self.expires),
             "" => {
                 Err(ClusterError::new(format!("there is no role {user:?} that may log in: create it with CREATE USER")))
@@ -40,6 +40,7 @@ impl TokenOrder<'_> {
 
 pub fn no_member(user: &str) -> ClusterError {
     ClusterError::new(format!(
-        "{user:?} does not log in by token: run `GRANT quorate_token TO ...` for it, which ends its login by password"
+        "token login is not enabled for {user:?}: run `GRANT quorate_token TO ...` for that user, which disables its \
+         password login"
     ))
 }

@@ -7,7 +7,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
 const LDAP: RequestLoop = RequestLoop {
-    name: "the port for tokens",
+    name: "the token port",
     request_bytes_max: 1024,
     clients_max: 256,
     is_complete: |request| element(request, SEQUENCE).is_some(),

@@ -117,7 +117,7 @@ pub fn set_up(setup: &LoginSetup<'_>, launch: &Launch) -> Result<(), ClusterErro
                     WHERE User = 'root' AND Host = 'localhost'";
     let root = run(has_none)?;
     if root.is_empty() && setup.given.is_some() {
-        return Err(ClusterError::new("there is no account root@localhost: leave --password-file out"));
+        return Err(ClusterError::new("there is no account root@localhost: omit --password-file"));
     }
     let password = if root.is_empty() { None } else { setup.password_of("root", root == "0")? };
     let method = if engine == Engine::Mysql { "WITH caching_sha2_password " } else { "" };
@@ -150,7 +150,7 @@ pub fn set_up(setup: &LoginSetup<'_>, launch: &Launch) -> Result<(), ClusterErro
         with_changes(engine)
     ))?;
     if !open.is_empty() {
-        note(format!("these accounts have no password, and are locked: {}", open.replace('\n', ", ")));
+        note(format!("these accounts have no password, so they are locked: {}", open.replace('\n', ", ")));
     }
     server.stop()
 }

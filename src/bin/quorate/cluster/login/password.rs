@@ -49,7 +49,7 @@ impl Password {
         (&file).take(FILE_MAX).read_to_end(&mut bytes).map_err(at_path(path))?;
         let text = parse(&bytes).map_err(|why| ClusterError::new(format!("{}: {why}", path.display())))?;
         if file.metadata().is_ok_and(|found| found.is_file() && found.mode() & 0o004 != 0) {
-            warn(format!("{}: other users may read the password; run `chmod 600` on it", path.display()));
+            warn(format!("{}: other users can read the password; run `chmod 600` on it", path.display()));
         }
         Ok(Password { text, file: path.into() })
     }
@@ -78,7 +78,8 @@ fn parse(bytes: &[u8]) -> Result<String, &'static str> {
 /// 128 random bits as text that needs no quotes in a URL or a shell. Its beginning satisfies the usual password policies.
 pub fn random_secret() -> Result<String, ClusterError> {
     let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).map_err(|e| ClusterError::new(format!("this machine gives no random numbers: {e}")))?;
+    getrandom::fill(&mut bytes)
+        .map_err(|e| ClusterError::new(format!("cannot get random numbers from the system: {e}")))?;
     Ok(format!("Qr1-{}", hex(&bytes)))
 }
 

@@ -22,8 +22,8 @@ const ROLES: &str = "DO $$ BEGIN \
 pub fn set_up(setup: &LoginSetup<'_>, launch: &Launch) -> Result<(), ClusterError> {
     if records::stored(setup.store, launch.kind, "standby.signal")?.is_some() {
         return Err(ClusterError::new(
-            "the files are those of a standby, which cannot be changed: run them with `quorate postgres` and without \
-             --password-file, promote that server, and then run this command again",
+            "the data files belong to a read-only replica: run them with `quorate postgres` without --password-file, \
+             promote that server, and then run this command again",
         ));
     }
     let prepared = launch.prepare(setup.store, setup.site)?;
@@ -31,7 +31,7 @@ pub fn set_up(setup: &LoginSetup<'_>, launch: &Launch) -> Result<(), ClusterErro
     let answer = run(&format!("{ROLES}; {ASK}"))?;
     let row = answer.split_once("superuser=").and_then(|(_, rest)| rest.split('\t').next()?.split_once(' '));
     let (has_one, superuser) =
-        row.ok_or_else(|| ClusterError::new(format!("PostgreSQL names no superuser: {answer}")))?;
+        row.ok_or_else(|| ClusterError::new(format!("PostgreSQL did not report a superuser: {answer}")))?;
     if let Some(password) = setup.password_of(superuser, has_one == "true")? {
         let text = literal(&password.text);
         run(&format!("DO $$ BEGIN EXECUTE format('ALTER ROLE %I PASSWORD %L', session_user, {text}); END $$"))?;
@@ -57,7 +57,10 @@ pub fn close_copy(setup: &LoginSetup<'_>, launch: &mut Launch) -> Result<(), Clu
     let own = private_directory(setup.site, &launch.account)?.join("pg_hba.conf");
     write_as(&launch.account, &own, "277", &hba::to_bytes(&closed))?;
     launch.required.push(format!("--hba_file={}", own.display()));
-    note(format!("the server of a copy asks for a password where {} says `trust`", shown(&file, setup.site)));
+    note(format!(
+        "this server runs on a copy, so it asks for a password where {} says `trust`",
+        shown(&file, setup.site)
+    ));
     Ok(())
 }
 

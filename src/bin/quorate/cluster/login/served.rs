@@ -120,7 +120,9 @@ impl Logins {
     pub fn token_at_standby(&self, user: &str, expires: Timestamp) -> Result<String, ClusterError> {
         match self.0.engine {
             Engine::Postgres => signed::issue(&self.0.directories, user, expires.as_second()),
-            _ => Err(ClusterError::new("MariaDB and MySQL keep tokens among their data: make one at the primary")),
+            _ => Err(ClusterError::new(
+                "MariaDB and MySQL store tokens in the database: create the token on the primary",
+            )),
         }
     }
 
@@ -149,7 +151,7 @@ impl Logins {
         let file = self.private()?.join("pg_hba.conf");
         if read_as(&launch.account, &file).is_ok_and(|now| now != *self.0.rules.lock()) {
             warn(format!(
-                "{}: was edited, and is written anew; edit the file that its first line names",
+                "{}: was edited and is being overwritten; edit the file named in its first line instead",
                 file.display()
             ));
         }
@@ -243,7 +245,7 @@ impl Logins {
         let end = Instant::now() + SQL_TIME_MAX;
         let is_late = || Instant::now() >= end;
         output_unless(with_input(&mut client, sql.as_bytes())?, &is_late).map_err(|e| {
-            if is_late() { ClusterError::new(format!("{} has not answered within 30 s", launch.kind.name)) } else { e }
+            if is_late() { ClusterError::new(format!("{} did not respond within 30 s", launch.kind.name)) } else { e }
         })
     }
 
@@ -257,7 +259,7 @@ impl Logins {
         let order = TokenOrder { user, expires: expires.as_second(), sql: &|sql| self.sql(launch, data, sql) };
         match self.0.engine {
             Engine::Postgres if self.0.token_port.get().is_none() => Err(ClusterError::new(
-                "tokens need a PostgreSQL that was built with LDAP, as those of distributions are",
+                "tokens require PostgreSQL built with LDAP support, which distribution packages include",
             )),
             Engine::Postgres => order.for_postgres(&self.0.directories),
             Engine::Mariadb | Engine::Mysql => {

@@ -34,7 +34,7 @@ impl LoginSetup<'_> {
     pub fn run(&self, launch: &Launch) -> Result<(), ClusterError> {
         if self.is_done(launch)? {
             if let Some(given) = self.given {
-                note(format!("the logins are set up already, so {} changes no password", given.file.display()));
+                note(format!("logins are already set up, so {} does not change the password", given.file.display()));
             }
             return Ok(());
         }
@@ -70,19 +70,19 @@ impl LoginSetup<'_> {
         let password = match self.given {
             Some(given) => {
                 if let Some(file) = Password::made_earlier(self.directories).filter(|file| *file != given.file) {
-                    note(format!("{} has an earlier password, which may no longer work", file.display()));
+                    note(format!("{} contains an earlier password, which may no longer work", file.display()));
                 }
                 given.clone()
             }
             None if has_one => {
                 let earlier = Password::made_earlier(self.directories);
-                let place = earlier.map(|file| format!("; its first one is in {}", file.display()));
+                let place = earlier.map(|file| format!("; the initial password is in {}", file.display()));
                 note(format!("{superuser} keeps its password{}", place.unwrap_or_default()));
                 return Ok(None);
             }
             None => Password::made(self.directories)?,
         };
-        note(format!("the password of {superuser} is in {}", password.file.display()));
+        note(format!("the password for {superuser} is in {}", password.file.display()));
         Ok(Some(password))
     }
 

@@ -77,13 +77,13 @@ impl BinaryLogReader {
     fn log_status(&self, writer: &mut ClientSession, limit: WaitLimit<'_>) -> Result<ResultRow, ReplicaFailure> {
         let status = writer.ask(self.either("SHOW MASTER STATUS;", "SHOW BINARY LOG STATUS;"), limit)?.pop();
         let status = status.ok_or_else(|| {
-            ReplicaFailure::refusal("the writer has no binary log: give it --log-bin and --sync-binlog=1")
+            ReplicaFailure::refusal("the writer has no binary log: start it with --log-bin and --sync-binlog=1")
         })?;
         if status.text("Binlog_Do_DB")?.is_empty() && status.text("Binlog_Ignore_DB")?.is_empty() {
             return Ok(status);
         }
         Err(ReplicaFailure::refusal(
-            "the binary log leaves databases out: remove --binlog-do-db and --binlog-ignore-db",
+            "the binary log excludes some databases: remove --binlog-do-db and --binlog-ignore-db",
         ))
     }
 
@@ -118,7 +118,7 @@ impl BinaryLogReader {
         let Some(table) = writer.ask(&asked, limit)?.pop() else { return Ok(()) };
         let (name, kind) = (table.text("name")?, table.text("kind")?);
         Err(ReplicaFailure::refusal(format!(
-            "a replica cannot get the rows of the table {name:?}, whose engine is {kind}: change it to InnoDB"
+            "the table {name:?} uses the {kind} engine and cannot be replicated: change it to InnoDB"
         )))
     }
 
@@ -190,7 +190,8 @@ impl ReplicaRecipe for BinaryLogReader {
         if self.is_mysql {
             let files = replica.ask("SHOW BINARY LOGS;", limit)?;
             let last = files.iter().find(|file| file.text("Log_name").is_ok_and(|name| name == self.file));
-            let last = last.ok_or_else(|| ClusterError::new(format!("its files lack the binary log {}", self.file)))?;
+            let last = last
+                .ok_or_else(|| ClusterError::new(format!("the binary log {} is missing from its files", self.file)))?;
             self.offset = last.number("File_size")?;
         }
         let source = [
@@ -229,7 +230,7 @@ impl ReplicaRecipe for BinaryLogReader {
 
     fn progress(&self, replica: &mut ClientSession, limit: WaitLimit<'_>) -> Result<ReplicaProgress, ClusterError> {
         if !self.is_mysql && BinaryLogReader::own_log(replica, limit)? != self.own_log {
-            return Ok(broken("an administrator has written to it, and that is lost"));
+            return Ok(broken("an administrator wrote to it, and those writes are lost"));
         }
         replica.ask("SHOW REPLICA STATUS;", limit)?.pop().map_or(Ok(broken("its replication was reset")), progress)
     }
@@ -247,12 +248,12 @@ fn fork_within_one_file<T>(
             return Ok((before, forked));
         }
     }
-    let why = format!("the writer began a new binary log during each of {FORKS_MAX} forks: raise --max-binlog-size");
+    let why = format!("the writer started a new binary log during each of {FORKS_MAX} forks: raise --max-binlog-size");
     Err(ClusterError::new(why).into())
 }
 
 fn password() -> Result<&'static str, ClusterError> {
-    PASSWORD.as_deref().map_err(|e| ClusterError::new(format!("the system gives no random numbers: {e}")))
+    PASSWORD.as_deref().map_err(|e| ClusterError::new(format!("cannot get random numbers from the system: {e}")))
 }
 
 fn broken(why: &str) -> ReplicaProgress {
@@ -262,7 +263,7 @@ fn broken(why: &str) -> ReplicaProgress {
 fn position(row: &ResultRow, file: &str, offset: &str) -> Result<LogPosition, ClusterError> {
     let name = row.text(file)?;
     let file = name.rsplit_once('.').and_then(|(_, number)| number.parse().ok());
-    let file = file.ok_or_else(|| ClusterError::new(format!("{name:?} is no name of a binary log")))?;
+    let file = file.ok_or_else(|| ClusterError::new(format!("{name:?} is not a valid binary log name")))?;
     Ok(LogPosition { file, offset: row.number(offset)? })
 }
 
@@ -271,14 +272,14 @@ fn progress(status: ResultRow) -> Result<ReplicaProgress, ClusterError> {
         |(name, value): (String, _)| (name.replace("Source", "Master").replace("Replica_", "Slave_"), value);
     let status = ResultRow(status.0.into_iter().map(as_mariadb).collect());
     if let Some((name, _)) = status.0.iter().find(|(name, value)| name.starts_with("Replicate_") && !value.is_empty()) {
-        let why = format!("the filter {name} would leave changes out: remove that option");
+        let why = format!("the filter {name} would skip changes: remove that option");
         return Ok(ReplicaProgress::Broken(ReplicaFailure::refusal(why)));
     }
     for thread in ["SQL", "IO"] {
         if status.text(&format!("Slave_{thread}_Running"))? == "No" {
             // The error's text may quote a row, and the status page shows this message.
             return Ok(match status.number::<u32>(&format!("Last_{thread}_Errno"))? {
-                0 => broken("its replication has stopped: a session has asked for it"),
+                0 => broken("its replication was stopped by a session"),
                 number => broken(&format!("its replication has stopped with error {number}: see its log")),
             });
         }
@@ -312,14 +313,14 @@ mod tests {
         let mariadb = "Slave_IO_Running\tSlave_SQL_Running\tLast_IO_Errno\tLast_SQL_Errno\tReplicate_Do_DB\t\
             Relay_Master_Log_File\tExec_Master_Log_Pos";
         let mysql = mariadb.replace("Slave", "Replica").replace("Master", "Source");
-        let filter = ReplicaFailure::refusal("the filter Replicate_Do_DB would leave changes out: remove that option");
+        let filter = ReplicaFailure::refusal("the filter Replicate_Do_DB would skip changes: remove that option");
         for (values, wanted) in [
             ("Yes,Yes,,,,a.b.1000012,4", Some(ReplicaProgress::Applied(LogPosition { file: 1_000_012, offset: 4 }))),
             ("Connecting,Yes,refused,,,a.1,4", Some(ReplicaProgress::CutOff)),
             ("Preparing,Yes,,,,a.1,4", Some(ReplicaProgress::CutOff)),
             ("No,Yes,1236,0,,a.1,4", Some(broken("its replication has stopped with error 1236: see its log"))),
             ("Yes,No,0,1062,,a.1,4", Some(broken("its replication has stopped with error 1062: see its log"))),
-            ("No,No,0,0,,a.1,4", Some(broken("its replication has stopped: a session has asked for it"))),
+            ("No,No,0,0,,a.1,4", Some(broken("its replication was stopped by a session"))),
             ("Yes,Yes,,,shop,a.1,4", Some(ReplicaProgress::Broken(filter))),
             ("Yes,Yes,,,,,4", None),
         ] {

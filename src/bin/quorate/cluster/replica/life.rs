@@ -140,7 +140,7 @@ impl RunningReplica<'_> {
                 return Ok(());
             }
             if limit.is_reached() {
-                return Err(too_late(trouble.as_deref().unwrap_or("it does not catch up; see its log above")).into());
+                return Err(too_late(trouble.as_deref().unwrap_or("it is not catching up; see its log above")).into());
             }
             self.pause_until(end)?;
         }
@@ -219,7 +219,7 @@ impl RunningReplica<'_> {
             feed.sample()?;
         }
         let Some(status) = self.process.ended()? else { return Ok(()) };
-        Err(ClusterError::new(format!("{} has ended with {status}: see its log above", self.launch.kind.name)).into())
+        Err(ClusterError::new(format!("{} exited with {status}: see its log above", self.launch.kind.name)).into())
     }
 
     /// Ends early only if the replica is to stop.

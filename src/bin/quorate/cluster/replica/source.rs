@@ -93,7 +93,7 @@ impl ReplicaSource {
         let mut shared = loop {
             match self.session.try_lock_for(TURN) {
                 Some(shared) => break shared,
-                None if limit.is_reached() => return Err(ClusterError::new("the writer does not answer").into()),
+                None if limit.is_reached() => return Err(ClusterError::new("the writer is not responding").into()),
                 None => (),
             }
         };

@@ -119,7 +119,8 @@ impl ReplicaRecipe for HotStandby {
         let settings = writer.row(&format!("SELECT {}{buffers};", columns.collect::<String>()), limit)?;
         if settings.text("wal_level")? == "minimal" || settings.text("max_wal_senders")? == "0" {
             return Err(ReplicaFailure::refusal(
-                "the writer sends no log: remove the settings wal_level=minimal and max_wal_senders=0, and restart it",
+                "the writer cannot send WAL: remove the settings wal_level=minimal and max_wal_senders=0, and restart \
+                 it",
             ));
         }
         for name in AS_THE_WRITER {
@@ -194,9 +195,9 @@ impl ReplicaRecipe for HotStandby {
         }
         let row = replica.row(FED_PROGRESS, limit)?;
         Ok(match row.text("is_paused")? {
-            "t" => {
-                ReplicaProgress::Broken(ReplicaFailure::outdated("it has paused, as when the primary raises a limit"))
-            }
+            "t" => ReplicaProgress::Broken(ReplicaFailure::outdated(
+                "its replay has paused, possibly because the primary raised a limit",
+            )),
             _ => ReplicaProgress::Applied(LogPosition { file: 0, offset: row.number("position")? }),
         })
     }
@@ -208,7 +209,7 @@ fn position(row: &ResultRow) -> Result<LogPosition, ReplicaFailure> {
     if names.any(|name| name == "*" || name.eq_ignore_ascii_case(NAME)) {
         return Err(ReplicaFailure::refusal(format!(
             "synchronous_standby_names is {synchronous:?}, so a replica on this machine would count as a synchronous \
-             standby: name your standbys there"
+             replica: list your external replicas by name in that setting"
         )));
     }
     Ok(LogPosition { file: 0, offset: row.number("position")? })
@@ -218,7 +219,7 @@ fn progress(row: &ResultRow) -> Result<ReplicaProgress, ClusterError> {
     Ok(match (row.text("is_standby")?, row.text("is_streaming")?) {
         ("t", "t") => ReplicaProgress::Applied(LogPosition { file: 0, offset: row.number("position")? }),
         ("t", _) => ReplicaProgress::CutOff,
-        _ => ReplicaProgress::Broken(ClusterError::new("it was promoted, and what was written to it is lost").into()),
+        _ => ReplicaProgress::Broken(ClusterError::new("it was promoted, and anything written to it is lost").into()),
     })
 }
 

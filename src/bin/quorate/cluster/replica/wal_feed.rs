@@ -51,9 +51,11 @@ impl WalFeed {
         let mut command = account.command(Path::new("/proc/self/exe"));
         command.arg0("quorate").arg(WAL_ARGUMENT).arg(data.join("pg_wal")).stdin(Stdio::piped());
         let mut helper = OwnedChild(command.spawn().map_err(|e| {
-            ReplicaFailure::refusal(format!("the server's account cannot run this command: {e}; let all users run it"))
+            ReplicaFailure::refusal(format!(
+                "the server's OS user cannot run this command: {e}; make it executable for all users"
+            ))
         })?);
-        let input = helper.0.stdin.take().ok_or_else(|| ClusterError::new("the helper for WAL has no pipe"))?;
+        let input = helper.0.stdin.take().ok_or_else(|| ClusterError::new("the WAL helper process has no pipe"))?;
         let size = cursor.segment_size;
         // The fork has these pages already. If they are not in order, a new fork would be no better.
         let skipped =
@@ -122,7 +124,7 @@ impl WalFiles for ReadTxn {
 fn send(mut input: &ChildStdin, segment_size: u64, write: &WalWrite) -> Result<(), ClusterError> {
     let head = format!("{}\n", serde_json::json!([write.name, write.offset, write.bytes.len(), segment_size]));
     let sent = input.write_all(head.as_bytes()).and_then(|()| input.write_all(&write.bytes));
-    sent.map_err(|_| ClusterError::new("its WAL cannot be written: check the free space of the volume's disks"))
+    sent.map_err(|_| ClusterError::new("its WAL cannot be written: check the free space on the volume's disks"))
 }
 
 /// All that the helper does.

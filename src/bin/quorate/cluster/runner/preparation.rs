@@ -47,7 +47,10 @@ impl Preparation<'_> {
             );
         }
         if !is_new && config.locale.is_some() {
-            note("the server's files exist, so --locale changes nothing; CREATE DATABASE takes a locale, too");
+            note(
+                "the database already exists, so --locale has no effect; you can specify a locale in CREATE DATABASE \
+                 instead",
+            );
         }
         launch.own_files(site)?;
         let find = || FoundHistory::read(store, config.kind, config.notes.read()?);
@@ -89,7 +92,7 @@ impl Preparation<'_> {
         let isolation = &self.config.isolation;
         if !history.is_copy() {
             if isolation.network().is_some() {
-                warn("the server stays without a network until this command is started again");
+                warn("the server has no network access until this command is restarted");
             }
             return isolation.forgo();
         }
@@ -106,19 +109,21 @@ impl Preparation<'_> {
         };
         let off = match launch.kind.engine {
             Engine::Postgres => {
-                "Its replication is off, and no subscription runs without the option max_logical_replication_workers"
+                "Its replication is off, and subscriptions run only if you pass the option \
+                 max_logical_replication_workers"
             }
             Engine::Mariadb | Engine::Mysql => "Its replication is off",
         };
         let isolated = format!(
-            "the server runs on a copy, so it reaches no other server unless you give --allow-network. {off}{remedy}"
+            "the server runs on a copy, so it cannot reach other servers unless you pass --allow-network. \
+             {off}{remedy}"
         );
         match begun {
             Ok(()) if self.config.role == ServerRole::Own => warn(isolated),
             Ok(()) => note(isolated),
             Err(why) => warn(format!(
-                "the server runs on a copy, and is not isolated, because {why}: its jobs, foreign tables and DROP SUBSCRIPTION reach \
-                 the servers that they name. {off}{remedy}"
+                "the server runs on a copy but is not isolated, because {why}: its jobs, foreign tables and DROP \
+                 SUBSCRIPTION can affect other servers. {off}{remedy}"
             )),
         }
     }
@@ -160,7 +165,8 @@ fn keep_options_with_data(launch: &mut Launch, remembered: &[std::ffi::OsString]
     for option in outside::dropped_with_data(remembered, &launch.options) {
         let (name, value) = (option.name, option.value);
         warn(format!(
-            "the option {name} stays, because {value} still has data; if that is of another server, give `--{name}=`"
+            "keeping the option {name} because {value} still contains data; if that data belongs to another server, \
+             pass `--{name}=`"
         ));
         launch.options.extend(option.words);
     }

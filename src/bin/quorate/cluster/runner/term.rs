@@ -216,7 +216,9 @@ impl RunnerTerm {
             shell.args(["-c", script]);
             output(with_input(shell.arg(site.files().join(SHARED_SETTINGS)), text.as_bytes())?).map(drop)
         };
-        write().unwrap_or_else(|e| warn(format!("other sites get the settings only at the server's next start: {e}")));
+        write().unwrap_or_else(|e| {
+            warn(format!("other sites will not receive the settings until the server's next start: {e}"))
+        });
     }
 
     pub fn reload_logins(&self) {

@@ -50,17 +50,15 @@ impl Account {
         };
         match (ids("-u").as_deref(), ids("-g").as_deref(), ids("-G")) {
             (Some([0]), ..) => {
-                Err(ClusterError::usage("the server does not run as root: name another account with --user"))
+                Err(ClusterError::usage("the server cannot run as root: specify another OS user with --user"))
             }
             (Some(&[uid]), Some(&[gid]), groups @ Some(_)) if me.is_root() => {
                 Ok(Account { uid, gid, groups, ..own }.with_checked_tmpdir())
             }
             (Some(&[uid]), ..) if uid == own.uid => Ok(own),
-            (Some(_), ..) => {
-                Err(ClusterError::usage(format!("only root can run the server as {name}: leave --user out")))
-            }
+            (Some(_), ..) => Err(ClusterError::usage(format!("only root can run the server as {name}: omit --user"))),
             (None, ..) => {
-                Err(ClusterError::new(format!("there is no account {name:?}: name one for the server with --user")))
+                Err(ClusterError::new(format!("there is no OS user {name:?}: specify one for the server with --user")))
             }
         }
     }
@@ -76,7 +74,7 @@ impl Account {
         if self.groups.is_none()
             && let Err(e) = set_dumpable_behavior(DumpableBehavior::NotDumpable)
         {
-            warn(format!("the server can read the variables of this process: {e}"));
+            warn(format!("the server can read the environment variables of this process: {e}"));
         }
         Account { variables, ..self }
     }

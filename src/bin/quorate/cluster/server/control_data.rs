@@ -15,7 +15,7 @@ impl ControlFile {
 
     pub fn value<T>(&self, name: &str, parse: impl Fn(&str) -> Option<T>) -> Result<T, ClusterError> {
         let value = self.0.lines().find_map(|line| parse(line.strip_prefix(name)?.strip_prefix(':')?.trim()));
-        value.ok_or_else(|| ClusterError::new(format!("pg_controldata prints no value for {name:?}")))
+        value.ok_or_else(|| ClusterError::new(format!("pg_controldata printed no value for {name:?}")))
     }
 
     pub fn number(&self, name: &str) -> Result<u64, ClusterError> {

@@ -76,7 +76,7 @@ pub fn take_over(launch: &Launch, store: &Store, site: &Site) -> Result<(), Clus
 pub fn remedy(store: &Store) -> String {
     let fork = if store.volume().is_fork() { " --fork NAME" } else { "" };
     format!(
-        "If this volume has replaced its origin, run `quorate settings VOLUME replaces-origin=on{fork}`, and start again"
+        "If this volume has replaced the original, run `quorate settings VOLUME replaces-origin=on{fork}` and restart"
     )
 }
 
@@ -104,8 +104,8 @@ pub fn keep_apart(
         checked = checked.and_then(|()| check_files(site.files(), &data, keeps_logs));
         if let Some(option) = dropped_with_data(&records::remembered_options(store, kind)?, options).first() {
             checked = Err(ClusterError::new(format!(
-                "the origin has data outside of the volume, in its {} {}, which a copy or replica must not share; keep all \
-                 tables and logs in the volume",
+                "the original server has data outside the volume, in its {} {}, which a copy or replica must not \
+                 share; keep all tables and logs in the volume",
                 option.name, option.value
             )));
         }

@@ -26,7 +26,9 @@ fn is_passed(name: &OsStr, named: &[String], is_same_user: bool) -> bool {
 /// Says which of the named variables this process lacks, if any.
 pub fn missing(named: &[String]) -> Option<String> {
     let name = named.iter().find(|name| std::env::var_os(name).is_none())?;
-    Some(format!("the server is to get the variable {name}, which is not set: start the command with it"))
+    Some(format!(
+        "the variable {name} should be passed to the server but is not set: set it before running this command"
+    ))
 }
 
 /// Warns of variables that the server's archiver may miss. A user who has named some knows of the rule.
@@ -35,7 +37,7 @@ pub fn warn_of_withheld(named: &[String], archives: impl FnOnce() -> bool) {
     let withheld: Vec<String> = names.filter(|name| OF_ARCHIVERS.iter().any(|start| name.starts_with(start))).collect();
     if named.is_empty() && !withheld.is_empty() && archives() {
         warn(format!(
-            "the server does not get {}: if its archive_command needs one, name it with --env",
+            "the server does not receive {}: if its archive_command needs any of these, pass them with --env",
             withheld.join(", ")
         ));
     }

@@ -98,7 +98,8 @@ impl Launch {
         let kind = self.kind;
         if self.role != ServerRole::Own {
             return Err(ClusterError::new(format!(
-                "this state has no files of {}: name a later one, or run the command without --at and --replica first",
+                "this state contains no {} database: choose a later state, or first run the command without --at and \
+                 --replica",
                 kind.name
             )));
         }
@@ -109,7 +110,7 @@ impl Launch {
         }
         let data = site.data(kind);
         let new = data.with_extension("unfinished");
-        note(format!("creating the files of {}", kind.name));
+        note(format!("creating the files for {}", kind.name));
         output(Command::new("rm").arg("-rf").arg(&new))?;
         output(Command::new("mkdir").args(["-m", "700"]).arg(&new))?;
         output(Command::new("chown").arg(self.account.owner()).arg(&new))?;
@@ -173,7 +174,7 @@ impl Launch {
             && !site.cache_postgres(block_size)
             && self.role == ServerRole::Own
         {
-            note("the kernel caches no tables: that needs Linux 6.18.3 or later, or a recent 6.6 or 6.12");
+            note("the kernel will not cache tables: that requires Linux 6.18.3 or later, or a recent 6.6 or 6.12");
         }
         copies::keep_apart(self, store, site, origin, &of_user, setting)?;
         if self.role == ServerRole::Own && kind.engine == Engine::Postgres {
@@ -188,7 +189,7 @@ impl Launch {
             && kind.engine != Engine::Postgres
             && records::stored(store, kind, "my.cnf")?.is_some()
         {
-            warn(format!("{}/my.cnf is not read: give its options after `--`", kind.directory));
+            warn(format!("{}/my.cnf is not read: pass its options after `--`", kind.directory));
         }
 
         let chosen: Vec<OsString> =
@@ -246,7 +247,10 @@ impl Launch {
         let new: Vec<OsString> = of_log(&self.defaults).chain(of_user.to_vec()).chain(of_log(&self.required)).collect();
         let missing: Vec<String> = options::left_out(remembered, &new).into_iter().map(|old| old.name).collect();
         if !missing.is_empty() {
-            note(format!("the server last ran with the options {}, and now runs without them", missing.join(", ")));
+            note(format!(
+                "the server last ran with the options {}, but is now running without them",
+                missing.join(", ")
+            ));
         }
         new
     }
@@ -276,6 +280,6 @@ pub struct TemporaryFiles(PathBuf);
 impl Drop for TemporaryFiles {
     fn drop(&mut self) {
         std::fs::remove_dir_all(&self.0)
-            .unwrap_or_else(|e| warn(format!("{}: {e}; delete it yourself", self.0.display())));
+            .unwrap_or_else(|e| warn(format!("{}: {e}; delete it manually", self.0.display())));
     }
 }

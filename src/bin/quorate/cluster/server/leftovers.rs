@@ -132,7 +132,8 @@ fn wait_for(servers: &[(Pid, PathBuf)]) -> Result<(), ClusterError> {
         while fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(runs) {
             if begun.elapsed() > END_MAX {
                 return Err(ClusterError::new(format!(
-                    "process {pid} of an earlier server was killed, and does not end: end the process that mounts its files"
+                    "process {pid} of an earlier server was killed but has not exited: stop the process that mounts \
+                     its files"
                 )));
             }
             std::thread::sleep(Duration::from_millis(2));

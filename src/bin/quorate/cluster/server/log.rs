@@ -81,7 +81,7 @@ impl ServerLog {
     /// Returns it with the pipe for the server's stderr.
     pub fn new() -> Result<(ServerLog, PipeWriter), ClusterError> {
         let pipe =
-            std::io::pipe().map_err(|e| ClusterError::new(format!("cannot make a pipe: {e}; raise `ulimit -n`")))?;
+            std::io::pipe().map_err(|e| ClusterError::new(format!("cannot create a pipe: {e}; raise `ulimit -n`")))?;
         let (open, ended) = crossbeam_channel::bounded(0);
         let notes = Arc::<Mutex<LogNotes>>::default();
         let log = ServerLog { notes: notes.clone(), ended };

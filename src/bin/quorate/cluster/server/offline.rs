@@ -89,6 +89,6 @@ impl<'a> OfflineMysql<'a> {
     }
 
     fn ended(&self, status: ExitStatus) -> ClusterError {
-        ClusterError::new(format!("{} has ended with {status}: see its log above", self.launch.kind.name))
+        ClusterError::new(format!("{} exited with {status}: see its log above", self.launch.kind.name))
     }
 }

@@ -122,8 +122,8 @@ impl PathRecord {
         match named.iter().filter(|named| !named.is_read_only()).find(is_shared) {
             None => Ok(()),
             Some(NamedPath { option, path }) => Err(ClusterError::new(format!(
-                "the option {option} names {}, outside of the clone, where the origin's server may write; name another \
-                 path behind `--`, best in the server's own directory, or switch it off there",
+                "the option {option} points to {}, outside the clone, where the original server may write; after \
+                 `--`, disable the option or specify another path, preferably in the server's own directory",
                 path.display()
             ))),
         }
@@ -139,7 +139,8 @@ fn line_of(path: &Path) -> String {
 pub fn check_files(mount: &Path, data: &Path, reads_indexes: bool) -> Result<(), ClusterError> {
     let refuse = |file: &str| {
         Err(ClusterError::new(format!(
-            "{file}: leads to files outside of the volume, which a copy or replica must not share; keep all tables and logs in the volume"
+            "{file}: points to files outside the volume, which a copy or replica must not share; keep all tables and \
+             logs in the volume"
         )))
     };
     let find = |below: &Path, tests: &str| output(Command::new("find").arg(below).args(tests.split(' ')));

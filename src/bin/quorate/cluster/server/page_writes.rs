@@ -35,8 +35,8 @@ pub fn protect_standbys(launch: &Launch, volume: &Volume, data: &Path, server: u
     // A server that has ended reads the file at its next start.
     Pid::from_raw(server as i32).into_iter().for_each(|pid| _ = kill_process(pid, Signal::HUP));
     note(format!(
-        "{SETTING} is on now, because a standby or an archiver streams the log, and its file system may tear pages. \
-         If that file system never does, run ALTER SYSTEM SET {SETTING} = off"
+        "{SETTING} is now on because an external replica or archiver is streaming the WAL, and its file system may \
+         tear pages. If that file system never does, run ALTER SYSTEM SET {SETTING} = off"
     ));
     Ok(())
 }

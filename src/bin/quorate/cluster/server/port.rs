@@ -35,7 +35,10 @@ impl ReservedPort {
         if let Some(number) = stored {
             // A writer that was replaced may still hold it.
             return reserve(isolation, number, true).or_else(|e| {
-                warn(format!("the server's own port {number} is taken ({e}), so it gets another one: jobs that connect to that port fail or reach another server"));
+                warn(format!(
+                    "the server's internal port {number} is taken ({e}), so it will use another: jobs that connect to \
+                     the old port will fail or reach a different server"
+                ));
                 ReservedPort::any(isolation)
             });
         }
@@ -45,7 +48,7 @@ impl ReservedPort {
             .find_map(|number| reserve(isolation, number, false).ok())
             .map_or_else(|| ReservedPort::any(isolation), Ok)?;
         let recorded = records::replace(account, &site.data(kind).join(PORT), &format!("{}\n", port.number));
-        recorded.unwrap_or_else(|e| warn(format!("the server will get another port at its next start: {e}")));
+        recorded.unwrap_or_else(|e| warn(format!("the server will use a different port at its next start: {e}")));
         Ok(port)
     }
 }
@@ -59,5 +62,5 @@ fn reserve(isolation: &Isolation, number: u16, may_share: bool) -> io::Result<Re
 }
 
 fn no_port(e: impl std::fmt::Display) -> ClusterError {
-    ClusterError::new(format!("no port on 127.0.0.1 can be had for a server: {e}"))
+    ClusterError::new(format!("no port on 127.0.0.1 is available for the server: {e}"))
 }

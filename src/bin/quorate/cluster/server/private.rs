@@ -5,9 +5,9 @@ use super::options::parse;
 use crate::cluster::error::ClusterError;
 use std::ffi::OsString;
 
-const MOVES_ADDRESS: &str = "would open a way past the endpoints: use --listen and --port before the `--`";
-const OPENS_LOGINS: &str = "would keep `serve` from closing the logins: leave it out";
-const MOVES_FILES: &str = "would run the server on other files than the volume's: leave it out";
+const MOVES_ADDRESS: &str = "would let clients bypass the endpoints: use --listen and --port before the `--`";
+const OPENS_LOGINS: &str = "would prevent `serve` from securing logins: remove it";
+const MOVES_FILES: &str = "would run the server on files outside the volume: remove it";
 
 /// The names of refused options, and the reason.
 const OF_POSTGRES: [(&str, &str); 2] =
@@ -25,7 +25,7 @@ const PREFIXES: [&str; 6] = ["loose-", "skip-", "enable-", "disable-", "maximum-
 pub fn check_options(engine: Engine, words: &[OsString]) -> Result<(), ClusterError> {
     for option in parse(words) {
         if let Some(why) = refusal(engine, &option.name) {
-            return Err(ClusterError::usage(format!("the server's option {:?} {why}", option.name)));
+            return Err(ClusterError::usage(format!("the server option {:?} {why}", option.name)));
         }
     }
     Ok(())
@@ -33,7 +33,7 @@ pub fn check_options(engine: Engine, words: &[OsString]) -> Result<(), ClusterEr
 
 fn refusal(engine: Engine, mut name: &str) -> Option<&'static str> {
     if name.is_empty() {
-        return Some("would hide the options after it: write `--` only once");
+        return Some("would hide the options after it: use `--` only once");
     }
     let is_postgres = engine == Engine::Postgres;
     while let Some(rest) = PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix)).filter(|_| !is_postgres) {

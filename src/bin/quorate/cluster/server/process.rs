@@ -144,7 +144,7 @@ impl ServerProcess {
             let ServerStart { launch, data, to_remember, .. } = &*self.prepared.0;
             if let Some(options) = to_remember.lock().take() {
                 let remembered = records::remember_options(&launch.account, data, &options);
-                remembered.unwrap_or_else(|e| warn(format!("the server's options are not remembered: {}", e.message)));
+                remembered.unwrap_or_else(|e| warn(format!("cannot save the server's options: {}", e.message)));
             }
         }
         self.was_ready

@@ -44,7 +44,7 @@ impl Programs {
         }
         let wanted = [kind.name].into_iter().chain(needed).collect::<Vec<_>>().join(" ");
         Err(ClusterError::new(format!(
-            "the volume needs {wanted}, but {}; install it, or name its directory with --bindir",
+            "the volume needs {wanted}, but {}; install it, or specify its directory with --bindir",
             others.join(", and ")
         )))
     }
@@ -53,7 +53,7 @@ impl Programs {
     pub fn installed(kind: &'static ServerKind, bindir: Option<&Path>) -> Result<Vec<Programs>, ClusterError> {
         let servers: Vec<PathBuf> = match bindir {
             Some(named) => {
-                let advice = format!("--bindir takes the directory of {}", kind.server);
+                let advice = format!("--bindir must be the directory that contains {}", kind.server);
                 let real = named
                     .canonicalize()
                     .map_err(|e| ClusterError::new(format!("{}: {e}; {advice}", named.display())))?;
@@ -116,10 +116,14 @@ fn usual_directories() -> impl Iterator<Item = PathBuf> {
 fn not_found(kind: &ServerKind, program: &str, named: Option<&Path>) -> ClusterError {
     ClusterError::new(match named {
         Some(named) => {
-            format!("{}: has no {program}; --bindir takes the directory of {}", named.display(), kind.server)
+            format!(
+                "{}: has no {program}; --bindir must be the directory that contains {}",
+                named.display(),
+                kind.server
+            )
         }
         None => format!(
-            "{program} was not found: install the package {}, add it to PATH, or name its directory with --bindir",
+            "{program} was not found: install the package {}, add it to PATH, or specify its directory with --bindir",
             kind.package
         ),
     })

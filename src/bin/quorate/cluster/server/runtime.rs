@@ -41,7 +41,8 @@ pub fn is_own(directory: &Path) -> bool {
 /// Makes a private directory whose name nobody can know beforehand. The lock shows other processes that it is in use, and
 /// systemd's cleaning of /tmp respects it.
 pub fn create_locked(parent: &Path, prefix: &str) -> Result<(PathBuf, File), ClusterError> {
-    let number = getrandom::u64().map_err(|e| ClusterError::new(format!("the system gives no random number: {e}")))?;
+    let number =
+        getrandom::u64().map_err(|e| ClusterError::new(format!("cannot get random numbers from the system: {e}")))?;
     let path = parent.join(format!("{prefix}{number:016x}"));
     let lock = DirBuilder::new().mode(0o700).create(&path).and_then(|()| File::open(&path)).map_err(at_path(&path))?;
     lock.lock().map_err(at_path(&path))?;

@@ -37,12 +37,12 @@ pub struct ResultRow(pub Vec<(String, String)>);
 impl ResultRow {
     pub fn text(&self, column: &str) -> Result<&str, ClusterError> {
         let value = self.0.iter().find(|(name, _)| name == column).map(|(_, value)| value.as_str());
-        value.ok_or_else(|| ClusterError::new(format!("the server's answer has no column {column}")))
+        value.ok_or_else(|| ClusterError::new(format!("the server's response has no column {column}")))
     }
 
     pub fn number<T: FromStr>(&self, column: &str) -> Result<T, ClusterError> {
         let text = self.text(column)?;
-        text.parse().map_err(|_| ClusterError::new(format!("the server's answer has {text:?} for {column}")))
+        text.parse().map_err(|_| ClusterError::new(format!("the server's response has {text:?} for {column}")))
     }
 }
 
@@ -94,7 +94,10 @@ impl ClientSession {
         while !answer.ends_with(LAST.1.as_bytes()) {
             if limit.is_reached() || answer.len() > ANSWER_MAX {
                 self.end();
-                return Err(ClusterError::new(format!("{} got no whole answer in time", self.program.display())));
+                return Err(ClusterError::new(format!(
+                    "{} did not receive a complete response in time",
+                    self.program.display()
+                )));
             }
             // The errors from 2000 on are those of the client of MariaDB or MySQL, which has lost its connection.
             if self.read_more(&mut answer).map_err(at_path(&self.program))? == Some(0) || self.has_said("ERROR 20") {
@@ -109,7 +112,7 @@ impl ClientSession {
 
     /// The same for exactly one row.
     pub fn row(&mut self, statements: &str, limit: WaitLimit<'_>) -> Result<ResultRow, ClusterError> {
-        self.ask(statements, limit)?.pop().ok_or_else(|| ClusterError::new(format!("{statements} gave no row")))
+        self.ask(statements, limit)?.pop().ok_or_else(|| ClusterError::new(format!("{statements} returned no rows")))
     }
 
     /// Returns the number of new bytes, or none if a turn has passed without any.
@@ -150,7 +153,7 @@ impl ClientSession {
         self.child.stdin = None;
         let waited = self.read_more(&mut Vec::new());
         if let Err(e) = self.child.kill().and_then(|()| self.child.wait()).and(waited) {
-            warn(format!("{}: cannot be ended: {e}", self.program.display()));
+            warn(format!("{}: cannot be stopped: {e}", self.program.display()));
         }
     }
 }
@@ -185,6 +188,6 @@ mod tests {
         assert_eq!(ask(r"read -r _; printf 'quorate_end\n1\n'; read -r _", 60_000), Ok(Vec::new()));
         let failed = ask(r"printf 'a\n1\n'; printf 'CREATE USER secret\nERROR 7\n' >&2", 60_000);
         assert_eq!(failed, Err("sh failed: ERROR 7".into()));
-        assert_eq!(ask("exec sleep 60", 10), Err("sh got no whole answer in time".into()));
+        assert_eq!(ask("exec sleep 60", 10), Err("sh did not receive a complete response in time".into()));
     }
 }

@@ -39,7 +39,9 @@ impl DefaultsFile {
         if !added.is_empty() {
             let names = added.iter().filter_map(|line| line.split(['=', ' ']).next()).collect::<Vec<_>>().join(", ");
             let [path, own] = [&self.path, &self.own].map(|file| file.display());
-            warn(format!("{path}: is written anew at each start, so {names} will not last; set that in {own}"));
+            warn(format!(
+                "{path}: is overwritten at each start, so changes to {names} will be lost; make them in {own}"
+            ));
         }
     }
 }
@@ -70,7 +72,9 @@ pub fn warn_of_overruled(forced: &[ServerOption], is_private: bool, stored: impl
             "listen_addresses" | "unix_socket_directories" => format!("to use it, add `-- -c {name}=...`"),
             _ => "remove the setting".into(),
         };
-        warn(format!("the server's files set {name} to {theirs:?}, but it runs with {value:?}; {remedy}"));
+        warn(format!(
+            "the server's configuration files set {name} to {theirs:?}, but it runs with {value:?}; {remedy}"
+        ));
     }
 }
 

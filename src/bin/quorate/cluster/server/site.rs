@@ -149,7 +149,8 @@ fn make(directory: &Path) -> Result<(), ClusterError> {
 impl MountPlace {
     fn take(home: PathBuf) -> Result<MountPlace, ClusterError> {
         let mut locks = (0..TRIES_MAX).filter_map(|_| lock(&home).transpose());
-        let not_own = || ClusterError::new(format!("{}: is not a directory of this user; remove it", home.display()));
+        let not_own =
+            || ClusterError::new(format!("{}: is not a directory owned by this user; remove it", home.display()));
         let lock = locks.next().ok_or_else(not_own)??;
         // In a container an earlier process may have had the same number.
         let own = format!("{}.", std::process::id());
@@ -186,7 +187,7 @@ impl Drop for MountPlace {
         let own = format!("{}.", std::process::id());
         let is_last = self.lock.try_lock().is_ok();
         let removed = clear(&self.home, |name| is_last || name.starts_with(&own) || self.at.ends_with(name), is_last);
-        removed.unwrap_or_else(|e| warn(format!("{}: {e}; delete it yourself", self.home.display())));
+        removed.unwrap_or_else(|e| warn(format!("{}: {e}; delete it manually", self.home.display())));
     }
 }
 

@@ -38,7 +38,10 @@ pub fn run(ctx: &Context, command: ClusterCommand) -> Result<(), CliError> {
 fn ask(ctx: &Context, volume: &VolumePath, request: Value) -> Result<Value, CliError> {
     let served = control::find_at_any_site(|| ctx.open_reader(volume))?.ok_or_else(|| {
         let name = volume.to_argument();
-        CliError::new(format!("{}: no `quorate serve` writes the volume; start one, or see its log", name.display()))
+        CliError::new(format!(
+            "{}: no `quorate serve` is the writer of this volume; start one, or check its log",
+            name.display()
+        ))
     })?;
     Ok(served.ask(request)?)
 }
@@ -52,10 +55,10 @@ pub fn rewind(ctx: &Context, path: &VolumePath, point: &Point, lsn: Lsn) -> Resu
         _ => json!({ "request": "rewind", "lsn": lsn.0 }),
     })?;
     if let Some(why) = answer["trouble"].as_str() {
-        warn(format!("the volume has gone back, but its server does not run: {why}"));
+        warn(format!("the volume was rewound, but its server is not running: {why}"));
     }
     let undo =
-        answer["undo"].as_u64().ok_or_else(|| CliError::new("`quorate serve` has not told how to undo the rewind"));
+        answer["undo"].as_u64().ok_or_else(|| CliError::new("`quorate serve` did not report how to undo the rewind"));
     undo.map(Some)
 }
 
@@ -67,7 +70,7 @@ pub fn reset(ctx: &Context, path: &VolumePath, name: &str, at: Option<&Found>) -
         _ => json!({ "request": "reset", "fork": name, "lsn": at.map(|found| found.moment.lsn.0) }),
     })?;
     if let Some(why) = answer["trouble"].as_str() {
-        warn(format!("the fork was reset, but its server does not run: {why}"));
+        warn(format!("the fork was reset, but its server is not running: {why}"));
     }
     Ok(true)
 }
@@ -99,7 +102,7 @@ pub fn peers(ctx: &Context, path: &VolumePath) -> Vec<String> {
     let Ok(Some(served)) = control::find(|| ctx.open_reader(path)) else { return Vec::new() };
     let answer = served
         .ask(json!({ "request": "peers" }))
-        .inspect_err(|e| warn(format!("the server's standbys are not known: {e}")));
+        .inspect_err(|e| warn(format!("cannot list the server's external replicas: {e}")));
     answer.ok().and_then(|peers| serde_json::from_value(peers).ok()).unwrap_or_default()
 }
 
@@ -122,7 +125,7 @@ fn lines(status: &Value) -> Vec<String> {
     let primary = site["primary"].as_str().map(|address| format!(" of {address}")).unwrap_or_default();
 
     let mut rows = vec![("serve".into(), format!("process {}", status["pid"]))];
-    rows.extend(list("standbys").iter().map(|pid| ("standby".into(), format!("process {pid}"))));
+    rows.extend(list("standbys").iter().map(|pid| ("candidate".into(), format!("process {pid}"))));
     rows.extend(role.map(|role| ("site".into(), format!("{}{primary}{}", role.replace('_', " "), lag(site)))));
     let verb = if status["server"] == "failed" { "has" } else { "is" };
     let server =
@@ -143,6 +146,6 @@ fn lines(status: &Value) -> Vec<String> {
     }
     let troubles =
         ["trouble", "replica_trouble", "fail_over_trouble"].into_iter().filter_map(|name| status[name].as_str());
-    rows.extend(troubles.map(|why| ("trouble".into(), why.into())));
+    rows.extend(troubles.map(|why| ("problem".into(), why.into())));
     rows.iter().map(|(label, text): &(String, String)| format!("{label:11} {text}")).collect()
 }

@@ -42,10 +42,10 @@ struct ImportedFile<'a> {
 pub struct ImportArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
-    /// The files to store; `-` is standard input, and needs --name
+    /// The files to store. `-` is standard input, which requires --name
     #[arg(required = true)]
     files: Vec<PathBuf>,
-    /// The name to store a single file under [default: its file name]
+    /// Store a single file under this name [default: its file name]
     #[arg(long, value_parser = parse::name)]
     name: Option<String>,
 }
@@ -65,7 +65,9 @@ pub fn run(ctx: &Context, arguments: &ImportArguments) -> Result<(), CliError> {
         };
         if let Some(other) = names.insert(name.clone(), path).filter(|other| *other != path) {
             let [other, path] = [other, path].map(|path| path.display());
-            return Err(CliError::usage(format!("{other} and {path} would both be {name:?}: import one with --name")));
+            return Err(CliError::usage(format!(
+                "{other} and {path} would both be stored as {name:?}: import one with --name"
+            )));
         }
         let file = open(path)?;
         let is_regular = file.metadata().map_err(at_path(path))?.is_file();
@@ -112,9 +114,8 @@ fn default_name(path: &Path) -> Result<String, CliError> {
         return Err(CliError::usage("standard input has no file name: add --name"));
     }
     let last = path.file_name().and_then(|name| name.to_str());
-    let name = last.ok_or_else(|| {
-        CliError::usage(format!("{}: has no file name that can be stored: add --name", path.display()))
-    })?;
+    let name =
+        last.ok_or_else(|| CliError::usage(format!("{}: its file name cannot be stored: add --name", path.display())))?;
     parse::name(name).map_err(|e| CliError::usage(format!("{}: {e} with --name", path.display())))
 }
 
@@ -125,7 +126,7 @@ pub fn open(path: &Path) -> Result<File, CliError> {
     }
     let file = File::open(path).map_err(at_path(path))?;
     if file.metadata().map_err(at_path(path))?.is_dir() {
-        return Err(CliError::new(format!("{}: is a directory; name the files in it", path.display())));
+        return Err(CliError::new(format!("{}: is a directory; specify the files in it", path.display())));
     }
     Ok(file)
 }

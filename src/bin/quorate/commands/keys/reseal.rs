@@ -21,10 +21,10 @@ const STUCK_MAX: Duration = Duration::from_secs(300);
 /// It gives up after this time if the volume keeps log for a backup that is late.
 const UNSHIPPED_MAX: Duration = Duration::from_secs(10);
 
-/// Re-encrypt old data, so that earlier keys open nothing
+/// Re-encrypt old data so that previous keys cannot read it
 ///
-/// It rewrites all that was written before the last `key set`, also in named forks. If the disks are too full, it says
-/// how much space it needs.
+/// Rewrites everything written before the last `key set`, including in named forks. If the disks are too full, it
+/// reports how much space it needs.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate reseal db --key new.key"]))]
 pub struct ResealArguments {
@@ -40,9 +40,9 @@ pub fn reseal(ctx: Context, arguments: &ResealArguments) -> Result<(), CliError>
     let mut json = facts(&sealing(ctx.open_reader(path)?.own_health())?);
     json["forks_not_resealed"] = json!(forks);
     if forks.is_empty() {
-        return ctx.print(json, "the newest state is sealed with the newest key");
+        return ctx.print(json, "the newest state is encrypted with the newest key");
     }
-    ctx.print(json, format!("old log is left, because forks have inherited it: {}", forks.join(", ")))
+    ctx.print(json, format!("some old log remains because forks depend on it: {}", forks.join(", ")))
 }
 
 /// Reports who keeps old log in the family. Returns the forks among them.
@@ -76,7 +76,9 @@ fn report_old_log(ctx: &Context, path: &VolumePath) -> Result<Vec<String>, CliEr
                 left.held_by_forks.into_iter().filter(|name| name.as_ref() == Some(fork)).collect()
             }
             (Some(fork), _) => {
-                warn(format!("the parent of the fork {fork} is not resealed: run `quorate reseal` without --fork"));
+                warn(format!(
+                    "the parent of the fork {fork} has not been re-encrypted: run `quorate reseal` without --fork"
+                ));
                 forks.push(line[..=depth].join("/"));
                 continue;
             }
@@ -91,8 +93,8 @@ fn note_history(left: &Sealing, fork: &[String]) {
     if left.held_by_history {
         let place = if fork.is_empty() { String::new() } else { format!(" of the fork {}", fork.join("/")) };
         note(format!(
-            "{}{place} stay under earlier keys or plain while a snapshot, the history window or the undo of a rewind \
-             (24 hours) keeps them",
+            "{}{place} will remain unencrypted or under previous keys while needed by a snapshot, the history window, \
+             or a rewind that can still be undone (24 hours)",
             render::bytes(left.old_bytes)
         ));
     }
@@ -100,16 +102,16 @@ fn note_history(left: &Sealing, fork: &[String]) {
 
 /// Returns the fork's whole name.
 fn warn_of_fork(parents: &[String], name: Option<String>) -> String {
-    const KEEPS: &str = "keeps the state that it began with plain or under earlier keys";
+    const KEEPS: &str = "keeps its initial state unencrypted or under previous keys";
     let Some(name) = name else {
-        warn(format!("a scratch fork, such as a replica's, {KEEPS}: end it, and run this again"));
+        warn(format!("a scratch fork, such as a replica's, {KEEPS}: stop it and run this again"));
         return "(scratch)".into();
     };
     let flag = if parents.is_empty() { String::new() } else { format!(" --fork {}", parents.join("/")) };
     let whole = [parents, std::slice::from_ref(&name)].concat().join("/");
     warn(format!(
-        "the fork {whole} {KEEPS}: run `quorate fork VOLUME {name}{flag} --reset` or `--remove`, and then this again; \
-         both discard its writes, which `quorate clone VOLUME TARGET --fork {whole}` saves"
+        "the fork {whole} {KEEPS}: run `quorate fork VOLUME {name}{flag} --reset` or `--remove`, then run this again; \
+         both discard its writes, which you can save first with `quorate clone VOLUME TARGET --fork {whole}`"
     ));
     whole
 }
@@ -143,11 +145,13 @@ fn wait(ctx: &Context, turn: impl Fn() -> Result<(bool, Health), CliError>) -> R
             last = (Instant::now(), left);
         } else if unshipped && last.0.elapsed() > UNSHIPPED_MAX || lags && last.0.elapsed() > STUCK_MAX {
             return Err(CliError::new(
-                "the old log is kept for a backup that is late: keep `quorate backup run` running with the new key, and run this again",
+                "the old log is kept for a backup that is behind: keep `quorate backup run` running with the new key, \
+                 and run this again",
             ));
         } else if last.0.elapsed() > STUCK_MAX {
             return Err(CliError::new(
-                "no old log was freed for five minutes: look for full disks, damage and long readers with `quorate info`, and run it again",
+                "no old log was freed for five minutes: check for full disks, damage and long-running readers with \
+                 `quorate info`, and run this again",
             ));
         }
     }

@@ -18,26 +18,25 @@ const SECOND: Duration = Duration::from_secs(1);
 /// The longest wait for repair afterwards, beside the drill's own time.
 const REPAIR_MAX: Duration = Duration::from_secs(120);
 
-/// Inject a fault into a live volume, and report its effect
+/// Inject a fault into a live volume and report its effect
 ///
-/// It takes an AZ (one of the three directories), a slot or the writer away for a while, and tells what the clients
-/// saw.
+/// Temporarily disables a directory, a copy or the writer, and reports how clients were affected.
 #[derive(clap::Args)]
 #[command(group(clap::ArgGroup::new("victim").required(true)))]
 #[command(after_help = examples(&["quorate drill db --az 1 --for 30s", "quorate drill db --writer"]))]
 pub struct DrillArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
-    /// Leave out both slots of this AZ: 0, 1 or 2
+    /// Disable both copies in this directory: 0, 1 or 2
     #[arg(long, group = "victim", value_parser = clap::value_parser!(u8).range(0..3))]
     az: Option<u8>,
-    /// Leave out this slot: 0 to 5
+    /// Disable this copy: 0 to 5
     #[arg(long, group = "victim", value_parser = clap::value_parser!(u8).range(0..6))]
     slot: Option<u8>,
-    /// Stop the writer's process with SIGSTOP, so that a fail-over candidate takes over
+    /// Pause the writer with SIGSTOP so that a failover candidate takes over
     #[arg(long, group = "victim")]
     writer: bool,
-    /// The length of the drill; Ctrl-C ends it early
+    /// Duration of the drill. Ctrl-C ends it early
     #[arg(long = "for", value_name = "TIME", default_value = "10s", value_parser = parse::time)]
     time: Duration,
 }
@@ -75,10 +74,10 @@ pub fn run(ctx: &Context, arguments: &DrillArguments) -> Result<(), CliError> {
     let took = wait(REPAIR_MAX + arguments.time, &mut is_whole);
     let after = meter.read();
     let whole = after.get("slots_whole") as u8;
-    let text = format!("after     {whole} of 6 slots are whole after {}", render::elapsed(took));
+    let text = format!("after     {whole} of 6 copies are complete after {}", render::elapsed(took));
     ctx.print(json!({ "slots_whole": whole, "repair_seconds": took.as_secs_f64() }), text)?;
     if after.get("writer") == 0.0 {
-        Err(CliError::new("the volume takes no more writes: see `quorate info`"))
+        Err(CliError::new("the volume no longer accepts writes: see `quorate info`"))
     } else {
         Ok(())
     }
@@ -95,9 +94,11 @@ fn stop_writer(
     }
     let (holder, client) = (writer.holder(), Volume::join(arguments.volume.0.clone(), &ctx.options)?);
     let pid = Pid::from_raw(holder.pid as i32)
-        .ok_or_else(|| CliError::new("the writer is in another container: drill there"))?;
-    let send =
-        |signal| kill_process(pid, signal).map_err(|e| CliError::new(format!("{holder}: {e}; drill as its user")));
+        .ok_or_else(|| CliError::new("the writer is in another container: run the drill there"))?;
+    let send = |signal| {
+        kill_process(pid, signal)
+            .map_err(|e| CliError::new(format!("{holder}: {e}; run the drill as the writer's user")))
+    };
     let mut is_replaced = || {
         matches!(client.writer(), Err(NotHere::Elsewhere { epoch, .. }) if epoch > holder.epoch)
             && client.health().epoch > holder.epoch
@@ -107,8 +108,11 @@ fn stop_writer(
     wait(arguments.time.saturating_sub(took), &mut || false);
     send(Signal::CONT)?;
     if !is_replaced() {
-        return Err(CliError::new(format!("no heir took over in {}: drill for longer", render::elapsed(took))));
+        return Err(CliError::new(format!(
+            "no failover candidate took over within {}: run a longer drill",
+            render::elapsed(took)
+        )));
     }
-    let text = format!("fail-over an heir was the writer after {}", render::elapsed(took));
+    let text = format!("failover  a candidate became the writer after {}", render::elapsed(took));
     ctx.print(json!({ "fail_over_seconds": took.as_secs_f64() }), text)
 }

@@ -12,7 +12,7 @@ use serde_json::json;
 
 /// List the volume's diverged histories
 ///
-/// Histories diverge when older copies of some disks are put back, and then take commits.
+/// Histories diverge when some disks are restored from older images and then receive new commits.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate branches db"]))]
 pub struct BranchesArguments {
@@ -26,7 +26,7 @@ pub fn list(ctx: &Context, arguments: &BranchesArguments) -> Result<(), CliError
     misnamed::check(path)?;
     for branch in Volume::branches(path.0.clone(), &ctx.options)? {
         let name = EpochNumber(branch.epoch).to_string();
-        let state = if branch.in_work { "in work" } else { "apart" };
+        let state = if branch.in_work { "active" } else { "diverged" };
         let slots = |slots: &[Slot]| slots.iter().map(Slot::to_string).collect::<Vec<_>>().join(", ");
         let time = branch.last_commit.map_or("unknown".into(), render::local);
         let facts = json!({ "branch": name, "epoch": branch.epoch, "in_work": branch.in_work,
@@ -39,13 +39,13 @@ pub fn list(ctx: &Context, arguments: &BranchesArguments) -> Result<(), CliError
 
 /// Continue with one of the diverged histories
 ///
-/// The copies of the other branches are renamed, and the next open fills their slots again.
+/// The copies that belong to other branches are renamed, and the next writer rebuilds them from the chosen branch.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate choose db 3.b8b5"]))]
 pub struct ChooseArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
-    /// The branch: its name, or the beginning of it
+    /// The name of the branch, or a prefix of it
     #[arg(value_name = "BRANCH")]
     name: String,
 }
@@ -57,13 +57,13 @@ pub fn choose(ctx: &Context, arguments: &ChooseArguments) -> Result<(), CliError
     let aside = Volume::choose_branch(path.0.clone(), &ctx.options, branch.epoch)?;
     let name = EpochNumber(branch.epoch).to_string();
     let paths: Vec<String> = aside.iter().map(|p| p.display().to_string()).collect();
-    ctx.print(json!({ "branch": name, "set_aside": paths }), format_args!("the volume goes on with branch {name}"))?;
+    ctx.print(json!({ "branch": name, "set_aside": paths }), format_args!("the volume continues with branch {name}"))?;
     if !ctx.json {
         for path in paths {
-            ctx.print_text(format_args!("{path} has what went on apart: delete it once you do not need it"))?;
+            ctx.print_text(format_args!("{path} contains the diverged history: delete it when you no longer need it"))?;
         }
         if !aside.is_empty() {
-            ctx.print_text("`quorate repair` or the next writer fills the slots that were set aside")?;
+            ctx.print_text("`quorate repair` or the next writer will rebuild the copies that were set aside")?;
         }
     }
     Ok(())

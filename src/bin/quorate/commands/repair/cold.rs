@@ -19,17 +19,17 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// Other commands wait for coding as long as `cold` does by default.
 const FINISH_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// Keep settled log in fragments, which take less space
+/// Save space by erasure coding older data
 ///
-/// Commits are still written to six copies. It works beside a writer, and needs no key. If it is interrupted, the volume's
-/// writer goes on. The named forks get the same form.
+/// New commits are still written to six copies. The command works while the volume is in use, needs no key, and also
+/// applies to named forks. If it is interrupted, the volume's writer finishes the conversion.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate cold db 2+4", "quorate cold db off"]))]
 pub struct ColdArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
-    /// 2+4 takes half the space, and one disk of three has everything; 3+3 takes a third, and needs two disks; off keeps
-    /// six full copies
+    /// 2+4 uses half the space and can be read from any one disk. 3+3 uses a third and needs two disks. `off` keeps six
+    /// full copies
     form: Cold,
     /// Stop waiting after this many seconds
     #[arg(long, value_name = "SECONDS", default_value = DAY, value_parser = parse::seconds)]
@@ -81,14 +81,14 @@ fn set_form(ctx: &Context, path: &VolumePath, form: Cold, left: &dyn Fn() -> Dur
     });
     let health = health.inspect_err(|_| {
         if earlier != form && has_stored(ctx, path, form) {
-            note(format!("the volume has stored the choice {form}; `quorate cold VOLUME {earlier}` takes it back"));
+            note(format!("the choice of {form} was saved; run `quorate cold VOLUME {earlier}` to revert it"));
         }
     })?;
     warn_of_risk(&health);
     let after = health.device_bytes;
     let [was, is] = [before, after].map(render::bytes);
     let facts = json!({ "before": before, "after": after, "cold": progress_facts(&health.cold) });
-    ctx.print(facts, format_args!("cold log is kept in {}; disk use on all slots: {is}, before {was}", name(form)))
+    ctx.print(facts, format_args!("older data is kept in {}; total disk usage: {is}, previously {was}", name(form)))
 }
 
 /// Codes all that a command has written, if the volume keeps fragments. A failure is only a warning, because the data is
@@ -104,7 +104,7 @@ pub fn finish_coding(ctx: &Context, volume: &Volume) {
     };
     if let Err(e) = coded {
         warn(format!(
-            "the data is stored, but not all in fragments: {}; `quorate cold VOLUME {form}` goes on",
+            "the data is stored, but erasure coding is incomplete: {}; run `quorate cold VOLUME {form}` to continue",
             e.message
         ));
     }
@@ -118,7 +118,7 @@ fn wait(ctx: &Context, writer: &AnyWriter, most: Duration) -> Result<Health, Cli
     loop {
         let is_done;
         (is_done, health) = writer.wait_cold(REPORT_INTERVAL.min(most.saturating_sub(begun.elapsed())), health)?;
-        let stage = if health.cold.present == health.cold.wanted { "" } else { " to go back to full copies" };
+        let stage = if health.cold.present == health.cold.wanted { "" } else { " to convert back to full copies" };
         let repair = match health.repair.bytes_left {
             0 => String::new(),
             bytes => format!(" ({} left to repair or scrub)", render::bytes(bytes)),
@@ -130,7 +130,7 @@ fn wait(ctx: &Context, writer: &AnyWriter, most: Duration) -> Result<Health, Cli
         } else if begun.elapsed() >= most {
             progress.finish();
             return Err(CliError::new(format!(
-                "stopped waiting with {left}: run this again, unless a running writer goes on"
+                "stopped waiting with {left}: run this again, unless a running writer is continuing the work"
             )));
         }
         let mut facts = progress_facts(&health.cold);
@@ -141,7 +141,7 @@ fn wait(ctx: &Context, writer: &AnyWriter, most: Duration) -> Result<Health, Cli
 
 pub fn warn_of_risk(health: &Health) {
     if health.cold.wanted == Cold::ThreePlusThree && health.backup.is_none() && health.shared_devices.is_empty() {
-        warn("with 3+3 the loss of two disks loses the data: keep a backup, or choose 2+4");
+        warn("with 3+3, the data does not survive the loss of two disks: keep a backup, or choose 2+4");
     }
 }
 
@@ -165,6 +165,6 @@ fn progress_facts(cold: &ColdHealth) -> Value {
 /// The form and the space as a line of `info`.
 pub fn text(cold: &ColdHealth) -> String {
     let [copies, fragments, reserve] = [cold.copy_bytes, cold.fragment_bytes, cold.reserve_bytes].map(render::bytes);
-    let way = if cold.present == cold.wanted { String::new() } else { format!(", on the way from {}", cold.present) };
-    format!("{}{way}; on all slots {fragments} of fragments, {copies} of copies, {reserve} of reserve", cold.wanted)
+    let way = if cold.present == cold.wanted { String::new() } else { format!(", converting from {}", cold.present) };
+    format!("{}{way}; in total {fragments} of fragments, {copies} of copies, {reserve} reserved", cold.wanted)
 }

@@ -17,9 +17,9 @@ use std::time::{Duration, Instant};
 /// Time between two reports of progress.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Give all dead space back to the file system now
+/// Return all unused space to the file system now
 ///
-/// A running writer does so by itself once there is more than a fifth of dead space.
+/// A running writer does this automatically once more than a fifth of the space is unused.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate compact db"]))]
 pub struct CompactArguments {
@@ -67,7 +67,8 @@ fn with_present_writer(ctx: &Context, path: &VolumePath, timeout: Duration) -> R
     // A writer that goes on has a newer journal.
     if had_parts && has_parts || journal.is_some() && journal == journal_before {
         warn(format!(
-            "removed data still takes space, because {holder} has not freed its pages: run this again when it has ended"
+            "removed data still takes up space because {holder} has not freed its pages: run this again after that \
+             process exits"
         ));
     }
     Ok(())
@@ -102,23 +103,23 @@ pub fn compact(ctx: &Context, volume: &AnyWriter, timeout: Duration) -> Result<(
     if !finished {
         let timeout = render::duration(timeout);
         return Err(CliError::new(format!(
-            "stopped after {timeout} before everything was reclaimed: disk use went from {was} to {is}; run it again"
+            "stopped after {timeout} before everything was reclaimed: disk usage went from {was} to {is}; run it again"
         )));
     }
     if is_damaged(&found) && is_damaged(&volume.health()?) {
         warn(
-            "log without a good copy stays, because a file, a table, a snapshot, a fork, the history window or the undo of a \
-             rewind needs it: `quorate verify` names the pages that cannot be read",
+            "log without a good copy cannot be freed while it is needed by a file, table, snapshot, fork, the history \
+             window, or a rewind that can still be undone: `quorate verify` lists the pages that cannot be read",
         );
     }
     let no_holes: Vec<String> =
         health.slots.iter().filter(|slot| slot.punches_refused > 0).map(|slot| slot.slot.to_string()).collect();
     let facts = json!({ "before": before, "after": after, "space": facts(&health.space), "punches_refused": no_holes });
-    ctx.print(facts, format_args!("disk use on all slots: {is}, before {was}"))?;
+    ctx.print(facts, format_args!("total disk usage: {is}, previously {was}"))?;
     if !ctx.json && !no_holes.is_empty() {
         ctx.print_text(format_args!(
-            "slots {}: their file systems punch no holes, so space is reclaimed there only when a whole protection group \
-             is dead",
+            "slots {}: their file systems cannot punch holes, so space is reclaimed there only when an entire log \
+             file is unused",
             no_holes.join(" ")
         ))?;
     }
@@ -131,7 +132,7 @@ pub fn check_takes_writes(health: &Health) -> Result<(), CliError> {
         None => Ok(()),
         Some(why) => Err(CliError {
             second_try: if quorate::older_releases::is_closed(why) { SecondTry::MayRepeat } else { SecondTry::Useless },
-            ..CliError::new(format!("the volume takes no more writes: {why}; run this again"))
+            ..CliError::new(format!("the volume no longer accepts writes: {why}; run this again"))
         }),
     }
 }

@@ -23,14 +23,14 @@ use std::time::Duration;
 
 /// Move a volume from one directory to three
 ///
-/// It also works while a program has the volume open. If it was interrupted, run it again. The volume keeps its old
-/// name as well, and the old copies stay until you delete them. Its named forks move with it.
+/// Works while the volume is in use, and includes named forks. If the move is interrupted, run it again. The old path
+/// keeps working, and the old copies remain until you delete them.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate move db /disk-a/db,/disk-b/db,/disk-c/db"]))]
 pub struct MoveArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
-    /// The three directories, empty and separated by commas
+    /// Three empty directories, separated by commas
     directories: VolumePath,
 }
 
@@ -38,17 +38,17 @@ pub fn run(ctx: &Context, arguments: &MoveArguments) -> Result<(), CliError> {
     let MoveArguments { volume: path, directories: target } = arguments;
     let [old] = path.0.paths() else {
         return Err(CliError::usage(
-            "the volume lies in three directories already: move one slot after the other with `quorate replace`",
+            "the volume is already in three directories: move one copy at a time with `quorate replace`",
         ));
     };
     let [a, b, c] = target.0.paths() else {
-        return Err(CliError::usage("name three directories separated by commas, best on three disks"));
+        return Err(CliError::usage("specify three directories separated by commas, ideally on three disks"));
     };
     let new = [a, b, c].map(|directory| check(old, directory));
     let [a, b, c] = new;
     let new = [a?, b?, c?];
     if new[0] == new[1] || new[1] == new[2] || new[0] == new[2] {
-        return Err(CliError::usage("a directory is named twice: name three different ones"));
+        return Err(CliError::usage("a directory is listed twice: specify three different ones"));
     }
     finish_interrupted_step(ctx, path, old, &new)?;
     ctx.with_any_writer(path, |writer| move_azs(ctx, path, &new, writer))?;
@@ -63,9 +63,9 @@ pub fn run(ctx: &Context, arguments: &MoveArguments) -> Result<(), CliError> {
     let facts = json!({ "moved": name.to_string_lossy(), "old": old.display().to_string() });
     let (name, old) = (quoted(&name), quoted(old.as_os_str()));
     let lines = [
-        format!("the volume is in {name}: use this name from now on"),
+        format!("the volume is now in {name}: use this path from now on"),
         format!("to delete the old copies: rm -r {old}/*.replaced-*"),
-        format!("the old name {old} has only links left: delete it once no program uses it"),
+        format!("the old directory {old} now contains only links: delete it once no program uses it"),
     ];
     ctx.print_lines(facts, lines)
 }
@@ -79,7 +79,7 @@ fn check(old: &Path, directory: &Path) -> Result<PathBuf, CliError> {
         _ => at_path(directory)(e),
     })?;
     if fs::canonicalize(old).is_ok_and(|old| real.starts_with(old)) {
-        return Err(CliError::new(format!("{}: lies in the volume's own directory", directory.display())));
+        return Err(CliError::new(format!("{}: is inside the volume's own directory", directory.display())));
     }
     for entry in fs::read_dir(&real).map_err(at_path(&real))? {
         let name = entry.map_err(at_path(&real))?.file_name();
@@ -88,7 +88,7 @@ fn check(old: &Path, directory: &Path) -> Result<PathBuf, CliError> {
                 || [PASSWORD, TOKEN_KEY, TLS_KEYS].contains(&name.trim_end_matches(".new"))
         });
         if !["lost+found", "backup", "fenced", "forks"].iter().any(|known| name == *known) && !is_of_volume {
-            return Err(CliError::new(format!("{}: is not empty; name an empty directory", directory.display())));
+            return Err(CliError::new(format!("{} is not empty; specify an empty directory", directory.display())));
         }
     }
     Ok(real)
@@ -187,7 +187,7 @@ fn move_slots(
 fn wait_until_whole(ctx: &Context, path: &VolumePath, writer: &AnyWriter) -> Result<(), CliError> {
     let (health, repaired) = wait_until_repaired(ctx, writer, "move", Duration::MAX)?;
     repair::check_whole(ctx, path, &health, repaired).map_err(|mut e| {
-        e.message += "; then run this command again, and it goes on";
+        e.message += "; then run this command again to continue";
         e
     })
 }

@@ -17,10 +17,10 @@ use serde_json::{Value, json};
 /// How often a newer state is checked, because a running writer has reclaimed the last one.
 const NEWER_STATES_MAX: usize = 3;
 
-/// Check all six copies, and change none
+/// Check all six copies without changing them
 ///
-/// It checks every record, compares the copies, and reads every page. Damage is recorded as a condition. It also
-/// checks each named fork, and the parents of a fork.
+/// Checks every record, compares the copies, and reads every page. Damage is recorded as a condition. Named forks and
+/// the parents of a fork are included.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate verify db"]))]
 pub struct VerifyArguments {
@@ -38,7 +38,7 @@ fn lost_page(verification: &Verification, health: &Health) -> Option<String> {
     let has_all = health.upstream.is_none() && health.slots.iter().all(|slot| slot.fault.is_none());
     let is_lost = |e: &ReadError| matches!(e, ReadError::Lost { .. }) && !lacked_descriptor(&e.to_string());
     let (page, _) = verification.unreadable.iter().find(|(_, e)| has_all && is_lost(e))?;
-    Some(format!("pages cannot be read from any slot; the first one is page {page}"))
+    Some(format!("pages cannot be read from any copy; the first one is page {page}"))
 }
 
 fn verify(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
@@ -52,7 +52,7 @@ fn verify(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
     // A good fragment counts as missing if too many others are damaged.
     let unknown = unknown.min_by_key(|d| d.kind == DifferenceKind::Missing);
     if verification.is_clean() || unknown.is_some() {
-        let cause = unknown.map(|d| format!("the copy on slot {} is bad at LSN {}: {}", d.slot, d.lsn, d.what));
+        let cause = unknown.map(|d| format!("the copy in slot {} is damaged at LSN {}: {}", d.slot, d.lsn, d.what));
         record(ctx, &reader, &health, ConditionKind::CopiesDamaged, cause);
     }
     if verification.is_clean() && !is_locked {
@@ -70,10 +70,10 @@ fn verify(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
         ctx.print(facts, "")?;
     } else {
         match &error {
-            None if is_locked => {
-                ctx.print_text("OK: the six copies are whole and equal; without a key no page was read")?
-            }
-            None => ctx.print_text("OK: the six copies are whole and equal, and every page can be read")?,
+            None if is_locked => ctx.print_text(
+                "OK: the six copies are complete and identical; pages were not read because no key was given",
+            )?,
+            None => ctx.print_text("OK: the six copies are complete and identical, and every page can be read")?,
             Some(e) => ctx.print_text(format_args!("NOT OK: {}", e.message))?,
         }
         print_as_text(ctx, path, &verification, &health)?;
@@ -139,7 +139,7 @@ fn unfetched(v: &Verification, health: &Health) -> Option<CliError> {
     let next = if upstream.follows { "let `quorate follow` fetch it" } else { "run `quorate repair`" };
     is_all.then(|| match v.unreadable.first() {
         Some((_, e)) => CliError::new(format!("not all pages can be read: {e}")),
-        None => CliError::new(format!("a part of the log is only in the bucket: {next}, and then this again")),
+        None => CliError::new(format!("part of the log is only in the bucket: {next}, then verify again")),
     })
 }
 
@@ -156,19 +156,20 @@ fn damage(ctx: &Context, path: &VolumePath, reader: &Reader) -> Result<Option<St
     }
     match checked {
         _ if is_gone(&checked) => Err(CliError::new(
-            "the copies are equal, but the writer reclaims each state before its tables are read: run this again when it writes less",
+            "the copies are identical, but the writer reclaims each state before its tables can be read: run this \
+             again under a lighter write load",
         )),
         // All pages, or some, are another program's.
         Ok(()) | Err(StoreError::NoStore | StoreError::Unreached(_)) => Ok(None),
-        Err(e) => Ok(Some(format!("the copies are equal, but tables or files are damaged: {e}"))),
+        Err(e) => Ok(Some(format!("the copies are identical, but tables or files are damaged: {e}"))),
     }
 }
 
 /// The error that names the differences, and the command that mends them.
 fn error(verification: &Verification, health: &Health) -> CliError {
     let mend = match health.upstream.as_ref().is_some_and(|upstream| upstream.follows) {
-        true => "empty the directories of the bad slots and let `quorate follow` run, which fills them",
-        false => "run `quorate repair`, which also names what you must do yourself",
+        true => "empty the directories of the damaged slots and run `quorate follow` to rebuild them",
+        false => "run `quorate repair`, which also lists any manual steps",
     };
     let faults = verification.differences.iter().map(|d| d.what.clone());
     if faults.chain(verification.unreadable.iter().map(|(_, e)| e.to_string())).any(|fault| lacked_descriptor(&fault)) {
@@ -194,12 +195,11 @@ fn error(verification: &Verification, health: &Health) -> CliError {
     };
     if verification.differences.iter().filter(|d| is_left_unfinished(d, health)).count() as u64 == total {
         return CliError::new(format!(
-            "the last writes of a process that did not close the volume are unfinished{place}, and no copy is damaged: \
-             `quorate repair` or the next open for writing completes them"
+            "a process exited without closing the volume and left unfinished writes{place}, but no copy is damaged: \
+             `quorate repair` or the next writer will complete them"
         ));
     }
-    let hint =
-        format!("nothing was changed: {mend}, and replace a disk on which this comes back{}", mkdir_hint(health));
+    let hint = format!("nothing was changed: {mend}, and replace the disk if this happens again{}", mkdir_hint(health));
     CliError::new(format!("{}{unlisted}{place}; {hint}", render::count(total, "difference")))
 }
 

@@ -6,23 +6,23 @@ use std::time::Duration;
 
 #[derive(clap::Args, Clone, Default)]
 pub struct EndpointArguments {
-    /// The most connections of both endpoints together, with those that are held. Each server has its own limit, too
+    /// Connection limit for both endpoints combined, including waiting connections. Each server also has its own limit
     /// [default: 1000]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub max_connections: Option<u32>,
-    /// How long a client may take for each step of its login, from 2s to 10m [default: 30s]
+    /// Time limit for each step of a client's login, from 2s to 10m [default: 30s]
     #[arg(long, value_name = "TIME", value_parser = login_timeout)]
     pub login_timeout: Option<Duration>,
-    /// How long a new connection is held while no server takes it, up to 1d [default: 1m]
+    /// How long a new connection waits for a server, up to 1d [default: 1m]
     #[arg(long, value_name = "TIME", value_parser = hold_timeout)]
     pub hold_timeout: Option<Duration>,
-    /// The server's certificate and then its chain, as PEM [default: one that is made and kept in the volume]
+    /// The server certificate followed by its chain, as PEM [default: generated and stored with the volume]
     #[arg(long, value_name = "FILE", requires = "tls_key")]
     pub tls_cert: Option<PathBuf>,
     /// The certificate's private key, as PEM without a passphrase
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     pub tls_key: Option<PathBuf>,
-    /// A further host name or address for the certificate that is made. It can be repeated
+    /// An additional host name or address for the generated certificate. Can be repeated
     #[arg(long, value_name = "NAME", conflicts_with = "tls_cert")]
     pub tls_name: Vec<String>,
 }
@@ -31,10 +31,10 @@ pub struct EndpointArguments {
 fn login_timeout(text: &str) -> Result<Duration, String> {
     let time =
         Some(parse::time(text)?).filter(|time| (Duration::from_secs(2)..=Duration::from_mins(10)).contains(time));
-    time.ok_or_else(|| format!("{text}: write a time from 2s to 10m"))
+    time.ok_or_else(|| format!("{text}: expected a duration from 2s to 10m"))
 }
 
 fn hold_timeout(text: &str) -> Result<Duration, String> {
     let time = Some(parse::time(text)?).filter(|time| *time <= Duration::from_hours(24));
-    time.ok_or_else(|| format!("{text}: write a time of at most 1d"))
+    time.ok_or_else(|| format!("{text}: expected a duration of at most 1d"))
 }

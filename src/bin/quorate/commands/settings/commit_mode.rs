@@ -37,8 +37,8 @@ impl Settings {
 pub fn backup_failure(e: BackupError) -> CliError {
     match e {
         BackupError::Remote(RemoteError::Plain { bucket }) => CliError::new(format!(
-            "the volume is not encrypted, so its pages do not go to {bucket}: give it a key, or set backup-plain=on with \
-             `quorate settings`"
+            "the volume is not encrypted, so its pages will not be uploaded to {bucket}: add a key, or set \
+             backup-plain=on with `quorate settings`"
         )),
         e => e.into(),
     }
@@ -56,16 +56,16 @@ pub(super) fn apply(
     let is_wanted = wanted.is_on(Setting::BackupSync);
     let is_named = named.contains(&Setting::BackupSync);
     if force && (is_wanted || !is_named) {
-        return Err(CliError::usage("--force only goes with backup-sync=off"));
+        return Err(CliError::usage("--force only applies to backup-sync=off"));
     }
     if health.upstream.as_ref().is_some_and(|upstream| upstream.follows) {
-        let refusal = CliError::usage("a standby has the mode of its primary: change backup-sync there");
+        let refusal = CliError::usage("a standby inherits the commit mode of its primary: change backup-sync there");
         return if is_named { Err(refusal) } else { Ok(()) };
     }
     let present = health.synchronous.and(health.backup.as_ref()).map(|backup| backup.bucket.as_str());
     if is_wanted && named.contains(&Setting::Backup) && present.is_some() && present != wanted.get(Setting::Backup) {
         return Err(CliError::usage(format!(
-            "commits wait for the present bucket: first run `quorate settings {} backup-sync=off`",
+            "commits wait for the current bucket: first run `quorate settings {} backup-sync=off`",
             path.to_argument().display()
         )));
     }
@@ -75,8 +75,8 @@ pub(super) fn apply(
     if force {
         quorate::backup::force_asynchronous(path.0.clone(), &ctx.options)?;
         warn(
-            "the bucket has not been told, so later commits here are lost if a standby has taken over, or still does: keep \
-             all standbys stopped until the backup has caught up",
+            "the change was not recorded in the bucket, so new commits here will be lost if a standby has taken over \
+             or does so later: keep all standbys stopped until the backup has caught up",
         );
         return Ok(());
     }
@@ -89,7 +89,11 @@ pub(super) fn apply(
     }
     // It has sent its pages there all along.
     set(plan.plain(true).asynchronous()).map_err(|e| CliError {
-        message: format!("{}; if the bucket stays away or was emptied, stop all standbys, make sure that none has taken over, and add --force", e.message),
+        message: format!(
+            "{}; if the bucket remains unavailable or was emptied, stop all standbys, make sure that none has taken \
+             over, and add --force",
+            e.message
+        ),
         ..e
     })
 }

@@ -52,7 +52,7 @@ pub fn mend(ctx: &Context, path: &VolumePath) {
         && let Ok(reader) = open(ctx, path)
         && let Err(e) = side_files::fill(&reader)
     {
-        warn(format!("a slot lacks the newest settings: {e}"));
+        warn(format!("one copy is missing the latest settings: {e}"));
     }
 }
 

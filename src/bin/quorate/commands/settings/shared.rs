@@ -56,13 +56,16 @@ pub fn adopt(ctx: &Context, path: &VolumePath, state: &ReadTxn, url: &str) -> Re
     let before = super::read(ctx, path)?;
     let mut after = before.clone();
     for setting in edit(&mut after)? {
-        warn(format!("this site has deletion protection, so it keeps its own {}, unlike the primary", setting.name()));
+        warn(format!(
+            "this site has deletion protection, so it keeps its own {} instead of the primary's",
+            setting.name()
+        ));
     }
     let changed = Setting::ALL.iter().filter(|setting| before.get(**setting) != after.get(**setting));
     let names: Vec<&str> = changed.map(|setting| setting.name()).collect();
     if !names.is_empty() {
         super::change(ctx, path, |settings| edit(settings).map(drop))?;
-        note(format!("these settings are now as at the primary: {}", names.join(", ")));
+        note(format!("these settings now match the primary: {}", names.join(", ")));
     }
     Ok(true)
 }

@@ -45,29 +45,29 @@ table! {
     ReaderPort, "reader-port", port, "the port of the reader endpoint";
     SocketDir, "socket-dir", whole_path, "the directory of the endpoints' Unix sockets";
     Readers, "readers", |text| kept(text, readers), "the number of replicas, or a range such as 1..5";
-    ReaderConnections, "reader-connections", count, "within that range there is a replica for so many connections";
-    CoolDown, "cool-down", |text| kept(text, parse::time), "replicas are removed when fewer were enough for this time";
-    ReaderLag, "reader-lag", |text| kept(text, parse::time), "a replica that lags more gets no new connections";
-    ReaderBytes, "reader-bytes", reader_bytes, "the most that a replica writes; it is renewed at half of that";
-    SleepAfter, "sleep-after", |text| kept(text, parse::window), "the servers stop after this time without connections";
-    Connections, "max-connections", count, "the most connections to the endpoints";
-    User, "user", parse::name, "the account as which root runs the server";
-    Env, "env", variables, "environment variables that the server gets, separated by commas";
-    Bindir, "bindir", whole_path, "the directory of the server's programs";
+    ReaderConnections, "reader-connections", count, "connections per replica when scaling within that range";
+    CoolDown, "cool-down", |text| kept(text, parse::time), "how long a replica must be unneeded before it is removed";
+    ReaderLag, "reader-lag", |text| kept(text, parse::time), "the lag above which a replica gets no new connections";
+    ReaderBytes, "reader-bytes", reader_bytes, "the write limit of a replica; it is replaced at half the limit";
+    SleepAfter, "sleep-after", |text| kept(text, parse::window), "the servers stop after this long without connections";
+    Connections, "max-connections", count, "the connection limit for the endpoints";
+    User, "user", parse::name, "the OS user that runs the server when started as root";
+    Env, "env", variables, "environment variables passed to the server, separated by commas";
+    Bindir, "bindir", whole_path, "the directory of the server binaries";
     ServerOptions, "server-options", |text| join(&split(text)?), "the server's options, quoted as in a shell";
     AllowNetwork, "allow-network", switch, "on: the server of a fork, clone or restored volume may reach other servers";
-    ReplacesOrigin, "replaces-origin", switch, "on: this copy takes over the archive, subscriptions and jobs of its origin";
-    OutsideFiles, "outside-files", |text| one_of(text, &["refuse", "ignore"]), "ignore: rewind, fork and back up without the server's data elsewhere";
-    StalePeers, "stale-peers", |text| Ok(text.into()), "standbys, slots and subscriptions that a rewind has cut off";
-    Cache, "cache", |text| kept(text, parse::size), "the memory for the volume's cached pages in `serve`";
-    TlsCert, "tls-cert", whole_path, "the file of the endpoints' certificate";
-    TlsKey, "tls-key", whole_path, "the file of that certificate's private key";
+    ReplacesOrigin, "replaces-origin", switch, "on: this volume takes over the archive, subscriptions and jobs of the original";
+    OutsideFiles, "outside-files", |text| one_of(text, &["refuse", "ignore"]), "ignore: allow rewinds, forks and backups despite data outside the volume";
+    StalePeers, "stale-peers", |text| Ok(text.into()), "external replicas, slots and subscriptions invalidated by a rewind";
+    Cache, "cache", |text| kept(text, parse::size), "the size of the volume's page cache in `serve`";
+    TlsCert, "tls-cert", whole_path, "the certificate file for the endpoints";
+    TlsKey, "tls-key", whole_path, "the private key file for that certificate";
     Backup, "backup", bucket, "the bucket to which `serve` ships the log";
-    BackupRpo, "backup-rpo", |text| kept(text, parse::rpo), "each commit is in the bucket within this time";
-    BackupKeep, "backup-keep", |text| kept(text, parse::time), "every state of this time can be restored";
-    BackupPlain, "backup-plain", switch, "on: pages that are not encrypted may leave this machine";
-    BackupSync, "backup-sync", switch, "on: commits wait for the bucket, and standby sites take over by themselves";
-    BackupLease, "backup-lease", lease, "they take over when the primary has been silent for this time";
+    BackupRpo, "backup-rpo", |text| kept(text, parse::rpo), "each commit is uploaded within this time";
+    BackupKeep, "backup-keep", |text| kept(text, parse::time), "how long past states in the backup remain restorable";
+    BackupPlain, "backup-plain", switch, "on: unencrypted pages may leave this machine";
+    BackupSync, "backup-sync", switch, "on: commits wait for the bucket, and standby sites take over automatically";
+    BackupLease, "backup-lease", lease, "a standby takes over when the primary has been silent for this long";
     StandbyTier, "standby-tier", tier, "the site with the lowest tier takes over first: 0 to 15, or never";
     Metrics, "metrics", socket_address, "the address of the metrics and the status page";
 }
@@ -125,7 +125,7 @@ impl Settings {
         };
         if value.len() > most || value.contains(char::is_control) {
             return Err(CliError::usage(format!(
-                "{name}: a value has at most {most} bytes, and no control characters"
+                "{name}: a value is limited to {most} bytes and must not contain control characters"
             )));
         }
         self.0.insert(name.into(), value);
@@ -197,15 +197,15 @@ impl Settings {
     /// What a change to `new` does that deletion protection forbids.
     pub fn loss_by(&self, new: &Settings, has_backup: bool) -> Option<&'static str> {
         if self.is_on(Setting::Protection) && !new.is_on(Setting::Protection) {
-            return Some("switch the protection off");
+            return Some("turn the protection off");
         }
         if has_backup && self.get(Setting::Backup).is_some_and(|url| new.get(Setting::Backup) != Some(url)) {
-            return Some("end the backup to its present bucket");
+            return Some("stop the backup to its current bucket");
         }
         match [self, new].map(|settings| settings.time(Setting::BackupKeep)) {
-            [Some(old), Some(new)] if new < old => Some("prune the backup to a shorter time"),
+            [Some(old), Some(new)] if new < old => Some("prune the backup to a shorter retention period"),
             // The bucket may be out of reach, and only it knows the time of the last run.
-            [None, Some(_)] if has_backup => Some("prune the backup, if it keeps more than that now"),
+            [None, Some(_)] if has_backup => Some("prune the backup if its current retention period is longer"),
             _ => None,
         }
     }
@@ -216,7 +216,7 @@ pub fn readers(text: &str) -> Result<RangeInclusive<usize>, String> {
     let (least, most) = text.split_once("..").unwrap_or((text, text));
     match (least.parse(), most.parse()) {
         (Ok(least), Ok(most)) if least <= most && most <= READERS_MAX => Ok(least..=most),
-        _ => Err(format!("{text}: write a number from 0 to {READERS_MAX}, or a range of them such as 1..5")),
+        _ => Err(format!("{text}: expected a number from 0 to {READERS_MAX}, or a range such as 1..5")),
     }
 }
 
@@ -226,7 +226,7 @@ fn kept<T>(text: &str, parse: fn(&str) -> Result<T, String>) -> Result<String, S
 }
 
 fn one_of(text: &str, words: &[&str]) -> Result<String, String> {
-    words.contains(&text).then(|| text.into()).ok_or_else(|| format!("{text}: write {}", words.join(" or ")))
+    words.contains(&text).then(|| text.into()).ok_or_else(|| format!("{text}: expected {}", words.join(" or ")))
 }
 
 fn variables(text: &str) -> Result<String, String> {
@@ -239,44 +239,46 @@ fn switch(text: &str) -> Result<String, String> {
 
 fn port(text: &str) -> Result<String, String> {
     let port = text.parse::<std::num::NonZeroU16>();
-    port.map(|port| port.to_string()).map_err(|_| format!("{text}: write a number from 1 to 65535"))
+    port.map(|port| port.to_string()).map_err(|_| format!("{text}: expected a number from 1 to 65535"))
 }
 
 fn count(text: &str) -> Result<String, String> {
     let count = text.parse::<std::num::NonZeroU32>();
-    count.map(|count| count.to_string()).map_err(|_| format!("{text}: write a whole number above 0"))
+    count.map(|count| count.to_string()).map_err(|_| format!("{text}: expected a whole number above 0"))
 }
 
 /// A replica writes some MiB before it is ready.
 fn reader_bytes(text: &str) -> Result<String, String> {
-    if parse::size(text)? >= 32 << 20 { Ok(text.into()) } else { Err(format!("{text}: write at least 32MiB")) }
+    if parse::size(text)? >= 32 << 20 { Ok(text.into()) } else { Err(format!("{text}: expected at least 32MiB")) }
 }
 
 fn lease(text: &str) -> Result<String, String> {
     let fits = (Duration::from_secs(1)..=Duration::from_hours(1)).contains(&parse::time(text)?);
-    if fits { Ok(text.into()) } else { Err(format!("{text}: write a time from 1s to 1h")) }
+    if fits { Ok(text.into()) } else { Err(format!("{text}: expected a duration from 1s to 1h")) }
 }
 
 fn tier(text: &str) -> Result<String, String> {
     let fits = text == "never" || text.parse().is_ok_and(|tier: u8| tier <= TIER_MAX);
-    if fits { Ok(text.into()) } else { Err(format!("{text}: write a number from 0 to {TIER_MAX}, or never")) }
+    if fits { Ok(text.into()) } else { Err(format!("{text}: expected a number from 0 to {TIER_MAX}, or never")) }
 }
 
 fn ip_address(text: &str) -> Result<String, String> {
     let address = text.parse::<IpAddr>();
-    address.map(|address| address.to_string()).map_err(|_| format!("{text}: write an IP address, such as 127.0.0.1"))
+    address.map(|address| address.to_string()).map_err(|_| format!("{text}: expected an IP address, such as 127.0.0.1"))
 }
 
 fn socket_address(text: &str) -> Result<String, String> {
     let address = text.parse::<SocketAddr>().ok().filter(|address| address.port() != 0);
-    let refuse = || format!("{text}: write an IP address and a port, such as 127.0.0.1:9187");
+    let refuse = || format!("{text}: expected an IP address and a port, such as 127.0.0.1:9187");
     address.map(|address| address.to_string()).ok_or_else(refuse)
 }
 
 /// The next reader may have another working directory.
 fn whole_path(text: &str) -> Result<String, String> {
     let path = std::path::absolute(text).map_err(|e| format!("{text}: {e}"))?;
-    path.into_os_string().into_string().map_err(|_| format!("{text}: the path is no UTF-8; name a link to it"))
+    path.into_os_string()
+        .into_string()
+        .map_err(|_| format!("{text}: the path is not valid UTF-8; use a symbolic link to it"))
 }
 
 /// A URL with credentials is refused.

@@ -37,7 +37,7 @@ pub fn is_complete(sql: &[u8]) -> bool {
 }
 
 fn c_text(text: &[u8]) -> Result<CString, CliError> {
-    CString::new(text).map_err(|_| CliError::new("the SQL has a zero byte: save it as UTF-8"))
+    CString::new(text).map_err(|_| CliError::new("the SQL contains a zero byte: save it as UTF-8"))
 }
 
 /// # Safety

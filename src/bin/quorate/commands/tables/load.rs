@@ -24,17 +24,17 @@ const GIVEN_BACK_MIN: u64 = 16 << 20;
 /// The time that a load may take to give space back, beyond the time that it took itself.
 const GIVING_BACK: Duration = Duration::from_secs(15);
 
-/// Fill a table from JSON Lines or CSV
+/// Load a table from JSON Lines or CSV
 ///
-/// It writes all entries, or none if a line is wrong. A line has at most 64 MiB. A table that exists keeps its other
-/// entries: new keys are added, and the same keys are overwritten.
+/// If any line is invalid, nothing is written. Lines are limited to 64 MiB. In an existing table, entries with matching
+/// keys are overwritten and the others are kept.
 ///
-/// A new table has text as keys and values. For other types begin JSON Lines with a line such as
-/// `{"key_type":"u64","value_type":"quorate::Json"}`, as `dump` does. `drop` removes a table.
+/// A new table has text keys and values. For other types, start JSON Lines with a header such as
+/// `{"key_type":"u64","value_type":"quorate::Json"}`, as `dump` does. To start over, remove the table with `drop`.
 ///
-/// JSON Lines have one `{"key": ..., "value": ...}` in each line. In CSV the first line names the columns, and commas,
-/// semicolons or tabs separate them. The first column is the key, and the others become a JSON object. Spaces around
-/// the names are dropped. Keys and values stay as they are.
+/// JSON Lines input has one `{"key": ..., "value": ...}` per line. CSV input starts with a header row, and is separated
+/// by commas, semicolons or tabs. The first column is the key, and the others become a JSON object. Spaces are trimmed
+/// from column names, but not from keys or values.
 #[derive(clap::Args)]
 #[command(after_help = examples(&[
     "quorate load db notes notes.jsonl",
@@ -43,12 +43,12 @@ const GIVING_BACK: Duration = Duration::from_secs(15);
 pub struct LoadArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
-    /// The name of the table; it is made if there is none
+    /// The name of the table, which is created if it does not exist
     #[arg(value_parser = parse::name)]
     table: String,
-    /// The file; `-` is standard input
+    /// The input file. `-` is standard input
     file: PathBuf,
-    /// The encoding of a text that is neither UTF-8 nor UTF-16, such as windows-1252 or shift_jis
+    /// The encoding of input that is neither UTF-8 nor UTF-16, such as windows-1252 or shift_jis
     #[arg(long, value_parser = parse::encoding)]
     encoding: Option<&'static Encoding>,
 }
@@ -73,7 +73,7 @@ pub fn run(ctx: &Context, arguments: &LoadArguments) -> Result<(), CliError> {
         {
             let [[key, value], [other_key, other_value]] = [types, &any.types];
             return Err(CliError::new(format!(
-                "{name}: has keys of type `{key}` and values of type `{value}`, and table {table:?} has `{other_key}` \
+                "{name}: has keys of type `{key}` and values of type `{value}`, but table {table:?} has `{other_key}` \
                  and `{other_value}`: load it into another table"
             )));
         }
@@ -96,14 +96,14 @@ pub fn run(ctx: &Context, arguments: &LoadArguments) -> Result<(), CliError> {
         };
         if entries.is_windows_1252() {
             warn(format!(
-                "{name} is no UTF-8, and was read as Windows-1252: check letters that are not English, or name its \
+                "{name} is not UTF-8 and was read as Windows-1252: check any non-ASCII characters, or specify the \
                  encoding with --encoding"
             ));
         }
         if let Some(line) = entries.spaced_line() {
             warn(format!(
-                "{name}, line {line}: a value begins with a space, and values are stored as they are: if that is not \
-                 meant, delete the spaces behind the separators, and load the file again"
+                "{name}, line {line}: a value begins with a space, which is stored as is: if that is unintended, \
+                 delete the spaces after the separators and load the file again"
             ));
         }
         ctx.print(json!({ "loaded": table, "entries": count }), format_args!("loaded {table} {count}"))?;
@@ -121,7 +121,7 @@ fn give_back(store: &Store, most: Duration) {
     let is_much = store.bytes_freed() >= GIVEN_BACK_MIN.max(health.space.allocated / 5);
     // A history window keeps that log anyway.
     if is_freed && is_much && health.history.window.is_none() && !store.volume().compact(most) {
-        note("some space that the load needed is not given back yet: `quorate compact` does that");
+        note("some temporary space used by the load has not been freed yet: run `quorate compact` to free it");
     }
 }
 
@@ -177,10 +177,12 @@ fn explain_repeated(any: &AnyTable, key: &[u8], name: &str, again: Option<TextEn
     for TextEntry { line, key: other, .. } in again.into_iter().flatten().map_while(Result::ok) {
         if any.key.store(other).is_ok_and(|other| other == key) {
             if let Some(first) = first {
-                return CliError::new(format!("{name}, line {line}: its key is in line {first}, too: leave one out"));
+                return CliError::new(format!(
+                    "{name}, line {line}: the same key is also on line {first}: remove one of them"
+                ));
             }
             first = Some(line);
         }
     }
-    CliError::new(format!("{name}: several entries have the key {}: leave one", any.readable_key(key)))
+    CliError::new(format!("{name}: several entries have the key {}: keep only one", any.readable_key(key)))
 }

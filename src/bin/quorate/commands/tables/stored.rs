@@ -36,13 +36,13 @@ impl StoredType {
         match (&self.named, field) {
             (Some(named), Field::Stored(bytes)) => match named.to_json(&bytes, self.is_key) {
                 Ok(_) => Ok(bytes),
-                Err(e) => Err(format!("these bytes are none: {e}")),
+                Err(e) => Err(format!("these bytes are not valid for that type: {e}")),
             },
             (None, Field::Stored(bytes)) => Ok(bytes),
             (None, _) => Err("only the program that defines this type can write it".into()),
             (Some(_), Field::Text(text)) if self.is_plain() => Ok(text.into()),
             (Some(_), Field::Json(json)) if self.is_plain() && json.starts_with('"') => {
-                serde_json::from_str::<String>(&json).map(Into::into).map_err(|e| format!("this is no text: {e}"))
+                serde_json::from_str::<String>(&json).map(Into::into).map_err(|e| format!("this is not text: {e}"))
             }
             (Some(_), Field::Json(json)) if self.is_plain() => Ok(json.into()),
             (Some(named), Field::Text(text)) if named.is_single() => {
@@ -129,15 +129,15 @@ mod tests {
     #[test]
     fn fields_of_another_type_are_refused() {
         for (name, field, why) in [
-            ("u8", text("300"), "the table's keys have the type `u8`, and \"300\" does not fit"),
-            ("(str, u8)", text("Ada"), "the table's keys have the type `(str, u8)`, and Ada does not fit"),
+            ("u8", text("300"), "the table's keys have the type `u8`, and \"300\" does not match the type"),
+            ("(str, u8)", text("Ada"), "the table's keys have the type `(str, u8)`, and Ada does not match the type"),
             (
                 "u8",
                 Field::Stored(vec![1, 2]),
-                "the table's keys have the type `u8`, and these bytes are none: bytes are left over",
+                "the table's keys have the type `u8`, and these bytes are not valid for that type: bytes are left over",
             ),
-            ("str", json(r#""x\ud83d""#), "the table's keys have the type `str`, and this is no text"),
-            ("f32", text("1e300"), "the table's keys have the type `f32`, and \"1e300\" does not fit"),
+            ("str", json(r#""x\ud83d""#), "the table's keys have the type `str`, and this is not text"),
+            ("f32", text("1e300"), "the table's keys have the type `f32`, and \"1e300\" does not match the type"),
             ("Version", text("1"), "the table's keys have the type `Version`, and only the program"),
         ] {
             let found = StoredType::new(name, true).store(field).unwrap_err();

@@ -107,7 +107,8 @@ impl<R: Read> TextEntries<R> {
             }
             if let Some(first) = self.lines.find_ahead(json::is_object) {
                 let what = format!(
-                    "{} is no JSON object, and JSON Lines begin in line {first}: delete all above that line",
+                    "{} is not a JSON object, and the JSON Lines start on line {first}: delete everything above that \
+                     line",
                     json::excerpt(&text)
                 );
                 return Err(LineFault::new(line, what));

@@ -77,24 +77,24 @@ impl TimedCommits {
     }
 }
 
-/// Measure commits during checkpoints, and between them
+/// Measure commits during and between checkpoints
 ///
-/// It makes a volume of its own and removes it at the end.
+/// Uses a temporary volume.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate bench checkpoint . --rounds 1"]))]
 pub struct CheckpointArguments {
     #[arg(value_name = "DIRECTORY", help = PARENT)]
     under: VolumePath,
-    /// Pages of the volume; each commit changes a random one
+    /// Number of pages in the volume. Each commit changes a random one
     #[arg(long, default_value_t = 256 << 10, value_parser = clap::value_parser!(u64).range(1000..=16 << 20))]
     pages: u64,
-    /// MiB of log between two checkpoints
+    /// MiB of log between checkpoints
     #[arg(long, value_name = "MIB", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=1024))]
     every_mib: u64,
-    /// How many rounds are measured; the figures are those of all rounds together
+    /// Number of rounds. The results cover all rounds combined
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=99))]
     rounds: u32,
-    /// How long each round takes, once for one thread and once for sixteen
+    /// Duration of each round, which runs once with one thread and once with sixteen
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=600))]
     seconds: u64,
 }

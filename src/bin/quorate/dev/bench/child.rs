@@ -26,7 +26,7 @@ const PAGES_PER_MTR: u64 = 16;
 #[command(hide = true)]
 pub struct BenchChildArguments {
     volume: VolumePath,
-    /// Write this many MiB of pages and end
+    /// Write this many MiB of pages and exit
     #[arg(long)]
     fill: Option<u64>,
 }
@@ -86,7 +86,7 @@ pub fn kill_while_committing(ctx: &Context, path: &VolumePath) -> Result<(), Cli
         BufReader::new(stdout).read_line(&mut line).map_err(cannot_run)?;
     }
     if line.trim() != READY {
-        return Err(CliError::new("the process that commits ended too early: see its error above"));
+        return Err(CliError::new("the process that commits exited too early: see its error above"));
     }
     Ok(())
 }

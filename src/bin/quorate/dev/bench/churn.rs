@@ -54,29 +54,28 @@ pub struct ChurnPlan {
     pub svg: Option<PathBuf>,
 }
 
-/// Overwrite a volume, and check that its space stays flat
+/// Overwrite a volume and check that its space usage stays flat
 ///
-/// It makes a volume of its own and removes it at the end. It needs about twenty times --live-mib of space on all
-/// disks together.
+/// Uses a temporary volume, which needs about twenty times --live-mib across all disks.
 ///
-/// It writes random pages: a third of the writes are whole pages, the others patches of 200 bytes. At the end it
-/// compares every page with what was written, before and after a close, and verifies the six copies.
+/// The benchmark writes to random pages: a third of the writes are full pages, and the rest are 200-byte patches. At
+/// the end it compares every page with what was written, before and after closing the volume, and verifies the six
+/// copies.
 ///
-/// Each second it takes a sample: the space that is allocated, live, pinned and in reserve; the space on the
-/// devices; the log appended, and the bytes that the slots wrote (a sixth of them), for each byte written into
-/// pages; and the times of reads of random pages without a cache, one every 2 ms. A whole page counts with its
-/// size, a patch with its 200 bytes. So the part above 1 is record headers, the page table, superblocks, and pages
-/// that reclaiming has relocated.
+/// Every second it samples the allocated, live, retained (pinned) and reserved space, the space used on the devices,
+/// the write amplification, and the latency of uncached random reads, issued every 2 ms. Write amplification is
+/// reported both for the log and for the average copy, per byte written to pages (the page size for a full page, 200
+/// bytes for a patch). Anything above 1 comes from record headers, the page table, superblocks, and pages relocated
+/// during cleanup.
 ///
-/// The bound of the allocated space is 1.35 times the live pages, so that three quarters of it are live, plus what
-/// is pinned and the reserve, as the volume reports them. The live pages count as written, and not as the volume
-/// estimates them.
+/// The bound on allocated space is 1.35 times the live pages (about three quarters live), plus the retained and
+/// reserved space that the volume reports. The size of the live pages is the amount written, not the volume's estimate.
 ///
-/// It ends with an error unless all of this holds. In every sample of the second half, the allocated space is at
-/// most 1.1 times its bound. In the last two quarters, the median space on the devices is at most 1.1 times six
-/// copies of: the allocated space, the reserve, and 66 MiB that are allocated ahead. The median allocated space and
-/// the median log per byte of the last quarter are at most 1.3 times those of the second quarter. Times of reads
-/// are printed and not judged, because they depend on the disk.
+/// The benchmark fails unless all of the following hold. In every sample of the second half, allocated space is at most
+/// 1.1 times its bound. In each of the last two quarters, median device space is at most 1.1 times six copies of the
+/// allocated space, the reserve and 66 MiB of preallocation. Median allocated space and median log per byte in the last
+/// quarter are at most 1.3 times their values in the second quarter. Read latency depends on the disk, so it is
+/// reported but not checked.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate bench churn . --minutes 2 --svg churn.svg"]))]
 pub struct ChurnArguments {
@@ -85,13 +84,13 @@ pub struct ChurnArguments {
     /// MiB of live pages
     #[arg(long, value_name = "MIB", default_value_t = 64, value_parser = clap::value_parser!(u64).range(1..=4096))]
     live_mib: u64,
-    /// Stop when this many times the live pages was written
+    /// Stop after writing this multiple of the live data
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     times: u64,
     /// Stop after this many minutes, if --times is not reached earlier
     #[arg(long, default_value = "10", value_parser = parse::minutes)]
     minutes: Duration,
-    /// MiB of log between two checkpoints
+    /// MiB of log between checkpoints
     #[arg(long, value_name = "MIB", default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..=1024))]
     every_mib: u64,
     /// Write plots of the samples over time to this file
@@ -126,7 +125,7 @@ fn run_plan(ctx: &Context, parents: &VolumePath, plan: &ChurnPlan) -> Result<(),
     let checked = check_volume(&scratch.path, &options, volume, &pages);
     if samples.len() < SAMPLES_MIN {
         checked?;
-        return Err(CliError::new("the run was too short to be judged: use a higher --times, or more --minutes"));
+        return Err(CliError::new("the run was too short to evaluate: use a higher --times, or more --minutes"));
     }
     let flatness = Flatness::of(&samples, live);
     churn_samples::print(ctx, &samples, &flatness, live)?;
@@ -283,7 +282,7 @@ fn check_volume(path: &VolumePath, options: &Options, volume: Volume, pages: &Ch
     let volume = Volume::open(path.0.clone(), options)?;
     let checked = pages.check(&volume, "after the close").and_then(|()| match volume.wait_repaired(REPAIR_TIMEOUT) {
         true => Ok(()),
-        false => Err(CliError::new("the six copies are not whole after ten minutes: please report this")),
+        false => Err(CliError::new("the six copies are not complete after ten minutes: please report this")),
     });
     close(volume);
     checked?;
@@ -291,7 +290,7 @@ fn check_volume(path: &VolumePath, options: &Options, volume: Volume, pages: &Ch
     if !verification.is_clean() {
         let (differences, unreadable) = (verification.differences.len(), verification.unreadable.len());
         let text =
-            format!("verify finds {differences} differences and {unreadable} unreadable pages: please report this");
+            format!("verify found {differences} differences and {unreadable} unreadable pages: please report this");
         return Err(CliError::new(text));
     }
     Ok(())

@@ -157,7 +157,7 @@ impl Flatness {
         let is_exceeded =
             |(_, value, limit): &(&str, f64, f64)| !matches!(value.partial_cmp(limit), Some(order) if order.is_le());
         let exceeded = figures.into_iter().filter(is_exceeded);
-        exceeded.map(|(what, value, limit)| format!("{what}, is {value:.2}, and may be {limit}")).collect()
+        exceeded.map(|(what, value, limit)| format!("{what}, is {value:.2}, but the limit is {limit}")).collect()
     }
 }
 

@@ -145,8 +145,8 @@ impl Results {
 
 /// Measure how fast a volume repairs itself
 ///
-/// It measures the rebuild of a wiped AZ, a scrub, and commits during a rebuild. It makes a volume of its own and
-/// removes it at the end. It needs eight times --gib of space on all disks together.
+/// Measures the rebuild of a wiped disk, a scrub, and commits during a rebuild. Uses a temporary volume, which needs
+/// eight times --gib across all disks.
 #[derive(clap::Args)]
 #[command(visible_alias = "repair")]
 #[command(after_help = examples(&["quorate bench heal /disk-a,/disk-b,/disk-c"]))]
@@ -159,7 +159,7 @@ pub struct HealArguments {
     /// MiB of log, instead of --gib
     #[arg(long, hide = true, conflicts_with = "gib")]
     mib: Option<u64>,
-    /// How often each figure is measured; the medians are printed
+    /// Number of rounds. The medians are printed
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=99))]
     rounds: u32,
     /// How long sixteen threads commit in each round, once alone and once during a rebuild
@@ -307,7 +307,7 @@ impl RepairBench<'_> {
         let start = Instant::now();
         while !is_done() {
             if start.elapsed() > TIMEOUT {
-                return Err(CliError::new(format!("{what} did not end within 30 minutes: please report this")));
+                return Err(CliError::new(format!("{what} did not finish within 30 minutes: please report this")));
             }
             std::thread::sleep(POLL_INTERVAL);
         }

@@ -20,9 +20,9 @@ use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use std::time::Duration;
 
-/// Measure commits and reads, and what the disks allow
+/// Measure commits and reads against the raw speed of the disks
 ///
-/// The log that it writes stays in the volume. Its subcommands make a volume of their own.
+/// The log written by the benchmark remains in the volume. The subcommands use temporary volumes instead.
 #[derive(clap::Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 #[command(after_help = examples(&["quorate bench db --seconds 30", "quorate bench db --only commit_1,commit_16"]))]
@@ -31,10 +31,10 @@ pub struct BenchArguments {
     what: Option<BenchCommand>,
     #[arg(help = VOLUME, required = true)]
     volume: Option<VolumePath>,
-    /// How long all measurements take together, approximately
+    /// Approximate total duration
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u64).range(1..=3600))]
     seconds: u64,
-    /// Measure only these, separated by commas
+    /// Run only these measurements, separated by commas
     #[arg(long, value_name = "MEASUREMENTS", value_delimiter = ',', value_parser = volume::MEASUREMENTS)]
     only: Vec<String>,
 }

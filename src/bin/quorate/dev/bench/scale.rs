@@ -53,15 +53,15 @@ fn setups() -> impl Iterator<Item = Setup> {
     by_threads.into_iter().chain(by_size).chain(by_volume)
 }
 
-/// Measure commits by threads, changed bytes and volume size
+/// Measure how commits scale with threads, bytes and volume size
 ///
-/// It makes volumes of its own and removes them. It needs up to 9 GiB of space on all disks together.
+/// Uses temporary volumes, which need up to 9 GiB across all disks.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate bench scale ."]))]
 pub struct ScaleArguments {
     #[arg(value_name = "DIRECTORY", help = PARENT)]
     under: VolumePath,
-    /// How long each line is measured
+    /// Duration of each measurement
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=600))]
     seconds: u64,
 }

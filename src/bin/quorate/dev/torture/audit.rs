@@ -24,7 +24,9 @@ pub fn commit_ballast(line: &NodeLine) -> Result<u64, String> {
 pub fn read_lists(line: &NodeLine) -> TortureAttempt<Lists> {
     match line.probe(CallKind::Audit).recv_timeout(RECOVERY_MAX) {
         Ok(NodeAnswer::Audited(lists)) => Ok(Ok(lists)),
-        Ok(NodeAnswer::Damaged(what)) => Err(Breach::Keeps.of(format!("{} has met damaged data: {what}", line.name))),
+        Ok(NodeAnswer::Damaged(what)) => {
+            Err(Breach::Keeps.of(format!("{} encountered damaged data: {what}", line.name)))
+        }
         Ok(other) => Ok(Err(other.failure().into())),
         Err(_) => Err(Breach::Heals.of(format!("{} hangs in a read", line.name))),
     }

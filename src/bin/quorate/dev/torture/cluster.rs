@@ -57,7 +57,7 @@ pub fn prepare(engine: Engine) -> Result<(), CliError> {
     find_client(engine)?;
     let fuse = File::options().read(true).write(true).open("/dev/fuse");
     fuse.map_err(|e| {
-        CliError::new(format!("/dev/fuse: {e}; a cluster needs it, so load FUSE, or pass the device on"))
+        CliError::new(format!("/dev/fuse: {e}; a cluster needs it, so load FUSE, or pass the device to the container"))
     })?;
     rustix::process::set_child_subreaper(Some(rustix::process::getpid())).map_err(CliError::new)
 }
@@ -179,7 +179,7 @@ impl TortureRound<'_> {
             // It is missing until the process has started.
             let log = std::fs::read_to_string(log).unwrap_or_default();
             if let Some(why) = log.lines().find_map(|line| line.strip_prefix("error: ")) {
-                return Err(CliError::new(format!("`quorate serve` does not start: {why}")));
+                return Err(CliError::new(format!("`quorate serve` failed to start: {why}")));
             }
         }
         Ok(())

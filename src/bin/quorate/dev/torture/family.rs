@@ -100,7 +100,7 @@ impl TortureRound<'_> {
         while self.features().forks && self.family.forks.len() < FORKS.len() {
             let index = self.family.forks.len();
             let begun = self.now();
-            self.insist_unless_done(&["fork".into(), self.relative(index)?, FORKS[index].into()], "exists already")?;
+            self.insist_unless_done(&["fork".into(), self.relative(index)?, FORKS[index].into()], "already exists")?;
             self.add_fork("fork", begun)?;
         }
         self.family.bring_up();

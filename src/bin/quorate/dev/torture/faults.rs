@@ -112,7 +112,7 @@ impl TortureRound<'_> {
                 Undoing::Continue(duty) => self.go_on(duty)?,
                 Undoing::PutBack(directory) => directory.put_back()?,
                 Undoing::PutBucketBack(bucket) if bucket.place.join("log").exists() => {
-                    return Err(Breach::Tells.of("a new backup has begun in the place of a bucket that was away"));
+                    return Err(Breach::Tells.of("a new backup was started in place of an unavailable bucket"));
                 }
                 Undoing::PutBucketBack(bucket) => {
                     remove_tree(&bucket.place)?;

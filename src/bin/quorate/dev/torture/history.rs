@@ -74,9 +74,9 @@ fn check_appends(first: &Lists, last: &Lists, calls: &LedgerEntries) -> Result<(
     for (id, call) in calls {
         let lists = found.get(id).copied().unwrap_or_default();
         let wrong = match call.ending {
-            _ if !lists.is_empty() && lists != call.appends => "is there only in part",
-            CallEnding::Refused if !lists.is_empty() => "was refused, and is there",
-            CallEnding::Done { .. } if lists != call.appends => "was acknowledged, and is lost",
+            _ if !lists.is_empty() && lists != call.appends => "was only partly applied",
+            CallEnding::Refused if !lists.is_empty() => "was refused but was applied",
+            CallEnding::Done { .. } if lists != call.appends => "was acknowledged but is lost",
             _ => continue,
         };
         return Err(format!("{} {wrong}", describe(*id, calls)));
@@ -227,9 +227,9 @@ mod tests {
             // A call without an answer may have its effect much later, or never.
             ("", lists(&[1], &[]), vec![unknown(&[0]), done((8, 9), &[], &[(0, 0, 0)])]),
             ("", lists(&[], &[]), vec![unknown(&[0, 1])]),
-            ("acknowledged, and is lost", lists(&[], &[]), vec![append()]),
-            ("refused, and is there", lists(&[1], &[]), vec![call(1, &[0], CallEnding::Refused)]),
-            ("only in part", lists(&[1], &[]), vec![unknown(&[0, 1])]),
+            ("acknowledged but is lost", lists(&[], &[]), vec![append()]),
+            ("refused but was applied", lists(&[1], &[]), vec![call(1, &[0], CallEnding::Refused)]),
+            ("only partly applied", lists(&[1], &[]), vec![unknown(&[0, 1])]),
             ("nobody appended", lists(&[1, 1], &[]), vec![append()]),
             ("nobody appended", lists(&[7], &[]), vec![]),
             ("saw call 1 in list 0", lists(&[], &[]), vec![unknown(&[0]), done((3, 4), &[], &[(0, 1, 1)])]),

@@ -155,7 +155,7 @@ pub fn read_all(txn: &ReadTxn) -> Result<Result<Lists, String>, StoreError> {
         let (list, place) = key.value();
         match lists.get_mut(list as usize).filter(|ids| ids.len() as u64 == place) {
             Some(ids) => ids.push(id.value()),
-            None => return Ok(Err(format!("list {list} lacks an entry before its entry {place}"))),
+            None => return Ok(Err(format!("list {list} is missing an entry before entry {place}"))),
         }
     }
     let file = txn.file(FILE)?;
@@ -174,7 +174,7 @@ pub fn read_all(txn: &ReadTxn) -> Result<Result<Lists, String>, StoreError> {
     for entry in txn.table(BALLAST)?.iter() {
         let (key, value) = entry?;
         if id_of(value.value()) == DAMAGED {
-            return Ok(Err(format!("value {} of the table `ballast` has other bytes than were written", key.value())));
+            return Ok(Err(format!("value {} of the table `ballast` differs from what was written", key.value())));
         }
     }
     Ok(Ok(lists))

@@ -55,23 +55,22 @@ const RPO: Duration = Duration::from_secs(2);
 
 /// Test this machine and its disks with real processes and faults
 ///
-/// It kills processes, takes disks away, rewinds, restores and promotes.
+/// The test kills processes, removes disks, rewinds, restores and promotes. It touches only its own directories and
+/// processes, and needs up to 3 GiB of disk space and 2 GiB of memory.
 ///
-/// Clients keep a ledger, and three laws are checked. 1: Acknowledged commits are there, shipped ones are restored,
-/// and all calls fit one serial order. 2: Anything that is called OK is so. 3: After the faults all becomes well, by
-/// itself or by doing what a condition says.
-///
-/// It touches only its own directories and processes, and needs up to 3 GiB of space and 2 GiB of memory.
+/// Clients record every call, and the test checks three laws. 1: Acknowledged commits survive, uploaded commits can be
+/// restored, and all calls fit one serial order. 2: Anything reported as OK really is OK. 3: After the faults end, the
+/// volume recovers, either automatically or by following the advice in a condition.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate torture /disk-a,/disk-b,/disk-c --minutes 5", "quorate torture /var/tmp --cluster postgres"]))]
 pub struct TortureArguments {
-    /// Where to make the test's directories: one directory, or three separated by commas, on the disks to be tested
+    /// Where to create the test directories: one directory, or three separated by commas, on the disks to be tested
     #[arg(value_name = "DIRECTORY")]
     under: VolumePath,
-    /// Begin episodes for this many minutes
+    /// Keep starting new episodes for this many minutes
     #[arg(long, default_value = "10", value_parser = parse::minutes)]
     minutes: Duration,
-    /// The seed of the first round. Each further round takes the next number [default: a random one]
+    /// The seed of the first round. Each later round uses the next number [default: random]
     #[arg(long)]
     seed: Option<u64>,
     /// Test `serve` with this server, which must be installed
@@ -83,7 +82,7 @@ pub struct TortureArguments {
     /// Choose only among these operations, separated by commas
     #[arg(long, value_enum, value_delimiter = ',')]
     operations: Option<Vec<Operation>>,
-    /// Where to draw the time line [default: torture-SEED.svg in the first directory]
+    /// Where to write the timeline chart [default: torture-SEED.svg in the first directory]
     #[arg(long, value_name = "FILE")]
     svg: Option<PathBuf>,
 }
@@ -135,7 +134,7 @@ struct TortureRun<'c> {
 /// `quorate torture`.
 pub fn run(ctx: &Context, arguments: &TortureArguments) -> Result<(), CliError> {
     if !ctx.key_files.is_empty() {
-        return Err(CliError::usage("the test draws its own keys: leave out --key, and unset QUORATE_KEY_FILE"));
+        return Err(CliError::usage("the test generates its own keys: omit --key, and unset QUORATE_KEY_FILE"));
     }
     let first_seed = arguments.seed.map_or_else(|| getrandom::u32().map(u64::from), Ok).map_err(CliError::new)?;
     let (repertoire, untried) = repertoire(arguments)?;
@@ -171,8 +170,7 @@ pub fn run(ctx: &Context, arguments: &TortureArguments) -> Result<(), CliError> 
     let has_harmed = run.time_line.lanes.keys().any(|(kind, _)| matches!(kind, LaneKind::Fault | LaneKind::Operation));
     if played.is_ok() && !has_harmed {
         played =
-            Err(CliError::new("no fault and no operation was tried: give it more --minutes, or more to choose from")
-                .into());
+            Err(CliError::new("no faults or operations were tried: increase --minutes, or allow more of them").into());
     }
     let verdict = match &played {
         Ok(()) => "OK: no law was broken".to_string(),
@@ -189,7 +187,7 @@ pub fn run(ctx: &Context, arguments: &TortureArguments) -> Result<(), CliError> 
         Ok(()) => run.homes.iter().try_for_each(|home| remove_tree(home)),
         Err(Halt::Error(e)) => Err(CliError::new(format!("{}; {kept}", e.message))),
         Err(Halt::Broken(law, what)) => Err(CliError::new(format!(
-            "law {} is broken: {what}; {kept}, and {cluster}--seed {seed} plays this round's plan again",
+            "law {} is broken: {what}; {kept}, and {cluster}--seed {seed} replays this round's plan",
             law as u8
         ))),
     }
@@ -228,7 +226,7 @@ fn choose<T: ValueEnum>(
 ) -> Result<Vec<T>, CliError> {
     if let Some(unfit) = named.into_iter().flatten().find(|one| !fits(one)) {
         let why =
-            if cluster.is_some() { "is not tried with --cluster: leave one of them out" } else { "needs --cluster" };
+            if cluster.is_some() { "cannot be combined with --cluster: omit one of them" } else { "needs --cluster" };
         return Err(CliError::usage(format!("{} {why}", name_of(unfit))));
     }
     Ok(named.unwrap_or(T::value_variants()).iter().filter(|one| fits(one)).cloned().collect())
@@ -311,10 +309,10 @@ impl TortureRun<'_> {
             ("faults", listed(&faults)),
             ("operations", listed(&operations)),
             ("conditions", listed(&conditions)),
-            ("obeyed", listed(&obeyed)),
-            ("not drawn", not_drawn.join(", ")),
+            ("remedies", listed(&obeyed)),
+            ("not chosen", not_drawn.join(", ")),
             ("not tried", untried.join("; ")),
-            ("time line", svg.display().to_string()),
+            ("timeline", svg.display().to_string()),
         ];
         self.ctx.print_text("")?;
         for (label, text) in lines.into_iter().filter(|(_, text)| !text.is_empty()) {

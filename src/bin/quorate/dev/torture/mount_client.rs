@@ -32,7 +32,7 @@ pub fn check_fuse(has_own_mounts: bool) -> Result<(), String> {
     if !cfg!(feature = "mount") {
         Err("the feature `mount`".into())
     } else if !has_own_mounts || !rustix::process::geteuid().is_root() {
-        Err("root with the right to mount".into())
+        Err("root with permission to mount".into())
     } else if version[..] < [5, 16][..] {
         // In older kernels each close waits for the mount. So no command could start while the writer is stopped.
         Err("Linux 5.16 or later".into())

@@ -82,7 +82,7 @@ impl TortureRound<'_> {
         let output = self.insist(&["cold".into(), self.volume(), form.to_string().into()])?;
         let facts = output.lines.last().map(|line| line["cold"].clone()).unwrap_or_default();
         if facts["present"] != form.to_string() {
-            return Err(Breach::Tells.of(format!("`cold {form}` has succeeded, and tells of {facts}")));
+            return Err(Breach::Tells.of(format!("`cold {form}` succeeded but reported {facts}")));
         }
         self.needs_verify = true;
         Ok(())
@@ -108,7 +108,7 @@ impl TortureRound<'_> {
         self.insist(&["backtrack".into(), self.volume(), "--to".into(), point])?;
         let (after, _) = self.lists_of_writer()?;
         if after != before {
-            return Err(Breach::Tells.of("`backtrack` has succeeded, and the lists are not those of its restore point"));
+            return Err(Breach::Tells.of("`backtrack` succeeded, but the lists do not match its restore point"));
         }
         self.board.ledger.lock().restart(after);
         self.begin_new_history();

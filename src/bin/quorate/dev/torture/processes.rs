@@ -231,7 +231,7 @@ impl Processes {
                 let may_fail = !self.running[&duty].has_endpoints;
                 self.kill(duty);
                 if !(status.code() == Some(1) && may_fail || status.success() && self.down.contains_key(&duty)) {
-                    return Err(Breach::Heals.of(format!("{} has ended by itself ({status})", duty.name())));
+                    return Err(Breach::Heals.of(format!("{} exited unexpectedly ({status})", duty.name())));
                 } else if matches!(duty, Duty::Backup | Duty::Standby) {
                     self.hold(duty, Downtime::GaveUp);
                 }

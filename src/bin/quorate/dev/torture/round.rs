@@ -268,7 +268,7 @@ impl<'t> TortureRound<'t> {
         }
         self.check_refusals()?;
         let damage = self.board.ledger.lock().damage.take();
-        damage.map_or(Ok(()), |what| Err(Breach::Keeps.of(format!("a node has met damaged data: {what}"))))
+        damage.map_or(Ok(()), |what| Err(Breach::Keeps.of(format!("a node encountered damaged data: {what}"))))
     }
 
     /// Lets the clients work for a random number of milliseconds.
@@ -290,7 +290,7 @@ impl<'t> TortureRound<'t> {
                 Err(why) => why,
             };
             if begun.elapsed() > FAULTS_MAX + RECOVERY_MAX {
-                return Err(Breach::Heals.of(format!("{what} does not succeed, although no fault lasts: {why}")));
+                return Err(Breach::Heals.of(format!("{what} keeps failing although no fault is active: {why}")));
             } else if begun.elapsed() > FAULTS_MAX {
                 self.end_faults()?;
             }

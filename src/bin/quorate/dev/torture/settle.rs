@@ -76,7 +76,7 @@ impl TortureRound<'_> {
                     let which = if *of_standby { "the standby" } else { "the volume" };
                     let time = ALARM_MAX.as_secs();
                     let fault = name_of(&fault);
-                    return Err(Breach::Tells.of(format!("{which} checks as OK after {time} s of {fault}")));
+                    return Err(Breach::Tells.of(format!("{which} is reported as OK after {time} s of {fault}")));
                 }
                 self.pass(CHECK_PAUSE)?;
             }
@@ -104,11 +104,15 @@ impl TortureRound<'_> {
             let alarm = answers.iter().find(|answer| !answer.is_ok).map(|answer| answer.text.clone());
             match (lack, alarm) {
                 (None, None) => break self.family.note_ok(checked),
-                (Some(lack), _) if begun.elapsed() < RECOVERY_MAX => self.tell(format_args!("not well: {}", lack.1))?,
+                (Some(lack), _) if begun.elapsed() < RECOVERY_MAX => {
+                    self.tell(format_args!("not healthy: {}", lack.1))?
+                }
                 (None, _) if begun.elapsed() < RECOVERY_MAX => (),
-                (Some((_, what)), None) => return Err(Breach::Tells.of(format!("all checks as OK, but {what}"))),
+                (Some((_, what)), None) => {
+                    return Err(Breach::Tells.of(format!("everything is reported as OK, but {what}")));
+                }
                 (Some((law, what)), Some(alarm)) => return Err(law.of(format!("{what}; the check says: {alarm}"))),
-                (None, Some(alarm)) => return Err(Breach::Heals.of(format!("a condition does not end: {alarm}"))),
+                (None, Some(alarm)) => return Err(Breach::Heals.of(format!("a condition does not clear: {alarm}"))),
             }
             for answer in answers {
                 let is_due = answer.is_of_closed_fork || begun.elapsed() > RECOVERY_MAX / 3;
@@ -204,7 +208,7 @@ impl TortureRound<'_> {
         }
         if is_obeyed {
             self.time_line.count(name.into());
-            self.tell(format_args!("obeyed {name}: {action}"))?;
+            self.tell(format_args!("followed the advice for {name}: {action}"))?;
         }
         Ok(())
     }

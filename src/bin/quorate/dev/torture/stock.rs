@@ -98,7 +98,7 @@ fn change_exclusively(store: &Store, seed: u64) -> StockCheck {
         return Ok(Err(format!("in a transaction the table `items` has the length {len}, and {count} were counted")));
     }
     match txn.commit() {
-        Err(StoreError::Conflict) => Ok(Err("an exclusive transaction has met a conflict".into())),
+        Err(StoreError::Conflict) => Ok(Err("an exclusive transaction encountered a conflict".into())),
         commit => commit.map(|_| Ok(())),
     }
 }

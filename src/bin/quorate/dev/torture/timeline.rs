@@ -31,7 +31,7 @@ impl LaneKind {
             LaneKind::Round => ("Rounds", "#777777"),
             LaneKind::Fault => ("Faults", "#c8501e"),
             LaneKind::Operation => ("Operations", "#1f5fa8"),
-            LaneKind::Condition => ("Conditions that info --check has named", "#b8860b"),
+            LaneKind::Condition => ("Conditions reported by info --check", "#b8860b"),
         }
     }
 }
@@ -120,7 +120,7 @@ impl TimeLine {
         let lowest = f64::from(DECADES.start);
         let highest = f64::from(DECADES.end);
         let y = |seconds: f64| top + DECADE * (highest - seconds.log10().clamp(lowest, highest));
-        let heading = "Commits: the median (green) and the longest (purple). A gap has no commit";
+        let heading = "Commit latency: median (green) and maximum (purple). A gap means no commits";
         parts.push(svg::text((10.0, top - 12.0), "font-weight=\"bold\"", heading));
         for seconds in (DECADES.start..=DECADES.end).map(|power| 10_f64.powi(power)) {
             parts.push(svg::grid_line((LEFT, y(seconds)), (WIDTH - RIGHT, y(seconds))));

@@ -106,7 +106,7 @@ fn a_bad_certificate_is_refused_with_its_cause() {
     let table = [
         (&key.serialize_pem(), key.serialize_pem(), "no certificate was found"),
         (&chain, chain.clone(), "no private key was found"),
-        (&chain, KeyPair::generate().unwrap().serialize_pem(), "the key is not that of the first certificate"),
+        (&chain, KeyPair::generate().unwrap().serialize_pem(), "the key does not match the first certificate"),
     ];
     for (chain, key, cause) in table {
         assert!(parse(chain, &key).err().unwrap().starts_with(cause), "{cause}");

@@ -84,7 +84,7 @@ fn a_server_that_refuses_connections_is_named_as_the_cause() {
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
     endpoints.handle.set_writer(Some(socket.local_addr().unwrap().port()));
     let error = read_rest(begin(&endpoints.writer));
-    assert!(error.contains("C57P03\0Mno server took the connection within 500ms (Connection refused"), "{error}");
+    assert!(error.contains("C57P03\0Mno server accepted the connection within 500ms (Connection refused"), "{error}");
     assert!(endpoints.events.try_iter().any(|event| matches!(event, EndpointEvent::Warning(_))));
 }
 
@@ -144,7 +144,7 @@ fn a_successor_gets_the_backlog_and_held_clients_are_told() {
     let mut queued = begin(&old.writer);
     let TestEndpoints { handle, writer, .. } = old;
     drop(handle);
-    assert!(read_rest(held).contains("shutting down: connect again"));
+    assert!(read_rest(held).contains("shutting down: please reconnect"));
 
     let new = TestEndpoints::on(Postgres, &EndpointOptions::default(), writer);
     new.handle.set_writer(Some(server.port));

@@ -112,6 +112,6 @@ fn a_standby_shares_the_socket_and_its_backlog() {
 fn a_long_path_and_mysql_are_refused() {
     let of_length = |bytes: usize| endpoint_path(Mariadb, Path::new(&"a".repeat(bytes - "/mariadb.1.sock".len())), 1);
     assert!(of_length(107).is_ok());
-    assert!(of_length(108).is_err_and(|e| e.message.contains("at most 107 bytes")));
+    assert!(of_length(108).is_err_and(|e| e.message.contains("limited to 107 bytes")));
     assert!(endpoint_path(Mysql, Path::new("a"), 1).is_err_and(|e| e.message.contains("connect to 127.0.0.1")));
 }

@@ -46,7 +46,7 @@ pub fn import(ctx: &Context, arguments: &ImportDatabaseArguments) -> Result<(), 
     context::close(writer);
     imported?;
     let text = format!(
-        "{} is imported. Keep the old server stopped, and run `quorate serve {}`",
+        "{} was imported. Keep the old server stopped, and run `quorate serve {}`",
         kind.name,
         volume.to_argument().display()
     );
@@ -69,7 +69,8 @@ pub fn upgrade(ctx: &Context, volume: &VolumePath, bindir: Option<&Path>) -> Res
     ties::record_stale(ctx, volume, peers.into_iter().filter(|peer| !present.contains(peer)).collect());
     let snapshot = answer["snapshot"].as_str().unwrap_or_default();
     let text = format!(
-        "PostgreSQL {version} runs. The snapshot {snapshot} has the state before; remove it when you no longer want to go back"
+        "PostgreSQL {version} is running. The snapshot {snapshot} holds the state before the upgrade; delete it when \
+         you no longer need to go back"
     );
     ctx.print(json!({ "version": version, "snapshot": snapshot }), text)
 }

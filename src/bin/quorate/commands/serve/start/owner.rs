@@ -63,7 +63,7 @@ impl ServeOwner {
         let reader = self.reader.filter(|_| self.kind.engine == Engine::Postgres);
         if reader != self.reader {
             warn(format!(
-                "{} has no replicas at a standby, so the reader port stays closed: read at the primary",
+                "{} cannot run replicas on a standby, so the reader port stays closed: read from the primary",
                 self.kind.name
             ));
         }
@@ -124,8 +124,8 @@ impl ClusterOwner for ServeOwner {
         let url = self.url();
         match address.strip_suffix(MARK) {
             Some(theirs) if theirs == url => (),
-            Some(theirs) => warn(format!("the writer listens at {theirs}, so clients of {url} wait until a fail-over")),
-            None => note("the writer is not a `quorate serve`, so clients wait until it ends"),
+            Some(theirs) => warn(format!("the writer listens at {theirs}, so clients of {url} wait until a failover")),
+            None => note("the writer is not a `quorate serve`, so clients wait until it exits"),
         }
         self.print_role(json!({ "role": "standby" }), &format!("standing by for {url}"));
     }
@@ -157,7 +157,8 @@ impl ClusterOwner for ServeOwner {
         }
         if running.options.iter().any(|word| word.to_string_lossy().contains("password=")) {
             warn(
-                "the server's options hold a password, and settings are not encrypted: put it into a file of the server",
+                "the server options contain a password, but settings are not encrypted: move it to one of the \
+                 server's configuration files",
             );
         }
         settings::change(&self.ctx, &self.path, keep).map(|now| self.follow(now)).map_err(|e| e.message)
@@ -175,6 +176,8 @@ impl ClusterOwner for ServeOwner {
 
     fn start_services(&self, volume: &Volume, status: StatusSource) -> Option<Box<dyn Send>> {
         let services = Services::start(&self.ctx, &self.path, Some(volume.clone()), status);
-        Some(Box::new(services.inspect_err(|e| warn(format!("no backup and no metrics run: {}", e.message))).ok()?))
+        Some(Box::new(
+            services.inspect_err(|e| warn(format!("the backup and metrics are not running: {}", e.message))).ok()?,
+        ))
     }
 }

@@ -61,7 +61,7 @@ pub fn enter_server_flags(arguments: &ServeArguments, settings: &mut Settings) -
     let left_out: Vec<String> =
         options::left_out(&stored.options, &arguments.options).into_iter().map(|option| option.name).collect();
     if !left_out.is_empty() {
-        note(format!("the server gets its stored options {}: see the setting server-options", left_out.join(", ")));
+        note(format!("using the stored server options {}: see the server-options setting", left_out.join(", ")));
     }
     let bindir = arguments.bindir.clone().map(PathBuf::from).or(stored.bindir);
     settings.set_server_choice(&ServerChoice { bindir, options: options::merged(&stored.options, &arguments.options) })
@@ -85,13 +85,13 @@ pub fn engine(settings: &Settings, view: &View) -> Result<Engine, CliError> {
     let stored: Vec<Engine> = FILES.into_iter().filter(|(_, file)| has(file)).map(|(engine, _)| engine).collect();
     match (settings.engine(), &stored[..]) {
         (Some(named), [other, ..]) if !stored.contains(&named) => Err(CliError::usage(format!(
-            "the volume has the files of {}: write --engine {}, or give {} a volume of its own",
+            "the volume contains a {} database: pass --engine {}, or use a separate volume for {}",
             other.kind().name,
             name_of(*other),
             named.kind().name
         ))),
         (Some(engine), _) | (None, &[engine]) => Ok(engine),
-        (None, _) => Err(CliError::usage("name the server with --engine postgres, --engine mariadb or --engine mysql")),
+        (None, _) => Err(CliError::usage("choose a server with --engine postgres, --engine mariadb or --engine mysql")),
     }
 }
 
@@ -108,8 +108,8 @@ pub fn check_standby(stored: &Settings, chosen: &Settings, engine: Engine, their
     let socket_dir = |settings: &Settings| settings.parsed::<PathBuf>(Setting::SocketDir);
     if let Some(directory) = socket_dir(stored).filter(|_| socket_dir(stored) != socket_dir(chosen)) {
         return Err(CliError::usage(format!(
-            "another `quorate serve` has its sockets in {}, and its standby needs the same: leave --socket-dir out, or \
-             change it with `quorate settings` first",
+            "another `quorate serve` has its sockets in {}, and a failover candidate must use the same directory: \
+             omit --socket-dir, or change it with `quorate settings` first",
             directory.display()
         )));
     }
@@ -121,8 +121,8 @@ pub fn check_standby(stored: &Settings, chosen: &Settings, engine: Engine, their
         _ => return Ok(()),
     };
     Err(CliError::usage(format!(
-        "another `quorate serve` has the endpoint {theirs}, so its standby cannot have {ours}: leave --listen, --port and \
-         --reader-port out, or change them with `quorate settings` first"
+        "another `quorate serve` uses the endpoint {theirs}, so a failover candidate cannot use {ours}: omit \
+         --listen, --port and --reader-port, or change them with `quorate settings` first"
     )))
 }
 
@@ -131,7 +131,7 @@ pub fn endpoint_options(settings: &Settings, given: &EndpointArguments) -> Resul
     let tls_key: Option<PathBuf> = settings.parsed(Setting::TlsKey);
     if tls_cert.is_some() != tls_key.is_some() {
         return Err(CliError::usage(
-            "only one of tls-cert and tls-key is set: set both with `quorate settings`, or none",
+            "only one of tls-cert and tls-key is set: set both with `quorate settings`, or neither",
         ));
     }
     Ok(EndpointOptions {

@@ -27,7 +27,7 @@ impl Columns {
         let given = text.trim_matches(['"', '\r', '\n']).strip_prefix("sep=").map(str::to_string);
         let first = line;
         while given.is_some() && (line == first || text.trim().is_empty()) {
-            (line, text) = lines.next()?.ok_or(LineFault::new(line, "no line follows"))?;
+            (line, text) = lines.next()?.ok_or(LineFault::new(line, "the file ends after this line"))?;
         }
         let separator = match given.as_deref().map(str::as_bytes) {
             Some([separator]) => Ok(*separator),
@@ -64,7 +64,8 @@ impl Columns {
         }
         if row.len() < self.names.len() {
             return fault(format!(
-                "the row has {} columns, and line {} names {}: is a line break or a quote missing or too much?",
+                "the row has {} columns, but the header on line {} has {}: check for a missing or extra line break or \
+                 quote",
                 row.len(),
                 self.line,
                 self.names.len()
@@ -76,22 +77,22 @@ impl Columns {
         let mut columns = row.into_iter().enumerate();
         let key = columns.next().map(|(_, key)| key).unwrap_or_default();
         if key.is_empty() {
-            return fault("the first column is empty, and it is the key: fill it in".into());
+            return fault("the first column is the key, but it is empty: fill it in".into());
         }
         let mut value = Map::new();
         for (n, text) in columns {
             match self.names.get(n) {
                 Some(name) if !name.is_empty() => _ = value.insert(name.clone(), text.into()),
                 _ if text.is_empty() => (),
-                _ => return fault(format!("{text:?} is in column {}, which line {} does not name", n + 1, self.line)),
+                _ => return fault(format!("{text:?} is in column {}, which has no name on line {}", n + 1, self.line)),
             }
         }
         Ok(Some((Field::Text(key), Field::Json(Value::from(value).to_string()))))
     }
 }
 
-const ONE_COLUMN: &str = "there is one column only, and the first line must name a column for the key and others for \
-                          the value: separate them by commas, semicolons or tabs, and delete what is above the names";
+const ONE_COLUMN: &str = "there is only one column, but the first line must name a key column and at least one value column: separate them \
+     with commas, semicolons or tabs, and delete anything above the header";
 
 /// The character that separates the names of the columns.
 fn find_separator(names: &str) -> Result<u8, String> {
@@ -107,7 +108,7 @@ fn find_separator(names: &str) -> Result<u8, String> {
         [(1..), ..] => Ok(b'\t'),
         // Names between semicolons often have commas, so more commas prove nothing.
         [0, semicolons @ (1..), commas] if semicolons <= commas => {
-            Err("commas or semicolons may separate the columns: write `sep=,` or `sep=;` in a line above".into())
+            Err("the separator could be a comma or a semicolon: add a first line with `sep=,` or `sep=;`".into())
         }
         [0, 0, _] => Ok(b','),
         [0, ..] => Ok(b';'),
@@ -206,8 +207,7 @@ impl Rows {
                 break;
             }
             let next = lines.next()?;
-            (_, text) =
-                next.ok_or(LineFault::new(line, "a text that begins with a quote here does not end with one"))?;
+            (_, text) = next.ok_or(LineFault::new(line, "the quoted field that starts here has no closing quote"))?;
         }
         let mut begin = 0;
         let column = |end: &usize| {

@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 
 /// The form that a line should have.
-const FORM: &str = r#"write one object to a line, {"key": ..., "value": ...}, as `jq -c` does"#;
+const FORM: &str = r#"write one object per line, {"key": ..., "value": ...}, as `jq -c` does"#;
 /// The most characters of a line that an error repeats.
 const EXCERPT_CHARS: usize = 40;
 
@@ -44,15 +44,15 @@ pub fn excerpt(line: &str) -> String {
 /// The fault of a line that does not begin with an object.
 pub fn no_object(line: &str) -> String {
     match line.find('{').filter(|at| is_object(&line[*at..])) {
-        Some(at) => format!("{} stands before the JSON object: delete it", excerpt(&line[..at])),
-        None => format!("{} is no JSON object: delete the line, or {FORM}", excerpt(line)),
+        Some(at) => format!("{} appears before the JSON object: delete it", excerpt(&line[..at])),
+        None => format!("{} is not a JSON object: delete the line, or {FORM}", excerpt(line)),
     }
 }
 
 /// The key and the value in a line, or what is wrong with it.
 pub fn from_line(line: &str) -> Result<KeyAndValue, String> {
     if line.strip_prefix('[').is_some_and(|rest| matches!(rest.trim_start().chars().next(), None | Some('{' | ']'))) {
-        return Err("the text is a JSON array: write its objects one to a line, with `jq -c '.[]'`".into());
+        return Err("the input is a JSON array: convert it to one object per line with `jq -c '.[]'`".into());
     }
     if !line.starts_with('{') {
         return Err(no_object(line));
@@ -80,7 +80,7 @@ fn take(fields: &mut Fields, name: &str) -> Result<Field, String> {
             bytes.ok_or_else(|| format!("{in_hex:?} must be text with two hexadecimal digits for each byte"))
         }
         (None, None) => Err(format!("{name:?} is missing: {FORM}")),
-        (Some(_), Some(_)) => Err(format!("{name:?} and {in_hex:?} are both there: leave one out")),
+        (Some(_), Some(_)) => Err(format!("{name:?} and {in_hex:?} are both present: remove one of them")),
     }
 }
 
@@ -94,6 +94,6 @@ pub fn to_line(key: Field, value: Field) -> Result<String, String> {
     let line = format!("{{{},{}}}", field("key", key), field("value", value));
     match line.len() < LINE_MAX {
         true => Ok(line),
-        false => Err(format!("an entry needs a line of {} bytes, and the longest has {LINE_MAX}", line.len())),
+        false => Err(format!("an entry needs a line of {} bytes, but the limit is {LINE_MAX}", line.len())),
     }
 }

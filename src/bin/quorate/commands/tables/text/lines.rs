@@ -103,7 +103,7 @@ impl<R: Read> Lines<R> {
             line.extend_from_slice(&bytes[..len]);
             self.input.consume(len);
             if line.len() > LINE_MAX {
-                return Err(format!("the line is longer than {} MiB: is this a text with lines?", LINE_MAX >> 20));
+                return Err(format!("the line is longer than {} MiB: is this a text file?", LINE_MAX >> 20));
             }
             if len == 0 || line.ends_with(b"\n") {
                 return Ok(line);
@@ -113,21 +113,27 @@ impl<R: Read> Lines<R> {
 
     fn decode(&mut self, line: Vec<u8>) -> Result<String, String> {
         if line.contains(&0) {
-            return Err("the line has a zero byte, so this is no text; save a workbook as CSV (UTF-8) first".into());
+            return Err(
+                "the line contains a zero byte, so this is not a text file; if it is a spreadsheet, save it as CSV \
+                 (UTF-8) first"
+                    .into(),
+            );
         }
         if line.is_ascii() {
             return Ok(String::from_utf8_lossy(&line).into_owned());
         }
         let text = String::from_utf8(line);
         if *self.is_utf8.get_or_insert(text.is_ok()) != text.is_ok() {
-            return Err("the line has another encoding than those before it: save the whole text as UTF-8".into());
+            return Err(
+                "the line uses a different encoding than the previous lines: save the entire file as UTF-8".into()
+            );
         }
         text.or_else(|e| {
             let bytes = e.into_bytes();
             // No character of Windows-1252 has these numbers.
             if let Some(byte) = bytes.iter().find(|byte| matches!(byte, 0x81 | 0x8d | 0x8f | 0x90 | 0x9d)) {
                 return Err(format!(
-                    "byte {byte:#x} is neither UTF-8 nor Windows-1252: name the encoding with --encoding"
+                    "byte {byte:#x} is neither UTF-8 nor Windows-1252: specify the encoding with --encoding"
                 ));
             }
             Ok(WINDOWS_1252.decode_without_bom_handling(&bytes).0.into_owned())
@@ -162,7 +168,7 @@ impl<R: Read> Read for Utf8Reader<R> {
                 LineState::Ended => return Ok(0),
                 LineState::Faulty => {
                     let name = decoder.encoding().name();
-                    let what = format!("bytes that are no character of {name}: name another encoding with --encoding");
+                    let what = format!("the line is not valid {name}: specify another encoding with --encoding");
                     return Err(Error::new(ErrorKind::InvalidData, what));
                 }
             }

@@ -81,14 +81,17 @@ fn names_lose_the_spaces_around_them_and_values_keep_theirs() {
 fn a_stray_line_above_json_lines_is_named() {
     let entry = r#"{"key":"a","value":"b"}"#;
     for (above, error) in [
-        ("Notes\n", "line 1: \"Notes\" is no JSON object, and JSON Lines begin in line 2: delete all above that line"),
-        ("key,value\n", "line 1: \"key,value\" is no JSON object, and JSON Lines begin in line 2"),
-        ("\n# a, b; c\n\n# d\n", "line 2: \"# a, b; c\" is no JSON object, and JSON Lines begin in line 5"),
-        ("[INFO] done\n", "line 1: \"[INFO] done\" is no JSON object: delete the line"),
-        ("out: ", "line 1: \"out:\" stands before the JSON object: delete it"),
-        ("[\n", "line 1: the text is a JSON array"),
-        (&format!("{entry}\nend\n"), "line 2: \"end\" is no JSON object: delete the line"),
-        (&format!("{}\n", "é".repeat(99)), &format!("line 1: \"{}…\" is no JSON object", "é".repeat(40))),
+        (
+            "Notes\n",
+            "line 1: \"Notes\" is not a JSON object, and the JSON Lines start on line 2: delete everything above that line",
+        ),
+        ("key,value\n", "line 1: \"key,value\" is not a JSON object, and the JSON Lines start on line 2"),
+        ("\n# a, b; c\n\n# d\n", "line 2: \"# a, b; c\" is not a JSON object, and the JSON Lines start on line 5"),
+        ("[INFO] done\n", "line 1: \"[INFO] done\" is not a JSON object: delete the line"),
+        ("out: ", "line 1: \"out:\" appears before the JSON object: delete it"),
+        ("[\n", "line 1: the input is a JSON array"),
+        (&format!("{entry}\nend\n"), "line 2: \"end\" is not a JSON object: delete the line"),
+        (&format!("{}\n", "é".repeat(99)), &format!("line 1: \"{}…\" is not a JSON object", "é".repeat(40))),
     ] {
         let found = read(format!("{above}{entry}\n")).unwrap_err();
         assert!(found.starts_with(&format!("f, {error}")), "{found}\n{error}");
@@ -109,7 +112,7 @@ fn the_user_can_name_the_encoding() {
     let error = read("utf-8", b"id,name\nZo\xeb,1\n").unwrap_err();
     assert!(error.starts_with("f, line 2: "), "{error}");
     let error = read("shift_jis", b"id,name\n\x93\xff,1\n").unwrap_err();
-    assert!(error.contains("no character of Shift_JIS: name another"), "{error}");
+    assert!(error.contains("not valid Shift_JIS: specify another"), "{error}");
 }
 
 #[test]
@@ -146,26 +149,26 @@ fn an_error_names_the_line_and_the_fault() {
     for (text, error) in [
         (
             "{\"key\":1,\"value\":2}\n\n{\"key\":1,\n",
-            "line 3: EOF while parsing a value at column 9: write one object to a line",
+            "line 3: EOF while parsing a value at column 9: write one object per line",
         ),
-        ("[{\"key\":1,\"value\":2}]", "line 1: the text is a JSON array: write its objects one to a line"),
+        ("[{\"key\":1,\"value\":2}]", "line 1: the input is a JSON array: convert it to one object per line"),
         ("{\"key\":1}", "line 1: \"value\" is missing: write"),
-        ("{\"key\":1,\"key_hex\":\"\",\"value\":1}", "line 1: \"key\" and \"key_hex\" are both there"),
+        ("{\"key\":1,\"key_hex\":\"\",\"value\":1}", "line 1: \"key\" and \"key_hex\" are both present"),
         ("{\"key_hex\":\"4g\",\"value\":1}", "line 1: \"key_hex\" must be text with two hexadecimal digits"),
         ("{\"key\":1,\"value\":1,\"name\":1}", "line 1: \"name\" is neither"),
-        ("Users\n\nid,name\n", "line 1: there is one column only"),
-        ("Users,,\nid,name,age\n", "line 1: there is one column only"),
-        ("id,name;age\n", "line 1: commas or semicolons may separate the columns"),
+        ("Users\n\nid,name\n", "line 1: there is only one column"),
+        ("Users,,\nid,name,age\n", "line 1: there is only one column"),
+        ("id,name;age\n", "line 1: the separator could be a comma or a semicolon"),
         ("id,name,name\n", "line 1: two columns are named \"name\": rename one"),
-        ("id,name,age\n1,Ada,36\n2,Bob\n", "line 3: the row has 2 columns, and line 1 names 3"),
-        ("id,name\n1,Ada,36\n", "line 2: \"36\" is in column 3, which line 1 does not name"),
-        ("id,,age\n1,Ada,36\n", "line 2: \"Ada\" is in column 2, which line 1 does not name"),
-        ("id,name\n,Ada\n", "line 2: the first column is empty, and it is the key"),
-        ("id,name\n1,\"Ada\n2,Bob\n", "line 2: a text that begins with a quote here does not end with one"),
+        ("id,name,age\n1,Ada,36\n2,Bob\n", "line 3: the row has 2 columns, but the header on line 1 has 3"),
+        ("id,name\n1,Ada,36\n", "line 2: \"36\" is in column 3, which has no name on line 1"),
+        ("id,,age\n1,Ada,36\n", "line 2: \"Ada\" is in column 2, which has no name on line 1"),
+        ("id,name\n,Ada\n", "line 2: the first column is the key, but it is empty"),
+        ("id,name\n1,\"Ada\n2,Bob\n", "line 2: the quoted field that starts here has no closing quote"),
         ("id,name\n1,\"Ada\n2,\"Bob\"\n3,\"Cy\"\n", "line 2: text follows a closing quote"),
         ("id,name\n1,Ada\n2,\"say \"hi\" now\"\n", "line 3: text follows a closing quote"),
-        ("id;name, first, last\n1;a, b, c\n", "line 1: commas or semicolons may separate the columns"),
-        ("PK\u{3}\u{4}\0\n", "line 1: the line has a zero byte, so this is no text"),
+        ("id;name, first, last\n1;a, b, c\n", "line 1: the separator could be a comma or a semicolon"),
+        ("PK\u{3}\u{4}\0\n", "line 1: the line contains a zero byte, so this is not a text file"),
         (&long, "line 1: the line is longer than 1 MiB"),
         (&quote, "line 2: the row is longer than 1 MiB: is a quote missing?"),
     ] {
@@ -226,5 +229,5 @@ const PIECES: [&[u8]; 22] = [
 #[test]
 fn an_entry_that_no_line_can_hold_is_refused() {
     let error = to_line(Field::Text("a".into()), Field::Stored(vec![0; LINE_MAX / 2])).unwrap_err();
-    assert!(error.ends_with("and the longest has 1048576"), "{error}");
+    assert!(error.ends_with("but the limit is 1048576"), "{error}");
 }

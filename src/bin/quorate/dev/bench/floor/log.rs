@@ -59,7 +59,7 @@ pub trait Backend: Send + Sync {
 /// The error after [`WRITE_TIMEOUT`].
 pub fn timed_out() -> io::Error {
     let seconds = WRITE_TIMEOUT.as_secs();
-    io::Error::other(format!("no write of the benchmark ended within {seconds} s: check whether a disk hangs"))
+    io::Error::other(format!("no benchmark write completed within {seconds} s: check whether a disk is hung"))
 }
 
 /// The progress of one file.

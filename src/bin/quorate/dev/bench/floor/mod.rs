@@ -53,7 +53,7 @@ impl Floor {
             remove_leftovers(az);
             let dir = az.join(format!("bench-{}-{i}", std::process::id()));
             let failed = |e: io::Error| {
-                CliError::new(format!("{}: {e}; the benchmark needs some space beside the slots", dir.display()))
+                CliError::new(format!("{}: {e}; the benchmark needs some space next to the copies", dir.display()))
             };
             std::fs::create_dir(&dir).map_err(failed)?;
             directories.0.push(dir.clone());
@@ -63,7 +63,7 @@ impl Floor {
             fds.push(open(flags | OFlags::DIRECT).or_else(|_| open(flags)).map_err(|e| failed(e.into()))?);
         }
         if fds.len() < QUORUM {
-            return Err(CliError::new("the AZ directories of fewer than four slots are there: mount a missing disk"));
+            return Err(CliError::new("fewer than four copies are reachable: mount the missing disk"));
         }
         let failed = |e: io::Error| CliError::new(format!("cannot start the I/O of the benchmark: {e}"));
         let files = Arc::new(FloorFiles::new(fds, |bytes| Xorshift::new(5).fill(bytes)).map_err(failed)?);

@@ -155,7 +155,7 @@ impl TortureRound<'_> {
         let refusal = self.cluster().and_then(|cluster| cluster.traffic.lock().refusal.take());
         match (refusal, self.processes.running.iter().find(|(_, process)| process.has_endpoints)) {
             (Some(why), Some((duty, _))) => {
-                Err(Breach::Heals.of(format!("a connection was refused while {} has lived: {why}", duty.name())))
+                Err(Breach::Heals.of(format!("a connection was refused while {} was running: {why}", duty.name())))
             }
             _ => Ok(()),
         }

@@ -110,7 +110,7 @@ impl TortureRound<'_> {
         let slots = if peers.is_some() { "SELECT 1" } else { "SELECT pg_drop_replication_slot(slot_name)" };
         match self.query(cluster, cluster.writer_port, &format!("{slots} {SLOTS}"))? {
             Ok(rows) if rows.is_empty() => *peers = None,
-            Ok(_) => return Err(Breach::Tells.of("a replication slot has outlasted a rewind")),
+            Ok(_) => return Err(Breach::Tells.of("a replication slot survived a rewind")),
             Err(why) => return Ok(Err(why)),
         }
         Ok(OutsidePeers::create(self, cluster).map_err(|e| e.message).and_then(|new| peers.insert(new).have(end)))

@@ -263,7 +263,7 @@ mod tests {
         for (read, list, expected) in [
             ([0, 0], &[1][..], "OK"),
             ([2, 2], &[1, 2], "OK"),
-            ([0, 0], &[2], "was acknowledged, and is lost"),
+            ([0, 0], &[2], "was acknowledged but is lost"),
             ([2, 2], &[1], "saw call 2"),
             ([1, 2], &[1, 2], "saw call 2"),
             ([0, 0], &[1, 2, 2], "that nobody appended"),

@@ -58,7 +58,7 @@ impl TortureRound<'_> {
             cluster.password
         );
         match self.query(cluster, port, &job)? {
-            Ok(rows) if rows != [[1]] => Err(Breach::Tells.of("a job has reached another server than its own")),
+            Ok(rows) if rows != [[1]] => Err(Breach::Tells.of("a job reached a server other than its own")),
             rows => Ok(rows.map(drop).map_err(|why| format!("a job fails: {why}"))),
         }
     }

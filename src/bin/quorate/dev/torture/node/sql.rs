@@ -57,7 +57,7 @@ pub fn failure(error: CliError) -> NodeAnswer {
 /// The answer to a call whose `COMMIT` has failed. Some errors promise that nothing was committed.
 fn failure_of_commit(error: CliError) -> NodeAnswer {
     let has = |words: &str| error.message.contains(words);
-    let is_refused = has("has not committed the transaction") || has("database is locked");
+    let is_refused = has("did not commit the transaction") || has("database is locked");
     if is_refused && !has("is not known") {
         NodeAnswer::Refused(error.message)
     } else {
