@@ -84,6 +84,12 @@ fn the_byte_limit_cuts_the_window_short() {
     assert!(ok(&["info", v]).contains("window"));
     ok(&["window", v, "1d", "--bytes", "2GiB"]);
     assert_eq!((&told()["window_seconds"], &told()["window_bytes"]), (&86400.into(), &(2u64 << 30).into()));
+    // A new duration keeps the limit, unless the window was off.
+    ok(&["window", v, "2d"]);
+    assert_eq!(told()["window_bytes"], 2u64 << 30);
+    ok(&["window", v, "off"]);
+    ok(&["window", v, "2d"]);
+    assert_eq!(told()["window_bytes"], 10u64 << 30);
 }
 
 mod as_root {

@@ -51,7 +51,8 @@ fn history_is_protected() {
         "window DB 2h
         put DB t b 1
         window DB 3h --bytes 20GiB
-        !window DB 3h
+        window DB 4h
+        !window DB 4h --bytes 10GiB
         !window DB 1h
         snapshot DB monday
         put DB t a 1
@@ -126,7 +127,7 @@ fn production_insists_on_three_disks_and_a_window() {
     let three = azs.each_ref().map(|az| text(az)).join(",");
     fails(&["create", text(&azs[0]), "--template", "production"], 2, &["three disks"]);
     fails(&["create", &three, "--template", "production", "--window", "off"], 2, &["history window"]);
-    fails(&["create", &three, "--template", "production"], 1, &["one device", "none was created"]);
+    fails(&["create", &three, "--template", "production"], 1, &["one device", "it was not created"]);
     assert!(azs.iter().all(|az| fs::read_dir(az).unwrap().next().is_none()));
     ok(&["create", &three]);
     ok(&["settings", &three, "protection=on"]);

@@ -19,11 +19,11 @@ use std::io::IsTerminal;
 use std::time::{Duration, SystemTime};
 
 /// Help for an argument that names a past state.
-const RESTORE_POINT: &str = "A snapshot's name, an LSN, or a time: see `backtrack --help`";
+const RESTORE_POINT: &str = "A snapshot name, an LSN, or a time (see `backtrack --help`)";
 
-/// Keep the newest state under a name
+/// Save the current state as a named snapshot
 ///
-/// The state is kept until `forget` deletes the snapshot.
+/// The snapshot is kept until you delete it with `forget`.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate snapshot db monday"]))]
 pub struct SnapshotArguments {
@@ -49,7 +49,7 @@ fn at_least(held: u64) -> Option<String> {
 
 /// List the snapshots
 ///
-/// The log that a snapshot holds is counted when reclaiming meets it. `compact` brings the count up to date.
+/// Their sizes are measured during cleanup, so they can lag. Run `compact` to update them.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate snapshots db"]))]
 pub struct SnapshotsArguments {
@@ -67,7 +67,7 @@ pub fn snapshots(ctx: &Context, arguments: &SnapshotsArguments) -> Result<(), Cl
     for s in snapshots {
         let facts = json!({ "snapshot": s.name, "lsn": s.lsn.0, "time": render::rfc3339(s.time), "held": s.held });
         let time = render::time_column(s.time);
-        let held = at_least(s.held).map_or("size not counted yet".into(), |held| format!("holds {held}"));
+        let held = at_least(s.held).map_or("size not measured yet".into(), |held| format!("holds {held}"));
         ctx.print(facts, format_args!("{:>16}  {time}  {held:25}  {}", s.lsn.0, s.name))?;
     }
     Ok(())
@@ -100,28 +100,42 @@ pub fn delete_snapshot(ctx: &Context, arguments: &ForgetArguments) -> Result<(),
 pub struct WindowArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
-    /// 90s, 2h30m, 7d, or off
+    /// A duration such as 90s, 2h30m or 7d, or off
     #[arg(value_parser = parse::window)]
     time: Duration,
-    #[arg(long, value_name = "SIZE", default_value = "10GiB", value_parser = parse::size, help = WINDOW_BYTES)]
-    bytes: u64,
+    #[arg(long, value_name = "SIZE", value_parser = parse::size)]
+    #[arg(help = format!("{WINDOW_BYTES} [default: the current limit, or 10GiB if the window is off]"))]
+    bytes: Option<u64>,
+}
+
+const DEFAULT_WINDOW_BYTES: u64 = 10 << 30;
+
+/// The limit to use without `--bytes`. A change of the duration alone must not lower it, which would discard history.
+fn kept_limit(ctx: &Context, path: &VolumePath) -> Result<u64, CliError> {
+    let old = ctx.open_reader(path)?.own_health().history;
+    Ok(if old.window.is_some() && old.window_bytes > 0 { old.window_bytes } else { DEFAULT_WINDOW_BYTES })
 }
 
 /// `quorate window`: sets how far back states are kept.
 pub fn set_window(ctx: &Context, arguments: &WindowArguments) -> Result<(), CliError> {
     let WindowArguments { volume: ref path, time, bytes } = *arguments;
+    let bytes = match bytes {
+        Some(bytes) => bytes,
+        None if time.is_zero() => DEFAULT_WINDOW_BYTES,
+        None => kept_limit(ctx, path)?,
+    };
     let is_smaller = || {
         let old = ctx.open_reader(path)?.own_health().history;
         Ok(old.window.is_some_and(|window| time < window || bytes < old.window_bytes))
     };
-    Protection::read(ctx, path)?.check_if(is_smaller, "lower the time or the bytes of the history window")?;
+    Protection::read(ctx, path)?.check_if(is_smaller, "reduce the duration or size of the history window")?;
     ctx.change(path, |writer| writer.set_window(time, bytes))?;
     let facts = json!({ "window_seconds": time.as_secs(), "window_bytes": bytes });
     if time.is_zero() {
         return ctx.print(facts, "the history window is off");
     }
     let (time, bytes) = (render::duration(time), render::bytes(bytes));
-    ctx.print(facts, format_args!("history window: {time}, as long as it holds at most {bytes} of log"))
+    ctx.print(facts, format_args!("history window: {time}, limited to {bytes} of log"))
 }
 
 /// The state before all commits. In a fork it is not empty.
@@ -154,16 +168,16 @@ impl RestoreOutcome {
         let time = if self.time == SystemTime::UNIX_EPOCH { FIRST_STATE.into() } else { render::local(self.time) };
         let state = format!("{description}: LSN {}, {time}", self.lsn);
         match self.undo {
-            None => ctx.print(self.facts(), format_args!("would go back to {state}")),
-            Some(undo) => ctx.print(self.facts(), format_args!("went back to {state}; undo this with --to {undo}")),
+            None => ctx.print(self.facts(), format_args!("would rewind to {state}")),
+            Some(undo) => ctx.print(self.facts(), format_args!("rewound to {state}; undo this with --to {undo}")),
         }
     }
 }
 
 /// Rewind the volume to a past state
 ///
-/// It takes no longer for a large volume. The output says how to undo it. A running `serve` stops its servers
-/// for it, and starts them again.
+/// The time needed does not depend on the volume's size. The output shows how to undo the rewind. A running `serve`
+/// restarts its servers.
 #[derive(clap::Args)]
 #[command(visible_alias = "rewind")]
 #[command(after_help = examples(&[
@@ -173,11 +187,11 @@ impl RestoreOutcome {
 pub struct BacktrackArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
-    /// The restore point to go back to: a snapshot's name, an LSN, or a time such as 2026-11-26T16:00:00Z, "2h30m
-    /// ago" or "yesterday 16:00"
+    /// The state to rewind to: a snapshot name, an LSN, or a time such as 2026-11-26T16:00:00Z, "2h30m ago" or
+    /// "yesterday 16:00"
     #[arg(long, value_name = "RESTORE_POINT")]
     to: String,
-    /// Print the state that it would go back to, and change nothing
+    /// Print the target state without changing anything
     #[arg(long)]
     dry_run: bool,
 }
@@ -190,7 +204,7 @@ pub fn backtrack(ctx: &Context, arguments: &BacktrackArguments) -> Result<(), Cl
     let peers = super::ties::peers(ctx, path);
     if dry_run {
         if !peers.is_empty() {
-            crate::context::note(format!("these would have to be made anew: {}", peers.join(", ")));
+            crate::context::note(format!("these would have to be rebuilt: {}", peers.join(", ")));
         }
         let Found { moment, description, .. } = past_state::find(&ctx.open_state(path)?, to)?;
         return RestoreOutcome { lsn: moment.lsn.0, time: moment.time, clock: moment.clock, undo: None }
@@ -221,7 +235,7 @@ pub fn backtrack(ctx: &Context, arguments: &BacktrackArguments) -> Result<(), Cl
     outcome.print(ctx, &description)
 }
 
-/// List the pages in which two states differ
+/// List the pages that differ between two states
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate diff db monday tuesday"]))]
 pub struct DiffArguments {
@@ -255,7 +269,7 @@ struct HistoryLine {
     mark: char,
 }
 
-/// List epochs, checkpoints, rewinds and snapshots, oldest first
+/// List writer changes, checkpoints, rewinds and snapshots in order
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate history db"]))]
 pub struct HistoryArguments {
@@ -290,7 +304,7 @@ fn history_lines(
     let mut lines = Vec::new();
     for c in checkpoints {
         let (event, text, mark) = match c.rewound {
-            Some(to) => ("rewind", format!("went back to LSN {to}"), '↶'),
+            Some(to) => ("rewind", format!("rewound to LSN {to}"), '↶'),
             None if c.lsn.0 == 0 => ("begin", FIRST_STATE.into(), '○'),
             None => ("checkpoint", "checkpoint".into(), '│'),
         };
@@ -330,8 +344,8 @@ pub fn info_line(h: &HistoryHealth) -> Option<String> {
     if let Some(time) = h.window {
         let time = render::duration(time);
         let held = at_least(h.held_by_window).map(|held| format!(", holds {held}")).unwrap_or_default();
-        let cut_short = if h.cut_short { ", cut short by its limit of bytes" } else { "" };
-        parts.push(format!("window {time}, from LSN {} on{cut_short}{held}", h.oldest));
+        let cut_short = if h.cut_short { ", cut short by its size limit" } else { "" };
+        parts.push(format!("window {time}, from LSN {}{cut_short}{held}", h.oldest));
     }
     let by_others = h.held_by_snapshots.saturating_sub(h.held_by_forks);
     match (h.snapshots.len(), at_least(by_others)) {
