@@ -1,8 +1,8 @@
 //! Writes the part of the manual's `commands.md` that comes from the help, and checks that it is current.
 
-use super::{examples_of, for_pages, groups, summary, usage, with_subcommands};
+use super::{for_pages, groups, summary, usage, with_subcommands};
 use crate::command_table::features;
-use crate::input::shared::{SOURCE, VOLUME};
+use crate::input::shared::SOURCE;
 use clap::{Arg, Command};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/manual/commands.md");
@@ -47,71 +47,96 @@ fn markdown(text: &str, indent: &str) -> String {
     lines.join("\n") + "\n"
 }
 
-/// The list of a command's arguments. The page explains `VOLUME` once.
-fn arguments(command: &Command) -> String {
-    let item = |argument: &Arg| {
-        let mut help = argument.get_help()?.to_string();
-        if argument.is_hide_set() || help == VOLUME || ["help", "version"].contains(&argument.get_id().as_str()) {
-            return None;
+/// An argument's entry in a list. Required positional arguments appear only in the usage.
+fn item(argument: &Arg) -> Option<String> {
+    let mut help = argument.get_help()?.to_string();
+    let is_built_in = ["help", "version"].contains(&argument.get_id().as_str());
+    if argument.is_hide_set() || is_built_in || argument.is_positional() && argument.is_required_set() {
+        return None;
+    }
+    if argument.get_action().takes_values() {
+        let values: Vec<_> = argument.get_possible_values().iter().map(|v| format!("`{}`", v.get_name())).collect();
+        if !values.is_empty() {
+            help += &format!(" [values: {}]", values.join(", "));
         }
-        if help == SOURCE {
-            help = "A volume, or the URL of its backup".into();
-        }
-        if argument.get_action().takes_values() {
-            let values: Vec<_> = argument.get_possible_values().iter().map(|v| format!("`{}`", v.get_name())).collect();
-            if !values.is_empty() {
-                help += &format!(" [values: {}]", values.join(", "));
-            }
-            let default = argument.get_default_values().first().filter(|_| !argument.is_hide_default_value_set());
-            help.extend(default.map(|default| format!(" [default: {}]", default.display())));
-        }
-        Some(markdown(&format!("- `{argument}`: {help}"), "  "))
-    };
-    command.get_arguments().filter_map(item).collect()
+        let default = argument.get_default_values().first().filter(|_| !argument.is_hide_default_value_set());
+        help.extend(default.map(|default| format!(" [default: {}]", default.display())));
+    }
+    Some(markdown(&format!("- `{argument}`: {help}"), "  "))
 }
 
 fn name(command: &Command) -> &str {
     command.get_bin_name().unwrap_or_default().trim_start_matches("quorate ")
 }
 
-fn section(command: &Command) -> String {
-    let forms: Vec<String> = usage(command).lines().map(|form| format!("`{form}`")).collect();
-    let details = command.get_long_about().map(ToString::to_string).unwrap_or_default();
+fn link(command: &Command) -> String {
+    format!("[{}](#quorate-{})", name(command), name(command).replace(' ', "-"))
+}
+
+/// The list of a command's arguments. Those that an `earlier` command has described are not described again.
+fn arguments(command: &Command, earlier: &[&Command]) -> String {
+    let mut own: Vec<_> = command.get_arguments().filter_map(|argument| Some((argument, item(argument)?))).collect();
+    let mut shared = String::new();
+    for other in earlier {
+        let described: Vec<String> = other.get_arguments().filter_map(item).collect();
+        let same = own.extract_if(.., |(_, item)| described.contains(item));
+        // The usage already shows the positional ones.
+        let flags: Vec<_> = same.filter_map(|(argument, _)| Some(format!("`--{}`", argument.get_long()?))).collect();
+        if !flags.is_empty() {
+            shared += &format!("- {}: see {}\n", flags.join(", "), link(other));
+        }
+    }
+    own.into_iter().map(|(_, item)| item).chain([shared]).collect()
+}
+
+/// The summary of a command, the first paragraph of its details if they are wanted, and what it needs.
+fn description(command: &Command, with_details: bool) -> String {
+    let details = command.get_long_about().filter(|_| with_details).map(ToString::to_string).unwrap_or_default();
     let mut paragraphs = details.split("\n\n").skip(1);
-    let mut first = format!("{}: {}.", forms.join(" or "), summary(command));
-    first.extend(paragraphs.next().map(|paragraph| format!(" {paragraph}")));
-    first.extend(command.get_visible_aliases().map(|alias| format!(" Its alias is `{alias}`.")));
+    let mut text = format!("{}.", summary(command));
+    text.extend(paragraphs.next().map(|paragraph| format!(" {paragraph}")));
+    text.extend(paragraphs.next().map(|_| " See `--help` for details."));
+    text.extend(command.get_visible_aliases().map(|alias| format!(" Alias: `{alias}`.")));
     let feature = features().find(|(needy, ..)| *needy == name(command));
-    first.extend(feature.map(|(_, feature, _)| format!(" It needs the feature `{feature}`.")));
-    let mut blocks = vec![format!("### quorate {}\n", name(command)), markdown(&first, "")];
-    let rest: Vec<&str> = paragraphs.collect();
-    match rest.len() {
-        0..=2 => blocks.extend(rest.iter().map(|paragraph| markdown(paragraph, ""))),
-        _ => blocks.push("Its help tells more.\n".into()),
+    text.extend(feature.map(|(_, feature, _)| format!(" Feature: `{feature}`.")));
+    text
+}
+
+fn section(command: &Command, earlier: &[&Command]) -> String {
+    let mut form = usage(command).replace("quorate ", "").replace(" [OPTIONS]", "");
+    if command.get_arguments().filter_map(Arg::get_help).any(|help| help.to_string() == SOURCE) {
+        form = form.replace("<VOLUME>", "<VOLUME|URL>");
     }
-    blocks.extend(Some(arguments(command)).filter(|list| !list.is_empty()));
-    // The examples of a mere group are those of its subcommands.
-    if !command.is_subcommand_required_set() {
-        blocks.push(format!("```sh\n{}\n```\n", examples_of(command).join("\n")));
-    }
+    let text = markdown(&format!("`{form}`: {}", description(command, true)), "");
+    let mut blocks = vec![format!("### quorate {}\n", name(command)), text];
+    blocks.extend(Some(arguments(command, earlier)).filter(|list| !list.is_empty()));
     blocks.join("\n")
 }
 
 fn generated() -> String {
     let root = for_pages();
-    let mut blocks = vec!["## By task\n".to_string()];
-    let link = |command: &&Command| format!("[{0}](#quorate-{0})", command.get_name());
+    let mut groups: Vec<_> = groups(&root).collect();
+    // The tools for testing come last, and get one line each.
+    let (tools_title, tools) = groups.pop().unwrap();
     let mut index = String::new();
-    for (title, commands) in groups(&root) {
-        let lines: Vec<_> =
-            commands.chunks(3).map(|some| some.iter().map(link).collect::<Vec<_>>().join(", ")).collect();
+    for (title, commands) in &groups {
+        let links: Vec<_> = commands.iter().copied().map(link).collect();
+        let lines: Vec<_> = links.chunks(3).map(|some| some.join(", ")).collect();
         index += &format!("- {title}: {}\n", lines.join(",\n  "));
     }
-    blocks.extend([index, "## Global flags\n".into(), arguments(&root)]);
-    for (title, commands) in groups(&root) {
+    index += &format!("- [{tools_title}](#{})\n", tools_title.to_lowercase().replace(' ', "-"));
+    let mut blocks = vec!["## By task\n".into(), index, "## Global flags\n".into(), arguments(&root, &[])];
+    let mut earlier = Vec::new();
+    for (title, commands) in groups {
         blocks.push(format!("## {title}\n"));
-        blocks.extend(commands.into_iter().flat_map(with_subcommands).map(section));
+        for command in commands.into_iter().flat_map(with_subcommands) {
+            blocks.push(section(command, &earlier));
+            earlier.push(command);
+        }
     }
+    let line = |tool| markdown(&format!("- `{}`: {}", name(tool), description(tool, false)), "  ");
+    blocks.push(format!("## {tools_title}\n\nSee `--help` for the arguments of these commands.\n"));
+    blocks.push(tools.into_iter().flat_map(with_subcommands).map(line).collect());
     blocks.join("\n")
 }
 
