@@ -3,45 +3,54 @@
 
 pub mod check;
 pub mod contents;
+mod details;
 pub mod log;
 pub mod space_chart;
+mod summary;
 
 use crate::cli_error::CliError;
-use crate::commands::{forks, history};
+use crate::commands::{family, forks, history, keys, ties};
 use crate::context::Context;
 use crate::help::examples;
 use crate::input::misnamed;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
-use quorate::{AzHealth, EpochNumber, Health, Holder, OpenError, Reader, RepairHealth, SlotHealth, Volume};
+use quorate::{Health, OpenError, Reader, Relation, SlotHealth, Volume};
 use serde_json::{Value, json};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-/// Print the state of a volume, and what is wrong with it
+/// Show whether your data is safe, and what to do if it is not
 ///
-/// It also works on a volume that is damaged, or open for writing.
+/// Also works on a volume that is damaged or in use. It reports known problems; `verify` reads all data to find new ones.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate info db", "quorate info /disk-a/db,/disk-b/db,/disk-c/db --check"]))]
 pub struct InfoArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
-    /// Print one line for a monitoring system. Exit status: 0 all is well, 1 a warning, 2 a critical condition
+    /// Print one line for a monitoring system. Exit status: 0 OK, 1 warning, 2 critical
     #[arg(long)]
     check: bool,
+    /// Also show log positions, a breakdown of disk usage, and the state of each copy
+    #[arg(short, long, conflicts_with = "check")]
+    verbose: bool,
 }
 
 pub fn run(ctx: &Context, arguments: &InfoArguments) -> Result<(), CliError> {
-    let InfoArguments { volume: ref path, check } = *arguments;
+    let InfoArguments { volume: ref path, check, verbose } = *arguments;
     if check {
         return check::run(ctx, path);
     }
     match Volume::open_read_only(path.0.clone(), &ctx.options)
         .map(|reader| crate::input::unsettled::choose(ctx, reader))
     {
-        Ok(reader) if ctx.json => ctx.print(facts(&reader, &health(&reader)), ""),
-        Ok(reader) => print_as_text(ctx, &reader, &health(&reader)),
+        Ok(reader) if ctx.json => ctx.print(facts(&reader, &health(ctx, path, &reader)), ""),
+        Ok(reader) => {
+            let health = health(ctx, path, &reader);
+            summary::print(ctx, &reader, &health)?;
+            if verbose { details::print(ctx, &reader, &health) } else { Ok(()) }
+        }
         Err(e) if path.url().is_some() => Err(misnamed::explain(path, e)),
         Err(e) => {
             print_slots_of_unreadable_volume(ctx, path, &e)?;
@@ -50,114 +59,22 @@ pub fn run(ctx: &Context, arguments: &InfoArguments) -> Result<(), CliError> {
     }
 }
 
-fn health(reader: &Reader) -> Health {
+/// The library's health, plus the conditions of the databases in the volume and its forks.
+fn health(ctx: &Context, path: &VolumePath, reader: &Reader) -> Health {
     let mut health = reader.health();
-    super::ties::add_conditions(reader, quorate::Relation::Itself, &mut health);
+    ties::add_conditions(reader, Relation::Itself, &mut health);
+    // The health already reports forks that cannot be listed or opened.
+    for (name, fork) in family::forks(&ctx.options, path).unwrap_or_default() {
+        if let Ok(reader) = ctx.open_reader(&fork) {
+            ties::add_conditions(&reader, Relation::Fork(name), &mut health);
+        }
+    }
     health
-}
-
-fn print_as_text(ctx: &Context, reader: &Reader, health: &Health) -> Result<(), CliError> {
-    let line = |label: &str, text: String| print_labelled(ctx, label, text);
-    line("volume", health.volume.to_string())?;
-    line("status", check::word(health.severity()).into())?;
-    health.conditions.iter().try_for_each(|c| line(&c.severity.to_string(), check::line(c)))?;
-    if let Some(rescue) = &health.rescue {
-        let slots: Vec<String> = rescue.slots.iter().map(|slot| slot.to_string()).collect();
-        let text = "too few for certainty: the others may have newer changes; nothing is written";
-        line("rescue", format!("read from slot {} alone, {text}", slots.join(" and ")))?;
-    }
-    line("epoch", EpochNumber(health.epoch).to_string())?;
-    let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
-    let work = if is_standby { "follows the bucket" } else { "has it open for writing" };
-    let writer = |h: Holder| format!("{h} {work} (epoch {})", EpochNumber(h.epoch));
-    line("writer", health.holder.map_or("none".into(), writer))?;
-    line("settled", format!("{} (certain: no later writer discards what is below)", reader.settled()))?;
-    line("VDL", format!("{} (the newest state that can be read)", health.vdl))?;
-    line("VCL", format!("{} (durable on at least four slots)", health.vcl))?;
-    line("manifest", format!("{} (recovery starts at the redo point, {})", health.manifest, health.redo))?;
-    let sizes = [u64::from(health.page_size), u64::from(health.block_size), health.pg_size].map(render::bytes);
-    line("sizes", format!("page {}, block {}, protection group {}", sizes[0], sizes[1], sizes[2]))?;
-    health.sealing.iter().try_for_each(|sealing| line("encryption", crate::commands::keys::line(sealing)))?;
-    health.backup.iter().try_for_each(|backup| line("backup", crate::commands::backup::line(backup)))?;
-    if let Some(lease) = health.synchronous {
-        line("commits", format!("synchronous: they wait for the bucket; the lease is {}", render::duration(lease)))?;
-    }
-    match &health.upstream {
-        Some(upstream) if upstream.follows => {
-            let caught_up = health.caught_up.map(|time| format!("; it had everything at {}", render::local(time)));
-            line("standby", format!("of {}, and can only be read{}", upstream.url, caught_up.unwrap_or_default()))?
-        }
-        Some(upstream) => {
-            line("restore", format!("older pages are still in {}: `quorate repair` fetches them", upstream.url))?
-        }
-        None => (),
-    }
-    space_chart::print_usage(ctx, health, &reader.usage())?;
-    if let Some(text) = history::info_line(&health.history) {
-        line("history", text)?;
-    }
-    forks::info_line(reader).map_or(Ok(()), |text| line("forks", text))?;
-    for (i, az) in health.azs.iter().enumerate() {
-        line(&format!("AZ {i}"), format!("{}  {}", az.path.display(), render_az(az, health.block_size)))?;
-    }
-    if let Some(shared) = render::shared_device(&health.shared_devices) {
-        line("shared device", shared)?;
-    }
-    line("repair", render_repair(health.whole(), &health.repair))?;
-    let flushes = "a log write counts once it is flushed; slots on one ext4 may share the flush";
-    line("durability", format!("{}: {flushes}", health.durability))?;
-    line(
-        "io_uring",
-        check_io_uring().map_or_else(|why| format!("not available: {why}; threads are used"), String::from),
-    )?;
-    health.slots.iter().try_for_each(|slot| line(&format!("slot {}", slot.slot), render_slot(slot)))?;
-    contents::print(ctx, reader)
 }
 
 /// Prints a line of `quorate info`: a label in a column of its own, then the text.
 pub fn print_labelled(ctx: &Context, label: &str, text: impl std::fmt::Display) -> Result<(), CliError> {
     ctx.print_text(format_args!("{label:<14}{text}"))
-}
-
-fn render_az(az: &AzHealth, block_size: u32) -> String {
-    if !az.present {
-        return format!("missing: mount its disk; on a new disk with other files: mkdir {}", az.path.display());
-    }
-    let io = if az.direct_io { "direct" } else { "buffered" };
-    let volatile = if az.volatile { ", does not survive a restart" } else { "" };
-    let target = link_target(&az.path).map_or(String::new(), |target| format!("  in {target}"));
-    let blocks = if block_size == 512 && !az.small_sectors { ", no small blocks: commits take 4 KiB" } else { "" };
-    format!("{}, {io} I/O{volatile}{blocks}{target}", az.file_system)
-}
-
-/// How much repair is left, as the superblocks record it.
-fn render_repair(whole: usize, repair: &RepairHealth) -> String {
-    let mut left = Vec::new();
-    if repair.bytes_left > 0 {
-        left.push(format!("{} left to check, and to copy where missing", render::bytes(repair.bytes_left)));
-    }
-    if !repair.unchecked.is_empty() {
-        let (from, to) = (repair.unchecked.from, repair.unchecked.to);
-        left.push(format!("LSN {from}..{to} not checked: an earlier process may have left its copies unequal"));
-    }
-    let mut text = match (whole, &left[..]) {
-        (6, []) => "whole".to_string(),
-        (_, []) => format!("{whole} of 6 slots are whole"),
-        _ => left.join(", "),
-    };
-    if repair.scrub_at.0 > 0 {
-        text += &format!("; the scrub has reached LSN {}", repair.scrub_at);
-    }
-    text
-}
-
-fn render_slot(slot: &SlotHealth) -> String {
-    let gaps: Vec<String> = slot.gaps.iter().map(|gap| format!("{}..{}", gap.from, gap.to)).collect();
-    let gaps = if gaps.is_empty() { "none".into() } else { gaps.join(" ") };
-    let scl = slot.scl.map_or("-".into(), |scl| scl.to_string());
-    let allocated = render::bytes(allocated_bytes(&slot.path));
-    let target = link_target(&slot.path).map_or(String::new(), |target| format!("  in {target}"));
-    format!("{}  SCL {scl}  gaps {gaps}  {allocated} on disk{target}", render_slot_state(slot))
 }
 
 /// `ok`, or why the slot is unavailable.
@@ -166,7 +83,7 @@ pub fn render_slot_state(slot: &SlotHealth) -> String {
         (Some(fault), _) => fault.clone(),
         (None, Some(away)) => format!("unavailable: {away}"),
         (None, None) if slot.gaps.is_empty() => "ok".into(),
-        (None, None) => "not whole: a part of its copy is missing; the next writer fills it".into(),
+        (None, None) => "incomplete; it is repaired while the volume is open for writing".into(),
     }
 }
 
@@ -199,7 +116,7 @@ fn facts(reader: &Reader, health: &Health) -> Value {
         "shared_devices": health.shared_devices, "space": space_chart::facts(health),
         "rescue": health.rescue.as_ref().map(|r| json!({
             "slots": r.slots.iter().map(|s| s.0).collect::<Vec<_>>(), "acknowledged": r.acknowledged.0 })),
-        "sealing": health.sealing.as_ref().map(crate::commands::keys::facts),
+        "sealing": keys::of_volume(reader).as_ref().map(keys::facts),
         "past": history::info_facts(&health.history), "durability": health.durability, "io_uring": io_uring_facts(),
         "backup": health.backup.as_ref().map(crate::commands::backup::facts),
         "synchronous": health.synchronous.map(|lease| json!({ "lease": lease.as_secs_f64() })),
@@ -254,6 +171,9 @@ fn print_slots_of_unreadable_volume(ctx: &Context, volume: &VolumePath, e: &Open
         OpenError::Quorum { slots, .. } | OpenError::Lost { slots, .. } => &slots.0[..],
         _ => &[],
     };
+    if !ctx.json {
+        print_labelled(ctx, "status", "CRITICAL: the volume cannot be opened")?;
+    }
     let mut slots = Vec::new();
     for (i, path) in volume.slots().iter().enumerate() {
         let fault = faults.iter().find(|(slot, _)| usize::from(slot.0) == i);

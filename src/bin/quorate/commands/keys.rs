@@ -13,9 +13,10 @@ use crate::help::examples;
 use crate::input::shared::{SOURCE, VOLUME};
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
-use quorate::{Health, Keys, Options, Sealing};
+use quorate::{Health, Keys, LogKind, Lsn, Options, Reader, Sealing};
 use serde_json::{Value, json};
 use std::io::Write;
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -24,6 +25,12 @@ pub const VARIABLE: &str = "QUORATE_KEY_FILE";
 
 #[cfg(feature = "encrypt")]
 pub fn named(names: &[PathBuf]) -> Result<Option<Keys>, CliError> {
+    use std::os::unix::fs::MetadataExt;
+    for program in names.iter().filter_map(|name| name.to_str()?.strip_prefix("program:")) {
+        if std::fs::metadata(program).is_ok_and(|file| file.mode() & 0o002 != 0) {
+            return Err(CliError::new(format!("any user can modify the key program {program}: run `chmod o-w` on it")));
+        }
+    }
     Ok(names.iter().map(Keys::named).reduce(Keys::and))
 }
 
@@ -32,38 +39,39 @@ pub fn named(names: &[PathBuf]) -> Result<Option<Keys>, CliError> {
     if names.is_empty() { Ok(None) } else { Err(crate::help::not_built_in("encrypt")) }
 }
 
-/// Make, list and change the keys of an encrypted volume
+/// Create, list and change encryption keys
 #[derive(clap::Subcommand)]
 #[command(after_help = examples(&["quorate key new db.key", "quorate key set db db.key"]))]
 pub enum KeyCommand {
     /// Write a random key to a new file
     ///
-    /// Without the key the data are lost. Keep a copy away from the volume's disks.
+    /// If you lose the key, you lose the data. Keep a copy somewhere other than the volume's disks.
     #[command(after_help = examples(&["quorate key new db.key"]))]
     New {
         /// The file, which must not exist
         file: PathBuf,
     },
-    /// List the ids of the keys that open the volume
+    /// List the IDs of the keys that open the volume
     #[command(after_help = examples(&["quorate key list db"]))]
     List {
         #[arg(help = SOURCE)]
         volume: VolumePath,
     },
-    /// Make these the volume's only keys
+    /// Replace the set of keys that open the volume
     ///
-    /// It also works while the volume is in use. A plain volume is encrypted from now on. Its named forks get the keys, too.
+    /// Works while the volume is in use, and also applies to its named forks. On an unencrypted volume, this encrypts
+    /// all future writes.
     #[command(after_help = examples(&["quorate key set db db.key", "quorate key set db new.key --key db.key"]))]
     Set {
         #[arg(help = VOLUME)]
         volume: VolumePath,
-        /// The new keys, named as for --key; --key gives a present one
+        /// The new keys, in the same forms as --key. Pass a current key with --key
         #[arg(required = true)]
         keys: Vec<PathBuf>,
     },
     /// Write the wrapped data key as JSON
     ///
-    /// The data key is wrapped once for each user key, so the output holds no secret.
+    /// The data key is wrapped once for each user key, so the output contains no secrets.
     #[command(after_help = examples(&["quorate key export db wrapped.json"]))]
     Export {
         #[arg(help = SOURCE)]
@@ -86,7 +94,7 @@ pub fn run(mut ctx: Context, what: KeyCommand) -> Result<(), CliError> {
 
 /// `given` has the present keys.
 fn set(keyless: Context, given: Options, path: &VolumePath, names: &[PathBuf]) -> Result<(), CliError> {
-    let keys = named(names)?.ok_or_else(|| CliError::usage("name a key"))?;
+    let keys = named(names)?.ok_or_else(|| CliError::usage("specify a key"))?;
     let before = keyless.open_reader(path)?.own_health();
     let forks = family::forks(&keyless.options, path)?;
     if let Some(sealing) = &before.sealing {
@@ -129,7 +137,7 @@ fn new(ctx: &Context, file: &Path) -> Result<(), CliError> {
     #[cfg(not(feature = "encrypt"))]
     let key = Err::<Keys, _>(crate::help::not_built_in("encrypt"));
     let id = key?.ids().map_err(CliError::new)?.concat();
-    let text = format!("wrote the key {id} to {}: keep a copy apart from the volume's disks", file.display());
+    let text = format!("wrote the key {id} to {}: keep a copy somewhere other than the volume's disks", file.display());
     ctx.print(json!({ "id": id }), text)
 }
 
@@ -145,8 +153,28 @@ fn not_encrypted() -> CliError {
 fn sealing_at(ctx: &Context, path: &VolumePath) -> Result<Option<Sealing>, CliError> {
     match crate::commands::backup::of_url(ctx, path)? {
         Some(archive) => Ok(archive.sealing()?),
-        None => Ok(ctx.open_reader(path)?.own_health().sealing),
+        None => Ok(of_volume(&ctx.open_reader(path)?)),
     }
+}
+
+/// The keys of a volume. A volume that was created with a key starts with a few unencrypted records that hold no data,
+/// and those are not counted as old.
+pub fn of_volume(reader: &Reader) -> Option<Sealing> {
+    let mut sealing = reader.own_health().sealing?;
+    let mut left = sealing.old_bytes;
+    reader.log(Lsn(0), |record| match record {
+        Ok(record) if left > 0 && matches!(record.kind, LogKind::Manifest | LogKind::Filler) => {
+            left = left.saturating_sub(record.len as u64);
+            ControlFlow::Continue(())
+        }
+        _ => ControlFlow::Break(()),
+    });
+    if left == 0 {
+        sealing.old_bytes = 0;
+        sealing.plain_bytes = 0;
+        sealing.held_bytes = 0;
+    }
+    Some(sealing)
 }
 
 pub fn facts(sealing: &Sealing) -> Value {
@@ -157,7 +185,7 @@ pub fn facts(sealing: &Sealing) -> Value {
 pub fn line(sealing: &Sealing) -> String {
     let ids: Vec<String> = sealing.keys.iter().map(|(id, _)| id.escape_debug().to_string()).collect();
     let [old, plain] = [sealing.old_bytes, sealing.plain_bytes].map(render::bytes);
-    let rest = format!("; {old} of log are older than these keys, {plain} of it plain: see `quorate reseal`");
+    let rest = format!("; {old} of log is older than these keys, {plain} of it unencrypted: see `quorate reseal`");
     format!("AES-256-GCM-SIV; keys: {}{}", ids.join(", "), if sealing.old_bytes > 0 { &rest } else { "" })
 }
 

@@ -74,14 +74,15 @@ pub fn count(number: impl Display, noun: &str) -> String {
     format!("{number} {noun}{plural}")
 }
 
-/// Names all AZs that share a device, from the pairs of them. None if there is no pair.
+/// Names all directories that share a disk, from the pairs of them. None if there is no pair.
 pub fn shared_device(pairs: &[(usize, usize)]) -> Option<String> {
+    const ORDINALS: [&str; 3] = ["first", "second", "third"];
     let azs = match pairs {
         [] => return None,
-        [(a, b)] => format!("AZ {a} and AZ {b}"),
-        _ => "all three AZs".into(),
+        [(a, b)] => format!("the {} and {} directories", ORDINALS[*a], ORDINALS[*b]),
+        _ => "all three directories".into(),
     };
-    Some(format!("{azs} are on one device, which is one failure domain"))
+    Some(format!("{azs} are on one device, so the volume would not survive its failure"))
 }
 
 /// An error of the operating system with its path, and what to do about it.
@@ -103,8 +104,8 @@ mod tests {
     #[test]
     fn all_azs_on_a_device_are_named() {
         assert_eq!(shared_device(&[]), None);
-        assert!(shared_device(&[(0, 2)]).unwrap().starts_with("AZ 0 and AZ 2 are"));
-        assert!(shared_device(&[(0, 1), (0, 2), (1, 2)]).unwrap().starts_with("all three AZs are"));
+        assert!(shared_device(&[(0, 2)]).unwrap().starts_with("the first and third directories are"));
+        assert!(shared_device(&[(0, 1), (0, 2), (1, 2)]).unwrap().starts_with("all three directories are"));
     }
 
     #[test]

@@ -2,11 +2,10 @@
 //! Other commands show conditions in the same words.
 
 use crate::cli_error::CliError;
-use crate::commands::{family, ties};
 use crate::context::Context;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
-use quorate::{Condition, ConditionKind, Health, Reader, Relation, Severity};
+use quorate::{Condition, ConditionKind, Health, Relation, Severity};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -16,12 +15,12 @@ const OLD_AFTER: Duration = Duration::from_secs(1);
 /// `quorate info --check`.
 pub fn run(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
     let conditions = match ctx.open_reader(path) {
-        Ok(reader) => conditions_of(health_with_forks(ctx, path, &reader)),
+        Ok(reader) => conditions_of(&super::health(ctx, path, &reader)),
         Err(e) => vec![unreadable(&e.message, e.is_of_key)],
     };
     let worst = conditions.iter().map(|condition| condition.severity).max();
-    let well = (worst < Some(Severity::Warning)).then(|| "six whole copies".into());
-    let text = well.into_iter().chain(conditions.iter().map(line)).collect::<Vec<_>>().join(". ");
+    let well = (worst < Some(Severity::Warning)).then(|| "six complete copies".into());
+    let text = well.into_iter().chain(conditions.iter().map(line)).collect::<Vec<_>>().join(". Also, ");
     let word = word(worst);
     // Nagios takes the rest of a line after a bar for measurements.
     let printed = format!("{word}: {}", text.replace('|', "/"));
@@ -33,24 +32,14 @@ pub fn run(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
     }
 }
 
-fn health_with_forks(ctx: &Context, path: &VolumePath, reader: &Reader) -> Health {
-    let mut health = super::health(reader);
-    // The health already reports forks that cannot be listed or opened.
-    for (name, fork) in family::forks(&ctx.options, path).unwrap_or_default() {
-        if let Ok(reader) = ctx.open_reader(&fork) {
-            ties::add_conditions(&reader, Relation::Fork(name), &mut health);
-        }
-    }
-    health
-}
-
-fn conditions_of(mut health: Health) -> Vec<Condition> {
-    let hint = mkdir_hint(&health);
+pub fn conditions_of(health: &Health) -> Vec<Condition> {
+    let hint = mkdir_hint(health);
+    let mut conditions = health.conditions.clone();
     let name = ConditionKind::SlotUnavailable.name();
-    for condition in health.conditions.iter_mut().filter(|it| it.name == name && it.relation == Relation::Itself) {
+    for condition in conditions.iter_mut().filter(|it| it.name == name && it.relation == Relation::Itself) {
         condition.action += &hint;
     }
-    health.conditions
+    conditions
 }
 
 /// The end of an advice to repair. It is empty unless the directory of an AZ is missing.
