@@ -10,6 +10,9 @@ use std::io;
 use std::path::Path;
 use std::time::SystemTime;
 
+/// The exit status after the reader of the data has closed the pipe, as `head` does. A shell reports the same for SIGPIPE.
+pub const PIPE_CLOSED: u8 = 141;
+
 /// Why a command failed.
 #[derive(Debug)]
 pub struct CliError {
@@ -146,8 +149,7 @@ pub fn at_path(path: &Path) -> impl Fn(io::Error) -> CliError + '_ {
 /// The error of a command that only prints, and cannot.
 pub fn not_printed(e: io::Error) -> CliError {
     match e.kind() {
-        // The reader has enough, as `head` has. The status is that of SIGPIPE.
-        io::ErrorKind::BrokenPipe => CliError::printed(141),
+        io::ErrorKind::BrokenPipe => CliError::printed(PIPE_CLOSED),
         _ => CliError::new(format!("cannot write to stdout: {e}")),
     }
 }

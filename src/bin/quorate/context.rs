@@ -1,11 +1,12 @@
 //! The context of every command: it opens volumes and prints results as the global options say.
 
 use crate::any_writer::AnyWriter;
-use crate::cli_error::{CliError, SecondTry};
+use crate::cli_error::{CliError, SecondTry, not_printed};
 use crate::input::branch_name;
 use crate::input::misnamed;
 use crate::input::unsettled::{self, StateChoice};
 use crate::input::volume_path::VolumePath;
+use crate::interrupt::Cleanup;
 use crate::output;
 use crate::output::{copies, progress};
 use quorate::printable::printable;
@@ -118,24 +119,24 @@ impl Context {
         if self.is_quiet {
             return Ok(());
         } else if self.json {
-            return print_line(json);
+            return output::report_line(json);
         }
-        print_line(lines.into_iter().map(printable).collect::<Vec<_>>().join("\n"))
+        output::report_line(lines.into_iter().map(printable).collect::<Vec<_>>().join("\n"))
     }
 
     /// Prints a line of text. The caller prints it only without `--json`.
     pub fn print_text(&self, text: impl Display) -> Result<(), CliError> {
-        if self.is_quiet { Ok(()) } else { print_line(printable(text)) }
+        if self.is_quiet { Ok(()) } else { output::report_line(printable(text)) }
     }
 
     /// Prints a line of data, which a pipe gets as it is.
     pub fn print_data(&self, data: impl Display) -> Result<(), CliError> {
-        print_line(data)
+        output::write_line(data).map_err(not_printed)
     }
 
     pub fn open_writer(&self, path: &VolumePath) -> Result<Volume, CliError> {
         if self.branch.is_some() {
-            return Err(CliError::usage("a branch can only be read: `quorate choose` lets the volume go on with it"));
+            return Err(CliError::usage("a branch is read-only: use `quorate choose` to continue the volume from it"));
         }
         let without_slots = copies::azs_without_slots(path);
         let volume = Volume::open(path.0.clone(), &self.options).map_err(|e| misnamed::explain(path, e))?;
@@ -168,7 +169,7 @@ impl Context {
         // The fork and its parent have a cache each.
         let fork = reader.scratch_fork(point, &self.options.clone().cache_bytes(cache / 2))?;
         if let Some(why) = fork.why_unheld() {
-            warn(format!("the volume does not hold this state, so reads fail once a writer has freed it: {why}"));
+            warn(format!("this state is not protected from cleanup, so reads will fail once a writer frees it: {why}"));
         }
         Ok(fork)
     }
@@ -179,7 +180,9 @@ impl Context {
         path: &VolumePath,
         work: impl FnOnce(&Volume) -> Result<R, CliError>,
     ) -> Result<R, CliError> {
-        let (volume, begun) = (self.open_writer(path)?, Instant::now());
+        let volume = self.open_writer(path)?;
+        let _on_signal = Cleanup::closing(&volume);
+        let begun = Instant::now();
         let result = work(&volume);
         // Slots may have fallen behind, the more so the longer the work took.
         progress::wait_for_copies(self, &volume, COPIES_MIN + 2 * begun.elapsed());
@@ -247,12 +250,6 @@ impl Context {
     }
 }
 
-fn print_line(line: impl Display) -> Result<(), CliError> {
-    let mut stdout = output::stdout();
-    let written = writeln!(stdout, "{line}").and_then(|()| stdout.flush());
-    written.map_err(|e| CliError::new(format!("cannot write to stdout: {e}; changes already made are kept")))
-}
-
 /// Closes a volume. An error is only a warning, because every acknowledged commit is safe without a clean close.
 pub fn close(volume: Volume) {
     match volume.close() {
@@ -267,12 +264,12 @@ fn warn_of_rescue(reader: &Reader) {
     let slots: Vec<String> = rescue.slots.iter().map(|slot| slot.to_string()).collect();
     let (settled, visible) = (reader.settled(), reader.visible());
     let mut text = format!(
-        "rescue: this is the state at LSN {settled}, read from slot {} alone; the other slots may have newer changes",
+        "rescue: this is the state at LSN {settled}, read from slot {} alone; the other copies may have newer changes",
         slots.join(" and ")
     );
     if rescue.acknowledged > visible {
         text += &format!(
-            "; changes between LSN {visible} and {} were acknowledged, and are on no slot in reach",
+            "; changes between LSN {visible} and {} were acknowledged but are not in any reachable copy",
             rescue.acknowledged
         );
     }

@@ -17,6 +17,7 @@ mod context;
 mod dev;
 mod help;
 mod input;
+mod interrupt;
 #[cfg(feature = "mount")]
 mod memory;
 mod output;

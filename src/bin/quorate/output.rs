@@ -1,11 +1,17 @@
 //! Users' data on its way out. A pipe or a file gets the very bytes. A terminal gets text that cannot steer it.
 
 pub mod copies;
+pub mod events;
 pub mod progress;
 pub mod render;
 
+use crate::cli_error::CliError;
 use quorate::printable::steers;
+use std::fmt::Display;
 use std::io::{self, IsTerminal, StdoutLock, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+static IS_PIPE_CLOSED: AtomicBool = AtomicBool::new(false);
 
 /// Values, rows, files and JSON. On a terminal all that steers it is escaped as in JSON, but for line feeds and tabs. A
 /// byte that is no UTF-8 becomes `\xff` there.
@@ -20,6 +26,28 @@ pub struct DataOutput<W: Write> {
 pub fn stdout() -> DataOutput<StdoutLock<'static>> {
     let to = io::stdout().lock();
     DataOutput::new(to.is_terminal(), to)
+}
+
+pub fn write_line(line: impl Display) -> io::Result<()> {
+    let mut stdout = stdout();
+    writeln!(stdout, "{line}")?;
+    stdout.flush()
+}
+
+/// Prints a line of a command's report. A closed pipe only discards the line, so `| head` can neither stop a change
+/// halfway nor hide the exit status of a check.
+pub fn report_line(line: impl Display) -> Result<(), CliError> {
+    match write_line(line) {
+        Ok(()) => (),
+        Err(e) if e.kind() == io::ErrorKind::BrokenPipe => IS_PIPE_CLOSED.store(true, Ordering::Relaxed),
+        Err(e) => return Err(CliError::new(format!("cannot write to stdout: {e}; changes already made are kept"))),
+    }
+    Ok(())
+}
+
+/// Whether [`report_line`] has discarded a line.
+pub fn is_pipe_closed() -> bool {
+    IS_PIPE_CLOSED.load(Ordering::Relaxed)
 }
 
 impl<W: Write> DataOutput<W> {

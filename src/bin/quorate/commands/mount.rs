@@ -26,7 +26,7 @@ fn with_store(
     cache: u64,
     work: impl FnOnce(&Context, &Store) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
-    ctx.options = ctx.options.cache_bytes(cache).on_event(|event| note(event));
+    ctx.options = ctx.options.cache_bytes(cache).on_event(crate::output::events::log);
     let volume = ctx.open_writer(path)?;
     crate::output::copies::warn_of_missing(&volume.own_health());
     let store = Store::over(volume.clone()).map_err(CliError::from);
@@ -37,8 +37,8 @@ fn with_store(
 
 /// Mount the stored files as a file system
 ///
-/// It runs until it is stopped, or the directory is unmounted. With --scratch or --at it mounts a scratch fork, also beside a
-/// writer: its files can be changed, and the changes end with the mount.
+/// Runs until it is stopped or the directory is unmounted. A scratch fork can be mounted while another process is the
+/// writer, and changes to it are discarded on unmount.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate mount db /mnt/db", "quorate mount db /mnt/monday --at monday"]))]
 pub struct MountArguments {
@@ -48,13 +48,13 @@ pub struct MountArguments {
     directory: PathBuf,
     #[arg(long, value_name = "SIZE", value_parser = parse::size, help = CACHE)]
     cache: Option<u64>,
-    /// Let the kernel cache the tables and indexes of a PostgreSQL with the usual pages of 8 KiB
+    /// Let the kernel cache PostgreSQL's tables and indexes. PostgreSQL must use its standard 8 KiB pages
     #[arg(long)]
     cache_postgres: bool,
-    /// Mount a scratch fork of the newest state
+    /// Mount a scratch fork of the latest state
     #[arg(long)]
     scratch: bool,
-    /// Mount a scratch fork of a past state: a snapshot's name, an LSN, or a time (see `backtrack --help`)
+    /// Mount a scratch fork of a past state: a snapshot name, an LSN, or a time (see `backtrack --help`)
     #[arg(long, value_name = "RESTORE_POINT")]
     at: Option<String>,
 }

@@ -65,7 +65,7 @@ impl RepairFindings {
 
     fn print(&self, ctx: &Context) -> Result<(), CliError> {
         for (slot, bytes) in &self.repaired_bytes {
-            let text = format!("slot {slot}: repaired {} that were missing or damaged", render::bytes(*bytes));
+            let text = format!("slot {slot}: repaired {} of missing or damaged data", render::bytes(*bytes));
             ctx.print(json!({ "slot": slot, "mended_bytes": bytes }), text)?;
         }
         for slot in &self.superblocks {
@@ -78,11 +78,10 @@ impl RepairFindings {
     }
 }
 
-/// Repair the six copies, and wait until all are complete
+/// Repair the six copies and wait until all are complete
 ///
-/// Exit status 0 means that all six copies are complete ("whole"). If another process has the volume open for writing,
-/// that process does the repair, and this command reports what is left. With --wait it has all copies compared now.
-/// Each named fork is repaired, too, and so are the parents of a fork.
+/// Exit status 0 means that all six copies are complete. If another process is the writer, that process does the
+/// repair, and this command reports the remaining work. Named forks and the parents of a fork are included.
 #[derive(clap::Args)]
 #[command(after_help = examples(&[
     "quorate repair /disk-a/db,/disk-b/db,/disk-c/db",
@@ -91,10 +90,10 @@ impl RepairFindings {
 pub struct RepairArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
-    /// Where the bucket of a restore that has not ended is now. The volume remembers it
+    /// The new location of the bucket for an unfinished restore. It is saved in the volume
     #[arg(long, value_name = "URL")]
     upstream: Option<String>,
-    /// If another process does the repair, wait until it is complete
+    /// If another process is the writer, have it compare all copies now, and wait for the repair
     #[arg(long)]
     wait: bool,
     /// Stop waiting after this many seconds
@@ -179,7 +178,7 @@ pub fn set_upstream(ctx: &Context, path: &VolumePath, url: &str) -> Result<(), C
     set.map_err(CliError::new)
 }
 
-/// Compare the six copies now, and repair what is damaged
+/// Compare the six copies now and repair any damage
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate scrub db"]))]
 pub struct ScrubArguments {
@@ -216,10 +215,11 @@ fn scrub_and_repair(
     let options = ctx.options.clone().on_event(on_event).whole_max(Duration::ZERO);
     let volume = Volume::open(path.0.clone(), &options).map_err(|e| match e {
         OpenError::Standby(url) => CliError::new(format!(
-            "the volume is a standby of {url}, and can only be read; `quorate follow` fills its slots"
+            "the volume is a standby of {url} and is read-only; `quorate follow` repairs its copies"
         )),
         e => misnamed::explain(path, e),
     })?;
+    let _on_signal = crate::interrupt::Cleanup::closing(&volume);
     // Without a scrub, damage that no read has met would not be found.
     volume.scrub();
     let result = finish(ctx, path, &AnyWriter::Here(&volume), &findings, command, timeout);
@@ -241,7 +241,9 @@ fn finish(
     if !repaired || health.condition(ConditionKind::NoGoodCopy).is_some() {
         findings.problems.append(&mut findings.lost);
     } else if !findings.lost.is_empty() {
-        warn("a part of the log had no good copy, but no data was lost; replace a disk on which this comes back");
+        warn(
+            "part of the log had no good copy, but no data was lost; if this happens again, replace the affected disk",
+        );
     }
     findings.print(ctx)?;
     check_takes_writes(&health)?;
@@ -255,10 +257,10 @@ fn finish(
         "bytes_left": r.bytes_left, "missing": slot_numbers(&unavailable) });
     if whole {
         let text = match (r.mends, r.superblocks_mended) {
-            (0, _) if !findings.lost.is_empty() => "whole: six copies".into(),
-            (0, 0) => "whole: six copies, and nothing was wrong".into(),
-            (0, _) => "whole: six copies; only superblocks had to be repaired".into(),
-            _ => format!("whole: six copies; {} were repaired", render::bytes(r.mended_bytes)),
+            (0, _) if !findings.lost.is_empty() => "all six copies are complete".into(),
+            (0, 0) => "all six copies are complete, and nothing was wrong".into(),
+            (0, _) => "all six copies are complete; only superblocks had to be repaired".into(),
+            _ => format!("all six copies are complete; {} were repaired", render::bytes(r.mended_bytes)),
         };
         return ctx.print(facts, text);
     }
@@ -269,19 +271,20 @@ fn finish(
     if r.unmendable > 0 {
         let hint = match &health.upstream {
             Some(upstream) => upstream.trouble.clone().unwrap_or_else(|| {
-                format!("it is still in {}; if that has moved, name its new place with --upstream", upstream.url)
+                format!("it is still in {}; if that bucket has moved, pass its new URL with --upstream", upstream.url)
             }),
             None if unavailable.is_empty() && r.differences == 0 => {
-                "all slots are in reach, so restore the backup; or remove the files, tables and snapshots that cannot be read, and \
-                 run `quorate compact`".into()
+                "all copies are reachable, so restore from a backup; or remove the files, tables and snapshots that \
+                 cannot be read, and run `quorate compact`"
+                    .into()
             }
-            None => "make an unavailable disk available again".into(),
+            None => "bring the unavailable disk back online".into(),
         };
-        obstacles.push(format!("{} MiB of log have a part without a good copy: {hint}", r.unmendable));
+        obstacles.push(format!("{} MiB of log contain data without a good copy: {hint}", r.unmendable));
     }
     if r.differences > 0 {
         let groups = render::count(r.differences, "log group");
-        let text = "with valid checksums on two slots but different contents (neither copy was changed)";
+        let text = "with valid checksums in two copies but different contents (neither copy was changed)";
         obstacles.push(format!("{groups} {text}: compare the two files"));
     }
     if obstacles.is_empty() && repaired {
@@ -319,7 +322,7 @@ fn not_whole(mut obstacles: Vec<String>, bytes_left: u64) -> CliError {
     if obstacles.is_empty() {
         obstacles.push(format!("{} left to check and repair: give it more time", render::bytes(bytes_left)));
     }
-    CliError::new(format!("not whole: {}", obstacles.join("; ")))
+    CliError::new(format!("not complete: {}", obstacles.join("; ")))
 }
 
 /// A slot that takes no part in the repair, and why.
@@ -384,7 +387,7 @@ pub fn watch_writer(
         if !whole && wait && start.elapsed() <= timeout && health.holder.is_some() {
             let obstacles = describe(&unavailable);
             let new = obstacles.iter().filter(|obstacle| !told.contains(*obstacle));
-            new.for_each(|obstacle| warn(format!("the repair waits for {obstacle}")));
+            new.for_each(|obstacle| warn(format!("the repair is waiting for {obstacle}")));
             told = obstacles;
             progress.show(&repair)?;
             std::thread::sleep(POLL_INTERVAL);
@@ -394,7 +397,9 @@ pub fn watch_writer(
         let writer = health.holder.map(|writer| writer.pid);
         let damage = if only.is_none() { damage(&health) } else { Vec::new() };
         if whole && damage.is_empty() {
-            return ctx.print(json!({ "whole": true, "writer": writer }), "whole, according to the superblocks");
+            let text = if only.is_some() { "the copy is complete" } else { "all six copies are complete" };
+            let text = format!("{text}, as far as the writer knows");
+            return ctx.print(json!({ "whole": true, "writer": writer }), text);
         }
         if ctx.json {
             let facts = json!({ "whole": false, "writer": writer, "repair": progress::repair_facts(&repair),
@@ -404,8 +409,8 @@ pub fn watch_writer(
         let obstacles = describe(&unavailable).into_iter().chain(damage.iter().map(check::line)).collect();
         let mut error = not_whole(obstacles, repair.bytes_left);
         error.message += &match health.holder {
-            Some(writer) => format!("; {writer} has the volume open for writing, and repairs what it can"),
-            None => "; the process that repaired it has closed it: run `quorate repair` again".into(),
+            Some(writer) => format!("; {writer} has the volume open for writing and is repairing what it can"),
+            None => "; the process that was repairing the volume has closed it: run `quorate repair` again".into(),
         };
         return Err(error);
     }

@@ -1,7 +1,9 @@
 //! Temporary directories for `demo`, `bench` and `torture`, and their removal.
 
 use crate::cli_error::{CliError, at_path};
+use crate::context::warn;
 use crate::input::volume_path::VolumePath;
+use crate::interrupt::Cleanup;
 use quorate::Placement;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -20,25 +22,30 @@ pub fn remove_tree(path: &Path) -> Result<(), CliError> {
     }
 }
 
-/// A directory that is removed when this is dropped.
-pub struct ScratchDir(PathBuf);
+/// A directory that is removed when this is dropped, or after Ctrl-C.
+pub struct ScratchDir {
+    path: PathBuf,
+    _on_signal: Cleanup,
+}
 
 impl ScratchDir {
     /// Makes a directory in `parent` that no other running process uses. `command` is part of its name.
     pub fn create(parent: &Path, command: &str) -> Result<ScratchDir, CliError> {
         let path = parent.join(format!("quorate-{command}-{}", std::process::id()));
         std::fs::create_dir(&path).map_err(at_path(parent))?;
-        Ok(ScratchDir(path))
+        let own = path.clone();
+        let _on_signal = Cleanup::new(move || remove_tree(&own).unwrap_or_else(|e| warn(e.message)));
+        Ok(ScratchDir { path, _on_signal })
     }
 
     pub fn path(&self) -> &Path {
-        &self.0
+        &self.path
     }
 }
 
 impl Drop for ScratchDir {
     fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
+        let _ = std::fs::remove_dir_all(&self.path);
     }
 }
 

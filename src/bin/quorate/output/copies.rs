@@ -3,6 +3,8 @@
 use crate::context::{note, warn};
 use crate::input::volume_path::VolumePath;
 use quorate::{Away, Health, SlotHealth, Volume};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::sync::{Once, mpsc};
 use std::time::Duration;
 
@@ -27,7 +29,7 @@ pub fn note_new_slots(azs: &[usize], volume: &Volume) {
         let health = volume.own_health();
         if health.slots[2 * az..][..2].iter().any(|slot| matches!(slot.away, None | Some(Away::Behind))) {
             let directory = health.azs[az].path.display();
-            note(format!("{directory} had no copy of the volume: two are made there, from the other directories"));
+            note(format!("{directory} had no copy of the volume: rebuilding two copies there"));
         }
     }
 }
@@ -41,7 +43,21 @@ pub fn warn_of_missing(health: &Health) {
     if !missing.is_empty() {
         let written = health.slots.len() - missing.len();
         let missing = missing.join("; ");
-        let text = format!("only {written} of 6 copies are written: {missing}; `quorate info` tells what to do");
+        let text = format!("only {written} of 6 copies are written: {missing}; run `quorate info` for advice");
         WARNED.call_once(|| warn(text));
     }
+}
+
+/// Warns if a new volume's directories are not on three disks.
+pub fn warn_of_shared_disk(health: &Health) {
+    super::render::shared_device(&health.shared_devices).into_iter().for_each(warn);
+}
+
+/// Whether the bucket is a directory on a file system that also holds copies of the volume.
+pub fn is_on_volume_disk(bucket: &str, health: &Health) -> bool {
+    let device = |path: &Path| Some(path.metadata().ok()?.dev());
+    let Some(own) = bucket.strip_prefix("file://").and_then(|path| Path::new(path).ancestors().find_map(device)) else {
+        return false;
+    };
+    health.slots.iter().any(|slot| slot.fault.is_none() && device(&slot.path) == Some(own))
 }

@@ -23,7 +23,7 @@ const TOLD_MIN: u64 = 64 << 20;
 /// The longest wait for the board of a running writer, and for its newest state.
 const BOARD_MAX: Duration = Duration::from_secs(5);
 
-/// Make a new volume from the newest state or a past one
+/// Copy the current state or a past state to a new volume
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate clone db copy", "quorate clone db copy --at monday"]))]
 pub struct CloneArguments {
@@ -31,7 +31,7 @@ pub struct CloneArguments {
     volume: VolumePath,
     #[arg(help = PARENT)]
     target: VolumePath,
-    /// The state to clone: a snapshot's name, an LSN, or a time (see `backtrack --help`) [default: the newest]
+    /// The state to clone: a snapshot name, an LSN, or a time (see `backtrack --help`) [default: the latest]
     #[arg(long, value_name = "RESTORE_POINT")]
     at: Option<String>,
 }
@@ -43,7 +43,8 @@ pub fn run(ctx: &Context, arguments: &CloneArguments) -> Result<(), CliError> {
     let health = Volume::open_read_only(target.0.clone(), &ctx.options)?.own_health();
     if health.whole() < health.slots.len() {
         warn(format!(
-            "only {} of the clone's 6 slots are complete: check that its disks have space, and run `quorate repair` on it",
+            "only {} of the clone's 6 copies are complete: check that its disks have space, and run `quorate repair` \
+             on it",
             health.whole()
         ));
     }
@@ -55,6 +56,7 @@ pub fn run(ctx: &Context, arguments: &CloneArguments) -> Result<(), CliError> {
 /// Makes a clone in empty directories, and returns the address of its state.
 fn make_clone(ctx: &Context, origin: &VolumePath, target: &VolumePath, at: Option<&str>) -> Result<Lsn, CliError> {
     if let Ok(volume) = ctx.open_writer(origin) {
+        let _on_signal = crate::interrupt::Cleanup::closing(&volume);
         let cloned = past_state::view(&volume, at).and_then(|view| {
             match view.share_to(target.0.clone(), &ctx.options)? {
                 Some(clone) => close(clone),
@@ -81,7 +83,7 @@ fn make_clone(ctx: &Context, origin: &VolumePath, target: &VolumePath, at: Optio
     };
     match copy(ctx, &view, reader.own_health().page_size, target) {
         Err(HistoryError::Read(ReadError::ReadPointGone(_))) => Err(CliError::new(
-            "the running writer has reclaimed this state during the copy: take a snapshot, and name it with --at",
+            "the running writer reclaimed this state while it was being copied: take a snapshot and pass it to --at",
         )),
         copied => Ok(copied.map(|()| view.lsn())?),
     }
@@ -103,7 +105,9 @@ fn copy(ctx: &Context, view: &View, page_size: u32, target: &VolumePath) -> Resu
     if bytes >= TOLD_MIN {
         let time = render::duration(Duration::from_secs(bytes.div_ceil(DISK_RATE)));
         let [bytes, rate] = [bytes, DISK_RATE].map(render::bytes);
-        note(format!("blocks cannot be shared here: the six copies take up to {bytes}, and {time} at {rate}/s"));
+        note(format!(
+            "this file system cannot share blocks: the six copies need up to {bytes}, which takes {time} at {rate}/s"
+        ));
     }
     view.clone_to(target.0.clone(), &ctx.options).inspect(|clone| finish_coding(ctx, clone)).map(close)
 }

@@ -22,9 +22,9 @@ const TURN: Duration = Duration::from_millis(100);
 /// The time from SIGTERM to SIGKILL.
 const GRACE: Duration = Duration::from_secs(30);
 
-/// Run a program with fail-over: only while this is the writer
+/// Run a program with failover
 ///
-/// The process joins the volume as a fail-over candidate (an heir).
+/// Joins the volume as a failover candidate, and runs the program only while this process is the writer.
 #[derive(clap::Args)]
 #[command(after_help = examples(&[
     "quorate run db -- ./server",
@@ -33,20 +33,20 @@ const GRACE: Duration = Duration::from_secs(30);
 pub struct RunArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
-    /// The priority as a candidate, from 0 (the first to take over) to 15
+    /// Failover priority, from 0 (takes over first) to 15
     #[arg(long, value_name = "TIER", num_args = 0..=1, default_value = "0", default_missing_value = "0")]
     heir: u8,
-    /// Where others reach the command: `quorate who` prints it
+    /// The program's address, which `quorate who` reports to clients
     #[arg(long, default_value = "", hide_default_value = true)]
     address: String,
-    /// Take over from a writer that does not answer for this time
+    /// Take over when the writer has been unresponsive for this long
     #[arg(long, value_name = "TIME", default_value = "300ms", value_parser = parse::time)]
     silent_after: Duration,
-    /// Mount the volume's files there while the command runs. Each candidate needs a directory of its own
+    /// Mount the volume's files here while the program runs. Each candidate needs a separate directory
     #[arg(long, value_name = "DIR")]
     mount: Option<PathBuf>,
-    /// The program and its arguments. It gets QUORATE_EPOCH, and is killed when another process takes over. If it ends,
-    /// this process exits with its status
+    /// The program and its arguments. It receives QUORATE_EPOCH and is killed when another process takes over. If it
+    /// exits, `run` exits with the same status
     #[arg(last = true)]
     command: Vec<OsString>,
 }
@@ -59,7 +59,7 @@ pub fn run(ctx: &Context, arguments: &RunArguments) -> Result<(), CliError> {
     let mut signals = stop_signals(&[])?;
     let options =
         ctx.options.clone().heir(arguments.heir).address(&arguments.address).silent_after(arguments.silent_after);
-    let member = Volume::join(arguments.volume.0.clone(), &options.on_event(|event| note(event)));
+    let member = Volume::join(arguments.volume.0.clone(), &options.on_event(crate::output::events::log));
     let member = member.map_err(|e| misnamed::explain(&arguments.volume, e))?;
     let result = take_turns(ctx, arguments, &member, &mut signals);
     member.leave().unwrap_or_else(warn);
@@ -154,8 +154,8 @@ fn supervise(
     let (mut command, failed) = (Command::new(program), at_path(Path::new(program)));
     tie(&mut command).args(arguments).env("QUORATE_EPOCH", epoch.to_string()).stdin(Stdio::null());
     let mut child = command.spawn().map_err(&failed)?;
-    let guard =
-        guard_group(child.id()).inspect_err(|e| warn(format!("a kill would leave the command's children: {e}")));
+    let guard = guard_group(child.id())
+        .inspect_err(|e| warn(format!("the program's child processes may survive if this process is killed: {e}")));
     // The child is reaped last, so that its number names no other group.
     let (pid, peek) = (Pid::from_child(&child), WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT);
     let runs = || matches!(waitid(WaitId::Pid(pid), peek), Ok(None));
@@ -175,7 +175,7 @@ fn supervise(
         _ if is_stopped || !is_writer() => Ok(!is_stopped),
         status if status.success() => Ok(false),
         status => {
-            let message = format!("{} has ended with {status}", program.display());
+            let message = format!("{} exited with {status}", program.display());
             let code = status.code().or(status.signal().map(|signal| 128 + signal));
             Err(CliError { exit_status: code.unwrap_or(1) as u8, ..CliError::new(message) })
         }

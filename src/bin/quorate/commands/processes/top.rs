@@ -16,15 +16,15 @@ use std::time::Duration;
 /// The width of the drawings.
 const WIDTH: usize = 60;
 
-/// Show the state of a volume once a second
+/// Show the state of a volume, updated every second
 ///
-/// It shows conditions, slots, members, commits, repair and space.
+/// Displays conditions, copies, members, commits, repair progress and space.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate top db"]))]
 pub struct TopArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
-    /// Stop after this many updates [default: 1, or no end on a terminal]
+    /// Stop after this many updates [default: unlimited on a terminal, otherwise 1]
     #[arg(long)]
     count: Option<u64>,
 }
@@ -71,6 +71,9 @@ pub fn run(ctx: &Context, arguments: &TopArguments) -> Result<(), CliError> {
             let _ = write!(std::io::stdout(), "\x1b[H\x1b[2J");
         }
         ctx.print_lines(facts, lines)?;
+        if crate::output::is_pipe_closed() {
+            break;
+        }
         before = now;
     }
     Ok(())
@@ -85,7 +88,7 @@ fn slot_line(now: &Reading, before: &Reading, slot: u8) -> String {
     let name = |metric: &str| format!("slot_{metric}{{slot=\"{slot}\"}}");
     let state = match [name("up"), name("full")].map(|name| now.get(&name) > 0.0) {
         [_, true] => "FULL",
-        [false, _] => "AWAY",
+        [false, _] => "DOWN",
         _ => "ok",
     };
     let [writes, reads] =
@@ -101,8 +104,9 @@ fn repair_and_space(now: &Reading) -> String {
         ["#", "+", "."].iter().zip(parts).map(|(sign, part)| sign.repeat((part / step).round() as usize)).collect();
     let [live, pinned, dead] = parts.map(|part| render::bytes(part as u64));
     let [left, disks] = ["repair_left_bytes", "disk_bytes"].map(|name| render::bytes(now.get(name) as u64));
-    let repair = format!("repair    {} of 6 slots whole, {left} to check", now.get("slots_whole"));
+    let repair = format!("repair    {} of 6 copies complete, {left} to check", now.get("slots_whole"));
     format!(
-        "{repair}\n\nspace     {bar}\n          # live {live}, + pinned {pinned}, . dead {dead}; {disks} on all slots"
+        "{repair}\n\nspace     {bar}\n          # live {live}, + retained {pinned}, . reclaimable {dead}; {disks} \
+         across all copies"
     )
 }

@@ -118,9 +118,12 @@ fn copies(reading: &Reading, health: &Health) -> Html {
 }
 
 fn backup(reading: &Reading, health: &Health) -> Html {
-    use ConditionKind::{BackupFailing, BackupLate, BackupStopped, DrillFailed, VerifyFailed};
+    use ConditionKind::{
+        BackupFailing, BackupLate, BackupStopped, BucketAway, DrillFailed, SwitchUnfinished, VerifyFailed, VolumeFenced,
+    };
     let is_of_backup = |condition: &&Condition| {
         matches!(condition.kind(), Some(BackupLate | BackupFailing | BackupStopped | DrillFailed | VerifyFailed))
+            || matches!(condition.kind(), Some(VolumeFenced | SwitchUnfinished | BucketAway))
     };
     let trouble = reading.conditions.iter().find(is_of_backup).map(|condition| badge(Tone::Warning, &condition.name));
     let Some(backup) = &health.backup else {

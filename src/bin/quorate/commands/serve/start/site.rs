@@ -1,9 +1,10 @@
 //! The volume as one of the sites of a bucket: how it becomes one, its role, and how it gives that role up.
 
 use crate::cli_error::CliError;
+use crate::cluster::server::kinds::{Engine, ServerKind};
 use crate::commands::backup;
 use crate::commands::settings::{self, Setting, shared};
-use crate::context::{Context, note, warn};
+use crate::context::{Context, warn};
 use crate::input::volume_path::VolumePath;
 use quorate::backup::Site;
 use quorate::{ConditionKind, Health, Lsn, OpenError, ReadTxn, Volume};
@@ -22,6 +23,19 @@ pub fn why_not_primary(health: &Health) -> Option<String> {
     fence.or_else(|| followed(health).map(|_| "the volume is a standby".into()))
 }
 
+/// The next steps for a replaced primary that has unshipped commits. No command runs MySQL on such a volume.
+pub fn rescue_advice(health: &Health, kind: &ServerKind, path: &VolumePath) -> Option<String> {
+    health.condition(ConditionKind::VolumeFenced).filter(|_| kind.engine != Engine::Mysql)?;
+    let url = &health.backup.as_ref().filter(|backup| backup.shipped < health.vdl)?.bucket;
+    let command = kind.directory;
+    let volume = path.to_argument().display().to_string();
+    Some(format!(
+        "another site was promoted, and this one has commits that may not have reached the bucket: copy out the rows \
+         you need with `quorate {command} {volume} --replica`, stop that server, then discard those commits with \
+         `quorate follow {volume} --from {url} --once`"
+    ))
+}
+
 /// Whether the volume gets a writer only with the consent of its bucket.
 pub fn depends_on_bucket(health: &Health) -> bool {
     health.synchronous.is_some() || why_not_primary(health).is_some()
@@ -38,11 +52,11 @@ pub fn bucket_of(health: &Health) -> Option<String> {
 pub fn start(ctx: &Context, path: &VolumePath, url: &str) -> Result<Site, CliError> {
     if ctx.fork.is_some() {
         return Err(CliError::usage(
-            "a fork follows the bucket with its parent, and is served once that is the primary",
+            "a fork follows the bucket with its parent, and can be served only once the parent is the primary",
         ));
     }
     let bucket = backup::bucket(url)?;
-    let options = ctx.options.clone().poll(POLL.0, POLL.1).on_event(|event| note(event));
+    let options = ctx.options.clone().poll(POLL.0, POLL.1).on_event(crate::output::events::log);
     Ok(Site::start(path.0.clone(), bucket, &options)?)
 }
 
@@ -81,7 +95,7 @@ pub fn create(ctx: &Context, path: &VolumePath, from: Option<&str>) -> Result<Op
         return Ok(None);
     }
     Err(CliError::usage(format!(
-        "{} has a volume whose backup is not {name}: name empty directories for a new site, or leave --from out",
+        "{} contains a volume whose backup is not {name}: specify empty directories for a new site, or omit --from",
         path.to_argument().display()
     )))
 }

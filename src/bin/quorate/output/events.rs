@@ -1,0 +1,49 @@
+//! Logs a volume's events for long-running commands.
+
+use crate::context::{note, warn};
+use parking_lot::Mutex;
+use quorate::{Event, Severity, Slot};
+use std::time::{Duration, Instant};
+
+/// A restore or a new disk causes a repair event for every MiB. Each slot gets at most one line in this time.
+const REPAIR_INTERVAL: Duration = Duration::from_secs(600);
+
+pub fn log(event: &Event) {
+    static REPAIRS: Mutex<RepairLines> = Mutex::new(RepairLines([None; 6]));
+    match *event {
+        Event::Mended { slot, .. } if REPAIRS.lock().is_due(slot, Instant::now()) => {
+            note(format_args!("slot {slot}: repairing missing or damaged data"));
+        }
+        Event::Mended { .. } => (),
+        Event::ConditionBegan { kind } if kind.severity() > Severity::Notice => warn(event),
+        _ => note(event),
+    }
+}
+
+/// The time of each slot's last line.
+struct RepairLines([Option<Instant>; 6]);
+
+impl RepairLines {
+    fn is_due(&mut self, slot: Slot, now: Instant) -> bool {
+        let last = &mut self.0[usize::from(slot.0)];
+        let is_due = last.is_none_or(|last| now.duration_since(last) >= REPAIR_INTERVAL);
+        if is_due {
+            *last = Some(now);
+        }
+        is_due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_slot_gets_one_line_per_interval() {
+        let mut lines = RepairLines([None; 6]);
+        let start = Instant::now();
+        for (seconds, slot, is_due) in [(0, 0, true), (1, 0, false), (1, 5, true), (599, 0, false), (600, 0, true)] {
+            assert_eq!(lines.is_due(Slot(slot), start + Duration::from_secs(seconds)), is_due, "{seconds}");
+        }
+    }
+}
