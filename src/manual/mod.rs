@@ -1,6 +1,7 @@
 // A page defines its links as relative paths, for a git host and mdBook. Of two definitions of a label the first one counts, so
 // rustdoc gets its own before each page. tests/manual.rs derives them from the pages. Doc tests go without them, and so keep the
 // line numbers of their page.
+#![doc = "Guides and reference for programmers and database operators.\n\n"]
 #![cfg_attr(not(doctest), doc = include_str!("rustdoc_links.txt"))]
 #![doc = include_str!("README.md")]
 
@@ -18,11 +19,11 @@ modules! {
     first_store
     first_postgresql
     is_it_for_me
-    #[cfg(any(feature = "redb", not(doctest)))]
+    #[cfg_attr(doctest, cfg(feature = "redb"))]
     from_redb
     glossary
     tables
-    #[cfg(any(feature = "serde", not(doctest)))]
+    #[cfg_attr(doctest, cfg(feature = "serde"))]
     own_types
     watches
     files
@@ -31,7 +32,7 @@ modules! {
     forks
     errors
     members
-    #[cfg(any(feature = "sqlite", not(doctest)))]
+    #[cfg_attr(doctest, cfg(feature = "sqlite"))]
     sqlite
     sqlite_drivers
     disks
@@ -49,11 +50,11 @@ modules! {
     replace_a_disk
     full_disks
     cold
-    #[cfg(any(feature = "backup", not(doctest)))]
+    #[cfg_attr(doctest, cfg(feature = "backup"))]
     backup
     stores
     standbys
-    #[cfg(any(feature = "backup", not(doctest)))]
+    #[cfg_attr(doctest, cfg(feature = "backup"))]
     synchronous
     encryption
     key_services
@@ -72,4 +73,6 @@ modules! {
 
 // Paths that earlier releases have published.
 #[doc(hidden)]
-pub use self::{disks as operating, pages as quick_start, production as systemd, servers as sql, testing as seeded_bugs};
+pub use self::{
+    disks as operating, pages as quick_start, production as systemd, servers as sql, testing as seeded_bugs,
+};

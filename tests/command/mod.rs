@@ -12,6 +12,7 @@ mod files;
 mod first_hour;
 mod fork_reset;
 mod forks;
+mod habits;
 mod help;
 mod history;
 mod interface;
@@ -33,6 +34,7 @@ mod space;
 mod sqlite;
 mod tables;
 mod unsettled;
+mod warnings;
 mod words;
 mod wrong_backups;
 

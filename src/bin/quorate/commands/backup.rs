@@ -28,7 +28,7 @@ const URL: &str = "The bucket: `s3://bucket/prefix`, `gs://…`, `az://…`, `ss
 
 #[derive(Subcommand)]
 pub enum BucketCommand {
-    /// Ship the log to a bucket, and check the backup
+    /// Back up a volume to a bucket, or check a backup
     #[command(after_help = examples(&["quorate backup run db file:///backup/db", "quorate backup status db"]))]
     Backup {
         #[command(subcommand)]
@@ -36,17 +36,18 @@ pub enum BucketCommand {
     },
     Restore(archive::RestoreArguments),
     Follow(standby::FollowArguments),
-    /// Stop commits and ship the rest, so a standby can take over
+    /// Start a planned switchover to a standby
     ///
-    /// No commit is lost, of the volume or of the forks in its backup. A `serve` stops its server first, and becomes a
-    /// standby site. Another site takes over by itself. On a standby of `follow`, run `promote`.
+    /// Stops commits and uploads the remaining log, so neither the volume nor the forks in its backup lose a commit. A
+    /// running `serve` stops its server and becomes a standby, and another site takes over automatically. If the
+    /// standby uses `follow`, run `promote` there.
     #[command(after_help = examples(&["quorate switch db"]))]
     Switch {
         #[arg(help = VOLUME)]
         volume: VolumePath,
-        /// The bucket [default: that of the volume's backup]
+        /// The bucket [default: the volume's backup bucket]
         url: Option<String>,
-        /// Let pages that are not encrypted go to a bucket that the volume has not used before
+        /// Allow uploading unencrypted pages to a bucket that the volume has not used before
         #[arg(long)]
         plain: bool,
     },
@@ -54,9 +55,9 @@ pub enum BucketCommand {
 
 #[derive(Subcommand)]
 pub enum BackupCommand {
-    /// Ship the log until this command is stopped
+    /// Upload the log to a bucket continuously
     ///
-    /// It runs beside any program that writes the volume, and ships the named forks too.
+    /// Runs alongside any program that writes to the volume. Named forks are included.
     #[command(after_help = examples(&[
         "quorate backup run db file:///backup/db --once",
         "quorate backup run db s3://backups/db --key db.key --rpo 5s --keep 30d",
@@ -64,9 +65,9 @@ pub enum BackupCommand {
     Run(ShipArguments),
     #[command(flatten)]
     Archive(archive::ArchiveCommand),
-    /// End the volume's backup, and leave the bucket as it is
+    /// Stop backing up a volume, leaving the bucket unchanged
     ///
-    /// The volume's writers then keep no log for the backup.
+    /// The volume no longer retains log for the backup.
     #[command(after_help = examples(&["quorate backup stop db"]))]
     Stop {
         #[arg(help = VOLUME)]
@@ -74,7 +75,7 @@ pub enum BackupCommand {
     },
     /// Serve a bucket on standard input and output
     ///
-    /// An `ssh://` bucket runs this on the other machine.
+    /// An `ssh://` bucket runs this on the remote machine.
     #[command(after_help = examples(&["quorate backup serve file:///backup/db"]))]
     Serve {
         #[arg(help = URL)]
@@ -94,32 +95,32 @@ pub struct ShipArguments {
     volume: VolumePath,
     #[arg(help = URL)]
     url: String,
-    /// End when all that is committed by now is in the bucket
+    /// Exit once everything committed so far is in the bucket
     #[arg(long)]
     once: bool,
-    /// The recovery point objective: each commit is in the bucket within this time; at least 1s
+    /// Recovery point objective: upload each commit within this time, at least 1s
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse::rpo)]
     rpo: Duration,
-    /// If the backup is later than that: `tell` warns and lets commits go on, `hold` makes new commits wait
+    /// Action when the backup misses that objective: `tell` only warns, `hold` makes new commits wait
     #[arg(long, value_enum, default_value = "tell", conflicts_with = "once")]
     late: WhenLate,
-    /// Every state of this time can be restored [default: as in the last run; at first 7d]
+    /// How long past states remain restorable [default: the previous value, initially 7d]
     #[arg(long, value_name = "TIME", value_parser = parse::time)]
     keep: Option<Duration>,
-    /// The most log that the volume keeps only because it is not shipped, counted in one copy
+    /// Maximum log, per copy, that the volume retains only because it is not uploaded yet
     #[arg(long, value_name = "SIZE", default_value = "10GiB", value_parser = parse::size)]
     hold: u64,
-    /// The time between two restore tests
+    /// Interval between restore tests
     #[arg(long, value_name = "TIME", default_value = "7d", value_parser = parse::time)]
     drill: Duration,
-    /// Let pages that are not encrypted leave this machine
+    /// Allow unencrypted pages to leave this machine
     #[arg(long)]
     plain: bool,
-    /// Take the backup over from another copy of the volume, such as the origin of a restored one. That copy then has
-    /// no backup, and standbys discard its later commits
+    /// Take over the backup from another volume, such as the original of a restored one. That volume loses its backup,
+    /// and standbys discard its later commits
     #[arg(long)]
     adopt: bool,
-    /// Ship the whole volume again, because the bucket has lost objects or all of the backup
+    /// Upload the entire volume again after the bucket has lost some or all objects
     #[arg(long)]
     anew: bool,
 }
@@ -135,13 +136,13 @@ pub fn run(ctx: &Context, command: BucketCommand) -> Result<(), CliError> {
             if settings::read(ctx, &volume).is_ok_and(|settings| settings.get(Setting::Backup).is_some()) {
                 let name = volume.to_argument();
                 return Err(CliError::new(format!(
-                    "the volume's settings name a backup, which `serve` would start again: first run `quorate settings \
-                     {} backup=`",
+                    "the volume's settings specify a backup, which `serve` would start again: first run `quorate \
+                     settings {} backup=`",
                     name.display()
                 )));
             }
             let had = backup::stop(volume.0, &ctx.options)?;
-            ctx.print(json!({ "stopped": had }), if had { "the backup has ended" } else { "the volume has no backup" })
+            ctx.print(json!({ "stopped": had }), if had { "stopped the backup" } else { "the volume has no backup" })
         }
         BucketCommand::Backup { what: BackupCommand::Serve { url } } => {
             let served = backup::serve(&bucket(&url)?, Stdio(io::stdin().lock(), io::stdout().lock()), None);
@@ -172,13 +173,14 @@ pub fn telling_of(ctx: &Context, once: bool, volume: Option<VolumePath>) -> Opti
         Event::BackupFailed if once => (),
         Event::BackupFailed => match volume.as_ref().filter(is_gone) {
             Some(volume) => warn(format!(
-                "{} is gone, so the volume is not told what is shipped; if it was moved, start the backup again with its \
-                 new name",
+                "{} no longer exists, so upload progress cannot be recorded in the volume; if it was moved, restart \
+                 the backup with its new path",
                 volume.to_argument().display()
             )),
             None => warn(event),
         },
         Event::BackupDrilled { passed: true, .. } | Event::BackupCaughtUp { .. } => note(event),
+        Event::Mended { .. } => crate::output::events::log(event),
         Event::Audited { recorded: true, .. } => (),
         // The command ends with the error of a member that is stuck.
         Event::ConditionBegan { kind: quorate::ConditionKind::MemberStuck } | Event::ConditionEnded { .. } => (),
@@ -195,8 +197,8 @@ fn ship(ctx: &Context, arguments: &ShipArguments) -> Result<(), CliError> {
     let backup = backup.plain(*plain).adopt(*adopt).anew(*anew);
     if *adopt || *anew || keep.is_some() {
         let protection = Protection::read(ctx, volume)?;
-        protection.check_if(|| Ok(*adopt || *anew), "begin a new history in the bucket")?;
-        protection.check_if(|| keeps_more(ctx, &bucket, *keep), "prune the backup to a shorter time")?;
+        protection.check_if(|| Ok(*adopt || *anew), "start a new history in the bucket")?;
+        protection.check_if(|| keeps_more(ctx, &bucket, *keep), "prune the backup to a shorter retention period")?;
     }
     super::ties::check_outside(ctx, volume, None, "a backup")?;
     let is_stopped = (!once).then(signals::stop_flag).transpose()?;
@@ -207,15 +209,23 @@ fn ship(ctx: &Context, arguments: &ShipArguments) -> Result<(), CliError> {
     ctx.print(json!({ "bucket": bucket.name(), "shipped": shipped.0 }), text)
 }
 
-/// Tells of a backup that this one displaces, and of plain pages that go along without `plain`.
+/// Warns about a bucket on the volume's disk, a backup that this one replaces, and pages that are uploaded unencrypted.
 pub fn warn_before_shipping(ctx: &Context, volume: &VolumePath, bucket: &Bucket, plain: bool) -> Result<(), CliError> {
-    if let Some(other) = ctx.open_reader(volume)?.own_health().backup.filter(|other| other.bucket != bucket.name()) {
-        warn(format!("the volume keeps log for one bucket, so the backup in {} may get a gap", other.bucket));
+    let health = ctx.open_reader(volume)?.own_health();
+    let is_new = health.backup.as_ref().is_none_or(|own| own.bucket != bucket.name());
+    if is_new && crate::output::copies::is_on_volume_disk(bucket.name(), &health) {
+        warn(format!("{} is on the same disk as the volume, so both could be lost together", bucket.name()));
+    }
+    if let Some(other) = health.backup.filter(|_| is_new) {
+        warn(format!(
+            "the volume retains log for only one bucket, so the backup in {} may develop a gap",
+            other.bucket
+        ));
     }
     if !plain && has_plain_to_ship(ctx, volume, bucket) {
         warn(
-            "pages from before the volume's first key are plain, and go to the bucket as they are; `quorate reseal` \
-             replaces them, and `quorate backup status` tells when the bucket has none",
+            "pages written before the volume's first key will be uploaded unencrypted; `quorate reseal` encrypts \
+             them, and `quorate backup status` shows when none are left in the bucket",
         );
     }
     Ok(())
@@ -255,8 +265,8 @@ fn switch(ctx: &Context, volume: &VolumePath, url: Option<String>, plain: bool) 
     let is_own = own.as_deref() == Some(bucket.name());
     if let Some(own) = own.filter(|_| !is_own) {
         warn(format!(
-            "the volume's backup is in {own}, and the rest goes to {}, so standbys of {own} will lack commits; if that \
-             is a mistake, run `switch` again with {own} before you promote",
+            "the volume's backup is in {own}, but the remaining log is being uploaded to {}, so standbys of {own} \
+             will miss commits; if that is a mistake, run `switch` again with {own} before you promote",
             bucket.name()
         ));
     }
@@ -264,12 +274,15 @@ fn switch(ctx: &Context, volume: &VolumePath, url: Option<String>, plain: bool) 
     let end = served.map_or_else(|| give_up(ctx, volume, bucket.clone(), plain || is_own), Ok)?;
     let stored = backup::Archive::open(bucket, &ctx.options).and_then(|archive| archive.forks());
     let forks = stored.map_err(CliError::from).and_then(|stored| forks_but(ctx, volume, &stored));
-    let forks = forks.inspect_err(|e| warn(format!("the forks are not known: {}", e.message))).unwrap_or_default();
-    let what = "on the standby: they stay here, and `quorate clone VOLUME TARGET --fork NAME` saves one";
+    let forks = forks.inspect_err(|e| warn(format!("cannot list the forks: {}", e.message))).unwrap_or_default();
+    let what =
+        "on the standby: they remain here, and you can save each one with `quorate clone VOLUME TARGET --fork NAME`";
     crate::commands::forks::note_names(&forks, what);
-    let unless = if served.is_some() { "unless a site takes over by itself, " } else { "" };
-    let text =
-        format!("the volume has ended at LSN {end}; {unless}on the standby run `quorate promote DIR --end {end}`");
+    let unless = if served.is_some() { "unless a site takes over automatically, " } else { "" };
+    let text = format!(
+        "the volume stopped accepting commits at LSN {end}; {unless}run `quorate promote DIR --end {end}` on the \
+             standby"
+    );
     ctx.print(json!({ "switched": end.0, "forks_left_out": forks }), text)
 }
 
@@ -287,7 +300,7 @@ fn forks_but(ctx: &Context, volume: &VolumePath, stored: &[String]) -> Result<Ve
 }
 
 pub fn no_backup(volume: &VolumePath) -> CliError {
-    CliError::new(format!("{}: the volume has no backup; name a bucket", volume.to_argument().display()))
+    CliError::new(format!("{}: the volume has no backup; specify a bucket", volume.to_argument().display()))
 }
 
 /// The line of `quorate info`.
@@ -296,7 +309,7 @@ pub fn line(backup: &BackupHealth) -> String {
     let (bucket, left) = (&backup.bucket, render::bytes(backup.bytes_left));
     let not_deleted = backup.not_deleted.as_ref().map(|why| format!("old objects cannot be deleted: {why}"));
     let trouble = backup.trouble.clone().or(not_deleted).map(|trouble| format!("; {trouble}")).unwrap_or_default();
-    format!("{bucket} has LSN {}; lag {lag} of at most {rpo}, {left} to ship{trouble}", backup.shipped)
+    format!("{bucket} has LSN {}; lag {lag} (objective {rpo}), {left} to ship{trouble}", backup.shipped)
 }
 
 pub fn facts(backup: &BackupHealth) -> Value {

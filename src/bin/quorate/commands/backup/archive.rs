@@ -22,27 +22,27 @@ use std::time::{Duration, SystemTime};
 /// A restore that is not to wait for its copies still gives them this time, which is enough for a small volume.
 const COPIES_MAX: Duration = Duration::from_secs(1);
 
-const LEFT_OUT: &str = "it was made with --no-backup, or its first upload has not finished";
+const LEFT_OUT: &str = "it was created with --no-backup, or its first upload has not finished";
 
 #[derive(clap::Subcommand)]
 pub enum ArchiveCommand {
     /// Show which states can be restored, and the last restore test
     #[command(after_help = examples(&["quorate backup status db", "quorate backup status file:///backup/db"]))]
     Status(Named),
-    /// Check that every object is there and intact
+    /// Check that every object in a backup is present and intact
     ///
-    /// With --audit it also checks that the audit trail has all that the backup has seen.
+    /// With --audit, also checks that the audit trail contains every entry that the backup has recorded.
     #[command(after_help = examples(&["quorate backup verify db", "quorate backup verify file:///backup/db --quick"]))]
     Verify {
         #[command(flatten)]
         named: Named,
-        /// Read only the headers, and all of one log object in a hundred
+        /// Read only the headers, plus 1% of the log objects in full
         #[arg(long)]
         quick: bool,
     },
     /// Run a restore test
     ///
-    /// It reads 1,000 random pages from the bucket alone, compares them with the volume's, and records the result.
+    /// Reads 1,000 random pages from the bucket, compares them with the volume, and records the result.
     #[command(after_help = examples(&["quorate backup drill db"]))]
     Drill(Named),
 }
@@ -61,7 +61,7 @@ pub struct Named {
     /// The bucket's URL, or a volume that has a backup
     #[arg(value_name = "URL_OR_VOLUME")]
     target: VolumePath,
-    /// The bucket's URL, after a volume [default: that of its backup]
+    /// The bucket's URL, if the first argument is a volume [default: the volume's backup bucket]
     url: Option<String>,
 }
 
@@ -83,7 +83,7 @@ impl Named {
             None => super::forks_but(ctx, &self.target, stored),
             Some(_) => archive.forks_left_out().map_err(CliError::from),
         };
-        forks.inspect_err(|e| warn(format!("the forks are not known: {}", e.message))).unwrap_or_default()
+        forks.inspect_err(|e| warn(format!("cannot list the forks: {}", e.message))).unwrap_or_default()
     }
 
     /// The forks of the volume by their names, if one is named.
@@ -95,7 +95,8 @@ impl Named {
     /// The forks that a check does not cover, and the end of its result line, which names them.
     fn unchecked_forks(&self, ctx: &Context, archive: &Archive) -> Result<(Vec<String>, String), CliError> {
         let names = self.forks_left_out(ctx, archive, &archive.forks()?);
-        let text = names.iter().map(|name| format!("; the backup lacks the fork {name}: {LEFT_OUT}")).collect();
+        let text =
+            names.iter().map(|name| format!("; the backup does not include the fork {name}: {LEFT_OUT}")).collect();
         Ok((names, text))
     }
 
@@ -127,7 +128,8 @@ impl Named {
 }
 
 fn open(ctx: &Context, url: &str, options: &Options) -> Result<Archive, CliError> {
-    let no_term = |_| CliError::usage("a branch of a backup is named by its term: `quorate backup status` lists them");
+    let no_term =
+        |_| CliError::usage("specify a branch of a backup by its term number: `quorate backup status` lists them");
     let archive = match ctx.branch() {
         Some(branch) => Archive::open_branch(bucket(url)?, branch.parse().map_err(no_term)?, options)?,
         None => Archive::open(bucket(url)?, options)?,
@@ -137,11 +139,11 @@ fn open(ctx: &Context, url: &str, options: &Options) -> Result<Archive, CliError
         None => archive,
     };
     if let Some(damage) = archive.damage() {
-        warn(format!("rescue: the newest states are missing, and an earlier one counts as the newest: {damage}"));
+        warn(format!("rescue: the newest states are missing, so an earlier state is used instead: {damage}"));
     }
     if let Some(term) = archive.unfinished() {
         warn(format!(
-            "a new upload (term {term}) has not caught up, so this is the backup as it was before; `quorate backup run` \
+            "a new upload (term {term}) has not caught up, so this is the previous backup; `quorate backup run` \
              finishes the upload"
         ));
     }
@@ -168,11 +170,21 @@ fn point(archive: &Archive, text: Option<&str>) -> Result<Option<Point>, CliErro
     if matches!(point, Point::Time(time) if time > SystemTime::now()) {
         let [oldest, newest] =
             archive.status().map(|kept| [kept.oldest, kept.newest].map(|m| render::local(m.time)))?;
-        return Err(CliError::new(format!("{description} is in the future: the states are from {oldest} to {newest}")));
+        return Err(CliError::new(format!(
+            "{description} is in the future: the available states range from {oldest} to {newest}"
+        )));
     }
     if let Clock::WentBack { by, at } = archive.find(Some(point.clone()))?.clock {
         let by = render::duration(by);
         warn(format!("the system clock was set back by {by} at LSN {at}: check that this is the state you mean"));
+    }
+    if let Point::Time(time) = point
+        && let Some((term, state)) = archive.closer_branch(time)?
+    {
+        let time = render::local(state.time);
+        warn(format!(
+            "an abandoned branch has a later state for that time, from {time}: select it with --branch {term}"
+        ));
     }
     Ok(Some(point))
 }
@@ -183,10 +195,10 @@ pub fn view(ctx: &Context, url: &str, at: Option<&str>) -> Result<View, CliError
     Ok(archive.view(point(&archive, at)?)?)
 }
 
-/// Make a new volume from a backup
+/// Create a new volume from a backup
 ///
-/// The volume opens within seconds, and fetches the rest while a program has it open. Its named forks come along, as they
-/// were at that time.
+/// The volume is usable within seconds, and downloads the remaining data while a program has it open. Named forks are
+/// restored to the same point in time.
 #[derive(clap::Args)]
 #[command(after_help = examples(&[
     "quorate restore file:///backup/db new --wait",
@@ -195,15 +207,15 @@ pub fn view(ctx: &Context, url: &str, at: Option<&str>) -> Result<View, CliError
 pub struct RestoreArguments {
     #[arg(help = URL)]
     url: String,
-    /// Where to make the volume: one directory, or three separated by commas, ideally on three disks
+    /// Where to create the volume: one directory, or three separated by commas, ideally on three disks
     target: VolumePath,
-    /// The state: a snapshot's name, an LSN, or a time (see `backtrack --help`) [default: the newest]
+    /// The state to restore: a snapshot name, an LSN, or a time (see `backtrack --help`) [default: the latest]
     #[arg(long, value_name = "RESTORE_POINT")]
     at: Option<String>,
-    /// End when all six copies are complete, and settled log has its form
+    /// Wait until all six copies and any erasure coding are complete
     #[arg(long)]
     wait: bool,
-    /// The form of settled log: 2+4, 3+3, or off for six full copies [default: that of the original]
+    /// Erasure coding for older data: 2+4, 3+3, or off [default: same as the original]
     #[arg(long, value_name = "FORM")]
     cold: Option<Cold>,
 }
@@ -213,20 +225,28 @@ pub fn restore(ctx: &Context, arguments: &RestoreArguments) -> Result<(), CliErr
     let archive = open(ctx, url, &ctx.options_with_cold(cold).whole_max(COPIES_MAX))?;
     let explain = |mut e: CliError| {
         if e.is_of_key && at.is_some() {
-            e.message +=
-                "; a state from before a change of keys may need a present key and one of its time, so repeat --key";
+            e.message += "; a state from before a key change may need both a current key and the key used at that time, so \
+                 repeat --key";
         }
         e
     };
     let point = point(&archive, at.as_deref()).map_err(explain)?;
     let Moment { lsn, time, .. } = archive.find(point.clone()).map_err(|e| explain(e.into()))?;
-    let Restored { volume, forks, forks_left_out, .. } =
-        quorate::Volume::in_new_directory(&target.0, || archive.restore_report(point, target.0.clone()))
-            .map_err(|e| explain(e.into()))?;
-    for (name, state) in &forks {
-        note(format!("the fork {name} has its state of {}", render::local(state.time)));
+    let earlier = ctx.open_reader(target).ok().and_then(|reader| reader.own_health().upstream);
+    if earlier.is_some_and(|upstream| !upstream.follows) {
+        let target = target.to_argument();
+        let target = target.display();
+        return Err(CliError::new(format!(
+            "{target} holds an unfinished restore: `quorate repair {target}` finishes it"
+        )));
     }
-    forks_left_out.iter().for_each(|(name, why)| warn(format!("the fork {name} is left out: {why}")));
+    let Restored { volume, forks, forks_left_out, .. } =
+        archive.restore_report(point, target.0.clone()).map_err(|e| explain(e.into()))?;
+    let _on_signal = crate::interrupt::Cleanup::closing(&volume);
+    for (name, state) in &forks {
+        note(format!("the fork {name} was restored to its state at {}", render::local(state.time)));
+    }
+    forks_left_out.iter().for_each(|(name, why)| warn(format!("the fork {name} was not restored: {why}")));
     let waited =
         wait.then(|| wait_until_repaired(ctx, &AnyWriter::Here(&volume), "restore", Duration::MAX)).transpose();
     if matches!(waited, Ok(Some((_, true)))) {
@@ -237,12 +257,19 @@ pub fn restore(ctx: &Context, arguments: &RestoreArguments) -> Result<(), CliErr
     if waited?.is_some_and(|(_, is_whole)| !is_whole || health.whole() < 6) {
         let causes = || Vec::from_iter(health.conditions.iter().map(|it| it.cause.as_str())).join("; ");
         let why = health.upstream.and_then(|upstream| upstream.trouble).unwrap_or_else(causes);
-        return Err(CliError::new(format!("the volume is there, but not whole: {why}; `quorate repair` goes on")));
+        return Err(CliError::new(format!(
+            "the volume was created but is not complete: {why}; run `quorate repair` to continue"
+        )));
     }
     let is_whole = ctx.open_reader(target)?.own_health().upstream.is_none();
     if !is_whole {
-        note("older pages come from the bucket while a program has the volume open; `quorate repair` fetches them now");
+        note(
+            "older pages are downloaded from the bucket while a program has the volume open; run `quorate repair` to \
+             fetch them now",
+        );
     }
+    crate::output::copies::warn_of_shared_disk(&health);
+    note("the restored volume has no backup and no deletion protection until you set them up again");
     let facts = json!({
         "restored": health.volume.to_string(), "lsn": lsn.0, "time": render::rfc3339(time), "whole": is_whole,
         "forks": Vec::from_iter(forks.iter().map(|(name, _)| name)),
@@ -250,7 +277,7 @@ pub fn restore(ctx: &Context, arguments: &RestoreArguments) -> Result<(), CliErr
     });
     ctx.print(
         facts,
-        format_args!("restored the state of {} (LSN {lsn}) to volume {}", render::local(time), health.volume),
+        format_args!("restored the state as of {} (LSN {lsn}) to volume {}", render::local(time), health.volume),
     )
 }
 
@@ -261,7 +288,7 @@ pub fn status(ctx: &Context, named: &Named) -> Result<(), CliError> {
         return failed;
     }
     if let Some(outside) = reader.as_ref().and_then(|reader| ties::outside(reader.view())) {
-        warn(format!("{outside}, so the backup lacks a part of the database"));
+        warn(format!("{outside}, so the backup is missing part of the database"));
     }
     let status = archive.status()?;
     let stored = archive.forks()?;
@@ -289,11 +316,11 @@ pub fn status(ctx: &Context, named: &Named) -> Result<(), CliError> {
     }
     let kind = match (status.encrypted, status.partly_encrypted) {
         (true, _) => "encrypted",
-        (_, true) => "partly encrypted: pages from before the first key are plain",
+        (_, true) => "partly encrypted: pages from before the first key are unencrypted",
         _ => "not encrypted",
     };
     line("log", format!("{} in {}, {kind}", render::bytes(status.bytes), render::count(status.objects, "object")))?;
-    line("proved", status.proved.map_or("never: run `quorate backup drill`".into(), render::local))?;
+    line("restore test", status.proved.map_or("never: run `quorate backup drill`".into(), render::local))?;
     status.branches.iter().try_for_each(|term| line("branch", format!("read or restore it with --branch {term}")))?;
     let here = named.forks_here(ctx)?;
     for name in &stored {
@@ -308,7 +335,7 @@ pub fn status(ctx: &Context, named: &Named) -> Result<(), CliError> {
             format!("{name}: up to {}, in {}{lag}", render::local(own.newest.time), render::bytes(own.bytes)),
         )?;
     }
-    forks.iter().try_for_each(|name| line("left out", format!("the fork {name}: {LEFT_OUT}")))?;
+    forks.iter().try_for_each(|name| line("excluded", format!("the fork {name}: {LEFT_OUT}")))?;
     own.iter().try_for_each(|own| line("backup", super::line(own)))
 }
 
@@ -333,8 +360,8 @@ fn check_objects(ctx: &Context, named: &Named, all: bool) -> Result<(), CliError
     let trail =
         lines.map(|lines| format!("; the audit trail has {}", render::count(lines, "line"))).unwrap_or_default();
     let text = format!(
-        "OK: {}, and {} verified{trail}{lacks}",
-        render::count(checked.pieces, "piece"),
+        "OK: {} and {} verified{trail}{lacks}",
+        render::count(checked.pieces, "log object"),
         render::bytes(checked.bytes)
     );
     let facts = json!({
@@ -408,9 +435,9 @@ struct PassedDrill {
 
 impl std::fmt::Display for PassedDrill {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let compared = if self.is_compared { "equal the volume's" } else { "not compared" };
+        let compared = if self.is_compared { "match the volume" } else { "were not compared" };
         let pages = render::count(self.pages, "page");
-        write!(f, "{pages} of the state at LSN {} were read from the bucket, and {compared}", self.lsn)
+        write!(f, "{pages} of the state at LSN {} were read from the bucket and {compared}", self.lsn)
     }
 }
 
@@ -426,12 +453,12 @@ fn compare_pages(
         Ok(own) => own,
         Err(e) if must_compare => {
             return Err(CliError::new(format!(
-                "an earlier drill has found a difference, and this one cannot compare: {e}; run `quorate backup run`, and \
-                 then the drill again"
+                "an earlier drill found a difference, and this one cannot compare pages: {e}; run `quorate backup \
+                 run`, then repeat the drill"
             )));
         }
         Err(e) => {
-            warn(format!("nothing is compared: {e}"));
+            warn(format!("no pages can be compared: {e}"));
             None
         }
     };
@@ -439,7 +466,7 @@ fn compare_pages(
     archive.view(None).into_iter().try_for_each(|state| ties::check_backup(ctx, path, state))?;
     let Drilled { pages, no_proof, .. } = archive.drill_report(own.as_ref())?;
     if let Some(refusal) = &no_proof {
-        note(format!("the drill has passed, but `backup status` will not show it: {refusal}"));
+        note(format!("the drill passed, but `backup status` will not show it: {refusal}"));
     }
     Ok(PassedDrill { lsn, pages, is_compared: own.is_some(), has_proof: no_proof.is_none() })
 }

@@ -9,10 +9,12 @@ use crate::help::examples;
 use crate::input::parse;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
+use crate::output::copies;
 use crate::signals;
 use quorate::backup::{Archive, StandbyHealth};
-use quorate::{Cold, Condition, ConditionKind, EpochNumber, Lsn, Options, ReadTxn, Volume};
+use quorate::{Cold, Condition, ConditionKind, EpochNumber, Health, Lsn, Options, ReadTxn, Volume};
 use serde_json::json;
+use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 /// How often the command looks whether it is to stop.
@@ -20,10 +22,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The longest wait until a process that follows has stopped. It may be in a call to the bucket.
 const STOP_MAX: Duration = Duration::from_secs(60);
 
-/// Keep a standby: a read-only volume that follows a backup
+/// Run a standby: a read-only volume that follows a backup
 ///
-/// It runs until it is stopped or promoted. The directories are empty, or hold a standby, or the volume that a standby
-/// has replaced. That volume catches up, and its commits that never reached the bucket are discarded.
+/// Runs until it is stopped or promoted. VOLUME must be empty, an existing standby, or a former primary. A former
+/// primary discards any commits that never reached the bucket, after asking if it runs in a terminal.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate follow standby --from file:///backup/db"]))]
 pub struct FollowArguments {
@@ -31,16 +33,16 @@ pub struct FollowArguments {
     volume: VolumePath,
     #[arg(long, value_name = "URL", help = URL)]
     from: String,
-    /// End when the copy has all that the bucket has
+    /// Exit once the standby has caught up with the bucket
     #[arg(long)]
     once: bool,
-    /// The time between two requests
+    /// Interval between requests to the bucket
     #[arg(long, value_name = "TIME", default_value = "1s", value_parser = parse::time)]
     poll: Duration,
-    /// Double that time up to this one while nothing comes [default: it stays]
+    /// While nothing changes, keep doubling the interval up to this limit [default: no backoff]
     #[arg(long, value_name = "TIME", value_parser = parse::time)]
     poll_max: Option<Duration>,
-    /// The form of settled log: 2+4, 3+3, or off for six full copies [default: it stays; at first that of the original]
+    /// Erasure coding for older data: 2+4, 3+3, or off [default: the previous value, initially the primary's]
     #[arg(long, value_name = "FORM")]
     cold: Option<Cold>,
 }
@@ -49,14 +51,20 @@ pub fn follow(ctx: &Context, arguments: &FollowArguments) -> Result<(), CliError
     let FollowArguments { volume, from, once, poll, poll_max, cold } = arguments;
     let options = ctx.options_with_cold(*cold).poll(*poll, poll_max.unwrap_or(*poll));
     let bucket = bucket(from)?;
-    let is_standby =
-        || settings::health(ctx, volume).is_ok_and(|health| health.upstream.is_some_and(|from| from.follows));
+    let before = settings::health(ctx, volume).ok();
+    let is_standby = before.as_ref().is_some_and(|health| health.upstream.as_ref().is_some_and(|from| from.follows));
     // New directories have no settings to read.
-    if settings::may_exist(volume) && !is_standby() {
-        Protection::read(ctx, volume)?.check("make it a standby, and discard the commits that the bucket lacks")?;
+    if settings::may_exist(volume) && !is_standby {
+        Protection::read(ctx, volume)?.check("make it a standby and discard any commits that are not in the bucket")?;
+    }
+    if let Some(primary) = before.as_ref().filter(|_| !is_standby && !ctx.destroys) {
+        confirm_demotion(primary, bucket.name())?;
     }
     let is_stopped = signals::stop_flag()?;
     let standby = Volume::in_new_directory(&volume.0, || Volume::follow(volume.0.clone(), bucket.clone(), &options))?;
+    if before.is_none() {
+        ctx.open_reader(volume).iter().for_each(|new| copies::warn_of_shared_disk(&new.own_health()));
+    }
     let (mut told, lsn) = (StandbyHealth::default(), standby.health().lsn);
     ctx.print(
         json!({ "following": bucket.name(), "lsn": lsn.0 }),
@@ -67,11 +75,11 @@ pub fn follow(ctx: &Context, arguments: &FollowArguments) -> Result<(), CliError
         standby.wait(POLL_INTERVAL, is_done);
         let health = standby.health();
         if let Some((from, to)) = health.dropped.filter(|_| health.dropped != told.dropped) {
-            warn(format!("the log from LSN {from} to {to} is not in the bucket's history, and was discarded"));
+            warn(format!("the log from LSN {from} to {to} is not in the bucket's history and was discarded"));
         }
         for (name, from, to) in health.dropped_in_forks.iter().filter(|it| !told.dropped_in_forks.contains(it)) {
             warn(format!(
-                "fork {name}: the log from LSN {from} to {to} is not in the bucket's history, and was discarded"
+                "fork {name}: the log from LSN {from} to {to} is not in the bucket's history and was discarded"
             ));
         }
         match &health.trouble {
@@ -91,13 +99,35 @@ pub fn follow(ctx: &Context, arguments: &FollowArguments) -> Result<(), CliError
     ctx.print(json!({ "stopped": told.lsn.0 }), format_args!("stopped at LSN {}{why}", told.lsn))
 }
 
+/// Asks before `follow` discards commits or demotes a working primary. Without a terminal it only warns, because scripts
+/// rely on both.
+fn confirm_demotion(primary: &Health, bucket: &str) -> Result<(), CliError> {
+    let Some(backup) = primary.backup.as_ref().filter(|backup| backup.bucket == bucket) else { return Ok(()) };
+    let is_fenced = primary.condition(ConditionKind::VolumeFenced).is_some();
+    let harm = match backup.shipped < primary.vdl {
+        true => format!("a standby cannot keep the commits after LSN {} that never reached the bucket", backup.shipped),
+        false if is_fenced => return Ok(()),
+        false => "this volume was last used as the primary, and will accept no commits as a standby".into(),
+    };
+    warn(harm);
+    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        return Ok(());
+    }
+    let mut answer = String::new();
+    let asked = write!(io::stderr(), "Make it a standby? [y/N] ").and_then(|()| io::stdin().read_line(&mut answer));
+    match asked.is_ok() && answer.trim_start().starts_with(['y', 'Y']) {
+        true => Ok(()),
+        false => Err(CliError::new("nothing was changed; `quorate clone` saves a copy of the volume's current state")),
+    }
+}
+
 /// Makes a standby of the bucket `url` a writer. With `alone` the bucket is not asked.
 pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, alone: bool) -> Result<(), CliError> {
     let options = ctx.options.clone().caretaker(false);
     // A missing key must not stop the standby.
     let reader = Volume::open_read_only(path.0.clone(), &options)?;
     if reader.is_fork() {
-        return Err(CliError::usage("a fork is promoted with its parent: leave --fork out"));
+        return Err(CliError::usage("a fork is promoted with its parent: omit --fork"));
     }
     let seen = reader.own_health().upstream;
     if let Some(following) = reader.running_writer() {
@@ -105,7 +135,7 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
         let newest = (!alone).then(|| Archive::open(bucket(url)?, &options)?.find(None).map_err(CliError::from));
         if let Some((newest, end)) = newest.transpose()?.zip(end).filter(|(newest, end)| newest.lsn < *end) {
             let (name, lsn) = (bucket(url)?.name().to_string(), newest.lsn);
-            return Err(CliError::new(format!("{name} ends at LSN {lsn}, below {end}: check --end, and the bucket")));
+            return Err(CliError::new(format!("{name} ends at LSN {lsn}, below {end}: check --end and the bucket")));
         }
         following.stop_following()?;
         let begun = Instant::now();
@@ -118,8 +148,8 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     let own = reader.view().lsn();
     if let Some(newest) = newest.filter(|newest| newest.lsn < own) {
         warn(format!(
-            "the bucket ends at LSN {}, and the standby has LSN {own}: the bucket is an older copy, and may have lost \
-             later commits, too; stop the old writer, and save what only its volume has",
+            "the bucket ends at LSN {}, but the standby has LSN {own}: the bucket is an older copy and may also have \
+             lost later commits; stop the old writer, and save any data that exists only on its volume",
             newest.lsn
         ));
     }
@@ -136,25 +166,25 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     let is_served = adopted.inspect_err(|e| warn(format!("check the settings: {}", e.message))).unwrap_or(false);
     close(volume);
     let forks = forks_without_files(&options, path);
-    let forks = forks.inspect_err(|e| warn(format!("the forks are not known: {}", e.message))).unwrap_or_default();
-    let what = "here, because the backup lacks them: if the old volume no longer needs one, `quorate fork VOLUME NAME --remove \
-                --destroy` releases its state";
+    let forks = forks.inspect_err(|e| warn(format!("cannot list the forks: {}", e.message))).unwrap_or_default();
+    let what = "here, because the backup does not include them: if the old volume no longer needs one, `quorate fork VOLUME \
+         NAME --remove --destroy` releases its state";
     crate::commands::forks::note_names(&forks, what);
     if family::fork_names(&options, path).is_ok_and(|names| !names.is_empty()) {
-        note("the forks are promoted too; a running writer or `quorate repair` compares their copies");
+        note("the forks were promoted too; a running writer or `quorate repair` will compare their copies");
     }
     note(match alone {
-        true => "nothing fences the old writer: see to it that it takes no more commits; then give this volume a new \
-                 backup, or the old one with `backup run --adopt`"
+        true => "the old writer is not fenced: make sure that it accepts no more commits; then start a new backup for \
+             this volume, or take over the old one with `backup run --adopt`"
             .into(),
         false if is_served || is_synchronous => {
-            format!("the backup to {url} goes on with the volume's server or program")
+            format!("the backup to {url} will resume when the volume's server or program runs")
         }
-        false => format!("go on with the backup: quorate backup run {} {url}{plain}", path.to_argument().display()),
+        false => format!("to resume the backup: quorate backup run {} {url}{plain}", path.to_argument().display()),
     });
     ctx.print(
         json!({ "promoted": epoch, "forks_left_out": forks }),
-        format_args!("the volume can be written now (epoch {})", EpochNumber(epoch)),
+        format_args!("the volume is now writable (epoch {})", EpochNumber(epoch)),
     )
 }
 

@@ -32,10 +32,12 @@ pub fn warn_of_members(
             for member in members.iter().filter(|member| !follows(member)) {
                 warn(match &member.stuck {
                     Some(stuck) => format!("{} is locked out: {stuck}", name(member)),
-                    None => format!("{} has not followed the change, and may be locked out", name(member)),
+                    None => format!("{} has not picked up the new keys and may be locked out", name(member)),
                 });
             }
-            return known.iter().for_each(|gone| warn(format!("{} has left, and may be locked out", name(gone))));
+            return known
+                .iter()
+                .for_each(|gone| warn(format!("{} has disconnected and may be locked out", name(gone))));
         }
         known.extend(members);
         std::thread::sleep(PAUSE);
@@ -43,7 +45,7 @@ pub fn warn_of_members(
 }
 
 fn name(member: &MemberInfo) -> String {
-    let role = if member.tier.is_some() { "heir" } else { "member" };
+    let role = if member.tier.is_some() { "failover candidate" } else { "member" };
     let address = if member.address.is_empty() { String::new() } else { format!(" at {:?}", member.address) };
     format!("the {role} in process {}{address}", member.pid)
 }
@@ -63,12 +65,15 @@ pub fn warn_of_others(before: &Health, after: &Sealing) {
             if removed.is_empty() {
                 return;
             }
-            format!("with only the former keys {removed:?}")
+            format!("with only the previous keys {removed:?}")
         }
     };
     if let Some(backup) = &before.backup {
         let bucket = &backup.bucket;
-        warn(format!("the backup to {bucket} is locked out if `backup run` runs {lacking}: start it with a new key"));
+        warn(format!("the backup to {bucket} is locked out if `backup run` runs {lacking}: restart it with a new key"));
+        if before.sealing.is_some() {
+            warn(format!("do not delete the previous keys yet: you need them to restore earlier states from {bucket}"));
+        }
     }
-    warn(format!("each program {lacking} is locked out, also beside a standby: give it a new key"));
+    warn(format!("any program {lacking} is locked out, including on a standby: give it a new key"));
 }

@@ -18,22 +18,22 @@ use std::time::{Duration, Instant};
 /// How long a running writer may take until it uses the new directory.
 const WRITER_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Move one copy (a slot) to another directory
+/// Move one copy to another directory
 ///
-/// It also works while a writer runs. The slot's data is copied from the other slots. The old directory is kept, beside
-/// the link that takes its name. Delete it once the slot is complete. The same slot of each named fork is moved to
-/// `forks/NAME` in the new directory.
+/// Rebuilds the copy from the others, even while the volume is in use. The old directory is renamed and replaced by a
+/// link; delete it once the new copy is complete. The same copy of each named fork moves to `forks/NAME` in the new
+/// directory.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate replace /disk-a/db,/disk-b/db,/disk-c/db 4 /disk-d/s4 --wait"]))]
 pub struct ReplaceArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
-    /// The number of the slot, 0 to 5
+    /// The slot number of the copy: 0 to 5
     #[arg(value_parser = clap::value_parser!(u8).range(0..6))]
     slot: u8,
-    /// An empty directory, made if missing; ideally below the mount point of another disk
+    /// An empty or new directory, ideally below the mount point of another disk
     directory: PathBuf,
-    /// Wait until the slot is complete
+    /// Wait until the new copy is complete
     #[arg(long)]
     wait: bool,
     /// Stop waiting after this many seconds
@@ -74,6 +74,11 @@ fn replace(ctx: &Context, path: &VolumePath, slot: u8, directory: &Path) -> Resu
     // Slots that were replaced before may have been filled by a program that knows no settings.
     settings::mend(ctx, path);
     let old = ctx.open_reader(path)?.replace(Slot(slot), directory)?;
+    let link = &path.slots()[usize::from(slot)];
+    if link.is_symlink() {
+        let link = link.display();
+        crate::context::note(format!("the copy is found through the symbolic link {link}, so that must stay in place"));
+    }
     print_replaced(ctx, slot, directory, old.as_deref())
 }
 
@@ -84,7 +89,7 @@ fn fill(ctx: &Context, path: &VolumePath, slot: u8, wait: bool, timeout: Duratio
         Some(writer) if !wait_until_used(ctx, path, slot) => {
             let timeout = render::duration(WRITER_TIMEOUT);
             Err(CliError::new(format!(
-                "{writer} has not begun to use the directory within {timeout}: `quorate info` shows the state of the \
+                "{writer} did not start using the directory within {timeout}: `quorate info` shows the state of the \
                  slot; the next process that opens the volume for writing will use it"
             )))
         }
@@ -92,8 +97,8 @@ fn fill(ctx: &Context, path: &VolumePath, slot: u8, wait: bool, timeout: Duratio
         Some(_) => Ok(()),
         None if wait => ctx.with_writer(path, |volume| repair_slot(ctx, volume, slot, timeout)),
         None => {
-            let text =
-                "the next process that opens the volume for writing will copy the data there; `quorate repair` does so";
+            let text = "the next process that opens the volume for writing will copy the data there; run `quorate repair` to \
+                 do it now";
             ctx.print(json!({ "slot": slot, "whole": false }), text)
         }
     }
@@ -103,15 +108,15 @@ fn repair_slot(ctx: &Context, volume: &Volume, slot: u8, timeout: Duration) -> R
     let (health, repaired) = wait_until_repaired(ctx, &AnyWriter::Here(volume), "repair", timeout)?;
     let slot_health = &health.slots[usize::from(slot)];
     if repaired && slot_health.away.is_none() && slot_health.gaps.is_empty() {
-        return ctx.print(json!({ "slot": slot, "whole": true }), format!("slot {slot} is whole"));
+        return ctx.print(json!({ "slot": slot, "whole": true }), format!("slot {slot} is complete"));
     }
-    Err(CliError::new(format!("slot {slot} is not whole yet: run `quorate repair` to continue, and to see the reason")))
+    Err(CliError::new(format!("slot {slot} is not complete yet: run `quorate repair` to continue and see the reason")))
 }
 
 fn print_replaced(ctx: &Context, slot: u8, directory: &Path, old: Option<&Path>) -> Result<(), CliError> {
     let old = old.map(|old| old.display().to_string());
     let hint = match &old {
-        Some(old) => format!("; its old directory is now {old}: delete it once the slot is whole"),
+        Some(old) => format!("; its old directory is now {old}: delete it once the slot is complete"),
         None => String::new(),
     };
     let directory = directory.display().to_string();

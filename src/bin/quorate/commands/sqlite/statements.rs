@@ -2,7 +2,7 @@
 
 use super::SqliteArguments;
 use super::connection::{self, Connection, RowValue};
-use crate::cli_error::{CliError, at_path};
+use crate::cli_error::{CliError, PIPE_CLOSED, at_path};
 use crate::commands::files;
 use crate::commands::protection::Protection;
 use crate::context::{Context, note, warn};
@@ -11,6 +11,7 @@ use crate::input::volume_path::VolumePath;
 use crate::store::with_tables;
 use quorate::{ReadTxn, Store};
 use serde_json::{Map, Value, json};
+use std::collections::BTreeSet;
 use std::io::{self, BufRead, IsTerminal, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
@@ -35,7 +36,7 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
     let opens = || ctx.open_writer(volume).map(crate::context::close).is_ok();
     let has_choice = ctx.state != StateChoice::Acknowledged;
     if has_choice && source.is_some() {
-        return Err(CliError::usage("with --visible or --settled the database is only read: leave out --import"));
+        return Err(CliError::usage("with --visible or --settled the database is read-only: omit --import"));
     }
     let only_reads = source.is_none()
         && ctx.reads_as_writer()
@@ -47,7 +48,7 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
         if !only_reads {
             become_sqlite3(ctx, arguments)?;
         }
-        note("end each statement with `;`, and the shell with .quit; .tables and .schema show what is there");
+        note("end each statement with `;`. Use .tables and .schema to explore the database, and .quit to exit");
     }
     if only_reads {
         let member = Store::join(volume.0.clone(), &ctx.options)?;
@@ -67,6 +68,7 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
             let is_there = || crate::store::has(store.volume().view(), database);
             Protection::read(ctx, volume)?.check_if(is_there, format_args!("replace the database {database:?}"))?;
         }
+        let before = names_like_paths(store)?;
         let vfs = quorate::sqlite::register(store).map_err(CliError::new)?;
         let db = Connection::open(database, vfs)?;
         match (source, sql) {
@@ -78,11 +80,23 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
             (None, Some(sql)) => execute(ctx, &db, sql.as_bytes())?,
             (None, None) => read_statements(ctx, &db, is_typed)?,
         }
+        for name in names_like_paths(store)?.difference(&before) {
+            warn(format!(
+                "{name} was created inside the volume under exactly that name; for an ordinary file, use \
+                 'file:{name}?vfs=unix' in SQL"
+            ));
+        }
         if db.is_in_transaction() {
-            return Err(CliError::new("the last transaction has no COMMIT, and was rolled back"));
+            return Err(CliError::new("the last transaction had no COMMIT and was rolled back"));
         }
         Ok(())
     })
+}
+
+/// The stored files whose names look like paths outside the volume, as after `VACUUM INTO '/backup/copy.db'`.
+fn names_like_paths(store: &Store) -> Result<BTreeSet<String>, CliError> {
+    let names = store.read()?.files()?.into_iter().map(|file| file.path);
+    Ok(names.filter(|name| ["/", "./", "../", "~/"].iter().any(|start| name.starts_with(start))).collect())
 }
 
 /// Whether too few slots are left to write the volume, although it can be read.
@@ -91,7 +105,7 @@ fn lacks_quorum(ctx: &Context, volume: &VolumePath) -> bool {
     // A blank slot counts once an open has formatted it.
     let refuses = || {
         let opened = ctx.open_writer(volume).map(crate::context::close);
-        opened.inspect_err(|e| warn(format!("the database can only be read: {}", e.message))).is_err()
+        opened.inspect_err(|e| warn(format!("the database is read-only: {}", e.message))).is_err()
     };
     ctx.open_reader(volume).is_ok_and(|reader| good(reader) < 4) && refuses()
 }
@@ -138,16 +152,17 @@ fn read_statements(ctx: &Context, db: &Connection, is_typed: bool) -> Result<(),
         let read = input.by_ref().take((STATEMENT_MAX - sql.len()) as u64).read_until(b'\n', &mut sql);
         let is_over = read.map_err(at_path(Path::new("standard input")))? == 0;
         let done = match sql.trim_ascii() {
-            _ if sql.len() == STATEMENT_MAX => Err(CliError::new("a statement has 1 GB or more: split it")),
+            _ if sql.len() == STATEMENT_MAX => Err(CliError::new("a statement is 1 GB or larger: split it")),
             comment if comment.starts_with(b"--") && !comment.contains(&b'\n') => Ok(()),
             b".quit" | b".exit" => break,
             b".tables" => {
                 execute(ctx, db, b"SELECT name FROM sqlite_schema WHERE type IN ('table', 'view') ORDER BY 1")
             }
             b".schema" => execute(ctx, db, b"SELECT sql || ';' AS sql FROM sqlite_schema WHERE sql NOT NULL"),
-            [b'.', ..] => {
-                Err(CliError::new("only .tables, .schema and .quit are known: use sqlite3 with the extension"))
-            }
+            [b'.', ..] => Err(CliError::new(
+                "only .tables, .schema and .quit are supported: for other dot commands, use sqlite3 with the \
+                     extension",
+            )),
             sql if is_over || sql.is_empty() || sql.ends_with(b";") && connection::is_complete(sql) => {
                 execute(ctx, db, sql)
             }
@@ -155,6 +170,7 @@ fn read_statements(ctx: &Context, db: &Connection, is_typed: bool) -> Result<(),
         };
         sql.clear();
         match done {
+            Err(e) if e.exit_status == PIPE_CLOSED => return Err(e),
             Err(e) if is_typed => warn(e.message),
             done => done.map_err(|e| CliError::new(format!("line {}: {}", line - u64::from(is_over), e.message)))?,
         }

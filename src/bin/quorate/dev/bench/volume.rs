@@ -122,6 +122,13 @@ pub fn run(ctx: &Context, path: &VolumePath, time: Duration, only: &[String]) ->
         if ctx.json { Ok(()) } else { measurement.render(name).lines().try_for_each(|line| ctx.print_text(line)) }
     };
     let pages = ctx.with_writer(path, |volume| {
+        let health = volume.own_health();
+        if health.history.window.is_some() || health.backup.is_some() {
+            crate::context::warn(
+                "the history window or the backup will retain all that the benchmark writes, which can be gigabytes: \
+                 consider a new volume on the same disks",
+            );
+        }
         if !ctx.json {
             print_header(ctx)?;
         }
