@@ -2,7 +2,7 @@
 
 use crate::base::lsn::Lsn;
 use crate::base::states::{Moment, PastCheckpoint, Snapshot};
-use crate::base::time::{micros_of, utc};
+use crate::base::time::{micros_of, utc_exact};
 use crate::bucket::Bucket;
 use crate::config::options::Options;
 use crate::engine::remote::calls::Calls;
@@ -205,7 +205,9 @@ impl Archive {
         let Some(point) = at else { return Ok(Way::Direct(None)) };
         let point = if let Point::View(view) = &point { Point::Lsn(view.lsn()) } else { point };
         let (state, what) = match &point {
-            Point::Time(time) => (states.at_time(micros_of(*time))?, format!("the state of {}", utc(micros_of(*time)))),
+            Point::Time(time) => {
+                (states.at_time(micros_of(*time))?, format!("the state of {}", utc_exact(micros_of(*time))))
+            }
             Point::Snapshot(name) => {
                 let pin = states.open(&states.newest)?.past.snapshot(name).map(|pin| pin.lsn);
                 let lsn = pin.ok_or_else(|| HistoryError::NoSuchSnapshot(name.clone()))?;
@@ -236,7 +238,8 @@ impl Archive {
         if log.line.geometry.is_fork {
             return Ok(None);
         }
-        let state_in = |term| Archive::open_branch(log.calls.0.clone(), term, &self.options)?.find(Some(Point::Time(time)));
+        let state_in =
+            |term| Archive::open_branch(log.calls.0.clone(), term, &self.options)?.find(Some(Point::Time(time)));
         let states = log.line.branches.iter().filter_map(|&(term, _)| Some((term, state_in(term).ok()?)));
         let Some(latest) = states.max_by_key(|(_, state)| state.time) else { return Ok(None) };
         Ok((latest.1.time > self.find(Some(Point::Time(time)))?.time).then_some(latest))
@@ -244,7 +247,8 @@ impl Archive {
 
     fn not_kept(&self, what: &str) -> Outcome<BackupError> {
         let (oldest, newest) = (self.oldest()?, self.newest());
-        let [from, to] = [oldest, newest].map(|state| format!("LSN {} ({})", state.lsn, utc(micros_of(state.time))));
+        let [from, to] =
+            [oldest, newest].map(|state| format!("LSN {} ({})", state.lsn, utc_exact(micros_of(state.time))));
         let gaps = match self.states.log.head.as_ref().is_some_and(|head| head.position.floor > oldest.lsn) {
             true => ", except for gaps where the backup fell too far behind",
             false => "",

@@ -469,7 +469,7 @@ bugs! {
     SwapUnflushed,
     /// A later process makes other fragments of the same log. Test: `all_processes_make_the_same_fragments`.
     EncodedOtherwise,
-    /// A hole is no gap in a volume with fragments. Test: `a_hole_without_a_fragment_is_a_gap`.
+    /// A hole is not a gap in a volume with fragments. Test: `a_hole_without_a_fragment_is_a_gap`.
     HoleTrusted,
     /// Slots swap while an earlier writer lives. Test: `nothing_swaps_beside_an_earlier_writer`.
     SwapUndrained,
@@ -492,7 +492,7 @@ bugs! {
     /// A range that a transaction has read is not checked. Test:
     /// `each_key_of_a_range_that_was_read_is_checked`.
     RangeUnchecked,
-    /// A removed range is no conflict for transactions that have read it. Test:
+    /// A removed range does not conflict with transactions that have read it. Test:
     /// `a_removed_range_conflicts_with_its_readers`.
     RemovalUnseen,
     /// The parts that a step of freeing leaves over are forgotten. Test: `all_pages_of_a_long_value_are_freed`.
@@ -516,7 +516,7 @@ bugs! {
     StaleSum,
     /// A single key that a transaction has read is not checked. Test: `a_key_that_was_read_is_checked`.
     KeyUnchecked,
-    /// A commit that goes to a journal is no conflict for anybody. Test: `a_buffered_write_conflicts_with_its_readers`.
+    /// A commit that goes to a journal never causes a conflict. Test: `a_buffered_write_conflicts_with_its_readers`.
     BufferedWriteUnseen,
     /// Each write to a table is a conflict for all that have read it. Test: `a_write_to_another_key_is_no_conflict`.
     ConflictByTable,

@@ -47,6 +47,11 @@ pub(crate) fn utc(wall_us: u64) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
 }
 
+/// Like [`utc`], with microseconds.
+pub(crate) fn utc_exact(wall_us: u64) -> String {
+    utc(wall_us).replace('Z', &format!(".{:06}Z", wall_us % 1_000_000))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -63,6 +68,7 @@ mod tests {
         ] {
             assert_eq!(utc(seconds * 1_000_000 + 999_999), text);
         }
+        assert_eq!(utc_exact(61_000_250), "1970-01-01T00:01:01.000250Z");
         assert!(utc(u64::MAX).ends_with('Z'));
     }
 }

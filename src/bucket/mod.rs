@@ -175,7 +175,7 @@ fn cloud(scheme: &str, bucket: &str, prefix: &str) -> Result<Arc<dyn ObjectStore
     Err(RemoteError::Url(format!("{scheme}:// needs the feature `{feature}`, which `full` includes")))
 }
 
-/// A path as text. `%`, control characters and bytes that are no UTF-8 become `%` and two hexadecimal digits.
+/// A path as text. `%`, control characters and bytes that are not UTF-8 become `%` and two hexadecimal digits.
 fn escape(path: &Path) -> String {
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("%{byte:02X}")).collect::<String>();
     let one = |c: char| if c == '%' || c.is_control() { hex(c.to_string().as_bytes()) } else { c.to_string() };

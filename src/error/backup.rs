@@ -48,7 +48,9 @@ pub enum RemoteError {
     #[error("{bucket} cannot hold a backup: {why}; use another object store")]
     Unfit { bucket: String, why: &'static str },
     /// The bucket has the backup of an unrelated volume.
-    #[error("{bucket} holds the backup of another volume, {volume}; use another prefix, or restore that volume if it was lost")]
+    #[error(
+        "{bucket} holds the backup of another volume, {volume}; use another prefix, or restore that volume if it was lost"
+    )]
     OtherVolume { bucket: String, volume: uuid::Uuid },
     /// The bucket has newer commits than the volume.
     #[error(
@@ -81,7 +83,8 @@ pub enum RemoteError {
     /// A standby was promoted, or is about to be.
     #[error(
         "{GIVEN_UP}: it was demoted in favor of a standby of {bucket}, which has everything up to LSN {shipped}; \
-         review any later commits with `quorate diff`, then let it catch up with `quorate follow`"
+         write to the site that is now the primary; this volume is still readable (for a server: `quorate postgres \
+         VOLUME --replica`), so save any later commits before `quorate follow` discards them"
     )]
     Fenced { bucket: String, shipped: Lsn },
     /// A switchover has started. It is still running, has failed, or was killed.

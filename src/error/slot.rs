@@ -84,7 +84,7 @@ impl std::fmt::Display for SlotFaults {
     }
 }
 
-/// Names the limit if no file descriptor was free, which is no fault of a slot.
+/// Names the limit if no file descriptor was free, which is not the slot's fault.
 fn files_hint(e: &io::Error) -> &'static str {
     if matches!(e.raw_os_error(), Some(libc::EMFILE | libc::ENFILE)) { "; raise `ulimit -n`" } else { "" }
 }

@@ -70,7 +70,7 @@ pub struct Disk {
     pub segment: bool,
     /// In the order of addresses.
     pub log: Vec<LogCell>,
-    /// The addresses that were zeroed. Where no group lies they read as zeros, and are no hole.
+    /// The addresses that were zeroed. Where no group lies they read as zeros, and are not a hole.
     pub zeroed: Gaps,
     pub tails: Vec<TailFile>,
 }

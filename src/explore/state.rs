@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// A group takes one block, except in lockstep.
 pub const BLOCK: u64 = 4096;
-/// The end of a group's last record, counted from its last block. It is no multiple of the block size, as real ends
+/// The end of a group's last record, counted from its last block. It is not a multiple of the block size, as real ends
 /// are.
 pub const CPL: u64 = 200;
 

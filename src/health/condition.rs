@@ -70,11 +70,12 @@ table! {
     CopiesDamaged, "copies_damaged", Warning, "`quorate verify` found damaged copies",
         "run `quorate scrub`, and replace the disk if the damage recurs";
     SlotUnavailable, "slot_unavailable", Warning, "a copy is unavailable",
-        "reconnect its disk or run `quorate replace`, then run `quorate repair`";
+        "reconnect the disk, or mount a new one at the same path, then run `quorate repair`; if the disk still works, \
+         `quorate replace` can move the copy elsewhere";
     DiskFull, "disk_full", Warning, "the disk that holds a copy is full",
         "free up space on the disk, or move the slot with `quorate replace`";
     CopiesIncomplete, "copies_incomplete", Warning, "part of the log has yet to be checked or copied",
-        "wait for the running writer to finish the repair, or run `quorate repair`";
+        "run `quorate repair`, unless a writer is already repairing it";
     WriterSilent, "writer_silent", Critical, "the writer is stopped or hung",
         "resume the process with `kill -CONT`, or restart it";
     WriterEnded, "writer_ended", Critical, "the writer no longer accepts commits",
@@ -102,17 +103,20 @@ table! {
     MountNearlyFull, "mount_nearly_full", Warning, "less than a tenth of the mount is free",
         "remove files or snapshots, free up space on the disks, or raise `max_bytes`";
     VolumeFenced, "volume_fenced", Critical, "the volume was demoted in favor of a standby",
-        "write to the promoted standby; save any commits that only this volume has, and let it catch up with `quorate follow`";
+        "write to the site that is now the primary; this volume is still readable (for a server: `quorate postgres \
+         VOLUME --replica`), so save any commits that only it has before `quorate follow` discards them";
     SwitchUnfinished, "switch_unfinished", Critical, "a switchover has stopped commits but has not uploaded the last ones",
         "unless `quorate switch` is still running, run it again; do not promote a standby until it has printed the \
          last LSN";
     BackupLate, "backup_late", Warning, "a commit older than the recovery point objective is not in the bucket",
-        "run `quorate backup run`, or disable the backup with `quorate backup stop`";
+        "if the backup is running, let it catch up; otherwise start it (your program, `quorate serve` or `quorate \
+         backup run`), or disable it with `quorate backup stop`";
     BackupFailing, "backup_failing", Warning, "the backup encountered an error",
-        "fix the cause, then run `quorate backup run` again";
+        "fix the cause; a running backup retries automatically, and one that has exited needs a restart (your \
+         program, `quorate serve` or `quorate backup run`)";
     BackupStopped, "backup_stopped", Warning, "the backup process has died, has failed, or is stopped",
-        "resume the process if it is stopped, run `quorate backup run` again, or disable the backup with `quorate \
-         backup stop`";
+        "resume or restart the process (your program, `quorate serve` or `quorate backup run`), or disable the backup \
+         with `quorate backup stop`";
     BackupNotPruned, "backup_not_pruned", Notice, "old objects cannot be deleted, so the bucket keeps growing",
         "allow the backup to delete objects, or run it periodically with credentials that can";
     DrillFailed, "drill_failed", Warning, "the last backup drill failed",
@@ -128,7 +132,7 @@ table! {
     StandbyBehind, "standby_behind", Warning, "the standby has been behind its bucket for too long",
         "check the network, and check the bucket with `quorate backup status`";
     RestoreIncomplete, "restore_incomplete", Warning, "part of the log exists only in a bucket",
-        "keep the bucket, and wait for the running writer to finish the download, or run `quorate repair`";
+        "keep the bucket, and run `quorate repair` unless a writer is already downloading the log";
     RestoreFailing, "restore_failing", Critical, "part of the log cannot be fetched from its bucket",
         "make the bucket reachable and run `quorate repair`, with `--upstream URL` if it has moved";
     MergeStuck, "merge_stuck", Warning, "entries in the write buffer cannot be merged into their tables",

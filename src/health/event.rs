@@ -263,6 +263,9 @@ impl fmt::Display for Event {
             Event::HoldEnded { lsn } => {
                 write!(f, "space is low: states before LSN {lsn} are no longer retained for members")
             }
+            Event::BackupLate { shipped } if shipped.is_none() => {
+                f.write_str("the backup has not finished its first upload from this volume yet")
+            }
             Event::BackupLate { shipped } => {
                 write!(f, "the backup is late: it has the log up to LSN {shipped}; `quorate info` shows why")
             }
@@ -288,7 +291,8 @@ impl fmt::Display for Event {
             Event::Fenced { shipped, vdl } => {
                 write!(
                     f,
-                    "the volume was demoted in favor of a standby; LSN {shipped} to {vdl} may exist only here: see `quorate diff`"
+                    "the volume was demoted in favor of a standby; LSN {shipped} to {vdl} may exist only here: \
+                     save what you need before `quorate follow` discards those commits"
                 )
             }
             Event::Audited { action, succeeded, recorded, .. } => {

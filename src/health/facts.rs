@@ -137,7 +137,10 @@ impl Facts {
         let with_same_cause = self.unusable.chunk_by(|a, b| a.1 == b.1);
         let unusable = joined(with_same_cause.map(|group| {
             let slots = Vec::from_iter(group.iter().map(|(slot, _)| format!("slot {slot}")));
-            format!("{}: {}", slots.join(", "), group[0].1)
+            let why = &group[0].1;
+            let may_be_failing = older_releases::is_fault(why, &SlotFault::NoSuperblock);
+            let hint = if may_be_failing { " (check the disk first: a failing one can return wrong data)" } else { "" };
+            format!("{}: {why}{hint}", slots.join(", "))
         }));
         let left = SLOTS - self.unusable.len();
         if left < SLOTS_NEEDED {
@@ -256,10 +259,11 @@ impl Facts {
                 let why = trouble.clone().unwrap_or_else(|| format!("{bucket} is not responding in time"));
                 holds(ConditionKind::BucketAway, self.bucket_wait, format!("nothing can be committed: {why}"));
             }
-            Some(BackupHealth { bucket, lag, rpo, trouble, not_deleted, .. }) => {
+            Some(BackupHealth { bucket, lag, rpo, shipped, trouble, not_deleted, .. }) => {
                 if lag > rpo {
+                    let state = if shipped.is_none() { "has not finished its first upload" } else { "is late" };
                     let cause = format!(
-                        "the backup is late: {bucket} is missing a commit that is {} old, and the objective is {}",
+                        "the backup {state}: {bucket} is missing a commit that is {} old, and the objective is {}",
                         readable(*lag),
                         readable(*rpo)
                     );
@@ -314,6 +318,7 @@ mod tests {
     use crate::engine::format::backup_note::BackupNote;
     use crate::engine::snapshots::unshipped;
     use crate::health::Gap;
+    use crate::health::event::Event;
 
     const SECOND: Duration = Duration::from_secs(1);
 
@@ -404,6 +409,24 @@ mod tests {
             change(&mut facts);
             let found: Vec<String> = facts.conditions(SystemTime::now()).into_iter().map(|c| c.name).collect();
             assert_eq!(found.join(" "), *names, "{facts:?}");
+        }
+    }
+
+    #[test]
+    fn a_lost_superblock_points_to_the_disk() {
+        let facts = Facts { unusable: vec![(Slot(2), SlotFault::NoSuperblock.to_string())], ..Facts::default() };
+        let condition = &facts.conditions(SystemTime::now())[0];
+        assert!(condition.cause.contains("check the disk first"), "{condition}");
+        assert!(condition.action.starts_with("reconnect the disk, or mount a new one"), "{condition}");
+    }
+
+    #[test]
+    fn an_unfinished_first_upload_is_reported_as_such() {
+        for (shipped, text) in [(Lsn::NONE, "has not finished its first upload"), (Lsn(8), "is late")] {
+            let facts = Facts { backup: backup(70, None).map(|b| BackupHealth { shipped, ..b }), ..Facts::default() };
+            let condition = &facts.conditions(SystemTime::now())[0];
+            assert!(condition.name == "backup_late" && condition.cause.contains(text), "{condition}");
+            assert!(Event::BackupLate { shipped }.to_string().contains(text));
         }
     }
 

@@ -241,7 +241,7 @@ fn other_work_in_the_store_does_not_end_an_exclusive_lock() {
     let taken_back = format!("BEGIN; {} ROLLBACK", fill(200));
     for sql in [&fill(300), "UPDATE t SET n = 1", &taken_back, "DELETE FROM t WHERE n = 2", "VACUUM", &fill(1)] {
         store.replace_file("other", &vec![1; 1 << 20][..]).unwrap().1.wait().unwrap();
-        // Relocated pages are no change of the file.
+        // Relocating pages does not change the file.
         store.volume().compact(Duration::from_millis(200));
         db.execute_batch(sql).unwrap();
     }

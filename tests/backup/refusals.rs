@@ -73,7 +73,7 @@ fn a_store_that_ignores_offsets_or_ranges_is_refused_before_anything_is_shipped(
         (|r| if let Request::Read(name, range) = r { Request::Read(name, 0..range.end) } else { r }, "range"),
         (
             |r| if let Request::Read(name, Range { end: 1000.., .. }) = r { Request::Read(name, 0..0) } else { r },
-            "behind",
+            "past the end",
         ),
     ];
     let site = Site::new(90);

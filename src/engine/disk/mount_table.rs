@@ -40,7 +40,7 @@ fn read(path: &Path) -> Vec<u8> {
     File::open(path).and_then(|file| file.take(FILE_MAX).read_to_end(&mut bytes)).map(|_| bytes).unwrap_or_default()
 }
 
-/// A tmpfs is no disk: no volume is out of sight while it is not mounted.
+/// A tmpfs is not a disk: no volume is out of sight while it is not mounted.
 fn in_fstab(text: &[u8]) -> impl Iterator<Item = PathBuf> {
     text.split(|byte| *byte == b'\n').filter_map(|line| {
         let mut fields = line.split(u8::is_ascii_whitespace).filter(|field| !field.is_empty());

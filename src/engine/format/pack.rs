@@ -76,7 +76,7 @@ fn push_long_length(packed: &mut Vec<u8>, len: usize) {
     }
 }
 
-/// The plain bytes. None if `packed` is no packed payload.
+/// The plain bytes. None if `packed` is not a packed payload.
 pub fn unpack(packed: &[u8]) -> Option<Bytes> {
     let (len, block) = block::uncompressed_size(packed).ok().filter(|(len, _)| *len <= LEN_MAX)?;
     let plain = with_zeros(block, len).or_else(|| block::decompress(block, len).ok());

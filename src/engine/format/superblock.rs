@@ -158,7 +158,7 @@ impl Superblock {
         if raw.magic != MAGIC || raw.crc.get() != checksum(place) {
             return Err(SuperFault::Damaged);
         }
-        // The checksum is right, so another format is no damage, and gets its own error.
+        // The checksum is right, so another format is not damage, and gets its own error.
         if !(1..=format::VERSION).contains(&raw.format.get()) {
             return Err(SuperFault::Version(raw.format.get()));
         }

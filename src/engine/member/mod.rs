@@ -593,7 +593,8 @@ impl Membership {
         self.writer().or_else(|_| supervisor.promote(self, BY_FORCE, None))
     }
 
-    /// Takes the volume of a standby that this process has promoted. False if this member is no heir, or cannot write it.
+    /// Takes the volume of a standby that this process has promoted. False if this member is not a failover candidate,
+    /// or cannot write it.
     pub fn adopt(&self, volume: &Arc<OpenVolume>) -> bool {
         let mut supervisor = self.supervisor.lock();
         self.alarm.ring();

@@ -322,7 +322,7 @@ impl Supervisor {
         if !has_no_socket && (!is_mute || seen != self.seen) {
             self.found_at = m.now();
         }
-        // A writer that has written is no opener any more. Nor is one that has decided, where no control socket may be
+        // A writer that has written is no longer an opener. Nor is one that has decided, where no control socket may be
         // possible.
         let works = has_no_socket && last.epoch == claim && (seen > last.begin || !self.knows_doors);
         let is_overdue = |most| m.now() > self.found_at + most;

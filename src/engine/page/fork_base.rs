@@ -93,7 +93,7 @@ fn of_parent(e: ReadError) -> ReadError {
 }
 
 impl Reads {
-    /// None if the volume is no fork, or is closed.
+    /// None if the volume is not a fork, or is closed.
     pub fn base(&self) -> Option<Arc<ForkBase>> {
         self.base.load_full()
     }
@@ -123,7 +123,7 @@ impl Reads {
         if self.pages.reader.geometry().is_fork { Err(ReadError::Closed) } else { Ok(()) }
     }
 
-    /// None if the volume is no fork.
+    /// None if the volume is not a fork.
     pub fn needed_base(&self) -> Result<Option<Arc<ForkBase>>, ReadError> {
         self.pages.reader.key_store.check_key()?;
         self.base().map_or_else(|| self.check_not_detached().map(|()| None), |base| Ok(Some(base)))

@@ -467,7 +467,7 @@ impl LogReader {
         }
     }
 
-    /// Decodes a copy, and checks that its epoch holds the address. Zeros are no copy.
+    /// Decodes a copy, and checks that its epoch holds the address. Zeros are not a copy.
     pub fn check(&self, bytes: &[u8], lsn: Lsn) -> Result<OwnedRecord, SlotFault> {
         let record = record::decode(bytes, lsn, self.seed).map_err(|f| match f {
             RecordFault::Length if bytes.iter().take(record::HEADER).all(|&b| b == 0) => SlotFault::NoCopy,

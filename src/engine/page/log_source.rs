@@ -146,7 +146,7 @@ impl LogSource {
     }
 
     /// Reports the record at `lsn` for repair. `faults` are those of the copies that were bad before another one was
-    /// good; a slot that is asked last, or that did not answer in time, is no reason for a repair.
+    /// good; a slot that is asked last, or that did not answer in time, does not trigger a repair.
     pub fn report_bad_copies(&self, lsn: Lsn, faults: &ReadFaults) {
         self.bad_copies.fetch_add(faults.len() as u64, Ordering::Relaxed);
         let last = self.last.load(Ordering::Relaxed);
@@ -308,7 +308,7 @@ impl LogLookup<'_> {
             }
             match self.in_copy(slot, at, attempt) {
                 Ok(found) => {
-                    // A hole beside a fragment is no bad copy.
+                    // A hole beside a fragment is not a bad copy.
                     faults.retain(|(slot, _)| !behind.contains(*slot) && !self.has_fragment(*slot, at));
                     return Ok((found, faults));
                 }

@@ -140,7 +140,7 @@ impl Reads {
         self.read_inherited(page, &|marks| self.read(marks, at))
     }
 
-    /// A state that a pin of the retention keeps. It is no open view: it holds nothing itself, and is never revoked.
+    /// A state that a pin of the retention keeps. It is not an open view: it holds nothing itself, and is never revoked.
     pub fn kept_state(self: &Arc<Self>, map: PageIndex, lsn: Lsn) -> ReadPoint {
         let map = Mutex::new(Some(Arc::new(map)));
         ReadPoint(Arc::new(Pinned { reads: self.clone(), lsn, since: Duration::ZERO, map, is_listed: false }))

@@ -22,7 +22,7 @@ const NOT_HELD: &str = "its parent does not retain its state: the fork was remov
     another history; remove it, or try `--rescue`";
 const HELD_NOWHERE: &str = "its parent does not retain its state in any branch, so it cannot be read: remove it";
 
-/// The base of the volume in these AZs. None if it is no fork, and without a key.
+/// The base of the volume in these AZs. None if it is not a fork, and without a key.
 pub(crate) fn base_of(
     geometry: &Geometry,
     azs: &Azs,

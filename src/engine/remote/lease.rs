@@ -1,5 +1,5 @@
 //! The lease of a synchronous volume. Its primary adds small objects with consecutive numbers, and standbys watch them. They
-//! are no log, so they need no space on the slots, and a restore never reads them.
+//! are not part of the log, so they need no space on the slots, and a restore never reads them.
 
 use crate::base::bugs::seeded_bug;
 use crate::config::backup::lease_of;

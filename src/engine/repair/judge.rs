@@ -10,7 +10,7 @@ use crate::health::Gap;
 use bytes::Bytes;
 
 /// Compares the copies of a part. A slot should have the groups that begin below its limit. A slot without a copy was
-/// not read: it is no source and gets nothing.
+/// not read: it is not a source and gets nothing.
 pub fn judge(part: &LogPart, copies: &[Option<SlotCopy>; SLOTS], limits: &[Lsn; SLOTS]) -> Verdict {
     let mut verdict = Verdict::default();
     for entry in part.entries.iter() {

@@ -104,7 +104,7 @@ impl Drop for ProcessGroup {
     }
 }
 
-/// What the program has printed to one stream, in memory that is wiped.
+/// The program's output on one stream, in memory that is wiped.
 struct Capture {
     stream: &'static str,
     pipe: PipeReader,

@@ -448,7 +448,7 @@ impl<'a> Shipper<'a> {
             (matches!(error, BackupError::Remote(Fenced { .. })), self.note.is_paused && goes_on);
         // The event speaks of the bucket. A caller that gets another error learns the cause from that.
         let is_told = !goes_on && self.origin.is_awaited() && !matches!(error, BackupError::Remote(_));
-        // A fence is no fault of the bucket. The writer reports it, and a caller gets it as the error.
+        // A fence is not a bucket failure. The writer reports it, and a caller gets it as the error.
         if self.note.trouble.replace(error.to_string()) == self.chore_trouble() && !is_told && !self.note.is_fenced {
             self.origin.report(Event::BackupFailed);
         }

@@ -77,7 +77,7 @@ fn read_filled(dir: &dyn SlotDir, name: FileName, offset: u64, most: usize, fill
                 fill_up(&mut bytes, at);
                 bytes.extend_from_slice(&read);
             }
-            // Nothing of a whole frame can be read: the device is dead, and this is no bad sector.
+            // Nothing of a whole frame can be read: the device is dead, not just one sector.
             Err(_) if !any_read && at >= format::FRAME as usize => break,
             Err(_) => bad_end = at + block.min(most - at),
         }

@@ -163,7 +163,7 @@ pub fn an_overtaken_writer_repairs_nothing() -> Passed {
     ensure(old_writer.shared.tickets.is_over(), "script: the old writer does not know of its successor")
 }
 
-/// F's write of x hangs, the others have it, and a scrub runs. Data that the writer has still to write is no gap.
+/// F's write of x hangs, the others have it, and a scrub runs. Data that the writer has yet to write is not a gap.
 pub fn repair_writes_nothing_above_a_slots_cursor() -> Passed {
     let testbed = Testbed::new();
     let w = testbed.create()?;

@@ -328,7 +328,7 @@ impl Disks {
         Slot::ALL.into_iter().flat_map(of_slot).collect()
     }
 
-    /// Checks a write of whole blocks that is no log write.
+    /// Checks a write of whole blocks that is not a log write.
     pub(in crate::sim) fn judge_write(
         &mut self,
         process: usize,

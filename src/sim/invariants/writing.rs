@@ -333,7 +333,7 @@ impl Disks {
         }
     }
 
-    /// Checks a write to a segment that is no log write: a repair, or the merging of a tail file.
+    /// Checks a write to a segment that is not a log write: a repair, or the merging of a tail file.
     pub(in crate::sim) fn judge_copy_to_segment(
         &mut self,
         p: usize,

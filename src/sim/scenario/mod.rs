@@ -364,7 +364,7 @@ impl Testbed {
         }
     }
 
-    /// As `open`, and `hook` decides what happens to each call of the opener. A refused open is no error.
+    /// As `open`, and `hook` decides what happens to each call of the opener. A refused open is not an error.
     pub fn open_with(&self, visible: &str, hook: impl FnMut(Call) -> Fate + Send + 'static) -> Passed<Opening> {
         let process = self.start();
         self.0.hooks.lock().insert(process, Box::new(hook));
@@ -462,7 +462,7 @@ impl Testbed {
         self.try_read_only(visible)?.map_err(|e| format!("A1: a read-only open over {visible} is refused: {e}"))
     }
 
-    /// As `read_only`, and a refused open is no error.
+    /// As `read_only`, and a refused open is not an error.
     pub fn try_read_only(&self, visible: &str) -> Passed<Result<Lsn, OpenError>> {
         self.read_only_with(visible, |_| Fate::Proceed)
     }

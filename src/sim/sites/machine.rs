@@ -19,7 +19,7 @@ pub struct Machine {
     pub common: Options,
     /// The last store that a client has written to.
     pub store: Option<Store>,
-    /// A writer that is no member.
+    /// A writer that is not a member.
     pub volume: Option<Volume>,
     pub members: Vec<Member>,
     pub standby: Option<Standby>,

@@ -130,7 +130,7 @@ pub struct Disks {
     pub(super) files: Vec<Files>,
     /// The number of the directory that is each slot's now.
     pub(super) directories: [u64; SLOTS],
-    /// Directories that are no slot's any more, but may be held open.
+    /// Directories that no longer belong to a slot, but may be held open.
     detached: BTreeMap<u64, Files>,
     /// Files of log that were removed, each with its directory. A power cut may bring them back.
     pub(super) removed: Vec<(u64, FileName, SimFile)>,

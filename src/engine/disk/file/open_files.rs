@@ -124,7 +124,7 @@ impl FileDir {
         Ok(())
     }
 
-    /// Makes a call that opens a file. If the process or the system has no descriptor left, which is no fault of the
+    /// Makes a call that opens a file. If the process or the system has no descriptor left, which is not a fault of the
     /// slot, it closes a file that is not in use, or waits.
     pub(super) fn with_descriptor<T>(&self, most: Duration, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
         let (begun, mut result) = (Instant::now(), open());

@@ -24,7 +24,7 @@ pub const BY_FORCE: u64 = u64::MAX;
 /// The kind of an open for writing.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct OpenMode<'a> {
-    /// The locks of epochs up to this one are no obstacle.
+    /// The locks of epochs up to this one are ignored.
     pub overrules: u64,
     /// The volume is an unfinished clone, or a standby that is being promoted.
     pub is_clone: bool,

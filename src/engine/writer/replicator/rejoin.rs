@@ -95,7 +95,7 @@ impl Replicator {
         self.replicas.publish_space();
     }
 
-    /// Tells of a slot that went on apart, once for each time that it is found. Other faults are no news.
+    /// Tells of a slot that went on apart, once for each time that it is found. Other faults are not reported.
     pub fn found_apart(&mut self, slot: Slot, fault: &SlotFault) {
         let text = Some(fault.to_string());
         if let SlotFault::Apart { epoch, .. } = fault

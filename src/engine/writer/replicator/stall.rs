@@ -28,7 +28,7 @@ impl StallWatch {
         StallWatch { max, stall: None, has_unappended: false }
     }
 
-    /// True if VCL stands still for too long below the log's `tail`. Slots that hang are no sign of a stall: they stay
+    /// True if VCL stands still for too long below the log's `tail`. Hung slots do not indicate a stall: they stay
     /// live as long as the ring holds what they lack.
     ///
     /// Also true if a commit waits too long for the fence check after the one with the number `check`.

@@ -5,7 +5,7 @@
 //!
 //! Zeroing is a second, different write to a block, so [`QuorumState`](crate::engine::quorum::cursors::QuorumState)
 //! decides where it is allowed: see the protocol page of the manual. It writes as many bytes again, so a bulk load,
-//! which is limited by bytes, gets none. A burst, such as a database's checkpoint, is no bulk load.
+//! which is limited by bytes, gets none. A burst, such as a database's checkpoint, is not a bulk load.
 //!
 //! Other ways do not pay:
 //!
