@@ -98,6 +98,7 @@ class Logins(ClusterCase):
         file = Path(volume) / "password"
         first = file.read_text().strip()
         self.assertIn(str(file), killed.log())
+        self.assertIn("backups do not include this file", killed.log())
         self.assertEqual(file.stat().st_mode & 0o777, 0o600)
         for reader in False, True:
             self.lets_in(server, first, reader)

@@ -48,6 +48,7 @@ class Imports(HistoryCase):
         run("rm", "-r", self.data, self.etc, self.dir / "log", self.dir / "space")
         serve = self.serve(volume, password=False)
         self.assertEqual(serve.sql("SHOW work_mem; SHOW max_connections; SHOW app.name"), "7MB\n123\nit's")
+        self.assertNotIn("now asks for passwords", serve.log())
         self.assertNotIn("files_outside", conditions(volume))
         return serve
 
@@ -86,6 +87,7 @@ class Imports(HistoryCase):
         self.control("stop")
         writer.join(PATIENCE)
         self.assertEqual(importer.wait(PATIENCE), 0, importer.log())
+        self.assertNotIn("FATAL", importer.log())
         count = f"SELECT count(*), pg_is_in_recovery() FROM t WHERE n <= {acknowledged[-1]}"
         self.assertEqual(self.serve_import(volume).sql(count), f"{len(acknowledged)}|f")
 
@@ -97,6 +99,7 @@ class Imports(HistoryCase):
         self.control("stop", "-mimmediate")
         self.assertEqual(importer.wait(120 + PATIENCE), 1)
         self.assertIn("commits may be missing", importer.log())
+        self.assertIn("FATAL", importer.log())
 
     def old_mysql(self, engine, *options):
         """Creates the files of a server. Returns a function that starts it, its client, and the arguments of an import."""
@@ -121,6 +124,7 @@ class Imports(HistoryCase):
         self.stop(old)
         run(QUORATE, "cluster", "import", volume, *source)
         serve = self.serve(volume, engine, "--", "--log-bin=bin")
+        self.assertEqual("binary log for 30 days" in serve.log(), engine == "mysql")
         self.assertEqual(serve.sql("SELECT * FROM d.t"), "7")
         serve.sql("PURGE BINARY LOGS TO 'bin.000002'")
         self.assertTrue((source[0] / "bin.000001").exists())

@@ -272,13 +272,17 @@ class AsynchronousSites(SiteCase):
         run(QUORATE, "put", near.volume, "t", "only", "here")
         run(QUORATE, "promote", far.volume)
         back = self.again(near.volume, role=None)
-        back.logged("quorate follow")
+        back.logged(f"`quorate follow {near.volume} --from {self.url} --once`")
+        self.assertIn(f"`quorate postgres {near.volume} --replica`", back.log())
+        self.stop(self.start("postgres", near.volume, "--replica", "--port", free_port()))
         self.assertIn("refused", near.sql("SELECT 1", status=2))
         self.assertEqual(back.status()["site"]["role"], "waiting")
         self.assertNotIn("ready to accept connections", back.log())
         self.assertEqual(run(QUORATE, "get", near.volume, "t", "only"), "here")
         run(QUORATE, "follow", near.volume, "--from", self.url, "--once")
         self.assertEqual(back.next_role(), "standby")
+        back.status_when(lambda now: now["site"]["last_commit"])
+        self.assertRegex(run(QUORATE, "cluster", "status", back.volume), r"last commit:? +\d")
 
 
 @pytest.mark.long
@@ -296,6 +300,8 @@ class SwitchedSites(SiteCase):
             self.assertEqual(new.sql("SELECT n FROM d.t"), str(count))
             print(f"measured: a switch of {time.monotonic() - begun:.1f} s")
             self.assertEqual(old.next_role(), "standby")
+        self.assertNotIn("new certificate authority", near.log())
+        self.assertIn("certificate authority differs", near.log())
         return far
 
     def test_asynchronous(self):

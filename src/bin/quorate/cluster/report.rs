@@ -5,7 +5,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 /// Returns the newest status, and never blocks.
 pub type StatusSource = Arc<dyn Fn() -> ClusterStatus + Send + Sync>;
@@ -45,6 +45,8 @@ pub struct SiteStatus {
     pub primary: Option<String>,
     /// The time since a standby last had all that is in the bucket.
     pub lag: Option<Duration>,
+    /// The time of a standby's newest commit.
+    pub last_commit: Option<SystemTime>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -180,6 +182,7 @@ impl ClusterStatus {
         json!({
             "role": if self.is_writer { "writer" } else { "standby" },
             "site": { "role": self.site.role.name(), "primary": self.site.primary,
+                "last_commit": self.site.last_commit.map(crate::output::render::rfc3339),
                 "lag_seconds": self.site.lag.map(|lag| lag.as_secs_f64()) },
             "pid": self.pid,
             "engine": self.engine,

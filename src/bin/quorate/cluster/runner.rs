@@ -331,7 +331,12 @@ impl RunnerThread {
     }
 
     /// The cause may lie in what was prepared, and the user may mend it meanwhile.
-    fn failed_to_start(&mut self, e: ClusterError) {
+    fn failed_to_start(&mut self, mut e: ClusterError) {
+        if let Some(free) = self.term.as_ref().and_then(RunnerTerm::low_space) {
+            let free = crate::output::render::bytes(free);
+            e.message +=
+                &format!("; only {free} is available for the server's files, so free some space for the volume");
+        }
         self.term.iter_mut().for_each(RunnerTerm::forget_preparation);
         let was_upgrade = self.term.as_mut().is_some_and(RunnerTerm::give_upgrade_up);
         if let Some(trial) = &mut self.trial

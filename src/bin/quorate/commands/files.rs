@@ -2,7 +2,7 @@
 
 pub mod import;
 
-use crate::cli_error::{CliError, at_path};
+use crate::cli_error::{CliError, PIPE_CLOSED, at_path, not_printed};
 use crate::context::{Context, warn};
 use crate::help::examples;
 use crate::input::shared::{SOURCE, VOLUME};
@@ -16,14 +16,13 @@ use quorate::{FileInfo, ReadFile, ReadTxn, Reader, StoreError, View};
 use rustix::fs::{AtFlags, CWD, OFlags};
 use serde_json::json;
 use std::fs::File;
-use std::io::{ErrorKind, IsTerminal, Write};
+use std::io::{IsTerminal, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 /// Help for `--at` of the commands that read files.
-const AT: &str =
-    "Use the files as they were at this restore point: a snapshot's name, an LSN, or a time (see `backtrack --help`)";
+const AT: &str = "Read a past state: a snapshot name, an LSN, or a time (see `backtrack --help`)";
 
 /// The state that is listed or exported: the restore point `at`, or the newest one. A backup has no reader.
 pub fn view(ctx: &Context, path: &VolumePath, at: Option<&str>) -> Result<(View, Option<Reader>), CliError> {
@@ -64,7 +63,10 @@ impl Losses {
     fn finish(&self, what: &str) -> Result<(), CliError> {
         match self.count {
             0 => Ok(()),
-            n => Err(CliError::new(format!("{what}, without {} that no slot in reach has", render::count(n, "part")))),
+            n => Err(CliError::new(format!(
+                "{what}, except for {} missing from every reachable copy",
+                render::count(n, "part")
+            ))),
         }
     }
 }
@@ -111,7 +113,7 @@ pub struct ExportArguments {
     /// The name of the stored file
     #[arg(value_parser = parse::name)]
     name: String,
-    /// Where to write it; replaced if it exists. `-` is standard output
+    /// The destination, which is overwritten if it exists. `-` is standard output
     file: PathBuf,
     #[arg(long, value_name = "RESTORE_POINT", help = AT)]
     at: Option<String>,
@@ -136,8 +138,8 @@ pub fn export_file(
         Err(StoreError::NoSuchFile(_)) => {
             let newer = reader.filter(|_| at.is_none());
             let is_newer = newer.map_or(Ok(false), |reader| store::has(reader.view_visible(), name))?;
-            let newer_hint = "it is among the newest changes, which the next writer may still discard: add --visible to \
-                              export it all the same, or make an unavailable disk available again";
+            let newer_hint = "it is among the newest changes, which the next writer may still discard: add --visible to export it \
+                 anyway, or bring the unavailable disk back online";
             return Err(no_such_file(name, if is_newer { newer_hint } else { LIST_HINT }));
         }
         file => file?,
@@ -190,15 +192,12 @@ impl ExportedFile {
 }
 
 fn write_to_stdout(source: &mut ExportedFile) -> Result<(), CliError> {
-    let (mut stdout, mut closed) = (stdout(), false);
-    let written = source.read(|bytes| {
-        stdout.write_all(bytes).map_err(|e| {
-            closed = e.kind() == ErrorKind::BrokenPipe;
-            CliError::new(format!("cannot write to stdout: {e}"))
-        })
-    });
-    // The reader of the pipe has closed it, as `head` does.
-    if closed { Ok(()) } else { written.and_then(|()| stdout.flush().map_err(at_path("standard output".as_ref()))) }
+    let mut stdout = stdout();
+    let written = source.read(|bytes| stdout.write_all(bytes).map_err(not_printed));
+    match written.and_then(|()| stdout.flush().map_err(not_printed)) {
+        Err(e) if e.exit_status == PIPE_CLOSED => Ok(()),
+        result => result,
+    }
 }
 
 /// Writes a temporary file and gives it the target's name at the end, so that the target is never there in part. A link
@@ -207,7 +206,7 @@ fn write_to_stdout(source: &mut ExportedFile) -> Result<(), CliError> {
 /// A pipe, a device, and what the system names for open files (`/dev/stdout`) are written in place.
 fn write_file(source: &mut ExportedFile, target: &Path) -> Result<(), CliError> {
     if target.is_dir() {
-        return Err(CliError::new(format!("{}: is a directory; name a file in it", target.display())));
+        return Err(CliError::new(format!("{}: is a directory; specify a file in it", target.display())));
     }
     let is_of_system = target.starts_with("/dev") || target.starts_with("/proc");
     let is_special = |metadata: std::fs::Metadata| !metadata.is_file() && (!metadata.is_symlink() || is_of_system);
@@ -270,6 +269,12 @@ pub fn rm(ctx: &Context, arguments: &RmArguments) -> Result<(), CliError> {
     let RmArguments { volume: path, name } = arguments;
     ctx.with_writer(path, |volume| {
         let store = store::open(volume)?;
+        if name == BINARY_LOG_INDEX && is_binary_log_open(&store.read()?)? {
+            return Err(CliError::new(format!(
+                "{name}: MariaDB was not shut down cleanly and needs this file to recover its commits; start the \
+                 server and stop it cleanly first"
+            )));
+        }
         if !store::remove(&store, name)? {
             return Err(no_such_file(name, LIST_HINT));
         }
@@ -277,4 +282,28 @@ pub fn rm(ctx: &Context, arguments: &RmArguments) -> Result<(), CliError> {
         store::free_or_warn(&store);
         Ok(())
     })
+}
+
+/// Lists the files of the binary log that `serve` enables for MariaDB's replicas.
+const BINARY_LOG_INDEX: &str = "mariadb/quorate-bin.index";
+
+/// MariaDB marks its newest binary log file as in use until it shuts down cleanly.
+fn is_binary_log_open(state: &ReadTxn) -> Result<bool, StoreError> {
+    const INDEX_BYTES_MAX: u64 = 1 << 20;
+    /// The offset of the first event's flags.
+    const FLAGS_AT: u64 = 21;
+    const IN_USE: u8 = 1;
+    let read = |name: &str, at: u64, most: u64| -> Result<Vec<u8>, StoreError> {
+        let file = match state.file(name) {
+            Err(StoreError::NoSuchFile(_)) => return Ok(Vec::new()),
+            file => file?,
+        };
+        let mut bytes = vec![0; file.len().saturating_sub(at).min(most) as usize];
+        file.read_at(at, &mut bytes)?;
+        Ok(bytes)
+    };
+    let index = read(BINARY_LOG_INDEX, 0, INDEX_BYTES_MAX)?;
+    let index = String::from_utf8_lossy(&index);
+    let Some(newest) = index.lines().last().and_then(|path| path.rsplit('/').next()) else { return Ok(false) };
+    Ok(read(&format!("mariadb/{newest}"), FLAGS_AT, 1)?.iter().any(|flags| flags & IN_USE != 0))
 }

@@ -93,7 +93,10 @@ impl AuthorityPlace<'_> {
             if published.as_ref() != Some(&issued.authority) {
                 // After a reset a fork has the file of its parent, and its clients know its own authority.
                 let is_kept = known.is_some() && self.store.volume().is_fork();
-                self.publish(&issued.authority, published.is_some() && !is_kept)?;
+                self.store.replace_file(AUTHORITY_FILE, issued.authority.as_bytes())?.1.wait()?;
+                if published.is_some() && !is_kept {
+                    warn_of_changed_authority(known.is_none());
+                }
             }
             in_table.as_ref().map_or(Ok(()), |old| self.remove_from_table(old.authority == issued.authority))
         };
@@ -139,17 +142,17 @@ impl AuthorityPlace<'_> {
         let file = self.store.read().and_then(|state| state.file(AUTHORITY_FILE)).ok()?;
         std::io::read_to_string(file.take(AUTHORITY_BYTES_MAX)).ok()
     }
+}
 
-    fn publish(&self, authority: &str, had_another: bool) -> Result<(), ClusterError> {
-        self.store.replace_file(AUTHORITY_FILE, authority.as_bytes())?.1.wait()?;
-        if had_another {
-            warn(format!(
-                "the volume has a new certificate authority, so clients that verify the server need the new {AUTHORITY_FILE}; to \
-                 keep an earlier one, copy its {TLS_KEYS} into each of the volume's directories, and start `serve` again"
-            ));
-        }
-        Ok(())
-    }
+fn warn_of_changed_authority(is_new: bool) {
+    let change = match is_new {
+        true => "the volume has a new certificate authority",
+        false => "this site's certificate authority differs from the one that last served this data",
+    };
+    warn(format!(
+        "{change}, so clients that verify the server need the current {AUTHORITY_FILE}; to keep the previous \
+         authority, copy its {TLS_KEYS} into each of the volume's directories, and start `serve` again"
+    ));
 }
 
 fn unusable(cause: impl std::fmt::Display) -> ClusterError {

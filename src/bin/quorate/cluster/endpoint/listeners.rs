@@ -9,7 +9,7 @@ use super::transport::BACKLOG;
 use crate::cluster::error::ClusterError;
 use crate::cluster::local_socket::{self, ACCEPT_PAUSE};
 use crate::context::warn;
-use rustix::event::{PollFd, PollFlags};
+use rustix::event::{PollFd, PollFlags, Timespec};
 use std::fmt;
 use std::fs::DirBuilder;
 use std::io::{self, ErrorKind, PipeReader, PipeWriter};
@@ -25,6 +25,8 @@ const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// Other processes may start or end at the same moment, so a failure is tried again for this time.
 const TRYING_MAX: Duration = Duration::from_millis(500);
 const TRY_AGAIN: Duration = Duration::from_millis(20);
+/// The time between two checks that a Unix socket's file still exists.
+const FILE_CHECK_PERIOD: Timespec = Timespec { tv_sec: 10, tv_nsec: 0 };
 
 #[derive(Clone)]
 pub enum ListenAddress {
@@ -39,6 +41,9 @@ impl ListenAddress {
     fn prepare(&self) -> io::Result<String> {
         let ListenAddress::Unix { path, port } = self else { return Ok(self.to_string()) };
         let directory = path.parent().unwrap_or(Path::new("/"));
+        if directory.metadata().is_ok_and(|found| !found.is_dir()) {
+            return Err(io::Error::other(format!("{} is not a directory", directory.display())));
+        }
         DirBuilder::new().recursive(true).mode(0o755).create(directory)?;
         let found = directory.metadata()?;
         Ok(format!("{:x}.{:x}:{port}", found.dev(), found.ino()))
@@ -84,7 +89,11 @@ pub fn listen(
     let shared = found.and_then(|(source, listener)| {
         let own = listener.try_clone()?;
         let (stopped, stop) = io::pipe()?;
-        std::thread::Builder::new().name("listeners".into()).spawn(move || pass_on(&source, &own, &stopped))?;
+        let file = match address {
+            ListenAddress::Tcp { .. } => None,
+            ListenAddress::Unix { path, .. } => Some(path.clone()),
+        };
+        std::thread::Builder::new().name("listeners".into()).spawn(move || pass_on(&source, &own, &stopped, file))?;
         Ok(SharedListener { socket: listener, address: address.clone(), _stop: stop })
     });
     shared.map_err(|e| {
@@ -136,12 +145,21 @@ fn fetch(name: &str) -> io::Result<(UnixListener, OwnedFd)> {
     Ok((source.into(), listener))
 }
 
-fn pass_on(source: &UnixListener, listener: &OwnedFd, stopped: &PipeReader) {
+/// Also warns once if `file` is deleted.
+fn pass_on(source: &UnixListener, listener: &OwnedFd, stopped: &PipeReader, mut file: Option<PathBuf>) {
     loop {
         let mut both = [PollFd::new(stopped, PollFlags::IN), PollFd::new(source, PollFlags::IN)];
-        let waited = rustix::event::poll(&mut both, None).map_err(io::Error::from);
+        let waited =
+            rustix::event::poll(&mut both, file.is_some().then_some(&FILE_CHECK_PERIOD)).map_err(io::Error::from);
         if !both[0].revents().is_empty() {
             return;
+        }
+        if let Some(path) = file.take_if(|path| matches!(path.try_exists(), Ok(false))) {
+            warn(format!(
+                "{}: the socket was deleted, so clients can connect only over TCP; to recreate it, stop every `serve` \
+                 of this volume, then start them again",
+                path.display()
+            ));
         }
         match waited.and_then(|_| source.accept()) {
             Ok((stream, _)) if local_socket::is_trusted(&stream) => {

@@ -8,8 +8,10 @@ use crate::cluster::server::child::output_unless;
 use crate::cluster::server::kinds::POSTGRES;
 use crate::cluster::server::programs::Programs;
 use crate::context::{note, warn};
+use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::{Pid, kill_process};
-use std::io::Write;
+use std::fs::File;
+use std::io::{self, Seek, Write};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -123,7 +125,7 @@ impl RunningSource<'_> {
     }
 
     /// Starts a server that only this account reaches. Returns it with its client.
-    fn start_standby(&self) -> Result<(OwnedChild, impl Fn(&str) -> QueryRows), ClusterError> {
+    fn start_standby(&self, log: File) -> Result<(OwnedChild, impl Fn(&str) -> QueryRows), ClusterError> {
         const OPTIONS: &str = "--listen_addresses= --port=5432 --ssl=off --hot_standby=on --archive_mode=off --logging_collector=off \
             --primary_slot_name= --wal_receiver_create_temp_slot=on --wal_retrieve_retry_interval=2s --recovery_min_apply_delay=0 \
             --restore_command= --archive_cleanup_command= --shared_buffers=128MB --huge_pages=off --log_min_messages=fatal \
@@ -136,7 +138,7 @@ impl RunningSource<'_> {
         let mut server = self.program(POSTGRES.server)?;
         server.arg("-D").arg(self.import.data()).arg("-k").arg(&private).args(OPTIONS.split(' '));
         server.args([format!("--hba_file={}", rules.display()), format!("--primary_conninfo={}", self.address)]);
-        let server = OwnedChild(server.spawn().map_err(at_path(self.programs.server()))?);
+        let server = OwnedChild(server.stderr(log).spawn().map_err(at_path(self.programs.server()))?);
         let psql = self.programs.path("psql")?;
         Ok((server, move |query: &str| {
             output_unless(
@@ -150,8 +152,22 @@ impl RunningSource<'_> {
         }))
     }
 
+    /// The replica reports even a clean shutdown of the source as fatal, so its log is shown only after a failure. The log
+    /// has only fatal errors, and [`STALL_MAX`] limits how long they repeat.
     fn follow(&self, slot: OwnedChild) -> Result<(), ClusterError> {
-        let (mut server, ask) = self.start_standby()?;
+        let failed = |e: io::Error| ClusterError::new(format!("the temporary replica's log: {e}"));
+        let mut log = File::from(memfd_create("log", MemfdFlags::CLOEXEC).map_err(|e| failed(e.into()))?);
+        let result = self.follow_until_shutdown(slot, log.try_clone().map_err(failed)?);
+        if result.is_err()
+            && let Err(e) = log.rewind().and_then(|()| io::copy(&mut log, &mut io::stderr()))
+        {
+            warn(failed(e));
+        }
+        result
+    }
+
+    fn follow_until_shutdown(&self, slot: OwnedChild, log: File) -> Result<(), ClusterError> {
+        let (mut server, ask) = self.start_standby(log)?;
         let mut slot = Some(slot);
         let mut last = (String::new(), Instant::now());
         let mut seen_up = Instant::now();

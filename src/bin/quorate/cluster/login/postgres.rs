@@ -40,10 +40,15 @@ pub fn set_up(setup: &LoginSetup<'_>, launch: &Launch) -> Result<(), ClusterErro
     // A file elsewhere may serve other servers, too.
     let file = rules_file(launch, setup.site, "hba_file")?;
     if file.starts_with(setup.site.files())
-        && let Some(closed) = hba::closed(&hba::from_bytes(&read_as(&launch.account, &file)?))
+        && let rules = hba::from_bytes(&read_as(&launch.account, &file)?)
+        && let Some(closed) = hba::closed(&rules)
     {
         write_as(&launch.account, &file, "077", &hba::to_bytes(&closed))?;
-        note(format!("{} now asks for passwords", shown(&file, setup.site)));
+        let change = match hba::lines(&rules).iter().any(hba::HbaLine::is_trust) {
+            true => "asks for passwords",
+            false => "has a rule for password logins from other machines",
+        };
+        note(format!("{} now {change}", shown(&file, setup.site)));
     }
     Ok(())
 }

@@ -82,7 +82,8 @@ impl LoginSetup<'_> {
             }
             None => Password::made(self.directories)?,
         };
-        note(format!("the password for {superuser} is in {}", password.file.display()));
+        let advice = if self.given.is_none() { " (backups do not include this file, so keep a copy)" } else { "" };
+        note(format!("the password for {superuser} is in {}{advice}", password.file.display()));
         Ok(Some(password))
     }
 

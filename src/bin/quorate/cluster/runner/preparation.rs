@@ -62,6 +62,11 @@ impl Preparation<'_> {
         if config.role == ServerRole::Own && history != (ServerHistory::Copy { is_new: true }) {
             keep_options_with_data(launch, &records::remembered_options(store, config.kind)?);
         }
+        if config.kind.engine == Engine::Mysql && !limits_binary_log(launch, store)? {
+            note(
+                "MySQL keeps its binary log for 30 days, in all six copies: lower binlog_expire_logs_seconds to save space",
+            );
+        }
         self.choose_network(launch, history);
         let port = self.choose_port(launch, history)?;
         if let Some(access) = config.endpoints() {
@@ -158,6 +163,14 @@ fn add_cluster_options(launch: &mut Launch, access: &EndpointAccess, store: &Sto
         launch.required.push(NO_OWN_RESTART.into());
     }
     Ok(())
+}
+
+/// Whether the user has disabled MySQL's binary log or chosen its retention, with an option or with `SET PERSIST`.
+fn limits_binary_log(launch: &Launch, store: &Store) -> Result<bool, ClusterError> {
+    let persisted = records::stored(store, launch.kind, "mysqld-auto.cnf")?.unwrap_or_default();
+    let given = launch.options.iter().map(|word| word.to_string_lossy());
+    let mut texts = given.chain([String::from_utf8_lossy(&persisted)]).map(|text| text.replace('_', "-"));
+    Ok(texts.any(|text| ["expire-logs-", "skip-log-bin", "disable-log-bin"].iter().any(|name| text.contains(name))))
 }
 
 /// Without these options neither the condition `files_outside` nor a copy would know that the data exists.

@@ -199,6 +199,14 @@ impl RunnerTerm {
         self.site.iter().for_each(|site| site.reserve_room_for_wal(is_on && self.config.endpoints().is_some()));
     }
 
+    /// The mount's free bytes, if they are known and may be too few for the files that a server creates at startup.
+    pub fn low_space(&self) -> Option<u64> {
+        const START_BYTES: u64 = 32 << 20;
+        let answer = output(Command::new("stat").args(["-f", "-c", "%a %S"]).arg(self.site.as_ref()?.files())).ok()?;
+        let free: Option<u64> = answer.split(' ').map(|factor| factor.parse::<u64>().ok()).product();
+        free.filter(|free| *free < START_BYTES)
+    }
+
     /// Writes the settings for other sites into the volume. The file is not the server's, which must not change them.
     pub fn share_settings(&self) {
         let (Some(site), Some(store), Some(text)) = (&self.site, &self.store, self.config.owner.shared_settings())

@@ -8,7 +8,7 @@ use super::process::Prepared;
 use super::programs::Programs;
 use super::settings::{DefaultsFile, warn_of_overruled};
 use super::site::Site;
-use super::{buffers, environment, leftovers, links, options, private, records, recovery_log};
+use super::{buffers, environment, leftovers, links, options, page_writes, private, records, recovery_log};
 use crate::cluster::error::ClusterError;
 use crate::cluster::isolation::Isolation;
 use crate::context::{note, warn};
@@ -159,6 +159,7 @@ impl Launch {
         let place: Vec<String> =
             kinds::arguments(kind.options, &site.lasting_path(kind.directory), self.port).collect();
         let mut defaults: Vec<String> = kinds::arguments(kind.defaults, &data, self.port).collect();
+        page_writes::protect_archive(&Launch { options: of_user.clone(), ..self.clone() }, site, &mut defaults);
         defaults.extend(recovery_log::needed(store, kind, &of_user)?);
         defaults.extend(self.defaults.iter().cloned());
         let file = self.defaults_file(site, &place, &of_user, &mut defaults)?;

@@ -3,7 +3,8 @@
 
 use super::child::output;
 use super::kinds::Engine;
-use super::launch::Launch;
+use super::launch::{Launch, ServerRole};
+use super::site::Site;
 use super::{leftovers, options};
 use crate::cluster::error::ClusterError;
 use crate::context::note;
@@ -16,6 +17,17 @@ const SETTING: &str = "full_page_writes";
 /// The file of `ALTER SYSTEM`. If such a statement overwrites the new line, the next call adds it again.
 const ALTERED: &str = "postgresql.auto.conf";
 const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// Restores PostgreSQL's own default, which is on, if the server archives its WAL.
+pub fn protect_archive(launch: &Launch, site: &Site, defaults: &mut Vec<String>) {
+    // If the settings cannot be read, the server reports why when it starts.
+    if launch.kind.engine == Engine::Postgres
+        && launch.role == ServerRole::Own
+        && launch.postgres_setting(site, "archive_mode").is_ok_and(|mode| mode != "off")
+    {
+        defaults.retain(|option| !option.contains(SETTING));
+    }
+}
 
 /// Leaves the setting as it is if the user has chosen a value. It opens no session, so it can be called often.
 pub fn protect_standbys(launch: &Launch, volume: &Volume, data: &Path, server: u32) -> Result<(), ClusterError> {

@@ -127,6 +127,7 @@ fn lines(status: &Value) -> Vec<String> {
     let mut rows = vec![("serve".into(), format!("process {}", status["pid"]))];
     rows.extend(list("standbys").iter().map(|pid| ("candidate".into(), format!("process {pid}"))));
     rows.extend(role.map(|role| ("site".into(), format!("{}{primary}{}", role.replace('_', " "), lag(site)))));
+    rows.extend(site["last_commit"].as_str().map(|time| ("last commit".into(), time.into())));
     let verb = if status["server"] == "failed" { "has" } else { "is" };
     let server =
         format!("{} {verb} {}{}", text(&status["engine"]), text(&status["server"]), process(&status["server_pid"]));

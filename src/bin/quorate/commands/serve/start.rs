@@ -60,7 +60,7 @@ pub fn run(mut ctx: Context, arguments: &ServeArguments) -> Result<(), CliError>
     let mut member = process.join_at_once()?;
     if has_new_settings && let Err(e) = settings::change(&ctx, path, |settings| plan::enter_flags(arguments, settings))
     {
-        warn(format!("the options hold for this process only: {}", e.message));
+        warn(format!("the options apply to this process only: {}", e.message));
     }
     while let Some(member) = member.take().map_or_else(|| process.stand_by(site.take()), |member| Ok(Some(member)))? {
         if !process.run_as_primary(member)? || is_stopped(&process.inbox) {
@@ -93,7 +93,7 @@ impl ServeProcess {
         let ServeOwner { ctx, path, settings, .. } = &self.owner;
         let cache = plan::cache(&settings.lock().chosen);
         let options = ctx.options.clone().cache_bytes(cache).heir(0).silent_after(self.silent_after);
-        let options = options.address(self.owner.url() + MARK).on_event(|event| note(event));
+        let options = options.address(self.owner.url() + MARK).on_event(crate::output::events::log);
         Volume::join(path.0.clone(), &options).map_err(|e| misnamed::explain(path, e))
     }
 
@@ -139,7 +139,7 @@ impl ServeProcess {
             let change =
                 PendingChange { stage: ChangeStage::Reset(result.map_err(|e| ClusterError::new(e.message))), reply };
             if is_stopped(&self.inbox) {
-                change.finish(Some("`quorate serve` was stopped meanwhile"));
+                change.finish(Some("`quorate serve` was stopped during the request"));
                 return Ok(false);
             }
             self.logins.carry_tokens(order.tokens);
@@ -173,7 +173,7 @@ impl ServeProcess {
         let steps_down = matches!(result, Ok(DriverEnd::NotPrimary | DriverEnd::Switch(_)));
         if steps_down {
             self.ports.close();
-            note("the writer port stays closed until this site can write the volume again");
+            note("the writer port stays closed until this site can write to the volume again");
         }
         // This process is still the writer, so no fail-over candidate starts the server meanwhile.
         if let Ok(DriverEnd::Switch(reply)) = &result {
@@ -207,6 +207,15 @@ fn configure(
     let running = reader.running_writer().map(|writer| writer.address());
     if let Some(theirs) = running.as_ref().and_then(|address| address.strip_suffix(MARK)) {
         plan::check_standby(stored, settings, engine, theirs)?;
+    }
+    if running.is_none()
+        && !reader.is_fork()
+        && reader.own_health().history.window.is_none()
+        && site::why_not_primary(&reader.own_health()).is_none()
+    {
+        note(
+            "the history window is off, so undoing a mistake requires a snapshot or backup: enable it with `quorate window`",
+        );
     }
     drop(reader);
     let kind = engine.kind();

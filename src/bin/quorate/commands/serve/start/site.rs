@@ -23,14 +23,14 @@ pub fn why_not_primary(health: &Health) -> Option<String> {
     fence.or_else(|| followed(health).map(|_| "the volume is a standby".into()))
 }
 
-/// The next steps for a replaced primary that has unshipped commits. No command runs MySQL on such a volume.
+/// A sentence to append if a replaced primary has unshipped commits. No command runs MySQL on such a volume.
 pub fn rescue_advice(health: &Health, kind: &ServerKind, path: &VolumePath) -> Option<String> {
     health.condition(ConditionKind::VolumeFenced).filter(|_| kind.engine != Engine::Mysql)?;
     let url = &health.backup.as_ref().filter(|backup| backup.shipped < health.vdl)?.bucket;
     let command = kind.directory;
     let volume = path.to_argument().display().to_string();
     Some(format!(
-        "another site was promoted, and this one has commits that may not have reached the bucket: copy out the rows \
+        ". This site has commits that may not have reached the bucket: copy out the rows \
          you need with `quorate {command} {volume} --replica`, stop that server, then discard those commits with \
          `quorate follow {volume} --from {url} --once`"
     ))

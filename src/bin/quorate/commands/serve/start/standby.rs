@@ -83,8 +83,10 @@ impl<'a> StandbySite<'a> {
         let Some(why) = site::why_not_primary(&health) else { return self.wait_for_writer() };
         let url = self.process.from.clone().or_else(|| site::bucket_of(&health)).ok_or_else(|| CliError::new(&why))?;
         let site = site.map_or_else(|| site::start(&owner.ctx, &owner.path, &url), Ok)?;
+        let rescue = site::rescue_advice(&health, owner.kind, &owner.path).unwrap_or_default();
         while site.health().role == SiteRole::Replaced {
-            self.status.trouble = Some(site.health().trouble.unwrap_or_else(|| why.clone()));
+            let trouble = site.health().trouble.unwrap_or_else(|| why.clone());
+            self.status.trouble = Some(trouble + &rescue);
             if self.next_message().is_none() {
                 return Ok(None);
             }
@@ -149,7 +151,7 @@ impl<'a> StandbySite<'a> {
             let lag = standby.level.map(|level| level.elapsed().unwrap_or_default());
             let primary = health.primary.map(|address| address.trim_end_matches(super::MARK).into());
             let own = trouble.as_ref().or(unfit.as_ref()).map(|e| e.message.clone());
-            self.status.site = SiteStatus { role: SiteState::Standby, primary, lag };
+            self.status.site = SiteStatus { role: SiteState::Standby, primary, lag, last_commit: standby.committed };
             self.status.trouble = health.trouble.or(standby.trouble).or(own);
             if let Some(readers) = &mut readers {
                 readers.step(message, &mut self.status);
