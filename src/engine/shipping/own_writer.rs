@@ -129,7 +129,9 @@ impl OwnWriter {
     /// events would not find out before it closes the volume. The condition outlasts the process.
     fn report_refusal(&self, error: &RemoteError) {
         use RemoteError::{Behind, Diverged, OtherVolume, Unfit};
-        if !matches!(error, Behind { .. } | Diverged { .. } | OtherVolume { .. } | Unfit { .. }) || !self.files.are_own() {
+        if !matches!(error, Behind { .. } | Diverged { .. } | OtherVolume { .. } | Unfit { .. })
+            || !self.files.are_own()
+        {
             return;
         }
         let cause = format!("commits are not being backed up: {error}");

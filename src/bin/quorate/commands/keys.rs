@@ -164,7 +164,7 @@ pub fn of_volume(reader: &Reader) -> Option<Sealing> {
     let mut left = sealing.old_bytes;
     reader.log(Lsn(0), |record| match record {
         Ok(record) if left > 0 && matches!(record.kind, LogKind::Manifest | LogKind::Filler) => {
-            left = left.saturating_sub(record.len as u64);
+            left = left.saturating_sub(record.len);
             ControlFlow::Continue(())
         }
         _ => ControlFlow::Break(()),

@@ -117,7 +117,7 @@ fn generated() -> String {
     let root = for_pages();
     let mut groups: Vec<_> = groups(&root).collect();
     // The tools for testing come last, and get one line each.
-    let (tools_title, tools) = groups.pop().unwrap();
+    let (tools_title, tools) = groups.remove(groups.len() - 1);
     let mut index = String::new();
     for (title, commands) in &groups {
         let links: Vec<_> = commands.iter().copied().map(link).collect();

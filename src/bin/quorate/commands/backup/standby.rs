@@ -173,6 +173,9 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     if family::fork_names(&options, path).is_ok_and(|names| !names.is_empty()) {
         note("the forks were promoted too; a running writer or `quorate repair` will compare their copies");
     }
+    if is_served {
+        note("if `serve` is running here, it will accept connections once the server has started");
+    }
     note(match alone {
         true => "the old writer is not fenced: make sure that it accepts no more commits; then start a new backup for \
              this volume, or take over the old one with `backup run --adopt`"

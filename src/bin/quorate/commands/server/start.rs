@@ -27,7 +27,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 impl super::AccessArguments {
     pub fn locale_for(&self, kind: &ServerKind) -> Result<Option<String>, CliError> {
         if self.locale.is_some() && kind.engine != POSTGRES.engine {
-            return Err(CliError::usage("--locale is for PostgreSQL: write `-- --collation-server=NAME`"));
+            return Err(CliError::usage("--locale only applies to PostgreSQL: use `-- --collation-server=NAME`"));
         }
         Ok(self.locale.clone())
     }
@@ -105,10 +105,13 @@ fn open(mut ctx: Context, arguments: &ServerArguments, config: &ClusterConfig) -
     if config.role != ServerRole::Own {
         return ctx.scratch_fork(&arguments.volume, arguments.at.as_deref(), cache);
     }
-    ctx.options = ctx.options.cache_bytes(cache).on_event(|event| note(event));
+    ctx.options = ctx.options.cache_bytes(cache).on_event(crate::output::events::log);
     let volume = ctx.open_writer(&arguments.volume)?;
     if volume.own_health().history.window.is_none() {
-        note("the volume keeps no past states but snapshots: `quorate window` lets --at name a time");
+        note(
+            "the volume keeps no past states except snapshots: set a history window with `quorate window` to use --at \
+             with a time",
+        );
     }
     Ok(volume)
 }
