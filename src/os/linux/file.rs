@@ -48,7 +48,17 @@ pub fn list(directory: OwnedFd, mut f: impl FnMut(&CStr)) -> Result<()> {
 /// Writes some of the bytes, and returns their number.
 pub fn write(file: impl AsFd, slices: &[IoSlice<'_>], offset: u64, mode: WriteMode) -> Result<usize> {
     let flags = if mode == WriteMode::Durable { ReadWriteFlags::DSYNC } else { ReadWriteFlags::empty() };
-    rustix::io::pwritev2(file, slices, offset, flags)
+    match rustix::io::pwritev2(&file, slices, offset, flags) {
+        // qemu-user, which runs containers built for another CPU, does not implement this call.
+        Err(Errno::NOSYS) => {
+            let written = rustix::io::pwritev(&file, slices, offset)?;
+            if mode == WriteMode::Durable {
+                sync_data(&file)?;
+            }
+            Ok(written)
+        }
+        other => other,
+    }
 }
 
 /// Makes a file's data durable, and the metadata that a read needs.

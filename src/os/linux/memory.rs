@@ -31,7 +31,9 @@ pub fn exclude_from_core_dumps(map: &MmapMut) {
 /// Has the kernel fill an anonymous mapping with zeros in each forked child. False if it cannot.
 pub fn wipe_in_forked_children(map: &mut MmapMut) -> bool {
     // SAFETY: the range is the whole mapping, of which the kernel takes whole pages. In this process its contents stay.
-    unsafe { rustix::mm::madvise(map.as_mut_ptr().cast(), map.len(), rustix::mm::Advice::LinuxWipeOnFork) }.is_ok()
+    let mut accepts = |advice| unsafe { libc::madvise(map.as_mut_ptr().cast(), map.len(), advice) == 0 };
+    // qemu-user reports success for any advice that it ignores, even an invalid one.
+    !accepts(-1) && accepts(libc::MADV_WIPEONFORK)
 }
 
 /// The lowest limit in the mounted hierarchies of cgroups, of version 1 and 2. `read` gives the text of a file.
