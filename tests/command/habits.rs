@@ -69,7 +69,7 @@ fn interruptible(args: &[&str]) -> Command {
     command
 }
 
-fn interrupt(child: Child) {
+fn interrupt(child: Child, input: Option<std::io::PipeWriter>) {
     let catches_signal = || {
         let status = std::fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap();
         let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:")).unwrap();
@@ -77,6 +77,8 @@ fn interrupt(child: Child) {
     };
     until(catches_signal);
     child.signal(Signal::INT);
+    // Ctrl-C also kills the program that feeds the pipe.
+    drop(input);
     let output = child.output();
     assert_eq!(output.status.signal(), Some(libc::SIGINT), "{output:?}");
     assert!(!String::from_utf8_lossy(&output.stderr).contains("error"), "{output:?}");
@@ -90,7 +92,7 @@ fn ctrl_c_closes_the_volume() {
     let (input, mut writer) = std::io::pipe().unwrap();
     let child = Child::spawn(interruptible(&["import", volume, "-", "--name", "half"]).stdin(input));
     writer.write_all(&[1; 1 << 20]).unwrap();
-    interrupt(child);
+    interrupt(child, Some(writer));
     ok(&["info", volume, "--check"]);
     assert!(!ok(&["ls", volume]).contains("half"));
 }
@@ -104,7 +106,7 @@ fn ctrl_c_removes_temporary_directories() {
     child.line(PATIENCE).unwrap();
     let entries = || std::fs::read_dir(dir.path()).unwrap().count();
     until(|| entries() == 1);
-    interrupt(child);
+    interrupt(child, None);
     assert_eq!(entries(), 0);
 }
 

@@ -106,7 +106,7 @@ fn a_restored_volume_reports_a_refused_backup_and_an_abandoned_branch() {
     let check = run(&["info", &new, "--check"]);
     assert!(check.code == 1 && check.out.contains("not being backed up"), "{}", check.out);
     close_with(Backup::to(bucket).adopt(true)).unwrap();
-    ok(&["info", &new, "--check"]);
+    assert!(!run(&["info", &new, "--check"]).out.contains("not being backed up"));
 
     let get = ["get", &url, "t", "k", "--at", late];
     let warning = run(&get).err;

@@ -85,7 +85,7 @@ class Causes(Processes):
             until(lambda command=command: command.poll() is not None or "nanosleep" in Path(f"/proc/{command.pid}/wchan").read_text())
         writer.stdin.close()
         self.assertEqual([command.wait(PATIENCE) for command in commands], [0, 0])
-        self.assertIn(b"whole", commands[1].stdout.read())
+        self.assertIn(b"copies are complete", commands[1].stdout.read())
 
     def test_an_older_connection_does_not_end_the_turn_of_a_newer_one(self):
         volume = self.volume()

@@ -194,4 +194,4 @@ class Changes(ClusterCase):
         os.mkdir(disks[0])
         run(QUORATE, "repair", moved)
         self.assertEqual([(disk / "tls.keys").read_text() for disk in disks], [keys] * 3)
-        self.assertNotIn("new certificate authority", self.serve(moved).log())
+        self.assertNotIn("certificate authority", self.serve(moved).log())

@@ -21,7 +21,7 @@ DIFFERENCES = [
     # Transactions overlap only where the ordinary files are in WAL mode.
     "Readers and the writer do not block each other",
     # While a transaction of one process may have written, the other processes only read.
-    "The turn covers all databases of the volume",
+    "A *turn* covers all databases of the volume",
     # It is asked for, and never set.
     "`mmap_size`",
     # Only a connection that is alone sets it.

@@ -6,7 +6,8 @@
 use crate::signals;
 use parking_lot::Mutex;
 use signal_hook::iterator::Signals;
-use std::sync::{Arc, Once, Weak};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock, Once, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -18,6 +19,9 @@ type CleanupFn = dyn Fn() + Send + Sync;
 /// After a signal it stays locked until the process exits.
 static CLEANUPS: Mutex<Vec<Weak<CleanupFn>>> = Mutex::new(Vec::new());
 
+/// The signal handler sets this before the cleanup starts.
+static IS_INTERRUPTED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
+
 /// Work that a stop signal triggers, until this is dropped. The newest runs first.
 #[must_use]
 pub struct Cleanup {
@@ -28,7 +32,7 @@ impl Cleanup {
     pub fn new(work: impl Fn() + Send + Sync + 'static) -> Cleanup {
         static WATCH: Once = Once::new();
         // Without a thread or a file descriptor for this, a signal simply kills the process.
-        let watch = || signals::catch(&[]).map(clean_up_after_signal);
+        let watch = || catch_signals().map(clean_up_after_signal);
         WATCH.call_once(|| drop(thread::Builder::new().name("quorate-signals".into()).spawn(watch)));
         let work: Arc<CleanupFn> = Arc::new(work);
         let mut all = CLEANUPS.lock();
@@ -49,6 +53,23 @@ impl Drop for Cleanup {
     fn drop(&mut self) {
         drop(CLEANUPS.lock());
     }
+}
+
+/// Never returns after a stop signal. Call it between reading input and committing it: Ctrl-C also kills the program
+/// that feeds a pipe, so truncated input looks complete.
+pub fn halt_if_interrupted() {
+    while IS_INTERRUPTED.load(Ordering::SeqCst) && !signals::are_handled_by_command() {
+        thread::park();
+    }
+}
+
+fn catch_signals() -> std::io::Result<Signals> {
+    let wanted = signals::not_ignored();
+    let caught = Signals::new(&wanted)?;
+    for signal in wanted {
+        signal_hook::flag::register(signal, Arc::clone(&IS_INTERRUPTED))?;
+    }
+    Ok(caught)
 }
 
 fn clean_up_after_signal(mut caught: Signals) {

@@ -14,7 +14,7 @@ static ARE_HANDLED_BY_COMMAND: AtomicBool = AtomicBool::new(false);
 
 /// Catches the signals that ask the command to stop, and `more`. From now on the command must stop by itself.
 pub fn stop_signals(more: &[i32]) -> Result<Signals, CliError> {
-    let signals = catch(&[&[SIGINT, SIGTERM], more].concat());
+    let signals = Signals::new([SIGINT, SIGTERM].iter().chain(more).copied().chain(not_ignored()));
     let signals = signals.map_err(|e| CliError::new(format!("cannot catch signals: {e}; raise `ulimit -n`")))?;
     ARE_HANDLED_BY_COMMAND.store(true, Ordering::SeqCst);
     Ok(signals)
@@ -25,12 +25,11 @@ pub fn are_handled_by_command() -> bool {
     ARE_HANDLED_BY_COMMAND.load(Ordering::SeqCst)
 }
 
-/// Catches `always`, and each stop signal that is not ignored, as a hangup is under `nohup`.
-pub fn catch(always: &[i32]) -> std::io::Result<Signals> {
+/// The stop signals that are not ignored, as a hangup is under `nohup`.
+pub fn not_ignored() -> Vec<i32> {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
-    let wanted = [SIGINT, SIGTERM, SIGHUP].iter().filter(|&signal| ignored.unwrap_or(0) & 1 << (signal - 1) == 0);
-    Signals::new(wanted.chain(always))
+    [SIGINT, SIGTERM, SIGHUP].into_iter().filter(|signal| ignored.unwrap_or(0) & 1 << (signal - 1) == 0).collect()
 }
 
 /// The child gets no Ctrl-C, and is killed if this process dies.

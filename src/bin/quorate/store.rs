@@ -99,7 +99,9 @@ pub struct Input<'a> {
 
 impl Read for Input<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.file.read(buffer).map_err(|e| match e.kind() {
+        let read = self.file.read(buffer);
+        crate::interrupt::halt_if_interrupted();
+        read.map_err(|e| match e.kind() {
             // It is tried again.
             io::ErrorKind::Interrupted => e,
             _ => io::Error::other(at_path(self.path)(e).message),

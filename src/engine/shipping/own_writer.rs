@@ -138,7 +138,10 @@ impl OwnWriter {
         if self.writer.options.on_event.is_none() {
             drop(writeln!(std::io::stderr(), "quorate: {}", crate::base::printable::printable(&cause)));
         }
-        // If this fails, the writer's health and its close still report the error.
+        // Readers show a backup's conditions only if the volume has a note. That of another bucket must stay.
+        let first_note = self.writer.backup.note().filter(|_| self.azs().backup.note.is_none());
+        // If these fail, the writer's health and its close still report the error.
+        drop(first_note.map(|note| self.files.write(&note)));
         drop(condition_files::set(self.azs(), ConditionKind::BackupStopped, Some(cause)));
     }
 

@@ -54,8 +54,10 @@ def limit_wait(call):
         call.flags["--timeout"] = "1"
 
 
-@rule("info", flags=ANY_READ | {"--check": ""})
+@rule("info", flags=ANY_READ | {"--check": "", "--verbose": ""})
 def info(call):
+    if "--check" in call.flags:
+        call.flags.pop("--verbose", None)
     call.needs_no_key()
     call.may_fail_if("--check" in call.flags)
     call.run(call.path)

@@ -87,7 +87,9 @@ fn values_that_would_not_come_back_are_refused() {
         std::path::PathBuf::from(<std::ffi::OsStr as std::os::unix::ffi::OsStrExt>::from_bytes(&[255])),
         ["UTF-8"; 2],
     );
-    assert!(encode_value::<Json<Option<f64>>>(&Some(f64::NAN)).unwrap_err().to_string().contains("no number NaN"));
+    assert!(
+        encode_value::<Json<Option<f64>>>(&Some(f64::NAN)).unwrap_err().to_string().contains("cannot represent NaN")
+    );
     assert!(decode_value::<Postcard<f64>>(&encode_value::<Postcard<f64>>(&f64::NAN).unwrap()).unwrap().is_nan());
 }
 

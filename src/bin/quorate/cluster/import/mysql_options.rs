@@ -60,7 +60,7 @@ pub fn take_over(
     let (kept, missed) = choose(engine, options::parse(&words));
     let names = |all: &[ServerOption]| Vec::from_iter(all.iter().map(|option| option.name.as_str())).join(", ");
     if !kept.is_empty() {
-        note(format!("setting server-options to {}", names(&kept)));
+        note(format!("storing these options in server-options: {}", names(&kept)));
     }
     if !missed.is_empty() {
         warn(format!(

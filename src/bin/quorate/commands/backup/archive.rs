@@ -237,7 +237,7 @@ pub fn restore(ctx: &Context, arguments: &RestoreArguments) -> Result<(), CliErr
         let target = target.to_argument();
         let target = target.display();
         return Err(CliError::new(format!(
-            "{target} holds an unfinished restore: `quorate repair {target}` finishes it"
+            "{target} holds an unfinished restore: run `quorate repair {target}` to finish that one, or use another directory"
         )));
     }
     let Restored { volume, forks, forks_left_out, .. } =

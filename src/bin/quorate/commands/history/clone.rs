@@ -106,7 +106,7 @@ fn copy(ctx: &Context, view: &View, page_size: u32, target: &VolumePath) -> Resu
         let time = render::duration(Duration::from_secs(bytes.div_ceil(DISK_RATE)));
         let [bytes, rate] = [bytes, DISK_RATE].map(render::bytes);
         note(format!(
-            "this file system cannot share blocks: the six copies need up to {bytes}, which takes {time} at {rate}/s"
+            "this clone cannot share blocks: the six copies need up to {bytes}, which takes {time} at {rate}/s"
         ));
     }
     view.clone_to(target.0.clone(), &ctx.options).inspect(|clone| finish_coding(ctx, clone)).map(close)

@@ -8,6 +8,7 @@ pub mod http;
 pub mod page;
 mod sampler;
 
+#[cfg(feature = "serve")]
 pub use hour::Gauges;
 pub use http::Resource;
 pub use sampler::Sampler;

@@ -150,6 +150,7 @@ fn read_statements(ctx: &Context, db: &Connection, is_typed: bool) -> Result<(),
             eprint!("{}> ", if sql.is_empty() { "sqlite" } else { "   ..." });
         }
         let read = input.by_ref().take((STATEMENT_MAX - sql.len()) as u64).read_until(b'\n', &mut sql);
+        crate::interrupt::halt_if_interrupted();
         let is_over = read.map_err(at_path(Path::new("standard input")))? == 0;
         let done = match sql.trim_ascii() {
             _ if sql.len() == STATEMENT_MAX => Err(CliError::new("a statement is 1 GB or larger: split it")),

@@ -161,6 +161,7 @@ fn write(
     let txn = store.write()?;
     let table = Table::<Vec<u8>, Vec<u8>>::with_types(&any.name, [&any.types[0], &any.types[1]]);
     let loaded = txn.table(table)?.load_distinct(all);
+    crate::interrupt::halt_if_interrupted();
     if let Some(failure) = failure {
         return Err(failure);
     }

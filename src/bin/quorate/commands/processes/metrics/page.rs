@@ -159,7 +159,7 @@ fn forks(path: &VolumePath, reading: &Reading, health: &Health) -> Html {
     } else if reading.forks.is_empty() {
         remark("The volume has no forks.")
     } else {
-        table(["Fork", "Forked at", "Space used", "Log retained"], reading.forks.iter().map(row))
+        table(["Fork", "State as of", "Space used", "Log retained"], reading.forks.iter().map(row))
     };
     section("Forks", [all])
 }
