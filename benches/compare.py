@@ -5,7 +5,7 @@
   benches/compare.py mariacold --sides after=DIR,before=DIR,mirror --seconds 10
   benches/compare.py --devices /dev/DISK1,/dev/DISK2,/dev/DISK3 --erase-devices
 
-A side is quorate (this checkout), release (the last one), mirror, raid1c3, standbys, ext4, or NAME=DIR for a finished build with
+A side is quorate (this checkout), release (the last one), mirror, raid1c3, replicas, ext4, or NAME=DIR for a finished build with
 `quorate` and `libquorate_sqlite.so` in DIR. The first side is compared with the others. `benches/measure.py --list --only mirrors`
 shows the works and their sizes, and src/manual/performance.md explains the method.
 """

@@ -13,7 +13,7 @@ MIRROR = {side.MD: "md RAID 1", side.PERFECT: "modeled mirror", "ext4": "ext4, o
 DATABASES = [
     ("MariaDB with checkpoints, 16 clients", "mariacheckpoints", MIRROR),
     ("PostgreSQL with checkpoints, 16 clients", "pgcheckpoints", MIRROR),
-    ("PostgreSQL, 16 clients", "pgbench16", {"standbys": "synchronous replication"}),
+    ("PostgreSQL, 16 clients", "pgbench16", {"replicas": "synchronous replication"}),
     ("PostgreSQL, 1 client", "pgbench1", MIRROR),
     ("SQLite, 1 row per commit", "sqlite1", MIRROR),
 ]

@@ -9,7 +9,7 @@ from .comparison.works import BTRFS, WORKS, Work
 from .subject import Job, Sizes, Subject, Table
 
 GROUP = "mirrors"
-PEERS = ("mirror", "raid1c3", "standbys")
+PEERS = ("mirror", "raid1c3", "replicas")
 
 
 def measure(work: Work, job: Job) -> Any:

@@ -71,7 +71,7 @@ class Mariadb(Server):
         for number, data in enumerate(self.copies("mariadb", "mysql", lambda new: (*create, "--skip-test-db", f"--datadir={new}"))):
             self.ports.append(free_port())
             address = ("--bind-address=127.0.0.1", f"--port={self.ports[-1]}", "--socket=socket")
-            role = [f"--server-id={number + 1}", *(REPLICA if number else PRIMARY)] * (self.place.side.name == "standbys")
+            role = [f"--server-id={number + 1}", *(REPLICA if number else PRIMARY)] * (self.place.side.name == "replicas")
             self.serve(*as_user("mysql"), MARIADBD, "--no-defaults", f"--datadir={data}", *address, *role)
         for port in self.ports[1:]:
             self.sql(f"CHANGE MASTER TO master_host = '127.0.0.1', master_port = {self.ports[0]}, master_user = 'root'; START SLAVE", port)

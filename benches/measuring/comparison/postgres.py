@@ -13,7 +13,7 @@ SETTINGS = ["--autovacuum=off", "--checkpoint_timeout=1d"]
 PEER_SETTINGS = {
     # PostgreSQL's manual advises these for file systems with copy-on-write.
     "raid1c3": ["--wal_init_zero=off", "--wal_recycle=off"],
-    "standbys": [
+    "replicas": [
         *["--synchronous_standby_names=ANY 1 (*)", "--wal_receiver_create_temp_slot=on"],
         *["--wal_sender_timeout=0", "--wal_receiver_timeout=0"],
     ],
@@ -49,8 +49,8 @@ class Postgres(Server):
 
     def start_peers(self) -> None:
         name = self.place.side.name
-        # quorate and btrfs notice wrong bytes. The standbys need checksums for that.
-        has_checksums = name == "standbys"
+        # quorate and btrfs notice wrong bytes. The replicas need checksums for that.
+        has_checksums = name == "replicas"
         create = (self.programs / "initdb", "--auth=trust", "--encoding=UTF8", "--locale=C.UTF-8", "--no-sync", *["-k"] * has_checksums)
         for data in self.copies("checksums" if has_checksums else "plain", "postgres", lambda new: (*create, new)):
             follow = [f"--primary_conninfo=host=127.0.0.1 port={port} user=postgres" for port in self.ports[:1]]
@@ -64,7 +64,7 @@ class Postgres(Server):
         """Waits until each standby is synchronous, and has replayed everything."""
         end = self.ask("SELECT pg_current_wal_flush_lsn();")
         ready = f"SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum' AND replay_lsn >= '{end}';"
-        wait_for(self.job, "the standbys had caught up", lambda: int(self.ask(ready)) == len(self.ports) - 1)
+        wait_for(self.job, "the replicas had caught up", lambda: int(self.ask(ready)) == len(self.ports) - 1)
 
     def load(self) -> None:
         self.job.runner.run(*self.client("pgbench"), "-iq", f"-s{self.job.sizes['scale']}")

@@ -10,7 +10,7 @@ from . import file_systems, groups, storage
 from .storage import Storage
 
 BUILDS = ("quorate", "release")
-PEERS = ("mirror", "raid1c3", "standbys", "ext4")
+PEERS = ("mirror", "raid1c3", "replicas", "ext4")
 # The two forms of the side `mirror`, as the tables name them.
 MD = "md RAID 1"
 PERFECT = "modeled mirror"

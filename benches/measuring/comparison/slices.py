@@ -136,7 +136,7 @@ def prepared(job: Job, work: Work, sides: list[Side]) -> Iterator[list[Contender
 
 def sides_for(work: Work, wanted: list[Side]) -> list[Side]:
     found = [mirror_on(work.storage) if side.name == "mirror" else side for side in wanted]
-    return list({side.name: side for side in found if side.name != "standbys" or work.has_standbys}.values())
+    return list({side.name: side for side in found if side.name != "replicas" or work.has_replicas}.values())
 
 
 def compare(job: Job, work: Work, sides: list[Side]) -> dict[str, Any]:

@@ -25,7 +25,7 @@ class Work:
     storage: Storage = IMAGES
     # The usual time with all sides.
     seconds: int = 100
-    has_standbys: bool = True
+    has_replicas: bool = True
 
 
 BLOCKS: SizePairs = {"block": (512, 512)}
@@ -87,12 +87,12 @@ WORKS = {
     "sysbench1": LONE_SYSBENCH,
     "sysbench16": Work("MariaDB, 16 clients", Mariadb, MANY_CLIENTS | SYSBENCH, MARIADB),
     "sqlite1": Work(
-        "SQLite, 1 row a commit",
+        "SQLite, 1 row per commit",
         Sqlite,
         SHORT | {"rows": (200_000, 10_000), "mib": (640, 256)},
         (*DEVICES, build.PYTHON),
         seconds=60,
-        has_standbys=False,
+        has_replicas=False,
     ),
     "pgload": Work("`pgbench -i`", Loads, LOAD, POSTGRES),
     "pgload18": Work("`pgbench -i`, PostgreSQL 18", partial(Loads, programs=build.POSTGRES_18), LOAD, (*POSTGRES, "postgres 18")),
