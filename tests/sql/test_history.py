@@ -187,6 +187,8 @@ class Rewinds(HistoryCase):
         run(QUORATE, "settings", volume, "outside-files=ignore")
         run(QUORATE, "fork", volume, "trial")
         self.assertIn("must not share", run(*self.command(volume, "mysql", "--fork", "trial", "--port", free_port()), status=1))
+        # The conditions include those of the fork, whose table stays outside.
+        run(QUORATE, "fork", volume, "trial", "--remove")
         serve.sql("ALTER TABLE d.t TABLESPACE innodb_system")
         run(QUORATE, "cluster", "restart", volume, "--")
         until(lambda: "files_outside" not in conditions(volume))
