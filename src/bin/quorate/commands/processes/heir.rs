@@ -1,7 +1,7 @@
 //! The command `run`: a member that runs a command for as long as it is the writer.
 
 use crate::cli_error::{CliError, at_path};
-use crate::context::{Context, note, warn};
+use crate::context::{Context, warn};
 use crate::help::examples;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
@@ -126,7 +126,7 @@ fn mount(volume: &Volume, at: &Path) -> Result<quorate::mount::Mount, CliError> 
     let state = store.read()?;
     locks.retain(|lock| state.file(&lock.to_string_lossy()).is_ok());
     drop(state);
-    let mount = quorate::mount::Mount::new(&store, at, note)?.queue_writes()?;
+    let mount = quorate::mount::Mount::new(&store, at, crate::context::note)?.queue_writes()?;
     for lock in locks {
         child::output(Command::new("rm").args(["-f", "--"]).arg(at.join(lock)))?;
     }
