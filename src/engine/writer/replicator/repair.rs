@@ -324,7 +324,9 @@ impl Repair {
         let answers = running.copies.iter().flatten().count();
         self.damage.compared(compared, &running.verdict, answers, job.why == RepairReason::Scrub);
         let is_complete = running.verdict.is_complete();
-        if !is_complete {
+        // If the part was freed during the job, only a scrub would remove its mark again.
+        let is_kept = || freed::bytes_in(&replicas.kept, job.part.from, job.part.to) > 0;
+        if !is_complete && is_kept() {
             // A slot that did not answer may have a good copy.
             let answered = |slot: &Slot| running.copies[slot.index()].is_some();
             let sources = running.asked.iter().filter(answered).collect();
