@@ -33,10 +33,11 @@ SUBJECTS = {
     ]
 }
 LOGS = build.TARGET / "measure"
-# A table may take this many times its usual time.
+# A table may take this many times its usual time, and always this many seconds.
 SLACK = 3
-# The disk must have this much room for the default sizes.
-FREE_GIB = 16
+LIMIT_MIN = 300
+# The free space that the default sizes need. `pgload` creates up to 15 images of 1.5 GiB.
+FREE_GIB = 24
 
 
 def say(text: str) -> None:
@@ -124,7 +125,8 @@ def prepare(subjects: list[Subject], finished: dict[str, Path], is_run: bool) ->
 
 
 def time_limit(subject: Subject, sizes: Sizes) -> float:
-    return SLACK * subject.seconds * math.prod(max(1, sizes[name] / default) for name, (default, _) in subject.sizes.items())
+    limit = max(SLACK * subject.seconds, LIMIT_MIN)
+    return limit * math.prod(max(1, sizes[name] / default) for name, (default, _) in subject.sizes.items())
 
 
 def flush(at: Path) -> None:
@@ -225,7 +227,7 @@ def measure_all(subjects: list[Subject], args: argparse.Namespace) -> list[str]:
                 left.remove(subject.name)
                 write(root)
                 say(f"{subject.name}: done in {time.monotonic() - begun:.0f} s")
-            except (Failed, OSError, LookupError, ValueError, subprocess.SubprocessError) as error:
+            except (Failed, OSError, LookupError, TypeError, ValueError, ArithmeticError, subprocess.SubprocessError) as error:
                 say(f"{subject.name}: FAILED: {error if isinstance(error, Failed) else repr(error)}")
     except KeyboardInterrupt:
         say("interrupted")

@@ -13,6 +13,8 @@ ROOT = Path(__file__).resolve().parents[2]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
 ROCKSDB = Path(os.environ.get("ROCKSDB_LIB_DIR", TARGET / "rocksdb/lib")).resolve()
 POSTGRES_18 = TARGET / "postgresql18/bin"
+# Where .ci/servers installs MinIO.
+TESTS_MINIO = "/var/cache/quorate-ci/minio/bin"
 # Debian's Python can load extensions of SQLite.
 PYTHON = "/usr/bin/python3"
 MARIADBD = "/usr/sbin/mariadbd"
@@ -80,7 +82,7 @@ CONDITIONS = {
 
 
 def find(program: str) -> str | None:
-    return shutil.which(program, path=f"{TARGET}/servers/bin:{os.environ['PATH']}")
+    return shutil.which(program, path=f"{TARGET}/servers/bin:{os.environ['PATH']}:{TESTS_MINIO}")
 
 
 def installed_postgres() -> Path:

@@ -24,7 +24,7 @@ class Work:
     needs: tuple[str, ...]
     storage: Storage = IMAGES
     # The usual time with all sides.
-    seconds: int = 100
+    seconds: int = 150
     has_replicas: bool = True
 
 
@@ -101,6 +101,6 @@ WORKS = {
         Postgres,
         SHORT | PGBENCH | {"clients": (4, 4), "stall": (5, 1), "quiet": (1.0, 0.3)},
         (*POSTGRES, "blkio"),
-        seconds=170,
+        seconds=200,
     ),
 }
