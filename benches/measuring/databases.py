@@ -1,6 +1,7 @@
 """What mirrors.py does not tell of databases: SQLite's reads, large transactions and space, and a server's history window."""
 
 import re
+import statistics
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -9,7 +10,7 @@ from . import sides, turns
 from .build import PYTHON
 from .process import free_port
 from .sides import OWN_MOUNTS
-from .subject import Job, Sizes, Subject, Table, median, number
+from .subject import Job, Sizes, Subject, Table, number
 
 # Transactions a second in the slow part of `window`.
 RATE = 200
@@ -30,6 +31,9 @@ def measure_sqlite(job: Job) -> Any:
         for _, call in calls:
             results["version"] = {"text": call("create", job.sizes["scale"] * 100_000)}
         for name, (_, words, times) in SQLITE_ROWS.items():
+            # The first round only warms up the caches.
+            for _, call in calls:
+                call(*words, ROUND)
             # A side's work in the background reaches into the next turn, so the order changes.
             orders = [calls[:: -1 if turn % 2 else 1] for turn in range(times * int(job.sizes["rounds"]))]
             rounds = [{side: turns.of_one_client(call(*words, ROUND))["rate"] for side, call in order} for order in orders]
@@ -42,14 +46,16 @@ def measure_sqlite(job: Job) -> Any:
 def show_sqlite(results: Any, sizes: Sizes) -> Table:
     text = (
         f"SQLite {results['version']['text']}, called from Python, with {sizes['scale'] * 100_000:,} synthetic JSON orders. "
-        f"On plain files it uses WAL and `synchronous=FULL`. Medians of {8 * sizes['rounds']} rounds of {ROUND} s "
+        f"On plain files it uses WAL and `synchronous=FULL`. Means of {8 * sizes['rounds']} alternating rounds of {ROUND} s "
         f"({2 * sizes['rounds']} for selects)."
     )
     rows = []
     for name, (label, _, _) in SQLITE_ROWS.items():
         rounds = results[name]["rounds"]
-        rates = [median(one[side] for one in rounds) for side in ["volume", "plain"]]
-        rows.append([label, *rates, median(one["volume"] / one["plain"] for one in rounds)])
+        # A rate depends on which side ran before it, so a median would jump between two groups of rounds.
+        volume = statistics.fmean(one["volume"] for one in rounds)
+        plain = statistics.fmean(one["plain"] for one in rounds)
+        rows.append([label, number(volume), number(plain), number(volume / plain)])
     rows.append(["bytes on disk per database byte", number(results["space"]["volume"]), "", ""])
     return Table(text, ["Workload", "Volume", "Plain files", "Ratio"], rows)
 
