@@ -100,6 +100,35 @@ fn a_full_az_does_not_stall_commits() {
     }
 }
 
+/// The full disk falls behind by less than the log buffer holds, so its slots are still live when the log is freed.
+#[test]
+#[ignore = "needs root: mounts file systems"]
+fn a_full_disk_that_is_slightly_behind_reclaims_space() {
+    let disks = Disks::new([160, 40, 160]);
+    let volume = Volume::create(disks.at(), &options().pg_size(64 << 20)).unwrap();
+    let mut pages = Vec::new();
+    let mut add_page = || {
+        let mut mtr = volume.begin();
+        pages.push(mtr.alloc().unwrap());
+        mtr.put(pages[pages.len() - 1], vec![7; PAGE]);
+        mtr.commit().unwrap().wait().unwrap();
+    };
+    while !volume.health().slots.iter().any(|slot| slot.full) {
+        add_page();
+    }
+    (0..600).for_each(|_| add_page());
+    let mut mtr = volume.begin();
+    for page in pages {
+        mtr.free(page);
+    }
+    mtr.commit().unwrap().wait().unwrap();
+    assert!(volume.compact(common::PATIENCE), "{:#?}", volume.health());
+    let slots = || volume.health().slots;
+    let are_complete = || slots().iter().all(|slot| slot.away.is_none() && !slot.full && slot.gaps.is_empty());
+    until_or(are_complete, || format!("{:#?}", slots()));
+    volume.close().unwrap();
+}
+
 #[test]
 #[ignore = "needs root: mounts file systems"]
 fn full_disks_are_reported_before_a_commit_is_accepted() {

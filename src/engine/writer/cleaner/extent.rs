@@ -385,10 +385,11 @@ impl Relocator {
     /// There is no space for the pages that must be relocated.
     fn no_space(&self, r: &mut CleanerState, e: ExtentCleaner) -> CleanerStep {
         // Space that is already on its way is waited for.
-        if r.queue.waiting().next().is_some() || r.queue.held() > 0 || self.replication.lock().has_new_ranges_to_punch()
-        {
+        let needs_checkpoint = r.queue.waiting().next().is_some() || r.queue.held() > 0;
+        if needs_checkpoint || self.replication.lock().has_new_ranges_to_punch() {
             r.extent = Some(e);
-            return CleanerStep::Checkpoint;
+            // Checkpoints use up the reserve, and do not help a slow disk punch.
+            return if needs_checkpoint { CleanerStep::Checkpoint } else { CleanerStep::Wait };
         }
         // Pages that were relocated already stay where they are. Next a single frame is tried, which needs less; if
         // this was one, another frame.

@@ -89,13 +89,15 @@ impl Replicator {
     }
 
     /// A slot that takes no write, because one hangs or its disk is full, becomes unavailable when the ring has dropped
-    /// what it lacks. A full one does so at a close already, so that the volume closes clean without it.
+    /// what it lacks. A full one does so at a close already, so that the volume closes clean without it. It also
+    /// does once log ahead of it is freed: it could not punch before writing that log, or write it before punching.
     fn leave_behind(&mut self, slot: Slot) {
         let (replicas, vcl) = (&self.replicas, self.replicas.quorum.vcl());
         let Some(cursor) = replicas.quorum.cursor(slot).filter(|cursor| *cursor < vcl) else { return };
         let is_full = replicas[slot].full;
         let is_behind = cursor + ring::SPAN / 2 < vcl && replicas.log.ring.get(cursor).is_none();
-        if is_behind || is_full && replicas.closing && replicas.quorum.busy(slot).is_none() {
+        let must_skip = || replicas.closing || cursor < self.punching.end();
+        if is_behind || is_full && must_skip() && replicas.quorum.busy(slot).is_none() {
             self.mark_unavailable(slot, if is_full { Away::Full } else { Away::Behind });
             self.replicas.retry_later(slot, self.replicas.now);
         }

@@ -44,6 +44,11 @@ impl Punching {
         &self.punchable
     }
 
+    /// The end of the last punchable range.
+    pub fn end(&self) -> Lsn {
+        self.punchable.ranges().last().map_or(Lsn::NONE, |range| range.to)
+    }
+
     /// No view can read these ranges any more. They are punched together with what lies between epochs beside them.
     pub fn add(&mut self, ranges: &[LogRange], history: &EpochHistory) {
         let before = self.punchable.clone();
@@ -81,7 +86,7 @@ impl Punching {
     /// The slot has ranges to punch, and can do it now.
     pub fn can_punch(&self, slot: Slot, replicas: &ReplicaSet, now: Duration) -> bool {
         // Log writes that the slot is yet to get there would take the space again.
-        let end = self.punchable.ranges().last().map_or(Lsn::NONE, |range| range.to);
+        let end = self.end();
         seeded_bug!(PunchAhead: end = Lsn::NONE);
         let is_written = replicas.quorum.cursor(slot).is_some_and(|cursor| end <= cursor);
         // And so would writes of an earlier process, or the merging of a tail file.
