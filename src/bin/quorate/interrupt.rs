@@ -6,7 +6,7 @@
 use crate::signals;
 use parking_lot::Mutex;
 use signal_hook::iterator::Signals;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, Once, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -19,8 +19,8 @@ type CleanupFn = dyn Fn() + Send + Sync;
 /// After a signal it stays locked until the process exits.
 static CLEANUPS: Mutex<Vec<Weak<CleanupFn>>> = Mutex::new(Vec::new());
 
-/// The signal handler sets this before the cleanup starts.
-static IS_INTERRUPTED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
+/// The stop signal that has arrived, or 0. The signal handler sets this before the cleanup starts.
+static RECEIVED: LazyLock<Arc<AtomicUsize>> = LazyLock::new(Arc::default);
 
 /// Work that a stop signal triggers, until this is dropped. The newest runs first.
 #[must_use]
@@ -58,16 +58,20 @@ impl Drop for Cleanup {
 /// Never returns after a stop signal. Call it between reading input and committing it: Ctrl-C also kills the program
 /// that feeds a pipe, so truncated input looks complete.
 pub fn halt_if_interrupted() {
-    while IS_INTERRUPTED.load(Ordering::SeqCst) && !signals::are_handled_by_command() {
+    while RECEIVED.load(Ordering::SeqCst) != 0 && !signals::are_handled_by_command() {
         thread::park();
     }
 }
 
 fn catch_signals() -> std::io::Result<Signals> {
-    let wanted = signals::not_ignored();
-    let caught = Signals::new(&wanted)?;
-    for signal in wanted {
-        signal_hook::flag::register(signal, Arc::clone(&IS_INTERRUPTED))?;
+    let caught = Signals::new([0; 0])?;
+    for signal in signals::not_ignored() {
+        // The flag comes first, so that any signal that the process survives sets it.
+        signal_hook::flag::register_usize(signal, Arc::clone(&RECEIVED), signal as usize)?;
+        caught.add_signal(signal)?;
+        if RECEIVED.load(Ordering::SeqCst) == signal as usize {
+            signal_hook::low_level::raise(signal)?;
+        }
     }
     Ok(caught)
 }
