@@ -11,6 +11,25 @@ fn failed(e: impl Into<io::Error>) -> BackendError {
     BackendError::Io(e.into())
 }
 
+impl File {
+    /// Fails if another database writes to the file, because two would corrupt it. `writes` claims the file.
+    fn check_sole_writer(&self, writes: bool) -> Result<(), BackendError> {
+        let mut writers = self.store.inner.databases.lock();
+        match writers.get(&self.number).filter(|writer| writer.strong_count() > 0) {
+            Some(writer) if writer.as_ptr() != Arc::as_ptr(&self.identity) => {
+                let cause = "the file is already open as a redb database: share that `Database`, or drop it first";
+                return Err(failed(io::Error::new(io::ErrorKind::ResourceBusy, cause)));
+            }
+            None if writes => {
+                writers.retain(|_, writer| writer.strong_count() > 0);
+                writers.insert(self.number, Arc::downgrade(&self.identity));
+            }
+            _ => (),
+        }
+        Ok(())
+    }
+}
+
 /// A redb database can be stored in a file of a store, so that it has six copies, snapshots and past states:
 ///
 /// ```
@@ -31,18 +50,11 @@ fn failed(e: impl Into<io::Error>) -> BackendError {
 /// # Ok(()) }
 /// ```
 ///
-/// Writes are applied in their order, also after a crash. A file can only be open as one database at a time.
+/// Writes are applied in their order, also after a crash. While a database is open for writing, its file cannot be opened again.
 impl StorageBackend for File {
     fn len(&self) -> Result<u64, BackendError> {
-        // redb calls this first when it opens a database. Two databases on one file would corrupt it.
-        let mut open = self.store.inner.databases.lock();
-        open.retain(|_, handle| handle.strong_count() > 0);
-        let own = Arc::downgrade(&self.identity);
-        if !open.entry(self.number).or_insert(own.clone()).ptr_eq(&own) {
-            let cause = "the file is already open as a redb database: share that `Database`, or drop it first";
-            return Err(failed(io::Error::new(io::ErrorKind::ResourceBusy, cause)));
-        }
-        drop(open);
+        // redb calls this first when it opens a database.
+        self.check_sole_writer(false)?;
         File::len(self).map_err(failed)
     }
 
@@ -59,6 +71,7 @@ impl StorageBackend for File {
     }
 
     fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        self.check_sole_writer(true)?;
         File::set_len(self, len).map(drop).map_err(failed)
     }
 
@@ -67,6 +80,7 @@ impl StorageBackend for File {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        self.check_sole_writer(true)?;
         self.write_at(offset, data).map(drop).map_err(failed)
     }
 }
@@ -85,6 +99,9 @@ mod tests {
         }
         open("b").unwrap();
         drop(first);
-        open("a").unwrap();
+        let readers = [(); 2].map(|()| store.file("a").unwrap());
+        assert!(readers.iter().all(|reader| redb::StorageBackend::len(reader).is_ok()));
+        let _reopened = open("a").unwrap();
+        assert!(open("a").is_err());
     }
 }
