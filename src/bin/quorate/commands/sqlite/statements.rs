@@ -68,7 +68,7 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
             let is_there = || crate::store::has(store.volume().view(), database);
             Protection::read(ctx, volume)?.check_if(is_there, format_args!("replace the database {database:?}"))?;
         }
-        let before = names_like_paths(store)?;
+        let before = names_like_paths(store);
         let vfs = quorate::sqlite::register(store).map_err(CliError::new)?;
         let db = Connection::open(database, vfs)?;
         match (source, sql) {
@@ -80,17 +80,25 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
             (None, Some(sql)) => execute(ctx, &db, sql.as_bytes())?,
             (None, None) => read_statements(ctx, &db, is_typed)?,
         }
-        for name in names_like_paths(store)?.difference(&before) {
-            warn(format!(
-                "{name} was created inside the volume under exactly that name; for an ordinary file, use \
-                 'file:{name}?vfs=unix' in SQL"
-            ));
+        // The statements have committed, so an error here must not invite a retry.
+        if let Err(e) = before.and_then(|before| warn_of_new_paths(store, &before)) {
+            warn(format!("cannot list the volume's files: {}", e.message));
         }
         if db.is_in_transaction() {
             return Err(CliError::new("the last transaction had no COMMIT and was rolled back"));
         }
         Ok(())
     })
+}
+
+fn warn_of_new_paths(store: &Store, before: &BTreeSet<String>) -> Result<(), CliError> {
+    for name in names_like_paths(store)?.difference(before) {
+        warn(format!(
+            "{name} was created inside the volume under exactly that name; for an ordinary file, use \
+             'file:/full/path?vfs=unix' in SQL"
+        ));
+    }
+    Ok(())
 }
 
 /// The stored files whose names look like paths outside the volume, as after `VACUUM INTO '/backup/copy.db'`.
