@@ -169,9 +169,11 @@ pub fn of_volume(reader: &Reader) -> Option<Sealing> {
         }
         _ => ControlFlow::Break(()),
     });
+    if sealing.old_bytes - left >= sealing.plain_bytes {
+        sealing.plain_bytes = 0;
+    }
     if left == 0 {
         sealing.old_bytes = 0;
-        sealing.plain_bytes = 0;
         sealing.held_bytes = 0;
     }
     Some(sealing)

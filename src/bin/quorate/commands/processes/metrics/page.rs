@@ -51,7 +51,9 @@ pub fn render(path: &VolumePath, reading: &Reading, charts: Html, cluster: Html)
 
 /// Answers whether the data is safe.
 fn verdict(conditions: &[Condition], shares_disk: bool) -> &'static str {
-    use ConditionKind::{CopiesDiffer, FilesOutside, MergeStuck, NoGoodCopy, TablesDamaged, VolumeUnreadable};
+    use ConditionKind::{
+        CopiesDiffer, FilesOutside, MergeStuck, NoGoodCopy, RestoreIncomplete, TablesDamaged, VolumeUnreadable,
+    };
     let has = |kind| conditions.iter().any(|condition| condition.kind() == Some(kind));
     match conditions.iter().map(|condition| condition.severity).max() {
         _ if super::own_condition(conditions, VolumeUnreadable).is_some() => "Your data cannot be read",
@@ -60,7 +62,9 @@ fn verdict(conditions: &[Condition], shares_disk: bool) -> &'static str {
         }
         None | Some(Severity::Notice) if shares_disk => "Your data is intact, but not safe from a disk failure",
         None | Some(Severity::Notice) => "Your data is safe",
-        Some(Severity::Warning) if has(FilesOutside) || has(MergeStuck) => "Some of your data is at risk",
+        Some(Severity::Warning) if [FilesOutside, MergeStuck, RestoreIncomplete].into_iter().any(has) => {
+            "Some of your data is at risk"
+        }
         Some(Severity::Warning) => "Your data is intact, but the volume needs attention",
         Some(_) => "Reads or commits are failing, or may fail at any time",
     }
