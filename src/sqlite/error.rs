@@ -83,9 +83,6 @@ pub enum SqliteError {
     /// The temporary file of a large transaction has failed.
     #[error("the temporary file of a large transaction: {0}; check the directory in TMPDIR")]
     Temporary(#[from] std::io::Error),
-    /// The URI has this parameter, which was probably meant to select a fork.
-    #[error("the URI has the unknown parameter `{0}`: to open a fork, use fork=NAME")]
-    UnknownParameter(String),
 }
 
 impl SqliteError {
@@ -104,7 +101,6 @@ impl SqliteError {
             | Self::MixedCommit(_)
             | Self::NotAtomic
             | Self::Switch(..)
-            | Self::UnknownParameter(_)
             | Self::Name
             | Self::Journal(_)
             | Self::Wal

@@ -32,12 +32,17 @@ impl SqliteApi {
         self.tell(ffi::SQLITE_WARNING, text);
     }
 
-    /// Most drivers cannot read SQLite's error log, so `QUORATE_LOG=1` copies its lines to standard error.
+    /// Also writes the warning to standard error, because data is about to go to the wrong place.
+    pub fn warn_user(&self, text: &str) {
+        if !logs_to_stderr() {
+            write_to_stderr(text);
+        }
+        self.warn(text);
+    }
+
     fn tell(&self, code: c_int, text: &str) {
-        if std::env::var_os("QUORATE_LOG").is_some_and(|value| !value.is_empty() && value != "0") {
-            let line = format!("quorate: {text}\n");
-            // SAFETY: the line has this length. Unlike `eprintln` the call takes no lock, which a fork may leave held.
-            unsafe { libc::write(libc::STDERR_FILENO, line.as_ptr().cast(), line.len()) };
+        if logs_to_stderr() {
+            write_to_stderr(text);
         }
         let text = CString::new(text).unwrap_or_default();
         // SAFETY: the format takes one string, and both end with a zero.
@@ -54,4 +59,15 @@ impl SqliteApi {
             code
         })
     }
+}
+
+/// Most drivers cannot read SQLite's error log, so `QUORATE_LOG=1` copies its lines to standard error.
+fn logs_to_stderr() -> bool {
+    std::env::var_os("QUORATE_LOG").is_some_and(|value| !value.is_empty() && value != "0")
+}
+
+fn write_to_stderr(text: &str) {
+    let line = format!("quorate: {text}\n");
+    // SAFETY: the line has this length. Unlike `eprintln` the call takes no lock, which a fork may leave held.
+    unsafe { libc::write(libc::STDERR_FILENO, line.as_ptr().cast(), line.len()) };
 }

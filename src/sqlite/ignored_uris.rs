@@ -45,7 +45,15 @@ unsafe extern "C" fn check<const AT: usize>(
     let (full_pathname, host) = CHECKED[AT].wait();
     // SAFETY: SQLite passes a name that ends with a zero.
     let text = unsafe { CStr::from_ptr(name) }.to_string_lossy();
-    if names_this_vfs(&text) || is_uri_without_query(&text) {
+    // The name may be intended, and have nothing to do with a volume.
+    if is_uri_without_query(&text) {
+        host.warn_user(&format!(
+            "{} is an ordinary file outside any volume: if it was meant as a URI, enable URIs in the driver (SQLAlchemy: \
+             uri=true)",
+            printable(&text)
+        ));
+    }
+    if names_this_vfs(&text) {
         // Other parameters may be secrets of the driver.
         let name = printable(text.split('?').next().unwrap_or_default());
         host.warn(&format!(
@@ -74,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_uri_without_parameters_is_refused_unless_that_file_exists() {
+    fn a_uri_without_parameters_is_reported_unless_that_file_exists() {
         let dir = tempfile::tempdir().unwrap();
         let name = format!("{}/file:app.db", dir.path().display());
         assert!(is_uri_without_query(&name) && !is_uri_without_query("/data/app.db"));

@@ -18,8 +18,8 @@ use std::sync::Arc;
 /// sixteenth of the memory limit.
 const JOURNAL_MAX: usize = 64 << 20;
 
-/// Drivers add URI parameters of their own, so unknown ones are ignored. These are refused, because the user expects a fork
-/// or a past state and would write to the live database instead.
+/// Drivers add URI parameters of their own, so unknown ones are ignored. These cause a warning, because the user may expect
+/// a fork or a past state and would write to the live database instead.
 const MISTAKEN_FOR_FORK: [&CStr; 8] = [c"branch", c"snapshot", c"at", c"Fork", c"FORK", c"forks", c"frok", c"fokr"];
 
 /// A registered VFS. It is never freed, because SQLite may use it at any time.
@@ -168,8 +168,10 @@ unsafe extern "C" fn open(
         vfs.host.answer(ffi::SQLITE_CANTOPEN, || {
             let opened = if flags & ffi::SQLITE_OPEN_MAIN_DB != 0 {
                 let has = |key: &CStr| !(vfs.host.uri_parameter)(name, key.as_ptr()).is_null();
-                if let Some(key) = MISTAKEN_FOR_FORK.into_iter().find(|key| has(key)) {
-                    return Err(SqliteError::UnknownParameter(key.to_string_lossy().into()));
+                if let Some(key) = MISTAKEN_FOR_FORK.into_iter().find(|key| has(key) && !has(c"fork")) {
+                    vfs.host.warn_user(&format!(
+                        "the URI parameter {key:?} is ignored, so this is the live database: to open a fork, use fork=NAME"
+                    ));
                 }
                 let values = [c"volume", c"fork", c"pack", c"stagger", c"settled", c"linger"]
                     .map(|key| (vfs.host.uri_parameter)(name, key.as_ptr()));

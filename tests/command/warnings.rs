@@ -1,8 +1,9 @@
-//! Risky actions get a warning or a question at the moment when the user takes them.
+//! Risky actions get a warning at the moment when the user takes them.
 
 use crate::command::{ok, run, text};
 use crate::common;
-use std::process::Command;
+use std::io::{BufRead, BufReader, Write};
+use std::process::{Command, Stdio};
 
 #[track_caller]
 fn warns(args: &[&str], words: &[&str]) {
@@ -26,7 +27,7 @@ fn backups_standbys_and_restores_report_missing_protection() {
 }
 
 #[test]
-fn follow_asks_before_it_discards_commits() {
+fn follow_can_be_canceled_before_it_discards_commits() {
     let dir = common::dir();
     let [db, far, saved] = ["db", "far", "saved"].map(|name| format!("{}/{name}", text(dir.path())));
     let url = format!("file://{}/bucket", text(dir.path()));
@@ -36,16 +37,19 @@ fn follow_asks_before_it_discards_commits() {
     ok(&["put", &db, "t", "k", "unshipped"]);
     ok(&["promote", &far]);
     ok(&["backup", "run", &far, &url, "--once"]);
-    let follow = |answer: &str| {
-        let line = format!("'{}' follow '{db}' --from '{url}' --once", env!("CARGO_BIN_EXE_quorate"));
-        let script = ["-c", r#"echo "$0" | SHELL=/bin/sh script -qec "$1" /dev/null"#, answer, &line];
-        let output = Command::new("sh").args(script).output().unwrap();
-        assert!(String::from_utf8_lossy(&output.stdout).contains("never reached the bucket"), "{output:?}");
-        output.status.success()
+    let follow = |typed: &[u8]| {
+        let line = format!("exec '{}' follow '{db}' --from '{url}' --once", env!("CARGO_BIN_EXE_quorate"));
+        let script = ["--default-signal=INT", "SHELL=/bin/sh", "script", "-qec", &line, "/dev/null"];
+        let mut child = Command::new("env").args(script).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
+        assert!(lines.any(|line| line.contains("never reached the bucket")));
+        assert!(lines.any(|line| line.contains("press Ctrl-C")));
+        child.stdin.as_ref().unwrap().write_all(typed).unwrap();
+        child.wait().unwrap().success()
     };
-    assert!(!follow("n"));
+    assert!(!follow(b"\x03"));
     ok(&["clone", &db, &saved]);
-    assert!(follow("y"));
+    assert!(follow(b""));
     assert_eq!(run(&["get", &db, "t", "k"]).code, 1);
     assert_eq!(ok(&["get", &saved, "t", "k"]).trim(), "unshipped");
 
@@ -67,6 +71,7 @@ fn keys_are_checked_and_explained() {
     ok(&["backup", "run", &db, &format!("file://{db}.bucket"), "--once", "--key", &old]);
     warns(&["key", "set", &db, &new, "--key", &old], &["do not delete the previous keys"]);
     assert!(ok(&["info", &db]).contains("reseal"));
+    assert_eq!(super::json(&ok(&["key", "list", &db, "--json"]))["plain_bytes"], 0);
     std::fs::set_permissions(&old, PermissionsExt::from_mode(0o777)).unwrap();
     super::fails(&["ls", &db, "--key", &format!("program:{old}")], 1, &["any user can modify"]);
 }
@@ -80,7 +85,7 @@ fn sqlite_names_that_do_not_mean_what_they_seem_to_are_reported() {
     let copy = "CREATE TABLE t(a); VACUUM INTO '/backup/copy.db'";
     warns(&["sqlite", db, "app.db", copy], &["/backup/copy.db was created inside the volume"]);
     warns(&["sqlite", db, "./app.db", "CREATE TABLE t(a)"], &["./app.db was created"]);
-    super::fails(&["sqlite", db, "app.db", "ATTACH 'file:app.db?branch=trial' AS trial"], 1, &["use fork=NAME"]);
+    warns(&["sqlite", db, "app.db", "ATTACH 'file:app.db?branch=trial' AS trial"], &["use fork=NAME"]);
 }
 
 #[test]

@@ -41,6 +41,12 @@ class Causes(Processes):
         self.assertIn("quorate: app.db?… was treated as an ordinary file", said)
         self.assertNotIn("secret", said)
 
+    def test_a_file_named_like_a_uri_is_created_with_a_warning(self):
+        ordinary = f"connect(volume); import os, sqlite3; os.dup2(1, 2); sqlite3.connect('{self.dir}/file:app.db')"
+        command = [sys.executable, "-B", "-c", BEGIN + ordinary, self.volume()]
+        self.assertIn("file:app.db is an ordinary file outside any volume", run(*command, cwd=Path(__file__).parent))
+        self.assertNotIn("ordinary", run(*command, cwd=Path(__file__).parent))
+
     def test_import_warns_of_changes_beside_a_database(self):
         volume, file = self.volume(), self.dir / "w.db"
         with closing(sqlite3.connect(file, isolation_level=None)) as db:

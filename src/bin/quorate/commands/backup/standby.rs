@@ -14,18 +14,20 @@ use crate::signals;
 use quorate::backup::{Archive, StandbyHealth};
 use quorate::{Cold, Condition, ConditionKind, EpochNumber, Health, Lsn, Options, ReadTxn, Volume};
 use serde_json::json;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
 /// How often the command looks whether it is to stop.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The longest wait until a process that follows has stopped. It may be in a call to the bucket.
 const STOP_MAX: Duration = Duration::from_secs(60);
+/// The time that a user has to cancel the demotion of a primary.
+const CANCEL_TIME: Duration = Duration::from_secs(10);
 
 /// Run a standby: a read-only volume that follows a backup
 ///
 /// Runs until it is stopped or promoted. VOLUME must be empty, an existing standby, or a former primary. A former
-/// primary discards any commits that never reached the bucket, after asking if it runs in a terminal.
+/// primary discards any commits that never reached the bucket.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate follow standby --from file:///backup/db"]))]
 pub struct FollowArguments {
@@ -58,7 +60,7 @@ pub fn follow(ctx: &Context, arguments: &FollowArguments) -> Result<(), CliError
         Protection::read(ctx, volume)?.check("make it a standby and discard any commits that are not in the bucket")?;
     }
     if let Some(primary) = before.as_ref().filter(|_| !is_standby && !ctx.destroys) {
-        confirm_demotion(primary, bucket.name())?;
+        warn_of_demotion(primary, bucket.name());
     }
     let is_stopped = signals::stop_flag()?;
     let standby = Volume::in_new_directory(&volume.0, || Volume::follow(volume.0.clone(), bucket.clone(), &options))?;
@@ -99,25 +101,23 @@ pub fn follow(ctx: &Context, arguments: &FollowArguments) -> Result<(), CliError
     ctx.print(json!({ "stopped": told.lsn.0 }), format_args!("stopped at LSN {}{why}", told.lsn))
 }
 
-/// Asks before `follow` discards commits or demotes a working primary. Without a terminal it only warns, because scripts
-/// rely on both.
-fn confirm_demotion(primary: &Health, bucket: &str) -> Result<(), CliError> {
-    let Some(backup) = primary.backup.as_ref().filter(|backup| backup.bucket == bucket) else { return Ok(()) };
+/// Warns before `follow` discards commits or demotes a working primary. In a terminal it then pauses. A question would
+/// block scripts that run there.
+fn warn_of_demotion(primary: &Health, bucket: &str) {
+    let Some(backup) = primary.backup.as_ref().filter(|backup| backup.bucket == bucket) else { return };
     let is_fenced = primary.condition(ConditionKind::VolumeFenced).is_some();
     let harm = match backup.shipped < primary.vdl {
         true => format!("a standby cannot keep the commits after LSN {} that never reached the bucket", backup.shipped),
-        false if is_fenced => return Ok(()),
+        false if is_fenced => return,
         false => "this volume was last used as the primary, and will accept no commits as a standby".into(),
     };
     warn(harm);
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
-        return Ok(());
-    }
-    let mut answer = String::new();
-    let asked = write!(io::stderr(), "Make it a standby? [y/N] ").and_then(|()| io::stdin().read_line(&mut answer));
-    match asked.is_ok() && answer.trim_start().starts_with(['y', 'Y']) {
-        true => Ok(()),
-        false => Err(CliError::new("nothing was changed; `quorate clone` saves a copy of the volume's current state")),
+    if io::stdin().is_terminal() && io::stderr().is_terminal() {
+        warn(format!(
+            "continuing in {} seconds: press Ctrl-C to cancel; `quorate clone` saves a copy of the volume's current state",
+            CANCEL_TIME.as_secs()
+        ));
+        std::thread::sleep(CANCEL_TIME);
     }
 }
 
