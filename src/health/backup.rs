@@ -23,6 +23,12 @@ pub struct BackupHealth {
     pub trouble: Option<String>,
     /// Why old objects could not be deleted. Uploads continue, and the bucket grows.
     pub not_deleted: Option<String>,
+    /// Some states below this address cannot be restored, because their log was freed before this volume had shipped it.
+    #[doc(hidden)]
+    pub gap_below: Option<Lsn>,
+    /// No writer or backup is running, and the bucket could not be checked for a promoted standby.
+    #[doc(hidden)]
+    pub is_role_unknown: bool,
 }
 
 /// The bucket from which a volume gets its log.

@@ -51,6 +51,8 @@ use temporary::{TemporarySpace, TemporaryTree};
 #[cfg(all(test, feature = "sim"))]
 pub(crate) use error::CallError;
 pub use error::{MountError, Notice};
+#[doc(hidden)]
+pub use quota::lack_of_space;
 pub use temporary::TEMPORARY_DIRECTORY;
 
 /// Threads that answer the kernel. An fsync keeps one until it returns.

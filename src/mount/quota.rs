@@ -8,11 +8,14 @@ use crate::engine::disk::limits::start_thread;
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::slot::reserve::COLD_MAX;
-use crate::health::condition::ConditionKind;
+use crate::error::ReadError;
+use crate::health::Health;
+use crate::health::condition::{Condition, ConditionKind};
 use crate::mount::error::CallError;
 use crate::store::error::StoreError;
 use crate::store::raw::RawFiles;
 use crate::volume::Volume;
+use crate::volume::reader::Reader;
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
 use fuser::Errno;
 use parking_lot::Mutex;
@@ -81,9 +84,21 @@ pub(super) fn lack(bytes: u64, free: u64, wanted: u64) -> Option<ConditionKind> 
     }
 }
 
-impl SpaceWatch {
-    fn capacity(&self, volume: &Volume) -> Capacity {
-        let health = volume.own_health();
+/// The condition that a mount of this volume would report right after it starts.
+#[doc(hidden)]
+pub fn lack_of_space(reader: &Reader, health: &Health) -> Result<Option<Condition>, ReadError> {
+    // The capacity is that of a write quorum, and another condition reports that there is none.
+    if health.slots.iter().filter(|slot| slot.fault.is_none()).count() < WRITE_QUORUM {
+        return Ok(None);
+    }
+    let capacity = Capacity::of(health, reader.view().state().own_page_count()?, false);
+    let [bytes, free] = [capacity.pages, capacity.free].map(|pages| pages * u64::from(health.page_size));
+    Ok(lack(bytes, free, 0).map(|kind| Condition::new(kind, capacity.cause(bytes, free))))
+}
+
+impl Capacity {
+    /// Measures the disks of a volume that has `used` pages.
+    fn of(health: &Health, used: u64, is_in_memory: bool) -> Capacity {
         let slots = health.slots.iter().filter_map(|slot| {
             let disk = rustix::fs::statvfs(&slot.path).ok()?;
             Some((slot.path.metadata().ok()?.dev(), disk.f_bavail * disk.f_frsize))
@@ -98,13 +113,28 @@ impl SpaceWatch {
         let per_byte = if is_coded { Cold::Off.cost() / health.cold.wanted.cost() } else { 1 };
         let own = health.device_bytes / slots.len().max(1) as u64;
         let in_fragments = (own + free_space(&slots)).saturating_sub(COLD_MAX + 2 * STRIPE) * per_byte;
-        let on_disks = if volume.is_in_memory() { u64::MAX } else { in_fragments.max(taken + free_space(&slots)) };
+        let on_disks = if is_in_memory { u64::MAX } else { in_fragments.max(taken + free_space(&slots)) };
         let log = on_disks.min(health.log_bytes_max);
         let past = health.history.held_by_window + health.history.held_by_snapshots;
         // The log grows to 1.35 times the pages with their deltas.
         let pages = log.saturating_sub(past + SPARE) / 3 * 2 / u64::from(health.page_size);
-        let used = (self.at_open + volume.pages_gained()).max(0) as u64;
         Capacity { pages: pages.max(used), free: pages.saturating_sub(used), lacks_slot }
+    }
+
+    fn cause(&self, bytes: u64, free: u64) -> String {
+        let why = match self.lacks_slot {
+            true => "a slot is missing or incomplete, so new data needs full copies: `quorate info` shows which",
+            false => "the rest of the disk space is reserved for the other copies, overwrites and past states",
+        };
+        format!("the mount has {} of {} MiB free; {why}", free >> 20, bytes >> 20)
+    }
+}
+
+impl SpaceWatch {
+    fn capacity(&self, volume: &Volume) -> Capacity {
+        let health = volume.own_health();
+        let used = (self.at_open + volume.pages_gained()).max(0) as u64;
+        Capacity::of(&health, used, volume.is_in_memory())
     }
 
     /// Reports the condition, and returns the time until the next measurement if one holds.
@@ -112,11 +142,7 @@ impl SpaceWatch {
         let [bytes, free] = [capacity.pages, capacity.free].map(|pages| pages * volume.page_size() as u64);
         let mut wanted = self.wanted.lock();
         let lack = lack(bytes, free, *wanted);
-        let why = match capacity.lacks_slot {
-            true => "a slot is missing or incomplete, so new data needs full copies: `quorate info` shows which",
-            false => "the rest of the disk space is reserved for the other copies, overwrites and past states",
-        };
-        let cause = format!("the mount has {} of {} MiB free; {why}", free >> 20, bytes >> 20);
+        let cause = capacity.cause(bytes, free);
         for kind in [ConditionKind::MountFull, ConditionKind::MountNearlyFull] {
             volume.report(kind, (lack == Some(kind)).then(|| cause.clone()));
         }

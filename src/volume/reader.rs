@@ -143,13 +143,18 @@ impl Reader {
     ///
     /// The conditions include those of the volume's [family](crate::Volume::family). Each call opens these volumes for
     /// reading, one after the other.
+    ///
+    /// If no writer or backup is running, a bucket in a directory is checked for a promoted standby, for up to three seconds.
     pub fn health(&self) -> Health {
         let mut health = self.own_health();
+        #[cfg(feature = "backup")]
+        self.add_replacement(&mut health);
         self.add_relatives(&mut health);
         health
     }
 
-    /// Like [`health`](Self::health), but without the conditions of parents and forks.
+    /// Like [`health`](Self::health), but without the conditions of parents and forks, and without the check for a
+    /// promoted standby.
     pub fn own_health(&self) -> Health {
         let mut health = self.health_of_log();
         // A child of the process that has opened the volume knows no slots.

@@ -42,6 +42,29 @@ fn a_program_in_another_container_does_what_the_command_asks() {
     assert!(ok(&["snapshots", v]).contains("from outside"));
 }
 
+#[cfg(feature = "mount")]
+#[test]
+#[ignore = "needs root: mounts file systems"]
+fn a_stopped_server_without_space_to_start_fails_the_check() {
+    let dir = common::dir();
+    let disk = Mount::new(dir.path(), "disk", 400);
+    let paths = ["db", "record", "ballast"].map(|name| disk.path.join(name));
+    let [v, record, ballast] = paths.each_ref().map(|path| text(path));
+    ok(&["create", v]);
+    std::fs::write(record, "id \n").unwrap();
+    ok(&["import", v, record, "--name", "postgres/quorate.paths"]);
+    ok(&["info", v, "--check"]);
+    let space = rustix::fs::statvfs(v).unwrap();
+    let bytes = space.f_bavail * space.f_frsize - (16 << 20);
+    assert!(Command::new("fallocate").args(["-l", &bytes.to_string(), ballast]).status().unwrap().success());
+    let check = run(&["info", v, "--check"]);
+    assert!(check.code == 2 && check.out.contains("[mount_full"), "{}", check.out);
+    assert!(ok(&["metrics", v]).contains("quorate_condition{name=\"mount_full\"} 1"));
+    // The same space is enough for a volume without a server.
+    ok(&["rm", v, "postgres/quorate.paths"]);
+    assert!(!run(&["info", v, "--check"]).out.contains("[mount_"));
+}
+
 /// Makes a directory on each disk, and returns the three as a volume's argument.
 fn directories(disks: &[Mount; 3], name: &str) -> String {
     let azs = disks.each_ref().map(|disk| disk.path.join(name));

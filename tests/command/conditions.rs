@@ -151,6 +151,7 @@ fn a_standby_that_is_blind_stopped_or_dead_is_seen() {
     ok(&["backup", "run", &at("a"), url, "--once"]);
     let (standby, _) = super::start(&["follow", far, "--from", url]);
     becomes_well(far);
+    until(|| run(&["info", far, "--check"]).out.ends_with("check its primary separately\n"));
     until(|| ok(&["metrics", far]).contains("\nquorate_standby_caught_up_timestamp_seconds 1"));
     fs::rename(at("bucket"), at("away")).unwrap();
     shows(far, "standby_failing");
@@ -165,6 +166,53 @@ fn a_standby_that_is_blind_stopped_or_dead_is_seen() {
     ok(&["promote", far]);
     ok(&["repair", far]);
     assert_eq!(names(far), [""; 0]);
+}
+
+#[test]
+fn a_closed_primary_that_was_replaced_is_seen_if_its_bucket_can_be_read() {
+    let (_dir, at) = site();
+    let [a, far] = &["a", "far"].map(&at);
+    let url = &format!("file://{}", at("bucket"));
+    // The second round returns to the first primary.
+    for (old, new) in [(a, far), (far, a)] {
+        ok(&["backup", "run", old, url, "--once"]);
+        ok(&["follow", new, "--from", url, "--once"]);
+        assert!(!names(new).contains(&"volume_fenced".into()));
+        until(|| ok(&["info", old, "--check"]) == "OK: six complete copies\n");
+        ok(&["promote", new]);
+        ok(&["repair", new]);
+        shows(old, "volume_fenced");
+        assert!(!names(new).contains(&"volume_fenced".into()));
+        fs::rename(at("bucket"), at("away")).unwrap();
+        assert!(ok(&["info", old, "--check"]).contains("not checked for a promoted standby"));
+        fs::rename(at("away"), at("bucket")).unwrap();
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn a_gap_in_the_backup_is_shown_until_it_expires_or_the_backup_starts_over() {
+    for ending in [&["--anew"][..], &["--keep", "1s"]] {
+        let (_dir, at) = site();
+        let a = &at("a");
+        let url = &format!("file://{}", at("bucket"));
+        let has_gap_after_backup = |flags: &[&str]| {
+            ok(&["put", a, "t", "k", "2"]);
+            ok(&[&["backup", "run", a, url, "--once", "--hold", "1MiB"], flags].concat());
+            let has_gap = ok(&["info", a, "--check"]).contains("the backup has a gap");
+            assert_eq!(has_gap, ok(&["backup", "status", a]).contains("\ngap "));
+            has_gap
+        };
+        assert!(!has_gap_after_backup(&[]));
+        fs::write(at("file"), vec![7; 12 << 20]).unwrap();
+        ok(&["import", a, &at("file"), "--name", "file", "--no-pack"]);
+        ok(&["rm", a, "file"]);
+        ok(&["compact", a]);
+        for _ in 0..2 {
+            assert!(has_gap_after_backup(&[]));
+        }
+        until(|| !has_gap_after_backup(ending));
+    }
 }
 
 #[test]

@@ -4,6 +4,8 @@ use quorate::{ReadTxn, StoreError};
 use std::collections::BTreeSet;
 use std::io::Read;
 
+/// The directories of the servers.
+const SERVERS: [&str; 3] = ["postgres", "mariadb", "mysql"];
 /// The options that move data, or a log that recovery needs.
 const DATA_OPTIONS: &str = "innodb-data-home-dir innodb-data-file-path innodb-undo-directory innodb-log-group-home-dir \
     innodb-directories aria-log-dir-path log-bin";
@@ -24,9 +26,15 @@ pub fn shared_settings(state: &ReadTxn) -> Result<Option<String>, StoreError> {
     Ok(Some(String::from_utf8_lossy(&bytes).into()))
 }
 
+/// Whether a server has run on these files.
+#[cfg(feature = "mount")]
+pub fn has_server(state: &ReadTxn) -> bool {
+    SERVERS.iter().any(|server| state.file(&format!("{server}/quorate.paths")).is_ok())
+}
+
 /// Says which data of a server lies outside of the volume, if any does.
 pub fn outside(state: &ReadTxn) -> Result<Option<String>, StoreError> {
-    for server in ["postgres", "mariadb", "mysql"] {
+    for server in SERVERS {
         let record = |name| text(state, &format!("{server}/{name}"), RECORD_BYTES_MAX).unwrap_or_default();
         // Without this record the directory may be anything.
         let volumes = volumes(&record("quorate.paths"));

@@ -21,6 +21,8 @@ pub struct BackupNote {
     pub acknowledged: Lsn,
     /// A synchronous volume could not be opened, because of `trouble`.
     pub is_away: bool,
+    /// The end of the newest gap in the backup, until the states before it expire. Otherwise 0. It is only reported.
+    pub gap_below: Lsn,
     pub rpo: Duration,
     pub hold: u64,
     pub late: Late,
@@ -72,9 +74,13 @@ impl BackupNote {
         let flags = [self.late == Late::Hold, self.is_paused, self.is_fenced, self.wants_checkpoint].map(u64::from);
         let rpo = self.rpo.as_millis() as u64;
         let numbers = [self.term, self.position.0, self.shipped.0, rpo, self.hold, self.told_us, self.proved];
-        let synchronous = [self.acknowledged.0, self.is_away.into()];
-        let synchronous = synchronous.iter().filter(|_| synchronous != [0, 0]);
-        let numbers: Vec<String> = numbers.iter().chain(&flags).chain(synchronous).map(u64::to_string).collect();
+        let optional = [self.acknowledged.0, self.is_away.into(), self.gap_below.0];
+        let optional = match optional {
+            [0, 0, 0] => &optional[..0],
+            [_, _, 0] => &optional[..2],
+            _ => &optional[..],
+        };
+        let numbers: Vec<String> = numbers.iter().chain(&flags).chain(optional).map(u64::to_string).collect();
         let trouble = self.trouble.iter().flat_map(|text| text.chars().filter(|c| !c.is_control()));
         format!("{}\n{}\n{}", numbers.join(" "), self.bucket, trouble.take(TROUBLE_MAX).collect::<String>())
     }
@@ -95,6 +101,7 @@ impl BackupNote {
             shipped: Lsn(shipped),
             acknowledged: Lsn(acknowledged),
             is_away: away == 1,
+            gap_below: rest.get(2).copied().map_or(Lsn::NONE, Lsn),
             rpo: Duration::from_millis(rpo).min(crate::base::time::NEVER),
             hold,
             late: if late == 1 { Late::Hold } else { Late::Tell },

@@ -338,6 +338,7 @@ impl<'a> Shipper<'a> {
             self.line_checked = Instant::now();
         }
         if position.floor > before.floor && !before.whole.is_none() {
+            self.note.gap_below = position.floor;
             self.origin.report(Event::BackupGap { from: before.whole, to: position.floor });
         }
         self.since_manifest = if position.base > before.base { 0 } else { self.since_manifest + 1 };

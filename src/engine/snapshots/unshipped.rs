@@ -45,5 +45,7 @@ pub fn health(note: &BackupNote, lag: Duration, kept: &[EpochEntry], durable: Ls
         proved: (note.proved > 0).then(|| time_of(note.proved.saturating_mul(1_000_000))),
         trouble: if note.is_fenced { Some(note.fenced().to_string()) } else { trouble },
         not_deleted: not_deleted.map(Into::into),
+        gap_below: Some(note.gap_below).filter(|lsn| !lsn.is_none()),
+        is_role_unknown: false,
     }
 }

@@ -3,5 +3,6 @@
 pub(super) mod first;
 mod keeper;
 mod promotion;
+mod replaced;
 pub(crate) mod site;
 pub(crate) mod standby;

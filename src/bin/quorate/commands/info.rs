@@ -63,6 +63,8 @@ pub fn run(ctx: &Context, arguments: &InfoArguments) -> Result<(), CliError> {
 fn health(ctx: &Context, path: &VolumePath, reader: &Reader) -> Health {
     let mut health = reader.health();
     ties::add_conditions(reader, Relation::Itself, &mut health);
+    #[cfg(feature = "mount")]
+    ties::add_lack_of_space(reader, &mut health);
     // The health already reports forks that cannot be listed or opened.
     for (name, fork) in family::forks(&ctx.options, path).unwrap_or_default() {
         if let Ok(reader) = ctx.open_reader(&fork) {

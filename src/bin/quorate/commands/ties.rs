@@ -1,4 +1,4 @@
-//! The checks and warnings of commands about a database server's peers and outside files.
+//! The checks and warnings of commands about a database server's peers, outside files and space.
 
 use crate::cli_error::CliError;
 use crate::commands::settings;
@@ -53,7 +53,7 @@ pub fn warn_of_unlogged(ctx: &Context, path: &VolumePath, to: &str) {
     }
 }
 
-/// The one condition that the library cannot find, because it needs to know the files of each server.
+/// A condition that the library cannot find, because it needs to know the files of each server.
 pub fn add_conditions(reader: &Reader, relation: Relation, health: &mut Health) {
     let is_listed = |it: &Condition| it.kind() == Some(ConditionKind::FilesOutside) && it.relation == relation;
     let Some(cause) = outside(reader.view()).filter(|_| !health.conditions.iter().any(is_listed)) else { return };
@@ -62,6 +62,25 @@ pub fn add_conditions(reader: &Reader, relation: Relation, health: &mut Health) 
     condition.relation = relation;
     health.conditions.push(condition);
     health.conditions.sort_by_key(|condition| std::cmp::Reverse(condition.severity));
+}
+
+/// Reports a stopped server that is short of space. While a server runs, its mount does that.
+#[cfg(feature = "mount")]
+pub fn add_lack_of_space(reader: &Reader, health: &mut Health) {
+    let has_server = || ReadTxn::of(reader.view()).is_ok_and(|state| server_files::has_server(&state));
+    // A standby needs no writable mount, and an unfinished restore would read its pages from the bucket.
+    if health.holder.is_some() || health.upstream.is_some() || !has_server() {
+        return;
+    }
+    match quorate::mount::lack_of_space(reader, health) {
+        Ok(None) => (),
+        Ok(Some(mut condition)) => {
+            condition.cause.insert_str(0, "the database server is stopped and short of space: ");
+            health.conditions.push(condition);
+            health.conditions.sort_by_key(|condition| std::cmp::Reverse(condition.severity));
+        }
+        Err(e) => warn(format!("cannot measure the space available to the database server: {e}")),
+    }
 }
 
 /// Those whom a rewind would cut off. The server's next start adds those of the past state.

@@ -313,7 +313,7 @@ impl Shipper<'_> {
             claimed.test_store()?;
         }
         let (log, last) = self.footing()?;
-        self.stand_on(log.as_ref(), last.as_deref())?;
+        let position = self.stand_on(log.as_ref(), last.as_deref())?;
         let (mut line, mut needed) = (claimed.line(log.as_ref(), last.as_deref(), first_line(reader.geometry())), None);
         log.iter().try_for_each(|log| self.date_branches(&mut line, log))?;
         line.lease = self.next_lease(&line);
@@ -342,6 +342,10 @@ impl Shipper<'_> {
             self.deleted(refusal);
         }
         (self.note.term, self.note.is_paused, self.backup.anew, self.backup.adopt) = (line.term, false, false, false);
+        // The gap has expired, or the new line does not include it.
+        if line.horizon >= self.note.gap_below || position.floor < self.note.gap_below {
+            self.note.gap_below = Lsn::NONE;
+        }
         self.tell();
         self.take_list(line.forks.clone());
         if let Some(needed) = needed {

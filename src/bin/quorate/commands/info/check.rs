@@ -14,12 +14,14 @@ const OLD_AFTER: Duration = Duration::from_secs(1);
 
 /// `quorate info --check`.
 pub fn run(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
-    let conditions = match ctx.open_reader(path) {
-        Ok(reader) => conditions_of(&super::health(ctx, path, &reader)),
+    let health = ctx.open_reader(path).map(|reader| super::health(ctx, path, &reader));
+    let conditions = match &health {
+        Ok(health) => conditions_of(health),
         Err(e) => vec![unreadable(&e.message, e.is_of_key)],
     };
     let worst = conditions.iter().map(|condition| condition.severity).max();
-    let well = (worst < Some(Severity::Warning)).then(|| "six complete copies".into());
+    let well = health.ok().filter(|_| worst < Some(Severity::Warning));
+    let well = well.map(|health| [vec!["six complete copies".into()], caveats(&health)].concat().join("; "));
     let text = well.into_iter().chain(conditions.iter().map(line)).collect::<Vec<_>>().join(". Also, ");
     let word = word(worst);
     // Nagios takes the rest of a line after a bar for measurements.
@@ -30,6 +32,18 @@ pub fn run(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
         Some(Severity::Warning) => Err(CliError::printed(1)),
         Some(_) => Err(CliError::printed(2)),
     }
+}
+
+/// The limits of an `OK`. They are not conditions, because there is nothing to fix on this volume.
+pub fn caveats(health: &Health) -> Vec<String> {
+    if health.upstream.as_ref().is_some_and(|upstream| upstream.follows) {
+        return vec!["this is a standby, so check its primary separately".into()];
+    }
+    let Some(backup) = &health.backup else { return Vec::new() };
+    let gap =
+        backup.gap_below.map(|lsn| format!("the backup has a gap: some states below LSN {lsn} cannot be restored"));
+    let role = "no writer is running, and the bucket was not checked for a promoted standby";
+    gap.into_iter().chain(backup.is_role_unknown.then(|| role.into())).collect()
 }
 
 pub fn conditions_of(health: &Health) -> Vec<Condition> {

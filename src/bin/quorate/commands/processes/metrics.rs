@@ -138,7 +138,10 @@ impl<'a> Meter<'a> {
             }
         }
         let reader = self.ctx.open_reader(self.path)?;
-        let health = reader.health();
+        #[allow(unused_mut, reason = "only a build with the mount adds a condition")]
+        let mut health = reader.health();
+        #[cfg(feature = "mount")]
+        crate::commands::ties::add_lack_of_space(&reader, &mut health);
         self.forks = reader.forks();
         self.of_relatives = health.conditions.iter().filter(|it| it.relation != Relation::Itself).cloned().collect();
         self.writer = reader.running_writer();
