@@ -2,8 +2,8 @@
 
 use crate::command::{ok, run, text};
 use crate::common;
-use std::io::{BufRead, BufReader, Write};
-use std::process::{Command, Stdio};
+use std::io::Write;
+use std::process::Command;
 
 #[track_caller]
 fn warns(args: &[&str], words: &[&str]) {
@@ -40,12 +40,13 @@ fn follow_can_be_canceled_before_it_discards_commits() {
     let follow = |typed: &[u8]| {
         let line = format!("exec '{}' follow '{db}' --from '{url}' --once", env!("CARGO_BIN_EXE_quorate"));
         let script = ["--default-signal=INT", "SHELL=/bin/sh", "script", "-qec", &line, "/dev/null"];
-        let mut child = Command::new("env").args(script).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
+        let (keys, mut keyboard) = std::io::pipe().unwrap();
+        let mut child = common::Child::with_lines(Command::new("env").args(script).stdin(keys));
+        let mut lines = std::iter::from_fn(|| child.line(common::PATIENCE));
         assert!(lines.any(|line| line.contains("never reached the bucket")));
         assert!(lines.any(|line| line.contains("press Ctrl-C")));
-        child.stdin.as_ref().unwrap().write_all(typed).unwrap();
-        child.wait().unwrap().success()
+        keyboard.write_all(typed).unwrap();
+        child.wait().success()
     };
     assert!(!follow(b"\x03"));
     ok(&["clone", &db, &saved]);
