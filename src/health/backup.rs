@@ -24,10 +24,8 @@ pub struct BackupHealth {
     /// Why old objects could not be deleted. Uploads continue, and the bucket grows.
     pub not_deleted: Option<String>,
     /// Some states below this address cannot be restored, because their log was freed before this volume had shipped it.
-    #[doc(hidden)]
     pub gap_below: Option<Lsn>,
     /// No writer or backup is running, and the bucket could not be checked for a promoted standby.
-    #[doc(hidden)]
     pub is_role_unknown: bool,
 }
 
