@@ -14,7 +14,7 @@ use crate::engine::quorum::vote::Join;
 use crate::engine::repair::copies::{LogPart, SlotCopy, add_fetched};
 use crate::engine::repair::damage::KnownDamage;
 use crate::engine::repair::judge::{self, Verdict};
-use crate::engine::repair::scheduler::{RepairInputs, RepairJob, RepairReason, RepairScheduler};
+use crate::engine::repair::scheduler::{RepairInputs, RepairJob, RepairReason, RepairScheduler, part_at};
 use crate::engine::slot::cold::assembly::SolvedStripe;
 use crate::engine::slot::cold::jobs::StripeJob;
 use crate::engine::slot::cold::search::StripeSearch;
@@ -325,7 +325,7 @@ impl Repair {
         self.damage.compared(compared, &running.verdict, answers, job.why == RepairReason::Scrub);
         let is_complete = running.verdict.is_complete();
         // If the part was freed during the job, only a scrub would remove its mark again.
-        let is_kept = || freed::bytes_in(&replicas.kept, job.part.from, job.part.to) > 0;
+        let is_kept = || part_at(&replicas.kept, job.part.from, job.part.to, 1).is_some();
         if !is_complete && is_kept() {
             // A slot that did not answer may have a good copy.
             let answered = |slot: &Slot| running.copies[slot.index()].is_some();
