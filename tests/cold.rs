@@ -366,7 +366,7 @@ fn any_three_slots_give_everything_after_a_kill_in_a_swap() {
     let at = dir.path();
     let pages = coded(at, Cold::TwoPlusFour, &options());
     let mut random = Random::seeded();
-    for _ in 0..common::cases(2, 40) {
+    for _ in common::rounds(2, 40) {
         let child = common::Child::start(child_that_changes_the_form, &[("QUORATE_COLD_AT", at.display().to_string())]);
         child.until("changed", PATIENCE).unwrap();
         let_time_pass(std::time::Duration::from_millis(random.below(1500)));

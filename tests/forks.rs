@@ -1,7 +1,7 @@
 //! Programs that fork while a volume is open. The child gets a copy of the handles, and none of the volume's threads.
 #![allow(unsafe_code, reason = "the standard library cannot fork")]
 
-use crate::common::{Child, PATIENCE, cases, dir, holds_within, in_own_process, let_time_pass, patch, say, until};
+use crate::common::{Child, PATIENCE, dir, holds_within, in_own_process, let_time_pass, patch, rounds, say, until};
 use quorate::{Commit, OpenError, Options, PageId, Point, Reader, Slot, Store, Table, Volume};
 use rustix::process::Signal;
 use std::io::{PipeWriter, Read, Write};
@@ -260,7 +260,7 @@ fn a_writer_without_children_that_is_killed() {
 fn the_lock_of_a_process_that_is_still_exiting_is_not_reported_as_inherited() {
     let temp = dir();
     Volume::create(temp.path(), &Options::default()).unwrap().close().unwrap();
-    for _ in 0..cases(3, 20) {
+    for _ in rounds(3, 20) {
         let writer = Child::start(a_writer_without_children_that_is_killed, &[(AT, temp.path().display().to_string())]);
         writer.until("opened", PATIENCE).unwrap();
         writer.signal(Signal::KILL);

@@ -1,7 +1,7 @@
 //! `open_or_create` and `join_or_create`: where a new store appears, and where none must.
 
 use crate::common::{
-    Child, PATIENCE, Random, azs, bytes_below, cases, dir, in_own_process, let_time_pass, make_azs, say,
+    Child, PATIENCE, Random, azs, bytes_below, dir, in_own_process, let_time_pass, make_azs, rounds, say,
 };
 use quorate::{OpenError, Options, Placement, Store, StoreError, Table, Volume};
 use std::fs;
@@ -221,7 +221,7 @@ fn at_once<T: Send>(call: impl Fn() -> T + Sync) -> [T; 4] {
 
 #[test]
 fn of_callers_at_once_one_gets_the_store() {
-    for _ in 0..cases(3, 100) {
+    for _ in rounds(3, 100) {
         let top = dir();
         let results = at_once(|| Volume::open_or_create(top.path().join("store"), &Options::default()));
         assert_eq!(results.iter().flatten().count(), 1, "{results:?}");
@@ -236,7 +236,7 @@ fn of_callers_at_once_one_gets_the_store() {
 
 #[test]
 fn members_that_begin_at_once_share_one_store() {
-    for _ in 0..cases(2, 50) {
+    for _ in rounds(2, 50) {
         let top = dir();
         let options = Options::default().heir(0).silent_after(PATIENCE);
         let members = at_once(|| Store::join_or_create(top.path().join("store"), &options).unwrap());
@@ -278,7 +278,7 @@ fn after_a_kill_at_any_moment_the_next_call_succeeds_and_keeps_what_was_acknowle
     let mut random = Random::seeded();
     // The first two rounds run to their end, and measure how long that takes.
     let mut took = [None; 2];
-    for round in 0..cases(8, 150) {
+    for round in rounds(8, 150) {
         let top = dir();
         let at = top.path().join("store");
         let variables = [("OPENING_AT", at.display().to_string()), ("OPENING_ROUND", round.to_string())];

@@ -587,7 +587,7 @@ fn a_read_only_open_names_the_faults_of_each_slot_in_its_health() {
 #[test]
 fn a_slot_that_rejoins_gets_no_write_after_the_close() {
     let fixture = Fixture::new();
-    for round in 0..common::cases(6, 200) {
+    for round in common::rounds(6, 200) {
         let at = fixture.fresh("closed");
         let volume = open(&at).unwrap();
         // The end of a drill lets the slots rejoin at once.

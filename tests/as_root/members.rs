@@ -12,7 +12,7 @@ fn an_heir_takes_over_beside_a_frozen_az() {
     azs[1] = disk.path.join("az");
     std::fs::create_dir(&azs[1]).unwrap();
     let mut group = Group::new(azs);
-    for _ in 0..common::cases(3, 20) {
+    for _ in common::rounds(3, 20) {
         group.await_all();
         disk.freeze();
         group.kill(None, |await_commits| {

@@ -11,7 +11,7 @@ const FAULTS: StoreFaults =
 
 #[test]
 fn all_that_was_told_as_shipped_is_restored_and_followed_under_faults() {
-    for seed in 0..common::cases(2, 40) {
+    for seed in common::rounds(2, 40) {
         let (site, mut random) = (Site::new(seed), common::Random::stream(seed));
         site.store.set_faults(FAULTS);
         let options = site.options().backup(site.backup().claim_wait(SECOND));

@@ -229,7 +229,7 @@ fn shippers_and_standbys_are_killed_beside_a_writer() {
     let (mut random, mut rows) = (common::Random::seeded(), 0);
     let ship = ["backup", "run", &a, &url, "--plain", "--once"];
     let follow = ["follow", &b, "--from", &url, "--once"];
-    for round in 0..common::cases(12, 200) {
+    for round in common::rounds(12, 200) {
         for _ in 0..4 {
             let insert = |txn: &quorate::WriteTxn| txn.table(ROWS)?.insert(rows, &vec![rows as u8 | 1; 100_000][..]);
             store.update(insert).unwrap().1.wait().unwrap();

@@ -171,7 +171,7 @@ fn a_killed_change_leaves_the_old_settings_or_the_new_ones() {
     let at = text(dir.path());
     ok(&["create", at]);
     ok(&["settings", at, "port=1", "max-connections=1"]);
-    for round in 2..common::cases(30, 300) {
+    for round in common::rounds(30, 300).skip(2) {
         let changes = [format!("port={round}"), format!("max-connections={round}")];
         let mut child = Child::spawn(command(&["settings", at, &changes[0], &changes[1]]).stdout(Stdio::null()));
         let_time_pass(Duration::from_millis(round % 30 * 2));

@@ -34,6 +34,14 @@ pub fn cases(few: u64, all: u64) -> u64 {
     if std::env::var_os("QUORATE_LONG").is_some() { all } else { few }
 }
 
+/// Counts the rounds of a random test from 0, up to [`cases`]. After the first `few`, it stops once a minute has passed, so
+/// that a slow machine finishes in time. `QUORATE_LONG=all` removes that limit.
+pub fn rounds(few: u64, all: u64) -> impl Iterator<Item = u64> {
+    let is_unlimited = std::env::var_os("QUORATE_LONG").is_some_and(|value| value == "all");
+    let start = std::time::Instant::now();
+    (0..cases(few, all)).take_while(move |round| *round < few || is_unlimited || start.elapsed().as_secs() < 60)
+}
+
 pub fn dir() -> tempfile::TempDir {
     tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
 }

@@ -195,7 +195,7 @@ impl Group {
 fn nothing_acknowledged_or_seen_is_lost_in_fail_overs() {
     let (dir, mut random) = (common::dir(), Random::seeded());
     let mut group = Group::new(common::make_azs(dir.path()));
-    (0..common::cases(20, 200)).for_each(|_| group.strike(&mut random));
+    common::rounds(20, 200).for_each(|_| group.strike(&mut random));
     group.finish();
 }
 

@@ -26,7 +26,7 @@ fn is_full(store: &Store) {
     until(|| stuck(store).is_some());
     let note = "x".repeat(700);
     let more: Vec<u64> = (3000..4000).collect();
-    for _ in 0..common::cases(2, 20) {
+    for _ in common::rounds(2, 20) {
         let begun = Instant::now();
         let refused = store.update(|txn| more.iter().try_for_each(|key| txn.table(NOTES)?.insert(key, &note[..])));
         assert_eq!(refused.map(drop).map_err(|e| e.kind()), Err(ErrorKind::Full));

@@ -192,7 +192,7 @@ fn a_change_of_keys_beside_the_making_of_a_fork_leaves_no_fork_with_former_keys(
     parent.create_fork("trial", None).unwrap();
     let micros = begun.elapsed().as_micros() as u64;
     parent.remove_fork("trial").unwrap();
-    for _ in 0..common::cases(8, 100) {
+    for _ in common::rounds(8, 100) {
         let (made, changed) = std::thread::scope(|scope| {
             let made = scope.spawn(|| parent.create_fork("trial", None));
             let_time_pass(Duration::from_micros(random.below(micros)));
@@ -238,7 +238,7 @@ fn child_that_makes_writes_and_removes_forks() {
 fn kills_lose_no_commit_of_a_fork_and_leave_a_fork_whole_or_not_at_all() {
     let (dir, at, trial) = with_trial();
     let (mut random, passing) = (Random::seeded(), at.fork("passing").unwrap());
-    for _ in 0..common::cases(4, 100) {
+    for _ in common::rounds(4, 100) {
         let variables = [("FORKED_VOLUME", dir.path().display().to_string())];
         let child = Child::start(child_that_makes_writes_and_removes_forks, &variables);
         child.until("forking", PATIENCE).unwrap();

@@ -41,7 +41,7 @@ fn check(view: &View, model: &PageModel) {
 
 #[test]
 fn forks_and_forks_of_forks_follow_a_model() {
-    for seed in 1..=common::cases(2, 100) {
+    for seed in common::rounds(2, 100).map(|n| n + 1) {
         println!("seed {seed}");
         let mut random = Random::stream(seed);
         let parent = Volume::temporary_with(&options()).unwrap();

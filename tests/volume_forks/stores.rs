@@ -83,7 +83,7 @@ impl ModelledStore {
 
 #[test]
 fn tables_and_files_of_a_parent_and_its_forks_follow_a_model() {
-    for seed in 1..=common::cases(1, 50) {
+    for seed in common::rounds(1, 50).map(|n| n + 1) {
         println!("seed {seed}");
         let mut random = Random::stream(seed);
         let (_dir, at, parent) = new_volume(&options());

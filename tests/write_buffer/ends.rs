@@ -13,7 +13,7 @@ fn kills_lose_nothing_and_a_watch_goes_on_from_its_address() {
     store.close().unwrap();
     let mut last = 3;
     let mut random = common::Random::seeded();
-    for round in 0..common::cases(4, 60) {
+    for round in common::rounds(4, 60) {
         let writer = Writer::start(dir.path(), if round % 4 == 3 { LARGE } else { SMALL });
         let durable = writer.kill_after(last + 16 + random.below(24));
         let reader = Volume::open_read_only(dir.path(), &options).unwrap();

@@ -65,7 +65,7 @@ fn a_killed_key_set_locks_no_fork_out_and_can_be_repeated() {
     // It ends with a wait for members.
     let micros = begun.elapsed().saturating_sub(Duration::from_millis(400)).as_micros() as u64 + 1;
     let mut random = Random::seeded();
-    for round in 1..=common::cases(3, 60) {
+    for round in common::rounds(3, 60).map(|n| n + 1) {
         let new = new_key(dir.path(), round);
         let set = ["key", "set", db, &new, "--key", &old];
         let child = Child::spawn(command(&set).stdout(Stdio::null()).stderr(Stdio::null()));
