@@ -36,7 +36,7 @@ fn gets_through(cold: Cold, mib: usize, has_snapshot: bool) {
     let refused = volume.reseal(PATIENCE);
     let Err(HistoryError::NoRoom { needed, .. }) = refused else { panic!("{refused:?}") };
     assert_eq!(volume.own_health().space.moved, 0);
-    assert!(has_snapshot || needed < 64 << 20, "{needed}");
+    assert!(has_snapshot || needed < (62 + mib as u64 / 16) << 20, "{needed}");
     disks.iter().for_each(|disk| leave_free(disk, needed));
     assert!(volume.reseal(3 * PATIENCE).unwrap(), "{:?}", volume.own_health());
     let left = volume.own_health().sealing.unwrap();
