@@ -412,7 +412,10 @@ impl SlotDir for FileDir {
         // Only formatting makes a slot's directory.
         self.directory()?;
         let fd = self.open(name, true)?;
-        self.find_sectors(&fd);
+        // This reads sysfs, and on a full disk the reserve is allocated in many small steps.
+        if name != FileName::Reserve {
+            self.find_sectors(&fd);
+        }
         // A file system that has too little space allocates a part and keeps it in the file, and another slot on the
         // same disk would get none. So large steps are refused long before the disk is full, and no slot gets far ahead
         // of the other.
