@@ -41,7 +41,7 @@ fn disks_full_of_fragments_are_emptied_and_refilled_also_with_one_away() {
         let mut pages = Vec::new();
         let most = fill(&volume, &mut pages);
         assert!(most as u64 > 270 / cold.cost(), "{cold}: {most} MiB");
-        for nth in [2, 1000].repeat(common::cases(1, 4) as usize) {
+        for nth in common::rounds(1, 4).flat_map(|_| [2, 1000]) {
             thin_out(&volume, &mut pages, nth);
             let again = fill(&volume, &mut pages);
             assert!(again > most * 3 / 4, "{cold}: {again} MiB after {most} MiB");

@@ -64,8 +64,7 @@ fn a_trial_volume_moves_to_three_directories_while_it_is_open() {
 #[test]
 fn a_move_that_was_killed_goes_on() {
     let dir = common::dir();
-    let cases = common::cases(2, 18);
-    for case in 0..cases {
+    for case in common::rounds(common::cases(2, 9), 18) {
         let at = dir.path().join(case.to_string());
         fs::create_dir(&at).unwrap();
         let (trial, azs) = (at.join("trial"), common::make_azs(&at));

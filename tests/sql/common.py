@@ -40,6 +40,15 @@ def run(*command, status=0, **options):
     return (ran.stderr if status else ran.stdout).strip()
 
 
+def rounds(few, most):
+    """Counts `few` rounds, or `most` in a long run. Those stop after three minutes, unless QUORATE_LONG is `all`."""
+    end = time.monotonic() + 180
+    for number in range(most if LONG else few):
+        if number >= few and time.monotonic() > end and os.environ["QUORATE_LONG"] != "all":
+            return
+        yield number
+
+
 def until(condition, describe=lambda: ""):
     """A condition that starts programs is checked less often, so that it leaves the processors to what it waits for."""
     end = time.monotonic() + PATIENCE

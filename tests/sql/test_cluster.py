@@ -16,7 +16,7 @@ from pathlib import Path
 import psycopg2
 import pytest
 from cluster import ClusterCase
-from common import LONG, PATIENCE, QUORATE, check_keys, free_port, run, until
+from common import PATIENCE, QUORATE, check_keys, free_port, rounds, run, until
 
 SMALL = ["--", "-c", "shared_buffers=32MB"]
 
@@ -460,14 +460,13 @@ class FailOver(ClusterCase):
         run(QUORATE, "hand-over", self.served)
         self.stand_by_again()
 
-    def keep_ledger(self, engine, count):
+    def keep_ledger(self, engine):
         self.served, self.engine = self.served_volume(engine), engine
         self.writer, self.standby = self.start_one(), self.start_one()
         self.assertEqual(self.writer.status()["standbys"], [self.standby.pid])
         self.writer.sql("CREATE SCHEMA ledger; CREATE TABLE ledger.t(n int PRIMARY KEY)")
         kinds = [self.kill_server, self.kill_serve, self.stop_serve, self.pause_serve, self.hand_over]
-        faults = list(itertools.islice(itertools.cycle(kinds), 50 if LONG else count))
-        self.random.shuffle(faults)
+        faults = (fault for _ in rounds(1, 10) for fault in self.random.sample(kinds, len(kinds)))
         with ThreadPoolExecutor() as pool:
             ledger = Ledger(self.writer, pool)
             try:
@@ -494,14 +493,14 @@ class FailOver(ClusterCase):
 
     @pytest.mark.long
     def test_postgres(self):
-        self.keep_ledger("postgres", 20)
+        self.keep_ledger("postgres")
 
     def test_mariadb(self):
-        self.keep_ledger("mariadb", 5)
+        self.keep_ledger("mariadb")
 
     @pytest.mark.long
     def test_mysql(self):
-        self.keep_ledger("mysql", 5)
+        self.keep_ledger("mysql")
 
     def test_a_standby_cannot_move_the_endpoints_by_a_flag(self):
         volume = self.served_volume()

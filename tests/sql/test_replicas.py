@@ -13,7 +13,7 @@ from unittest import mock
 
 import pytest
 from cluster import ClusterCase
-from common import LONG, PATIENCE, POSTGRES_18, QUORATE, free_port, run, until
+from common import PATIENCE, POSTGRES_18, QUORATE, free_port, rounds, run, until
 
 
 def ask(connection, text):
@@ -301,7 +301,7 @@ class BinaryLog(ReplicaCase):
         schema = "USE d; CREATE TABLE new AS SELECT # AS n; INSERT INTO new SELECT n FROM old; DROP TABLE old; RENAME TABLE new TO old"
         rows = "".join(f"SELECT count(*), sum(n) FROM d.{name};" for name in [*engines, "old"])
         # Each kill doubles the pause before the next replica, up to a minute.
-        for turn in range(20 if LONG else 1):
+        for turn in rounds(1, 20):
             replica = self.renew_under_load(serve, *inserts, inserts[0], schema, kills=turn < 3)
             self.assert_same(serve, replica, rows)
         serve.sql("FLUSH BINARY LOGS")
