@@ -70,6 +70,9 @@ const _: () = { fn f(x: quorate::backup::BackupError) -> impl std::convert::From
 // quorate::AzHealth
 const _: () = { fn f(x: &quorate::AzHealth) { let quorate::AzHealth { path: x0, present: x1, file_system: x2, direct_io: x3, volatile: x4, small_sectors: x5, .. } = x; let _: &std::path::PathBuf = x0; let _: &bool = x1; let _: &&'static str = x2; let _: &bool = x3; let _: &bool = x4; let _: &bool = x5; } };
 
+// quorate::BackupHealth
+const _: () = { fn f(x: &quorate::BackupHealth) { let quorate::BackupHealth { bucket: x0, lag: x1, rpo: x2, shipped: x3, bytes_left: x4, proved: x5, trouble: x6, not_deleted: x7, gap_below: x8, is_role_unknown: x9, .. } = x; let _: &std::string::String = x0; let _: &std::time::Duration = x1; let _: &std::time::Duration = x2; let _: &quorate::Lsn = x3; let _: &u64 = x4; let _: &std::option::Option<std::time::SystemTime> = x5; let _: &std::option::Option<std::string::String> = x6; let _: &std::option::Option<std::string::String> = x7; let _: &std::option::Option<quorate::Lsn> = x8; let _: &bool = x9; } };
+
 // quorate::Condition
 const _: () = { fn f(x: &quorate::Condition) { let quorate::Condition { name: x0, severity: x1, since: x2, cause: x3, action: x4, relation: x5, .. } = x; let _: &std::string::String = x0; let _: &quorate::Severity = x1; let _: &std::time::SystemTime = x2; let _: &std::string::String = x3; let _: &std::string::String = x4; let _: &quorate::Relation = x5; } };
 
