@@ -317,6 +317,7 @@ impl Supervisor {
         let last = m.follower.history().last();
         let seen = m.follower.seen();
         let is_mute = why.kind() == ErrorKind::WouldBlock;
+        self.knows_doors |= is_mute;
         let has_no_socket = matches!(why.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused);
         // A control socket that is busy with a long request is mute, too.
         if !has_no_socket && (!is_mute || seen != self.seen) {
