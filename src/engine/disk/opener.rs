@@ -9,7 +9,7 @@ use crate::base::bugs::seeded_bug;
 use crate::os;
 use memmap2::MmapMut;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicPtr, AtomicU64, Ordering};
 use zerocopy::FromBytes;
 
 /// The process that opened a volume.
@@ -21,6 +21,9 @@ pub(crate) struct Opener {
 }
 
 static PAGE: OnceLock<Option<&'static AtomicU64>> = OnceLock::new();
+/// Keeps the page's handle reachable, so that leak checkers do not report it.
+#[used]
+static MAPPING: AtomicPtr<MmapMut> = AtomicPtr::new(std::ptr::null_mut());
 
 impl Opener {
     /// This process, which opens a volume now.
@@ -43,6 +46,7 @@ impl Opener {
 fn new_page() -> Option<&'static AtomicU64> {
     // The page is never unmapped, because every volume of this process uses it.
     let page = Box::leak(Box::new(MmapMut::map_anon(size_of::<AtomicU64>()).ok()?));
+    MAPPING.store(page, Ordering::Relaxed);
     os::memory::wipe_in_forked_children(page).then_some(())?;
     AtomicU64::mut_from_bytes(page).ok().map(|word| &*word)
 }
