@@ -205,13 +205,7 @@ impl Relative {
 
 /// The conditions of the relatives of the volume in `azs`. They are read without a key, so no key provider is called.
 fn survey(azs: &Azs, kin: Kin) -> Vec<Condition> {
-    let options = Options {
-        allow_volatile: azs.allow_volatile,
-        allow_remote: azs.allow_remote,
-        io_uring: false,
-        caretaker: true,
-        ..Options::default()
-    };
+    let options = check_options(azs);
     let at = Placement::from(azs.paths.clone());
     let family = walk(at.clone(), &options, Some(kin));
     let mut found: Vec<Condition> = family.iter().flat_map(|relative| relative.conditions(&options)).collect();
@@ -228,4 +222,15 @@ fn survey(azs: &Azs, kin: Kin) -> Vec<Condition> {
         }
     }
     found
+}
+
+/// The options that open a relative for a health check, without a key.
+pub(super) fn check_options(azs: &Azs) -> Options {
+    Options {
+        allow_volatile: azs.allow_volatile,
+        allow_remote: azs.allow_remote,
+        io_uring: false,
+        caretaker: true,
+        ..Options::default()
+    }
 }

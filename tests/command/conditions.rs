@@ -190,6 +190,23 @@ fn a_closed_primary_that_was_replaced_is_seen_if_its_bucket_can_be_read() {
 }
 
 #[test]
+fn a_fork_of_a_replaced_primary_fails_the_check() {
+    let (_dir, at) = site();
+    let [a, far] = &["a", "far"].map(&at);
+    let url = &format!("file://{}", at("bucket"));
+    let check = |volume| run(&["info", volume, "--fork", "trial", "--check"]).out;
+    ok(&["fork", a, "trial"]);
+    ok(&["backup", "run", a, url, "--once"]);
+    ok(&["follow", far, "--from", url, "--once"]);
+    until(|| check(a) == "OK: six complete copies\n");
+    ok(&["promote", far]);
+    assert!(check(a).contains("[volume_fenced"), "{}", check(a));
+    assert!(!check(far).contains("[volume_fenced"), "{}", check(far));
+    fs::rename(at("bucket"), at("away")).unwrap();
+    assert!(check(a).contains("not checked for a promoted standby"), "{}", check(a));
+}
+
+#[test]
 #[ignore = "slow: .ci/tests runs it"]
 fn a_gap_in_the_backup_is_shown_until_it_expires_or_the_backup_starts_over() {
     for ending in [&["--anew"][..], &["--keep", "1s"]] {
@@ -414,7 +431,7 @@ fn a_backup_that_has_outlasted_its_disks_is_seen_when_it_stops() {
 
 #[cfg(feature = "encrypt")]
 #[test]
-fn a_wrong_key_is_not_blamed_on_a_disk() {
+fn a_wrong_or_missing_key_is_not_blamed_on_a_disk() {
     let dir = common::dir();
     let paths = ["volume", "right", "wrong"].map(|name| dir.path().join(name));
     let [v, right, wrong] = paths.each_ref().map(|path| text(path));
@@ -422,6 +439,8 @@ fn a_wrong_key_is_not_blamed_on_a_disk() {
         ok(&["key", "new", key]);
     }
     ok(&["create", v, "--key", right]);
+    assert_eq!(ok(&["info", v, "--check", "--key", right]), "OK: six complete copies\n");
+    assert!(ok(&["info", v, "--check"]).contains("cannot be checked without the key"));
     for form in ["--check", "--json"] {
         let out = run(&["info", v, form, "--key", wrong]).out;
         assert!(out.contains("check `--key`") && !out.contains("mounted"), "{out}");

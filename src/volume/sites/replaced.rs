@@ -4,10 +4,13 @@ use crate::bucket::Bucket;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log;
 use crate::engine::remote::objects::Line;
+use crate::engine::slot::fork_places;
+use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::condition_files;
 use crate::health::condition::{Condition, ConditionKind, in_order};
 use crate::health::{Health, panics};
 use crate::volume::reader::Reader;
+use crate::volume::{Volume, family};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -23,11 +26,20 @@ impl Reader {
     pub(crate) fn add_replacement(&self, health: &mut Health) {
         let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
         let (Some(azs), Some(backup)) = (self.inner.azs(), &mut health.backup) else { return };
-        let Some(note) = azs.backup.note.as_ref().filter(|note| note.term > 0) else { return };
         let is_closed_primary = health.holder.is_none() && !is_standby && azs.backup.fence.is_none();
-        if !is_closed_primary || self.is_fork() || condition_files::is_backup_running(azs) {
+        if !is_closed_primary || condition_files::is_backup_running(azs) {
             return;
         }
+        if self.is_fork() {
+            // A promotion replaces a volume together with the forks in its backup.
+            let parent = health_of_parent(azs);
+            backup.is_role_unknown =
+                parent.as_ref().and_then(|parent| parent.backup.as_ref()).is_none_or(|backup| backup.is_role_unknown);
+            let fenced = parent.and_then(|parent| parent.condition(ConditionKind::VolumeFenced).cloned());
+            health.conditions = in_order(health.conditions.drain(..).chain(fenced));
+            return;
+        }
+        let Some(note) = azs.backup.note.as_ref().filter(|note| note.term > 0) else { return };
         let own = self.inner.view().reads().pages.reader.geometry();
         let Some(line) = newest_line(&note.bucket).filter(|line| line.geometry.log == own.log) else {
             backup.is_role_unknown = true;
@@ -43,6 +55,14 @@ impl Reader {
             health.conditions = in_order(health.conditions.drain(..).chain([fenced]));
         }
     }
+}
+
+/// None if the parent cannot be opened, which another condition reports.
+fn health_of_parent(azs: &Azs) -> Option<Health> {
+    let parent = Volume::open_read_only(fork_places::parent_of(&azs.paths)?, &family::check_options(azs)).ok()?;
+    let mut health = parent.health_of_log();
+    parent.add_replacement(&mut health);
+    Some(health)
 }
 
 /// None unless the bucket is a directory that can be read in time. Other stores would need credentials and the network.

@@ -39,11 +39,17 @@ pub fn caveats(health: &Health) -> Vec<String> {
     if health.upstream.as_ref().is_some_and(|upstream| upstream.follows) {
         return vec!["this is a standby, so check its primary separately".into()];
     }
-    let Some(backup) = &health.backup else { return Vec::new() };
-    let gap =
-        backup.gap_below.map(|lsn| format!("the backup has a gap: some states below LSN {lsn} cannot be restored"));
-    let role = "no writer is running, and the bucket was not checked for a promoted standby";
-    gap.into_iter().chain(backup.is_role_unknown.then(|| role.into())).collect()
+    let mut caveats = Vec::new();
+    if let Some(lsn) = health.backup.as_ref().and_then(|backup| backup.gap_below) {
+        caveats.push(format!("the backup has a gap: some states below LSN {lsn} cannot be restored"));
+    }
+    if health.backup.as_ref().is_some_and(|backup| backup.is_role_unknown) {
+        caveats.push("no writer is running, and the bucket was not checked for a promoted standby".into());
+    }
+    if health.holder.is_none() && health.sealing.as_ref().is_some_and(|sealing| !sealing.unlocked) {
+        caveats.push("a stopped database server, if there is one, cannot be checked without the key".into());
+    }
+    caveats
 }
 
 pub fn conditions_of(health: &Health) -> Vec<Condition> {

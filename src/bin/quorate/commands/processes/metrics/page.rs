@@ -78,11 +78,13 @@ fn protection(reading: &Reading, health: &Health) -> String {
         _ => " All three directories are on the same disk.",
     };
     let backup = match (&health.backup, &health.upstream) {
-        (_, Some(upstream)) if upstream.follows => " This volume is a standby.",
+        (_, Some(upstream)) if upstream.follows => "",
         (None, _) => " There is no backup, so the data would not survive the loss of this machine.",
         (Some(_), _) => "",
     };
-    format!("{} of 6 copies are complete.{disks}{backup}", reading.get("slots_whole"))
+    let caveats = check::caveats(health).join("; ");
+    let note = if caveats.is_empty() { caveats } else { format!(" Note: {caveats}.") };
+    format!("{} of 6 copies are complete.{disks}{backup}{note}", reading.get("slots_whole"))
 }
 
 /// To the second.
@@ -190,12 +192,13 @@ mod tests {
 
     #[test]
     fn only_a_healthy_volume_on_three_disks_is_called_safe() {
-        let cases: [(&[_], _, _); 8] = [
+        let cases: [(&[_], _, _); 9] = [
             (&[], false, "is safe"),
             (&[BackupNotPruned], false, "is safe"),
             (&[], true, "not safe from a disk failure"),
             (&[SlotUnavailable], false, "needs attention"),
             (&[FilesOutside], false, "at risk"),
+            (&[RestoreIncomplete], false, "at risk"),
             (&[WriterSilent, FilesOutside], false, "failing"),
             (&[WriterSilent, NoGoodCopy], false, "damaged"),
             (&[NoGoodCopy, VolumeUnreadable], false, "cannot be read"),
