@@ -51,7 +51,6 @@ use temporary::{TemporarySpace, TemporaryTree};
 #[cfg(all(test, feature = "sim"))]
 pub(crate) use error::CallError;
 pub use error::{MountError, Notice};
-#[doc(hidden)]
 pub use quota::lack_of_space;
 pub use temporary::TEMPORARY_DIRECTORY;
 

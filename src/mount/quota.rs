@@ -84,8 +84,10 @@ pub(super) fn lack(bytes: u64, free: u64, wanted: u64) -> Option<ConditionKind> 
     }
 }
 
-/// The condition that a mount of this volume would report right after it starts.
-#[doc(hidden)]
+/// Checks the free space of a volume that is not mounted. Returns `mount_full` or `mount_nearly_full` if a mount would report
+/// that condition right after it starts. Pass the result of [`Reader::health`] as `health`.
+///
+/// An encrypted volume must have been opened with its key.
 pub fn lack_of_space(reader: &Reader, health: &Health) -> Result<Option<Condition>, ReadError> {
     // The capacity is that of a write quorum, and another condition reports that there is none.
     if health.slots.iter().filter(|slot| slot.fault.is_none()).count() < WRITE_QUORUM {

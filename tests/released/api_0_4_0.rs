@@ -500,3 +500,6 @@ const _: () = { fn f(a0: &quorate::mount::Mount, a1: impl std::convert::Into<std
 
 // quorate::mount::TEMPORARY_DIRECTORY
 const _: () = { const C: &str = quorate::mount::TEMPORARY_DIRECTORY; };
+
+// quorate::mount::lack_of_space
+const _: () = { fn f(a0: &quorate::Reader, a1: &quorate::Health) { let _: std::result::Result<std::option::Option<quorate::Condition>, quorate::ReadError> = quorate::mount::lack_of_space(a0, a1); } };
