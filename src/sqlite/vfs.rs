@@ -13,6 +13,7 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use libsqlite3_sys::{self as ffi, sqlite3_file, sqlite3_vfs};
 use std::ffi::{CStr, c_char, c_int};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A longer rollback journal moves from memory to a temporary file, which is never synced. So does one that takes a
 /// sixteenth of the memory limit.
@@ -21,6 +22,14 @@ const JOURNAL_MAX: usize = 64 << 20;
 /// Drivers add URI parameters of their own, so unknown ones are ignored. These cause a warning, because the user may expect
 /// a fork or a past state and would write to the live database instead.
 const MISTAKEN_FOR_FORK: [&CStr; 8] = [c"branch", c"snapshot", c"at", c"Fork", c"FORK", c"forks", c"frok", c"fokr"];
+
+/// Only the first warning goes to standard error, because a connection pool opens the same URI many times.
+fn warn_of_ignored(host: &SqliteApi, key: &CStr) {
+    static HAS_WARNED: AtomicBool = AtomicBool::new(false);
+    let text =
+        format!("the URI parameter {key:?} is ignored, so this is the live database: to open a fork, use fork=NAME");
+    if HAS_WARNED.swap(true, Ordering::Relaxed) { host.warn(&text) } else { host.warn_user(&text) }
+}
 
 /// A registered VFS. It is never freed, because SQLite may use it at any time.
 pub(super) struct Vfs {
@@ -169,9 +178,7 @@ unsafe extern "C" fn open(
             let opened = if flags & ffi::SQLITE_OPEN_MAIN_DB != 0 {
                 let has = |key: &CStr| !(vfs.host.uri_parameter)(name, key.as_ptr()).is_null();
                 if let Some(key) = MISTAKEN_FOR_FORK.into_iter().find(|key| has(key) && !has(c"fork")) {
-                    vfs.host.warn_user(&format!(
-                        "the URI parameter {key:?} is ignored, so this is the live database: to open a fork, use fork=NAME"
-                    ));
+                    warn_of_ignored(&vfs.host, key);
                 }
                 let values = [c"volume", c"fork", c"pack", c"stagger", c"settled", c"linger"]
                     .map(|key| (vfs.host.uri_parameter)(name, key.as_ptr()));
