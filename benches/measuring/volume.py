@@ -35,9 +35,12 @@ def measure_options(job: Job) -> Any:
     runs: dict[str, list[Any]] = {words: [] for _, flag, work in OPTION_ROWS for words in [work, f"{work} {flag}"]}
     for turn in range(int(job.sizes["rounds"])):
         for words in list(runs)[:: -1 if turn % 2 else 1]:
-            work, *flag = words.split()
+            work, *flags = words.split()
+            # The command creates a store, which compresses by default.
+            if "--pack" not in flags:
+                flags.append("--no-pack")
             job.runner.run(quorate, "create", volume)
-            lines = job.runner.lines(quorate, "bench", volume, "--json", "--only", work, "--seconds", job.sizes["seconds"], *flag)
+            lines = job.runner.lines(quorate, "bench", volume, "--json", "--only", work, "--seconds", job.sizes["seconds"], *flags)
             runs[words].append(lines[0][work])
             shutil.rmtree(volume)
     return runs
@@ -48,7 +51,10 @@ def show_options(results: Any, sizes: Sizes) -> Table:
     for label, flag, work in OPTION_ROWS:
         rounds = list(zip(results[f"{work} {flag}"], results[work], strict=True))
         rows.append([label, *(median(one[key] / usual[key] for one, usual in rounds) for key in ["p50_us", "cpu_us"])])
-    text = f"Each row changes one option, and times are relative to the defaults. Medians of {sizes['rounds']} rounds of {sizes['seconds'] / 2:g} s."
+    text = (
+        "Each row changes one option, and times are relative to the defaults of a plain `Volume`. "
+        f"Medians of {sizes['rounds']} rounds of {sizes['seconds'] / 2:g} s."
+    )
     return Table(text, ["Option and workload", "Latency, p50", "CPU time"], rows)
 
 
