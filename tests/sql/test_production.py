@@ -92,7 +92,8 @@ class Services(ClusterCase):
         # After the backup's rpo, log that is not shipped would count as late.
         time.sleep(2.5)
         self.assertEqual(json.loads(run(QUORATE, "--json", "backup", "status", volume))["backup"]["bytes_left"], 0)
-        self.assertEqual(run(QUORATE, "info", volume, "--check"), "OK: six complete copies")
+        self.assertEqual(run(QUORATE, "info", volume, "--check", *key), "OK: six complete copies")
+        self.assertRegex(run(QUORATE, "info", volume, "--check"), "^OK: .* cannot be checked without the key$")
 
         restored = self.dir / "restored"
         run(QUORATE, "restore", self.bucket, restored, "--wait", *key)
