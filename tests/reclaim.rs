@@ -3,6 +3,7 @@
 use crate::common::random_writes::{Churn, PAGE, PG, options};
 use crate::common::{self, until_or};
 use quorate::{PageId, Volume};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -41,6 +42,30 @@ fn random_writes_do_not_grow_the_volume_and_lose_no_page() {
     churn.volume.close().unwrap();
     let found = Volume::open_read_only(common::placement(temp.path()), &options()).unwrap().verify();
     assert!(found.is_clean(), "{:?} {:?}", found.differences, found.unreadable);
+}
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn a_disk_that_returns_takes_no_space_for_log_that_was_freed_without_it() {
+    let temp = common::dir();
+    let [az, ..] = common::make_azs(temp.path());
+    let aside = az.with_extension("aside");
+    // All of the log lies in the segment that the disk already has.
+    let mut churn = Churn::new(common::placement(temp.path()), &options().pg_size(16 * PG), 64);
+    std::fs::rename(&az, &aside).unwrap();
+    churn.write(64 << 20);
+    assert!(churn.volume.compact(common::PATIENCE));
+    assert!(churn.volume.health().space.given_back >= 48 << 20, "{:?}", churn.volume.health().space);
+
+    std::fs::rename(&aside, &az).unwrap();
+    let slots = || churn.volume.health().slots;
+    until_or(|| slots().iter().all(|slot| slot.away.is_none() && slot.gaps.is_empty()), || format!("{:#?}", slots()));
+    churn.write(1);
+    assert!(churn.volume.compact(common::PATIENCE));
+    churn.check(&churn.volume);
+    churn.volume.close().unwrap();
+    let mib = |slot| common::slot(temp.path(), slot).join("seg-00000000").metadata().unwrap().blocks() >> 11;
+    assert!(mib(0) <= mib(2) + 1, "{} MiB on the disk that returned, and {} MiB on another", mib(0), mib(2));
 }
 
 /// Small patches of cached pages. Only dead images are counted as they die, although most of the log is dead patches.

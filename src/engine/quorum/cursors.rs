@@ -37,7 +37,7 @@ struct SlotState {
     cursor: Lsn,
     /// The log write in flight. It may still land after the slot became unavailable.
     write: Option<(Lsn, Lsn)>,
-    /// Space on the slot is allocated up to here.
+    /// Space on the slot is allocated from the cursor up to here.
     allocated: Lsn,
     /// The range that is being zeroed. It may still be zeroed after the slot became unavailable.
     zeroing: Option<(Lsn, Lsn)>,
@@ -385,6 +385,8 @@ impl QuorumState {
         seeded_bug!(AbsenceForgotten: missing = Gap::NONE);
         s.gaps.add(missing);
         s.cursor = cursor;
+        // Log in the gap may have been freed. Repair allocates space for the rest.
+        s.allocated = s.allocated.max(cursor);
         s.zeroed = (self.begin, self.begin);
         s.unavailable = None;
         true
@@ -703,6 +705,23 @@ mod tests {
             });
             w.slots[0].cursor = Lsn(cursor * B);
             assert_eq!(w.next_write(Slot(0)), to.map(|to| (Lsn(cursor * B), Lsn(to * B))), "{closed} {space} {cursor}");
+        }
+    }
+
+    #[test]
+    fn a_slot_that_rejoins_needs_no_space_below_its_cursor() {
+        for (before, after) in [(2, 5), (5, 5), (7, 7)] {
+            let mut w = QuorumState::new(Lsn(B), SlotSet::ALL);
+            (0..5).for_each(|s| w.allocated(Slot(s), Lsn(9 * B)));
+            w.allocated(Slot(5), Lsn(before * B));
+            w.mark_unavailable(Slot(5), Away::Absent);
+            for _ in 0..5 {
+                group(&mut w, true);
+            }
+            (0..5).for_each(|s| assert!(write(&mut w, s)));
+            assert!(check_fence(&mut w));
+            assert!(w.rejoin(Slot(5), Lsn(B)));
+            assert_eq!((w.cursor(Slot(5)), w.allocated_to(Slot(5))), (Some(Lsn(5 * B)), Lsn(after * B)));
         }
     }
 
