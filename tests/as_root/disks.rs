@@ -104,7 +104,8 @@ fn a_full_az_does_not_stall_commits() {
 #[test]
 #[ignore = "needs root: mounts file systems"]
 fn a_full_disk_that_is_slightly_behind_reclaims_space() {
-    let disks = Disks::new([160, 40, 160]);
+    // In the end each slot has up to 8 MiB of log, its reserve and space ahead. Repair leaves 8 MiB of the disk free.
+    let disks = Disks::new([320, 80, 320]);
     let volume = Volume::create(disks.at(), &options().pg_size(64 << 20)).unwrap();
     let mut pages = Vec::new();
     let mut add_page = || {
