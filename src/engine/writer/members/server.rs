@@ -110,10 +110,16 @@ impl MemberServer {
         let (board, alarm) = (Arc::new(Board::over(memory)), Arc::new(Alarm::new()?));
         let own = (self.clone(), peers.clone(), board.clone(), alarm.clone());
         let (guard, end) = WorkEnd::new();
+        let (starting, started) = crossbeam_channel::bounded::<()>(0);
         start_thread("quorate-members", 512 << 10, Duration::ZERO, move || {
             let (member_server, peers, board, alarm) = own;
-            while_alive(board.liveness_futex(), || guard.run(|| member_server.serve(&peers, &alarm)));
+            while_alive(board.liveness_futex(), || {
+                drop(starting);
+                guard.run(|| member_server.serve(&peers, &alarm));
+            });
         })?;
+        // No member may get the board before it can show that this process was killed.
+        let _disconnected = started.recv();
         self.1.get_or_init(|| end);
         peers.replication.board(|| board);
         Ok((file, alarm))
