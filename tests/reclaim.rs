@@ -53,9 +53,10 @@ fn a_disk_that_returns_takes_no_space_for_log_that_was_freed_without_it() {
     // All of the log lies in the segment that the disk already has.
     let mut churn = Churn::new(common::placement(temp.path()), &options().pg_size(16 * PG), 64);
     std::fs::rename(&az, &aside).unwrap();
-    churn.write(64 << 20);
+    // This takes several steps to allocate, and a slot that rejoins punches the freed log after its first ones.
+    churn.write(384 << 20);
     assert!(churn.volume.compact(common::PATIENCE));
-    assert!(churn.volume.health().space.given_back >= 48 << 20, "{:?}", churn.volume.health().space);
+    assert!(churn.volume.health().space.given_back >= 256 << 20, "{:?}", churn.volume.health().space);
 
     std::fs::rename(&aside, &az).unwrap();
     let slots = || churn.volume.health().slots;
@@ -65,7 +66,8 @@ fn a_disk_that_returns_takes_no_space_for_log_that_was_freed_without_it() {
     churn.check(&churn.volume);
     churn.volume.close().unwrap();
     let mib = |slot| common::slot(temp.path(), slot).join("seg-00000000").metadata().unwrap().blocks() >> 11;
-    assert!(mib(0) <= mib(2) + 1, "{} MiB on the disk that returned, and {} MiB on another", mib(0), mib(2));
+    // The slots may be one step of allocation apart.
+    assert!(mib(0) <= mib(2) + 64, "{} MiB on the disk that returned, and {} MiB on another", mib(0), mib(2));
 }
 
 /// Small patches of cached pages. Only dead images are counted as they die, although most of the log is dead patches.
