@@ -4,7 +4,9 @@ use quorate::sim::{Mode, Simulation};
 
 /// Runs that have found a defect. The comments say which situation a run contained. A change of the engine may turn it
 /// into another one, so that counterexample tests (`sim::counterexamples`) replay each situation, too.
-const SEEDS: [(u64, Mode); 72] = [
+const SEEDS: [(u64, Mode); 73] = [
+    // A slot rejoins with a hole in the block in which the log ends.
+    (36_317_228_001_108, Mode::Atlas),
     // Small groups share a block that cannot be read, and are repaired one by one.
     (947, Mode::Atlas),
     // Overtaken writers name their manifests during a change of keys.

@@ -469,7 +469,8 @@ impl SimFile {
         blocks.find(|b| (from..to).contains(b) && !self.misdirected.contains(b)).map(|b| b * BLOCK as u64)
     }
 
-    /// The first `most` runs of blocks in a range that were never written, or lie behind the end.
+    /// The first `most` runs of blocks in a range that were never written, or lie behind the end. They are clipped to
+    /// the range, like those of a real file.
     pub fn holes(&self, range: Range<u64>, most: usize) -> Vec<Range<u64>> {
         let mut holes: Vec<Range<u64>> = Vec::new();
         let is_hole = |index: u64| {
@@ -477,7 +478,8 @@ impl SimFile {
             index * BLOCK as u64 >= self.len || frame.is_none_or(|f| !f.has((index % BLOCKS as u64) as usize))
         };
         for index in (range.start / BLOCK as u64..range.end.div_ceil(BLOCK as u64)).filter(|index| is_hole(*index)) {
-            let (from, to) = (index * BLOCK as u64, (index + 1) * BLOCK as u64);
+            let from = range.start.max(index * BLOCK as u64);
+            let to = range.end.min((index + 1) * BLOCK as u64);
             let count = holes.len();
             match holes.last_mut().filter(|hole| hole.end == from) {
                 Some(hole) => hole.end = to,
