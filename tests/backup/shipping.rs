@@ -1,5 +1,6 @@
 //! One volume and its backup: restores, lag, retention, gaps, and mending.
 
+use super::tap::{Request, tap};
 use super::*;
 use crate::common::let_time_pass;
 use quorate::backup::{Audit, Late};
@@ -347,4 +348,27 @@ fn the_audit_trail_has_each_action_and_the_backup_shows_a_cut() {
     assert!(audit.verify(None).unwrap_err().to_string().contains("line 6"));
     std::fs::write(&path, text.split_inclusive('\n').take(4).collect::<String>()).unwrap();
     assert!(audit.verify(None).is_ok() && audit.verify(seen).is_err());
+}
+
+#[test]
+fn the_first_upload_can_be_restored_although_a_commit_overtakes_it() {
+    let site = Site::new(1);
+    let volume = Arc::new(site.create_without_backup("a"));
+    write(&volume, 1);
+    let writer = Mutex::new(Some(volume.clone()));
+    let bucket = tap(&site.store, move |request, store| {
+        if matches!(&request, Request::Create(name, _) if name.starts_with("claim/"))
+            && let Some(volume) = writer.lock().unwrap().take()
+        {
+            write(&volume, 2);
+        }
+        request.send(store)
+    });
+    let backup = Backup::to(bucket).plain(true).rpo(HOUR);
+    let has_state = || volume.health().backup.is_some_and(|backup| backup.shipped > Lsn(0));
+    let begun = Instant::now();
+    let is_late = || begun.elapsed() > PATIENCE;
+    quorate::backup::ship(site.dir("a"), &backup, &site.options(), || has_state() || is_late()).unwrap();
+    assert!(!is_late(), "the first state waited for the RPO");
+    assert_eq!(number(&site.archive().view(None).unwrap()), 2);
 }
