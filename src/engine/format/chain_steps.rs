@@ -61,6 +61,7 @@ impl ChainSteps {
     }
 
     /// Writes the steps to the beginning of `out`, and returns their length.
+    #[inline]
     pub fn encode(&self, out: &mut [u8]) -> usize {
         let len = ChainSteps::encoded_len(self.len());
         for (out, step) in out[..len].chunks_exact_mut(STEP).zip(self.steps) {
