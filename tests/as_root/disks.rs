@@ -447,7 +447,7 @@ fn reaches_quotas(stall_max: Duration) -> bool {
     let limit = |az: usize, most: &str| {
         assert!(common::run("btrfs", &["qgroup", "limit", most, &text(&azs[az])]));
     };
-    let options = options().pg_size(64 << 20).stall_max(stall_max);
+    let options = options().pg_size(64 << 20).stall_max(stall_max).on_event(|event| println!("{event:?}"));
     let volume = Volume::create(azs.clone(), &options).unwrap();
     limit(1, "40M");
     let mut n = 0_u64;
@@ -491,6 +491,7 @@ fn reaches_quotas(stall_max: Duration) -> bool {
         (1..=last).for_each(|n| assert!(volume.read(PageId(n)).unwrap().iter().all(|b| *b == n as u8), "page {n}"));
     };
     check(&volume, last);
+    std::fs::write(azs[0].join("margin"), vec![1; 2 << 20]).expect("the log leaves a part of the quota unused");
     (0..3).for_each(|az| limit(az, "none"));
     let begun = Instant::now();
     // A later commit notices the free space.

@@ -433,6 +433,10 @@ impl SlotDir for FileDir {
         Ok(os::file::allocate(&fd, offset, len)?)
     }
 
+    fn check_quota(&self, bytes: u64) -> io::Result<()> {
+        if os::file_system::is_near_btrfs_quota(self.directory()?, bytes)? { Err(Errno::DQUOT.into()) } else { Ok(()) }
+    }
+
     fn zero(&self, name: FileName, offset: u64, len: usize) -> io::Result<()> {
         let fd = self.open(name, false)?;
         if !os::file_system::gains_from_zeroing(&fd)? {

@@ -167,6 +167,11 @@ pub(crate) trait SlotDir: Send + Sync {
     /// Allocates space for a range. Where it was not written it reads as zeros. Creates the file if it is missing.
     fn allocate(&self, name: FileName, offset: u64, len: u64) -> io::Result<()>;
 
+    /// Fails if less than `bytes` are left of a quota that can also refuse writes to allocated space.
+    fn check_quota(&self, _bytes: u64) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Writes zeros over allocated space, durably. [`io::ErrorKind::Unsupported`] where that would not speed up later
     /// writes.
     fn zero(&self, name: FileName, offset: u64, len: usize) -> io::Result<()> {

@@ -219,7 +219,11 @@ fn allocate(
         return Err(io::Error::new(io::ErrorKind::NotFound, "the slot has lost its superblock"));
     }
     let parts = in_segments(from, to, pg_size);
-    let call = || parts.clone().try_for_each(|(name, offset, len)| dir.allocate(name, offset, len));
+    let call = || {
+        // The other slot on the disk may allocate as much at the same time.
+        dir.check_quota(2 * (to - from) + reserve::quota_margin(need))?;
+        parts.clone().try_for_each(|(name, offset, len)| dir.allocate(name, offset, len))
+    };
     match cold_size {
         0 => reserve::allocate_beside(dir, from, need > SpaceNeed::Commit, call)?,
         _ => reserve::allocate_beside_fragments(dir, from, need, cold_size, call)?,

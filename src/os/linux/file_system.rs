@@ -4,7 +4,7 @@ use crate::os::Locality::{self, Local, Remote, Unsure, Volatile};
 use crate::os::{DirectIo, DirectoryPlace};
 use rustix::fs::{AtFlags, Mode, OFlags, StatxAttributes, StatxFlags};
 use rustix::io::Errno;
-use rustix::ioctl::{Getter, Opcode, ioctl, opcode};
+use rustix::ioctl::{Getter, Opcode, Updater, ioctl, opcode};
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
@@ -154,6 +154,44 @@ pub fn place(directory: impl AsFd, path: &str) -> rustix::io::Result<DirectoryPl
         inode: stat.stx_ino,
         is_mount_root: is_reported.then(|| stat.stx_attributes.contains(StatxAttributes::MOUNT_ROOT)),
     })
+}
+
+/// Whether the quota of a directory's btrfs subvolume leaves less than `bytes`. `statfs` does not show such quotas.
+pub fn is_near_btrfs_quota(directory: impl AsFd, bytes: u64) -> rustix::io::Result<bool> {
+    let is_near = || btrfs_quota_left(&directory).is_some_and(|left| left < bytes);
+    if !is_near() {
+        return Ok(false);
+    }
+    // Freed space counts only once the file system has committed its transaction.
+    rustix::fs::syncfs(&directory)?;
+    Ok(is_near())
+}
+
+/// None if the subvolume has no limit of its own, or sysfs does not report it (before Linux 5.9).
+fn btrfs_quota_left(at: impl AsFd) -> Option<u64> {
+    let id = uuid::Uuid::from_bytes(btrfs_uuid(&at)?);
+    let group = PathBuf::from(format!("/sys/fs/btrfs/{id}/qgroups/0_{}", btrfs_subvolume(&at)?));
+    let read = |name: &str| fs::read_to_string(group.join(name)).ok()?.trim().parse::<u64>().ok();
+    let left = |kind| {
+        let limit = read(&format!("max_{kind}")).filter(|limit| *limit > 0)?;
+        Some(limit.saturating_sub(read("rsv_data")?).saturating_sub(read(kind)?))
+    };
+    ["referenced", "exclusive"].into_iter().filter_map(left).min()
+}
+
+/// The number of the subvolume of a directory, which must be on btrfs.
+fn btrfs_subvolume(at: impl AsFd) -> Option<u64> {
+    /// The kernel's `struct btrfs_ioctl_ino_lookup_args`: a subvolume, an inode and a path.
+    type Lookup = [u64; 512];
+    /// `BTRFS_IOC_INO_LOOKUP`.
+    const LOOK_UP: Opcode = opcode::read_write::<Lookup>(0x94, 18);
+    /// Looking up this inode needs no privilege.
+    const ROOT_INODE: u64 = 256;
+    let mut lookup: Lookup = [0; 512];
+    lookup[1] = ROOT_INODE;
+    // SAFETY: this request reads and writes a `struct btrfs_ioctl_ino_lookup_args`, which has 4096 bytes.
+    unsafe { ioctl(&at, Updater::<LOOK_UP, Lookup>::new(&mut lookup)) }.ok()?;
+    Some(lookup[0])
 }
 
 /// Whether writes over zeros are faster than the first ones to allocated space. Other file systems never write in place,

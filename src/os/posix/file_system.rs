@@ -41,6 +41,10 @@ pub fn disks(at: impl AsFd) -> rustix::io::Result<BTreeSet<PathBuf>> {
     Ok([format!("device {}", rustix::fs::fstat(at)?.st_dev).into()].into())
 }
 
+pub fn is_near_btrfs_quota(_: impl AsFd, _bytes: u64) -> rustix::io::Result<bool> {
+    Ok(false)
+}
+
 pub fn gains_from_zeroing(_: impl AsFd) -> rustix::io::Result<bool> {
     Ok(false)
 }
