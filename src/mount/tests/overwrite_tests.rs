@@ -46,8 +46,9 @@ impl Overwritten {
         self.files.write(self.number, range.start as u64, &self.model[range], false).unwrap();
     }
 
+    /// Reads backward, which starts no read-ahead. That could run late, and count toward the next cost.
     fn read_pages(&mut self) {
-        for (i, page) in self.model.chunks(PAGE).enumerate() {
+        for (i, page) in self.model.chunks(PAGE).enumerate().rev() {
             assert!(self.files.read_as(self.number, (i * PAGE) as u64, PAGE, true).unwrap() == page, "page {i}");
         }
     }
