@@ -510,6 +510,37 @@ fn reaches_quotas(stall_max: Duration) -> bool {
     true
 }
 
+#[test]
+#[ignore = "needs root: mounts file systems"]
+fn pages_are_freed_although_another_program_has_used_the_margin_of_a_quota() {
+    let dir = common::dir();
+    let disk = Mount::of(dir.path(), "btrfs", 1 << 10, "btrfs");
+    assert!(common::run("btrfs", &["quota", "enable", disk.path.to_str().unwrap()]));
+    let azs = ["a", "b", "c"].map(|az| disk.path.join(az));
+    for az in &azs {
+        assert!(common::run("btrfs", &["subvolume", "create", az.to_str().unwrap()]));
+        assert!(common::run("btrfs", &["qgroup", "limit", "40M", az.to_str().unwrap()]));
+    }
+    let volume = Volume::create(azs.clone(), &options()).unwrap();
+    let mut mtr = volume.begin();
+    let page = mtr.alloc().unwrap();
+    mtr.put(page, vec![1; PAGE]);
+    mtr.commit().unwrap().wait().unwrap();
+    volume.close().unwrap();
+    for az in &azs {
+        let other = |n: usize| az.join(format!("other-{n}"));
+        let allocate = |n: &usize| common::run("fallocate", &["--length", "1M", other(*n).to_str().unwrap()]);
+        assert!((0..40).take_while(allocate).count() < 40, "the quota is reached");
+        (0..4).for_each(|n| std::fs::remove_file(other(n)).unwrap());
+    }
+    let volume = Volume::open(azs.clone(), &options()).unwrap();
+    let mut mtr = volume.begin();
+    mtr.free(page);
+    mtr.commit().unwrap().wait().unwrap();
+    let volume = close_and_open(volume, &azs.into(), &options());
+    assert_eq!(volume.view().pages().unwrap(), [PageId::ROOT]);
+}
+
 /// Adds pages until the volume is full, and returns their number.
 fn fill_up(volume: &Volume, pages: &mut Vec<PageId>) -> u64 {
     for n in 0.. {

@@ -4,6 +4,7 @@
 
 mod directory;
 mod open_files;
+mod quota;
 mod sectors;
 #[cfg(test)]
 mod tests;
@@ -41,6 +42,7 @@ pub struct FileDir {
     /// The files' data goes through the page cache, with O_DIRECT or without it.
     cached: AtomicBool,
     sectors: sectors::Sectors,
+    quota: quota::QuotaMargin,
     /// The directory, held open so that work that began in it ends in it, even if another one takes its place.
     held: Mutex<Option<Arc<OwnedFd>>>,
     /// Where the slot's directory is made if it is missing, held open since [`SlotDir::site`] reported what lies there.
@@ -98,6 +100,7 @@ impl FileDir {
             buffered,
             cached: AtomicBool::new(buffered),
             sectors: sectors::Sectors::default(),
+            quota: quota::QuotaMargin::default(),
             held: Mutex::default(),
             above: Mutex::default(),
             pace: AtomicU64::new(0),
@@ -433,8 +436,9 @@ impl SlotDir for FileDir {
         Ok(os::file::allocate(&fd, offset, len)?)
     }
 
-    fn check_quota(&self, bytes: u64) -> io::Result<()> {
-        if os::file_system::is_near_btrfs_quota(self.directory()?, bytes)? { Err(Errno::DQUOT.into()) } else { Ok(()) }
+    fn check_quota(&self, len: u64, frees_space: bool) -> io::Result<()> {
+        let left = os::file_system::btrfs_quota_left(self.directory()?, quota::enough_for(len))?.unwrap_or(u64::MAX);
+        if self.quota.allows(len, left, frees_space) { Ok(()) } else { Err(Errno::DQUOT.into()) }
     }
 
     fn zero(&self, name: FileName, offset: u64, len: usize) -> io::Result<()> {

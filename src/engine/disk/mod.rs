@@ -167,8 +167,8 @@ pub(crate) trait SlotDir: Send + Sync {
     /// Allocates space for a range. Where it was not written it reads as zeros. Creates the file if it is missing.
     fn allocate(&self, name: FileName, offset: u64, len: u64) -> io::Result<()>;
 
-    /// Fails if less than `bytes` are left of a quota that can also refuse writes to allocated space.
-    fn check_quota(&self, _bytes: u64) -> io::Result<()> {
+    /// Fails if allocating `len` bytes of log would leave too little of a quota to write them.
+    fn check_quota(&self, _len: u64, _frees_space: bool) -> io::Result<()> {
         Ok(())
     }
 

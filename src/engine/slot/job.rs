@@ -219,13 +219,17 @@ fn allocate(
         return Err(io::Error::new(io::ErrorKind::NotFound, "the slot has lost its superblock"));
     }
     let parts = in_segments(from, to, pg_size);
+    let frees_space = need > SpaceNeed::Commit;
+    // A commit refills the reserve first, which must not use up the quota's margin either.
+    if !frees_space {
+        dir.check_quota(to - from, frees_space)?;
+    }
     let call = || {
-        // The other slot on the disk may allocate as much at the same time.
-        dir.check_quota(2 * (to - from) + reserve::quota_margin(need))?;
+        dir.check_quota(to - from, frees_space)?;
         parts.clone().try_for_each(|(name, offset, len)| dir.allocate(name, offset, len))
     };
     match cold_size {
-        0 => reserve::allocate_beside(dir, from, need > SpaceNeed::Commit, call)?,
+        0 => reserve::allocate_beside(dir, from, frees_space, call)?,
         _ => reserve::allocate_beside_fragments(dir, from, need, cold_size, call)?,
     }
     let next = FileName::segment_of(to + CREATE_AHEAD, pg_size).0;

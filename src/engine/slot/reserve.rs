@@ -49,11 +49,6 @@ pub enum SpaceNeed {
     Swap,
 }
 
-/// How much of a btrfs quota the log leaves unused. There, even a write to allocated space needs some for metadata.
-pub fn quota_margin(need: SpaceNeed) -> u64 {
-    if need == SpaceNeed::Commit { 16 << 20 } else { 8 << 20 }
-}
-
 /// The size of the parts for fragments beside so many bytes of log.
 pub fn cold_size(log_bytes: u64) -> u64 {
     if log_bytes < STRIPE / 2 { 0 } else { (FOR_SWAPS + log_bytes / 2).min(COLD_MAX) / COLD_STEP * COLD_STEP }

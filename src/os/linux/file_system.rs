@@ -156,19 +156,20 @@ pub fn place(directory: impl AsFd, path: &str) -> rustix::io::Result<DirectoryPl
     })
 }
 
-/// Whether the quota of a directory's btrfs subvolume leaves less than `bytes`. `statfs` does not show such quotas.
-pub fn is_near_btrfs_quota(directory: impl AsFd, bytes: u64) -> rustix::io::Result<bool> {
-    let is_near = || btrfs_quota_left(&directory).is_some_and(|left| left < bytes);
-    if !is_near() {
-        return Ok(false);
+/// What is left of the quota of a directory's btrfs subvolume, which `statfs` does not show. A result of `enough` or more
+/// may be too low.
+pub fn btrfs_quota_left(directory: impl AsFd, enough: u64) -> rustix::io::Result<Option<u64>> {
+    let left = read_btrfs_quota(&directory);
+    if left.is_none_or(|left| left >= enough) {
+        return Ok(left);
     }
     // Freed space counts only once the file system has committed its transaction.
     rustix::fs::syncfs(&directory)?;
-    Ok(is_near())
+    Ok(read_btrfs_quota(&directory))
 }
 
 /// None if the subvolume has no limit of its own, or sysfs does not report it (before Linux 5.9).
-fn btrfs_quota_left(at: impl AsFd) -> Option<u64> {
+fn read_btrfs_quota(at: impl AsFd) -> Option<u64> {
     let id = uuid::Uuid::from_bytes(btrfs_uuid(&at)?);
     let group = PathBuf::from(format!("/sys/fs/btrfs/{id}/qgroups/0_{}", btrfs_subvolume(&at)?));
     let read = |name: &str| fs::read_to_string(group.join(name)).ok()?.trim().parse::<u64>().ok();

@@ -41,8 +41,8 @@ pub fn disks(at: impl AsFd) -> rustix::io::Result<BTreeSet<PathBuf>> {
     Ok([format!("device {}", rustix::fs::fstat(at)?.st_dev).into()].into())
 }
 
-pub fn is_near_btrfs_quota(_: impl AsFd, _bytes: u64) -> rustix::io::Result<bool> {
-    Ok(false)
+pub fn btrfs_quota_left(_: impl AsFd, _enough: u64) -> rustix::io::Result<Option<u64>> {
+    Ok(None)
 }
 
 pub fn gains_from_zeroing(_: impl AsFd) -> rustix::io::Result<bool> {
