@@ -158,7 +158,10 @@ class Rewinds(HistoryCase):
         serve = self.serve(volume)
         serve.logged("so a backup would leave a damaged database")
         self.assertIn("backup_stopped", conditions(volume))
+        # Otherwise the server could retry its own backup before it notices that there is none any more.
+        self.stop(serve)
         run(QUORATE, "settings", volume, "outside-files=ignore", "backup=")
+        serve = self.serve(volume)
         run(QUORATE, "backup", "run", volume, bucket, "--once")
         for command in "drill", "verify", "status":
             self.assertIn("is missing part", warnings("backup", command, volume))
