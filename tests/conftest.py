@@ -66,6 +66,9 @@ def pytest_runtest_makereport(item):
 
 
 def pytest_runtest_logreport(report):
+    # The summary of a long run may be an hour away.
+    if report.failed and LONG and "PYTEST_XDIST_WORKER" not in os.environ:
+        print(f"\nFAILED {report.nodeid}\n{report.longreprtext}", flush=True)
     if isinstance(report, pytest.SubtestReport):
         return
     wall, processor = times.get(report.nodeid, (0, 0))
