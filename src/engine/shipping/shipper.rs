@@ -268,7 +268,7 @@ impl<'a> Shipper<'a> {
 
     /// Ships the log below `durable`. Without `all` a rest that fills no piece waits for its time.
     fn ship(&mut self, durable: Lsn, all: bool) -> Outcome<()> {
-        let view = (all && self.chores.is_empty() && self.is_time_to_drill()).then(|| self.origin.view());
+        let mut view = (all && self.chores.is_empty() && self.is_time_to_drill()).then(|| self.origin.view());
         let mut durable = view.as_ref().map_or(durable, |view| view.lsn().max(durable));
         let (history, mut has_shipped) = (self.origin.reader().history(), false);
         while let Some(before) = self.sent().filter(|before| next_stretch(&history, before.end, durable).is_some()) {
@@ -279,7 +279,11 @@ impl<'a> Shipper<'a> {
             if self.owner.as_ref().is_none_or(|owner| self.pending.is_none() && self.is_time_to_prune(&owner.line)) {
                 self.take_term()?;
                 // A new line cannot be restored until it reaches its goal, so that log must not wait for the RPO.
-                durable = durable.max(self.cutter.goal);
+                if self.cutter.goal > durable {
+                    // The line may lack the earlier view's state.
+                    view = view.map(|_| self.origin.view());
+                    durable = view.iter().map(|view| view.lsn()).fold(self.cutter.goal, Lsn::max);
+                }
             } else if self.ship_piece(&before, durable)? {
                 has_shipped = true;
             } else {
