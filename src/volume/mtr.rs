@@ -323,6 +323,13 @@ impl Mtr {
         if self.content.timeline == self.writer.timeline.timeline() { Ok(()) } else { Err(WriteError::Rewound) }
     }
 
+    /// Whether the volume was rewound after the MTR began. A rewind replaces the pages just before it changes the
+    /// timeline, both under the append lock.
+    pub(crate) fn may_have_read_rewound_pages(&self) -> bool {
+        let _append = self.writer.log_buffer.lock();
+        self.check_timeline().is_err()
+    }
+
     fn needs_zeros(&self, page: PageId) -> bool {
         self.allocated.get(&page) == Some(&false)
     }

@@ -526,3 +526,27 @@ fn prefetched_pages_are_cached_and_right() {
         assert!(view.is_cached(*page) && view.read(*page).unwrap()[..] == *block);
     }
 }
+
+#[test]
+fn reading_what_was_written_ahead_of_a_rewind_reports_the_rewind() {
+    let (_dir, store) = store();
+    store.insert(NUMBERS, 1, 1).unwrap().wait().unwrap();
+    store.volume().snapshot("before").unwrap();
+    let long = vec![5; 3 << 20];
+    let txn = store.write().unwrap();
+    let mut file = txn.file("a").unwrap();
+    file.replace(&long[..]).unwrap();
+    let mut blobs = txn.table(Table::<u64, &[u8]>::new("blobs")).unwrap();
+    blobs.insert(1, &long[..]).unwrap();
+    let mut begun_before = blobs.iter().into_owned();
+    store.volume().backtrack("before").unwrap();
+    for (call, error) in [
+        ("read_at", file.read_at(0, &mut [0]).err()),
+        ("write_at", file.write_at(1, &[6]).err()),
+        ("get", blobs.get(1).err()),
+        ("into_owned", blobs.iter().into_owned().next().unwrap().err()),
+    ] {
+        assert!(matches!(error, Some(StoreError::Write(crate::WriteError::Rewound))), "{call}: {error:?}");
+    }
+    assert!(begun_before.next().unwrap().unwrap().1.value() == long);
+}

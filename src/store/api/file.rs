@@ -223,7 +223,7 @@ impl ReadFile {
         let (pages, bytes) = match value {
             Stored::Inline(bytes) => (state(), FileBytes::Inline(bytes)),
             Stored::Overflow { len, root } => (state(), FileBytes::Blocks(Blocks { len, root })),
-            Stored::Staged(staged) => (TxnSnapshot::new(staged.owner.view()), FileBytes::Blocks(staged.blocks)),
+            Stored::Staged(staged) => (TxnSnapshot::of_staged(staged.owner.view()), FileBytes::Blocks(staged.blocks)),
         };
         ReadFile { pages, bytes, position: 0 }
     }
@@ -500,7 +500,7 @@ impl WriteFile<'_> {
     /// The state that has the contents.
     fn pages(&self) -> TxnSnapshot {
         // Contents that were written ahead are newer than the state that the transaction reads.
-        if self.changes.is_new() { TxnSnapshot::new(self.txn.newest()) } else { self.txn.all_pages() }
+        if self.changes.is_new() { self.txn.staged_pages() } else { self.txn.all_pages() }
     }
 
     /// Its length in bytes.

@@ -25,11 +25,10 @@ use crate::store::transaction::changes::TableChanges;
 use crate::store::transaction::file_changes::FileChanges;
 use crate::store::transaction::reads::TableReads;
 use crate::store::transaction::staged::StagedPages;
-use crate::store::tree::edit::{Edit, of_commit};
+use crate::store::tree::edit::{Edit, of_commit, unless_rewound};
 use crate::store::types::{Key, Table, Value};
 use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
-use crate::volume::view::View;
 use parking_lot::{Mutex, ReentrantMutex};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -319,7 +318,7 @@ impl WriteTxn {
         let inner = &self.store.inner;
         let _trees = inner.locks.lock_trees()?;
         let mut edit = Edit::new(&inner.volume, self.mtr.again());
-        let number = self.catalogue.new_number(&mut edit)?;
+        let number = self.catalogue.new_number(&mut edit).map_err(|e| unless_rewound(e, &self.mtr))?;
         drop(edit.finish().commit().map_err(of_commit)?);
         Ok(number)
     }
@@ -328,7 +327,7 @@ impl WriteTxn {
     /// values of the old one, whose pages may be others' then.
     fn newest_unchanged(&self) -> Result<TxnSnapshot, StoreError> {
         let inner = &self.store.inner;
-        let newest = TxnSnapshot::of_tables(self.newest())?;
+        let newest = TxnSnapshot::of_tables(inner.volume.newest())?;
         let tables = self.tables.lock();
         let state = inner.locks.lock_commits(&self.mtr)?;
         let has_conflict = inner.committer.conflicts.any_since(self.snapshot.view.lsn(), reads_of(&tables));
@@ -366,8 +365,9 @@ impl WriteTxn {
         self.staged.lock().push(staged);
     }
 
-    pub(super) fn newest(&self) -> View {
-        self.store.inner.volume.newest()
+    /// A state that has the pages which were written ahead.
+    pub(super) fn staged_pages(&self) -> TxnSnapshot {
+        self.store.inner.stager.pages(self.mtr.timeline())
     }
 
     /// The state that the transaction reads. The pages are noted, because the contents of files have no keys.

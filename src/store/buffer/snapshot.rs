@@ -1,6 +1,7 @@
 //! An unchanging state, as trees read it.
 
 use crate::base::lsn::{Lsn, PageId};
+use crate::error::WriteError;
 use crate::store::buffer::holders::BufferHolder;
 use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::registry::BufferRegistry;
@@ -12,6 +13,7 @@ use crate::store::error::StoreError;
 use crate::store::tree::Stored;
 use crate::store::tree::blocks::Blocks;
 use crate::store::tree::pages::ReadPages;
+use crate::store::tree::staged_value::StagedPagesView;
 use crate::volume::view::View;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -40,6 +42,8 @@ pub(crate) struct TxnSnapshot {
 /// A view, and what its readers have found in it. Nothing is replaced, so that threads share no lock.
 pub(crate) struct ViewState {
     pub view: View,
+    /// Reads fail: see [`StagedPagesView::is_rewound`].
+    is_rewound: bool,
     /// With it, whether any table has a sorted run.
     catalogue: OnceLock<Option<(Catalogue, bool)>>,
     /// The runs of the tables that were read first.
@@ -80,8 +84,13 @@ impl Deref for TxnSnapshot {
 
 impl TxnSnapshot {
     pub fn new(view: View) -> TxnSnapshot {
+        TxnSnapshot::of_staged(StagedPagesView { view, is_rewound: false })
+    }
+
+    pub fn of_staged(StagedPagesView { view, is_rewound }: StagedPagesView) -> TxnSnapshot {
         let state = ViewState {
             view,
+            is_rewound,
             catalogue: OnceLock::new(),
             runs: OnceLock::new(),
             tables: Default::default(),
@@ -227,6 +236,9 @@ impl ReadPages for TxnSnapshot {
     }
 
     fn read(&self, page: PageId) -> Result<Bytes, StoreError> {
+        if self.is_rewound {
+            return Err(WriteError::Rewound.into());
+        }
         let read = self.view.read(page)?;
         if let Some(seen) = &self.seen {
             let mut seen = seen.lock();
@@ -259,6 +271,6 @@ pub(crate) fn fetch(pages: &impl ReadPages, value: Stored) -> Result<Bytes, Stor
     match value {
         Stored::Inline(bytes) => Ok(bytes),
         Stored::Overflow { len, root } => Blocks { len, root }.read_whole(pages),
-        Stored::Staged(staged) => staged.blocks.read_whole(&TxnSnapshot::new(staged.owner.view())),
+        Stored::Staged(staged) => staged.blocks.read_whole(&TxnSnapshot::of_staged(staged.owner.view())),
     }
 }

@@ -20,6 +20,7 @@ use crate::store::locks::Locks;
 use crate::store::locks::state::CommitState;
 use crate::store::locks::turns::{HeldTurn, TurnKind};
 use crate::store::transaction::staged::Stager;
+use crate::store::tree::edit::unless_rewound;
 use crate::volume::Volume;
 use crate::volume::commit::Commit;
 use std::sync::Arc;
@@ -156,7 +157,7 @@ impl Committer {
                         && self.merger.has_freed_space_or_merged(steps)
                         && tries.go_on(self.shrinker.fill()) => {}
                 Err(e) if e.is_full() && set.is_removal() => return Err(removal::refuse_removal(&self.volume)),
-                Err(e) => return Err(e),
+                Err(e) => return Err(unless_rewound(e, &set.mtr)),
             }
         }
     }

@@ -26,6 +26,8 @@ pub(crate) struct TableChanges {
     bytes: usize,
     /// It is set once a value was staged.
     pub stager: Weak<Stager>,
+    /// The timeline of the staged values.
+    pub timeline: u64,
     /// The number of entries of the tree below the changes, if the transaction has loaded it.
     pub loaded: Option<u64>,
     /// A range with all keys that its loads have changed, and its changes before them.
@@ -96,7 +98,7 @@ impl TableChanges {
 
     /// A state that has the values which were written ahead, if there are any.
     pub fn staged_pages(&self) -> Option<TxnSnapshot> {
-        self.stager.upgrade().map(|stager| stager.pages())
+        self.stager.upgrade().map(|stager| stager.pages(self.timeline))
     }
 
     /// The value after the changes. None if the changes do not tell, so that the stored table does.

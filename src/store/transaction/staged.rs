@@ -13,12 +13,11 @@ use crate::store::catalogue::{Catalogue, Part};
 use crate::store::error::StoreError;
 use crate::store::locks::Locks;
 use crate::store::tree::blocks::Blocks;
-use crate::store::tree::edit::{Edit, of_commit};
+use crate::store::tree::edit::{Edit, of_commit, unless_rewound};
 use crate::store::tree::pages::{PagesMut, ReadPages};
-use crate::store::tree::staged_value::PageOwner;
+use crate::store::tree::staged_value::{PageOwner, StagedPagesView};
 use crate::volume::Volume;
 use crate::volume::mtr::Mtr;
-use crate::volume::view::View;
 use std::io::Read;
 use std::sync::Arc;
 
@@ -47,9 +46,15 @@ impl Stager {
         Stager { volume, locks, lifetime, freeing, merger }
     }
 
-    /// A state that has all pages that were staged so far.
-    pub fn pages(&self) -> TxnSnapshot {
-        TxnSnapshot::new(self.volume.newest())
+    /// A state that has all pages that were staged so far on this timeline.
+    pub fn pages(&self, timeline: u64) -> TxnSnapshot {
+        TxnSnapshot::of_staged(self.view(timeline))
+    }
+
+    fn view(&self, timeline: u64) -> StagedPagesView {
+        // In this order a rewind in between is noticed.
+        let view = self.volume.newest();
+        StagedPagesView { view, is_rewound: self.volume.begin().timeline() != timeline }
     }
 
     /// The caller has no lock. `mtr` is called under that of the trees.
@@ -65,7 +70,7 @@ impl Stager {
         // Before the entry can be seen.
         self.freeing.keep_staged(first);
         let staged = StagedPages { stager: self.lifetime.pin(self), catalogue, mtr, first, last: first, used: IDS_AT };
-        catalogue.begin_staging(&mut edit, first)?;
+        catalogue.begin_staging(&mut edit, first).map_err(|e| unless_rewound(e, &staged.mtr))?;
         drop(edit.finish().commit().map_err(of_commit)?);
         Ok(staged)
     }
@@ -86,7 +91,7 @@ pub(crate) struct StagedPages {
 impl StagedPages {
     /// A state that has the pages.
     pub fn pages(&self) -> TxnSnapshot {
-        self.stager.pages()
+        self.stager.pages(self.mtr.timeline())
     }
 
     pub fn page_size(&self) -> usize {
@@ -114,9 +119,9 @@ impl StagedPages {
     pub fn make<R>(&mut self, make: impl FnOnce(&mut Edit) -> Result<R, StoreError>) -> Result<R, StoreError> {
         self.mtr.check_timeline()?;
         let mut edit = Edit::new(&self.stager.volume, self.mtr.again());
-        let made = make(&mut edit)?;
+        let made = make(&mut edit).map_err(|e| unless_rewound(e, &self.mtr))?;
         let (new, _) = edit.new_and_changed();
-        new.into_iter().try_for_each(|page| self.name(&mut edit, page))?;
+        new.into_iter().try_for_each(|page| self.name(&mut edit, page)).map_err(|e| unless_rewound(e, &self.mtr))?;
         drop(edit.finish().commit().map_err(of_commit)?);
         Ok(made)
     }
@@ -168,8 +173,8 @@ impl StagedPages {
 }
 
 impl PageOwner for StagedPages {
-    fn view(&self) -> View {
-        self.stager.volume.newest()
+    fn view(&self) -> StagedPagesView {
+        self.stager.view(self.mtr.timeline())
     }
 
     fn hand_over(&self, commit: &mut Edit) -> Result<(), StoreError> {

@@ -5,7 +5,7 @@ use crate::base::difference;
 use crate::base::lsn::{Lsn, PageId};
 use crate::base::page::Page;
 use crate::engine::writer::append::content::{KnownPage, ReserveUse};
-use crate::error::{ReadError, WriteError};
+use crate::error::{ErrorKind, ReadError, WriteError};
 use crate::store::collections::written_keys::WrittenKeys;
 use crate::store::error::StoreError;
 use crate::store::tree::pages::{PagesMut, ReadPages, zeros};
@@ -200,6 +200,11 @@ pub(crate) fn of_commit(e: WriteError) -> StoreError {
         WriteError::Conflict(_) => StoreError::Conflict,
         other => other.into(),
     }
+}
+
+/// Pages that a rewind has removed or replaced since the MTR began look like damage. Then the rewind is the error.
+pub(crate) fn unless_rewound(e: StoreError, mtr: &Mtr) -> StoreError {
+    if e.kind() == ErrorKind::Damaged && mtr.may_have_read_rewound_pages() { WriteError::Rewound.into() } else { e }
 }
 
 impl ReadPages for Edit {

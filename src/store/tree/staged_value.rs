@@ -11,10 +11,17 @@ pub(crate) struct StagedValue {
     pub blocks: Blocks,
 }
 
+/// The newest state, taken to read staged pages.
+pub(crate) struct StagedPagesView {
+    pub view: View,
+    /// A rewind has removed the pages, and their ids may belong to other data by now.
+    pub is_rewound: bool,
+}
+
 /// Owns the pages of a value until a tree does.
 pub(crate) trait PageOwner: Send + Sync {
     /// A state that has the pages.
-    fn view(&self) -> View;
+    fn view(&self) -> StagedPagesView;
 
     /// From this commit on the pages belong to the structures that lead to them.
     fn hand_over(&self, commit: &mut Edit) -> Result<(), StoreError>;

@@ -5,7 +5,6 @@ use crate::store::api::file::ReadFile;
 use crate::store::api::range::{Range, RangeKeys};
 use crate::store::api::read::{Held, HeldEntry, ReadTable};
 use crate::store::background::merger::MergeDepth;
-use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::buffer::stored::StoredTable;
 use crate::store::catalogue::{Part, TableEntry};
 use crate::store::collections::ranges::{ALL_KEYS, ByteRange, RangeEnd, key_after, key_range};
@@ -129,6 +128,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     ) -> Result<(), StoreError> {
         self.set(key, Some(Stored::Staged(Arc::new(StagedValue { owner: Box::new(staged), blocks }))))?;
         self.changes_mut().stager = Arc::downgrade(&self.txn.store.inner.stager);
+        self.changes_mut().timeline = self.txn.mtr.timeline();
         Ok(())
     }
 
@@ -360,7 +360,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
             }
         }
         let old = self.stored.filter(|_| is_unchanged).map(|table| (table.tree, &self.read.pages));
-        let Loaded { tree, entries, unused, repeated } = load.finish(old, || TxnSnapshot::new(self.txn.newest()))?;
+        let Loaded { tree, entries, unused, repeated } = load.finish(old, || self.txn.staged_pages())?;
         if must_be_distinct && repeated.is_some() {
             return Ok(repeated);
         }
