@@ -59,6 +59,8 @@ def check(name, count):
 
 
 def check_lone_commits(name, database):
+    # The first commits after the load may come with a burst of up to 7 MB that does not recur.
+    commit(database, 750)
     commits, counts = commit(database, 750)
     check(f"{name}, KB written for a lone commit", counts.written_bytes / 1e3 / commits)
     check(f"{name}, operations for a lone commit", (counts.reads + counts.writes) / commits)
