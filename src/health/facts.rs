@@ -22,6 +22,8 @@ const STANDBY_LAG_MAX: Duration = Duration::from_secs(15);
 pub(crate) struct Facts {
     /// The slots that cannot be used, each with the reason.
     pub unusable: Vec<(Slot, String)>,
+    /// How many of them the writer has stopped using because their disk is full.
+    pub unusable_and_full: usize,
     pub full: Vec<Slot>,
     /// A slot that can be used has a gap.
     pub has_gaps: bool,
@@ -100,8 +102,20 @@ impl Facts {
             condition.action = action;
         } else if self.is_synchronous && condition.kind() == Some(ConditionKind::BackupFailing) {
             condition.action = "fix the cause; the writer retries automatically".into();
+        } else if matches!(condition.kind(), Some(ConditionKind::NoWriteQuorum | ConditionKind::SlotUnavailable)) {
+            condition.action = self.action_for_unusable(condition.action);
         }
         condition
+    }
+
+    /// A slot whose disk is full needs space, and reconnecting it does not help.
+    fn action_for_unusable(&self, usual: String) -> String {
+        const FREE_SPACE: &str = "free up space on each full disk, or raise its quota";
+        match self.unusable_and_full {
+            0 => usual,
+            full if full == self.unusable.len() => format!("{FREE_SPACE}; the writer then uses it again automatically"),
+            _ => format!("{FREE_SPACE}; for the other slots, {usual}"),
+        }
     }
 
     /// The steps that replace `quorate repair` and `quorate scrub` on a volume that cannot be opened for writing.
@@ -418,6 +432,19 @@ mod tests {
         let condition = &facts.conditions(SystemTime::now())[0];
         assert!(condition.cause.contains("check the disk first"), "{condition}");
         assert!(condition.action.starts_with("reconnect the disk, or mount a new one"), "{condition}");
+    }
+
+    #[test]
+    fn only_a_disk_that_is_not_full_needs_reconnecting() {
+        for full in 0..=3 {
+            let facts = Facts { unusable: away(3), unusable_and_full: full, ..Facts::default() };
+            let conditions = facts.conditions(SystemTime::now());
+            assert_eq!(conditions.len(), 2);
+            for Condition { action, .. } in conditions {
+                assert_eq!(action.contains("free up space"), full > 0, "{action}");
+                assert_eq!(action.contains("reconnect"), full < 3, "{action}");
+            }
+        }
     }
 
     #[test]

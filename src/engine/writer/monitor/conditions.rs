@@ -13,6 +13,7 @@ use crate::engine::writer::past::timeline::Timeline;
 use crate::engine::writer::replication::Replication;
 use crate::engine::writer::shared::WriterCore;
 use crate::error::WriteError;
+use crate::health::Away;
 use crate::health::condition::{Condition, ConditionKind};
 use crate::health::condition_list::ConditionList;
 use crate::health::facts::Facts;
@@ -253,6 +254,7 @@ impl ConditionWatch {
         let why_away = |slot| engine.away(slot).map(|away| engine.fault(slot).unwrap_or_else(|| away.to_string()));
         let mut facts = Facts {
             unusable: Slot::ALL.into_iter().filter_map(|slot| Some((slot, why_away(slot)?))).collect(),
+            unusable_and_full: Slot::ALL.into_iter().filter(|slot| engine.away(*slot) == Some(Away::Full)).count(),
             full: engine.seen_full().iter().collect(),
             has_gaps: engine.quorum().live().iter().any(|slot| !engine.quorum().gaps(slot).is_empty()),
             repair: engine.repair_health(),
