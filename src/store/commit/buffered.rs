@@ -13,7 +13,7 @@ use crate::store::error::{StoreError, check_types};
 use crate::store::locks::journals::Admission;
 use crate::store::locks::state::CommitState;
 use crate::store::locks::turns::{HeldTurn, TableScope};
-use crate::store::tree::edit::of_commit;
+use crate::store::tree::edit::{of_commit, unless_rewound};
 use crate::store::types::{Key, Table, Value};
 use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
@@ -42,7 +42,8 @@ impl Committer {
         let mtr = self.volume.begin();
         loop {
             let mut state = self.locks.lock_commits(&mtr)?;
-            let Some(known) = state.table(&self.volume, table.name())? else { return Ok(None) };
+            let known = state.table(&self.volume, table.name()).map_err(|e| unless_rewound(e, &mtr))?;
+            let Some(known) = known else { return Ok(None) };
             check_types(&table, &known.entry.types)?;
             let number = known.entry.number;
             let written = || TableScope::of([table.name()]);
@@ -51,7 +52,8 @@ impl Committer {
             }
             let batch = &mut JournalBatch::default();
             batch.push(JournalEntry::change(number, key, value));
-            match self.append_entries(state, JournalCommit { batch, mtr: &mtr, seen: &BTreeMap::new(), txn: None })? {
+            let commit = JournalCommit { batch, mtr: &mtr, seen: &BTreeMap::new(), txn: None };
+            match self.append_entries(state, commit).map_err(|e| unless_rewound(e, &mtr))? {
                 CommitStep::Done(commit) => return Ok(Some(self.sent(commit))),
                 CommitStep::Again => (),
                 _ => return Ok(None),

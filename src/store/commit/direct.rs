@@ -16,7 +16,7 @@ use crate::store::error::StoreError;
 use crate::store::locks::state::{CommitState, LongCommit};
 use crate::store::locks::turns::{HeldTurn, TableScope, TurnKind};
 use crate::store::tree::Tree;
-use crate::store::tree::edit::{Edit, of_commit};
+use crate::store::tree::edit::{Edit, of_commit, unless_rewound};
 use crate::store::tree::node::Node;
 use crate::store::tree::pages::ReadPages;
 use crate::volume::commit::Commit;
@@ -68,7 +68,7 @@ impl Committer {
                 Err(e) => {
                     drop(locks);
                     if !e.is_full() || !self.merger.has_freed_space_or_merged(steps) {
-                        return Err(e);
+                        return Err(unless_rewound(e, base.1));
                     }
                 }
             }
