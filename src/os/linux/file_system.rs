@@ -156,8 +156,8 @@ pub fn place(directory: impl AsFd, path: &str) -> rustix::io::Result<DirectoryPl
     })
 }
 
-/// What is left of the quota of a directory's btrfs subvolume, which `statfs` does not show. A result of `enough` or more
-/// may be too low.
+/// The remaining quota of a directory's btrfs subvolume in bytes, which `statfs` does not show. A result of `enough` or
+/// more may be too low.
 pub fn btrfs_quota_left(directory: impl AsFd, enough: u64) -> rustix::io::Result<Option<u64>> {
     let left = read_btrfs_quota(&directory);
     if left.is_none_or(|left| left >= enough) {
