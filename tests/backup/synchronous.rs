@@ -101,6 +101,35 @@ fn without_the_bucket_the_writer_ends_and_only_force_leaves_the_mode() {
 }
 
 #[test]
+fn a_member_that_joins_during_a_takeover_sees_the_epochs_after_the_last_checkpoint() {
+    let site = Site::new(1);
+    let network = Network::to(&site);
+    let options = site.options().backup(network.backup(HOUR));
+    Volume::create(site.dir("a"), &options).unwrap().close().unwrap();
+    let volume = Volume::open(site.dir("a"), &options.stall_max(3 * SECOND)).unwrap();
+    write(&volume, 1);
+    network.cut(true);
+    assert!(matches!(begin_commit(&volume, 2).unwrap().wait(), Err(WriteError::Unknown { .. })));
+    drop(volume);
+
+    let shown = Arc::<std::sync::OnceLock<u64>>::default();
+    let bucket = {
+        let shown = shown.clone();
+        let dir = site.dir("a");
+        let options = site.options().door(false);
+        tap(&site.store, move |request, store| {
+            if matches!(&request, Request::Create(name, _) if name.starts_with("log/")) {
+                shown.get_or_init(|| number(&Volume::join(&dir, &options).unwrap().view()));
+            }
+            request.send(store)
+        })
+    };
+    let backup = Backup::to(bucket).plain(true).synchronous(HOUR);
+    let successor = Volume::open(site.dir("a"), &site.options().backup(backup)).unwrap();
+    assert_eq!((shown.get(), number(&successor.view())), (Some(&1), 2));
+}
+
+#[test]
 fn the_mode_changes_beside_a_writer_and_its_backup_and_later_writers_keep_it() {
     let site = Site::new(1);
     let bucket = Bucket::directory(site.dir("bucket")).unwrap();

@@ -100,7 +100,7 @@ impl Follower {
             if self.options.sees_unshipped { on_slots } else { acknowledged(fleet, recovered, on_slots) };
         seeded_bug!(FollowsUndecided: is_decided = true);
         // Without a decision `settled` may be a join point, which does not tell whose epoch it belongs to.
-        let settled = if is_decided { settled } else { recovered.named_end };
+        let settled = if is_decided { settled } else { recovered.named_end.max(recovered.closed_vdl) };
         let history = if is_decided { recovered.history.clone() } else { recovered.history.up_to(settled) };
         let mut replay = self.replay.lock();
         if history.last().epoch >= self.history().last().epoch {

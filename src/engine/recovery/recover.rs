@@ -30,6 +30,9 @@ pub struct Recovered {
     pub named: (Lsn, Lsn),
     /// The end of that manifest's record.
     pub named_end: Lsn,
+    /// The newest commit that a scanned record of the same closed epoch proves acknowledged, or 0. The history up to there
+    /// is final, even if the chosen decision is not.
+    pub closed_vdl: Lsn,
     /// The ranges that the named manifest frees. Those that only a newer one frees are still needed, because the next
     /// opener may read the named one again (I40: see the protocol page).
     pub freed: FreedRanges,
@@ -72,6 +75,7 @@ impl Recovered {
             history,
             named: (Lsn::NONE, Lsn::NONE),
             named_end: Lsn::NONE,
+            closed_vdl: Lsn::NONE,
             freed: FreedRanges::default(),
             states: vec![RecoveredState {
                 manifest: Manifest::first(begin),
@@ -201,7 +205,7 @@ pub(super) fn put_together(
     let freed = manifest.freed.clone();
     let mut states = vec![RecoveredState { manifest, lsn, since: Lsn::NONE, redo }];
     read_newer_states(&survey.reader(dirs, &history), newer, &mut states)?;
-    let ScannedLog { changes, log_end, seen, groups, bytes_read, stamps } = log;
+    let ScannedLog { changes, closed_vdl, log_end, seen, groups, bytes_read, stamps } = log;
     let clean = choice.decision.clean.is_some();
     Ok(Recovered {
         survey,
@@ -209,6 +213,7 @@ pub(super) fn put_together(
         history,
         named,
         named_end,
+        closed_vdl,
         freed,
         states,
         changes,
@@ -299,6 +304,7 @@ pub(super) fn read_manifest(
 /// The log from the redo point to its end.
 pub(super) struct ScannedLog {
     pub changes: Vec<LoggedChange>,
+    pub closed_vdl: Lsn,
     pub log_end: LogEnd,
     pub seen: FoundGroups,
     pub groups: Groups,
@@ -331,6 +337,7 @@ fn closed_log<F: Fleet>(
     Scanner::new(fleet, survey).check_no_successor(choice.decision.history.last().epoch, begins)?;
     Ok(ScannedLog {
         changes: Vec::new(),
+        closed_vdl: Lsn::NONE,
         log_end,
         seen: FoundGroups::new(),
         groups: Groups::new(),
@@ -358,14 +365,23 @@ fn scan_log<F: Fleet>(
     if let Some(known) = witness.and_then(|w| w.read.as_ref()).filter(|known| (known.from..=known.to).contains(&redo)) {
         (changes, from, scanner.stamps) = (known.changes.clone(), known.to, known.stamps);
     }
+    let mut closed_vdl = Lsn::NONE;
     for entry in history.since(from) {
         if entry.end != Lsn::MAX {
-            scanner.scan_closed_epoch(*entry, from, &mut changes)?;
+            closed_vdl = scanner.scan_closed_epoch(*entry, from, &mut changes)?.unwrap_or(closed_vdl);
         }
     }
     let (seen, log_end, groups) = scanner.scan_open_epoch(history, from, vdl_floor, &mut changes)?;
     changes.retain(|c| c.lsn >= redo);
-    Ok(ScannedLog { changes, log_end, seen, groups, bytes_read: scanner.bytes_read, stamps: scanner.stamps })
+    Ok(ScannedLog {
+        changes,
+        closed_vdl,
+        log_end,
+        seen,
+        groups,
+        bytes_read: scanner.bytes_read,
+        stamps: scanner.stamps,
+    })
 }
 
 /// Reads the manifests that are in the log above the named one, and adds their states.

@@ -79,5 +79,5 @@ fn scan<F: Fleet>(fleet: &F, survey: &Survey, named: &NamedManifest, proven_by_s
     let vdl_floor = proven.max(named.end).max(proven_by_superblocks);
     let log_end = LogEnd { vdl_floor, vcl, end, tail: Vec::new(), next_begin: vcl };
     let (bytes_read, stamps) = (scanner.bytes_read, scanner.stamps);
-    ScannedLog { changes, log_end, seen, groups: Groups::new(), bytes_read, stamps }
+    ScannedLog { changes, closed_vdl: Lsn::NONE, log_end, seen, groups: Groups::new(), bytes_read, stamps }
 }

@@ -97,14 +97,16 @@ impl<'a, F: Fleet> Scanner<'a, F> {
         }
     }
 
-    /// Scans a closed epoch from `from` on. Fails if an address of it has no copy.
+    /// Scans a closed epoch from `from` on. Fails if an address of it has no copy. Returns the highest VDL that its
+    /// records name, if that lies within the epoch.
     pub fn scan_closed_epoch(
         &mut self,
         entry: EpochEntry,
         from: Lsn,
         changes: &mut Vec<LoggedChange>,
-    ) -> Result<(), OpenError> {
+    ) -> Result<Option<Lsn>, OpenError> {
         let mut at = from.max(entry.begin);
+        let mut vdl = Lsn::NONE;
         while at < entry.end {
             let Some((_, sum)) = self.find_group(at, entry.epoch, changes) else {
                 seeded_bug!(MissingEndsLog: break);
@@ -112,10 +114,11 @@ impl<'a, F: Fleet> Scanner<'a, F> {
                 return Err(self.lost_error(Lost { at, vdl_floor: entry.end }, entry.epoch));
             };
             at = at + sum.header.len;
+            vdl = vdl.max(sum.vdl);
         }
         // The epoch may end within its last group.
         changes.retain(|c| c.lsn < entry.begin || c.end <= entry.end);
-        Ok(())
+        Ok((entry.begin < vdl && vdl <= entry.end).then_some(vdl))
     }
 
     /// Scans the open epoch from `from` on, and decides where it ends. Returns which slots have which groups, the
