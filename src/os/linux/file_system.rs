@@ -4,7 +4,7 @@ use crate::os::Locality::{self, Local, Remote, Unsure, Volatile};
 use crate::os::{DirectIo, DirectoryPlace};
 use rustix::fs::{AtFlags, Mode, OFlags, StatxAttributes, StatxFlags};
 use rustix::io::Errno;
-use rustix::ioctl::{Getter, Opcode, Setter, Updater, ioctl, opcode};
+use rustix::ioctl::{Getter, Opcode, Updater, ioctl, opcode};
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
@@ -163,21 +163,10 @@ pub fn btrfs_quota_left(directory: impl AsFd, enough: u64) -> rustix::io::Result
     if left.is_none_or(|left| left >= enough) {
         return Ok(left);
     }
-    // Freed space counts only once the file system has committed its transaction.
-    commit_btrfs(&directory)?;
+    // Freed space counts only once the file system has committed its transaction. `BTRFS_IOC_START_SYNC` would not
+    // wait for the buffered writes of other programs, but it can block until the next periodic commit, 30 seconds later.
+    rustix::fs::syncfs(&directory)?;
     Ok(read_btrfs_quota(&directory))
-}
-
-/// Commits the transaction of a btrfs. Unlike `syncfs`, it does not wait for the buffered writes of other programs.
-fn commit_btrfs(at: impl AsFd) -> rustix::io::Result<()> {
-    /// `BTRFS_IOC_START_SYNC`.
-    const START: Opcode = opcode::read::<u64>(0x94, 24);
-    /// `BTRFS_IOC_WAIT_SYNC`.
-    const WAIT: Opcode = opcode::write::<u64>(0x94, 22);
-    // SAFETY: this request writes the transaction's number, a `u64`.
-    let transaction = unsafe { ioctl(&at, Getter::<START, u64>::new()) }?;
-    // SAFETY: this request reads such a number.
-    unsafe { ioctl(&at, Setter::<WAIT, u64>::new(transaction)) }
 }
 
 /// None if the subvolume has no limit of its own, or sysfs does not report it (before Linux 5.9).
