@@ -113,7 +113,7 @@ impl Facts {
         const FREE_SPACE: &str = "free up space on each full disk, or raise its quota";
         match self.unusable_and_full {
             0 => usual,
-            full if full == self.unusable.len() => format!("{FREE_SPACE}; the writer then uses it again automatically"),
+            full if full == self.unusable.len() => FREE_SPACE.into(),
             _ => format!("{FREE_SPACE}; for the other slots, {usual}"),
         }
     }
