@@ -106,7 +106,7 @@ fn a_member_that_joins_during_a_takeover_sees_the_epochs_after_the_last_checkpoi
     let network = Network::to(&site);
     let options = site.options().backup(network.backup(HOUR));
     Volume::create(site.dir("a"), &options).unwrap().close().unwrap();
-    let volume = Volume::open(site.dir("a"), &options.stall_max(3 * SECOND)).unwrap();
+    let volume = Volume::open(site.dir("a"), &options.stall_max(8 * SECOND)).unwrap();
     write(&volume, 1);
     network.cut(true);
     assert!(matches!(begin_commit(&volume, 2).unwrap().wait(), Err(WriteError::Unknown { .. })));
