@@ -27,6 +27,20 @@ class Mistakes(ClusterCase):
         run("bash", "-eo", "pipefail", "-c", recipe, env=serve.environment | {"PGHOST": "127.0.0.1", "PGUSER": "postgres"})
         self.assertEqual(serve.sql("INSERT INTO users DEFAULT VALUES; SELECT count(*), max(id), max(n) FROM users"), "101|101|101")
 
+    def test_a_single_server_runs_as_the_stored_user(self) -> None:
+        volume = self.served_volume()
+        self.stop(self.serve(volume, "postgres", "--user", "nobody", *SMALL))
+        run(QUORATE, "snapshot", volume, "before")
+        for flags, expected in (
+            (["--at", "before"], "nobody"),
+            (["--replica"], "nobody"),
+            ([], "nobody"),
+            (["--at", "before", "--user", "postgres"], "postgres"),
+        ):
+            server = self.start("postgres", volume, "--port", free_port(), *flags)
+            self.assertEqual(Path(f"/proc/{server.facts['pid']}").owner(), expected, flags)
+            self.stop(server)
+
     def test_an_archive_gets_full_pages_unless_the_user_declines(self) -> None:
         serve = self.serve(self.served_volume(), "postgres", *SMALL)
         for change, expected in ("archive_mode = on", "on"), ("full_page_writes = off", "off"):

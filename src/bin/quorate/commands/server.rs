@@ -60,7 +60,7 @@ pub struct ServerArguments {
     /// Run a read-only server on a scratch fork of the latest state. SIGUSR1 restarts it on a newer state
     #[arg(long, conflicts_with = "at")]
     replica: bool,
-    /// When started as root, run the server as this OS user [default: postgres or mysql]
+    /// When started as root, run the server as this OS user [default: the same as for `serve`]
     #[arg(long)]
     user: Option<String>,
     /// Directory of the server binaries [default: the first compatible version in PATH, then the distribution's]

@@ -19,6 +19,7 @@ use crate::context::{self, Context, note, warn};
 use crate::signals::stop_signals;
 use crossbeam_channel::Sender;
 use quorate::Volume;
+use rustix::process::geteuid;
 use serde_json::json;
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGUSR1};
 use std::sync::Arc;
@@ -59,7 +60,10 @@ pub fn run(ctx: Context, command: &ServerCommand) -> Result<(), CliError> {
 
 fn configure(ctx: &Context, kind: &'static ServerKind, arguments: &ServerArguments) -> Result<ClusterConfig, CliError> {
     Programs::installed(kind, arguments.bindir.as_deref())?;
-    let account = Account::choose(arguments.user.as_deref(), kind.user)?;
+    let stored = settings_of_serve(ctx, kind, arguments);
+    // Only root can switch users. A past state needs the same separation from other databases as the current one.
+    let stored_user = stored.get(Setting::User).filter(|_| geteuid().is_root());
+    let account = Account::choose(arguments.user.as_deref().or(stored_user), kind.user)?;
     let password = arguments.access.password_file.as_deref().map(Password::read).transpose()?;
     let port = arguments.port.unwrap_or(kind.port);
     // The server of a killed command may still have the port.
@@ -72,7 +76,7 @@ fn configure(ctx: &Context, kind: &'static ServerKind, arguments: &ServerArgumen
         ServerArguments { at: Some(_), .. } => ServerRole::Temporary,
         _ => ServerRole::Own,
     };
-    let stored = if role == ServerRole::Own { settings_of_serve(ctx, kind, arguments) } else { Settings::default() };
+    let stored = if role == ServerRole::Own { stored } else { Settings::default() };
     let account = account.with_variables([stored.variables(), arguments.access.env.clone()].concat());
     let options = options::merged(&stored.server_choice().options, &arguments.options);
     let choice = ServerChoice { bindir: arguments.bindir.clone(), options };
