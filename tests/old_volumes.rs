@@ -65,7 +65,7 @@ impl Archives {
     pub fn store(&self, name: &str, from: &Path) -> PathBuf {
         let archive = self.to.join(name);
         let mut tar = Command::new("tar");
-        tar.args(["--sparse", "--owner=0", "--group=0", "-czf"]).arg(&archive).arg("-C").arg(from);
+        tar.args(["--sparse", "--owner=0", "--group=0", "-caf"]).arg(&archive).arg("-C").arg(from);
         tar.args(fs::read_dir(from).unwrap().map(|entry| entry.unwrap().file_name()));
         assert!(tar.status().unwrap().success());
         println!("{}: {} bytes", archive.display(), fs::metadata(&archive).unwrap().len());

@@ -3,7 +3,7 @@
 //!
 //! When a release adds commands or flags, add them to `ACCEPTED`. Its JSON keys are added to
 //! `tests/vectors/command_keys.txt` with `QUORATE_KEYS_TO=$PWD/tests/vectors/command_keys.txt cargo test --features
-//! cli,sim --test integration command::`, and then `sort -u`.
+//! cli,sim --test integration command::`. Then remove the repeated lines, and those that only report progress.
 
 use super::{json, ran, run, text};
 use crate::common::{self, until, until_or};
@@ -125,6 +125,20 @@ const ACCEPTED: &str = "
     man directory
     demo
     demo directory file
+    create a --small-blocks --eager-reclaim
+    settings a backup-sync=off --force
+    info a --verbose
+    fork a trial --no-backup
+    fork a trial --reset --at monday
+    rewind a --to monday
+    delete-snapshot a monday
+    bench repair a
+    serve a --from url --socket-dir dir --env NAME --allow-network --locale C
+    postgres a --env NAME --allow-network --locale C
+    mariadb a --env NAME --allow-network
+    cluster upgrade a --bindir dir
+    cluster import a directory --user nobody --bindir dir
+    key list a --key program:file
 ";
 
 /// The same, with feature `sim`.
@@ -317,4 +331,38 @@ fn json_output_of_keys_and_processes_keeps_its_keys() {
     check("hand-over", &["hand-over", v]);
     check_keys("metrics --listen", &super::start(&["metrics", v, "--listen", "127.0.0.1:0", "--json"]).1);
     drop((writer, heir));
+}
+
+#[cfg(feature = "encrypt")]
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn json_output_of_forks_settings_and_standbys_keeps_its_keys() {
+    let dir = common::dir();
+    let url = &format!("file://{}/bucket", text(dir.path()));
+    let check = |name: &str, args: &[&str]| {
+        let ran = ran(super::command(args).arg("--json").current_dir(dir.path()).output().unwrap());
+        assert_eq!(ran.code, 0, "{args:?}: {} {}", ran.out, ran.err);
+        check_keys(name, &ran.out);
+    };
+    check("create", &["create", "db", "--page-size", "4KiB", "--pg-size", "64MiB"]);
+    check("put", &["put", "db", "notes", "a", "b"]);
+    check("fork --no-backup", &["fork", "db", "local", "--no-backup"]);
+    check("fork --no-backup", &["fork", "db", "removed", "--no-backup"]);
+    check("fork --remove", &["fork", "db", "removed", "--remove"]);
+    check("fork", &["fork", "db", "trial"]);
+    check("fork --reset", &["fork", "db", "trial", "--reset"]);
+    check("settings that change", &["settings", "db", &format!("backup={url}"), "backup-sync=on"]);
+    check("settings", &["settings", "db"]);
+    check("info with forks and a backup", &["info", "db"]);
+    check("info of a fork", &["info", "db", "--fork", "trial"]);
+    check("verify with forks", &["verify", "db"]);
+    check("repair with forks", &["repair", "db"]);
+    check("cold", &["cold", "db", "off"]);
+    check("backup status with forks", &["backup", "status", url]);
+    check("backup verify with forks", &["backup", "verify", url]);
+    check("backup drill with forks", &["backup", "drill", "db"]);
+    check("restore with forks", &["restore", url, "restored"]);
+    check("follow with forks", &["follow", "far", "--from", url, "--once"]);
+    check("info of a standby", &["info", "far"]);
+    check("promote", &["promote", "far"]);
 }

@@ -23,7 +23,7 @@ pub struct Stored(pub tempfile::TempDir);
 impl Stored {
     pub fn extract(archive: &Path) -> Stored {
         let dir = common::dir();
-        assert!(common::run("tar", &["--no-same-owner", "-xzf", text(archive), "-C", text(dir.path())]));
+        assert!(common::run("tar", &["--no-same-owner", "-xf", text(archive), "-C", text(dir.path())]));
         Stored(dir)
     }
 

@@ -1,5 +1,6 @@
 //! Programs, scripts and data of the releases since 0.2.0 keep working. A later release adds its own files beside these,
 //! and takes nothing out.
+#![allow(deprecated, reason = "programs of earlier releases use what later ones deprecate")]
 
 // These tests pass if they compile.
 #[cfg(all(feature = "full", feature = "sim", feature = "redb", feature = "metrics"))]
@@ -16,6 +17,8 @@ mod command;
 #[cfg(feature = "full")]
 mod data;
 #[cfg(feature = "full")]
+mod downgrade;
+#[cfg(feature = "full")]
 mod fork_keys;
 #[cfg(feature = "full")]
 mod fork_window;
@@ -23,6 +26,8 @@ mod fork_window;
 mod format_4;
 #[cfg(feature = "full")]
 mod killed;
+#[cfg(feature = "full")]
+mod primary;
 
 #[test]
 fn features_are_still_there() {

@@ -64,7 +64,7 @@ def first_release(call):
     family.volumes[""].state.files = {"numbers": 386696171, "small": 3922811131}
 
 
-@rule("later release", "0.2.0|0.3.0 plain|encrypted closed|killed", on="nothing", is_command=False, weight=0)
+@rule("later release", "0.2.0|0.3.0|0.4.0 plain|encrypted closed|killed", on="nothing", is_command=False, weight=0)
 def later_release(call, release, kind, end):
     """tests/vectors/commands/write.sh tells what these hold."""
     world = call.world
