@@ -363,7 +363,7 @@ impl SlotDir for FileDir {
     }
 
     fn has_holes(&self) -> io::Result<bool> {
-        // It is tried behind the end of the reserve, which needs no space.
+        // It is tried behind the end of the reserve, which needs no space. That file has no data that a late call could cut off.
         let fd = self.open(FileName::Reserve, true)?;
         let len = rustix::fs::fstat(&fd)?.st_size as u64;
         let at = len.next_multiple_of(4 * format::FRAME);
@@ -458,8 +458,8 @@ impl SlotDir for FileDir {
 
     fn drain(&self, name: FileName) -> io::Result<()> {
         let fd = self.open(name, false)?;
-        self.meter.count_writes(2, 0);
-        Ok(os::file::drain(&fd, self.block as u64)?)
+        self.meter.count_writes(1, 0);
+        Ok(os::file::drain(&fd)?)
     }
 
     fn punch(&self, name: FileName, offset: u64, len: u64) -> io::Result<()> {

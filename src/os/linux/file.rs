@@ -81,24 +81,23 @@ pub fn drop_cache(file: impl AsFd, offset: u64, len: Option<NonZeroU64>) -> Resu
     rustix::fs::fadvise(file, offset, len, Advice::DontNeed)
 }
 
-/// Waits until no write of a process that has ended can still land in the file. No write may extend it meanwhile.
-pub fn drain(file: impl AsFd, block: u64) -> Result<()> {
-    // On ext4 and xfs truncating a file waits for direct I/O in flight. The file is made longer first, so that there is
-    // something to cut off.
-    let len = rustix::fs::fstat(&file)?.st_size as u64;
-    rustix::fs::ftruncate(&file, len + block)?;
-    rustix::fs::ftruncate(&file, len)
+/// Waits until no write of a process that has ended can still land in the file. It changes neither bytes nor length, so it
+/// is harmless however late it runs.
+pub fn drain(file: impl AsFd) -> Result<()> {
+    // Only ext4 and xfs get asynchronous writes, and their `fallocate` first waits for direct I/O in flight. Allocating a
+    // byte that has data takes no space.
+    let at = next_data(&file, 0)?.unwrap_or(0);
+    match fallocate(&file, FallocateFlags::KEEP_SIZE, at, 1) {
+        // The wait comes before the search for space.
+        Ok(_) | Err(Errno::NOSPC | Errno::DQUOT) => Ok(()),
+        Err(e) => Err(e),
+    }
 }
 
-/// Allocates a range. A file system that cannot do that allocates when it writes, and may find the disk full then. The
-/// file gets its length all the same, because [`drain`] would cut off a write that extends it.
+/// Allocates a range. A file system that cannot do that allocates when it writes, and may find the disk full then. The file
+/// is not extended by `ftruncate` there, because a late call would cut off what a successor has written.
 pub fn allocate(file: impl AsFd, offset: u64, len: u64) -> Result<()> {
-    if fallocate(&file, FallocateFlags::empty(), offset, len)?
-        || rustix::fs::fstat(&file)?.st_size as u64 >= offset + len
-    {
-        return Ok(());
-    }
-    rustix::fs::ftruncate(&file, offset + len)
+    fallocate(&file, FallocateFlags::empty(), offset, len).map(drop)
 }
 
 /// Frees the space of a range, which then reads as zeros. False if the file system cannot do that.

@@ -60,9 +60,8 @@ pub fn drop_cache(file: impl AsFd, offset: u64, len: Option<NonZeroU64>) -> Resu
     system::drop_cache(file, offset, len)
 }
 
-/// A write is in the cache when its call returns, so none outlives its process. Truncating the file would be wrong here,
-/// because log writes extend it.
-pub fn drain(_: impl AsFd, _block: u64) -> Result<()> {
+/// A write is in the cache when its call returns, so none outlives its process.
+pub fn drain(_: impl AsFd) -> Result<()> {
     Ok(())
 }
 
