@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd};
 
 /// The kinds of a lock on a range of a file.
 #[derive(Clone, Copy)]
@@ -26,7 +26,13 @@ pub(crate) fn lock_in(file: &File, range: Range<i64>) -> Option<Range<i64>> {
 }
 
 /// Sets a lock, or asks for one that is in its way, which is returned. A length of 0 stands for all from `start` on.
-pub(super) fn call(file: &File, command: i32, kind: RangeLock, start: i64, len: i64) -> io::Result<Option<Range<i64>>> {
+pub(super) fn call(
+    file: impl AsFd,
+    command: i32,
+    kind: RangeLock,
+    start: i64,
+    len: i64,
+) -> io::Result<Option<Range<i64>>> {
     // SAFETY: a `flock` has only integers. Its process id must be 0.
     let mut lock: libc::flock = unsafe { std::mem::zeroed() };
     lock.l_type = match kind {
@@ -38,7 +44,7 @@ pub(super) fn call(file: &File, command: i32, kind: RangeLock, start: i64, len: 
     lock.l_start = start;
     lock.l_len = len;
     // SAFETY: for the commands of locks the kernel reads and writes one `flock`, which lives until the call returns.
-    if unsafe { libc::fcntl(file.as_raw_fd(), command, &mut lock) } == -1 {
+    if unsafe { libc::fcntl(file.as_fd().as_raw_fd(), command, &mut lock) } == -1 {
         return Err(io::Error::last_os_error());
     }
     let is_locked = lock.l_type != libc::F_UNLCK as libc::c_short;

@@ -3,6 +3,7 @@
 //! Page reads go through `timed_reads`, and the log writes of an open volume through `slot::real`.
 
 mod directory;
+pub(crate) mod epoch_lock;
 mod open_files;
 mod quota;
 mod sectors;
@@ -127,7 +128,7 @@ impl FileDir {
         }
     }
 
-    fn check_not_closed(&self) -> io::Result<()> {
+    pub fn check_not_closed(&self) -> io::Result<()> {
         if self.closed.load(Ordering::SeqCst) { Err(io::Error::other("the volume is closed")) } else { Ok(()) }
     }
 

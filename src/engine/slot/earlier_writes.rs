@@ -4,6 +4,8 @@
 //! says that nothing older was in flight then. Without that word a free lock proves nothing: a chain of short lives would
 //! hide an older write.
 
+use crate::base::lsn::{Slot, SlotSet};
+use crate::engine::disk::file::epoch_lock::EpochLock;
 use crate::engine::disk::file_system::is_remote;
 use crate::engine::slot::az_files::AzFiles;
 use crate::engine::slot::lock_holder::LockText;
@@ -79,6 +81,15 @@ fn in_az(az: &Path, previous: u64, own: u64) -> LockEvidence {
     others.map(told).max().unwrap_or(LockEvidence::Unknown)
 }
 
+/// Whether a writer before epoch `own` has a job running on a slot, or may have, because an AZ does not answer. Its lock
+/// files may be missing: they cannot be created on a full disk, and a user may delete them.
+fn has_earlier_job(azs: &Azs, own: u64) -> bool {
+    let in_az =
+        move |az: &Path| Slot::ALL.iter().any(|slot| EpochLock::is_held_below(&az.join(format!("slot-{slot}")), own));
+    let (answers, silent) = each_az(azs.present(), in_az);
+    silent != SlotSet::NONE || answers.contains(&Some(true))
+}
+
 /// The earlier writers of a volume on real disks.
 pub(crate) struct EarlierProcesses {
     pub azs: Azs,
@@ -89,7 +100,7 @@ pub(crate) struct EarlierProcesses {
 
 impl EarlierWriters for EarlierProcesses {
     fn are_gone(&self) -> bool {
-        !locks::is_held_below(&self.azs, self.own)
+        !locks::is_held_below(&self.azs, self.own) && !has_earlier_job(&self.azs, self.own)
     }
 
     fn have_no_writes(&self) -> bool {

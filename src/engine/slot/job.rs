@@ -6,6 +6,7 @@ use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, Slot};
 use crate::engine::checkpoint::freed::LogRange;
 use crate::engine::disk::SlotDir;
+use crate::engine::disk::file::epoch_lock::EpochLock;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::{Geometry, Superblock};
 use crate::engine::quorum::cursors::RejoinRead;
@@ -264,6 +265,7 @@ fn give_back(dir: &dyn SlotDir, (from, to): (Lsn, Lsn), pg_size: u64, epoch: u64
 }
 
 fn zero(dir: &dyn SlotDir, from: Lsn, to: Lsn, pg_size: u64, epoch: u64) -> io::Result<()> {
+    let _lock = EpochLock::take(dir, epoch)?;
     let (name, offset) = FileName::segment_of(from, pg_size);
     let names = dir.list()?;
     // Another directory in the slot's place has no space that this epoch allocated.

@@ -4,6 +4,7 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::engine::disk::SlotDir;
+use crate::engine::disk::file::epoch_lock::EpochLock;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::{self, Superblock, SuperblockCopies};
 use crate::engine::quorum::epochs::EpochHistory;
@@ -52,6 +53,7 @@ pub fn next_version(dir: &dyn SlotDir, superblock: Superblock, whole: bool) -> i
 /// Removes the superblocks by which earlier releases would go (I65), and what a volume without fragments does not need.
 pub fn after_change_of_code(dir: &dyn SlotDir, superblock: &Superblock) -> io::Result<()> {
     reserve::with_reserve(dir, || remove_old_epochs_for_good(dir, superblock.number))?;
+    let _lock = EpochLock::take(dir, superblock.number)?;
     if !superblock.cold.is_on() && highest_claim(dir)? == superblock.number {
         places::remove_empty_files(dir, superblock.geometry.pg_size)?;
         reserve::give_up_cold_parts(dir)?;

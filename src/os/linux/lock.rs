@@ -8,6 +8,7 @@ use crate::os::record_lock::{RangeLock, call};
 use libc::{F_OFD_GETLK, F_OFD_SETLK};
 use std::fs::File;
 use std::io;
+use std::os::fd::AsFd;
 use std::path::Path;
 
 /// Locks the file. False if another open file of it has the lock, or if the file system has no such locks.
@@ -16,7 +17,7 @@ pub fn lock(file: &File) -> bool {
 }
 
 /// Unlocks the file for all that refer to this open file.
-pub fn unlock(file: &File) {
+pub fn unlock(file: impl AsFd) {
     // An open file without the lock has nothing to lose.
     let _ = call(file, F_OFD_SETLK, RangeLock::Free, 0, 0);
 }
@@ -39,6 +40,17 @@ pub fn sharer(file: &File) -> io::Result<Option<u32>> {
 /// Whether no other open file shares the lock with this one.
 pub fn is_only_sharer(file: &File) -> io::Result<bool> {
     is_free(file)
+}
+
+/// Takes a shared lock on a number in an open directory, until [`unlock`]. A file system without such locks gets none.
+pub fn share_number(directory: impl AsFd, number: u64) {
+    // Shared locks do not conflict, so only a lack of support can fail the call.
+    let _ = call(directory, F_OFD_SETLK, RangeLock::Shared, number as i64, 1);
+}
+
+/// Whether another open file of the directory has a lock on a number below `limit`.
+pub fn is_number_shared_below(directory: impl AsFd, limit: u64) -> bool {
+    limit > 0 && matches!(call(directory, F_OFD_GETLK, RangeLock::Sole, 0, limit as i64), Ok(Some(_)))
 }
 
 /// A shared lock on a number in a directory. It ends with its process. Here it is a lock on that byte of the directory.

@@ -6,6 +6,7 @@
 use crate::os::posix::lacks;
 use std::fs::{self, File, TryLockError};
 use std::io;
+use std::os::fd::AsFd;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -18,7 +19,7 @@ pub fn lock(_: &File) -> bool {
     true
 }
 
-pub fn unlock(_: &File) {}
+pub fn unlock(_: impl AsFd) {}
 
 pub fn is_free(_: &File) -> io::Result<bool> {
     Err(lacks("locks that last until a process's last write has completed", "assume that writes are in flight"))
@@ -43,6 +44,13 @@ pub fn is_only_sharer(file: &File) -> io::Result<bool> {
     // A failed attempt may end the shared lock, too.
     share(file)?;
     Ok(is_alone)
+}
+
+/// No such lock is taken. The jobs that need it write zeros and fragments, and neither is done here.
+pub fn share_number(_directory: impl AsFd, _number: u64) {}
+
+pub fn is_number_shared_below(_directory: impl AsFd, _limit: u64) -> bool {
+    false
 }
 
 /// Takes the exclusive lock. False if another open file keeps a lock.

@@ -4,6 +4,7 @@ use crate::base::bugs::seeded_bug;
 use crate::base::cold::Cold;
 use crate::base::lsn::{Lsn, Slot, SlotSet, format};
 use crate::engine::disk::buffers::with_buffer;
+use crate::engine::disk::file::epoch_lock::EpochLock;
 use crate::engine::disk::{self, Fleet, SlotDir};
 use crate::engine::format::erasure_code::CELL;
 use crate::engine::format::file_name::FileName;
@@ -241,6 +242,7 @@ fn punch_behind(dir: &dyn SlotDir, spec: &StripeSpec, coded: &CodedStripe) -> io
 fn repair(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe, flush: bool) -> io::Result<StripeAnswer> {
     let spec = &stripe.spec;
     let pg_size = spec.geometry.pg_size;
+    let _lock = EpochLock::take(dir, spec.epoch)?;
     let may_have_fragment = may_have_fragment(dir, slot, spec)?;
     let StripePlace { has_copy, fragment_bytes } = places::places(dir, spec.at, 1, pg_size)?[0];
     let pieces = stripe.pieces();
@@ -272,6 +274,7 @@ fn repair(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe, flush: bool) -> 
 fn swap_to_fragment(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe) -> io::Result<StripeAnswer> {
     let spec = &stripe.spec;
     let pg_size = spec.geometry.pg_size;
+    let _lock = EpochLock::take(dir, spec.epoch)?;
     let may_swap = may_have_fragment(dir, slot, spec)?;
     let Some(coded) = stripe.coded.as_ref().filter(|coded| may_swap && coded.lost.is_empty()) else {
         return Err(io::Error::new(io::ErrorKind::NotFound, "the slot has an older superblock"));
@@ -292,6 +295,7 @@ fn swap_to_fragment(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe) -> io:
         dir.flush(name)?;
     } else if let Err(e) = write_cells(dir, slot, (spec, coded), &wrong.bad, SpaceNeed::Swap) {
         if end_before == 0 && reserve::is_out_of_space(&e) {
+            check_no_successor(dir, spec)?;
             unless_missing(dir.punch(name, offset, STRIPE))?;
         }
         return Err(e);
@@ -314,6 +318,7 @@ fn punch_copy(dir: &dyn SlotDir, spec: &StripeSpec) -> io::Result<StripeAnswer> 
 fn swap_to_copy(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe) -> io::Result<StripeAnswer> {
     let spec = &stripe.spec;
     let pg_size = spec.geometry.pg_size;
+    let _lock = EpochLock::take(dir, spec.epoch)?;
     own_superblock(dir, slot, spec)?;
     if places::fragment_end(dir, spec.at, pg_size)? == 0 {
         return Ok(StripeAnswer::Done);
@@ -332,7 +337,7 @@ fn swap_to_copy(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe) -> io::Res
     Ok(StripeAnswer::Done)
 }
 
-/// The fence check may lie long back if the disk has hung.
+/// Fails if a successor has claimed the slot. The caller holds the [`EpochLock`], so one that claims later waits for it.
 fn check_no_successor(dir: &dyn SlotDir, spec: &StripeSpec) -> io::Result<()> {
     match superblock_io::highest_claim(dir)? > spec.epoch {
         true => Err(io::Error::new(io::ErrorKind::Unsupported, "another process has claimed it")),

@@ -1,0 +1,40 @@
+//! A lock on a slot's directory that shows a successor that a job of an earlier writer is still running there.
+//!
+//! Some jobs check for a successor and then zero, punch or remove something that a successor may use. The process can be
+//! paused between the check and the call. So it takes this lock before the check, and a successor looks for the lock after
+//! its claim: either the job sees the claim, or the successor sees the lock. Unlike a lock file, this lock needs no space,
+//! and cannot be deleted.
+
+use crate::engine::disk::SlotDir;
+use crate::os;
+use std::fs::File;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::path::Path;
+use std::sync::Arc;
+
+/// The lock of one job. A slot's jobs run one at a time, so they can share the descriptor.
+pub(crate) struct EpochLock(Option<Arc<OwnedFd>>);
+
+impl EpochLock {
+    /// Locks the slot for a job of the writer of `epoch`. A slot in memory needs no lock.
+    pub fn take(dir: &dyn SlotDir, epoch: u64) -> io::Result<EpochLock> {
+        let Some(files) = dir.on_files() else { return Ok(EpochLock(None)) };
+        let directory = files.directory()?;
+        os::lock::share_number(&*directory, epoch);
+        Ok(EpochLock(Some(directory)))
+    }
+
+    /// Whether a writer before `epoch` has a job running in the slot's directory.
+    pub fn is_held_below(slot: &Path, epoch: u64) -> bool {
+        File::open(slot).is_ok_and(|directory| os::lock::is_number_shared_below(&directory, epoch))
+    }
+}
+
+impl Drop for EpochLock {
+    fn drop(&mut self) {
+        if let Some(directory) = &self.0 {
+            os::lock::unlock(&**directory);
+        }
+    }
+}
