@@ -30,7 +30,7 @@ pub const SETTINGS: &str = "settings";
 
 /// Whether the volume itself puts a file of this name beside the slots of an AZ.
 pub fn is_beside_slots(name: &str) -> bool {
-    [NOTE, NOTE_ENDED, FENCE].contains(&name)
+    [NOTE, NOTE_ENDED, FENCE].contains(&name.trim_end_matches(".new").trim_end_matches(".old"))
         || name.starts_with("lock-")
         || name.starts_with(CONDITION)
         || name.starts_with(BREAK)

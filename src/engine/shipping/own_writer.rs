@@ -90,6 +90,8 @@ impl NoteFiles {
 
     fn write(&self, note: &BackupNote) -> Result<(), OpenError> {
         let mut written = self.written.lock();
+        // The newest note counts, so one that was made after a successor's claim must reach no AZ.
+        self.writer.replication.check_fence();
         // After a fail-over the files are the heir's. A temporary volume has none.
         if *written < note.told_us && self.are_own() && self.azs.present().iter().any(Option::is_some) {
             *written = note.told_us;

@@ -27,7 +27,7 @@ impl AzFiles {
 
     /// Gives a slot that has rejoined, and its AZ, the files that they lack.
     pub fn rejoined(&self, azs: &Azs, slot: Slot, volume: Uuid) {
-        self.renew(&azs.paths[slot.az()]);
+        self.renew(azs, &azs.paths[slot.az()]);
         let locked = self.locks.lock().azs();
         let sources = Slot::ALL.into_iter().filter(|slot| locked.contains(&azs.paths[slot.az()])).collect();
         // After a failure a condition reports the settings that are lacking, and a scrub or the next open tries again.
@@ -36,11 +36,11 @@ impl AzFiles {
 
     /// Makes the files again that an AZ lacks, because another directory is in its place. Otherwise nobody would find the
     /// writer once all three AZs were replaced.
-    fn renew(&self, az: &Path) {
+    fn renew(&self, azs: &Azs, az: &Path) {
         Locks::renew(&self.locks, az);
         let all = self.locks.lock().azs();
         // After a failure the other AZs still have the note, and the next open or upload tries again.
-        drop(backup_files::renew(az, &all, self.file_mode));
+        drop(backup_files::renew(az, &all, self.file_mode, azs.writer.clone()));
         if self.server.lock().is_none() || control_socket::is_in(az, self.epoch) {
             return;
         }

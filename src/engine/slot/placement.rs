@@ -13,6 +13,7 @@ use crate::engine::format::superblock::ColdSetting;
 use crate::engine::slot::left_over;
 use crate::engine::slot::side::backup_files::BackupFiles;
 use crate::engine::slot::side::dirs::SideDirs;
+use crate::engine::slot::side::successor::SuccessorCheck;
 use crate::engine::slot::side_by_side::side_by_side;
 use crate::error::OpenError;
 use crate::health::{AzHealth, ColdHealth};
@@ -23,6 +24,7 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// The three AZs of a volume, checked.
 #[derive(Clone, Debug)]
@@ -39,6 +41,8 @@ pub(crate) struct Azs {
     pub file_mode: u32,
     /// The notes of a backup, as they were at the open.
     pub backup: BackupFiles,
+    /// Set if this value belongs to a writer, whose changes of side files must not undo those of its successor.
+    pub writer: Option<Arc<SuccessorCheck>>,
 }
 
 /// The file system below a directory.
@@ -143,7 +147,8 @@ impl Azs {
             });
         }
         let file_mode = 0o600 | modes.into_iter().reduce(|a, b| a & b).unwrap_or(0) & 0o044;
-        Ok(Azs { paths, probes, silent, allow_volatile, allow_remote, file_mode, backup: BackupFiles::of_all(notes) })
+        let backup = BackupFiles::of_all(notes);
+        Ok(Azs { paths, probes, silent, allow_volatile, allow_remote, file_mode, backup, writer: None })
     }
 
     /// The AZs of a temporary volume: none is present.
@@ -156,6 +161,7 @@ impl Azs {
             allow_remote: false,
             file_mode: 0o600,
             backup: BackupFiles::default(),
+            writer: None,
         }
     }
 
@@ -200,7 +206,7 @@ impl Azs {
 
     /// The AZs that were found, as the places of side files.
     pub fn side_dirs(&self) -> SideDirs {
-        SideDirs::of_azs(self.present())
+        SideDirs::of_azs(self.present()).of_writer(self.writer.clone())
     }
 
     /// The smallest block that all devices write directly: 4 KiB or more.

@@ -6,6 +6,7 @@
 
 use super::dir::{Access, DiskDir, SideDir, WriteMode};
 use super::dirs::SideDirs;
+use super::successor::SuccessorCheck;
 use super::{SideCopy, SideFile, in_half};
 use crate::base::time::{micros_of, wall_now};
 use crate::engine::disk::short_timeout::with_short_timeout;
@@ -42,8 +43,16 @@ impl SideFile for NoteFile {
     type Value = Arc<BackupNote>;
 
     fn load(&self, dir: &dyn SideDir) -> SideCopy<Arc<BackupNote>> {
-        let read =
-            |name| SideCopy::of(dir, name, FILE_BYTES, |file| BackupNote::of_file(&file.bytes.ok()?).map(Arc::new));
+        let read = |name| match SideCopy::of(dir, name, FILE_BYTES, |file| file.bytes.ok()) {
+            // A replaced writer may create the file, but cannot fill it.
+            SideCopy::Good(bytes) if bytes.is_empty() && name == NOTE => SideCopy::Absent,
+            SideCopy::Good(bytes) => {
+                BackupNote::of_file(&bytes).map(Arc::new).map_or(SideCopy::Damaged, SideCopy::Good)
+            }
+            SideCopy::Absent => SideCopy::Absent,
+            SideCopy::Damaged => SideCopy::Damaged,
+            SideCopy::Away => SideCopy::Away,
+        };
         match read(self.name()) {
             SideCopy::Absent if !self.is_fence => read(NOTE_ENDED),
             copy => copy,
@@ -120,10 +129,15 @@ pub(crate) fn spread(azs: &Azs) -> Result<(), OpenError> {
 }
 
 /// The same for one AZ that has come back to a running writer. `all` has the directories of the others.
-pub(crate) fn renew(az: &Path, all: &[PathBuf], mode: u32) -> Result<(), OpenError> {
+pub(crate) fn renew(
+    az: &Path,
+    all: &[PathBuf],
+    mode: u32,
+    writer: Option<Arc<SuccessorCheck>>,
+) -> Result<(), OpenError> {
     if !az.join(NOTE).exists() {
         let from = SideDirs::of_azs([0, 1, 2].map(|i| all.get(i)));
-        let to = SideDirs::of_any(&[az.into()]).in_turn();
+        let to = SideDirs::of_any(&[az.into()]).in_turn().of_writer(writer);
         with_short_timeout(|| NoteFile { is_fence: false, mode }.fill(&from, &to))?;
     }
     Ok(())
@@ -134,7 +148,7 @@ pub(crate) fn remove_note(azs: &Azs) -> Result<(), OpenError> {
     let dirs = azs.side_dirs();
     let last = with_short_timeout(|| file.read(&dirs));
     // This comes first, because it frees the space for the other file on full disks.
-    if dirs.change(|dir| dir.remove(NOTE))?.iter().all(Option::is_some) {
+    if dirs.change(|dir| dir.remove_with_staged(NOTE))?.iter().all(Option::is_some) {
         dirs.change(|dir| dir.remove(NOTE_ENDED))?;
     } else if let Some(last) = last.filter(|last| !is_end(last)) {
         let told_us = last.told_us.max(micros_of(wall_now()));

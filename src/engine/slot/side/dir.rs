@@ -1,5 +1,6 @@
 //! One directory with side files, and its implementation on a file system.
 
+use super::successor::SuccessorCheck;
 use crate::engine::disk::owner;
 use crate::os;
 use rustix::fs::{AtFlags, Mode, OFlags};
@@ -8,6 +9,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::SystemTime;
 
 /// A file as it was read.
@@ -34,7 +36,7 @@ pub(crate) enum WriteMode {
     New,
     /// Overwrites the file, so a crash may leave a mix of old and new bytes.
     InPlace,
-    /// The same, but only a file that had to be created is durable.
+    /// The same, but only the first contents are durable, and a late write of a replaced writer does not reach the file.
     Unflushed,
 }
 
@@ -69,7 +71,13 @@ impl dyn SideDir + '_ {
         self.write(&staged(name), bytes, access, WriteMode::New)
     }
 
-    /// The second step.
+    /// Removes a file, and the staged one that could still take its place.
+    pub fn remove_with_staged(&self, name: &str) -> io::Result<()> {
+        self.remove(&staged(name))?;
+        self.remove(name)
+    }
+
+    /// The second step of replacing a file.
     pub fn publish(&self, name: &str) -> io::Result<()> {
         self.rename(&staged(name), name)
     }
@@ -83,12 +91,65 @@ fn staged(name: &str) -> String {
 pub(crate) struct DiskDir {
     path: PathBuf,
     directory: File,
+    writer: Option<Arc<SuccessorCheck>>,
 }
 
 impl DiskDir {
     pub fn open(path: &Path) -> io::Result<DiskDir> {
         let directory = rustix::fs::open(path, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
-        Ok(DiskDir { path: path.into(), directory: directory.into() })
+        Ok(DiskDir { path: path.into(), directory: directory.into(), writer: None })
+    }
+
+    /// The changes are those of this writer, and must not undo those of its successor.
+    pub fn of_writer(self, writer: Option<Arc<SuccessorCheck>>) -> DiskDir {
+        DiskDir { writer, ..self }
+    }
+
+    fn check_no_successor(&self) -> io::Result<()> {
+        self.writer.as_ref().map_or(Ok(()), |check| check.run(&self.path))
+    }
+
+    /// Overwrites a file that a replaced writer may be about to overwrite, too.
+    ///
+    /// Each process locks the file before it checks for a successor. A later process that finds the lock puts a new file in
+    /// its place, so the late write goes to a file without a name.
+    fn overwrite_or_replace(&self, name: &str, bytes: &[u8], access: Access) -> io::Result<()> {
+        let (file, _) = self.open_to_write(name, access, WriteMode::Unflushed)?;
+        // A file system without locks leaves only the check.
+        let is_shared = os::lock::share(&file).and_then(|()| os::lock::is_only_sharer(&file)).is_ok_and(|alone| !alone);
+        self.check_no_successor()?;
+        if !is_shared {
+            return self.overwrite(&file, bytes, file.metadata()?.len() == 0);
+        }
+        // A later process removes the staged file first, so a late rename fails.
+        self.unlink(&staged(name))?;
+        self.write(&staged(name), bytes, access, WriteMode::New)?;
+        self.check_no_successor()?;
+        self.rename(&staged(name), name)
+    }
+
+    /// Removes a file that a successor may have written by now. It is set aside first, and comes back if there is one.
+    fn remove_as_writer(&self, name: &str) -> io::Result<()> {
+        self.check_no_successor()?;
+        let aside = format!("{name}.old");
+        match self.rename(name, &aside) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
+            // A full disk may have no space for the other name, and the removal frees some.
+            Err(e) if e.kind() == io::ErrorKind::StorageFull => return self.unlink(name),
+            renamed => renamed?,
+        }
+        if let Err(replaced) = self.check_no_successor() {
+            self.rename(&aside, name)?;
+            return Err(replaced);
+        }
+        self.unlink(&aside)
+    }
+
+    fn unlink(&self, name: &str) -> io::Result<()> {
+        match rustix::fs::unlinkat(&self.directory, name, AtFlags::empty()) {
+            Ok(()) | Err(Errno::NOENT) => self.flush(),
+            Err(e) => Err(e.into()),
+        }
     }
 
     fn open_file(&self, name: &str, flags: OFlags, mode: u32) -> Result<File, Errno> {
@@ -174,8 +235,11 @@ impl SideDir for DiskDir {
     }
 
     fn write(&self, name: &str, bytes: &[u8], access: Access, mode: WriteMode) -> io::Result<()> {
-        let (file, is_new) = self.open_to_write(name, access, mode)?;
-        self.overwrite(&file, bytes, is_new || mode != WriteMode::Unflushed)
+        if mode == WriteMode::Unflushed {
+            return self.overwrite_or_replace(name, bytes, access);
+        }
+        let (file, _) = self.open_to_write(name, access, mode)?;
+        self.overwrite(&file, bytes, true)
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -188,10 +252,7 @@ impl SideDir for DiskDir {
         if !self.has(name)? {
             return Ok(());
         }
-        match rustix::fs::unlinkat(&self.directory, name, AtFlags::empty()) {
-            Ok(()) | Err(Errno::NOENT) => self.flush(),
-            Err(e) => Err(e.into()),
-        }
+        if self.writer.is_some() { self.remove_as_writer(name) } else { self.unlink(name) }
     }
 
     fn try_lock(&self) -> io::Result<()> {

@@ -2,6 +2,7 @@
 //! answer.
 
 use super::dir::{DiskDir, SideDir};
+use super::successor::SuccessorCheck;
 use crate::base::lsn::SlotSet;
 use crate::engine::disk::short_timeout::AnswerDeadline;
 use crate::engine::slot::side_by_side::side_by_side;
@@ -50,6 +51,7 @@ pub(crate) struct SideDirs {
     /// Only a directory with slots is changed.
     needs_slots: bool,
     waiting: Waiting,
+    writer: Option<Arc<SuccessorCheck>>,
 }
 
 impl SideDirs {
@@ -59,6 +61,7 @@ impl SideDirs {
             needed,
             needs_slots: true,
             waiting,
+            writer: None,
         }
     }
 
@@ -81,12 +84,17 @@ impl SideDirs {
     #[cfg(test)]
     pub fn simulated(dirs: impl IntoIterator<Item = Arc<dyn SideDir>>, needed: usize) -> SideDirs {
         let places = dirs.into_iter().map(|dir| Some(Place::Open(dir))).collect();
-        SideDirs { places, needed, needs_slots: false, waiting: Waiting::InTurn }
+        SideDirs { places, needed, needs_slots: false, waiting: Waiting::InTurn, writer: None }
     }
 
     /// Without threads, for a caller that waits for these disks anyway.
     pub fn in_turn(self) -> SideDirs {
         SideDirs { waiting: Waiting::InTurn, ..self }
+    }
+
+    /// The changes are those of this writer, and must not undo those of its successor.
+    pub fn of_writer(self, writer: Option<Arc<SuccessorCheck>>) -> SideDirs {
+        SideDirs { writer, ..self }
     }
 
     pub fn needing(self, needed: usize) -> SideDirs {
@@ -96,7 +104,7 @@ impl SideDirs {
     /// Leaves out the directories at whose positions `is_kept` is false.
     pub fn only(&self, is_kept: impl Fn(usize) -> bool) -> SideDirs {
         let places = self.places.iter().enumerate().map(|(i, place)| place.clone().filter(|_| is_kept(i))).collect();
-        SideDirs { places, ..*self }
+        SideDirs { places, writer: self.writer.clone(), ..*self }
     }
 
     pub fn only_slots(&self, slots: SlotSet) -> SideDirs {
@@ -114,8 +122,9 @@ impl SideDirs {
         call: impl Fn(&Arc<dyn SideDir>) -> io::Result<T> + Send + Sync + 'static,
     ) -> Vec<io::Result<T>> {
         let places = self.places.clone();
+        let writer = self.writer.clone();
         let run = move |i: usize| match &places[i] {
-            Some(Place::Path(path)) => call(&(Arc::new(DiskDir::open(path)?) as _)),
+            Some(Place::Path(path)) => call(&(Arc::new(DiskDir::open(path)?.of_writer(writer.clone())) as _)),
             Some(Place::Open(dir)) => call(dir),
             None => Err(io::ErrorKind::NotFound.into()),
         };
@@ -159,7 +168,7 @@ impl SideDirs {
         change: impl Fn(&dyn SideDir) -> io::Result<()> + Send + Sync + 'static,
     ) -> Result<SideDirs, SideError> {
         let changed = self.change(move |dir| change(&**dir).map(|()| Place::Open(dir.clone())))?;
-        Ok(SideDirs { places: changed, ..*self })
+        Ok(SideDirs { places: changed, writer: self.writer.clone(), ..*self })
     }
 }
 

@@ -21,6 +21,7 @@ pub(crate) mod left_out_files;
 pub(crate) mod new_disks;
 pub(crate) mod secret_files;
 pub(crate) mod settings_file;
+pub(crate) mod successor;
 
 use dir::SideDir;
 use dirs::{SideDirs, SideError};

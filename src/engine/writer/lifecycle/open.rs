@@ -263,6 +263,10 @@ impl OpenVolume {
     }
 
     fn check_replaceable(&self) -> Result<(), ReplaceError> {
+        if self.writer.check_open().is_ok() && self.real.is_some() {
+            // A fence check that finds a successor ends this writer. Without an answer the slot may still be replaced.
+            self.writer.replication.is_still_writer(Duration::ZERO);
+        }
         self.writer.check_open().map_err(|e| match e {
             WriteError::ReadOnly(why) => ReplaceError::ReadOnly(why),
             WriteError::Forked => ReplaceError::Forked,
@@ -293,6 +297,8 @@ impl OpenVolume {
         writer.replicator().end_replacement(slot, writer.clock.now());
         writer.poll();
         writer.background.wake_now();
+        // Only the volume's present writer can tell whether the old directory is still needed.
+        self.check_replaceable()?;
         old
     }
 

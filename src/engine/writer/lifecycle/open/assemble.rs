@@ -13,6 +13,7 @@ use crate::engine::slot::earlier_writes::EarlierProcesses;
 use crate::engine::slot::locks::Locks;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::real::{LogWrites, RealDisk};
+use crate::engine::slot::side::successor::SuccessorCheck;
 use crate::engine::slot::workers::Workers;
 use crate::engine::slot::{superblock_io, uring};
 use crate::engine::writer::clock::{SystemClock, VolumeClock};
@@ -30,7 +31,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 impl OpenVolume {
     pub(super) fn assemble(
         opened: Opened,
-        azs: Azs,
+        mut azs: Azs,
         workers: Arc<Workers>,
         locks: Mutex<Locks>,
         options: &Options,
@@ -54,6 +55,9 @@ impl OpenVolume {
         if let FenceCheck::Claimed(epoch) = FenceCheck::judge(opened.number, &claims) {
             return Err(OpenError::Outbid { epoch });
         }
+        let check =
+            SuccessorCheck::new(opened.geometry.volume, opened.history.clone(), azs.paths.clone(), &workers.dirs());
+        azs.writer = Some(Arc::new(check));
         let obsolete = opened.obsolete_below();
         let previous = opened.recovered.choice.decision.number;
         let recovery_bytes = opened.recovered.bytes_read;

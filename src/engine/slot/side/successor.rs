@@ -1,0 +1,52 @@
+//! Tells a writer that is about to change a side file whether a successor may have changed it since.
+
+use crate::base::lsn::{SLOTS, Slot};
+use crate::engine::disk::{SlotDir, SlotDirs};
+use crate::engine::quorum::epochs::EpochHistory;
+use crate::engine::slot::superblock_io::{claim_of, highest_claim};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
+use uuid::Uuid;
+
+/// A writer's fence check for one AZ. It asks no other AZ, so a disk that hangs holds up only its own copy of a file.
+#[derive(Debug)]
+pub(crate) struct SuccessorCheck {
+    volume: Uuid,
+    history: EpochHistory,
+    azs: [PathBuf; 3],
+    slots: [Option<Weak<dyn SlotDir>>; SLOTS],
+}
+
+impl SuccessorCheck {
+    pub fn new(volume: Uuid, history: EpochHistory, azs: [PathBuf; 3], slots: &SlotDirs) -> SuccessorCheck {
+        SuccessorCheck { volume, history, azs, slots: slots.each_ref().map(|dir| dir.as_ref().map(Arc::downgrade)) }
+    }
+
+    /// Fails if a successor has claimed the AZ, or if this writer has closed the volume.
+    pub fn run(&self, az: &Path) -> io::Result<()> {
+        let own = self.history.last().epoch;
+        let mut has_own_claim = false;
+        let mut has_higher_claim = false;
+        let mut has_successor = false;
+        let in_az = Slot::ALL.into_iter().filter(|slot| self.azs[slot.az()] == az);
+        for dir in in_az.filter_map(|slot| self.slots[slot.index()].as_ref()) {
+            let dir = dir.upgrade().ok_or_else(|| io::Error::other("the volume is closed"))?;
+            match highest_claim(&*dir) {
+                Ok(claim) if claim > own => {
+                    has_higher_claim = true;
+                    has_successor |= claim_of(&*dir, self.volume, &self.history).is_ok_and(|claim| claim > own);
+                }
+                Ok(claim) => has_own_claim |= claim == own,
+                // A slot that cannot be read shows no successor.
+                Err(_) => dir.on_files().map_or(Ok(()), |files| files.check_not_closed())?,
+            }
+        }
+        // A successor that has dropped this epoch from its history looks like a diverged slot (I64). So a higher claim is
+        // ignored only if this writer still has the AZ's other slot.
+        if has_successor || has_higher_claim && !has_own_claim {
+            return Err(io::Error::other("another writer has taken over the volume"));
+        }
+        Ok(())
+    }
+}
