@@ -39,6 +39,8 @@ mod growth;
 mod idle;
 mod kills;
 mod kills_in_rewinds;
+#[cfg(target_os = "linux")]
+mod late_calls;
 mod limits;
 mod lost_records;
 mod manual;
