@@ -514,6 +514,11 @@ impl ReadOnlyVolume {
         Rescue { slots: survey.ours().iter().collect(), acknowledged }
     }
 
+    /// The start of the present scrub period in microseconds since 1970; 0 if none has begun.
+    pub fn scrub_begun_us(&self) -> u64 {
+        self.recovered.survey.newest_superblock().map_or(0, |superblock| superblock.scrub.begun_us)
+    }
+
     /// Records a finding of `verify` in the AZs, or ends it if there is no `cause`.
     pub fn record_finding(&self, kind: ConditionKind, cause: Option<String>) -> Result<(), OpenError> {
         let Some((_, azs)) = self.real_slots() else { return Ok(()) };

@@ -154,7 +154,43 @@ fn walk(at: Placement, options: &Options, known: Option<Kin>) -> Vec<Relative> {
     all
 }
 
+/// Runs `work` on the named forks below the volume at `at`, parents first. Returns those that failed, by their names. The
+/// name is `*` if the volume's own forks cannot be listed.
+pub(super) fn on_forks(
+    at: &Placement,
+    options: &Options,
+    mut work: impl FnMut(&Placement) -> Result<(), ForkError>,
+) -> Vec<(String, ForkError)> {
+    let failures = Relative::for_each(Relative::without_parents(Volume::family(at.clone(), options)), |relative| {
+        if relative.relation == Relation::Itself { Ok(()) } else { work(&relative.placement) }
+    });
+    let name = |relation| if let Relation::Fork(name) = relation { name } else { "*".into() };
+    failures.into_iter().map(|(relation, error)| (name(relation), error)).collect()
+}
+
 impl Relative {
+    /// Runs `work` on each volume of a family, also after a failure, and returns those that failed. A volume whose forks
+    /// cannot be listed has failed, because the work does not reach them.
+    #[doc(hidden)]
+    pub fn for_each<E: From<OpenError>>(
+        family: Vec<Relative>,
+        mut work: impl FnMut(&Relative) -> Result<(), E>,
+    ) -> Vec<(Relation, E)> {
+        let mut failures = Vec::new();
+        for relative in family {
+            let error = work(&relative).err().or(relative.forks_unknown.map(E::from));
+            failures.extend(error.map(|error| (relative.relation, error)));
+        }
+        failures
+    }
+
+    /// The volume itself and its forks.
+    #[doc(hidden)]
+    pub fn without_parents(mut family: Vec<Relative>) -> Vec<Relative> {
+        family.retain(|relative| !matches!(relative.relation, Relation::Parent(_)));
+        family
+    }
+
     fn new(relation: Relation, placement: Placement) -> Relative {
         Relative { relation, placement, unfinished: Vec::new(), forks_unknown: None }
     }

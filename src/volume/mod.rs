@@ -361,7 +361,28 @@ impl Volume {
 
     /// Starts a scrub in the background: it compares all six copies of everything, and repairs missing and damaged data. See
     /// [`Health::repair`]. A scrub also starts automatically once per [`Options::scrub_period`].
+    ///
+    /// Both include the named forks and theirs, and need no key. A closed fork is opened for it, and is closed again as soon
+    /// as somebody else wants it. An open one is scrubbed by its own writer. [`wait_repaired`](Volume::wait_repaired) waits
+    /// for all of them.
     pub fn scrub(&self) {
+        self.scrub_own();
+        self.scrub_forks();
+    }
+
+    pub(crate) fn scrub_forks(&self) {
+        if let Some(forks) = self.handle.writer.replication.fork_upkeep().filter(|_| self.is_here()) {
+            forks.scrub();
+        }
+    }
+
+    pub(crate) fn wait_forks_scrubbed(&self, most: std::time::Duration) -> bool {
+        self.is_here() && self.handle.writer.replication.fork_upkeep().is_none_or(|forks| forks.wait_scrubbed(most))
+    }
+
+    /// Does what [`Volume::scrub`] does, without the forks.
+    #[doc(hidden)]
+    pub fn scrub_own(&self) {
         let writer = &self.handle.writer;
         if !writer.reads.is_here() {
             return;
@@ -380,6 +401,9 @@ impl Volume {
         if writer.reads.is_here() {
             writer.replicator().pause_repair(pause);
             writer.background.wake_now();
+            if let Some(forks) = writer.replication.fork_upkeep().filter(|_| !pause) {
+                forks.check();
+            }
         }
     }
 
@@ -391,8 +415,13 @@ impl Volume {
     /// Waits until there is nothing left to repair, check or scrub, but at most `most`. Returns whether every reachable slot
     /// is complete. Data without a good copy on a reachable slot is not waited for: see
     /// [`RepairHealth::unmendable`](crate::RepairHealth::unmendable).
+    ///
+    /// After [`scrub`](Volume::scrub) the named forks count, too. The result is false for as long as one of them is damaged
+    /// or cannot be scrubbed, and [`health`](Volume::health) names that fork.
     pub fn wait_repaired(&self, most: std::time::Duration) -> bool {
-        self.handle.writer.wait_repaired(most)
+        let clock = &self.handle.writer.clock;
+        let deadline = clock.now().saturating_add(most);
+        self.handle.writer.wait_repaired(most) && self.wait_forks_scrubbed(deadline.saturating_sub(clock.now()))
     }
 
     /// Reclaims all the space that can be reclaimed, for at most `most`: live pages in mostly dead extents are relocated, and

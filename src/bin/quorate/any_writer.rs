@@ -74,10 +74,10 @@ impl AnyWriter<'_> {
         }
     }
 
-    pub fn scrub(&self) -> Result<(), CliError> {
+    pub fn scrub_own(&self) -> Result<(), CliError> {
         match self {
-            AnyWriter::Here(volume) => volume.scrub(),
-            AnyWriter::Elsewhere { writer, .. } => writer.scrub()?,
+            AnyWriter::Here(volume) => volume.scrub_own(),
+            AnyWriter::Elsewhere { writer, .. } => writer.scrub_own()?,
         }
         Ok(())
     }

@@ -89,6 +89,12 @@ pub(crate) enum Request {
         to: Lsn,
     },
     Scrub,
+    /// Answer: nothing. `Scrub` and `WaitRepaired` leave the forks out.
+    ScrubForks,
+    /// Answer: whether all forks are scrubbed and complete.
+    WaitForksScrubbed {
+        most: Duration,
+    },
     /// `UpkeepProgress`.
     WaitRepaired {
         most: Duration,
@@ -186,6 +192,8 @@ impl Request {
             Self::SetCold { cold } => ("set_cold", vec![cold.to_string()]),
             Self::WaitCold { most, to } => ("wait_cold", vec![time(most), to.0.to_string()]),
             Self::Scrub => ("scrub", vec![]),
+            Self::ScrubForks => ("scrub_forks", vec![]),
+            Self::WaitForksScrubbed { most } => ("wait_forks_scrubbed", vec![time(most)]),
             Self::WaitRepaired { most } => ("wait_repaired", vec![time(most)]),
             Self::Compact { most } => ("compact", vec![time(most)]),
             Self::SetCommitMode { bucket, lease, keep } => {
@@ -249,6 +257,8 @@ impl Request {
             ["set_cold", cold] => Self::SetCold { cold: cold.parse().ok()? },
             ["wait_cold", most, to] => Self::WaitCold { most: time(most)?, to: Lsn(to.parse().ok()?) },
             ["scrub"] => Self::Scrub,
+            ["scrub_forks"] => Self::ScrubForks,
+            ["wait_forks_scrubbed", most] => Self::WaitForksScrubbed { most: time(most)? },
             ["wait_repaired", most] => Self::WaitRepaired { most: time(most)? },
             ["compact", most] => Self::Compact { most: time(most)? },
             ["set_commit_mode", bucket, lease, keep] => {
@@ -311,6 +321,8 @@ mod tests {
             (Request::SetCold { cold: Cold::TwoPlusFour }, "set_cold\n2+4"),
             (Request::WaitCold { most, to: Lsn(8) }, "wait_cold\n2000\n8"),
             (Request::Scrub, "scrub"),
+            (Request::ScrubForks, "scrub_forks"),
+            (Request::WaitForksScrubbed { most }, "wait_forks_scrubbed\n2000"),
             (Request::WaitRepaired { most }, "wait_repaired\n2000"),
             (Request::Compact { most }, "compact\n2000"),
             (

@@ -6,7 +6,6 @@
 //! | the root gets the new keys | the keys that open the root open all |
 //! | each fork gets the new data key | the same. A fork that is left has a condition, and gets the key when it is opened for writing |
 
-use crate::base::states::Relation;
 use crate::config::keys::Keys;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
@@ -17,7 +16,7 @@ use crate::engine::slot::placement::Azs;
 use crate::error::{AskError, ForkError, ForksLeft, HistoryError, KeyError, OpenError};
 use crate::health::condition::{Condition, ConditionKind};
 use crate::volume::Volume;
-use crate::volume::family::Relative;
+use crate::volume::family;
 use crate::volume::forks::parent::Parent;
 use crate::volume::reader::Reader;
 use std::time::{Duration, Instant};
@@ -35,8 +34,6 @@ pub(crate) struct ForksOf {
     options: Options,
 }
 
-type Failure = (String, ForkError);
-
 impl ForksOf {
     pub fn new(azs: &Azs) -> ForksOf {
         let options =
@@ -47,7 +44,8 @@ impl ForksOf {
     /// Makes sure that each fork can follow a change of the volume's keys. `present` is none for a plain volume.
     pub fn prepare_rekey(&self, present: Option<Keys>) -> Result<(), KeyError> {
         let options = self.options.clone().keys(present);
-        let failures = self.on_each(&options, |fork| {
+        let failures = family::on_forks(&self.at, &options, |fork| {
+            Volume::end_lingering(fork, &options);
             if let Some(writer) = self.keyless_reader(fork)?.running_writer() {
                 match writer.members() {
                     Err(e) if writer.refuses_requests() || is_lasting(&e) => return Err(e.into()),
@@ -70,7 +68,8 @@ impl ForksOf {
         for _ in 0..WALKS_MAX {
             let mut has_changed = false;
             let has_failed_before = !failures.is_empty();
-            failures = self.on_each(&options, |fork| {
+            failures = family::on_forks(&self.at, &options, |fork| {
+                Volume::end_lingering(fork, &options);
                 if key_of(fork, &self.at)? != ForkKey::Present {
                     give_key_of_root(fork, &options)?;
                     has_changed = true;
@@ -92,7 +91,8 @@ impl ForksOf {
         let options = self.options.clone().keys(keys);
         let begun = Instant::now();
         let mut is_done = true;
-        let failures = self.on_each(&options, |fork| {
+        let failures = family::on_forks(&self.at, &options, |fork| {
+            Volume::end_lingering(fork, &options);
             is_done = is_done && self.reseal_one(fork, &options, most.saturating_sub(begun.elapsed()))?;
             Ok(())
         });
@@ -120,23 +120,6 @@ impl ForksOf {
 
     fn keyless_reader(&self, fork: &Placement) -> Result<Reader, OpenError> {
         Ok(Reader { inner: open_without_parent(fork, &self.options.clone().caretaker(true))? })
-    }
-
-    /// Runs `work` on each fork, parents first. Forks that cannot be listed fail under the name `*`.
-    fn on_each(&self, options: &Options, mut work: impl FnMut(&Placement) -> Result<(), ForkError>) -> Vec<Failure> {
-        let mut failures = Vec::new();
-        for Relative { relation, placement, forks_unknown, .. } in Volume::family(self.at.clone(), options) {
-            let (name, done) = match relation {
-                Relation::Parent(_) => continue,
-                Relation::Itself => ("*".into(), Ok(())),
-                Relation::Fork(name) => {
-                    Volume::end_lingering(&placement, options);
-                    (name, work(&placement))
-                }
-            };
-            failures.extend(done.err().or(forks_unknown.map(ForkError::from)).map(|e| (name, e)));
-        }
-        failures
     }
 }
 

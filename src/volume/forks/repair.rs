@@ -1,11 +1,14 @@
-//! A writer gives its closed forks the copies that they lack. It checks them after its open, and after a slot's return.
+//! A writer repairs and scrubs its closed forks, and theirs.
 //!
-//! Only a fork's writer can repair it. So one thread opens the forks in turn, without a key, and closes each as soon as
-//! somebody else wants it.
+//! Only a fork's writer can do that. So one thread opens the forks in turn, without a key, and closes each as soon as
+//! somebody else wants it. The thread checks the forks after the parent's open, after a slot's return, after each scrub of
+//! the parent, when a fork's scrub is due, and on request.
+//!
+//! A fork's superblocks record when its present scrub began and how far it is, so an interrupted scrub goes on there.
 
 use crate::base::backoff::Backoff;
 use crate::base::lsn::SlotSet;
-use crate::base::states::Relation;
+use crate::base::time::{micros_of, wall_now};
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::reader::open_without_parent;
@@ -13,18 +16,25 @@ use crate::engine::slot::fork_places::{self, DirectoryLocks};
 use crate::engine::slot::fork_swap;
 use crate::engine::slot::placement::Azs;
 use crate::engine::writer::lifecycle::open::OpenVolume;
-use crate::engine::writer::replication::Replication;
-use crate::error::OpenError;
-use crate::health::{Health, panics};
-use crate::volume::Volume;
+use crate::engine::writer::past::timeline::Timeline;
+use crate::engine::writer::replication::{ForkUpkeep, Replication};
+use crate::error::{ForkError, ForksLeft, OpenError};
+use crate::health::condition::ConditionKind;
+use crate::health::{Health, RepairHealth, panics};
+use crate::volume::reader::Reader;
 use crate::volume::requests::let_go::FORK_REPAIR;
-use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TryRecvError, after, bounded, never, select};
+use crate::volume::{Volume, family};
+use parking_lot::{Condvar, Mutex};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
+use uuid::Uuid;
 
 /// The pause before a check. It doubles while work is left. A short command has ended before the first one.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
+/// The first pause while a requested scrub is unfinished.
+const REQUEST_PAUSE_MIN: Duration = Duration::from_millis(200);
 /// A repair without progress gives way to the next fork after this time.
 const STUCK_MAX: Duration = Duration::from_secs(30);
 /// The time between two checks for a stop.
@@ -36,102 +46,253 @@ const CACHE_BYTES: u64 = 1 << 20;
 /// The thread starts only once the volume has forks to check.
 pub(in crate::volume) fn begin(volume: &OpenVolume) {
     let options = &volume.writer.options;
-    // Without a control socket nobody could ask for a fork.
-    let Some(azs) = volume.azs().filter(|_| options.door && options.address != FORK_REPAIR) else { return };
+    let Some(azs) = volume.azs().filter(|_| options.address != FORK_REPAIR) else { return };
+    // The fork has a control socket even if its parent has none, because others ask for the fork through it.
     let options = Options {
         allow_volatile: azs.allow_volatile,
         allow_remote: azs.allow_remote,
         io_uring: options.io_uring,
         max_bytes: options.max_bytes,
+        scrub_period: options.scrub_period,
         reclaim: false,
         caretaker: true,
         whole_max: Duration::ZERO,
         ..Options::default().address(FORK_REPAIR).cache_bytes(CACHE_BYTES)
     };
-    let at = Placement::from(azs.paths.clone());
-    let parent = Arc::downgrade(&volume.writer.replication);
-    let timeline = Arc::downgrade(&volume.writer.timeline);
-    let mut thread = None;
-    let mut ask = move || {
-        if thread.is_none() && timeline.upgrade().is_some_and(|it| it.retention().named_forks().next().is_some()) {
-            thread = RepairThread::start(parent.clone(), at.clone(), options.clone());
-        }
-        // A full channel has a request already.
-        thread.iter().for_each(|thread| _ = thread.requests.try_send(()));
-    };
-    ask();
-    volume.writer.replication.on_slot_return(Some(Box::new(ask)));
-}
-
-/// Dropping it ends the thread.
-struct RepairThread {
-    requests: Sender<()>,
-    stop: Option<Sender<()>>,
-    ended: Receiver<()>,
-}
-
-impl RepairThread {
-    /// Without a thread the forks keep their conditions, which advise a repair.
-    fn start(parent: Weak<Replication>, at: Placement, options: Options) -> Option<RepairThread> {
-        let (requests, requested) = bounded(1);
-        let (stop, stopped) = bounded(0);
-        let (alive, ended) = bounded(0);
-        let repair = ForkRepair { parent, at, options, stopped };
-        let started = panics::spawn("quorate-repair", None, move || {
-            repair.run(&requested);
-            drop(alive);
-        });
-        started.ok().map(|_| RepairThread { requests, stop: Some(stop), ended })
-    }
-}
-
-impl Drop for RepairThread {
-    fn drop(&mut self) {
-        self.stop = None;
-        // A disk may hang. The thread then ends later.
-        let _ = self.ended.recv_timeout(CLOSE_MAX);
-    }
+    let repair = Arc::new(ForkRepair {
+        parent: Arc::downgrade(&volume.writer.replication),
+        timeline: Arc::downgrade(&volume.writer.timeline),
+        is_locked: volume.writer.key_store().is_locked(),
+        at: Placement::from(azs.paths.clone()),
+        options,
+        state: Mutex::default(),
+        changed: Condvar::new(),
+    });
+    volume.writer.replication.set_fork_upkeep(repair.clone());
+    repair.check();
 }
 
 struct ForkRepair {
     parent: Weak<Replication>,
+    timeline: Weak<Timeline>,
+    /// The parent is open without its key, so only its directories tell whether it has forks.
+    is_locked: bool,
     at: Placement,
     options: Options,
-    stopped: Receiver<()>,
+    state: Mutex<RepairState>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct RepairState {
+    is_running: bool,
+    is_stopped: bool,
+    next_check: Option<Instant>,
+    /// Something has happened since the last check, so the pauses begin anew.
+    has_news: bool,
+    /// The number of scrubs that were requested, of those that all forks have passed, and of those that some have failed.
+    requested: u64,
+    passed: u64,
+    failed: u64,
+    /// Why forks cannot be scrubbed.
+    failure: Option<String>,
+}
+
+impl RepairState {
+    fn check_within(&mut self, time: Duration) {
+        self.next_check = self.next_check.into_iter().chain(Instant::now().checked_add(time)).min();
+    }
+}
+
+impl ForkUpkeep for ForkRepair {
+    fn check(self: Arc<Self>) {
+        self.schedule(self.pause(), false);
+    }
+
+    fn scrub(self: Arc<Self>) {
+        self.schedule(Duration::ZERO, true);
+    }
+
+    fn wait_scrubbed(&self, most: Duration) -> bool {
+        let mut state = self.state.lock();
+        let request = state.requested;
+        let is_pending = |state: &mut RepairState| state.is_running && state.passed.max(state.failed) < request;
+        self.changed.wait_while_for(&mut state, is_pending, most);
+        state.passed >= request
+    }
+
+    fn failure(&self) -> Option<String> {
+        self.state.lock().failure.clone()
+    }
+
+    fn stop(&self) {
+        let mut state = self.state.lock();
+        state.is_stopped = true;
+        self.changed.notify_all();
+        // A disk may hang. The thread then ends later.
+        self.changed.wait_while_for(&mut state, |state| state.is_running, CLOSE_MAX);
+    }
+}
+
+/// What is left to do for a fork after a check.
+enum WorkLeft {
+    /// Nothing until its next scrub is due, after this time.
+    Nothing(Duration),
+    /// The work was interrupted, or could not begin yet.
+    Retry,
+    /// Some of its log has no good copy.
+    Damage,
+}
+
+/// A requested scrub, and the forks whose copies it has compared.
+#[derive(Default)]
+struct ScrubRequest {
+    number: u64,
+    compared: BTreeSet<Uuid>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scrub {
+    None,
+    /// The fork's writer finishes its overdue scrub by itself.
+    Overdue,
+    /// From the beginning of the log.
+    Anew,
 }
 
 impl ForkRepair {
-    fn run(&self, requested: &Receiver<()>) {
-        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
-        let mut retry = never();
-        loop {
-            select! {
-                recv(self.stopped) -> _ => return,
-                recv(requested) -> _ => {
-                    backoff.reset();
-                    if self.stopped.recv_timeout(PAUSE_MIN) != Err(RecvTimeoutError::Timeout) {
-                        return;
-                    }
-                }
-                recv(retry) -> _ => (),
-            }
-            retry = if self.repair_all() { never() } else { after(backoff.advance()) };
+    fn pause(&self) -> Duration {
+        PAUSE_MIN.min(self.options.scrub_period)
+    }
+
+    fn schedule(self: &Arc<Self>, within: Duration, is_scrub: bool) {
+        let has_forks = self.timeline.upgrade().is_some_and(|it| it.retention().named_forks().next().is_some());
+        let mut state = self.state.lock();
+        if !has_forks && !self.is_locked && !state.is_running {
+            return;
         }
+        state.requested += u64::from(is_scrub);
+        state.has_news = true;
+        state.check_within(within);
+        if !state.is_running && !state.is_stopped {
+            let own = self.clone();
+            // Without a thread a requested scrub fails, and the forks keep their conditions, which advise a repair.
+            state.is_running = panics::spawn("quorate-repair", None, move || own.run()).is_ok();
+        }
+        self.changed.notify_all();
+    }
+
+    fn run(&self) {
+        let mut backoff = Backoff::new(self.pause(), PAUSE_MAX);
+        let mut request: Option<ScrubRequest> = None;
+        let mut has_failed = false;
+        let mut state = self.state.lock();
+        while !state.is_stopped && self.parent.strong_count() > 0 {
+            match state.next_check {
+                Some(time) if time <= Instant::now() => state.next_check = None,
+                Some(time) => {
+                    self.changed.wait_until(&mut state, time);
+                    continue;
+                }
+                None => {
+                    self.changed.wait(&mut state);
+                    continue;
+                }
+            }
+            if state.requested > request.as_ref().map_or(state.passed, |request| request.number) {
+                request = Some(ScrubRequest { number: state.requested, ..ScrubRequest::default() });
+                has_failed = false;
+            }
+            if std::mem::take(&mut state.has_news) {
+                backoff = Backoff::new(if request.is_some() { REQUEST_PAUSE_MIN } else { self.pause() }, PAUSE_MAX);
+            }
+            drop(state);
+            let result = self.check_all(request.as_mut());
+            // One failure may come from a fork that was being removed or reset.
+            let failure = result.as_ref().err().filter(|_| has_failed);
+            has_failed = result.is_err();
+            state = self.state.lock();
+            state.failure = failure.map(ForksLeft::to_string);
+            let number = request.as_ref().map_or(0, |request| request.number);
+            if failure.is_some() {
+                state.failed = state.failed.max(number);
+            }
+            match result {
+                Ok(WorkLeft::Nothing(due)) => {
+                    state.passed = state.passed.max(number);
+                    request = None;
+                    backoff = Backoff::new(self.pause(), PAUSE_MAX);
+                    state.check_within(due.max(self.pause()));
+                }
+                Ok(WorkLeft::Damage) => {
+                    state.failed = state.failed.max(number);
+                    state.check_within(backoff.advance());
+                }
+                Ok(WorkLeft::Retry) | Err(_) => state.check_within(backoff.advance()),
+            }
+            self.changed.notify_all();
+        }
+        state.is_running = false;
+        self.changed.notify_all();
     }
 
     fn may_work(&self) -> bool {
-        self.stopped.try_recv() == Err(TryRecvError::Empty)
-            && self.parent.upgrade().is_some_and(|parent| !parent.lock().repair_health().paused)
+        let is_stopped = self.state.lock().is_stopped;
+        !is_stopped && self.parent.upgrade().is_some_and(|parent| !parent.lock().repair_health().paused)
     }
 
-    /// False if work is left. The parent's conditions report each fork that still lacks copies, or cannot be opened.
-    fn repair_all(&self) -> bool {
-        let family = Volume::family(self.at.clone(), &self.options);
-        let mut is_done = family.iter().all(|relative| relative.forks_unknown.is_none());
-        for fork in family.iter().filter(|relative| matches!(relative.relation, Relation::Fork(_))) {
-            is_done &= self.may_work() && self.repair(&fork.placement).unwrap_or(false);
+    /// Fails for the forks whose scrub was requested or due, and could not be done.
+    fn check_all(&self, mut request: Option<&mut ScrubRequest>) -> Result<WorkLeft, ForksLeft> {
+        let mut left = WorkLeft::Nothing(self.options.scrub_period);
+        let failures = family::on_forks(&self.at, &self.options, |fork| {
+            let own = if self.may_work() { self.check_fork(fork, request.as_deref_mut())? } else { WorkLeft::Retry };
+            left = match (&left, own) {
+                (WorkLeft::Retry, _) | (_, WorkLeft::Retry) => WorkLeft::Retry,
+                (WorkLeft::Damage, _) | (_, WorkLeft::Damage) => WorkLeft::Damage,
+                (WorkLeft::Nothing(earlier), WorkLeft::Nothing(due)) => WorkLeft::Nothing(due.min(*earlier)),
+            };
+            Ok(())
+        });
+        ForksLeft::unless_empty("the scrub has not reached all forks", failures).map(|()| left)
+    }
+
+    fn check_fork(&self, fork: &Placement, request: Option<&mut ScrubRequest>) -> Result<WorkLeft, ForkError> {
+        let reader = match open_without_parent(fork, &self.options) {
+            Ok(inner) => Reader { inner },
+            // The parent's conditions report that it cannot be read.
+            Err(_) if request.is_none() => return Ok(WorkLeft::Retry),
+            Err(e) => return Err(e.into()),
+        };
+        let health = reader.inner.health();
+        let now = micros_of(wall_now());
+        let begun = reader.inner.scrub_begun_us();
+        let (periodic, due) = periodic_scrub(begun, creation_us(health.volume), now, self.options.scrub_period);
+        let request = request.map(|request| &mut request.compared);
+        let is_requested = request.as_ref().is_some_and(|compared| !compared.contains(&health.volume));
+        let scrub = if is_requested { Scrub::Anew } else { periodic };
+        if scrub == Scrub::None && !self.needs_repair(&health) {
+            let is_damaged = request.is_some() && health.condition(ConditionKind::NoGoodCopy).is_some();
+            return Ok(if is_damaged { WorkLeft::Damage } else { WorkLeft::Nothing(due) });
         }
-        is_done
+        let is_whole = if health.holder.is_none() {
+            drop(reader);
+            match self.repair_closed(fork, scrub) {
+                // The parent's conditions report the copies that the fork lacks.
+                Err(_) if scrub == Scrub::None => None,
+                result => result?,
+            }
+        } else if is_requested {
+            self.scrub_open(&reader)?
+        } else {
+            // Its writer does the work, but may close it too early.
+            return Ok(if request.is_some() { WorkLeft::Nothing(Duration::ZERO) } else { WorkLeft::Retry });
+        };
+        let Some(is_whole) = is_whole else { return Ok(WorkLeft::Retry) };
+        if let Some(compared) = request {
+            compared.insert(health.volume);
+        }
+        let due = if scrub == Scrub::None { due } else { self.options.scrub_period };
+        Ok(if is_whole { WorkLeft::Nothing(due) } else { WorkLeft::Damage })
     }
 
     /// Whether the fork has work for the disks that the parent can write. A comparison of copies needs all of them.
@@ -142,19 +303,54 @@ impl ForkRepair {
             || live == SlotSet::ALL && !fork.repair.unchecked.is_empty()
     }
 
-    fn repair(&self, fork: &Placement) -> Result<bool, OpenError> {
-        let health = open_without_parent(fork, &self.options)?.health();
-        if !self.needs_repair(&health) {
-            return Ok(true);
+    /// Returns whether the fork is whole now; none if the work is unfinished.
+    fn repair_closed(&self, fork: &Placement, scrub: Scrub) -> Result<Option<bool>, OpenError> {
+        let Some(volume) = self.open(fork)? else { return Ok(None) };
+        let writer = &volume.handle.writer;
+        if scrub == Scrub::Anew {
+            volume.scrub_own();
         }
-        // Its writer repairs it, but may close it too early.
-        if health.holder.is_some() {
-            return Ok(false);
+        let mut progress = ProgressWatch::new();
+        let mut outcome = None;
+        while outcome.is_none() && self.may_work() && writer.check_open().is_ok() {
+            let repair = writer.replicator().repair_health();
+            if progress.is_stuck(&repair) {
+                break;
+            }
+            if scrub == Scrub::Overdue && repair.scrubs == 0 {
+                // A periodic scrub rests between its steps until the background thread runs again.
+                writer.background.wake_now();
+                self.changed.wait_for(&mut self.state.lock(), TURN);
+            } else if writer.wait_repaired(TURN) {
+                outcome = Some(true);
+            } else {
+                outcome = writer.replicator().repair_outcome();
+            }
         }
-        let Some(volume) = self.open(fork)? else { return Ok(false) };
-        self.wait(&volume);
-        let is_whole = !self.needs_repair(&volume.own_health());
-        Ok(volume.handle.close(CLOSE_MAX).is_ok() && is_whole)
+        // This starts the next period, which the close records.
+        writer.replicator().pace_scrub(writer.clock.wall_us(), self.options.scrub_period);
+        let health = volume.own_health();
+        let outcome = outcome.map(|is_whole| is_whole && health.repair.unmendable == 0 && !self.needs_repair(&health));
+        let is_closed = volume.handle.close(CLOSE_MAX).is_ok();
+        Ok(outcome.filter(|_| is_closed))
+    }
+
+    /// Has the writer of an open fork scrub it. The result is that of [`ForkRepair::repair_closed`].
+    fn scrub_open(&self, fork: &Reader) -> Result<Option<bool>, ForkError> {
+        let Some(writer) = fork.running_writer() else { return Ok(None) };
+        writer.scrub_own()?;
+        let mut health = fork.inner.health();
+        let mut progress = ProgressWatch::new();
+        while self.may_work() {
+            if writer.wait_repaired(TURN, &mut health)? {
+                return Ok(Some(health.repair.unmendable == 0));
+            }
+            if progress.is_stuck(&health.repair) {
+                return Ok((health.repair.unmendable > 0).then_some(false));
+            }
+            self.changed.wait_for(&mut self.state.lock(), TURN);
+        }
+        Ok(None)
     }
 
     /// No removal or reset runs meanwhile. None if a reset was interrupted, which only a user's open finishes.
@@ -168,20 +364,69 @@ impl ForkRepair {
         }
         Ok(Some(OpenVolume::open(fork, &self.options, false)?.into()))
     }
+}
 
-    fn wait(&self, fork: &Volume) {
-        let writer = &fork.handle.writer;
-        let mut bytes_left = u64::MAX;
-        let mut progressed = Instant::now();
-        while self.may_work() && writer.check_open().is_ok() && progressed.elapsed() < STUCK_MAX {
-            if fork.wait_repaired(TURN) || writer.replicator().repair_outcome().is_some() {
-                return;
-            }
-            let now_left = writer.replicator().repair_health().bytes_left;
-            if now_left < bytes_left {
-                bytes_left = now_left;
-                progressed = Instant::now();
-            }
+/// Notices a repair or a scrub that makes no progress.
+struct ProgressWatch {
+    least_left: u64,
+    furthest: u64,
+    progressed: Instant,
+}
+
+impl ProgressWatch {
+    fn new() -> ProgressWatch {
+        ProgressWatch { least_left: u64::MAX, furthest: 0, progressed: Instant::now() }
+    }
+
+    fn is_stuck(&mut self, repair: &RepairHealth) -> bool {
+        if repair.bytes_left < self.least_left || repair.scrub_at.0 > self.furthest {
+            self.least_left = repair.bytes_left;
+            self.furthest = self.furthest.max(repair.scrub_at.0);
+            self.progressed = Instant::now();
+        }
+        self.progressed.elapsed() >= STUCK_MAX
+    }
+}
+
+/// The time in a volume's id, in microseconds since 1970.
+fn creation_us(id: Uuid) -> u64 {
+    id.get_timestamp().map_or(0, |time| time.to_unix().0.saturating_mul(1_000_000))
+}
+
+/// The scrub that a closed fork needs now, and otherwise the time until it needs one. `begun_us` is the start of its present
+/// period, or 0 if none has begun.
+fn periodic_scrub(begun_us: u64, created_us: u64, now_us: u64, period: Duration) -> (Scrub, Duration) {
+    let since = if begun_us == 0 { created_us } else { begun_us };
+    // After the clock was set back, the age of the last scrub is not known.
+    let Some(passed) = now_us.checked_sub(since).map(Duration::from_micros) else {
+        return (Scrub::Anew, Duration::ZERO);
+    };
+    if passed < period {
+        (Scrub::None, period - passed)
+    } else if begun_us == 0 {
+        (Scrub::Anew, Duration::ZERO)
+    } else {
+        (Scrub::Overdue, Duration::ZERO)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_closed_fork_is_scrubbed_once_in_each_period() {
+        // The start of the period, the creation and the present time; the scrub, and the time until the next one.
+        let table = [
+            ((500, 100, 530), (Scrub::None, 70)),
+            ((500, 100, 600), (Scrub::Overdue, 0)),
+            ((0, 100, 130), (Scrub::None, 70)),
+            ((0, 100, 200), (Scrub::Anew, 0)),
+            ((500, 100, 499), (Scrub::Anew, 0)),
+        ];
+        for ((begun, created, now), (scrub, due)) in table {
+            let found = periodic_scrub(begun, created, now, Duration::from_micros(100));
+            assert!(found == (scrub, Duration::from_micros(due)), "{begun} {created} {now}");
         }
     }
 }

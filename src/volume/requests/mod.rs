@@ -78,11 +78,16 @@ fn perform(volume: Volume, request: Request) -> Result<String, Refusal> {
         Request::SetCold { cold } => volume.set_cold(cold)?.encode(),
         Request::WaitCold { most, to } => wait_cold(&volume, most.min(TURN), to)?.encode(),
         Request::Scrub => {
-            volume.scrub();
+            volume.scrub_own();
             String::new()
         }
+        Request::ScrubForks => {
+            volume.scrub_forks();
+            String::new()
+        }
+        Request::WaitForksScrubbed { most } => volume.wait_forks_scrubbed(most.min(TURN)).encode(),
         Request::WaitRepaired { most } => {
-            UpkeepProgress::of(volume.wait_repaired(most.min(TURN)), &volume.own_health()).encode()
+            UpkeepProgress::of(volume.handle.writer.wait_repaired(most.min(TURN)), &volume.own_health()).encode()
         }
         Request::Compact { most } => UpkeepProgress::of(volume.compact(most.min(TURN)), &volume.own_health()).encode(),
         // The engine answers this itself for as long as it exists.

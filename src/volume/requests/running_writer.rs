@@ -27,6 +27,7 @@ use std::io::ErrorKind;
 use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// How long the other process may take to answer. A snapshot waits for a checkpoint, at most for `stall_max`.
@@ -49,7 +50,7 @@ pub struct RunningWriter {
     volume: Arc<AssertUnwindSafe<KnownVolume>>,
 }
 
-/// The facts of the reader that a change of keys needs.
+/// The facts of the reader that a change of keys and a scrub need.
 #[derive(Debug, Default)]
 struct KnownVolume {
     key_store: KeyStore,
@@ -57,6 +58,8 @@ struct KnownVolume {
     is_fork: bool,
     has_named_forks: bool,
     forks: Option<ForksOf>,
+    /// A scrub of the forks was requested, so a wait for the repair includes them.
+    scrubs_forks: AtomicBool,
 }
 
 impl Reader {
@@ -86,6 +89,7 @@ impl Reader {
             is_fork: self.is_fork(),
             has_named_forks: health.history.named_forks > 0,
             forks: self.inner.azs().map(ForksOf::new),
+            scrubs_forks: AtomicBool::new(false),
         };
         Some(RunningWriter { holder: health.holder?, azs, volume: Arc::new(AssertUnwindSafe(volume)) })
     }
@@ -255,6 +259,19 @@ impl RunningWriter {
     /// # Errors
     /// [`AskError`].
     pub fn scrub(&self) -> Result<(), AskError> {
+        self.scrub_own()?;
+        match self.ask(Request::ScrubForks) {
+            Ok(()) => self.volume.scrubs_forks.store(true, Ordering::Relaxed),
+            // An earlier release does not know the request.
+            Err(AskError::Refused { .. }) if !self.volume.has_named_forks => (),
+            Err(e) => return Err(e),
+        }
+        Ok(())
+    }
+
+    /// Does what [`RunningWriter::scrub`] does, without the forks.
+    #[doc(hidden)]
+    pub fn scrub_own(&self) -> Result<(), AskError> {
         self.ask(Request::Scrub)
     }
 
@@ -273,7 +290,12 @@ impl RunningWriter {
     /// # Errors
     /// [`AskError`].
     pub fn wait_repaired(&self, most: Duration, health: &mut Health) -> Result<bool, AskError> {
-        self.ask_progress(Request::WaitRepaired { most: most.min(TURN) }, health)
+        let begun = Instant::now();
+        let is_whole = self.ask_progress(Request::WaitRepaired { most: most.min(TURN) }, health)?;
+        if !is_whole || !self.volume.scrubs_forks.load(Ordering::Relaxed) {
+            return Ok(is_whole);
+        }
+        self.ask(Request::WaitForksScrubbed { most: most.min(TURN).saturating_sub(begun.elapsed()) })
     }
 
     /// See [`Volume::compact`]. Works for at most half a second, and updates `health` with the writer's space usage.

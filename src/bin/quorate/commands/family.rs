@@ -15,14 +15,13 @@ pub fn on_all(ctx: &Context, path: &VolumePath, work: Work<'_>) -> Result<(), Cl
     if ctx.branch().is_some() {
         return work(ctx, path, &Relation::Itself);
     }
-    on_each(ctx, Volume::family(path.0.clone(), &ctx.options), work)
+    under_headings(ctx, Volume::family(path.0.clone(), &ctx.options), work)
 }
 
 /// Runs `work` on a volume's named forks. The command's JSON is that of the volume alone.
 pub fn on_forks(ctx: &Context, path: &VolumePath, work: Work<'_>) -> Result<(), CliError> {
-    let mut family = Volume::family(path.0.clone(), &ctx.options);
-    family.retain(|relative| !matches!(relative.relation, Relation::Parent(_)));
-    on_each(&ctx.without_json_results(), family, &|ctx, path, relation| match relation {
+    let family = Relative::without_parents(Volume::family(path.0.clone(), &ctx.options));
+    under_headings(&ctx.without_json_results(), family, &|ctx, path, relation| match relation {
         Relation::Itself => Ok(()),
         _ => work(ctx, path, relation),
     })
@@ -36,26 +35,29 @@ pub fn both(own: Result<(), CliError>, of_forks: Result<(), CliError>) -> Result
     }
 }
 
-fn on_each(ctx: &Context, family: Vec<Relative>, work: Work<'_>) -> Result<(), CliError> {
-    let mut own = Ok(());
-    let mut failures = Vec::new();
-    for (position, relative) in family.into_iter().enumerate() {
-        warn_of_unfinished(ctx, &relative);
-        let Relative { relation, placement, forks_unknown, .. } = relative;
+/// Prints each volume's name before its work. The volume's own error is the command's, and those of others follow it.
+fn under_headings(ctx: &Context, family: Vec<Relative>, work: Work<'_>) -> Result<(), CliError> {
+    let has_parents = family.first().is_some_and(|first| first.relation != Relation::Itself);
+    let errors = Relative::for_each(family, |relative| {
+        warn_of_unfinished(ctx, relative);
+        let relation = &relative.relation;
         // The JSON of a fork begins with its own result.
         let ctx = &if matches!(relation, Relation::Parent(_)) { ctx.without_json_results() } else { ctx.clone() };
-        match &relation {
+        match relation {
             Relation::Fork(name) => ctx.print(json!({ "fork": name }), format_args!("{relation}:"))?,
-            Relation::Itself if position == 0 => (),
+            Relation::Itself if !has_parents => (),
             _ if ctx.json => (),
             _ => ctx.print_text(format_args!("{relation}:"))?,
         }
-        let result = work(ctx, &VolumePath(placement), &relation).and(forks_unknown.map_or(Ok(()), |e| Err(e.into())));
-        match result {
-            result if relation == Relation::Itself => own = result,
-            Err(e) if e.message.is_empty() => failures.push(format!("{relation}: see above")),
-            Err(e) => failures.push(format!("{relation}: {}", e.message)),
-            Ok(()) => (),
+        work(ctx, &VolumePath(relative.placement.clone()), relation)
+    });
+    let mut own = Ok(());
+    let mut failures = Vec::new();
+    for (relation, error) in errors {
+        match relation {
+            Relation::Itself => own = Err(error),
+            _ if error.message.is_empty() => failures.push(format!("{relation}: see above")),
+            _ => failures.push(format!("{relation}: {}", error.message)),
         }
     }
     if own.is_ok() && !failures.is_empty() {

@@ -139,7 +139,7 @@ fn repair_one(ctx: &Context, path: &VolumePath, wait: bool, left: &dyn Fn() -> D
     let mut unheard_since = None;
     ctx.across_writers(path, SecondTry::MayRepeat, || {
         let Some(writer) = ctx.running_writer(path)? else { return scrub_and_repair(ctx, path, "repair", left()) };
-        match wait.then(|| writer.scrub().map_err(CliError::from)) {
+        match wait.then(|| writer.scrub_own().map_err(CliError::from)) {
             Some(Ok(())) => {
                 unheard_since = None;
                 let (health, repaired) =
@@ -197,7 +197,7 @@ fn scrub_one(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
         let Some(writer) = ctx.running_writer(path)? else {
             return scrub_and_repair(ctx, path, "scrub", Duration::MAX);
         };
-        writer.scrub()?;
+        writer.scrub_own()?;
         finish(ctx, path, &AnyWriter::Elsewhere { ctx, path, writer }, &Mutex::default(), "scrub", Duration::MAX)
     })
 }
@@ -221,7 +221,7 @@ fn scrub_and_repair(
     })?;
     let _on_signal = crate::interrupt::Cleanup::closing(&volume);
     // Without a scrub, damage that no read has met would not be found.
-    volume.scrub();
+    volume.scrub_own();
     let result = finish(ctx, path, &AnyWriter::Here(&volume), &findings, command, timeout);
     close(volume);
     result

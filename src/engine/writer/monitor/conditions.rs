@@ -196,6 +196,7 @@ impl ConditionWatch {
                     condition_files::read_of(&azs.only(live), condition_files::OF_VERIFY),
                 );
             }
+            self.report(ConditionKind::CopiesIncomplete, self.replication.fork_upkeep().and_then(|it| it.failure()));
             self.damage.lock().read(azs, live);
             self.keep_damage(azs, !self.core.tickets.is_over());
         }

@@ -25,12 +25,31 @@ use crate::error::WriteError;
 use crate::health::event::Event;
 use crate::health::panics;
 use parking_lot::{Mutex, RwLock};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// How often a waiting thread runs the replicator: nothing reports that time has passed.
 pub(crate) const AGAIN: Duration = Duration::from_millis(100);
+
+/// Repairs and scrubs the named forks of a volume, which the engine cannot open itself.
+pub(crate) trait ForkUpkeep: Send + Sync {
+    /// Soon looks for forks that lack copies, or whose scrub is due.
+    fn check(self: Arc<Self>);
+
+    /// Starts a scrub of all forks.
+    fn scrub(self: Arc<Self>);
+
+    /// Waits for that scrub for at most `most`. True if it has left all forks complete, or none was started.
+    fn wait_scrubbed(&self, most: Duration) -> bool;
+
+    /// Why a scrub that is due or was requested cannot be done.
+    fn failure(&self) -> Option<String>;
+
+    /// Ends the work for good, and closes the fork that is open.
+    fn stop(&self);
+}
 
 /// The replicator behind its lock, and requests to run it.
 pub(crate) struct Replication {
@@ -52,7 +71,7 @@ pub(crate) struct Replication {
     events_pending: AtomicBool,
     /// Held by the one thread that delivers events.
     delivering: Mutex<()>,
-    on_slot_return: Mutex<Option<Box<dyn FnMut() + Send>>>,
+    fork_upkeep: OnceLock<Arc<dyn ForkUpkeep>>,
     /// The epoch history without freed ranges.
     kept: RwLock<Vec<EpochEntry>>,
     /// Runs the replicator for tasks.
@@ -117,7 +136,7 @@ impl Replication {
             hidden: AtomicBool::new(false),
             events_pending: AtomicBool::new(false),
             delivering: Mutex::default(),
-            on_slot_return: Mutex::default(),
+            fork_upkeep: OnceLock::new(),
             kept: RwLock::new(kept),
             poller: Pool::new("quorate-pump", 1),
             fetch_trouble: Mutex::default(),
@@ -219,17 +238,25 @@ impl Replication {
             if events.is_empty() {
                 return true;
             }
-            if events.iter().any(|event| matches!(event, Event::SlotReturned { .. } | Event::SlotWhole { .. })) {
-                self.on_slot_return.lock().iter_mut().for_each(|call| call());
+            let concerns_forks =
+                |event: &Event| matches!(event, Event::SlotReturned { .. } | Event::SlotWhole { .. } | Event::Scrubbed);
+            if events.iter().any(concerns_forks)
+                && let Some(forks) = self.fork_upkeep()
+            {
+                forks.check();
             }
             events.into_iter().for_each(|event| self.core.options.deliver(event));
         }
     }
 
-    /// Sets the call for a slot that takes writes again, or has become whole. The former one is dropped outside of the lock.
-    pub fn on_slot_return(&self, call: Option<Box<dyn FnMut() + Send>>) {
-        let former = std::mem::replace(&mut *self.on_slot_return.lock(), call);
-        drop(former);
+    /// Only the first call has an effect.
+    pub fn set_fork_upkeep(&self, upkeep: Arc<dyn ForkUpkeep>) {
+        self.fork_upkeep.get_or_init(|| upkeep);
+    }
+
+    /// None if the volume can have no named forks, or is open only for its parent's repair.
+    pub fn fork_upkeep(&self) -> Option<Arc<dyn ForkUpkeep>> {
+        self.fork_upkeep.get().cloned()
     }
 
     /// Waits until nothing is left to repair, for at most `most`. Returns whether every reachable slot has everything.

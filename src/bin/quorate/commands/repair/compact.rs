@@ -83,7 +83,7 @@ pub fn compact(ctx: &Context, volume: &AnyWriter, timeout: Duration) -> Result<(
     let before = found.device_bytes;
     if is_damaged(&found) {
         // Only a scrub finds all damaged log, and ends the condition.
-        volume.scrub()?;
+        volume.scrub_own()?;
         wait_until_repaired(ctx, volume, "scrub", timeout)?;
     }
     let mut progress = Spinner::new(ctx, "compact");

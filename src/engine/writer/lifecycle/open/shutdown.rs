@@ -94,8 +94,9 @@ impl OpenVolume {
             real.listener.lock().take();
         }
         self.member_server.stop();
-        // This ends the repair of its forks.
-        self.writer.replication.on_slot_return(None);
+        if let Some(forks) = self.writer.replication.fork_upkeep() {
+            forks.stop();
+        }
     }
 
     /// See [`Volume::hand_over`](crate::Volume::hand_over).
