@@ -627,3 +627,32 @@ fn a_commit_that_waits_in_vain_for_space_on_lost_slots_ends_the_writer() {
     mtr.commit().and_then(|commit| commit.wait()).unwrap_err();
     until(|| volume.health().ended.is_some());
 }
+
+#[test]
+fn litter_of_a_file_manager_blocks_no_creation_rebuild_or_replacement() {
+    let litter = |directory: &Path| {
+        fs::create_dir_all(directory.join(".Spotlight-V100")).unwrap();
+        [".DS_Store", "._slot-0", "Thumbs.db"].iter().for_each(|name| fs::write(directory.join(name), "x").unwrap());
+    };
+    let dir = common::in_memory();
+    let options = quorate::Options::default().allow_volatile(true);
+    let azs = common::azs(dir.path());
+    // An interrupted creation has left a slot's directory, which the user has looked into.
+    azs.iter().chain([&common::slot(dir.path(), 0)]).for_each(|directory| litter(directory));
+    let store = quorate::Store::open_or_create(azs.clone(), &options).unwrap();
+    store.close().unwrap();
+    common::lose_az(&azs[1]);
+    litter(&azs[1]);
+    let volume = quorate::Volume::open(azs.clone(), &options).unwrap();
+    let is_whole = || volume.wait_repaired(common::PATIENCE) && volume.health().whole() == 6;
+    until(is_whole);
+    litter(&dir.path().join("new"));
+    volume.replace(Slot(5), dir.path().join("new")).unwrap();
+    until(is_whole);
+    assert!(azs.iter().all(|az| az.join(".DS_Store").exists()));
+
+    let other = dir.path().join("other");
+    litter(&other);
+    fs::write(other.join(".profile"), "x").unwrap();
+    assert!(matches!(quorate::Volume::create(&other, &options), Err(OpenError::NotEmpty(_))));
+}

@@ -4,6 +4,7 @@ mod advice;
 mod layers;
 mod messages;
 mod os;
+mod owners;
 mod rules;
 mod scaffolding;
 mod side_files;

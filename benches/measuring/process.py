@@ -83,7 +83,8 @@ class Runner:
         self, command: tuple[object, ...], out: IO[bytes] | int | None, variables: dict[str, str], stdin: int = subprocess.DEVNULL
     ) -> Iterator["subprocess.Popen[bytes]"]:
         words = [str(word) for word in command]
-        environment = {name: os.environ[name] for name in INHERITED if name in os.environ} | variables
+        # The loop devices stand for disks, so they may take small blocks.
+        environment = {name: os.environ[name] for name in INHERITED if name in os.environ} | {"QUORATE_TRUST_DEVICES": "1"} | variables
         with self.log.open("ab", buffering=0) as log:
             log.write(f"$ {shlex.join(words)}\n".encode())
             process = subprocess.Popen(words, stdin=stdin, stdout=out or log, stderr=log, env=environment, cwd="/", start_new_session=True)

@@ -183,9 +183,10 @@ impl Options {
     }
 
     /// Writes the log in blocks of 512 bytes instead of 4 KiB, so that a small commit writes as little as an eighth as much.
-    /// Fixed at creation, and only if all directories are on ext4 or xfs over physical sectors of 512 bytes:
-    /// [`Health::block_size`](crate::Health::block_size) reports the result. While a copy is on another disk, commits take 4
-    /// KiB again.
+    /// Fixed at creation, and only if all directories are on ext4, directly on disks that write sectors of 512 bytes.
+    /// [`Health::block_size`](crate::Health::block_size) reports the result, and
+    /// [`AzHealth::no_small_blocks`](crate::AzHealth::no_small_blocks) the reason against them. While a copy is on another
+    /// disk, commits take 4 KiB again.
     ///
     /// Off by default, because virtual disks and many SSDs report 512 bytes regardless of their real write unit. Enable it if
     /// a power cut cannot harm the sectors next to a write, as with cloud block storage or a protected cache. Release 0.3.0
@@ -466,7 +467,7 @@ impl Options {
         self
     }
 
-    /// How often the scrub compares all six copies of everything: once a week by default.
+    /// How often the scrub compares all six copies of everything, closed forks included: once a week by default.
     pub fn scrub_period(mut self, time: Duration) -> Options {
         self.scrub_period = time.clamp(Duration::from_secs(1), NEVER);
         self

@@ -76,6 +76,8 @@ pub struct AzHealth {
     pub volatile: bool,
     /// Its disk supports [small blocks](crate::Options::small_blocks).
     pub small_sectors: bool,
+    /// Why it does not support them.
+    pub no_small_blocks: Option<&'static str>,
 }
 
 /// How log writes are made durable: with `RWF_DSYNC`, or by a flush that the slots of one ext4 share.

@@ -55,6 +55,32 @@ pub(crate) enum DirectIo {
     Unknown,
 }
 
+/// One of the block devices below a file system. A size that the system does not report is 0.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct BlockDevice {
+    pub kind: DeviceKind,
+    pub physical_sector: u32,
+    /// The smallest write for which the device does not have to rewrite other data.
+    pub minimum_io: u32,
+    /// It begins at a boundary of the physical sectors below it.
+    pub is_aligned: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "`posix` reports no devices"))]
+pub(crate) enum DeviceKind {
+    /// An NVMe, SCSI, SATA, virtio or Xen disk that is not zoned.
+    Disk,
+    Partition,
+    /// A device that is made of others, as by the device mapper, md or bcache.
+    Layer,
+    /// A loop device whose file is in memory.
+    LoopInMemory,
+    /// Any other loop device.
+    Loop,
+    Other,
+}
+
 /// When a write reaches the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum WriteMode {

@@ -77,8 +77,7 @@ impl SideDir for SimulatedDir {
     }
 
     fn read(&self, name: &str, _: usize) -> io::Result<Option<Contents>> {
-        let contents =
-            |bytes: &Vec<u8>| Contents { bytes: Ok(bytes.clone()), owner: 0, modified: UNIX_EPOCH, locker: None };
+        let contents = |bytes: &Vec<u8>| Contents { bytes: Ok(bytes.clone()), modified: UNIX_EPOCH, locker: None };
         self.with_files(|files| files.get(name).map(contents))
     }
 

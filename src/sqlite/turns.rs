@@ -60,11 +60,8 @@ fn open_in(az: &Path) -> Option<(FileIdentity, File)> {
     (0..6).find(|slot| az.join(format!("slot-{slot}")).symlink_metadata().is_ok())?;
     let path = az.join(NAME);
     let mut options = File::options();
-    options.read(true).write(true).mode(0o600).custom_flags(OFlags::NOFOLLOW.bits() as i32);
-    let file = match options.clone().create_new(true).open(&path) {
-        Ok(file) => owner::inherit(&file, File::open(az).ok()?).map(|()| file),
-        Err(_) => options.open(&path),
-    };
+    options.read(true).write(true).custom_flags(OFlags::NOFOLLOW.bits() as i32);
+    let file = owner::create_file(&path, 0o600).or_else(|_| options.open(&path));
     file.ok().and_then(|file| Some((identity(file.metadata())?, file)))
 }
 

@@ -16,7 +16,7 @@ impl Volume {
     /// | Found | Result |
     /// |---|---|
     /// | a volume or any part of one, even a damaged one, a standby, or an unfinished restore | what [`open`](Volume::open) does, errors included |
-    /// | empty directories; `lost+found` does not count | what [`create`](Volume::create) does |
+    /// | empty directories; `lost+found`, `.DS_Store` and the like do not count | what [`create`](Volume::create) does |
     /// | a creation that a kill or a full disk interrupted | finishes it, or starts over |
     /// | no directory at the only path | durably creates the directory and the volume. The parent directory must exist |
     /// | no directory at one of three paths | [`OpenError::Missing`] |

@@ -7,7 +7,7 @@ use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::dirs::SideDirs;
 use crate::engine::slot::side::left_out_files;
-use crate::engine::slot::side::secret_files::{SecretFile, SecretText};
+use crate::engine::slot::side::secret_files::SecretFile;
 use crate::engine::slot::side::settings_file::{self, SettingsCopy, SettingsFile};
 use crate::engine::slot::side::{SideCopy, SideFile, new_disks};
 use crate::engine::writer::lifecycle::open::OpenVolume;
@@ -22,7 +22,7 @@ use std::time::SystemTime;
 use uuid::Uuid;
 
 #[cfg(feature = "cli")]
-pub use crate::engine::format::file_name::{PASSWORD, SETTINGS, TLS_KEYS, TOKEN_KEY};
+pub use crate::engine::format::file_name::{PASSWORD, SETTINGS, TLS_KEYS, TOKEN_KEY, is_litter};
 pub use crate::engine::format::settings::SettingValues;
 #[cfg(feature = "cli")]
 pub use crate::engine::slot::side::settings_file::READ_MIN;
@@ -133,9 +133,9 @@ pub(super) fn add_conditions(health: &mut Health, azs: &Azs, mut forks: Vec<(uui
 pub fn read_secret(directories: &[PathBuf], name: &'static str) -> Vec<io::Result<Option<String>>> {
     let answers = SideDirs::of_any(directories)
         .each(move |dir| SecretFile(name).try_load(&**dir)?.ok_or(io::ErrorKind::NotFound.into()));
-    let text = |answer: io::Result<SecretText>| match answer {
+    let text = |answer: io::Result<String>| match answer {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
-        answer => answer.map(|secret| Some(secret.text)),
+        answer => answer.map(Some),
     };
     answers.into_iter().map(text).collect()
 }
@@ -145,8 +145,7 @@ pub fn read_secret(directories: &[PathBuf], name: &'static str) -> Vec<io::Resul
 /// # Errors
 /// None does.
 pub fn write_secret(directories: &[PathBuf], name: &'static str, text: String) -> Result<(), OpenError> {
-    let secret = SecretText { text, owner: rustix::process::geteuid().as_raw() };
-    Ok(SecretFile(name).write(&SideDirs::of_any(directories), secret)?)
+    Ok(SecretFile(name).write(&SideDirs::of_any(directories), text)?)
 }
 
 /// Copies a secret from one of `from` to those of `to` that lack it.

@@ -4,6 +4,7 @@
 
 use crate::engine::disk::connection::{Kind, receive, send};
 use crate::engine::disk::limits::start_thread;
+use crate::engine::disk::owner::Owner;
 use crate::health::panics;
 use crate::health::status::STATUS;
 use crate::os;
@@ -13,7 +14,6 @@ use rustix::event::{PollFd, PollFlags};
 use rustix::fs::{AtFlags, Mode, OFlags, Stat};
 use rustix::io::Errno;
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
-use rustix::process::{Gid, Uid};
 use std::io::{self, Read, Write};
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
@@ -70,12 +70,8 @@ pub fn listen(az: &Path, epoch: u64, file_mode: u32) -> io::Result<Listener> {
     let socket = os::socket::bind(&directory, az, &name)?;
     // Connecting takes permission to write. Users who may read the slots' files get it, so that they can join.
     rustix::fs::chmodat(&directory, &name, os::mode(file_mode | (file_mode & 0o044) >> 1), AtFlags::empty())?;
-    if rustix::process::geteuid().is_root() {
-        // The AZ's owner may ask as well.
-        let owner = rustix::fs::fstat(&directory)?;
-        let (uid, gid) = (Uid::from_raw(owner.st_uid), Gid::from_raw(owner.st_gid));
-        rustix::fs::chownat(&directory, &name, Some(uid), Some(gid), AtFlags::SYMLINK_NOFOLLOW)?;
-    }
+    // The volume's owner may ask a writer that runs as root.
+    Owner::of(&directory)?.take_socket(&directory, &name)?;
     rustix::net::listen(&socket, WAITING_MAX)?;
     let file = rustix::fs::statat(&directory, &name, AtFlags::SYMLINK_NOFOLLOW)?;
     Ok(Listener { socket, az: az.to_path_buf(), directory, name, owner: file.st_uid, file })

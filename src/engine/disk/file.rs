@@ -15,8 +15,9 @@ use crate::engine::disk::buffers::{CHUNK, in_huge_pages, with_buffer};
 use crate::engine::disk::file::directory::Above;
 use crate::engine::disk::file::open_files::OpenFiles;
 use crate::engine::disk::mount::mount_of;
+use crate::engine::disk::owner::Owner;
 use crate::engine::disk::timed_reads::{FileRead, READ_MAX, TimedReads};
-use crate::engine::disk::{FilePart, SPACE_LEAST, SlotDir, SlotDirs, SlotSite, owner};
+use crate::engine::disk::{FilePart, SPACE_LEAST, SlotDir, SlotDirs, SlotSite};
 use crate::engine::format::file_name::FileName;
 use crate::os::{self, WriteMode};
 use bytes::Bytes;
@@ -29,8 +30,8 @@ use std::num::NonZeroU64;
 use std::ops::Range;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 /// A slot's directory on files.
@@ -61,6 +62,8 @@ pub struct FileDir {
     pub punching: Arc<Mutex<()>>,
     /// The mode of new files.
     pub mode: AtomicU32,
+    /// The volume's owner.
+    pub owner: OnceLock<Owner>,
     /// Nothing is opened any more.
     closed: AtomicBool,
 }
@@ -112,6 +115,7 @@ impl FileDir {
             starved_at: Mutex::default(),
             punching: Arc::default(),
             mode: AtomicU32::new(0o600),
+            owner: OnceLock::new(),
             closed: AtomicBool::new(false),
         }
     }
@@ -222,16 +226,8 @@ impl SlotDir for FileDir {
     }
 
     fn create_new(&self, name: FileName) -> io::Result<()> {
-        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         let dir = self.directory_or_new()?;
-        self.meter.count_writes(2, 0);
-        let make =
-            || Ok(rustix::fs::openat(&dir, name.to_string(), flags, os::mode(self.mode.load(Ordering::Relaxed)))?);
-        let file = self.with_descriptor(self.patience(), make)?;
-        owner::inherit(&file, &dir)?;
-        // ext2, and ext4 without a journal, write the file's inode only when the file itself is synced.
-        os::file::sync_all(&file)?;
-        Ok(os::file::sync_all(&dir)?)
+        self.with_descriptor(self.patience(), || self.create_file(&dir, name, OFlags::WRONLY)).map(drop)
     }
 
     fn read(&self, name: FileName, offset: u64, most: usize) -> io::Result<Vec<u8>> {

@@ -5,6 +5,7 @@
 //! modules above.
 
 pub(crate) mod alarm;
+pub(crate) mod block_size;
 pub(crate) mod buffers;
 pub(crate) mod connection;
 pub(crate) mod control_socket;

@@ -1,12 +1,15 @@
 //! Finds out on which mount a slot's directory lies.
 
 use crate::engine::disk::file_system;
+use crate::engine::format::file_name::is_litter;
 use crate::engine::quorum::mounts::SlotMount;
 use crate::os;
 use rustix::fs::Dir;
 use rustix::io::Errno;
+use std::ffi::OsStr;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
 
 /// Directories above a slot that are examined, at most.
 const DEPTH_MAX: u8 = 100;
@@ -43,8 +46,7 @@ pub(crate) fn is_mount_point(dir: impl AsFd) -> bool {
 /// Whether an open directory is the root of an empty file system that was mounted there, and that keeps its files.
 pub(crate) fn is_new_disk(dir: &OwnedFd) -> bool {
     let keeps = || os::file_system::name(dir).is_ok_and(|kind| !file_system::is_volatile(kind));
-    // A new ext4 has `lost+found`.
-    let is_expected = |name: &[u8]| matches!(name, b"." | b".." | b"lost+found");
+    let is_expected = |name: &[u8]| matches!(name, b"." | b"..") || is_litter(OsStr::from_bytes(name));
     let is_empty = |entries: Dir| {
         entries.into_iter().all(|entry| entry.is_ok_and(|entry| is_expected(entry.file_name().to_bytes())))
     };

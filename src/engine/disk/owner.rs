@@ -1,74 +1,281 @@
-//! The owner of new files and directories.
+//! Creates every file, directory and link of a volume, and gives it to the volume's owner.
 //!
-//! Root may run a command on a volume that belongs to a service. The files that it makes must belong to the service, too,
-//! which could not open its volume otherwise. All changes go through descriptors, so that a link that the service puts
-//! in a path makes root change nothing else.
+//! Root may run a command on a volume that belongs to a service. The service could not open its volume if the new files
+//! stayed root's. So no other module creates anything in a volume, which `tests/tidy/owners.rs` checks.
+//!
+//! A volume belongs to the owner of most of its slots. Within one directory that is the owner of the slots in it, or else
+//! of the directory itself. A directory that joins the volume, such as the one on a new disk, is given to the owner first.
+//!
+//! Only root can give a file away. Any other account can write another's volume only through the group or the world
+//! permissions of its directories. Its new files get the same permissions, so that the owner can write them.
+//!
+//! All changes go through descriptors, so that a link that the service puts in a path makes root change nothing else.
 
+use crate::base::lsn::Slot;
 use crate::os;
-use rustix::fs::{Gid, Mode, OFlags, Stat, Uid};
+use rustix::fs::{AtFlags, CWD, FileType, Gid, Mode, OFlags, Stat, Uid};
 use rustix::io::Errno;
+use std::ffi::OsStr;
+use std::fs::File;
 use std::io;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 
-/// Gives a file that was just made the owner and group of its directory, durably. Only root can.
-pub(crate) fn inherit(new: impl AsFd, directory: impl AsFd) -> io::Result<()> {
-    if !is_root() {
-        return Ok(());
-    }
-    let (is, should) = (rustix::fs::fstat(&new)?, rustix::fs::fstat(directory)?);
-    if (is.st_uid, is.st_gid) != (should.st_uid, should.st_gid) && give(&new, &should)? {
-        os::file::sync_all(&new)?;
-    }
-    Ok(())
+const DIRECTORY: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
+const GROUP_WRITES: u32 = 0o020;
+const WORLD_WRITES: u32 = 0o002;
+
+/// The account that a volume belongs to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Owner {
+    user: u32,
+    group: u32,
+    /// The permissions of its directories. With 0, new directories follow the umask.
+    directory_mode: u32,
 }
 
-/// Gives an empty directory the owner, group and mode of the directory `like`. Only root can.
-pub(crate) fn inherit_dir(new: impl AsFd, like: impl AsFd) -> io::Result<()> {
-    if is_root() {
-        let should = rustix::fs::fstat(like)?;
-        if give(&new, &should)? {
-            rustix::fs::fchmod(&new, Mode::from_raw_mode(should.st_mode))?;
-            os::file::sync_all(&new)?;
+impl Owner {
+    fn of_stat(stat: &Stat) -> Owner {
+        Owner { user: stat.st_uid, group: stat.st_gid, directory_mode: permissions(stat) }
+    }
+
+    /// The owner of new entries in an open directory of a volume.
+    pub fn of(directory: impl AsFd) -> io::Result<Owner> {
+        let own = Owner::of_stat(&rustix::fs::fstat(&directory)?);
+        let of_slots = Owner::of_slots(&directory, Path::new(""), own);
+        Ok(of_slots.into_iter().find(|owner| !owner.is_root()).unwrap_or(own))
+    }
+
+    /// The same by the directory's path.
+    pub fn at(directory: &Path) -> io::Result<Owner> {
+        let own = Owner::of_stat(&rustix::fs::stat(directory)?);
+        Ok(Owner::of_slots(CWD, directory, own).into_iter().find(|owner| !owner.is_root()).unwrap_or(own))
+    }
+
+    /// The owner of each slot in an AZ.
+    pub fn of_slots_in(az: &Path) -> Vec<Owner> {
+        rustix::fs::stat(az).map(|stat| Owner::of_slots(CWD, az, Owner::of_stat(&stat))).unwrap_or_default()
+    }
+
+    /// A link counts for the owner of the AZ. It is not followed, because it may lead to a disk that hangs.
+    fn of_slots(base: impl AsFd, az: &Path, of_az: Owner) -> Vec<Owner> {
+        let owner = |slot: Slot| {
+            let stat = rustix::fs::statat(&base, az.join(format!("slot-{slot}")), AtFlags::SYMLINK_NOFOLLOW).ok()?;
+            Some(if kind(&stat) == FileType::Directory { Owner::of_stat(&stat) } else { of_az })
+        };
+        Slot::ALL.into_iter().filter_map(owner).collect()
+    }
+
+    /// The owner of a new volume in these directories. An account other than root keeps what it creates.
+    pub fn of_new_volume(directories: &[impl AsRef<Path>]) -> io::Result<Owner> {
+        let found = directories.iter().map(|directory| Owner::at(directory.as_ref()));
+        let found = found.collect::<io::Result<Vec<_>>>()?;
+        Ok(Owner::most_common(&found).filter(|_| is_root()).unwrap_or_else(Owner::this_process))
+    }
+
+    pub fn this_process() -> Owner {
+        let user = rustix::process::geteuid().as_raw();
+        Owner { user, group: rustix::process::getegid().as_raw(), directory_mode: 0 }
+    }
+
+    /// The first of the owners whose user occurs most often. Root loses a tie, because it can use anybody's files.
+    pub fn most_common(owners: &[Owner]) -> Option<Owner> {
+        let count = |owner: &Owner| owners.iter().filter(|other| other.user == owner.user).count();
+        owners.iter().rev().max_by_key(|owner| (count(owner), !owner.is_root())).copied()
+    }
+
+    pub fn user(self) -> u32 {
+        self.user
+    }
+
+    pub fn is_root(self) -> bool {
+        self.user == 0
+    }
+
+    /// The same owner, whose new entries take no permissions from other directories.
+    pub fn without_mode(self) -> Owner {
+        Owner { directory_mode: 0, ..self }
+    }
+
+    /// Whether the permissions of a file or directory let the owner write it.
+    pub fn can_write(self, stat: &Stat) -> bool {
+        let mode = permissions(stat);
+        self.is_root()
+            || stat.st_uid == self.user
+            || stat.st_gid == self.group && mode & GROUP_WRITES != 0
+            || mode & WORLD_WRITES != 0
+    }
+
+    /// Whether a directory certainly keeps the owner out. The owner's further groups are not known.
+    pub fn is_shut_out_of(self, directory: &Stat) -> bool {
+        !self.is_root() && directory.st_uid != self.user && permissions(directory) & 0o011 == 0
+    }
+
+    /// Creates a file, which must not exist. `flags` say how it is opened.
+    pub fn create_file(self, directory: impl AsFd, name: &OsStr, flags: OFlags, mode: u32) -> Result<OwnedFd, Errno> {
+        let flags = flags | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+        let file = rustix::fs::openat(&directory, name, flags, os::mode(mode))?;
+        if let Err(e) = self.give(&file) {
+            // The owner could not open the file. The first error says more than that of the removal.
+            let _ = rustix::fs::unlinkat(&directory, name, AtFlags::empty());
+            return Err(e);
         }
+        Ok(file)
     }
-    Ok(())
+
+    /// Creates a directory, which must not exist, and opens it. The caller makes its name durable.
+    pub fn create_directory(self, above: impl AsFd, name: &OsStr) -> Result<OwnedFd, Errno> {
+        rustix::fs::mkdirat(&above, name, Mode::from(0o777))?;
+        let new = rustix::fs::openat(&above, name, DIRECTORY | OFlags::NOFOLLOW, Mode::empty())?;
+        if let Err(e) = self.give(&new) {
+            // The owner could not write the directory. The first error says more than that of the removal.
+            let _ = rustix::fs::unlinkat(&above, name, AtFlags::REMOVEDIR);
+            return Err(e);
+        }
+        Ok(new)
+    }
+
+    /// The same by its path.
+    pub fn make_dir(self, path: &Path) -> io::Result<()> {
+        Ok(self.create_directory(CWD, path.as_os_str()).map(drop)?)
+    }
+
+    /// Makes a symbolic link.
+    pub fn make_link(self, target: &Path, path: &Path) -> io::Result<()> {
+        std::os::unix::fs::symlink(target, path)?;
+        if is_root()
+            && let Some(link) = os::file::open_link(path)?
+        {
+            is_permitted(os::file::set_owner(&link, Uid::from_raw(self.user), Gid::from_raw(self.group)))?;
+        }
+        Ok(())
+    }
+
+    /// Gives the owner a socket that was just bound. A socket cannot be opened, so this goes by its name.
+    pub fn take_socket(self, directory: impl AsFd, name: &str) -> io::Result<()> {
+        if is_root() {
+            let user = Some(Uid::from_raw(self.user));
+            let group = Some(Gid::from_raw(self.group));
+            is_permitted(rustix::fs::chownat(directory, name, user, group, AtFlags::SYMLINK_NOFOLLOW))?;
+        }
+        Ok(())
+    }
+
+    /// Gives the owner a directory that joins the volume, if this process is root. Fails for a link.
+    pub fn take_directory(self, path: &Path) -> io::Result<()> {
+        if is_root() {
+            self.give(rustix::fs::open(path, DIRECTORY | OFlags::NOFOLLOW, Mode::empty())?)?;
+        }
+        Ok(())
+    }
+
+    /// Gives the owner a file of root that the owner cannot write. A file with a second name may be anything, and is left.
+    pub fn take_file_of_root(self, directory: impl AsFd, name: &OsStr) -> io::Result<()> {
+        let is_wanted = |stat: Stat| {
+            kind(&stat) == FileType::RegularFile && stat.st_uid == 0 && stat.st_nlink == 1 && !self.can_write(&stat)
+        };
+        if !rustix::fs::statat(&directory, name, AtFlags::SYMLINK_NOFOLLOW).is_ok_and(is_wanted) {
+            return Ok(());
+        }
+        let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        let file = match rustix::fs::openat(&directory, name, flags, Mode::empty()) {
+            Err(Errno::NOENT) => return Ok(()),
+            opened => opened?,
+        };
+        if is_wanted(rustix::fs::fstat(&file)?) {
+            self.give(&file)?;
+        }
+        Ok(())
+    }
+
+    /// Makes an open file or directory the owner's, durably and as far as this process may.
+    fn give(self, file: impl AsFd) -> Result<(), Errno> {
+        let stat = rustix::fs::fstat(&file)?;
+        let is_directory = kind(&stat) == FileType::Directory;
+        let own_mode = permissions(&stat);
+        let (user, mode) = if is_root() {
+            (self.user, if is_directory && self.directory_mode != 0 { self.directory_mode } else { own_mode })
+        } else if stat.st_uid != self.user && !self.is_root() {
+            (stat.st_uid, own_mode | self.shared_permissions(is_directory))
+        } else {
+            return Ok(());
+        };
+        if (stat.st_uid, stat.st_gid, own_mode) == (user, self.group, mode) {
+            return Ok(());
+        }
+        // In a container root can lack this right, or not know the owner.
+        let is_given = is_permitted(os::file::set_owner(&file, Uid::from_raw(user), Gid::from_raw(self.group)))?;
+        let is_open_to_all = !is_root() && self.directory_mode & WORLD_WRITES != 0;
+        if mode != own_mode && (is_given || is_open_to_all) {
+            is_permitted(rustix::fs::fchmod(&file, os::mode(mode)))?;
+        }
+        os::file::sync_all(&file)
+    }
+
+    /// The permissions of those who may write the owner's directories.
+    fn shared_permissions(self, is_directory: bool) -> u32 {
+        let writers = self.directory_mode & (GROUP_WRITES | WORLD_WRITES);
+        let readers = writers << 1;
+        writers | readers | if is_directory { writers >> 1 } else { 0 }
+    }
 }
 
-/// Makes a directory, and gives it the owner, group and mode of the directory `like`.
+/// Creates a file for reading and writing, for the owner of its directory. It must not exist.
+pub(crate) fn create_file(path: &Path, mode: u32) -> io::Result<File> {
+    let owner = Owner::at(path.parent().unwrap_or(path))?;
+    Ok(owner.create_file(CWD, path.as_os_str(), OFlags::RDWR, mode)?.into())
+}
+
+/// Makes a directory for the owner of the directory `like`.
 pub(crate) fn make_dir(path: &Path, like: &Path) -> io::Result<()> {
-    std::fs::create_dir(path)?;
-    take_over_dir(path, like)
+    Owner::at(like)?.make_dir(path)
 }
 
-/// Does what [`inherit_dir`] does, by paths.
-pub(crate) fn take_over_dir(path: &Path, like: &Path) -> io::Result<()> {
-    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    let open = |path, flags| rustix::fs::open(path, flags, Mode::empty());
-    inherit_dir(open(path, flags | OFlags::NOFOLLOW)?, open(like, flags)?)
-}
-
-/// Makes a symbolic link that belongs to the owner of the directory `like`.
+/// Makes a symbolic link for the owner of the directory `like`.
 pub(crate) fn make_link(target: &Path, path: &Path, like: &Path) -> io::Result<()> {
-    std::os::unix::fs::symlink(target, path)?;
-    if is_root()
-        && let Some(link) = os::file::open_link(path)?
-    {
-        give(&link, &rustix::fs::stat(like)?)?;
-    }
-    Ok(())
+    Owner::at(like)?.make_link(target, path)
 }
 
 pub(crate) fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
-/// Changes owner and group. False where root may not: in a container it can lack that right, or not know the owner.
-/// The new file stays root's then, as on a volume without another owner.
-fn give(new: impl AsFd, should: &Stat) -> io::Result<bool> {
-    let (owner, group) = (Uid::from_raw(should.st_uid), Gid::from_raw(should.st_gid));
-    match os::file::set_owner(new, owner, group) {
+/// False if this process or the file system does not permit the change.
+fn is_permitted(change: Result<(), Errno>) -> Result<bool, Errno> {
+    match change {
         Err(Errno::PERM | Errno::INVAL | Errno::OPNOTSUPP) => Ok(false),
-        other => Ok(other.map(|()| true)?),
+        other => other.map(|()| true),
+    }
+}
+
+fn kind(stat: &Stat) -> FileType {
+    FileType::from_raw_mode(stat.st_mode)
+}
+
+#[allow(clippy::useless_conversion, reason = "systems differ in the width of a mode")]
+fn permissions(stat: &Stat) -> u32 {
+    u32::from(stat.st_mode) & 0o7777
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_volume_belongs_to_the_owner_of_most_slots() {
+        let table: [(&[u32], Option<u32>); 7] = [
+            (&[], None),
+            (&[7, 7, 0, 0, 7, 7], Some(7)),
+            (&[0, 0, 7, 7], Some(7)),
+            (&[7, 7, 0, 0], Some(7)),
+            // A disk of another account's volume is mounted in the place of one.
+            (&[0, 0, 9, 9, 0, 0], Some(0)),
+            (&[9, 9, 7, 7, 7, 7], Some(7)),
+            (&[7, 9, 0], Some(7)),
+        ];
+        for (users, expected) in table {
+            let owners = Vec::from_iter(users.iter().map(|&user| Owner { user, group: 1, directory_mode: 0o700 }));
+            assert_eq!(Owner::most_common(&owners).map(Owner::user), expected, "{users:?}");
+        }
     }
 }

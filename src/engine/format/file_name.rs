@@ -2,6 +2,7 @@
 
 use crate::base::lsn::{Lsn, format};
 use crate::engine::format::stripe::STRIPE;
+use std::ffi::OsStr;
 use std::fmt;
 
 /// Above the number of every protection group, even with the smallest groups.
@@ -36,6 +37,34 @@ pub fn is_beside_slots(name: &str) -> bool {
         || name.starts_with(BREAK)
         || name.starts_with(LEFT_OUT)
         || SECRETS.contains(&name.trim_end_matches(".new"))
+}
+
+/// Whether a file system or a file manager puts an entry of this name in directories on its own. It is nobody's data, so a
+/// directory with nothing else counts as empty. A trash folder and a snapshot folder hold data, but only deleted or past data.
+pub fn is_litter(name: impl AsRef<OsStr>) -> bool {
+    const NAMES: [&str; 18] = [
+        "lost+found",
+        "aquota.user",
+        "aquota.group",
+        ".directory",
+        ".zfs",
+        ".snapshot",
+        ".DS_Store",
+        ".localized",
+        ".fseventsd",
+        ".metadata_never_index",
+        ".Spotlight-V100",
+        ".DocumentRevisions-V100",
+        ".TemporaryItems",
+        ".Trashes",
+        "Thumbs.db",
+        "desktop.ini",
+        "$RECYCLE.BIN",
+        "System Volume Information",
+    ];
+    // macOS keeps a file's attributes in `._NAME` where the file system has none.
+    let is_known = |name: &str| NAMES.contains(&name) || name.starts_with("._") || name.starts_with(".Trash-");
+    name.as_ref().to_str().is_some_and(is_known)
 }
 
 /// A file of a slot.

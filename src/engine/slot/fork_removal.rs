@@ -6,13 +6,14 @@
 use crate::base::lsn::Slot;
 use crate::config::placement::{FORKS, Placement};
 use crate::engine::disk::file::sync_dir;
+use crate::engine::disk::owner;
 use crate::engine::format::file_name::{FileName, SETTINGS};
 use crate::engine::slot::fork_places::{self, DirectoryLocks, REMOVED, has_slots};
 use crate::engine::slot::fork_swap::ForkSwap;
 use crate::engine::slot::placement::{Azs, io_at};
 use crate::engine::slot::replace::volume_in;
 use crate::error::OpenError;
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
@@ -31,7 +32,7 @@ pub(crate) fn delete(parent: &Azs, name: &str) -> Result<bool, OpenError> {
         if has_all {
             unless_missing(fs::remove_file(&mark)).map_err(io_at(&mark))?;
         } else if was_there && forks.is_dir() && !mark.exists() {
-            File::create(&mark).and_then(|file| file.sync_all()).map_err(io_at(&mark))?;
+            owner::create_file(&mark, 0o666).and_then(|file| file.sync_all()).map_err(io_at(&mark))?;
         }
         // It stays while it has other entries.
         let changed = if fs::remove_dir(&forks).is_ok() || !forks.exists() { az } else { &forks };

@@ -295,7 +295,7 @@ pub(super) fn lock_files(az: &Path) -> Vec<(u64, PathBuf)> {
 /// Takes the lock in one AZ. None if no lock file can be made there (full, read-only): the claims are enough.
 fn take_in(az: &Path, epoch: u64, text: &str) -> Result<Option<HeldLock>, OpenError> {
     let path = lock_path(az, epoch);
-    let Ok(mut file) = open_or_make(az, &path) else { return Ok(None) };
+    let Ok(mut file) = open_or_make(&path) else { return Ok(None) };
     let mut tries = 0;
     let locked = loop {
         match file.try_lock() {
@@ -316,13 +316,13 @@ fn take_in(az: &Path, epoch: u64, text: &str) -> Result<Option<HeldLock>, OpenEr
     }
 }
 
-/// Opens a lock file, or makes it for the owner of the AZ's directory. Follows no link, because the file is emptied.
-fn open_or_make(az: &Path, path: &Path) -> io::Result<File> {
+/// Opens a lock file, or makes it for the volume's owner. Follows no link, because the file is emptied.
+fn open_or_make(path: &Path) -> io::Result<File> {
     let mut options = File::options();
     options.read(true).write(true).custom_flags(OFlags::NOFOLLOW.bits() as i32);
-    match options.clone().create_new(true).open(path) {
+    match owner::create_file(path, 0o666) {
         Err(e) if e.kind() == io::ErrorKind::AlreadyExists => options.open(path),
-        made => made.and_then(|file| owner::inherit(&file, File::open(az)?).map(|()| file)),
+        made => made,
     }
 }
 

@@ -6,7 +6,7 @@ use crate::engine::disk::file::sync_dir;
 use crate::engine::disk::limits::PAUSE;
 use crate::engine::disk::mount::is_mount_point;
 use crate::engine::disk::mount_table::{self, MountPoint};
-use crate::engine::disk::owner;
+use crate::engine::disk::owner::Owner;
 use crate::engine::format::file_name::FileName;
 use crate::engine::slot::left_over::{self, LeftOver};
 use crate::engine::slot::lock_holder::LockText;
@@ -108,35 +108,24 @@ pub(crate) fn in_new_directory<R, E: From<OpenError>>(
         return Err(OpenError::from(point).into());
     }
     let above = directory.parent().filter(|above| !above.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    match fs::create_dir(directory) {
+    match Owner::of_new_volume(&[above]).and_then(|owner| owner.without_mode().make_dir(directory)) {
         Ok(()) => (),
         Err(e) if e.kind() == io::ErrorKind::AlreadyExists => return make(),
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Err(OpenError::Missing(above.into()).into()),
         Err(e) => return Err(io_at(directory)(e).into()),
     }
-    let prepared = give_to_owner_of(above, directory).and_then(|()| sync_name(directory)).map_err(io_at(directory));
+    let prepared = sync_name(directory).map_err(io_at(directory));
     // Only an empty directory can be removed.
     prepared.map_err(E::from).and_then(|()| make()).inspect_err(|_| drop(fs::remove_dir(directory)))
 }
 
-fn open_directory(path: &Path, flags: i32) -> io::Result<File> {
-    File::options().read(true).custom_flags(libc::O_DIRECTORY | flags).open(path)
-}
-
-/// A directory that root makes belongs to the owner of the one above, who could not open the volume otherwise.
-fn give_to_owner_of(above: &Path, directory: &Path) -> io::Result<()> {
-    if !owner::is_root() {
-        return Ok(());
-    }
-    owner::inherit(
-        open_directory(directory, libc::O_NOFOLLOW)?,
-        open_directory(above, os::file::TO_INSPECT.bits() as i32)?,
-    )
+fn open_directory(path: &Path) -> io::Result<File> {
+    File::options().read(true).custom_flags(libc::O_DIRECTORY).open(path)
 }
 
 /// Makes a directory's own name durable.
 pub(crate) fn sync_name(directory: &Path) -> io::Result<()> {
-    let opened = open_directory(directory, 0)?;
+    let opened = open_directory(directory)?;
     if is_mount_point(&opened) {
         return Ok(());
     }
@@ -154,7 +143,7 @@ pub(crate) struct CreationTurn(Option<File>);
 impl CreationTurn {
     /// Waits for at most `most`. It goes on without the lock then, and where there can be none.
     pub fn take(at: &Placement, most: Duration) -> CreationTurn {
-        let directory = at.paths().first().and_then(|first| open_directory(first, 0).ok());
+        let directory = at.paths().first().and_then(|first| open_directory(first).ok());
         let begun = Instant::now();
         let is_taken = |directory: &File| matches!(directory.try_lock(), Err(TryLockError::WouldBlock));
         while directory.as_ref().is_some_and(is_taken) && begun.elapsed() < most {

@@ -4,10 +4,11 @@
 
 use crate::base::lsn::{SLOTS, Slot, SlotSet, format};
 use crate::config::placement::Placement;
+use crate::engine::disk::block_size::StorageStack;
 use crate::engine::disk::file_system;
-use crate::engine::disk::owner;
+use crate::engine::disk::owner::{self, Owner};
 use crate::engine::disk::short_timeout::AnswerDeadline;
-use crate::engine::format::file_name::FileName;
+use crate::engine::format::file_name::{FileName, is_litter};
 use crate::engine::format::superblock;
 use crate::engine::format::superblock::ColdSetting;
 use crate::engine::slot::left_over;
@@ -39,6 +40,8 @@ pub(crate) struct Azs {
     pub allow_remote: bool,
     /// The mode of new files: users who may read the superblocks may read them, too.
     pub file_mode: u32,
+    /// The owner of most slots.
+    pub owner: Owner,
     /// The notes of a backup, as they were at the open.
     pub backup: BackupFiles,
     /// Set if this value belongs to a writer, whose changes of side files must not undo those of its successor.
@@ -57,8 +60,10 @@ pub(crate) struct Probe {
     pub cached: bool,
     /// Its contents do not survive a restart.
     pub volatile: bool,
-    /// It takes small blocks.
-    small_sectors: bool,
+    /// Why it takes no small blocks, if it does not.
+    no_small_blocks: Option<&'static str>,
+    /// The unit in which its drives write; 0 if it is not known.
+    write_unit: u32,
 }
 
 /// The mode of a superblock's file in an AZ. Links are not followed, because they may lead to a disk that hangs.
@@ -96,13 +101,10 @@ impl Azs {
                 return Err(OpenError::FileSystem { path, kind, why });
             }
         }
-        for az in &paths {
-            if placement.is_single() {
-                make_dir(az)?;
-            }
-        }
-        for slot in Slot::ALL {
-            make_dir(&slot_path(&paths, slot))?;
+        let first = &placement.paths()[0];
+        let owner = Owner::of_new_volume(placement.paths()).map_err(io_at(first))?;
+        for path in paths.iter().chain(&slots) {
+            make_dir(path, owner)?;
         }
         for path in placement.paths().iter().chain(&paths) {
             crate::engine::disk::file::sync_dir(path).map_err(io_at(path))?;
@@ -119,13 +121,16 @@ impl Azs {
         let mut probes = [const { None }; 3];
         let check = move |path: &Path| {
             must_be_directory(path)?;
-            Ok((probe(path, allow_volatile, allow_remote)?, superblock_mode(path), BackupFiles::load(path)))
+            let probe = probe(path, allow_volatile, allow_remote)?;
+            Ok((probe, superblock_mode(path), Owner::of_slots_in(path), BackupFiles::load(path)))
         };
         let (answers, silent) = each_az(paths.each_ref().map(Some), check);
         let (mut refused, mut modes, mut notes) = (None, Vec::new(), Vec::new());
+        let mut owners = Vec::new();
         for (found, answer) in probes.iter_mut().zip(answers) {
             match answer {
-                Some(Ok((probe, mode, files))) => {
+                Some(Ok((probe, mode, of_slots, files))) => {
+                    owners.extend(of_slots);
                     notes.push(files);
                     *found = Some(probe);
                     modes.extend(mode);
@@ -147,8 +152,9 @@ impl Azs {
             });
         }
         let file_mode = 0o600 | modes.into_iter().reduce(|a, b| a & b).unwrap_or(0) & 0o044;
+        let owner = Owner::most_common(&owners).unwrap_or_else(Owner::this_process);
         let backup = BackupFiles::of_all(notes);
-        Ok(Azs { paths, probes, silent, allow_volatile, allow_remote, file_mode, backup, writer: None })
+        Ok(Azs { paths, probes, silent, allow_volatile, allow_remote, file_mode, owner, backup, writer: None })
     }
 
     /// The AZs of a temporary volume: none is present.
@@ -160,6 +166,7 @@ impl Azs {
             allow_volatile: false,
             allow_remote: false,
             file_mode: 0o600,
+            owner: Owner::this_process(),
             backup: BackupFiles::default(),
             writer: None,
         }
@@ -214,10 +221,13 @@ impl Azs {
         self.probes.iter().flatten().filter_map(|p| p.direct).max().unwrap_or(4096).clamp(4096, 64 << 10)
     }
 
-    /// The block of a new volume.
+    /// The block of a new volume. No drive writes in larger units, so a write does not disturb the one before it.
     pub fn new_block(&self, wants_small: bool) -> u32 {
-        let allows = |probe: &Option<Probe>| probe.as_ref().is_some_and(|probe| probe.small_sectors);
-        if wants_small && self.probes.iter().all(allows) { format::SMALL_BLOCK as u32 } else { self.block() }
+        let allows = |probe: &Option<Probe>| probe.as_ref().is_some_and(|probe| probe.no_small_blocks.is_none());
+        if wants_small && self.probes.iter().all(allows) {
+            return format::SMALL_BLOCK as u32;
+        }
+        self.probes.iter().flatten().map(|probe| probe.write_unit).fold(self.block(), u32::max)
     }
 
     /// Whether an AZ refuses direct I/O, so that the volume uses the page cache.
@@ -271,14 +281,16 @@ pub(crate) fn probe(path: &Path, allow_volatile: bool, allow_remote: bool) -> Re
     let block = if let DirectIo::Aligned(block) = direct_io { block } else { format::BLOCK_MIN as u32 };
     let (disks, cached) = (os::file_system::disks(&dir).map_err(sys)?, direct_io == DirectIo::Cached);
     let direct = (!volatile).then_some(block);
-    let small_sectors = direct == Some(format::SMALL_BLOCK as u32) && os::file_system::has_small_sectors(&dir);
-    Ok(Probe { disks, file_system: kind, direct, cached, volatile, small_sectors })
+    let stack = StorageStack::below(&dir, direct_io);
+    let no_small_blocks = stack.check_small_blocks().err();
+    Ok(Probe { disks, file_system: kind, direct, cached, volatile, no_small_blocks, write_unit: stack.write_unit() })
 }
 
 /// How direct I/O works in an AZ. Any file in a slot's directory is asked, because a reader may make none.
 fn direct_io_below(path: &Path) -> io::Result<DirectIo> {
     let files = Slot::ALL.iter().filter_map(|s| fs::read_dir(path.join(format!("slot-{s}"))).ok()).flatten();
-    let file = files.flatten().map(|entry| entry.path()).find(|path| path.is_file());
+    let own = files.flatten().filter(|entry| !is_litter(entry.file_name()));
+    let file = own.map(|entry| entry.path()).find(|path| path.is_file());
     match file.map(|file| rustix::fs::open(file, os::file::TO_INSPECT | OFlags::CLOEXEC, Mode::empty())) {
         Some(Ok(file)) => Ok(os::file_system::direct_io(file)),
         _ => os::file_system::direct_io_in(path),
@@ -325,8 +337,7 @@ fn must_be_empty(path: &Path, left_over: &[PathBuf]) -> Result<(), OpenError> {
     must_be_directory(path)?;
     for entry in fs::read_dir(path).map_err(io_at(path))? {
         let entry = entry.map_err(io_at(path))?;
-        // A new ext4 has `lost+found`.
-        if entry.file_name() != "lost+found" && !is_left_over(&entry, left_over) {
+        if !is_litter(entry.file_name()) && !is_left_over(&entry, left_over) {
             return Err(OpenError::NotEmpty(path.to_path_buf()));
         }
     }
@@ -341,18 +352,29 @@ fn is_left_over(entry: &fs::DirEntry, left_over: &[PathBuf]) -> bool {
     match kind {
         Ok(kind) if kind.is_file() || kind.is_socket() => named("lock-"),
         Ok(_) if std::path::absolute(entry.path()).is_ok_and(|dir| left_over.contains(&dir)) => true,
-        Ok(kind) if kind.is_dir() && (named("az-") || named("slot-")) => fs::read_dir(entry.path())
-            .is_ok_and(|mut all| all.all(|inner| inner.is_ok_and(|inner| is_left_over(&inner, left_over)))),
+        Ok(kind) if kind.is_dir() && (named("az-") || named("slot-")) => {
+            let is_harmless = |inner: fs::DirEntry| is_litter(inner.file_name()) || is_left_over(&inner, left_over);
+            fs::read_dir(entry.path()).is_ok_and(|mut all| all.all(|inner| inner.is_ok_and(is_harmless)))
+        }
         _ => false,
     }
 }
 
-/// Makes a directory for the owner of the one above, unless a creation that was cut short has made it.
-fn make_dir(path: &Path) -> Result<(), OpenError> {
-    match owner::make_dir(path, path.parent().unwrap_or(path)) {
-        Err(e) if e.kind() == io::ErrorKind::AlreadyExists => must_be_directory(path),
-        other => other.map_err(io_at(path)),
+/// Makes a directory of a new volume. The user, or a creation that was cut short, may have made it already.
+fn make_dir(path: &Path, owner: Owner) -> Result<(), OpenError> {
+    if path.symlink_metadata().is_err() {
+        match owner.make_dir(path) {
+            Err(e) if e.kind() == io::ErrorKind::AlreadyExists => (),
+            made => return made.map_err(io_at(path)),
+        }
     }
+    must_be_directory(path)?;
+    let stat = rustix::fs::stat(path).map_err(|e| io_at(path)(e.into()))?;
+    // A directory behind a link is left to the slot, which refuses it.
+    if owner::is_root() && !owner.can_write(&stat) && !path.is_symlink() {
+        owner.take_directory(path).map_err(io_at(path))?;
+    }
+    Ok(())
 }
 
 pub(crate) fn io_at(path: &Path) -> impl FnOnce(io::Error) -> OpenError + '_ {
@@ -372,7 +394,8 @@ pub(crate) fn az_health(azs: &Azs) -> Vec<AzHealth> {
         file_system: probe.as_ref().map_or("", |p| p.file_system),
         direct_io: probe.as_ref().is_some_and(|p| p.direct.is_some() && !p.cached),
         volatile: probe.as_ref().is_some_and(|p| p.volatile),
-        small_sectors: probe.as_ref().is_some_and(|p| p.small_sectors),
+        small_sectors: probe.as_ref().is_some_and(|p| p.no_small_blocks.is_none()),
+        no_small_blocks: probe.as_ref().and_then(|p| p.no_small_blocks),
     };
     azs.paths.iter().zip(&azs.probes).map(health).collect()
 }

@@ -12,7 +12,6 @@ use crate::health::Gap;
 use crate::os;
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use uuid::Uuid;
 
@@ -49,7 +48,7 @@ pub fn segments(from: &Path, epoch: u64, to: &Path, pg_size: u64, end: Lsn) -> i
     if !from.join(FileName::Epoch(epoch).to_string()).try_exists()? {
         return Ok(false);
     }
-    let (end, directory) = (end.ceil(format::FRAME), File::open(to)?);
+    let end = end.ceil(format::FRAME);
     for entry in std::fs::read_dir(from)? {
         let name = entry?.file_name();
         let Some(pg) = name.to_str().and_then(FileName::parse).and_then(FileName::pg) else { continue };
@@ -60,8 +59,7 @@ pub fn segments(from: &Path, epoch: u64, to: &Path, pg_size: u64, end: Lsn) -> i
             Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
             other => other?,
         };
-        let target = File::options().write(true).create_new(true).mode(0o600).open(to.join(&name))?;
-        owner::inherit(&target, &directory)?;
+        let target = owner::create_file(&to.join(&name), 0o600)?;
         if !os::file::reflink(&target, &source)? {
             return Ok(false);
         }

@@ -11,8 +11,9 @@
 
 use crate::base::lsn::Slot;
 use crate::engine::disk::file::sync_dir;
-use crate::engine::disk::{mount, owner};
-use crate::engine::format::file_name::FileName;
+use crate::engine::disk::mount;
+use crate::engine::disk::owner::{self, Owner};
+use crate::engine::format::file_name::{FileName, is_litter};
 use crate::engine::format::superblock::{self, Superblock};
 use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::{Azs, probe};
@@ -34,6 +35,7 @@ fn io_at(path: &Path) -> impl Fn(io::Error) -> ReplaceError + '_ {
 pub(crate) struct Replacement {
     volume: Uuid,
     file_mode: u32,
+    owner: Owner,
     /// The slot's path in its AZ, or the AZ's.
     place: PathBuf,
     /// The new directory, absolute and without links.
@@ -76,12 +78,9 @@ impl Azs {
         // Without its disk a mount point would look like a blank slot, so the slot lies below it.
         let is_mount_point = fs::File::open(&target).is_ok_and(mount::is_mount_point);
         let name = place.file_name().filter(|_| is_mount_point);
-        Ok(Replacement {
-            target: name.map(|name| target.join(name)).unwrap_or(target),
-            place,
-            volume,
-            file_mode: self.file_mode,
-        })
+        let target = name.map(|name| target.join(name)).unwrap_or(target);
+        self.check_owner_can_reach(&target, az)?;
+        Ok(Replacement { target, place, volume, file_mode: self.file_mode, owner: self.owner_at(az) })
     }
 
     /// Checks whether `directory` can take the place of an AZ's directory: both of its slots must lie there. Changes
@@ -106,7 +105,26 @@ impl Azs {
             }
         }
         let is_there = fs::canonicalize(&place).is_ok_and(|old| old == target);
-        Ok((!is_there).then_some(Replacement { place, target, volume, file_mode: self.file_mode }))
+        let owner = self.owner_at(&place);
+        Ok((!is_there).then_some(Replacement { place, target, volume, file_mode: self.file_mode, owner }))
+    }
+
+    /// The volume's owner. The AZ knows better if the volume was given away since it was opened.
+    fn owner_at(&self, az: &Path) -> Owner {
+        Owner::at(az).ok().filter(|owner| !owner.is_root()).unwrap_or(self.owner)
+    }
+
+    /// Refuses a directory below one that the volume's owner cannot enter, unless the AZ lies below that one, too.
+    fn check_owner_can_reach(&self, target: &Path, az: &Path) -> Result<(), ReplaceError> {
+        let owner = self.owner_at(az);
+        let az = fs::canonicalize(az).map_err(io_at(az))?;
+        for above in target.ancestors().skip(1).filter(|above| !az.starts_with(above)) {
+            if rustix::fs::stat(above).is_ok_and(|stat| owner.is_shut_out_of(&stat)) {
+                let why = format!("the volume's owner, user {}, cannot enter it: use `chmod` or `chown`", owner.user());
+                return Err(io_at(above)(io::Error::new(io::ErrorKind::PermissionDenied, why)));
+            }
+        }
+        Ok(())
     }
 
     /// The directory's file system must be one that an AZ may have, and must take the volume's direct I/O.
@@ -134,12 +152,10 @@ impl Replacement {
     pub fn carry_out(&self) -> Result<Option<PathBuf>, ReplaceError> {
         let (place, link) = (&self.place, beside(&self.place, "new"));
         let az = place.parent().unwrap_or(place);
-        // The new directory belongs to the owner of the old one, also if root calls this.
-        let like = if place.is_dir() { place } else { az };
         if self.target.is_dir() {
-            owner::take_over_dir(&self.target, like).map_err(io_at(&self.target))?;
+            self.owner.take_directory(&self.target).map_err(io_at(&self.target))?;
         } else {
-            owner::make_dir(&self.target, like).map_err(io_at(&self.target))?;
+            self.owner.make_dir(&self.target).map_err(io_at(&self.target))?;
             let above = self.target.parent().unwrap_or(&self.target);
             sync_dir(above).map_err(io_at(above))?;
         }
@@ -148,7 +164,7 @@ impl Replacement {
             // A replacement that was cut short has left it.
             fs::remove_file(&link).map_err(io_at(&link))?;
         }
-        owner::make_link(&self.target, &link, az).map_err(io_at(&link))?;
+        self.owner.make_link(&self.target, &link).map_err(io_at(&link))?;
         let old = self.move_aside();
         let put = old.and_then(|old| move_to(&link, place).map(|()| old).map_err(io_at(place)));
         if put.is_err() && place.symlink_metadata().is_ok() {
@@ -224,8 +240,7 @@ fn absolute(directory: &Path) -> Result<PathBuf, ReplaceError> {
 
 fn must_be_empty(path: &Path) -> Result<(), ReplaceError> {
     for entry in fs::read_dir(path).map_err(io_at(path))? {
-        // A new ext4 has `lost+found`.
-        if entry.map_err(io_at(path))?.file_name() != "lost+found" {
+        if !is_litter(entry.map_err(io_at(path))?.file_name()) {
             return Err(ReplaceError::NotEmpty(path.to_path_buf()));
         }
     }

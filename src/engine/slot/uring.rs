@@ -511,6 +511,12 @@ impl WriteRing {
                     continue;
                 }
                 _ if was_flush => self.flushes.flushed(slot),
+                // `chattr +j` sends the writes of an open file to the page cache, which only its own flush empties.
+                1.. if self.flushes.shares(slot) && os::file_system::direct_io(&f.fd) == os::DirectIo::Cached => {
+                    self.flushes.leave(slot);
+                    again.push(i);
+                    continue;
+                }
                 1.. if self.flushes.shares(slot) => {
                     self.flushes.written(slot);
                     continue;

@@ -308,7 +308,10 @@ pub(crate) fn start(azs: &Azs, options: &Options) -> Result<Arc<Workers>, OpenEr
     let mut workers = Workers::start(azs.slots(), azs.block() as usize, azs.buffered(), options.io_uring)
         .map_err(|source| OpenError::Io { path: "a thread".into(), source })?;
     workers.leave_out(azs.silent);
-    workers.slots.iter().for_each(|slot| slot.dir.mode.store(azs.file_mode, Ordering::Relaxed));
+    for slot in &workers.slots {
+        slot.dir.mode.store(azs.file_mode, Ordering::Relaxed);
+        slot.dir.owner.get_or_init(|| azs.owner);
+    }
     workers.branch = options.branch;
     workers.az_paths = Some(azs.paths.clone());
     workers.key_store = KeyStore::new(options);

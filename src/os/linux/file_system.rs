@@ -1,7 +1,9 @@
 //! The facts about a file system: its kind, its mount, how direct I/O works on it, and which disks it lies on.
 
 use crate::os::Locality::{self, Local, Remote, Unsure, Volatile};
-use crate::os::{DirectIo, DirectoryPlace};
+use crate::os::linux::block_devices::{self, StackEntry, entries, setting};
+use crate::os::record_lock::{self, RangeLock};
+use crate::os::{BlockDevice, DirectIo, DirectoryPlace};
 use rustix::fs::{AtFlags, Mode, OFlags, StatxAttributes, StatxFlags};
 use rustix::io::Errno;
 use rustix::ioctl::{Getter, Opcode, Updater, ioctl, opcode};
@@ -114,9 +116,24 @@ fn btrfs_uuid(at: impl AsFd) -> Option<[u8; 16]> {
     answer[16..32].try_into().ok()
 }
 
-/// The disks below an open directory, by their directories in sysfs. Partitions, and volumes that are made of several
-/// devices, are traced to whole disks. Without sysfs a file system counts as a disk of its own.
+/// The drives below an open directory, by their directories in sysfs. Partitions, NVMe namespaces, and volumes that are
+/// made of several devices are traced to whole drives. Without sysfs a file system counts as a drive of its own.
 pub fn disks(at: impl AsFd) -> rustix::io::Result<BTreeSet<PathBuf>> {
+    let bottom = stack(at)?.into_iter().filter(|entry| entry.is_bottom);
+    Ok(bottom.map(|entry| block_devices::drive_of(&entry.path).to_path_buf()).collect())
+}
+
+/// All block devices below an open file or directory, as far as sysfs reports them.
+pub fn devices(at: impl AsFd) -> Vec<BlockDevice> {
+    let is_in_memory = |file: &Path| {
+        let file = rustix::fs::open(file, OFlags::PATH | OFlags::CLOEXEC, Mode::empty());
+        file.and_then(name).is_ok_and(|kind| locality(kind) == Volatile)
+    };
+    let known = stack(at).into_iter().flatten().filter(|entry| entry.path.is_absolute() && entry.path.exists());
+    known.map(|entry| block_devices::describe(&entry, is_in_memory)).collect()
+}
+
+fn stack(at: impl AsFd) -> rustix::io::Result<Vec<StackEntry>> {
     let stat = rustix::fs::statx(&at, "", AtFlags::EMPTY_PATH, StatxFlags::BASIC_STATS)?;
     let device = format!("/sys/dev/block/{}:{}", stat.stx_dev_major, stat.stx_dev_minor);
     let mut devices = vec![PathBuf::from(&device)];
@@ -128,20 +145,7 @@ pub fn disks(at: impl AsFd) -> rustix::io::Result<BTreeSet<PathBuf>> {
         devices = entries(Path::new(&format!("/sys/fs/btrfs/{id}/devices")));
         devices.push(format!("btrfs {id}").into());
     }
-    let mut disks = BTreeSet::new();
-    while let Some(device) = devices.pop() {
-        let Ok(path) = fs::canonicalize(&device) else {
-            disks.insert(device);
-            continue;
-        };
-        let below = entries(&path.join("slaves"));
-        match path.parent() {
-            Some(disk) if path.join("partition").exists() => devices.push(disk.to_path_buf()),
-            _ if below.is_empty() => drop(disks.insert(path)),
-            _ => devices.extend(below),
-        }
-    }
-    Ok(disks)
+    Ok(block_devices::stack(devices))
 }
 
 /// The place of what lies at `path` from an open directory. It mounts nothing on demand.
@@ -202,19 +206,14 @@ pub fn gains_from_zeroing(file: impl AsFd) -> rustix::io::Result<bool> {
     Ok(matches!(name(file)?, "ext4" | "xfs"))
 }
 
-/// Whether the file system overwrites in place, and all disks below it report physical sectors of 512 bytes.
-pub fn has_small_sectors(at: impl AsFd) -> bool {
-    let is_small = |disk: &PathBuf| says(disk, "queue/physical_block_size", "512");
-    matches!(name(&at), Ok("ext4" | "xfs")) && disks(&at).is_ok_and(|disks| disks.iter().all(is_small))
-}
-
-fn says(disk: &Path, setting: &str, text: &str) -> bool {
-    fs::read_to_string(disk.join(setting)).is_ok_and(|own| own.trim() == text)
-}
-
 /// The device number of the file system, if direct writes over zeroed blocks of the file can share a flush there.
+///
+/// The open file keeps a shared record lock then, for which `e4defrag` skips it. Writes to blocks that were moved are
+/// lost with a power cut, unless the journal has recorded the move.
 pub fn flush_device(file: impl AsFd) -> rustix::io::Result<Option<NonZeroU64>> {
-    Ok(NonZeroU64::new(rustix::fs::fstat(&file)?.st_dev).filter(|_| can_share_flushes(&file)))
+    let is_shared =
+        can_share_flushes(&file) && record_lock::call(&file, libc::F_OFD_SETLK, RangeLock::Shared, 0, 0).is_ok();
+    Ok(NonZeroU64::new(rustix::fs::fstat(&file)?.st_dev).filter(|_| is_shared))
 }
 
 /// Whether direct overwrites of a file should leave their flush to `fdatasync` of another file of its file system.
@@ -223,12 +222,11 @@ pub fn flush_device(file: impl AsFd) -> rustix::io::Result<Option<NonZeroU64>> {
 /// that only the file's own flush makes durable. It pays only on disks that need a flush for each durable write: they have a
 /// volatile cache, and cannot write past it (FUA).
 fn can_share_flushes(file: impl AsFd) -> bool {
-    let needs_flush = |disk: &PathBuf| says(disk, "queue/write_cache", "write back") && says(disk, "queue/fua", "0");
+    let needs_flush = |disk: &StackEntry| {
+        let says = |name, text| setting(&disk.path, name).is_some_and(|own| own == text);
+        says("queue/write_cache", "write back") && says("queue/fua", "0")
+    };
     name(&file) == Ok("ext4")
         && matches!(direct_io(&file), DirectIo::Aligned(_))
-        && disks(&file).is_ok_and(|disks| disks.iter().all(needs_flush))
-}
-
-fn entries(directory: &Path) -> Vec<PathBuf> {
-    fs::read_dir(directory).map(|all| all.flatten().map(|entry| entry.path()).collect()).unwrap_or_default()
+        && stack(&file).is_ok_and(|stack| stack.iter().filter(|entry| entry.is_bottom).all(needs_flush))
 }

@@ -1,5 +1,6 @@
 //! The implementation for Linux. Its comments define the interface.
 
+mod block_devices;
 pub(crate) mod file;
 pub(crate) mod file_system;
 pub(crate) mod lock;

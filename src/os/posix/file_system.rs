@@ -1,7 +1,7 @@
 //! The facts about a file system. POSIX reports few: not its identity, and not the disks below it.
 
 use crate::os::posix::system;
-use crate::os::{DirectIo, DirectoryPlace, Locality};
+use crate::os::{BlockDevice, DirectIo, DirectoryPlace, Locality};
 use rustix::fs::AtFlags;
 use std::collections::BTreeSet;
 use std::io;
@@ -49,8 +49,8 @@ pub fn gains_from_zeroing(_: impl AsFd) -> rustix::io::Result<bool> {
     Ok(false)
 }
 
-pub fn has_small_sectors(_: impl AsFd) -> bool {
-    false
+pub fn devices(_: impl AsFd) -> Vec<BlockDevice> {
+    Vec::new()
 }
 
 pub fn flush_device(_: impl AsFd) -> rustix::io::Result<Option<NonZeroU64>> {

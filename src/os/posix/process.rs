@@ -1,11 +1,14 @@
 //! Facts about other processes. POSIX reports only whether one exists.
 
+use crate::os::posix::system;
 use rustix::process::{Pid, getpgid};
 use std::fs::Metadata;
 
-/// The machine's name stands in for it. No lock outlasts a restart, so only another machine has to be told apart.
+/// Where the system has no identity for a boot, the machine's name stands in for it. No lock outlasts a restart, so only
+/// another machine has to be told apart.
 pub fn boot() -> String {
-    rustix::system::uname().nodename().to_string_lossy().replace(char::is_whitespace, "")
+    let name = || rustix::system::uname().nodename().to_string_lossy().into_owned();
+    system::boot().unwrap_or_else(name).replace(char::is_whitespace, "")
 }
 
 pub fn namespace() -> String {

@@ -16,6 +16,11 @@ pub use crate::os::linux::{
 #[cfg(not(target_os = "linux"))]
 pub use unknown::{locality, name, peer, punch};
 
+/// Under Linux its own identity stands in for that of a Mac.
+pub fn boot() -> Option<String> {
+    std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()
+}
+
 pub fn drop_cache(file: impl AsFd, offset: u64, len: Option<NonZeroU64>) -> rustix::io::Result<()> {
     rustix::fs::fadvise(file, offset, len, Advice::DontNeed)
 }

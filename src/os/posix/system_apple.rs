@@ -23,6 +23,20 @@ const FILE_SYSTEMS: [(&str, Locality); 9] = [
     ("osxfuse", Locality::Remote),
 ];
 
+/// The identity of this boot. The machine's name will not do, because it changes with the network.
+pub fn boot() -> Option<String> {
+    let mut text = [0u8; 64];
+    let mut len = text.len();
+    let name = c"kern.bootsessionuuid";
+    // SAFETY: the kernel writes at most `len` bytes to `text`, and reads nothing but the name.
+    let status =
+        unsafe { libc::sysctlbyname(name.as_ptr(), text.as_mut_ptr().cast(), &raw mut len, std::ptr::null_mut(), 0) };
+    if status != 0 {
+        return None;
+    }
+    Some(std::ffi::CStr::from_bytes_until_nul(&text).ok()?.to_str().ok()?.into())
+}
+
 /// No call drops a range. `F_NOCACHE` keeps this open file's data out of the cache from now on.
 pub fn drop_cache(file: impl AsFd, _offset: u64, _len: Option<NonZeroU64>) -> rustix::io::Result<()> {
     rustix::fs::fcntl_nocache(file, true)

@@ -47,6 +47,8 @@ fn child() {
 fn run(job: &str, disks: &Disks, seed: u64, promised: Option<Promised>) -> Result<(), String> {
     let variables = [
         ("QUORATE_POWER_JOB", job.to_string()),
+        // The loop devices pass single sectors to the recording server.
+        ("QUORATE_TRUST_DEVICES", "1".into()),
         ("QUORATE_POWER_JOB_AT", disks.path.to_str().unwrap().to_string()),
         ("QUORATE_POWER_JOB_SEED", seed.to_string()),
         ("QUORATE_POWER_JOB_PROMISED", format!("{:?}", promised.unwrap_or_default())),

@@ -98,7 +98,7 @@ impl Series {
             }
         }
         self.cuts += 1;
-        self.with_small_blocks += u64::from(Plan::of(self.seed).small_blocks);
+        self.with_small_blocks += u64::from(Plan::of(self.seed).small_blocks && self.kind == "ext4");
         self.missing += cut.missing;
         self.torn += cut.torn;
         cut

@@ -73,7 +73,12 @@ pub fn run(at: &Path, plan: &Plan, steps: &[Step]) -> Outcome {
             std::fs::create_dir(az)?;
             std::fs::File::open(az.parent().unwrap())?.sync_all()?;
         }
-        Contents::new(Volume::create(azs.clone(), &plan.options())?, plan.tables)?
+        let volume = Volume::create(azs.clone(), &plan.options())?;
+        let health = volume.own_health();
+        if plan.small_blocks && health.azs[0].file_system == "ext4" && health.block_size != 512 {
+            return Err(format!("no small blocks: {:?}", health.azs).into());
+        }
+        Contents::new(volume, plan.tables)?
     };
     // All that an open shows is promised from then on, also commits that were never acknowledged before.
     contents.volume().sync().wait()?;

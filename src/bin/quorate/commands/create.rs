@@ -145,10 +145,9 @@ pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
     }
     if small_blocks && health.block_size > 512 {
         let block = render::bytes(health.block_size.into());
-        warn(format!(
-            "the volume uses blocks of {block}: smaller ones need ext4 or xfs on disks with physical sectors of 512 \
-             bytes"
-        ));
+        let reason = health.azs.iter().find_map(|az| Some(format!("{}: {}", az.path.display(), az.no_small_blocks?)));
+        let reason = reason.unwrap_or_else(|| "its directories".into());
+        warn(format!("the volume uses blocks of {block}, because small blocks are not safe in {reason}"));
     }
     warn_of_risk(&health);
     let capacity = capacity::measure(&health);

@@ -1,17 +1,20 @@
 //! Finds a slot's directory and holds it open. Makes it on a blank disk, and never where a disk is not mounted.
+//! Creates its files, and gives the directories of a new disk to the volume's owner.
 
 use crate::config::placement::FORKS;
 use crate::engine::disk::file::FileDir;
 use crate::engine::disk::mount::is_new_disk;
-use crate::engine::disk::owner;
-use crate::engine::format::file_name::is_beside_slots;
+use crate::engine::disk::owner::{self, Owner};
+use crate::engine::format::file_name::{FileName, is_beside_slots, is_litter};
 use crate::os;
-use rustix::fs::{Mode, OFlags};
+use rustix::fs::{AtFlags, Mode, OFlags};
 use rustix::io::Errno;
+use std::ffi::OsStr;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// The nearest directory above a missing slot's that is there.
 pub(super) struct Above {
@@ -27,7 +30,9 @@ impl FileDir {
             return Ok(dir.clone());
         }
         // Without the lock, because a disk may hang.
-        self.hold(self.open_directory()?)
+        let dir = self.open_directory()?;
+        self.check_owner_will_have_access()?;
+        self.hold(dir)
     }
 
     /// Keeps the directory open, unless another thread was first.
@@ -81,19 +86,97 @@ impl FileDir {
         let mut dir = above.dir;
         let mut names: Vec<_> = self.path.iter().rev().take(above.names.into()).collect();
         while let Some(name) = names.pop() {
-            let is_new = match rustix::fs::mkdirat(&dir, name, Mode::from(0o777)) {
+            let owner =
+                self.owner.get().copied().filter(|owner| !owner.is_root()).map_or_else(|| Owner::of(&dir), Ok)?;
+            let new = match owner.create_directory(&dir, name) {
                 // The other slot's worker has made the AZ's directory.
-                Err(Errno::EXIST) if !names.is_empty() => false,
-                made => made.map(|()| true)?,
+                Err(Errno::EXIST) if !names.is_empty() => {
+                    rustix::fs::openat(&dir, name, DIRECTORY | OFlags::NOFOLLOW, Mode::empty())?
+                }
+                created => created?,
             };
             os::file::sync_all(&dir)?;
-            let new = rustix::fs::openat(&dir, name, DIRECTORY | OFlags::NOFOLLOW, Mode::empty())?;
-            if is_new {
-                owner::inherit_dir(&new, &dir)?;
-            }
             dir = new;
         }
         Ok(dir)
+    }
+
+    /// Creates a file in the slot's directory, durably. It fails if the volume's owner could not write that file.
+    pub(super) fn create_file(&self, dir: &OwnedFd, name: FileName, flags: OFlags) -> io::Result<OwnedFd> {
+        self.give_directories_to_owner()?;
+        let owner = self.owner_in(dir)?;
+        if matches!(name, FileName::Claim(_)) && owner::is_root() && !owner.is_root() {
+            // Root may have been killed between creating a file and giving it away, or may have copied the slot.
+            for entry in std::fs::read_dir(&self.path)? {
+                let name = entry?.file_name();
+                if name.to_str().and_then(FileName::parse).is_some() {
+                    owner.take_file_of_root(dir, &name)?;
+                }
+            }
+        }
+        let name = name.to_string();
+        self.meter.count_writes(2, 0);
+        let file = owner.create_file(dir, OsStr::new(&name), flags, self.mode.load(Ordering::Relaxed))?;
+        if !owner.can_write(&rustix::fs::fstat(&file)?) {
+            rustix::fs::unlinkat(dir, &name, AtFlags::empty())?;
+            let message = format!(
+                "this process cannot give new files to the volume's owner: run it as user {}, or `chown -R` the volume",
+                owner.user()
+            );
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, message));
+        }
+        // ext2, and ext4 without a journal, write the file's inode only when the file itself is synced.
+        os::file::sync_all(&file)?;
+        os::file::sync_all(dir)?;
+        Ok(file)
+    }
+
+    /// The owner of new files in the slot. Root follows the directory, which may have been given away since the open.
+    fn owner_in(&self, dir: &OwnedFd) -> io::Result<Owner> {
+        let of_directory = Owner::of(dir)?;
+        match self.owner.get() {
+            Some(of_volume) if of_directory.is_root() || !owner::is_root() => Ok(*of_volume),
+            _ => Ok(of_directory),
+        }
+    }
+
+    /// The directories of the AZ and the slot that root can write and the volume's owner cannot, each with that owner.
+    /// They are what an administrator has made on a new disk.
+    fn foreign_directories(&self) -> impl Iterator<Item = (&Path, Owner)> {
+        let owner = self.owner.get().copied().filter(|owner| !owner.is_root() && owner::is_root());
+        self.path.ancestors().take(2).filter_map(move |path| {
+            let owner = owner?;
+            let stat = rustix::fs::stat(path).ok()?;
+            // The whole volume may have been given to a third account while it was open.
+            let is_foreign = !owner.can_write(&stat) && (stat.st_uid == 0 || self.is_blank());
+            is_foreign.then_some((path, owner))
+        })
+    }
+
+    fn give_directories_to_owner(&self) -> io::Result<()> {
+        self.check_owner_will_have_access()?;
+        for (path, owner) in self.foreign_directories().filter(|(path, _)| !path.is_symlink()) {
+            owner.take_directory(path)?;
+        }
+        Ok(())
+    }
+
+    /// Refuses a blank slot in a foreign directory behind a link. The volume's owner can point the link anywhere, so root
+    /// does not give that directory away.
+    fn check_owner_will_have_access(&self) -> io::Result<()> {
+        let Some((link, owner)) = self.foreign_directories().find(|(path, _)| path.is_symlink()) else { return Ok(()) };
+        if !self.is_blank() {
+            return Ok(());
+        }
+        let target = link.canonicalize()?;
+        let message =
+            format!("the volume's owner cannot write {0}: run `chown {1} {0}`", target.display(), owner.user());
+        Err(io::Error::new(io::ErrorKind::InvalidData, message))
+    }
+
+    fn is_blank(&self) -> bool {
+        let mut entries = std::fs::read_dir(&self.path).into_iter().flatten().flatten();
+        !entries.any(|entry| entry.file_name().to_str().and_then(FileName::parse).is_some())
     }
 
     /// Checks that the slot may be created in its AZ: nothing is there but what this AZ may hold. Otherwise another
@@ -121,13 +204,14 @@ impl FileDir {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, what));
             }
             let same_az = slot(&path).is_some_and(|s| Some(s / 2) == slot(&self.path).map(|s| s / 2));
-            if !same_az && !["lost+found", FORKS].contains(&name) && (!is_beside_slots(name) || path.is_dir()) {
+            let is_expected = same_az || name == FORKS || is_litter(name) || is_beside_slots(name) && !path.is_dir();
+            if !is_expected {
                 let what =
                     format!("{} exists but the slot's directory does not: is the right disk mounted?", path.display());
                 return Err(io::Error::new(io::ErrorKind::InvalidData, what));
             }
         }
-        Ok(())
+        self.check_owner_will_have_access()
     }
 }
 

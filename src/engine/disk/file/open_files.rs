@@ -1,9 +1,9 @@
 //! Opens the files of a slot, and keeps a bounded number of them open.
 
 use crate::base::time::NEVER;
+use crate::engine::disk::ANSWER_MAX;
 use crate::engine::disk::file::FileDir;
 use crate::engine::disk::limits::{self, is_out_of_files};
-use crate::engine::disk::{ANSWER_MAX, owner};
 use crate::engine::format::file_name::FileName;
 use crate::health::Limit;
 use crate::os::{self, DirectIo};
@@ -162,21 +162,11 @@ impl FileDir {
         let flags = OFlags::RDWR | OFlags::CLOEXEC | if self.buffered { OFlags::empty() } else { os::file::DIRECT };
         let open = |flags| os::file::open_in(&dir, &path, flags);
         let fd = match open(flags) {
-            Err(Errno::NOENT) if create => {
-                self.meter.count_writes(2, 0);
-                let new = flags | OFlags::CREATE | OFlags::EXCL;
-                match rustix::fs::openat(&dir, &path, new, os::mode(self.mode.load(Ordering::Relaxed))) {
-                    // Another thread has made it just now.
-                    Err(Errno::EXIST) => open(flags)?,
-                    other => {
-                        let fd = other?;
-                        owner::inherit(&fd, &dir)?;
-                        os::file::sync_all(&fd)?;
-                        os::file::sync_all(&dir)?;
-                        fd
-                    }
-                }
-            }
+            Err(Errno::NOENT) if create => match self.create_file(&dir, name, flags) {
+                // Another thread has made it just now.
+                Err(e) if e.kind() == io::ErrorKind::AlreadyExists => open(flags)?,
+                created => created?,
+            },
             // A directory on read-only media can still be read.
             Err(Errno::ROFS | Errno::ACCESS) if !create => {
                 let flags = (flags - OFlags::RDWR) | OFlags::RDONLY;

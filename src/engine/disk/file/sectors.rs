@@ -1,6 +1,7 @@
 //! Reads and writes blocks of 512 bytes, also on disks with larger sectors.
 
 use crate::base::lsn::format::SMALL_BLOCK;
+use crate::engine::disk::block_size::StorageStack;
 use crate::engine::disk::buffers::{CHUNK, with_buffer};
 use crate::engine::disk::file::{FileDir, write_whole};
 use crate::engine::disk::timed_reads::{FileRead, READ_MAX};
@@ -16,7 +17,7 @@ pub(super) const SMALL: DirectIo = DirectIo::Aligned(SMALL_BLOCK as u32);
 
 #[derive(Default)]
 pub(super) struct Sectors {
-    /// As the last allocation has found them.
+    /// Small blocks are allowed where the last allocation was made.
     are_small: AtomicBool,
     /// Held while a larger sector is read, changed and written. Repair and the log can meet in one.
     rewriting: Mutex<()>,
@@ -30,15 +31,21 @@ impl Sectors {
 }
 
 impl FileDir {
+    /// None if the file cannot be read and written in units of 512 bytes.
+    fn stack_below(&self, fd: &OwnedFd) -> Option<StorageStack> {
+        (!self.buffered && os::file_system::direct_io(fd) == SMALL).then(|| StorageStack::below(fd, SMALL))
+    }
+
     pub(super) fn lies_on_small_sectors(&self, fd: &OwnedFd) -> bool {
-        !self.buffered && os::file_system::direct_io(fd) == SMALL && os::file_system::has_small_sectors(fd)
+        self.stack_below(fd).is_some_and(|stack| stack.reads_small_sectors())
     }
 
     pub(super) fn find_sectors(&self, segment: &OwnedFd) {
-        self.sectors.are_small.store(self.lies_on_small_sectors(segment), Ordering::Relaxed);
+        let is_allowed = self.stack_below(segment).is_some_and(|stack| stack.check_small_blocks().is_ok());
+        self.sectors.are_small.store(is_allowed, Ordering::Relaxed);
     }
 
-    /// Whether the end of the log is known to lie on sectors of 512 bytes. It makes no call that could hang.
+    /// Whether small blocks are known to be allowed at the end of the log. It makes no call that could hang.
     pub fn appends_small_blocks(&self) -> bool {
         self.sectors.are_small.load(Ordering::Relaxed)
     }

@@ -1,7 +1,7 @@
 //! One directory with side files, and its implementation on a file system.
 
 use super::successor::SuccessorCheck;
-use crate::engine::disk::owner;
+use crate::engine::disk::owner::Owner;
 use crate::os;
 use rustix::fs::{AtFlags, Mode, OFlags};
 use rustix::io::Errno;
@@ -15,19 +15,18 @@ use std::time::SystemTime;
 /// A file as it was read.
 pub(crate) struct Contents {
     pub bytes: io::Result<Vec<u8>>,
-    pub owner: u32,
     pub modified: SystemTime,
     /// Another process that has it locked, and the file by which that process can be recognized.
     pub locker: Option<(u32, fs::Metadata)>,
 }
 
-/// The owner and the mode of a new file.
+/// Who may use a new file, besides the volume's owner.
 #[derive(Clone, Copy)]
 pub(crate) enum Access {
-    /// This mode. A file that root makes belongs to the owner of the directory.
+    /// Those whom this mode lets.
     Mode(u32),
-    /// Only this user may read it.
-    Owner(u32),
+    /// Nobody.
+    Private,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -152,30 +151,29 @@ impl DiskDir {
         }
     }
 
-    fn open_file(&self, name: &str, flags: OFlags, mode: u32) -> Result<File, Errno> {
+    fn open_file(&self, name: &str, flags: OFlags) -> Result<File, Errno> {
         let flags = flags | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-        rustix::fs::openat(&self.directory, name, flags, os::mode(mode)).map(File::from)
+        rustix::fs::openat(&self.directory, name, flags, Mode::empty()).map(File::from)
     }
 
     /// Opens a file for reading and writing, and creates it if it is missing. Also returns whether it is new.
     pub fn open_to_write(&self, name: &str, access: Access, mode: WriteMode) -> io::Result<(File, bool)> {
-        let bits = if let Access::Mode(bits) = access { bits } else { 0o600 };
-        let file = match self.open_file(name, OFlags::RDWR | OFlags::CREATE | OFlags::EXCL, bits) {
-            Err(Errno::EXIST) if mode != WriteMode::New => return Ok((self.open_file(name, OFlags::RDWR, 0)?, false)),
-            created => created?,
+        let owner = Owner::of(&self.directory)?;
+        let (owner, bits) = match access {
+            Access::Mode(bits) => (owner, bits),
+            Access::Private => (owner.without_mode(), 0o600),
+        };
+        let file = match owner.create_file(&self.directory, name.as_ref(), OFlags::RDWR, bits) {
+            Err(Errno::EXIST) if mode != WriteMode::New => return Ok((self.open_file(name, OFlags::RDWR)?, false)),
+            created => File::from(created?),
         };
         let made = file.metadata()?;
         // The umask of this process must not shut out the volume's readers. Some file systems have no modes.
         if made.mode() & bits != bits {
-            match rustix::fs::fchmod(&file, os::mode(bits)) {
+            match rustix::fs::fchmod(&file, os::mode(made.mode() & 0o777 | bits)) {
                 Err(Errno::PERM | Errno::OPNOTSUPP) => (),
                 changed => changed?,
             }
-        }
-        match access {
-            Access::Mode(_) => owner::inherit(&file, &self.directory)?,
-            Access::Owner(user) if user != made.uid() => std::os::unix::fs::fchown(&file, Some(user), None)?,
-            Access::Owner(_) => (),
         }
         Ok((file, true))
     }
@@ -215,7 +213,7 @@ impl SideDir for DiskDir {
     }
 
     fn read(&self, name: &str, most: usize) -> io::Result<Option<Contents>> {
-        let file = match self.open_file(name, OFlags::RDONLY, 0) {
+        let file = match self.open_file(name, OFlags::RDONLY) {
             Err(Errno::NOENT) => return Ok(None),
             opened => opened?,
         };
@@ -228,7 +226,6 @@ impl SideDir for DiskDir {
         let mut bytes = Vec::new();
         Ok(Some(Contents {
             bytes: file.take(most as u64).read_to_end(&mut bytes).map(|_| bytes),
-            owner: metadata.uid(),
             modified: metadata.modified()?,
             locker: locker.map(|pid| (pid, metadata)),
         }))

@@ -11,34 +11,27 @@ const BYTES_MAX: usize = 1 << 20;
 #[derive(Clone, Copy)]
 pub(crate) struct SecretFile(pub &'static str);
 
-#[derive(Clone)]
-pub(crate) struct SecretText {
-    pub text: String,
-    /// The only user who may read it.
-    pub owner: u32,
-}
-
 impl SecretFile {
     /// As [`SideFile::load`], with the cause of a failure.
-    pub fn try_load(self, dir: &dyn SideDir) -> io::Result<Option<SecretText>> {
+    pub fn try_load(self, dir: &dyn SideDir) -> io::Result<Option<String>> {
         let Some(file) = dir.read(self.0, BYTES_MAX)? else { return Ok(None) };
-        Ok(Some(SecretText { text: io::read_to_string(&file.bytes?[..])?, owner: file.owner }))
+        io::read_to_string(&file.bytes?[..]).map(Some)
     }
 }
 
 impl SideFile for SecretFile {
-    type Value = SecretText;
+    type Value = String;
 
-    fn load(&self, dir: &dyn SideDir) -> SideCopy<SecretText> {
+    fn load(&self, dir: &dyn SideDir) -> SideCopy<String> {
         self.try_load(dir).map_or(SideCopy::Damaged, |found| found.map_or(SideCopy::Absent, SideCopy::Good))
     }
 
-    fn store(&self, dir: &dyn SideDir, secret: &SecretText) -> io::Result<()> {
-        dir.stage(self.0, secret.text.as_bytes(), Access::Owner(secret.owner))?;
+    fn store(&self, dir: &dyn SideDir, text: &String) -> io::Result<()> {
+        dir.stage(self.0, text.as_bytes(), Access::Private)?;
         dir.publish(self.0)
     }
 
-    fn choose(&self, copies: &[SideCopy<SecretText>]) -> Option<SecretText> {
+    fn choose(&self, copies: &[SideCopy<String>]) -> Option<String> {
         copies.iter().find_map(SideCopy::good).cloned()
     }
 }

@@ -36,7 +36,10 @@ fn render_az(az: &AzHealth, block_size: u32) -> String {
     let io = if az.direct_io { "direct" } else { "buffered" };
     let volatile = if az.volatile { ", does not survive a restart" } else { "" };
     let target = link_target(&az.path).map_or(String::new(), |target| format!("  in {target}"));
-    let blocks = if block_size == 512 && !az.small_sectors { ", no small blocks: commits take 4 KiB" } else { "" };
+    let blocks = match az.no_small_blocks {
+        Some(why) if block_size == 512 => format!(", no small blocks: commits take 4 KiB ({why})"),
+        _ => String::new(),
+    };
     format!("{}, {io} I/O{volatile}{blocks}{target}", az.file_system)
 }
 
