@@ -28,6 +28,8 @@ mod format_4;
 mod killed;
 #[cfg(feature = "full")]
 mod primary;
+#[cfg(feature = "full")]
+mod server;
 
 #[test]
 fn features_are_still_there() {
