@@ -40,11 +40,16 @@ impl HedgedStore {
         let name = name.to_string();
         let request = Arc::new(move || call(&*store, &name));
         let (sender, answers) = crossbeam_channel::bounded(REQUESTS_MAX);
-        for _ in 0..if is_large { 2 } else { REQUESTS_MAX } {
-            let request = request.clone();
+        for sent in 0..if is_large { 2 } else { REQUESTS_MAX } {
+            let own = request.clone();
             let sender = sender.clone();
             // Nobody waits for a later answer.
-            panics::spawn("quorate-call", None, move || drop(sender.send(request())))?;
+            match panics::spawn("quorate-call", None, move || drop(sender.send(own()))) {
+                Ok(_) => (),
+                // A process that may start no more threads does without further requests.
+                Err(_) if sent == 0 => return request(),
+                Err(_) => break,
+            }
             if let Ok(answer) = answers.recv_timeout(if is_large { 6 * self.after } else { self.after }) {
                 return answer;
             }
