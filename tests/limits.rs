@@ -19,7 +19,7 @@ const USER: u32 = 64001;
 
 /// Runs a test in a process of its own, by an ordinary user. Returns a directory there, and none in the caller, which has
 /// nothing left to do.
-fn alone(test: impl Fn()) -> Option<PathBuf> {
+pub fn alone(test: impl Fn()) -> Option<PathBuf> {
     if let Some(at) = std::env::var_os(AT) {
         return Some(at.into());
     }
@@ -37,7 +37,7 @@ fn alone(test: impl Fn()) -> Option<PathBuf> {
     None
 }
 
-fn limit(resource: Resource, to: u64) {
+pub fn limit(resource: Resource, to: u64) {
     setrlimit(resource, Rlimit { current: Some(to), maximum: rustix::process::getrlimit(resource).maximum }).unwrap();
 }
 

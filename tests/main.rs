@@ -30,6 +30,7 @@ mod copies;
 #[cfg(feature = "fuzzing")]
 mod corpus;
 mod delta_chains;
+mod embedding;
 mod empty_commits;
 #[cfg(feature = "encrypt")]
 mod encryption;

@@ -1,18 +1,23 @@
 //! The memory that this process may use. Default sizes of caches and buffers are shares of it.
 
 use crate::os;
+use rustix::process::{Resource, getrlimit};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// No default is smaller than this.
 const SHARE_MIN: u64 = 1 << 20;
 
-/// The bytes of the machine's memory, or the lowest limit of the process's cgroup and of those above it if that is less.
-/// They are read once.
+/// The bytes that this process may use. They are the least of the machine's memory, the limits of the process's cgroup and
+/// of those above it, its limit on data (`ulimit -d`), and half of its limit on address space (`ulimit -v`). They are read
+/// once.
 pub fn limit() -> u64 {
     // No lock, because a forked child could find it held.
     static LIMIT: AtomicU64 = AtomicU64::new(0);
     if LIMIT.load(Ordering::Relaxed) == 0 {
-        LIMIT.store(os::memory::limit(), Ordering::Relaxed);
+        // Code, stacks and the allocator's reservations take address space, too.
+        let address_space = getrlimit(Resource::As).current.map(|bytes| bytes / 2);
+        let of_process = address_space.into_iter().chain(getrlimit(Resource::Data).current);
+        LIMIT.store(of_process.fold(os::memory::limit(), u64::min), Ordering::Relaxed);
     }
     LIMIT.load(Ordering::Relaxed)
 }

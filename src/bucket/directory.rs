@@ -94,6 +94,7 @@ impl DirectoryStore {
         let above = path.parent().unwrap_or(&self.root);
         self.make(&unfinished).and_then(|()| self.make(above))?;
         let own = unfinished.join(format!("{:016x}", getrandom::u64().map_err(|e| io::Error::other(e.to_string()))?));
+        crate::os::standard_streams::reserve();
         let mut file = File::options().write(true).create_new(true).mode(0o600).open(&own)?;
         let written = inherit(&file, &unfinished).and_then(|()| file.write_all(bytes)).and_then(|()| file.sync_all());
         let linked = written.and_then(|()| fs::hard_link(&own, &path).map_err(link_trouble));

@@ -3,6 +3,8 @@
 use crate::bucket::stream::{StreamStore, excerpt};
 use crate::bucket::trouble::trouble;
 use crate::error::RemoteError;
+use crate::os::signals::retry_until_timeout;
+use rustix::net::sockopt::Timeout;
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -109,14 +111,14 @@ fn ended(status: Option<i32>, messages: &str) -> io::Error {
 
 impl Read for Session {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let result = self.socket.read(buffer);
+        let result = retry_until_timeout(&self.socket, Timeout::Recv, || (&self.socket).read(buffer));
         if buffer.is_empty() { result } else { self.moved(result) }
     }
 }
 
 impl Write for Session {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let result = self.socket.write(bytes);
+        let result = retry_until_timeout(&self.socket, Timeout::Send, || (&self.socket).write(bytes));
         if bytes.is_empty() { result } else { self.moved(result) }
     }
 

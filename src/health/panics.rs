@@ -2,6 +2,7 @@
 //! volumes, so it is a condition of all volumes of the process.
 
 use crate::health::condition::{Condition, ConditionKind};
+use crate::os;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::OnceLock;
@@ -27,6 +28,9 @@ fn spawn_boxed<T: Send + 'static>(
 ) -> io::Result<JoinHandle<T>> {
     #[cfg(quorate_bugs)]
     let work = crate::base::bugs::inherited(work);
+    // Each open starts threads before it opens a file for writing, so these two precautions cover all of them.
+    os::standard_streams::reserve();
+    os::memory::bound_arenas();
     let named = std::thread::Builder::new().name(name.into());
     stack.into_iter().fold(named, std::thread::Builder::stack_size).spawn(|| recorded(work))
 }

@@ -12,6 +12,8 @@ mod linux;
 #[cfg_attr(all(target_os = "linux", not(quorate_posix)), allow(dead_code))]
 mod posix;
 pub(crate) mod record_lock;
+pub(crate) mod signals;
+pub(crate) mod standard_streams;
 
 #[cfg(all(target_os = "linux", not(quorate_posix), feature = "io-uring"))]
 pub(crate) use linux::ring;

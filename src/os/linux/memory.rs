@@ -11,6 +11,21 @@ pub fn limit() -> u64 {
     u64::try_from(machine).unwrap_or(u64::MAX).min(of_cgroups(&read).unwrap_or(u64::MAX))
 }
 
+/// Keeps new threads from using up a small limit on address space (`ulimit -v`). glibc reserves 64 MiB of it for the arena
+/// of each thread, which would leave none for the volume's buffers. `MALLOC_ARENA_MAX` overrides this.
+pub fn bound_arenas() {
+    #[cfg(target_env = "gnu")]
+    {
+        const SMALL_LIMIT: u64 = 4 << 30;
+        const ARENAS: i32 = 2;
+        let limit = rustix::process::getrlimit(rustix::process::Resource::As).current;
+        if limit.is_some_and(|limit| limit < SMALL_LIMIT) && std::env::var_os("MALLOC_ARENA_MAX").is_none() {
+            // SAFETY: the call takes no pointer, and sets one number under the allocator's lock.
+            unsafe { libc::mallopt(libc::M_ARENA_MAX, ARENAS) };
+        }
+    }
+}
+
 pub fn prefer_huge_pages(map: &MmapMut) {
     // If the kernel has no huge pages, small ones do as well.
     let _ = map.advise(Advice::HugePage);

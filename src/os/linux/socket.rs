@@ -3,6 +3,7 @@
 //! A thread that reads by io_uring is interrupted when such a read ends, so calls are tried again.
 
 use crate::os::Peer;
+use crate::os::signals::retry_until_timeout;
 use rustix::io::retry_on_intr;
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
@@ -40,7 +41,7 @@ pub fn connect(directory: &OwnedFd, _: &Path, name: &str, most: Duration) -> io:
     set_socket_timeout(&socket, Timeout::Send, Some(most))?;
     set_socket_timeout(&socket, Timeout::Recv, Some(most))?;
     let address = address(directory, name)?;
-    retry_on_intr(|| rustix::net::connect(&socket, &address))?;
+    retry_until_timeout(&socket, Timeout::Send, || Ok(rustix::net::connect(&socket, &address)?))?;
     Ok(socket)
 }
 
@@ -58,8 +59,8 @@ pub fn send(socket: &OwnedFd, parts: &[IoSlice<'_>], file: Option<BorrowedFd<'_>
 /// The next packet and its descriptor. It is empty if the connection was closed, and None if it is longer than `most`.
 /// `WouldBlock` if there is none: at once, or if it `waits`, after the socket's time limit.
 pub fn receive(socket: &OwnedFd, most: usize, waits: bool) -> io::Result<Option<(Vec<u8>, Option<OwnedFd>)>> {
-    let (_, len) = retry_on_intr(|| {
-        rustix::net::recv(socket, &mut [0u8; 0], waiting(waits) | RecvFlags::PEEK | RecvFlags::TRUNC)
+    let (_, len) = retry_until_timeout(socket, Timeout::Recv, || {
+        Ok(rustix::net::recv(socket, &mut [0u8; 0], waiting(waits) | RecvFlags::PEEK | RecvFlags::TRUNC)?)
     })?;
     if len > most {
         return Ok(None);
@@ -78,7 +79,7 @@ pub fn receive(socket: &OwnedFd, most: usize, waits: bool) -> io::Result<Option<
 
 /// As [`receive`], without a descriptor. Returns the packet's length, or that of the buffer if the packet is longer.
 pub fn receive_into(socket: &OwnedFd, buffer: &mut [u8], waits: bool) -> io::Result<usize> {
-    Ok(retry_on_intr(|| rustix::net::recv(socket, &mut *buffer, waiting(waits)))?.0)
+    retry_until_timeout(socket, Timeout::Recv, || Ok(rustix::net::recv(socket, &mut *buffer, waiting(waits))?.0))
 }
 
 fn waiting(waits: bool) -> RecvFlags {

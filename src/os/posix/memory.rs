@@ -8,6 +8,8 @@ pub fn limit() -> u64 {
     u64::try_from(pages).map_or(u64::MAX, |pages| pages.saturating_mul(rustix::param::page_size() as u64))
 }
 
+pub fn bound_arenas() {}
+
 pub fn prefer_huge_pages(_: &MmapMut) {}
 
 pub fn prefer_huge_pages_from(_: &MmapRaw, _offset: usize) {}

@@ -5,6 +5,7 @@
 
 use crate::os::Peer;
 use crate::os::posix::{system, unique_name};
+use crate::os::signals::retry_until_timeout;
 use rustix::event::{PollFd, PollFlags};
 use rustix::io::{Errno, FdFlags, retry_on_intr};
 use rustix::net::sockopt::{self, Timeout};
@@ -30,16 +31,16 @@ const REST_MAX: Duration = Duration::from_secs(1);
 const NO_SIGNAL: SendFlags = SendFlags::from_bits_retain(libc::MSG_NOSIGNAL as _);
 
 /// Calls `f` with the socket's address. A long path is replaced by a link in `/tmp` for that time.
-fn with_address(directory: &Path, name: &str, f: impl Fn(&SocketAddrUnix) -> rustix::io::Result<()>) -> io::Result<()> {
-    let call = |directory: &Path| retry_on_intr(|| f(&SocketAddrUnix::new(directory.join(name))?));
+fn with_address(directory: &Path, name: &str, f: impl Fn(&SocketAddrUnix) -> io::Result<()>) -> io::Result<()> {
+    let call = |directory: &Path| f(&SocketAddrUnix::new(directory.join(name))?);
     if directory.join(name).as_os_str().len() <= PATH_MAX {
-        return Ok(call(directory)?);
+        return call(directory);
     }
     let link = Path::new("/tmp").join(unique_name()?);
     std::os::unix::fs::symlink(std::path::absolute(directory)?, &link)?;
     let result = call(&link);
     std::fs::remove_file(link)?;
-    Ok(result?)
+    result
 }
 
 fn new_socket() -> io::Result<OwnedFd> {
@@ -53,7 +54,7 @@ fn new_socket() -> io::Result<OwnedFd> {
 pub fn bind(_: &OwnedFd, directory: &Path, name: &str) -> io::Result<OwnedFd> {
     let socket = new_socket()?;
     rustix::io::ioctl_fionbio(&socket, true)?;
-    with_address(directory, name, |address| rustix::net::bind(&socket, address))?;
+    with_address(directory, name, |address| Ok(rustix::net::bind(&socket, address)?))?;
     Ok(socket)
 }
 
@@ -68,7 +69,9 @@ pub fn connect(_: &OwnedFd, directory: &Path, name: &str, most: Duration) -> io:
     let socket = new_socket()?;
     sockopt::set_socket_timeout(&socket, Timeout::Send, Some(most))?;
     sockopt::set_socket_timeout(&socket, Timeout::Recv, Some(most))?;
-    with_address(directory, name, |address| rustix::net::connect(&socket, address))?;
+    with_address(directory, name, |address| {
+        retry_until_timeout(&socket, Timeout::Send, || Ok(rustix::net::connect(&socket, address)?))
+    })?;
     rustix::io::ioctl_fionbio(&socket, true)?;
     Ok(socket)
 }

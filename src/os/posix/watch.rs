@@ -4,7 +4,6 @@
 use crate::os::{Change, Interest};
 use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, Timespec};
-use rustix::io::retry_on_intr;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{DirEntryExt, MetadataExt};
@@ -78,7 +77,8 @@ impl Watcher {
 
     pub fn wait(&self, stop: impl AsFd) -> bool {
         let mut stop = [PollFd::new(&stop, PollFlags::IN)];
-        while retry_on_intr(|| rustix::event::poll(&mut stop, Some(&PAUSE))) == Ok(0) {
+        // A signal ends the pause. If it began anew, frequent signals would prevent every comparison.
+        while matches!(rustix::event::poll(&mut stop, Some(&PAUSE)), Ok(0) | Err(rustix::io::Errno::INTR)) {
             let paths: Vec<_> = self.0.lock().by_number.iter().map(|(n, watch)| (*n, watch.path.clone())).collect();
             for (number, path) in paths {
                 let listing = Listing::of(&path);

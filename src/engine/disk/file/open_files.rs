@@ -127,6 +127,7 @@ impl FileDir {
     /// Makes a call that opens a file. If the process or the system has no descriptor left, which is not a fault of the
     /// slot, it closes a file that is not in use, or waits.
     pub(super) fn with_descriptor<T>(&self, most: Duration, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        os::standard_streams::reserve();
         let (begun, mut result) = (Instant::now(), open());
         if !result.as_ref().is_err_and(is_out_of_files) {
             self.reads.limits.over(Limit::Files);
