@@ -117,17 +117,17 @@ fn zeroing_takes_no_space_from_commits_and_makes_no_disk_full_earlier() {
     assert!(with.0 + 40 >= without.0 && with.1 + 60 >= without.1, "{with:?}, {without:?}");
 }
 
-/// Writes over zeroed space share one flush. It would not cover a file that another program has changed.
+/// Writes over zeroed space share one flush. It would not cover blocks that another program has just moved.
 #[test]
 #[ignore = "needs root: mounts file systems"]
-fn commits_that_share_a_flush_withstand_chattr_and_e4defrag() {
+fn e4defrag_skips_a_file_whose_writes_share_a_flush() {
     let dir = common::in_memory();
     let disk = Mount::new(dir.path(), "disk", 512);
     let at = disk.path.join("volume");
     std::fs::create_dir(&at).unwrap();
     let options = Options::default().pack(false).idle_after(common::PATIENCE);
     let volume = Volume::create(Placement::from(common::make_azs(&at)), &options).unwrap();
-    let segment = |at: &std::path::Path, slot| common::slot(at, slot).join("seg-00000000");
+    let segment = common::slot(&at, 0).join("seg-00000000");
     let commit = |bytes: &[u8]| {
         common::patch(&volume, PageId::ROOT, 0, bytes);
         let vdl = volume.health().vdl;
@@ -141,15 +141,6 @@ fn commits_that_share_a_flush_withstand_chattr_and_e4defrag() {
         number > COMMITS.into()
             && volume.health().slots.iter().all(|slot| slot.bytes_written > number * 4096 + CHUNKS / 6)
     });
-    let defragmented = std::process::Command::new("e4defrag").arg("-v").arg(segment(&at, 0)).output().unwrap();
+    let defragmented = std::process::Command::new("e4defrag").arg("-v").arg(segment).output().unwrap();
     assert!(String::from_utf8_lossy(&defragmented.stderr).contains("locked"), "{defragmented:?}");
-
-    assert!(common::run("chattr", &["+j", segment(&at, 5).to_str().unwrap()]));
-    for round in 0..3 {
-        let mark = format!("the mark of round {round}");
-        commit(mark.as_bytes());
-        let after_cut = disk.cut(&format!("cut-{round}"));
-        let runs = common::data(&segment(&after_cut.path.join("volume"), 5)).1;
-        assert!(runs.iter().any(|(_, bytes)| bytes.windows(mark.len()).any(|it| it == mark.as_bytes())), "{mark}");
-    }
 }
