@@ -8,7 +8,7 @@ use crate::engine::control::request::Request;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::{Outcome, commit_mode};
 use crate::engine::writer::lifecycle::locking::OpenMode;
-use crate::error::{AskError, CloseError, OpenError};
+use crate::error::{AskError, CloseError, ErrorKind, OpenError};
 use crate::volume::{Volume, shipping};
 use std::time::{Duration, Instant};
 
@@ -55,7 +55,8 @@ pub fn force_asynchronous(at: impl Into<Placement>, options: &Options) -> Result
 fn lease_of(at: &Placement, options: &Options) -> Outcome<Option<Duration>> {
     let health = Volume::open_read_only(at.clone(), options)?.inner.health();
     if health.upstream.is_some_and(|upstream| upstream.follows) {
-        return Err(OpenError::Options("a standby uses the commit mode of its primary: change it there".into()).into());
+        let why = "a standby uses the commit mode of its primary: change it there";
+        return Err(OpenError::of_kind(ErrorKind::Invalid, why).into());
     }
     Ok(health.synchronous)
 }

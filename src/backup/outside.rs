@@ -14,8 +14,7 @@ use crate::engine::shipping::origin::{JoinedOrigin, MEMBER_CACHE, Order, Origin,
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::condition_files::Armed;
 use crate::engine::slot::side::{backup_files, condition_files};
-use crate::engine::writer::lifecycle::locking::refusal;
-use crate::error::{NO_BACKUP_OF_FORK, OpenError, RemoteError};
+use crate::error::{ErrorKind, NO_BACKUP_OF_FORK, OpenError, RemoteError};
 use crate::health::condition::ConditionKind;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -100,7 +99,11 @@ fn check_asynchronous(azs: &Azs) -> Outcome<()> {
 /// It refuses a fork.
 pub(super) fn azs_of(at: &Placement, options: &Options) -> Outcome<Azs> {
     let azs = Azs::open(at, options.allow_volatile, options.allow_remote)?;
-    if FamilyPlace::root(&azs).is_fork() { Err(OpenError::Options(NO_BACKUP_OF_FORK.into()).into()) } else { Ok(azs) }
+    if FamilyPlace::root(&azs).is_fork() {
+        Err(OpenError::of_kind(ErrorKind::Invalid, NO_BACKUP_OF_FORK).into())
+    } else {
+        Ok(azs)
+    }
 }
 
 pub(super) fn ship_up_to(
@@ -139,13 +142,13 @@ pub fn stop(at: impl Into<Placement>, options: &Options) -> Result<bool, BackupE
     let azs = azs_of(&at, options)?;
     check_asynchronous(&azs)?;
     if azs.backup.note.is_some() {
-        tell_writer(&azs, None).map_err(refusal)?;
+        tell_writer(&azs, None)?;
     }
     for (_, fork) in FamilyPlace::root(&azs).carried_forks()? {
         fork.named(|| {
             let own = fork.azs(options)?;
             if own.backup.note.is_some() || azs.backup.note.is_some() {
-                tell_writer(&own, None).map_err(refusal)?;
+                tell_writer(&own, None)?;
             }
             backup_files::remove_note(&own)?;
             Ok(condition_files::clear(&own)?)

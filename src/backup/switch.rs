@@ -15,8 +15,7 @@ use crate::engine::shipping::forks::place::FamilyPlace;
 use crate::engine::shipping::origin::{check_writer, tell_writer};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::backup_files;
-use crate::engine::writer::lifecycle::locking::refusal;
-use crate::error::RemoteError;
+use crate::error::{ErrorKind, OpenError, RemoteError};
 use crate::volume::Volume;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -180,8 +179,8 @@ impl Switch<'_> {
             backup_files::write(&azs, fence)?;
         }
         let told = tell_writer(&azs, Some(fence));
-        self.has_writer |= told != Ok(None);
-        Ok(told.map_err(refusal)?.unwrap_or(Lsn::NONE))
+        self.has_writer |= !matches!(told, Ok(None));
+        Ok(told?.unwrap_or(Lsn::NONE))
     }
 
     fn fence_of_fork(&self, azs: &Azs, id: Uuid) -> BackupNote {
@@ -196,7 +195,7 @@ fn fence_of(azs: &Azs, backup: &Backup) -> BackupNote {
 /// A request cannot be taken back, so a writer that does not answer gets none.
 fn check_answers(azs: &Azs) -> Outcome<()> {
     let advice = "resume or terminate it, then run the switchover again: this one has not started";
-    check_writer(azs).map_err(|why| refusal(format!("{why}; {advice}")).into())
+    check_writer(azs).map_err(|why| OpenError::of_kind(ErrorKind::Unavailable, format!("{why}; {advice}")).into())
 }
 
 fn finish(azs: &Azs, fence: BackupNote) -> Outcome<()> {

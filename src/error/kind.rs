@@ -116,6 +116,7 @@ impl OpenError {
             Self::Read(e) => e.kind(),
             Self::Key(e) => e.kind(),
             Self::Io { source, .. } => of_own_call(source),
+            Self::Failed { kind, .. } => *kind,
             Self::Quorum { slots, .. } => slots.kind_of_open(),
             Self::Lost { slots, .. } => slots.kind_of_read(),
             Self::Outbid { .. } => Retry,

@@ -13,6 +13,7 @@ mod read;
 pub(crate) mod refusal;
 mod settings;
 mod slot;
+pub(crate) mod step;
 mod upkeep;
 mod write;
 

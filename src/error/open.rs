@@ -4,7 +4,7 @@ use crate::base::lsn::{EpochNumber, Lsn, PageId, Slot};
 use crate::base::printable::PrintablePath;
 use crate::base::states::Branch;
 use crate::base::time::{micros_of, utc};
-use crate::error::{KeyError, ReadError, RemoteError, SlotFaults, Undecodable, describe_holder};
+use crate::error::{ErrorKind, KeyError, ReadError, RemoteError, SlotFaults, Undecodable, describe_holder};
 use std::io;
 use std::path::PathBuf;
 
@@ -125,7 +125,7 @@ pub enum OpenError {
     Quorum {
         /// The step that failed.
         what: String,
-        /// Each slot that was unusable, and why. Empty if the opened volume could not be written.
+        /// Each slot that was unusable, and why.
         slots: SlotFaults,
     },
     /// Older copies of some slots were put back, and the volume has diverged. The reachable slots do not show which branch is
@@ -187,4 +187,16 @@ pub enum OpenError {
     /// A file that no later open could read was not written.
     #[error(transparent)]
     Undecodable(Undecodable),
+    /// A step failed for a reason that no other variant describes.
+    #[error("{step}{}", .source.as_ref().map_or(String::new(), |source| format!(": {source}")))]
+    #[non_exhaustive]
+    Failed {
+        /// What could not be done.
+        step: String,
+        /// How to respond. If another error caused the failure, this is its kind.
+        kind: ErrorKind,
+        /// The error that caused the failure, if any.
+        #[source]
+        source: Option<Box<dyn std::error::Error + Send + Sync>>,
+    },
 }

@@ -30,10 +30,10 @@ use crate::engine::seal::key_store::KeyStore;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::workers::{Workers, start};
 use crate::engine::writer::Writer;
-use crate::engine::writer::lifecycle::locking::{BY_FORCE, OpenMode, refusal};
+use crate::engine::writer::lifecycle::locking::{BY_FORCE, OpenMode};
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::engine::writer::wake::Progress;
-use crate::error::{CloseError, FollowError, NotHere, OpenError, ReadError, Stuck};
+use crate::error::{CloseError, ErrorKind, FollowError, NotHere, OpenError, ReadError, Stuck};
 use crate::health::condition::{Condition, in_order};
 use crate::health::facts::Facts;
 use crate::health::members::{MemberHealth, Via};
@@ -150,7 +150,7 @@ impl Membership {
         let follower = follower.map_err(|e| match e {
             FollowError::Open(e) => explain(e, &azs, &options),
             FollowError::Read(e) => e.into(),
-            other => refusal(other.to_string()),
+            other => OpenError::failed("the volume could not be joined", other),
         })?;
         if reads_parent {
             let geometry = follower.reads.pages.reader.geometry();
@@ -160,8 +160,7 @@ impl Membership {
             directories::check_writable(&azs)?;
         }
         workers.finish_open();
-        let failed = |source| OpenError::Io { path: "the member's thread".into(), source };
-        let (joined, alarm) = (Instant::now(), Arc::new(Alarm::new().map_err(failed)?));
+        let (joined, alarm) = (Instant::now(), Arc::new(Alarm::new().map_err(OpenError::no_thread)?));
         let woken = alarm.clone();
         follower.reads.pages.reader.source.on_bad_copy(move || woken.ring());
         let expects_board = options.door && !follower.is_of_standby();
@@ -188,7 +187,7 @@ impl Membership {
         let own = member.clone();
         if let Err(none) = start_thread("quorate-member", 2 << 20, PATIENCE, move || supervisor::run(&own)) {
             drop(member.leave());
-            return Err(failed(none.into()));
+            return Err(OpenError::no_thread(none));
         }
         Ok(member)
     }
@@ -292,15 +291,17 @@ impl Membership {
         let known = self.follower.history().last();
         let recovered = recover(&*self.workers).map_err(|e| match e {
             // The volume was whole when the member joined, and only a standby hides it again.
-            OpenError::UnfinishedClone(_) => {
-                refusal("the volume cannot be read until its standby has fetched the bucket's newest state")
-            }
+            OpenError::UnfinishedClone(_) => OpenError::of_kind(
+                ErrorKind::Retry,
+                "the volume cannot be read until its standby has fetched the bucket's newest state",
+            ),
             other => other,
         })?;
         let found = recovered.history.last().epoch;
         let is_shorter = found == known.epoch && seen > known.begin.max(recovered.log_end.vcl);
         if found < known.epoch || is_shorter {
-            return Err(refusal(
+            return Err(OpenError::of_kind(
+                ErrorKind::Damaged,
                 "the copies are missing commits that this member has already read: log was discarded, or older copies \
                  were put back",
             )
@@ -588,7 +589,7 @@ impl Membership {
         self.follower.reads.check_here()?;
         let mut supervisor = self.supervisor.lock();
         self.follower.reads.check_open()?;
-        self.check_not_diverged().map_err(|e| refusal(e.to_string()))?;
+        self.check_not_diverged().map_err(|e| OpenError::failed("the member cannot become the writer", e))?;
         self.alarm.ring();
         self.writer().or_else(|_| supervisor.promote(self, BY_FORCE, None))
     }
@@ -605,7 +606,7 @@ impl Membership {
     /// Runs the work of a thread. After a panic the member is stuck for good, so that nobody waits for that work.
     fn or_give_up(&self, work: impl FnOnce()) {
         if let Err(why) = panics::caught(work) {
-            self.note(Err(refusal(why).into()));
+            self.note(Err(OpenError::panicked(why).into()));
             self.status.lock().failure.iter_mut().for_each(|failure| failure.give_up());
             self.announce(Lsn::MAX);
         }

@@ -13,7 +13,7 @@ use crate::engine::member::directories::{Directories, FoundWriter};
 use crate::engine::member::link::Link;
 use crate::engine::member::silence::Silence;
 use crate::engine::member::{Membership, Role};
-use crate::engine::writer::lifecycle::locking::{OpenMode, refusal};
+use crate::engine::writer::lifecycle::locking::OpenMode;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{FollowError, OpenError};
 use crate::health::condition_list::ConditionList;
@@ -446,8 +446,11 @@ impl Supervisor {
     /// Makes the member the writer of a volume that this process has opened.
     pub fn write(&mut self, m: &Membership, volume: Arc<OpenVolume>) -> Result<Arc<OpenVolume>, OpenError> {
         // The member must not go back behind a state that it has shown.
-        if !m.note(m.follower.attach(volume.writer.reads.pages.reader.history(), None).map(drop)) {
-            return Err(refusal("the log ends before a state that this member has already read"));
+        let attached = m.follower.attach(volume.writer.reads.pages.reader.history(), None).map(drop);
+        let kind = attached.as_ref().err().map(FollowError::kind);
+        m.note(attached);
+        if let Some(kind) = kind {
+            return Err(OpenError::of_kind(kind, "the log ends before a state that this member has already read"));
         }
         m.end_failure();
         self.unreached = None;

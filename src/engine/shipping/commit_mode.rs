@@ -17,7 +17,7 @@ use crate::engine::shipping::forks::place::FamilyPlace;
 use crate::engine::shipping::own_writer;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::backup_files;
-use crate::engine::writer::lifecycle::locking::{SynchronousOpen, refusal};
+use crate::engine::writer::lifecycle::locking::SynchronousOpen;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{NO_BACKUP_OF_FORK, OpenError, RemoteError};
 use std::time::Duration;
@@ -62,7 +62,7 @@ pub fn fence_if_replaced(
     let fenced = former_writer::fence(azs, &calls.0);
     let fenced = fenced.and(former_writer::fence_all(&FamilyPlace::root(azs), &calls.0, options));
     fenced.map_err(|e| {
-        refusal(format!("a standby has replaced the volume, but this cannot be recorded on its disks: {e}"))
+        OpenError::failed("a standby has replaced the volume, but this cannot be recorded on its disks", e)
     })?;
     Err(RemoteError::Fenced { bucket: calls.name(), shipped: note.shipped }.into())
 }

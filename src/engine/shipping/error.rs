@@ -133,6 +133,8 @@ impl BackupError {
     }
 }
 
+crate::error::step::step_errors!(BackupError);
+
 // An error of the bucket or of a key has one variant, wherever it was met.
 
 impl From<ReadError> for BackupError {

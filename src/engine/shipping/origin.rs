@@ -16,7 +16,8 @@ use crate::engine::slot::locks;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::backup_files;
 use crate::engine::writer::monitor::commit_mode::CommitMode;
-use crate::error::{FollowError, ReadError, StuckKind};
+use crate::error::refusal::Refusal;
+use crate::error::{ErrorKind, FollowError, OpenError, ReadError, StuckKind};
 use crate::health::event::Event;
 use crate::os::process::is_stopped;
 use std::cell::RefCell;
@@ -99,15 +100,18 @@ pub fn check_writer(azs: &Azs) -> Result<(), String> {
 
 /// Gives a note to the running writer; none ends the backup. Returns the end of its commits, or none if no process
 /// writes the volume.
-pub fn tell_writer(azs: &Azs, note: Option<&BackupNote>) -> Result<Option<Lsn>, String> {
+pub fn tell_writer(azs: &Azs, note: Option<&BackupNote>) -> Result<Option<Lsn>, OpenError> {
     let Some(holder) = locks::holder(azs).0 else { return Ok(None) };
     let request = Request::Backup { note: note.cloned() };
     let mut answers =
         azs.present().into_iter().flatten().map(|az| control::ask(az, holder.epoch, &request, ANSWER_MAX));
-    let vdl = answers
-        .find_map(Result::ok)
-        .map_or(Err("it does not accept requests".into()), |it| it.map_err(|no| no.message));
-    vdl.map(Some).map_err(|why| format!("{holder} is the volume's writer, but cannot be notified: {why}"))
+    let unanswered = || Err(Refusal::new(ErrorKind::Unavailable, "it does not accept requests"));
+    match answers.find_map(Result::ok).unwrap_or_else(unanswered) {
+        Ok(vdl) => Ok(Some(vdl)),
+        Err(Refusal { kind, message, .. }) => {
+            Err(OpenError::of_kind(kind, format!("{holder} is the volume's writer, but cannot be notified: {message}")))
+        }
+    }
 }
 
 impl<'a> JoinedOrigin<'a> {

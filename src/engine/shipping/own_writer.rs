@@ -153,10 +153,9 @@ impl OwnWriter {
         let mut threads = self.threads.borrow_mut();
         threads.take_if(|threads| Some(threads.lease) != lease);
         let Some(lease) = lease.filter(|_| threads.is_none()) else { return Ok(()) };
-        let failed = |source| OpenError::Io { path: "a thread".into(), source };
         let (note, woken) = crossbeam_channel::bounded(1);
         let files = self.files.clone();
-        panics::spawn("quorate-note", None, move || files.keep_up(&woken)).map_err(failed)?;
+        panics::spawn("quorate-note", None, move || files.keep_up(&woken)).map_err(OpenError::no_thread)?;
         let (renewal, woken) = crossbeam_channel::bounded(1);
         let w = &self.writer;
         let holder = LeaseHolder {
@@ -166,7 +165,7 @@ impl OwnWriter {
             writer: (w.geometry.volume, w.epoch),
             address: w.options.address.clone(),
         };
-        panics::spawn("quorate-lease", None, move || holder.run(&woken)).map_err(failed)?;
+        panics::spawn("quorate-lease", None, move || holder.run(&woken)).map_err(OpenError::no_thread)?;
         *threads = Some(SynchronousThreads { lease, note, renewal });
         Ok(())
     }

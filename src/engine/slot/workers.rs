@@ -306,7 +306,7 @@ impl VolumeAccess for Workers {
 /// Starts the workers of a volume that is being opened.
 pub(crate) fn start(azs: &Azs, options: &Options) -> Result<Arc<Workers>, OpenError> {
     let mut workers = Workers::start(azs.slots(), azs.block() as usize, azs.buffered(), options.io_uring)
-        .map_err(|source| OpenError::Io { path: "a thread".into(), source })?;
+        .map_err(OpenError::no_thread)?;
     workers.leave_out(azs.silent);
     for slot in &workers.slots {
         slot.dir.mode.store(azs.file_mode, Ordering::Relaxed);

@@ -11,7 +11,6 @@ use crate::engine::shipping::error::BackupError;
 use crate::engine::slot::locks;
 use crate::engine::slot::new_place;
 use crate::engine::slot::placement::Azs;
-use crate::engine::writer::lifecycle::locking::refusal;
 use crate::error::{OpenError, RemoteError};
 use crate::health::condition::{Condition, ConditionKind, in_order};
 use crate::health::members::MemberHealth;
@@ -137,7 +136,7 @@ impl Site {
         }
         let pause = keeper.turn();
         let thread = panics::spawn("quorate-site", None, move || keeper.run(pause));
-        let thread = thread.map_err(|source| OpenError::Io { path: "a thread".into(), source })?;
+        let thread = thread.map_err(OpenError::no_thread)?;
         Ok(Site { shared, thread: Some(thread), process: std::process::id() })
     }
 
@@ -153,7 +152,7 @@ impl Site {
             Err(BackupError::Remote(e)) => Err(e.into()),
             Err(BackupError::Key(e)) => Err(e.into()),
             Err(BackupError::Open(e)) => Err(e),
-            Err(other) => Err(refusal(other.to_string())),
+            Err(other) => Err(OpenError::failed("the site could not be started", other)),
         }
     }
 
@@ -207,8 +206,13 @@ impl Site {
 
     fn is_changing(&self, error: &OpenError, options: &Options) -> bool {
         let azs = Azs::open(&self.shared.at, options.allow_volatile, options.allow_remote);
-        matches!(error, OpenError::UnfinishedClone(_) | OpenError::NoVolume(_) | OpenError::Quorum { .. })
-            && azs.is_ok_and(|azs| locks::holder(&azs).0.is_some())
+        matches!(
+            error,
+            OpenError::UnfinishedClone(_)
+                | OpenError::NoVolume(_)
+                | OpenError::Quorum { .. }
+                | OpenError::Failed { .. }
+        ) && azs.is_ok_and(|azs| locks::holder(&azs).0.is_some())
     }
 }
 

@@ -217,10 +217,10 @@ impl Volume {
         let reader = Volume::open_read_only(at.clone(), options)?;
         let health = reader.own_health();
         let upstream = health.upstream.filter(|upstream| upstream.follows);
-        let upstream =
-            upstream.ok_or_else(|| OpenError::Options("the volume is not a standby: open it normally".into()))?;
+        let upstream = upstream
+            .ok_or_else(|| OpenError::of_kind(ErrorKind::Invalid, "the volume is not a standby: open it normally"))?;
         if reader.is_fork() {
-            return Err(OpenError::Options(NO_BACKUP_OF_FORK.into()));
+            return Err(OpenError::of_kind(ErrorKind::Invalid, NO_BACKUP_OF_FORK));
         } else if let Some(holder) = health.holder {
             return Err(OpenError::Locked { pid: holder.pid, epoch: holder.epoch });
         }
@@ -244,7 +244,7 @@ impl Standby {
                 None
             })
         });
-        let thread = thread.map_err(|source| OpenError::Io { path: "a thread".into(), source })?;
+        let thread = thread.map_err(OpenError::no_thread)?;
         Ok(Standby { at, bucket, options: options.clone(), signal, thread: Some(thread) })
     }
 

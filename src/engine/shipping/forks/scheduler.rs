@@ -16,7 +16,6 @@ use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::origin::{Order, Origin};
 use crate::engine::shipping::shipper::Shipper;
-use crate::engine::writer::lifecycle::locking::refusal;
 use crate::engine::writer::wake::Progress;
 use crate::error::{OpenError, RemoteError};
 use crate::health::panics;
@@ -52,7 +51,7 @@ pub fn ship_family(origin: &dyn Origin, backup: &Backup, note: BackupNote, least
     let thread = family.state.lock().thread.take();
     // A panic is in the result.
     drop(thread.map(JoinHandle::join));
-    let shipped = shipped.map_err(refusal)?;
+    let shipped = shipped.map_err(OpenError::panicked)?;
     let has_directories = origin.azs().present().iter().any(Option::is_some);
     if has_directories && matches!(shipped, Err(BackupError::Remote(RemoteError::Fenced { .. }))) {
         former_writer::fence_all(&family.place, &backup.bucket, &family.options)?;
@@ -104,9 +103,11 @@ impl Family {
             let family = self.clone();
             let run = move || {
                 let result = panics::caught(|| Scheduler { family: family.clone(), forks: BTreeMap::new() }.run());
-                family.change(|state| state.result = Some(result.unwrap_or_else(|why| Err(refusal(why).into()))));
+                family.change(|state| {
+                    state.result = Some(result.unwrap_or_else(|why| Err(OpenError::panicked(why).into())))
+                });
             };
-            state.thread = Some(panics::spawn("quorate-forks", None, run).map_err(no_thread)?);
+            state.thread = Some(panics::spawn("quorate-forks", None, run).map_err(OpenError::no_thread)?);
         }
         if state.lists.get(&id) != Some(&carried) {
             state.lists.insert(id, carried);
@@ -170,10 +171,6 @@ impl Family {
         lists.retain(|id, _| *id == self.root.log || found.contains_key(id));
         found
     }
-}
-
-fn no_thread(source: std::io::Error) -> OpenError {
-    OpenError::Io { path: "a thread for the backup of forks".into(), source }
 }
 
 /// An upload in its thread.
@@ -314,11 +311,11 @@ impl Scheduler {
         let own = running.clone();
         let run = move || {
             let result = panics::caught(|| upload.run(&|| *own.order.lock()));
-            *own.result.lock() = Some(result.unwrap_or_else(|why| Err(refusal(why).into())));
+            *own.result.lock() = Some(result.unwrap_or_else(|why| Err(OpenError::panicked(why).into())));
             upload.family.bell.moved();
         };
         if let Err(e) = panics::spawn("quorate-fork", None, run) {
-            *running.result.lock() = Some(Err(no_thread(e).into()));
+            *running.result.lock() = Some(Err(OpenError::no_thread(e).into()));
             self.family.bell.moved();
         }
     }

@@ -12,7 +12,7 @@ use crate::engine::slot::locks::{self, Locks};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::workers::Workers;
 use crate::engine::writer::lifecycle::open::OpenVolume;
-use crate::error::{OpenError, RemoteError, SlotFaults};
+use crate::error::{ErrorKind, OpenError, RemoteError};
 use crate::health::Holder;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -75,7 +75,8 @@ impl Locking<'_> {
                 if short_timeout::is_on()
                     && self.mode.heir.is_none_or(|(heir, _)| heir.history().last().epoch != previous)
                 {
-                    return Err(refusal("a fast failover needs a slot that the last writer has written"));
+                    let why = "a fast failover needs a slot that the last writer has written";
+                    return Err(OpenError::of_kind(ErrorKind::Retry, why));
                 }
                 // The writer before an heir has hardly ended yet. The merge of tail files asks again.
                 if !short_timeout::is_on() && earlier_writes::have_ended(&self.reached, previous, *epoch, whole) {
@@ -114,18 +115,14 @@ impl Locking<'_> {
             locks::give_way(&self.reached, epoch, overrules)?;
             // A claim that fails would fence the writer for nothing.
             if heir.is_some() && overrules > 0 && taken.azs().len() < 2 {
-                return Err(refusal("the failover candidate cannot create its lock file in two of the directories"));
+                let why = "the failover candidate cannot create its lock file in two of the directories";
+                return Err(OpenError::of_kind(ErrorKind::Unavailable, why));
             }
         }
         if claim_by.is_some_and(|time| SystemTime::now() > time) {
-            return Err(refusal("the handover timed out"));
+            return Err(OpenError::of_kind(ErrorKind::Retry, "the handover timed out"));
         }
         self.taken = Some((epoch, Mutex::new(taken)));
         Ok(())
     }
-}
-
-/// An error of an open that no slot is to blame for.
-pub(crate) fn refusal(what: impl Into<String>) -> OpenError {
-    OpenError::Quorum { what: what.into(), slots: SlotFaults(Vec::new()) }
 }

@@ -23,7 +23,7 @@ use crate::engine::slot::placement::{Azs, each_az};
 use crate::engine::slot::workers::{Workers, start};
 use crate::engine::slot::{fork_backup, fork_places, left_over};
 use crate::engine::writer::Writer;
-use crate::engine::writer::lifecycle::locking::{BY_FORCE, Locking, OpenMode, refusal};
+use crate::engine::writer::lifecycle::locking::{BY_FORCE, Locking, OpenMode};
 use crate::engine::writer::members::server::{MemberServer, ServerPeers};
 use crate::engine::writer::monitor::conditions::Surroundings;
 use crate::engine::writer::past::retention_change::RetentionChange;
@@ -86,8 +86,8 @@ impl std::fmt::Debug for OpenVolume {
 
 fn refused_cold(e: ColdError) -> OpenError {
     match e.kind() {
-        ErrorKind::Invalid | ErrorKind::Full => OpenError::Options(e.to_string()),
-        _ => refusal(e.to_string()),
+        ErrorKind::Invalid => OpenError::Options(e.to_string()),
+        _ => OpenError::failed("the erasure coding could not be set", e),
     }
 }
 
@@ -155,13 +155,13 @@ impl OpenVolume {
         }
         if w.key_store().list().is_some_and(|list| list.newest_from() == Lsn::MAX) && !w.key_store().is_locked() {
             let ended = w.checkpointer.wait(w.history_deadline(), || Ok((!w.keys.step()).then_some(())));
-            ended.map_err(|e| refusal(format!("an interrupted key change could not be finished: {e}")))?;
+            ended.map_err(|e| OpenError::failed("an interrupted key change could not be finished", e))?;
         }
         // An heir has read the root's keys long ago.
         if heir.is_none() && w.keys.lacks_keys_of_root() {
             w.keys
                 .take_key_of_root()
-                .map_err(|e| refusal(format!("the fork could not adopt its parent's keys: {e}")))?;
+                .map_err(|e| OpenError::failed("the fork could not adopt its parent's keys", e))?;
         }
         if follows_kill {
             handle.writer.cleaner.catch_up_at_open();
@@ -182,7 +182,7 @@ impl OpenVolume {
         let wanted = options.window.filter(|w| *w != self.writer.timeline.retention().window);
         let Some(window) = wanted else { return Ok(()) };
         let set = self.writer.checkpoint_with(RetentionChange::Window(window), self.writer.history_deadline());
-        set.map_err(|e| refusal(format!("the history window could not be set: {e}")))
+        set.map_err(|e| OpenError::failed("the history window could not be set", e))
     }
 
     /// The same for the form of cold log.

@@ -2,11 +2,10 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
-use crate::engine::writer::lifecycle::locking::refusal;
 use crate::engine::writer::replication::Replication;
 use crate::engine::writer::shared::WriterCore;
 use crate::engine::writer::tickets::EndReason;
-use crate::error::OpenError;
+use crate::error::{ErrorKind, OpenError, WriteError};
 use crate::os::process::boot_time;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -79,7 +78,9 @@ impl CommitMode {
             return Ok(());
         }
         if let Some(ended) = self.core.tickets.ended() {
-            return Err(refusal(format!("its writer has shut down ({ended}): stop that process, and try again")));
+            let kind = WriteError::ReadOnly(ended.to_string()).kind();
+            let why = format!("its writer has shut down ({ended}): stop that process, and try again");
+            return Err(OpenError::of_kind(kind, why));
         }
         self.replication.lock().store_lease(lease, is_forced);
         self.replication.poll();
@@ -89,7 +90,8 @@ impl CommitMode {
             let why = "the commit mode could not be written to four slots";
             self.core.tickets.end(EndReason::Stalled(why.into()));
             self.replication.notify();
-            return Err(refusal(why));
+            // The next open may find the mode on the slots that have stored it.
+            return Err(OpenError::of_kind(ErrorKind::OutcomeUnknown, why));
         }
         self.change(|state| {
             state.lease = lease;

@@ -80,7 +80,7 @@ impl OpenVolume {
         if workers.fallback.exists() {
             let started =
                 crate::engine::writer::replication::fetcher::start(&writer.replication, workers.fallback.clone());
-            started.map_err(|source| OpenError::Io { path: "a thread".into(), source })?;
+            started.map_err(OpenError::no_thread)?;
         }
         let _ = weak.set(Arc::downgrade(&writer));
         let weak = Arc::downgrade(&writer);
@@ -117,7 +117,7 @@ impl OpenVolume {
         start_thread("quorate-bg", 512 << 10, PATIENCE, move || {
             guard.run(move || background::run(&mine, &surroundings))
         })
-        .map_err(|none| OpenError::Io { path: "a thread".into(), source: none.into() })?;
+        .map_err(OpenError::no_thread)?;
         let (files, places, volume) = (az_files.clone(), azs.clone(), writer.geometry.volume);
         let _ = workers.rejoined.set(Box::new(move |slot| files.rejoined(&places, slot, volume)));
         let real = Some(RealParts { azs, workers, az_files, replacing: Mutex::new(()), listener, background });
@@ -154,6 +154,6 @@ fn writes(
     }
     match LogWrites::threads(workers, pg_size) {
         Ok(writes) => Ok((writes, "threads")),
-        Err(source) => Err(OpenError::Io { path: "a thread".into(), source }),
+        Err(source) => Err(OpenError::no_thread(source)),
     }
 }

@@ -13,10 +13,9 @@ use crate::engine::slot::locks::Locks;
 use crate::engine::slot::placement::az_paths;
 use crate::engine::slot::workers::{Workers, start};
 use crate::engine::writer::append::content::{ChangeKind, MtrChange, MtrContent};
-use crate::engine::writer::lifecycle::locking::refusal;
 use crate::engine::writer::lifecycle::open::{OpenVolume, new_directories, new_id, refused_cold};
 use crate::engine::writer::tickets::CommitStatus;
-use crate::error::{KeyError, OpenError};
+use crate::error::{KeyError, OpenError, WriteError};
 use parking_lot::Mutex;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -48,7 +47,7 @@ impl OpenVolume {
     pub fn append_first_state(&self) -> Result<(), OpenError> {
         let w = &self.writer;
         let appended = w.checkpointer.wait(w.history_deadline(), || Ok(w.appender.append_padding(0)));
-        appended.map(drop).map_err(|e| refusal(format!("the fork's first record could not be written: {e}")))
+        appended.map(drop).map_err(|e| OpenError::failed("the fork's first record could not be written", e))
     }
 
     fn create_as(at: &Placement, options: &Options, kind: NewVolume) -> Result<OpenVolume, OpenError> {
@@ -96,7 +95,7 @@ impl OpenVolume {
     /// Gives a new volume its keys, page 0 and its history window.
     pub(super) fn begin_new(self, keyring: Option<Keyring>, options: &Options) -> Result<OpenVolume, OpenError> {
         if let Some(keyring) = keyring {
-            self.writer.keys.rekey_to(&keyring).map_err(|e| refusal(format!("the keys could not be written: {e}")))?;
+            self.writer.keys.rekey_to(&keyring).map_err(|e| OpenError::failed("the keys could not be written", e))?;
         }
         if !self.writer.geometry.is_fork {
             self.make_root()?;
@@ -110,20 +109,20 @@ impl OpenVolume {
     pub fn make_root(&self) -> Result<(), OpenError> {
         let mut content = MtrContent::default();
         content.changes.push(MtrChange { page: crate::PageId::ROOT, what: ChangeKind::Zero, fresh: true });
-        let failed = |e: &dyn std::fmt::Display| refusal(format!("page 0 could not be written: {e}"));
+        let failed = |e: WriteError| OpenError::failed("page 0 could not be written", e);
         let end = match self.writer.append(&content) {
-            Err(crate::WriteError::OutOfSpace { .. }) => {
+            Err(WriteError::OutOfSpace { .. }) => {
                 let first = self.real.as_ref().map(|real| real.azs.paths[0].clone());
                 return Err(OpenError::OutOfSpace(first.unwrap_or_default()));
             }
-            other => other.map_err(|e| failed(&e))?,
+            other => other.map_err(failed)?,
         };
         loop {
             self.writer.replication.wait_decided(end, NEVER);
             match self.writer.tickets.status(end) {
                 CommitStatus::Durable => return Ok(()),
                 CommitStatus::Waiting => (),
-                CommitStatus::Ended(ended) => return Err(failed(&ended)),
+                CommitStatus::Ended(ended) => return Err(failed(WriteError::ReadOnly(ended.to_string()))),
             }
         }
     }

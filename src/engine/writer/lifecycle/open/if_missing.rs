@@ -6,11 +6,11 @@ use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::reader;
 use crate::engine::slot::new_place::{self, CreationTurn, PlaceVerdict};
-use crate::engine::slot::placement::io_at;
-use crate::engine::writer::lifecycle::locking::{OpenMode, refusal};
+use crate::engine::slot::placement::{az_paths, io_at};
+use crate::engine::writer::lifecycle::locking::OpenMode;
 use crate::engine::writer::lifecycle::open::OpenVolume;
-use crate::error::{KeyError, OpenError, ReadError};
-use std::path::Path;
+use crate::error::{KeyError, OpenError, ReadError, SlotFault, SlotFaults};
+use std::path::{Path, PathBuf};
 
 /// Calls `open`. If that may have failed for lack of a volume, and one can be created, the new one goes to `created`.
 pub(crate) fn open_or_create<T>(
@@ -40,10 +40,10 @@ pub(crate) fn open_or_create<T>(
             PlaceVerdict::Open => match open() {
                 Err(OpenError::Key(KeyError::NotSealed)) => seal_if_new(at, options).and_then(|()| open()),
                 // The slots are links to directories that are empty or missing.
-                Err(OpenError::NoVolume(_)) => Err(was_here(at)),
+                Err(OpenError::NoVolume(_)) => Err(was_here(at, &az_paths(at)?)),
                 opened => opened,
             },
-            PlaceVerdict::Emptied => Err(was_here(at)),
+            PlaceVerdict::Emptied => Err(was_here(at, &az_paths(at)?)),
             PlaceVerdict::NotMounted(point) => Err(point.into()),
         }
     })
@@ -86,12 +86,17 @@ fn explain_one_of_three(at: &Placement, e: OpenError) -> OpenError {
     ))
 }
 
-fn was_here(at: &Placement) -> OpenError {
+/// The error for a place whose slots have all lost their files.
+fn was_here(at: &Placement, azs: &[PathBuf; 3]) -> OpenError {
+    let exists = |slot: Slot| azs[slot.az()].join(format!("slot-{slot}")).is_dir();
+    let fault = |slot| if exists(slot) { SlotFault::Blank } else { SlotFault::Missing };
+    let slots = SlotFaults(Slot::ALL.map(|slot| (slot, fault(slot))).into());
     let paths: Vec<String> = at.paths().iter().map(|path| path.printable().to_string()).collect();
-    refusal(format!(
-        "{}: a volume was here, but its files are gone; mount its disks or restore it, or empty the directories to start over",
+    let what = format!(
+        "{}: a volume was here, but its files are gone (mount its disks or restore it, or empty the directories to start over)",
         paths.join(",")
-    ))
+    );
+    OpenError::Quorum { what, slots }
 }
 
 /// Gives a plain volume the keys that its creation was about to write. Page 0 is written behind the keys, and before
@@ -116,7 +121,6 @@ mod tests {
     use crate::engine::slot::workers::start;
     use crate::engine::writer::lifecycle::open::{new_directories, new_id};
     use std::fs;
-    use std::path::PathBuf;
 
     /// The slots of a creation that was killed when the first `written` had their superblocks.
     fn cut_short(at: &Placement, written: usize) -> [PathBuf; 6] {

@@ -21,7 +21,6 @@ use crate::engine::writer::lifecycle::open::{OpenVolume, new_id};
 use crate::engine::writer::replication::Replication;
 use crate::engine::writer::{Writer, background};
 use crate::error::OpenError;
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
@@ -91,7 +90,7 @@ impl OpenVolume {
             is_fork: base.is_some(),
         };
         let opened = create(&*slots, geometry, Durability::Dsync)?;
-        let disk = Box::new(MemoryDisk::start(slots.clone(), pg_size).map_err(no_thread)?);
+        let disk = Box::new(MemoryDisk::start(slots.clone(), pg_size).map_err(OpenError::no_thread)?);
         let (parts, replicator) = build(opened, slots.dirs(), disk, Arc::new(SystemClock::new()), options);
         let writer = Arc::new(Writer::new(parts, replicator));
         writer.begin_with_base(base);
@@ -106,11 +105,7 @@ impl OpenVolume {
         let (guard, background) = WorkEnd::new();
         handle.memory = Some(MemoryParts { slots, background });
         let run = move || guard.run(move || background::run(&writer, &surroundings));
-        start_thread("quorate-bg", 512 << 10, PATIENCE, run).map_err(|none| no_thread(none.into()))?;
+        start_thread("quorate-bg", 512 << 10, PATIENCE, run).map_err(OpenError::no_thread)?;
         handle.begin_new(keyring, options)
     }
-}
-
-fn no_thread(source: io::Error) -> OpenError {
-    OpenError::Io { path: "a thread".into(), source }
 }
