@@ -323,10 +323,13 @@ fn a_value_beyond_4_gib_is_written_and_read_as_a_stream() {
     let store = Store::create(dir.path(), &options).unwrap();
     let txn = store.write().unwrap();
     let mut bulk = txn.table(BULK).unwrap();
-    let mut writer = bulk.writer(1).unwrap();
-    (0..mibs).for_each(|mib| writer.write_all(&part(mib)).unwrap());
-    is_small();
-    assert_eq!(writer.finish().unwrap(), mibs * MIB);
+    bulk.insert_with(1, |writer| {
+        (0..mibs).try_for_each(|mib| writer.write_all(&part(mib)))?;
+        is_small();
+        Ok(())
+    })
+    .unwrap();
+    assert_eq!(bulk.reader(1).unwrap().unwrap().len(), mibs * MIB);
     drop(bulk);
     txn.commit().unwrap().wait().unwrap();
     store.close().unwrap();

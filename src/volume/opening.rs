@@ -85,6 +85,11 @@ impl Volume {
         new_place::in_new_directory(at, make)
     }
 
+    /// The options with which the volume was opened.
+    pub(crate) fn options_of_open(&self) -> &Options {
+        &self.handle.writer.options
+    }
+
     /// An empty volume in memory, for tests: see [`temporary_with`](Volume::temporary_with).
     ///
     /// # Errors

@@ -1,13 +1,20 @@
 //! Values of text and bytes as streams, for those that should not be in memory as a whole.
 
+use crate::config::options::{OnEvent, Options};
+use crate::health::event::Event;
 use crate::store::api::file::ReadFile;
 use crate::store::api::read::ReadTable;
 use crate::store::api::write::WriteTable;
 use crate::store::error::StoreError;
 use crate::store::transaction::staged::{PART, StagedPages};
 use crate::store::tree::blocks::Blocks;
+use crate::store::tree::edit::Edit;
+use crate::store::tree::staged_value::{PageOwner, StagedPagesView};
 use crate::store::types::{AsValue, Key, Value, decode_value, key_bytes};
-use std::io;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use std::io::{self, Write};
+use std::sync::{Arc, Weak};
 
 #[cfg(test)]
 mod tests;
@@ -47,23 +54,20 @@ impl<K: Key, V: StreamValue> ReadTable<K, V> {
 }
 
 impl<'t, K: Key, V: StreamValue> WriteTable<'t, K, V> {
-    /// Writes a key's value as a stream. Memory use does not depend on the value's length, which has the same limit as a
-    /// file's.
+    /// Sets a key's value to all that `write` writes, and returns the result of `write`. Memory use does not depend on the
+    /// value's length, which has the same limit as a file's.
     ///
-    /// The key keeps its old value until [`finish`](ValueWriter::finish). Dropping the writer before then discards what was
-    /// written.
+    /// The value is stored when `write` returns `Ok`. After any error the key keeps its old value, even if the stream was
+    /// flushed.
     ///
     /// ```
     /// # use quorate::{Store, Table};
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let store = Store::temporary()?;
     /// const PHOTOS: Table<u64, &[u8]> = Table::new("photos");
+    /// let mut file = std::fs::File::open("Cargo.toml")?;
     /// let txn = store.write()?;
-    /// let mut photos = txn.table(PHOTOS)?;
-    /// let mut photo = photos.writer(7)?;
-    /// std::io::copy(&mut std::fs::File::open("Cargo.toml")?, &mut photo)?;
-    /// photo.finish()?;
-    /// drop(photos);
+    /// txn.table(PHOTOS)?.insert_with(7, |photo| std::io::copy(&mut file, photo))?;
     /// txn.commit()?.wait()?;
     ///
     /// let mut photo = store.read()?.table(PHOTOS)?.reader(7)?.unwrap();
@@ -73,87 +77,229 @@ impl<'t, K: Key, V: StreamValue> WriteTable<'t, K, V> {
     /// ```
     ///
     /// # Errors
+    /// The error of `write`, as [`StoreError::Other`] unless it wraps a `StoreError`. Also [`StoreError::KeyTooLong`], and
+    /// the errors of [`ValueWriter::finish`].
+    pub fn insert_with<'k, How, R>(
+        &mut self,
+        key: impl AsValue<'k, K, How>,
+        write: impl FnOnce(&mut ValueWriter<'_, 't, K, V>) -> io::Result<R>,
+    ) -> Result<R, StoreError> {
+        let txn = self.txn;
+        let mut writer = self.begin_value(key, None)?;
+        let result = txn.guard(|| write(&mut writer)).map_err(StoreError::of_source)?;
+        writer.finish()?;
+        Ok(result)
+    }
+
+    /// Returns a stream that writes a key's value. [`finish`](ValueWriter::finish) stores the value, and
+    /// [`flush`](io::Write::flush) stores the bytes that were written so far. Until then the key keeps its old value.
+    ///
+    /// Dropping the stream discards the bytes since the last flush, and reports [`Event::ValueDiscarded`].
+    ///
+    /// # Errors
     /// [`StoreError::KeyTooLong`].
+    #[deprecated(note = "use `insert_with`: a stream that is dropped without `finish` or `flush` loses its bytes")]
     pub fn writer<'k, How>(&mut self, key: impl AsValue<'k, K, How>) -> Result<ValueWriter<'_, 't, K, V>, StoreError> {
+        let on_event = self.volume().options_of_open().on_event.clone();
+        let unflushed = UnflushedBytes { count: 0, table: self.name.clone(), on_event };
+        self.begin_value(key, Some(unflushed))
+    }
+
+    fn begin_value<'k, How>(
+        &mut self,
+        key: impl AsValue<'k, K, How>,
+        unflushed: Option<UnflushedBytes>,
+    ) -> Result<ValueWriter<'_, 't, K, V>, StoreError> {
         let key = self.encoded_key(key)?;
         self.check_key(&key)?;
-        Ok(ValueWriter { table: self, key, part: Vec::new(), staged: None, has_failed: false })
+        Ok(ValueWriter { table: self, key, stored: None, staged: None, part: Vec::new(), has_failed: false, unflushed })
     }
 }
 
-/// A value that is being written: see [`WriteTable::writer`].
+/// A value that is being written: see [`WriteTable::insert_with`].
+// It must not implement `Drop`. Its borrow of the table would then last to the end of its scope, and a program that
+// commits within that scope would not compile.
 pub struct ValueWriter<'w, 't, K: Key, V: StreamValue> {
     table: &'w mut WriteTable<'t, K, V>,
     key: Vec<u8>,
-    /// Bytes that are not written yet.
-    part: Vec<u8>,
-    /// The bytes before them, once there are more than one part.
+    /// The beginning of a long value, once a flush has given it to the table. The table owns the pages, because the stream
+    /// may outlive the commit.
+    stored: Option<(Weak<Mutex<StagedPages>>, Blocks)>,
+    /// The bytes after `stored` that did not fit into `part`. They have pages of their own, so a drop can discard them.
     staged: Option<(StagedPages, Blocks)>,
+    /// The last bytes of the value.
+    part: Vec<u8>,
     has_failed: bool,
+    /// None within `insert_with`, where a flush stores nothing.
+    unflushed: Option<UnflushedBytes>,
+}
+
+/// Counts the bytes that were written since the last flush, and reports them if it is dropped with any.
+struct UnflushedBytes {
+    count: u64,
+    table: String,
+    on_event: Option<OnEvent>,
+}
+
+impl Drop for UnflushedBytes {
+    fn drop(&mut self) {
+        if self.count == 0 {
+            return;
+        }
+        let event = Event::ValueDiscarded { bytes: self.count };
+        if self.on_event.is_none() {
+            // A drop cannot fail, and there is no other place to report to.
+            drop(writeln!(io::stderr(), "quorate: table {:?}: {event}", self.table));
+        }
+        Options { on_event: self.on_event.take(), ..Options::default() }.deliver(event);
+    }
+}
+
+impl PageOwner for Arc<Mutex<StagedPages>> {
+    fn view(&self) -> StagedPagesView {
+        self.lock().view()
+    }
+
+    fn hand_over(&self, commit: &mut Edit) -> Result<(), StoreError> {
+        self.lock().hand_over(commit)
+    }
 }
 
 impl<K: Key, V: StreamValue> ValueWriter<'_, '_, K, V> {
-    /// Writes the part ahead of the commit. Half a character at its end stays.
-    fn write_part(&mut self) -> Result<(), StoreError> {
-        let end = match std::str::from_utf8(&self.part) {
-            Err(e) if V::IS_TEXT && e.error_len().is_none() => e.valid_up_to(),
-            _ => self.part.len(),
-        };
-        decode_value::<V>(&self.part[..end])?;
-        let (staged, blocks) = match &mut self.staged {
-            Some(staged) => staged,
-            None => self.staged.insert((self.table.txn.begin_staging()?, Blocks::EMPTY)),
-        };
-        staged.append(blocks, &self.part[..end])?;
-        self.part.drain(..end);
-        Ok(())
-    }
-
-    fn add(&mut self, bytes: &[u8]) -> Result<usize, StoreError> {
+    /// Runs a change of the stream. After one has failed, all later ones fail.
+    fn change<R>(&mut self, change: impl FnOnce(&mut Self) -> Result<R, StoreError>) -> Result<R, StoreError> {
         if self.has_failed {
             return Err(StoreError::Other("an earlier write to this value failed: start a new one".into()));
         }
         self.has_failed = true;
+        let result = change(self)?;
+        self.has_failed = false;
+        Ok(result)
+    }
+
+    /// The length of `part` without an incomplete character at its end. Fails if a text is not UTF-8.
+    fn valid_len(&self) -> Result<usize, StoreError> {
+        let whole = whole_characters::<V>(&self.part);
+        decode_value::<V>(whole)?;
+        Ok(whole.len())
+    }
+
+    /// Moves the valid bytes of `part` to staged pages.
+    fn stage_part(&mut self) -> Result<(), StoreError> {
+        let len = self.valid_len()?;
+        let (staged, blocks) = match &mut self.staged {
+            Some(staged) => staged,
+            None => self.staged.insert((self.table.txn.begin_staging()?, Blocks::EMPTY)),
+        };
+        staged.append(blocks, &self.part[..len])?;
+        self.part.drain(..len);
+        Ok(())
+    }
+
+    fn add(&mut self, bytes: &[u8]) -> Result<usize, StoreError> {
         if self.part.len() == PART {
-            self.write_part()?;
+            self.stage_part()?;
         }
         let len = bytes.len().min(PART - self.part.len());
         self.part.extend_from_slice(&bytes[..len]);
-        self.has_failed = false;
+        if let Some(unflushed) = &mut self.unflushed {
+            unflushed.count += len as u64;
+        }
         Ok(len)
+    }
+
+    /// Gives the table all valid bytes so far. Returns the number of bytes that remain: those of an incomplete character.
+    fn store(&mut self) -> Result<usize, StoreError> {
+        let len = self.valid_len()?;
+        let remaining = self.part.len() - len;
+        if self.stored.is_none() && self.staged.is_none() {
+            self.table.put(self.key.clone(), Bytes::copy_from_slice(&self.part[..len]))?;
+        } else {
+            self.store_long(len)?;
+        }
+        Ok(remaining)
+    }
+
+    /// Gives the table `staged`, followed by the first `len` bytes of `part`.
+    fn store_long(&mut self, len: usize) -> Result<(), StoreError> {
+        let Some((pages, mut blocks)) = self.stored.take() else {
+            if len > 0 {
+                self.stage_part()?;
+            }
+            let Some((staged, blocks)) = self.staged.take() else { unreachable!("a long value has pages") };
+            return self.publish(&Arc::new(Mutex::new(staged)), blocks);
+        };
+        let Some(pages) = pages.upgrade() else { unreachable!("the borrowed table keeps the value") };
+        // The table gets each longer value at once, so that it owns all appended pages even after an error.
+        if let Some((staged, later)) = self.staged.take() {
+            let mut buffer = vec![0; PART];
+            let mut offset = 0;
+            while offset < later.len {
+                let read = later.read_at(&staged.pages(), offset, &mut buffer)?;
+                let whole = whole_characters::<V>(&buffer[..read]);
+                assert!(!whole.is_empty(), "only whole characters were staged");
+                pages.lock().append(&mut blocks, whole)?;
+                self.publish(&pages, blocks)?;
+                offset += whole.len() as u64;
+            }
+        }
+        if len > 0 {
+            pages.lock().append(&mut blocks, &self.part[..len])?;
+            self.part.drain(..len);
+        }
+        self.publish(&pages, blocks)
+    }
+
+    fn publish(&mut self, pages: &Arc<Mutex<StagedPages>>, blocks: Blocks) -> Result<(), StoreError> {
+        self.table.set_staged(self.key.clone(), pages.clone(), blocks)?;
+        self.stored = Some((Arc::downgrade(pages), blocks));
+        Ok(())
     }
 
     /// Stores the value under its key, and returns its length. Others see it when the transaction commits.
     ///
     /// # Errors
     /// [`StoreError::Decode`] if it should be text and is not UTF-8, an earlier write has failed, or the volume cannot be
-    /// written.
+    /// written. The key then has its old value, or the bytes up to the last flush at least.
     pub fn finish(mut self) -> Result<u64, StoreError> {
-        self.add(&[])?;
-        if self.staged.is_none() {
-            decode_value::<V>(&self.part)?;
+        // The caller learns from the result whether bytes were lost.
+        if let Some(unflushed) = &mut self.unflushed {
+            unflushed.count = 0;
+        }
+        self.change(|writer| Ok(decode_value::<V>(&writer.part).map(drop)?))?;
+        if self.stored.is_none() && self.staged.is_none() {
             let len = self.part.len() as u64;
             self.table.put(self.key, self.part.into())?;
             return Ok(len);
         }
-        if !self.part.is_empty() {
-            self.write_part()?;
-        }
-        // Half a character may be left.
-        decode_value::<V>(&self.part)?;
-        let Some((staged, blocks)) = self.staged else { return Ok(0) };
-        self.table.set_staged(self.key, staged, blocks)?;
-        Ok(blocks.len)
+        self.store_long(self.part.len())?;
+        Ok(self.stored.map_or(0, |(_, blocks)| blocks.len))
     }
 }
 
-impl<K: Key, V: StreamValue> io::Write for ValueWriter<'_, '_, K, V> {
+/// The bytes without an incomplete character at their end, if they are text.
+fn whole_characters<V: StreamValue>(bytes: &[u8]) -> &[u8] {
+    match V::IS_TEXT.then(|| std::str::from_utf8(bytes)) {
+        Some(Err(e)) if e.error_len().is_none() => &bytes[..e.valid_up_to()],
+        _ => bytes,
+    }
+}
+
+impl<K: Key, V: StreamValue> Write for ValueWriter<'_, '_, K, V> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        Ok(self.add(bytes)?)
+        Ok(self.change(|writer| writer.add(bytes))?)
     }
 
-    /// Does nothing: the value is durable when its transaction is.
+    /// Stores the bytes that were written so far, except within [`WriteTable::insert_with`], which stores the whole value at
+    /// its end. Either way the value is durable when its transaction is.
     fn flush(&mut self) -> io::Result<()> {
+        if self.unflushed.is_none() {
+            return Ok(());
+        }
+        let remaining = self.change(Self::store)?;
+        if let Some(unflushed) = &mut self.unflushed {
+            unflushed.count = remaining as u64;
+        }
         Ok(())
     }
 }

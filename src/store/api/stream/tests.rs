@@ -1,3 +1,5 @@
+#![allow(deprecated, reason = "`writer` must keep working")]
+
 use super::*;
 use crate::store::Store;
 use crate::{Options, Table};
@@ -119,4 +121,101 @@ fn bytes_that_are_no_text_are_refused() {
     drop(texts);
     txn.commit().unwrap().wait().unwrap();
     check(&store);
+}
+
+/// A store whose handler collects the lengths of discarded bytes.
+fn watched_store() -> (Store, Arc<Mutex<Vec<u64>>>) {
+    let discarded = Arc::new(Mutex::new(Vec::new()));
+    let shared = discarded.clone();
+    let options = Options::default().on_event(move |event| {
+        if let Event::ValueDiscarded { bytes } = event {
+            shared.lock().push(*bytes);
+        }
+    });
+    (Store::over(crate::Volume::temporary_with(&options).unwrap()).unwrap(), discarded)
+}
+
+fn value(store: &Store, key: u64) -> Option<String> {
+    store.get(TEXTS, key).unwrap().map(|value| value.value().into())
+}
+
+#[test]
+fn a_closure_stores_all_of_its_value_or_nothing() {
+    let (store, discarded) = watched_store();
+    for (key, text) in [(1, text(300)), (2, text(PART + 1000))] {
+        let txn = store.write().unwrap();
+        let mut texts = txn.table(TEXTS).unwrap();
+        // The buffer is written when it is dropped.
+        texts.insert_with(key, |out| io::BufWriter::new(out).write_all(text.as_bytes())).unwrap();
+        let failed = texts.insert_with(key, |out| {
+            write!(out, "another {text}")?;
+            out.flush()?;
+            Err::<(), _>(io::Error::other("the upload broke off"))
+        });
+        assert!(failed.unwrap_err().to_string().contains("broke off"));
+        // The closure ignores the error of its write, as the drop of a `BufWriter` does.
+        let ignored = texts.insert_with(key, |out| Ok(out.write_all(&vec![0xff; PART + 1]).is_err()));
+        assert!(ignored.is_err());
+        drop(texts);
+        txn.commit().unwrap().wait().unwrap();
+        assert!(value(&store, key) == Some(text));
+    }
+    assert!(discarded.lock().is_empty());
+    check(&store);
+}
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn a_dropped_stream_keeps_what_was_flushed_and_reports_the_rest() {
+    const LONG: usize = PART + 1000;
+    let (store, discarded) = watched_store();
+    // The writes that are each followed by a flush, and the write after the last flush.
+    let table: [(&[usize], usize); 9] = [
+        (&[], 0),
+        (&[], 30),
+        (&[0], 0),
+        (&[30, 60], 0),
+        (&[30], LONG),
+        (&[LONG], 0),
+        (&[LONG], LONG),
+        (&[30, LONG, 0, 30], 30),
+        (&[LONG, 2 * LONG], 0),
+    ];
+    for (key, (flushed, rest)) in (0..).zip(table) {
+        let txn = store.write().unwrap();
+        let mut texts = txn.table(TEXTS).unwrap();
+        let mut writer = texts.writer(key).unwrap();
+        let pieces: Vec<String> = flushed.iter().map(|len| text(*len).replacen('€', &format!("{len:09}"), 1)).collect();
+        for piece in &pieces {
+            writer.write_all(piece.as_bytes()).unwrap();
+            writer.flush().unwrap();
+        }
+        writer.write_all(&vec![b'x'; rest]).unwrap();
+        drop(writer);
+        drop(texts);
+        txn.commit().unwrap().wait().unwrap();
+        assert!(value(&store, key) == (!pieces.is_empty()).then(|| pieces.concat()), "{flushed:?}, {rest}");
+        assert_eq!(std::mem::take(&mut *discarded.lock()), Vec::from_iter((rest > 0).then_some(rest as u64)));
+    }
+    check(&store);
+}
+
+#[test]
+fn a_flushed_stream_may_outlive_the_commit() {
+    let (store, discarded) = watched_store();
+    for (key, text) in [(1, text(30)), (2, text(PART + 1000))] {
+        let txn = store.write().unwrap();
+        let mut texts = txn.table(TEXTS).unwrap();
+        let mut writer = texts.writer(key).unwrap();
+        // The first flush falls within a character.
+        for piece in [&text.as_bytes()[..text.len() - 1], &text.as_bytes()[text.len() - 1..]] {
+            writer.write_all(piece).unwrap();
+            writer.flush().unwrap();
+        }
+        drop(texts);
+        txn.commit().unwrap().wait().unwrap();
+        assert!(value(&store, key) == Some(text));
+        check(&store);
+    }
+    assert!(discarded.lock().is_empty());
 }

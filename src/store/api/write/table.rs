@@ -13,15 +13,16 @@ use crate::store::error::StoreError;
 use crate::store::transaction::changes::TableChanges;
 use crate::store::transaction::count;
 use crate::store::transaction::load::{Load, Loaded};
-use crate::store::transaction::staged::{PART, StagedPages};
+use crate::store::transaction::staged::PART;
 use crate::store::tree::blocks::Blocks;
 use crate::store::tree::pages::ReadPages;
-use crate::store::tree::staged_value::StagedValue;
+use crate::store::tree::staged_value::{PageOwner, StagedValue};
 use crate::store::tree::{Stored, node};
 use crate::store::types::{
     AsValue, EncodeError, Exact, Key, KeyPrefix, KeyRange, Updatable, Value, encode_bounds, encode_key, encode_value,
     encode_value_by, key_bytes, value_bytes,
 };
+use crate::volume::Volume;
 use bytes::Bytes;
 use std::borrow::Borrow;
 use std::error::Error;
@@ -75,6 +76,10 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         self.txn.guard(|| key_bytes(&key))
     }
 
+    pub(in crate::store) fn volume(&self) -> &Volume {
+        self.txn.store.volume()
+    }
+
     fn encoded_value<'v, How>(&self, value: impl AsValue<'v, V, How>) -> Result<Bytes, EncodeError> {
         self.txn.guard(|| value_bytes(&value)).map(Bytes::from)
     }
@@ -123,7 +128,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     pub(in crate::store) fn set_staged(
         &mut self,
         key: Vec<u8>,
-        staged: StagedPages,
+        staged: impl PageOwner + 'static,
         blocks: Blocks,
     ) -> Result<(), StoreError> {
         self.set(key, Some(Stored::Staged(Arc::new(StagedValue { owner: Box::new(staged), blocks }))))?;
