@@ -41,6 +41,15 @@ pub enum SqliteError {
     /// This parameter of a URI has this value, which is neither true nor false.
     #[error("the URI has {0}={1:?}: use {0}=1 or {0}=0")]
     Switch(&'static str, String),
+    /// A parameter of a URI seems to choose a volume, a fork or a past state, and cannot be obeyed. Nothing was opened.
+    #[error("the URI parameter {name:?} {why}")]
+    #[non_exhaustive]
+    Parameter {
+        /// Its name. The value is left out, because it may be a secret.
+        name: String,
+        /// The cause, and what to do.
+        why: &'static str,
+    },
     /// The name of a database is not UTF-8.
     #[error("the name of the database is not UTF-8: choose another")]
     Name,
@@ -80,8 +89,8 @@ pub enum SqliteError {
     /// A write has failed, and the transaction continued.
     #[error("an earlier write in the transaction failed: run the transaction again")]
     Aborted,
-    /// The temporary file of a large transaction has failed.
-    #[error("the temporary file of a large transaction: {0}; check the directory in TMPDIR")]
+    /// The temporary file of a large transaction or sort has failed.
+    #[error("the temporary file of a large transaction or sort: {0}; check the directory in TMPDIR")]
     Temporary(#[from] std::io::Error),
 }
 
@@ -101,6 +110,7 @@ impl SqliteError {
             | Self::MixedCommit(_)
             | Self::NotAtomic
             | Self::Switch(..)
+            | Self::Parameter { .. }
             | Self::Name
             | Self::Journal(_)
             | Self::Wal

@@ -35,7 +35,6 @@ pub unsafe fn init_extension(api: *const *const c_void) -> c_int {
             vfs_find: function(api, 141),
             vfs_register: function(api, 142),
             log: function(api, 167),
-            uri_parameter: function(api, 189),
         }
     };
     static HOOKS: std::sync::Once = std::sync::Once::new();

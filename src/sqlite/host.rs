@@ -7,6 +7,7 @@ use crate::sqlite::error::SqliteError;
 use crate::store::error::StoreError;
 use libsqlite3_sys as ffi;
 use std::ffi::{CString, c_char, c_int};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The functions of SQLite that the VFS calls.
 #[derive(Clone, Copy)]
@@ -15,7 +16,6 @@ pub(super) struct SqliteApi {
     pub vfs_find: unsafe extern "C" fn(*const c_char) -> *mut ffi::sqlite3_vfs,
     pub vfs_register: unsafe extern "C" fn(*mut ffi::sqlite3_vfs, c_int) -> c_int,
     pub log: unsafe extern "C" fn(c_int, *const c_char, ...),
-    pub uri_parameter: unsafe extern "C" fn(*const c_char, *const c_char) -> *const c_char,
 }
 
 impl SqliteApi {
@@ -24,7 +24,6 @@ impl SqliteApi {
         vfs_find: ffi::sqlite3_vfs_find,
         vfs_register: ffi::sqlite3_vfs_register,
         log: ffi::sqlite3_log,
-        uri_parameter: ffi::sqlite3_uri_parameter,
     };
 
     /// Writes a warning to SQLite's error log.
@@ -38,6 +37,15 @@ impl SqliteApi {
             write_to_stderr(text);
         }
         self.warn(text);
+    }
+
+    /// Writes the cause of the first refused URI to standard error. Most drivers cannot show it, and a connection pool
+    /// opens the same URI many times.
+    pub fn show_refused_uri(error: &SqliteError) {
+        static WAS_SHOWN: AtomicBool = AtomicBool::new(false);
+        if !logs_to_stderr() && !WAS_SHOWN.swap(true, Ordering::Relaxed) {
+            write_to_stderr(&printable(error));
+        }
     }
 
     fn tell(&self, code: c_int, text: &str) {

@@ -6,17 +6,18 @@ use crate::sqlite::access::Access;
 use crate::sqlite::attached;
 use crate::sqlite::database::{hide_wal, says_wal};
 use crate::sqlite::error::SqliteError;
-use crate::sqlite::vfs::Vfs;
+use crate::sqlite::host::SqliteApi;
+use crate::sqlite::temporary::TemporaryFile;
 use libsqlite3_sys::{self as ffi, sqlite3_file};
 use std::ffi::{CStr, c_char, c_int, c_void};
-use std::io::{self, Read, Seek, SeekFrom, Write};
-use tempfile::SpooledTempFile;
 
 /// A file that SQLite has opened.
 pub(super) enum SqliteFile {
     Database(Box<Access>),
     /// It serves to roll back a running transaction. It need not outlive a crash, because commits are atomic.
-    Journal(SpooledTempFile),
+    Journal(Box<TemporaryFile>),
+    /// A file without a name: a sort, a temporary database, or the journal of one or of a statement.
+    Temporary(Box<TemporaryFile>),
     /// The list of journals in a commit to several databases. It is checked, and not kept: see [`attached`].
     SuperJournal,
 }
@@ -25,7 +26,7 @@ pub(super) enum SqliteFile {
 #[repr(C)]
 pub(super) struct Handle {
     base: sqlite3_file,
-    vfs: &'static Vfs,
+    host: &'static SqliteApi,
     file: SqliteFile,
 }
 
@@ -33,8 +34,8 @@ pub(super) struct Handle {
 const _: () = assert!(align_of::<Handle>() <= 8);
 
 impl Handle {
-    pub fn new(vfs: &'static Vfs, file: SqliteFile) -> Handle {
-        Handle { base: sqlite3_file { pMethods: &METHODS }, vfs, file }
+    pub fn new(host: &'static SqliteApi, file: SqliteFile) -> Handle {
+        Handle { base: sqlite3_file { pMethods: &METHODS }, host, file }
     }
 }
 
@@ -71,7 +72,7 @@ unsafe fn with(
 ) -> c_int {
     // SAFETY: the caller vouches for it.
     let handle = unsafe { &mut *file.cast::<Handle>() };
-    handle.vfs.host.answer(failed, || {
+    handle.host.answer(failed, || {
         if let SqliteFile::Database(db) = &mut handle.file {
             db.follow_fork()?;
         }
@@ -96,8 +97,8 @@ unsafe fn with_database(
 
 unsafe extern "C" fn close(file: *mut sqlite3_file) -> c_int {
     // SAFETY: the file is an open handle, and SQLite does not use it again.
-    let Handle { vfs, file, .. } = unsafe { file.cast::<Handle>().read() };
-    vfs.host.answer(ffi::SQLITE_IOERR_CLOSE, || {
+    let Handle { host, file, .. } = unsafe { file.cast::<Handle>().read() };
+    host.answer(ffi::SQLITE_IOERR_CLOSE, || {
         if let SqliteFile::Database(db) = file {
             db.close();
         }
@@ -114,10 +115,7 @@ unsafe extern "C" fn read(file: *mut sqlite3_file, out: *mut c_void, len: c_int,
     let call = |file: &mut SqliteFile| {
         let read = match file {
             SqliteFile::Database(db) => db.read_at(offset as u64, out)?,
-            SqliteFile::Journal(journal) => {
-                journal.seek(SeekFrom::Start(offset as u64))?;
-                io::copy(&mut journal.take(len as u64), &mut &mut *out)? as usize
-            }
+            SqliteFile::Journal(file) | SqliteFile::Temporary(file) => file.read_at(offset as u64, out)?,
             SqliteFile::SuperJournal => 0,
         };
         Ok(if read < out.len() { ffi::SQLITE_IOERR_SHORT_READ } else { ffi::SQLITE_OK })
@@ -131,7 +129,7 @@ const NO_WAL: &str = "a stored database has no WAL mode. After `PRAGMA journal_m
 
 unsafe extern "C" fn write(file: *mut sqlite3_file, bytes: *const c_void, len: c_int, offset: i64) -> c_int {
     // SAFETY: the file is an open handle.
-    let host = unsafe { &(*file.cast::<Handle>()).vfs.host };
+    let host = unsafe { (*file.cast::<Handle>()).host };
     let call = |file: &mut SqliteFile| {
         // SAFETY: SQLite passes `len` bytes.
         let passed = || unsafe { std::slice::from_raw_parts(bytes.cast::<u8>(), len as usize) };
@@ -145,10 +143,8 @@ unsafe extern "C" fn write(file: *mut sqlite3_file, bytes: *const c_void, len: c
         let bytes = passed();
         match file {
             SqliteFile::Database(db) => db.write_at(offset as u64, bytes)?,
-            SqliteFile::Journal(journal) => {
-                journal.seek(SeekFrom::Start(offset as u64))?;
-                journal.write_all(attached::without_super_journal(bytes))?;
-            }
+            SqliteFile::Journal(journal) => journal.write_at(offset as u64, attached::without_super_journal(bytes))?,
+            SqliteFile::Temporary(file) => file.write_at(offset as u64, bytes)?,
             SqliteFile::SuperJournal => attached::check_journals(bytes)?,
         }
         Ok(ffi::SQLITE_OK)
@@ -161,7 +157,7 @@ unsafe extern "C" fn truncate(file: *mut sqlite3_file, len: i64) -> c_int {
     let call = |file: &mut SqliteFile| {
         match file {
             SqliteFile::Database(db) => db.set_len(len as u64)?,
-            SqliteFile::Journal(journal) => journal.set_len(len as u64)?,
+            SqliteFile::Journal(file) | SqliteFile::Temporary(file) => file.set_len(len as u64)?,
             SqliteFile::SuperJournal => (),
         }
         Ok(ffi::SQLITE_OK)
@@ -181,7 +177,7 @@ unsafe extern "C" fn file_size(file: *mut sqlite3_file, out: *mut i64) -> c_int 
         with(file, ffi::SQLITE_IOERR_FSTAT, |file| {
             *out = match file {
                 SqliteFile::Database(db) => db.len()?,
-                SqliteFile::Journal(journal) => journal.seek(SeekFrom::End(0))?,
+                SqliteFile::Journal(file) | SqliteFile::Temporary(file) => file.size(),
                 SqliteFile::SuperJournal => 0,
             } as i64;
             Ok(ffi::SQLITE_OK)
@@ -210,6 +206,10 @@ unsafe extern "C" fn check_reserved_lock(file: *mut sqlite3_file, out: *mut c_in
 }
 
 unsafe extern "C" fn file_control(file: *mut sqlite3_file, operation: c_int, argument: *mut c_void) -> c_int {
+    // SAFETY: the file is an open handle.
+    if matches!(unsafe { &(*file.cast::<Handle>()).file }, SqliteFile::Temporary(_)) {
+        return ffi::SQLITE_NOTFOUND;
+    }
     match operation {
         // It comes when all pages are written.
         // SAFETY: this is a method. The argument is null, or the name of a super-journal, which ends with a zero.
@@ -242,7 +242,7 @@ unsafe extern "C" fn file_control(file: *mut sqlite3_file, operation: c_int, arg
         },
         // SAFETY: the argument is a place for a string that SQLite frees. The file is an open handle.
         ffi::SQLITE_FCNTL_VFSNAME => unsafe {
-            argument.cast::<*mut c_char>().write(((*file.cast::<Handle>()).vfs.host.mprintf)(c"quorate".as_ptr()));
+            argument.cast::<*mut c_char>().write(((*file.cast::<Handle>()).host.mprintf)(c"quorate".as_ptr()));
             ffi::SQLITE_OK
         },
         _ => ffi::SQLITE_NOTFOUND,

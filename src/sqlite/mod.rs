@@ -32,14 +32,17 @@ mod message;
 mod methods;
 mod names;
 mod overrun;
+mod parameters;
 mod process;
 mod sending;
 mod serving;
 mod shared;
 mod source;
+mod temporary;
 #[cfg(test)]
 mod tests;
 mod turns;
+mod unix_files;
 mod vfs;
 
 use crate::store::Store;
@@ -50,6 +53,8 @@ pub use database::check_no_journal;
 pub use error::{SqliteError, last_error};
 #[doc(hidden)]
 pub use extension::{init_extension, register_by_uri};
+#[doc(hidden)]
+pub use temporary::TemporaryFile;
 
 /// Registers a VFS whose databases are files of the store, and returns its name. That is `quorate`, or `quorate-2` and
 /// so on while other stores have the names before it. A second call for a store returns the same name.

@@ -11,16 +11,16 @@ use crate::os::process::is_stopped;
 use crate::os::socket::{SHUTDOWN_KEEPS_PACKETS, peer};
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::message::{BYTES_MAX, SentMessage};
+use crate::sqlite::temporary::TemporaryFile;
 use crate::store::api::file::ReadFile;
 use crate::store::raw::transaction::FileVersion;
 use crate::volume::member::Member;
 use rustix::event::{PollFd, PollFlags, Timespec};
 use rustix::net::Shutdown;
 use std::collections::BTreeMap;
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::io;
 use std::os::fd::OwnedFd;
 use std::time::{Duration, Instant};
-use tempfile::SpooledTempFile;
 
 const BLOCK: u64 = BYTES_MAX as u64;
 /// More changes move from memory to a temporary file. So do those that take a sixteenth of the memory limit.
@@ -35,8 +35,7 @@ const STEP_MAX: Duration = Duration::from_secs(60);
 pub(super) struct UnsentChanges {
     /// The place of each changed block in `spool`.
     blocks: BTreeMap<u64, u64>,
-    spool: SpooledTempFile,
-    spooled: u64,
+    spool: TemporaryFile,
     /// The first `kept` bytes of the state still count.
     kept: u64,
     pub len: u64,
@@ -44,17 +43,16 @@ pub(super) struct UnsentChanges {
 
 impl UnsentChanges {
     pub fn new(base: Option<&ReadFile>) -> UnsentChanges {
-        let spool = tempfile::spooled_tempfile(crate::base::memory::share(MEMORY_MAX, 16) as usize);
+        let spool = TemporaryFile::new(crate::base::memory::share(MEMORY_MAX, 16));
         let len = base.map_or(0, ReadFile::len);
-        UnsentChanges { blocks: BTreeMap::new(), spool, spooled: 0, kept: len, len }
+        UnsentChanges { blocks: BTreeMap::new(), spool, kept: len, len }
     }
 
     /// A whole block. Bytes behind the end are zeros.
     fn block(&mut self, base: Option<&ReadFile>, block: u64) -> Result<Vec<u8>, SqliteError> {
         let mut bytes = vec![0; BLOCK as usize];
         if let Some(place) = self.blocks.get(&block) {
-            self.spool.seek(SeekFrom::Start(*place))?;
-            self.spool.read_exact(&mut bytes)?;
+            self.spool.read_at(*place, &mut bytes)?;
         } else if let Some(base) = base {
             base.read_at(block * BLOCK, &mut bytes[..self.kept.saturating_sub(block * BLOCK).min(BLOCK) as usize])?;
         }
@@ -62,11 +60,9 @@ impl UnsentChanges {
     }
 
     fn put(&mut self, block: u64, bytes: &[u8]) -> io::Result<()> {
-        let place = self.blocks.get(&block).copied().unwrap_or(self.spooled);
-        self.spool.seek(SeekFrom::Start(place))?;
-        self.spool.write_all(bytes)?;
+        let place = self.blocks.get(&block).copied().unwrap_or(self.spool.size());
+        self.spool.write_at(place, bytes)?;
         self.blocks.insert(block, place);
-        self.spooled = self.spooled.max(place + BLOCK);
         Ok(())
     }
 

@@ -491,3 +491,69 @@ fn a_volume_that_lingers_is_closed_for_an_open_or_an_heir_of_the_same_process() 
     assert!(!matches!(heir.member().writer(), Err(crate::error::NotHere::Elsewhere { .. })));
     heir.wait_writer(Duration::from_secs(60)).unwrap();
 }
+
+#[test]
+fn a_uri_that_seems_to_choose_a_state_opens_nothing_even_from_the_shared_cache() {
+    let (_dir, store) = store();
+    let _first = try_open(&store, "file:db?cache=shared&_busy_timeout=5").unwrap();
+    for query in ["branch=trial", "cache=shared&branch=trial", "cache=shared&fork="] {
+        assert!(try_open(&store, &format!("file:db?{query}")).is_err(), "{query}");
+        assert!(matches!(last_error(), Some(SqliteError::Parameter { .. })), "{query}");
+    }
+    let (other, _other_store) = self::store();
+    assert!(try_open(&store, &format!("file:db?cache=shared&volume={}", other.path().display())).is_err());
+    assert!(matches!(last_error(), Some(SqliteError::OtherVolume)));
+}
+
+/// The contents of the temporary files that SQLite has open in this process.
+#[cfg(all(feature = "encrypt", target_os = "linux"))]
+fn open_temporary_files() -> Vec<Vec<u8>> {
+    let descriptors = std::fs::read_dir("/proc/self/fd").unwrap().map(|entry| entry.unwrap().path());
+    let is_deleted = |name: &str| name.ends_with(" (deleted)") && !name.starts_with("/memfd:");
+    let is_temporary =
+        |path: &std::path::PathBuf| path.read_link().is_ok_and(|name| is_deleted(&name.to_string_lossy()));
+    descriptors.filter(is_temporary).map(|path| std::fs::read(path).unwrap()).collect()
+}
+
+#[test]
+#[cfg(all(feature = "encrypt", target_os = "linux"))]
+#[ignore = "slow: .ci/tests runs it"]
+fn temporary_files_are_encrypted_once_a_volume_is() {
+    if !crate::own_process::in_own_process(temporary_files_are_encrypted_once_a_volume_is) {
+        return;
+    }
+    let has_row = |file: &Vec<u8>| file.windows(40).any(|bytes| bytes == [b'x'; 40]);
+    let small_caches = "PRAGMA cache_size = 10; PRAGMA temp_store = FILE; PRAGMA temp.cache_size = 10;";
+    let (_plain_dir, plain) = store();
+    let early = open(&plain, &format!("{small_caches} CREATE TEMP TABLE t(n, x); {}", fill(100)));
+    assert!(open_temporary_files().iter().any(has_row), "the test cannot see temporary files");
+
+    let (_dir, store) = store_with(Options::default().keys(crate::Keys::secret(crate::Secret::new(&[1; 32]))));
+    let stored = open(&store, &format!("{small_caches} CREATE TABLE t(n, x); {}", fill(700)));
+    let attach = format!("ATTACH 'file:db?vfs={}' AS secret;", register(&store).unwrap());
+    let in_memory = Connection::open_in_memory().unwrap();
+    in_memory.execute_batch(&format!("{small_caches} {attach}")).unwrap();
+    early.execute_batch(&format!("{attach} INSERT INTO temp.t SELECT * FROM secret.t")).unwrap();
+    assert_eq!(number(&early, "SELECT count(*) FROM temp.t WHERE length(x) = 2000"), 800);
+    assert!(!open_temporary_files().iter().any(has_row));
+    drop(early);
+
+    stored.execute_batch("VACUUM").unwrap();
+    for db in [stored, in_memory] {
+        // A temporary database, a statement journal and a sort are open at once.
+        db.execute_batch("CREATE TEMP TABLE copy AS SELECT * FROM t; BEGIN; UPDATE t SET n = 1; SAVEPOINT s").unwrap();
+        db.execute_batch("UPDATE t SET n = 2").unwrap();
+        let mut sort = db.prepare("SELECT x FROM copy ORDER BY x || rowid").unwrap();
+        let mut rows = sort.query([]).unwrap();
+        assert!(rows.next().unwrap().is_some());
+        let files = open_temporary_files();
+        assert!(files.iter().filter(|file| file.len() > 1 << 20).count() >= 3 && !files.iter().any(has_row));
+        assert_eq!(
+            rows.mapped(|row| row.get::<_, String>(0)).filter(|x| x.as_ref().unwrap().len() == 2000).count(),
+            699
+        );
+        db.execute_batch("ROLLBACK TO s; COMMIT; DROP TABLE copy").unwrap();
+        assert_eq!(number(&db, "SELECT sum(n) FROM t"), 700);
+        db.execute_batch("UPDATE t SET n = 0").unwrap();
+    }
+}

@@ -1,40 +1,31 @@
-//! The `sqlite3_vfs`: it opens databases in a store and their journals in memory. Temporary files, the clock and
-//! randomness are left to SQLite's own VFS.
+//! The `sqlite3_vfs`: it opens databases in a store and their journals in memory. The clock and randomness are
+//! left to SQLite's own VFS.
 #![allow(unsafe_code, reason = "SQLite is a C library")]
 
 use crate::sqlite::access::Access;
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::host::SqliteApi;
 use crate::sqlite::methods::{Handle, SqliteFile};
+use crate::sqlite::parameters::{UriParameters, switch};
 use crate::sqlite::process::{locked, volumes};
 use crate::sqlite::source::{Source, WeakSource};
+use crate::sqlite::temporary::TemporaryFile;
+use crate::sqlite::unix_files::UnixVfs;
 use crate::sqlite::{attached, extension, names};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use libsqlite3_sys::{self as ffi, sqlite3_file, sqlite3_vfs};
 use std::ffi::{CStr, c_char, c_int};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A longer rollback journal moves from memory to a temporary file, which is never synced. So does one that takes a
 /// sixteenth of the memory limit.
-const JOURNAL_MAX: usize = 64 << 20;
-
-/// Drivers add URI parameters of their own, so unknown ones are ignored. These cause a warning, because the user may expect
-/// a fork or a past state and would write to the live database instead.
-const MISTAKEN_FOR_FORK: [&CStr; 8] = [c"branch", c"snapshot", c"at", c"Fork", c"FORK", c"forks", c"frok", c"fokr"];
-
-/// Only the first warning goes to standard error, because a connection pool opens the same URI many times.
-fn warn_of_ignored(host: &SqliteApi, key: &CStr) {
-    static HAS_WARNED: AtomicBool = AtomicBool::new(false);
-    let text =
-        format!("the URI parameter {key:?} is ignored, so this is the live database: to open a fork, use fork=NAME");
-    if HAS_WARNED.swap(true, Ordering::Relaxed) { host.warn(&text) } else { host.warn_user(&text) }
-}
+const JOURNAL_MAX: u64 = 64 << 20;
 
 /// A registered VFS. It is never freed, because SQLite may use it at any time.
-pub(super) struct Vfs {
+struct Vfs {
     name: &'static str,
-    pub host: SqliteApi,
+    host: SqliteApi,
+    unix: &'static UnixVfs,
     /// None in the extension, where URIs name the stores.
     store: Option<ArcSwap<WeakSource>>,
 }
@@ -71,6 +62,7 @@ pub(super) fn register_by_uri(host: SqliteApi) -> Result<(), SqliteError> {
 
 fn add(host: SqliteApi, store: Option<WeakSource>) -> Result<&'static str, SqliteError> {
     let mut registered = registered();
+    let hooked = UnixVfs::hook(host)?;
     // SAFETY: the result is null or SQLite's own VFS, which is static.
     let unix = unsafe { (host.vfs_find)(c"unix".as_ptr()).as_ref() }.ok_or(SqliteError::Register(ffi::SQLITE_ERROR))?;
     let c_name = if registered.is_empty() || store.is_none() {
@@ -79,7 +71,7 @@ fn add(host: SqliteApi, store: Option<WeakSource>) -> Result<&'static str, Sqlit
         format!("quorate-{}\0", registered.len() + 1).leak()
     };
     let (name, store) = (c_name.trim_end_matches('\0'), store.map(ArcSwap::from_pointee));
-    let vfs: &Vfs = Box::leak(Box::new(Vfs { name, host, store }));
+    let vfs: &Vfs = Box::leak(Box::new(Vfs { name, host, unix: hooked, store }));
     // The functions that stay those of `unix` do not look at their VFS.
     let raw = sqlite3_vfs {
         iVersion: 2,
@@ -104,26 +96,54 @@ fn add(host: SqliteApi, store: Option<WeakSource>) -> Result<&'static str, Sqlit
 }
 
 impl Vfs {
-    /// `volume`, `fork`, `pack`, `stagger`, `settled` and `linger` are parameters of the database's URI.
-    fn open_database(
-        &self,
-        name: &CStr,
-        [volume, fork, pack, stagger, settled, linger]: [Option<&CStr>; 6],
-        flags: c_int,
-    ) -> Result<Access, SqliteError> {
+    /// The parameters of a database's URI.
+    ///
+    /// # Safety
+    /// `name` is the name of a database as SQLite passes it to a VFS: behind its zero come names and values that each end
+    /// with a zero, and then an empty name.
+    unsafe fn parameters<'a>(&self, name: *const c_char) -> Result<UriParameters<'a>, SqliteError> {
+        let mut next = name;
+        // SAFETY: the caller vouches for the layout. `sqlite3_uri_key` would need SQLite 3.31.
+        let mut take = || unsafe {
+            let text = CStr::from_ptr(next);
+            next = next.add(text.count_bytes() + 1);
+            text
+        };
+        let _path = take();
+        let mut pairs = Vec::new();
+        loop {
+            let key = take();
+            if key.is_empty() {
+                break;
+            }
+            pairs.push((key, take()));
+        }
+        let parameters = UriParameters::parse(&pairs);
+        if let (Err(error), None) = (&parameters, &self.store) {
+            SqliteApi::show_refused_uri(error);
+        }
+        parameters
+    }
+
+    /// The store of a VFS that was registered for one. Fails if the URI names another volume or fork.
+    fn own_store(store: &ArcSwap<WeakSource>, uri: &UriParameters<'_>) -> Result<Source, SqliteError> {
+        let store = store.load().upgrade().ok_or(SqliteError::StoreClosed)?;
+        if uri.volume.or(uri.fork).is_some() {
+            store.check_is_at(names::directories(uri.volume, uri.fork)?)?;
+        }
+        Ok(store)
+    }
+
+    fn open_database(&self, name: &CStr, uri: &UriParameters<'_>, flags: c_int) -> Result<Access, SqliteError> {
         let name = name.to_str().map_err(|_| SqliteError::Name)?;
         let may_create = flags & ffi::SQLITE_OPEN_CREATE != 0;
-        let is_settled = switch("settled", settled)?.unwrap_or(false);
+        let is_settled = uri.settled.unwrap_or(false);
         let (store, path) = match &self.store {
-            Some(store) => {
-                let store = store.load().upgrade().ok_or(SqliteError::StoreClosed)?;
-                volume.or(fork).map_or(Ok(()), |_| store.check_is_at(names::directories(volume, fork)?))?;
-                (store, name)
-            }
+            Some(store) => (Vfs::own_store(store, uri)?, name),
             None => {
-                let switches = [switch("pack", pack)?, switch("stagger", stagger)?];
-                let linger = switch("linger", linger)?;
-                let (paths, path) = (names::directories(volume, fork)?, names::path_in(name));
+                let switches = [switch("pack", uri.pack)?, switch("stagger", uri.stagger)?];
+                let linger = switch("linger", uri.linger)?;
+                let (paths, path) = (names::directories(uri.volume, uri.fork)?, names::path_in(name));
                 if flags & ffi::SQLITE_OPEN_READONLY == 0 {
                     return Access::share(extension::connect(&paths, switches, linger)?, path, may_create, is_settled);
                 }
@@ -147,16 +167,6 @@ impl Vfs {
     }
 }
 
-/// The value of a parameter, in one of SQLite's words for true and false.
-fn switch(name: &'static str, value: Option<&CStr>) -> Result<Option<bool>, SqliteError> {
-    let Some(value) = value else { return Ok(None) };
-    match &*value.to_bytes().to_ascii_lowercase() {
-        b"1" | b"yes" | b"true" | b"on" => Ok(Some(true)),
-        b"0" | b"no" | b"false" | b"off" => Ok(Some(false)),
-        _ => Err(SqliteError::Switch(name, value.to_string_lossy().into())),
-    }
-}
-
 unsafe extern "C" fn open(
     raw: *mut sqlite3_vfs,
     name: *const c_char,
@@ -170,31 +180,24 @@ unsafe extern "C" fn open(
         let vfs: &'static Vfs = &*(*raw).pAppData.cast();
         (*file).pMethods = std::ptr::null();
         if name.is_null() {
-            let unix = (vfs.host.vfs_find)(c"unix".as_ptr());
-            let open = unix.as_ref().and_then(|unix| unix.xOpen);
-            return open.map_or(ffi::SQLITE_CANTOPEN, |open| open(unix, name, file, flags, out_flags));
+            return vfs.unix.open_temporary(file, flags, out_flags);
         }
         vfs.host.answer(ffi::SQLITE_CANTOPEN, || {
             let opened = if flags & ffi::SQLITE_OPEN_MAIN_DB != 0 {
-                let has = |key: &CStr| !(vfs.host.uri_parameter)(name, key.as_ptr()).is_null();
-                if let Some(key) = MISTAKEN_FOR_FORK.into_iter().find(|key| has(key) && !has(c"fork")) {
-                    warn_of_ignored(&vfs.host, key);
-                }
-                let values = [c"volume", c"fork", c"pack", c"stagger", c"settled", c"linger"]
-                    .map(|key| (vfs.host.uri_parameter)(name, key.as_ptr()));
-                let values = values.map(|value| (!value.is_null()).then(|| CStr::from_ptr(value)));
-                SqliteFile::Database(Box::new(vfs.open_database(CStr::from_ptr(name), values, flags)?))
+                SqliteFile::Database(Box::new(vfs.open_database(
+                    CStr::from_ptr(name),
+                    &vfs.parameters(name)?,
+                    flags,
+                )?))
             } else if flags & ffi::SQLITE_OPEN_SUPER_JOURNAL != 0 {
                 attached::begin(CStr::from_ptr(name).to_bytes());
                 SqliteFile::SuperJournal
             } else if flags & ffi::SQLITE_OPEN_MAIN_JOURNAL != 0 {
-                SqliteFile::Journal(tempfile::spooled_tempfile(
-                    crate::base::memory::share(JOURNAL_MAX as u64, 16) as usize
-                ))
+                SqliteFile::Journal(Box::new(TemporaryFile::new(crate::base::memory::share(JOURNAL_MAX, 16))))
             } else {
                 return Err(SqliteError::Wal);
             };
-            file.cast::<Handle>().write(Handle::new(vfs, opened));
+            file.cast::<Handle>().write(Handle::new(&vfs.host, opened));
             if let Some(out_flags) = out_flags.as_mut() {
                 *out_flags = flags;
             }
@@ -238,19 +241,23 @@ unsafe extern "C" fn full_pathname(
     // opens. That ends with a zero, and has its parameters behind it.
     unsafe {
         let vfs: &Vfs = &*(*raw).pAppData.cast();
-        let mut full = Vec::new();
-        let path = CStr::from_ptr(name).to_bytes_with_nul();
-        if vfs.store.is_none() {
-            let values = [c"volume", c"fork"].map(|key| (vfs.host.uri_parameter)(name, key.as_ptr()));
-            let [volume, fork] = values.map(|value| (!value.is_null()).then(|| CStr::from_ptr(value)));
-            // Without a volume the open fails, and tells why.
-            full = names::prefix(names::directories(volume, fork).ok(), path).into_bytes();
-        }
-        full.extend(path);
-        if full.len() > capacity as usize {
-            return ffi::SQLITE_CANTOPEN;
-        }
-        out.copy_from(full.as_ptr().cast(), full.len());
+        vfs.host.answer(ffi::SQLITE_CANTOPEN, || {
+            // A connection that finds its name in the shared cache opens no file, so its URI is checked here.
+            let uri = vfs.parameters(name)?;
+            let path = CStr::from_ptr(name).to_bytes_with_nul();
+            let mut full = Vec::new();
+            match &vfs.store {
+                Some(store) if uri.volume.or(uri.fork).is_some() => drop(Vfs::own_store(store, &uri)?),
+                Some(_) => (),
+                // Without a volume the open fails, and tells why.
+                None => full = names::prefix(names::directories(uri.volume, uri.fork).ok(), path).into_bytes(),
+            }
+            full.extend(path);
+            if full.len() > capacity as usize {
+                return Ok(ffi::SQLITE_CANTOPEN);
+            }
+            out.copy_from(full.as_ptr().cast(), full.len());
+            Ok(ffi::SQLITE_OK)
+        })
     }
-    ffi::SQLITE_OK
 }

@@ -85,3 +85,32 @@ fn a_redb_database_is_imported_changed_and_exported() {
     let users = database.begin_read().unwrap().open_table(USERS).unwrap();
     assert_eq!([1, 2].map(|key| users.get(key).unwrap().unwrap().value().to_owned()), ["Ada", "Edsger"]);
 }
+
+#[test]
+fn rows_of_a_write_are_printed_only_after_its_commit() {
+    let dir = common::dir();
+    let v = text(dir.path());
+    ok(&["create", v]);
+    let schema = "CREATE TABLE parent(id INTEGER PRIMARY KEY); \
+        CREATE TABLE child(id REFERENCES parent DEFERRABLE INITIALLY DEFERRED)";
+    ok(&["sqlite", v, "db", schema]);
+    // A deferred constraint fails the commit, after all rows were returned.
+    let table = [
+        ("SELECT 0; INSERT INTO child VALUES (1) RETURNING id", 1, "0\n"),
+        ("BEGIN; SELECT 0; INSERT INTO child VALUES (1) RETURNING id; SELECT 2; COMMIT", 1, "0\n"),
+        ("BEGIN; INSERT INTO parent VALUES (1) RETURNING id", 1, ""),
+        ("INSERT INTO parent VALUES (1) RETURNING id; INSERT INTO child VALUES (2) RETURNING id", 1, "1\n"),
+        ("BEGIN; INSERT INTO child VALUES (1) RETURNING id; SELECT 2; COMMIT; SELECT 3", 0, "1\n2\n3\n"),
+        ("BEGIN; DELETE FROM child RETURNING id; ROLLBACK", 0, "1\n"),
+    ];
+    for (sql, code, out) in table {
+        let ran = super::run(&["sqlite", v, "db", &format!("PRAGMA foreign_keys = on; {sql}")]);
+        assert_eq!((ran.code, &*ran.out), (code, out), "{sql}: {}", ran.err);
+    }
+
+    // These rows do not fit into memory. If they cannot be held, the statement is rolled back.
+    let many = "INSERT INTO parent VALUES (2), (3), (4) RETURNING printf('%.2000000c', 'x')";
+    let failed = ran(command(&["sqlite", v, "db", many]).env("TMPDIR", dir.path().join("missing")).output().unwrap());
+    assert!(failed.code == 1 && failed.out.is_empty() && failed.err.contains("TMPDIR"), "{}", failed.err);
+    assert!(ok(&["sqlite", v, "db", many]) == format!("{}\n", "x".repeat(2_000_000)).repeat(3));
+}

@@ -86,9 +86,11 @@ fn sqlite_names_that_do_not_mean_what_they_seem_to_are_reported() {
     let copy = "CREATE TABLE t(a); VACUUM INTO '/backup/copy.db'";
     warns(&["sqlite", db, "app.db", copy], &["/backup/copy.db was created inside the volume"]);
     warns(&["sqlite", db, "./app.db", "CREATE TABLE t(a)"], &["./app.db was created"]);
-    let twice = "ATTACH 'file:app.db?branch=trial' AS one; ATTACH 'file:app.db?branch=trial' AS two";
-    let attached = run(&["sqlite", db, "app.db", twice]);
-    assert_eq!((attached.code, attached.err.matches("use fork=NAME").count()), (0, 1), "{}", attached.err);
+    super::fails(
+        &["sqlite", db, "app.db", "ATTACH 'file:app.db?branch=trial' AS one"],
+        1,
+        &["\"branch\"", "fork=NAME"],
+    );
 }
 
 #[test]

@@ -13,11 +13,19 @@ use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use uuid::Uuid;
 
 /// The most runs whose keys are cached. Each takes a page of memory.
 const RUNS_MAX: usize = 256;
+
+static HAS_UNLOCKED_VOLUME: AtomicBool = AtomicBool::new(false);
+
+/// Whether this process has ever had the data key of an encrypted volume, and so may hold its contents.
+pub fn has_unlocked_volume() -> bool {
+    HAS_UNLOCKED_VOLUME.load(Ordering::Acquire)
+}
 
 /// The default has no keys, and shows what can be read without them.
 #[derive(Default)]
@@ -49,6 +57,7 @@ impl KeyStore {
     }
 
     pub fn set_ring(&self, ring: Option<Keyring>) {
+        HAS_UNLOCKED_VOLUME.fetch_or(ring.is_some(), Ordering::Release);
         self.ring.store(ring.map(Arc::new));
     }
 

@@ -3,6 +3,8 @@
 #[cfg(feature = "sqlite")]
 pub mod connection;
 #[cfg(feature = "sqlite")]
+mod rows;
+#[cfg(feature = "sqlite")]
 mod statements;
 
 use crate::help::examples;

@@ -22,6 +22,14 @@ pub struct RowValue {
     pub value: Value,
 }
 
+/// The progress of a statement.
+pub enum Step {
+    /// `writes`: the statement may change the database, and has not committed yet.
+    Row { values: Vec<RowValue>, writes: bool },
+    /// The statement has succeeded, and has committed unless a transaction is open.
+    Done,
+}
+
 /// A prepared statement; null for a comment.
 struct Statement(*mut ffi::sqlite3_stmt);
 
@@ -94,6 +102,15 @@ impl Connection {
         sql: &[u8],
         mut each: impl FnMut(Vec<RowValue>) -> Result<(), CliError>,
     ) -> Result<(), CliError> {
+        self.execute_in_steps(sql, |step| if let Step::Row { values, .. } = step { each(values) } else { Ok(()) })
+    }
+
+    /// Runs statements, and passes their steps to `each`. A statement that writes is rolled back if `each` fails for a row.
+    pub fn execute_in_steps(
+        &self,
+        sql: &[u8],
+        mut each: impl FnMut(Step) -> Result<(), CliError>,
+    ) -> Result<(), CliError> {
         let sql = c_text(sql)?;
         let mut rest = sql.as_ptr();
         // SAFETY: the handle is open. SQLite moves `rest` within `sql`, up to its zero. Cells are read from a row only.
@@ -105,9 +122,18 @@ impl Connection {
                     let code = ffi::sqlite3_step(statement.0);
                     if code != ffi::SQLITE_ROW {
                         self.check(code)?;
+                        each(Step::Done)?;
                         break;
                     }
-                    each((0..ffi::sqlite3_column_count(statement.0)).map(|i| statement.cell(i)).collect())?;
+                    let values = (0..ffi::sqlite3_column_count(statement.0)).map(|i| statement.cell(i)).collect();
+                    let writes = ffi::sqlite3_stmt_readonly(statement.0) == 0;
+                    let taken = each(Step::Row { values, writes });
+                    if taken.is_err() && writes {
+                        // SQLite commits a statement that is merely abandoned.
+                        ffi::sqlite3_interrupt(self.db);
+                        ffi::sqlite3_step(statement.0);
+                    }
+                    taken?;
                 }
             }
         }

@@ -1,7 +1,8 @@
 //! Runs SQL on a database in the volume, and copies databases in and out.
 
 use super::SqliteArguments;
-use super::connection::{self, Connection, RowValue};
+use super::connection::{self, Connection};
+use super::rows::RowPrinter;
 use crate::cli_error::{CliError, PIPE_CLOSED, at_path};
 use crate::commands::files;
 use crate::commands::protection::Protection;
@@ -10,7 +11,7 @@ use crate::input::unsettled::StateChoice;
 use crate::input::volume_path::VolumePath;
 use crate::store::with_tables;
 use quorate::{ReadTxn, Store};
-use serde_json::{Map, Value, json};
+use serde_json::json;
 use std::collections::BTreeSet;
 use std::io::{self, BufRead, IsTerminal, Read};
 use std::os::unix::ffi::OsStrExt;
@@ -59,9 +60,10 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
             .inspect(|unsettled| crate::input::unsettled::tell(unsettled, !is_settled && !unsettled.is_synchronous));
         let vfs = quorate::sqlite::register_member(&member).map_err(CliError::new)?;
         let db = Connection::open(database, &format!("{vfs}&settled={is_settled}"))?;
-        return sql
-            .as_ref()
-            .map_or_else(|| read_statements(ctx, &db, is_typed), |sql| execute(ctx, &db, sql.as_bytes()));
+        return sql.as_ref().map_or_else(
+            || read_statements(ctx, &db, is_typed),
+            |sql| RowPrinter::new(ctx, false).execute(&db, sql.as_bytes()),
+        );
     }
     with_tables(ctx, volume, |store| {
         if source.is_some() {
@@ -77,7 +79,7 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
                 let bytes = store.read()?.file(database)?.len();
                 ctx.print(json!({ "stored": database, "bytes": bytes }), format_args!("stored {database} {bytes}"))?;
             }
-            (None, Some(sql)) => execute(ctx, &db, sql.as_bytes())?,
+            (None, Some(sql)) => RowPrinter::new(ctx, false).execute(&db, sql.as_bytes())?,
             (None, None) => read_statements(ctx, &db, is_typed)?,
         }
         // The statements have committed, so an error here must not invite a retry.
@@ -153,6 +155,7 @@ fn become_sqlite3(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliE
 /// Runs the statements of standard input. An error ends a script, but not a shell.
 fn read_statements(ctx: &Context, db: &Connection, is_typed: bool) -> Result<(), CliError> {
     let (mut input, mut sql) = (io::stdin().lock(), Vec::new());
+    let mut printer = RowPrinter::new(ctx, is_typed);
     for line in 1_u64.. {
         if is_typed {
             eprint!("{}> ", if sql.is_empty() { "sqlite" } else { "   ..." });
@@ -165,15 +168,15 @@ fn read_statements(ctx: &Context, db: &Connection, is_typed: bool) -> Result<(),
             comment if comment.starts_with(b"--") && !comment.contains(&b'\n') => Ok(()),
             b".quit" | b".exit" => break,
             b".tables" => {
-                execute(ctx, db, b"SELECT name FROM sqlite_schema WHERE type IN ('table', 'view') ORDER BY 1")
+                printer.execute(db, b"SELECT name FROM sqlite_schema WHERE type IN ('table', 'view') ORDER BY 1")
             }
-            b".schema" => execute(ctx, db, b"SELECT sql || ';' AS sql FROM sqlite_schema WHERE sql NOT NULL"),
+            b".schema" => printer.execute(db, b"SELECT sql || ';' AS sql FROM sqlite_schema WHERE sql NOT NULL"),
             [b'.', ..] => Err(CliError::new(
                 "only .tables, .schema and .quit are supported: for other dot commands, use sqlite3 with the \
                      extension",
             )),
             sql if is_over || sql.is_empty() || sql.ends_with(b";") && connection::is_complete(sql) => {
-                execute(ctx, db, sql)
+                printer.execute(db, sql)
             }
             _ => continue,
         };
@@ -188,16 +191,4 @@ fn read_statements(ctx: &Context, db: &Connection, is_typed: bool) -> Result<(),
         }
     }
     Ok(())
-}
-
-/// Prints each row as a line: with `|` between its values, or as a JSON object.
-fn execute(ctx: &Context, db: &Connection, sql: &[u8]) -> Result<(), CliError> {
-    db.execute(sql, |row| {
-        let text = row.iter().map(|cell| cell.text.as_str()).collect::<Vec<_>>().join("|");
-        let mut object = Map::new();
-        for (i, RowValue { column, value, .. }) in row.into_iter().enumerate() {
-            object.insert(if object.contains_key(&column) { format!("{column}:{i}") } else { column }, value);
-        }
-        if ctx.json { ctx.print_data(Value::Object(object)) } else { ctx.print_data(text) }
-    })
 }

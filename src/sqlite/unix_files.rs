@@ -1,0 +1,141 @@
+//! Temporary files of SQLite's own VFS, `unix`, which knows the directory that the user has chosen for them.
+//!
+//! A connection opens its temporary files through the VFS of its main database. If that database is ordinary or in memory,
+//! rows of an attached volume reach `unix` directly. So a hook before its `xOpen` encrypts those files, too.
+#![allow(unsafe_code, reason = "SQLite is a C library")]
+
+use crate::engine::seal::key_store::has_unlocked_volume;
+use crate::sqlite::error::SqliteError;
+use crate::sqlite::host::SqliteApi;
+use crate::sqlite::methods::{Handle, SqliteFile};
+use crate::sqlite::temporary::{TemporaryFile, UnnamedFile};
+use libsqlite3_sys::{self as ffi, sqlite3_file, sqlite3_io_methods, sqlite3_vfs};
+use std::ffi::{c_char, c_int};
+use std::io;
+use std::sync::OnceLock;
+
+type Open = unsafe extern "C" fn(*mut sqlite3_vfs, *const c_char, *mut sqlite3_file, c_int, *mut c_int) -> c_int;
+
+/// A hook for each SQLite of a process. None takes a lock, so a forked child can open files whatever its parent did.
+static HOOKS: [Open; 8] = [hook::<0>, hook::<1>, hook::<2>, hook::<3>, hook::<4>, hook::<5>, hook::<6>, hook::<7>];
+static HOOKED: [OnceLock<UnixVfs>; 8] = [const { OnceLock::new() }; 8];
+
+/// The `unix` VFS of one SQLite.
+pub(super) struct UnixVfs {
+    host: SqliteApi,
+    /// Its `xOpen` without the hook.
+    open: Open,
+}
+
+impl UnixVfs {
+    /// Installs the hook, once for each SQLite. The caller holds the lock for registering.
+    pub fn hook(host: SqliteApi) -> Result<&'static UnixVfs, SqliteError> {
+        let mut known = HOOKED.iter().filter_map(OnceLock::get);
+        if let Some(unix) = known.find(|unix| std::ptr::fn_addr_eq(unix.host.vfs_find, host.vfs_find)) {
+            return Ok(unix);
+        }
+        // SAFETY: the name ends with a zero.
+        let raw = unsafe { (host.vfs_find)(c"unix".as_ptr()) };
+        // SAFETY: a registered VFS is valid.
+        let unix = unsafe { raw.as_ref() }.filter(|unix| unix.szOsFile as usize >= size_of::<Handle>());
+        let open = unix.and_then(|unix| unix.xOpen).ok_or(SqliteError::Register(ffi::SQLITE_ERROR))?;
+        let at =
+            HOOKED.iter().position(|place| place.get().is_none()).ok_or(SqliteError::Register(ffi::SQLITE_FULL))?;
+        let unix = HOOKED[at].get_or_init(|| UnixVfs { host, open });
+        // SAFETY: a registered VFS is writable, because SQLite links it into a list. This is one store of an aligned word.
+        // Another thread reads either function, and both are valid for ever.
+        unsafe { (&raw mut (*raw).xOpen).write_volatile(Some(HOOKS[at])) };
+        Ok(unix)
+    }
+
+    /// Answers an `xOpen` without a name.
+    ///
+    /// # Safety
+    /// `file` has room for a [`Handle`], and `out_flags` is null or valid.
+    pub unsafe fn open_temporary(&'static self, file: *mut sqlite3_file, flags: c_int, out_flags: *mut c_int) -> c_int {
+        let temporary = TemporaryFile::backed_by(0, Box::new(move || Ok(Box::new(UnixFile::create(self, flags)?))));
+        // SAFETY: the caller vouches for both.
+        unsafe {
+            file.cast::<Handle>().write(Handle::new(&self.host, SqliteFile::Temporary(Box::new(temporary))));
+            if let Some(out_flags) = out_flags.as_mut() {
+                *out_flags = flags;
+            }
+        }
+        ffi::SQLITE_OK
+    }
+}
+
+unsafe extern "C" fn hook<const AT: usize>(
+    vfs: *mut sqlite3_vfs,
+    name: *const c_char,
+    file: *mut sqlite3_file,
+    flags: c_int,
+    out_flags: *mut c_int,
+) -> c_int {
+    let unix = HOOKED[AT].wait();
+    // SAFETY: these are the arguments of an `xOpen` of `unix`, whose files are large enough for a handle.
+    unsafe {
+        if name.is_null() && has_unlocked_volume() {
+            unix.open_temporary(file, flags, out_flags)
+        } else {
+            (unix.open)(vfs, name, file, flags, out_flags)
+        }
+    }
+}
+
+/// An open `sqlite3_file` of `unix`, in memory with SQLite's alignment.
+struct UnixFile(Box<[u64]>);
+
+fn checked(code: Option<c_int>) -> io::Result<()> {
+    match code.unwrap_or(ffi::SQLITE_MISUSE) {
+        ffi::SQLITE_OK => Ok(()),
+        ffi::SQLITE_FULL => Err(io::ErrorKind::StorageFull.into()),
+        code => Err(io::Error::other(format!("SQLite reports result code {code}"))),
+    }
+}
+
+impl UnixFile {
+    fn create(unix: &UnixVfs, flags: c_int) -> io::Result<UnixFile> {
+        // SAFETY: the name ends with a zero.
+        let vfs = unsafe { (unix.host.vfs_find)(c"unix".as_ptr()) };
+        // SAFETY: a registered VFS is valid.
+        let size = unsafe { vfs.as_ref() }.ok_or(io::ErrorKind::NotFound)?.szOsFile as usize;
+        let mut file = UnixFile(vec![0; size.div_ceil(8)].into());
+        // SAFETY: the file has the size that the VFS asks for. A null name asks for a temporary file.
+        checked(Some(unsafe { (unix.open)(vfs, std::ptr::null(), file.0.as_mut_ptr().cast(), flags, &mut 0) }))?;
+        Ok(file)
+    }
+
+    /// Calls a method. `call` returns its result code, or None if the file lacks it.
+    fn call(&mut self, call: impl FnOnce(&sqlite3_io_methods, *mut sqlite3_file) -> Option<c_int>) -> io::Result<()> {
+        let file = self.0.as_mut_ptr().cast::<sqlite3_file>();
+        // SAFETY: the memory begins with the pointer to the methods, which is null unless the file is open.
+        checked(unsafe { (*file).pMethods.as_ref() }.and_then(|methods| call(methods, file)))
+    }
+}
+
+impl UnnamedFile for UnixFile {
+    fn read(&mut self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        let len = out.len() as c_int;
+        // SAFETY: the file is open, and `out` has this length.
+        self.call(|methods, file| Some(unsafe { methods.xRead?(file, out.as_mut_ptr().cast(), len, offset as i64) }))
+    }
+
+    fn write(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        let len = bytes.len() as c_int;
+        // SAFETY: the file is open, and `bytes` has this length.
+        self.call(|methods, file| Some(unsafe { methods.xWrite?(file, bytes.as_ptr().cast(), len, offset as i64) }))
+    }
+
+    fn resize(&mut self, len: u64) -> io::Result<()> {
+        // SAFETY: the file is open.
+        self.call(|methods, file| Some(unsafe { methods.xTruncate?(file, len as i64) }))
+    }
+}
+
+impl Drop for UnixFile {
+    fn drop(&mut self) {
+        // SAFETY: the file is not used again. An error loses nothing, because the contents end with the file.
+        drop(self.call(|methods, file| Some(unsafe { methods.xClose?(file) })));
+    }
+}
