@@ -147,6 +147,11 @@ impl Bucket {
     pub(crate) fn is_local(&self) -> bool {
         self.is_url && self.name.starts_with("file://")
     }
+
+    /// The directory, if this is a directory bucket.
+    pub(crate) fn local_path(&self) -> Option<PathBuf> {
+        self.name.strip_prefix("file://").filter(|_| self.is_url).map(unescape)
+    }
 }
 
 impl std::fmt::Debug for Bucket {

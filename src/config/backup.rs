@@ -36,6 +36,7 @@ pub struct Backup {
     pub(crate) plain: bool,
     pub(crate) adopt: bool,
     pub(crate) anew: bool,
+    pub(crate) start_empty: bool,
     /// The process ends when all is shipped.
     pub(crate) is_brief: bool,
     /// The commit mode that the volume is to get: a lease, or none for local commits.
@@ -69,6 +70,7 @@ impl Backup {
             plain: false,
             adopt: false,
             anew: false,
+            start_empty: false,
             is_brief: false,
             mode: None,
             promoted: None,
@@ -142,6 +144,14 @@ impl Backup {
     /// backup until the new one has caught up. Set it for one run only.
     pub fn anew(self, anew: bool) -> Backup {
         Backup { anew, ..self }
+    }
+
+    /// Allows an empty volume to start although the bucket holds a backup, or cannot be read. Without it that fails, with
+    /// [`OpenError::BackupExists`](crate::OpenError::BackupExists) or the bucket's error.
+    ///
+    /// A backup that is there stays as it is, so the new volume has none until it is given another bucket.
+    pub fn start_empty(self, allow: bool) -> Backup {
+        Backup { start_empty: allow, ..self }
     }
 
     pub(crate) fn allows_plain(&self) -> bool {

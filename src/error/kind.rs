@@ -131,6 +131,7 @@ impl OpenError {
             | Self::NotEmpty(_)
             | Self::UnfinishedClone(_)
             | Self::ForksAtRisk(_)
+            | Self::BackupExists { .. }
             | Self::FileSystem { .. } => Invalid,
         }
     }

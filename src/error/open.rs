@@ -187,6 +187,19 @@ pub enum OpenError {
     /// A file that no later open could read was not written.
     #[error(transparent)]
     Undecodable(Undecodable),
+    /// The volume would start empty although its bucket holds a backup, as on a machine whose disks were replaced.
+    #[error(
+        "{bucket} holds a backup of volume {volume}, so no empty volume was started beside it; restore it into empty \
+         directories with `quorate restore {bucket} VOLUME` (`Archive::restore`), and open it once with `Backup::adopt`; \
+         to start empty instead, use another prefix, or `Backup::start_empty`"
+    )]
+    #[non_exhaustive]
+    BackupExists {
+        /// The bucket's URL.
+        bucket: String,
+        /// The volume that was backed up there.
+        volume: uuid::Uuid,
+    },
     /// A step failed for a reason that no other variant describes.
     #[error("{step}{}", .source.as_ref().map_or(String::new(), |source| format!(": {source}")))]
     #[non_exhaustive]

@@ -1,6 +1,6 @@
 //! Builds [`OpenError::Failed`], so that it has the kind of its cause.
 
-use crate::error::{ColdError, ErrorKind, FollowError, HistoryError, OpenError, WriteError};
+use crate::error::{ColdError, ErrorKind, FollowError, HistoryError, OpenError, RemoteError, WriteError};
 use std::error::Error;
 use std::io;
 
@@ -22,7 +22,7 @@ macro_rules! step_errors {
 #[cfg(feature = "backup")]
 pub(crate) use step_errors;
 
-step_errors!(ColdError, FollowError, HistoryError, WriteError);
+step_errors!(ColdError, FollowError, HistoryError, RemoteError, WriteError);
 
 impl OpenError {
     /// `step` says what could not be done. The result has the kind of `source`.

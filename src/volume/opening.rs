@@ -24,6 +24,8 @@ impl Volume {
     /// | other files | [`OpenError::NotEmpty`] |
     /// | the lock file of a killed writer, but nothing in the slots | [`OpenError::Quorum`] |
     /// | nothing, at or below a mount point whose disk is not mounted | [`OpenError::NotMounted`] |
+    /// | nothing, but the bucket of `Options::backup` holds a backup | [`OpenError::BackupExists`] |
+    /// | nothing, and that bucket cannot be read | [`OpenError::Failed`], with the bucket's error |
     ///
     /// Among concurrent callers, one gets the volume and the others get [`OpenError::Locked`] or [`OpenError::Outbid`].
     ///
@@ -42,7 +44,7 @@ impl Volume {
     pub fn open_or_create(at: impl Into<Placement>, options: &Options) -> Result<Volume, OpenError> {
         let at = at.into();
         let open = || super::requests::let_go::open_after_asking(&at, options);
-        Volume::opened_by(Action::Opened, options, || open_or_create(&at, options, open, Ok))
+        Volume::opened_by(Action::Opened, options, || open_or_create(&at, options, options.backup.as_ref(), open, Ok))
     }
 
     /// [Joins](Volume::join) a volume, and creates it first where [`open_or_create`](Volume::open_or_create) would. Any
@@ -68,7 +70,7 @@ impl Volume {
         };
         // The first writer among the members begins the backup, and takes requests.
         let of_creation = Options { backup: None, door: false, ..options.clone() };
-        open_or_create(&at, &of_creation, || join().map(Some), created)?.map_or_else(join, Ok)
+        open_or_create(&at, &of_creation, options.backup.as_ref(), || join().map(Some), created)?.map_or_else(join, Ok)
     }
 
     /// Calls `make`, which puts a new volume at `at`. A single directory that is missing is made first, and removed

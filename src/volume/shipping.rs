@@ -63,7 +63,11 @@ impl Volume {
 pub(crate) fn open(at: &Placement, options: &Options, mode: OpenMode<'_>) -> Result<OpenVolume, OpenError> {
     #[cfg(feature = "backup")]
     let mode = OpenMode { synchronous: mode.synchronous.or(Some(commit_mode::USUAL)), ..mode };
-    OpenVolume::open_as(at, options, mode)
+    let opened = OpenVolume::open_as(at, options, mode)?;
+    if !mode.is_clone {
+        opened.check_first_use()?;
+    }
+    Ok(opened)
 }
 
 /// The same, and it gets the commit mode that the options name.

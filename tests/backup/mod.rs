@@ -8,6 +8,7 @@ mod fail_over;
 mod faulty_store;
 mod forks;
 mod known_failures;
+mod new_disks;
 mod owners;
 mod promotions;
 mod pruning;

@@ -1,6 +1,7 @@
 //! Creates a volume on real disks, and gives a new volume its first contents.
 
 use crate::base::time::NEVER;
+use crate::config::backup::Backup;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::checkpoint::fork_pin;
@@ -10,10 +11,11 @@ use crate::engine::recovery::read_keys;
 use crate::engine::seal::keyring::Keyring;
 use crate::engine::slot::fork_places;
 use crate::engine::slot::locks::Locks;
+use crate::engine::slot::new_place::{self, PlaceVerdict};
 use crate::engine::slot::placement::az_paths;
 use crate::engine::slot::workers::{Workers, start};
 use crate::engine::writer::append::content::{ChangeKind, MtrChange, MtrContent};
-use crate::engine::writer::lifecycle::open::{OpenVolume, new_directories, new_id, refused_cold};
+use crate::engine::writer::lifecycle::open::{OpenVolume, existing_backup, new_directories, new_id, refused_cold};
 use crate::engine::writer::tickets::CommitStatus;
 use crate::error::{KeyError, OpenError, WriteError};
 use parking_lot::Mutex;
@@ -27,6 +29,20 @@ enum NewVolume {
 
 impl OpenVolume {
     pub fn create(at: &Placement, options: &Options) -> Result<OpenVolume, OpenError> {
+        OpenVolume::create_for(at, options, options.backup.as_ref())
+    }
+
+    /// Creates a volume that will get `backup`, unless the bucket holds one already.
+    pub(super) fn create_for(
+        at: &Placement,
+        options: &Options,
+        backup: Option<&Backup>,
+    ) -> Result<OpenVolume, OpenError> {
+        // The creation refuses directories that hold a volume for that reason, whatever the bucket holds.
+        let is_occupied = backup.is_some() && new_place::answers(at)? && new_place::judge(at)? == PlaceVerdict::Open;
+        if !is_occupied {
+            existing_backup::check_none(backup, None)?;
+        }
         OpenVolume::create_as(at, options, NewVolume::Plain)
     }
 

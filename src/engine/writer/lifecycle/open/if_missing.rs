@@ -2,6 +2,7 @@
 
 use crate::base::lsn::{PageId, Slot};
 use crate::base::printable::PrintablePath;
+use crate::config::backup::Backup;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::reader;
@@ -13,9 +14,11 @@ use crate::error::{KeyError, OpenError, ReadError, SlotFault, SlotFaults};
 use std::path::{Path, PathBuf};
 
 /// Calls `open`. If that may have failed for lack of a volume, and one can be created, the new one goes to `created`.
+/// `backup` is the one that a new volume will get.
 pub(crate) fn open_or_create<T>(
     at: &Placement,
     options: &Options,
+    backup: Option<&Backup>,
     open: impl Fn() -> Result<T, OpenError>,
     created: impl FnOnce(OpenVolume) -> Result<T, OpenError>,
 ) -> Result<T, OpenError> {
@@ -34,7 +37,7 @@ pub(crate) fn open_or_create<T>(
         match new_place::judge(at)? {
             PlaceVerdict::Create => {
                 at.paths().iter().try_for_each(|path| new_place::sync_name(path).map_err(io_at(path)))?;
-                created(OpenVolume::create(at, options).map_err(|e| explain_one_of_three(at, e))?)
+                created(OpenVolume::create_for(at, options, backup).map_err(|e| explain_one_of_three(at, e))?)
             }
             // Another process may have created it meanwhile.
             PlaceVerdict::Open => match open() {

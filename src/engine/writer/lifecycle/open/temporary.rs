@@ -47,6 +47,7 @@ impl MemoryParts {
 impl OpenVolume {
     /// See [`Volume::temporary_with`](crate::Volume::temporary_with).
     pub fn temporary(options: &Options) -> Result<OpenVolume, OpenError> {
+        super::existing_backup::check_none(options.backup.as_ref(), None)?;
         OpenVolume::ending_with_process(new_id()?, None, &[], options)
     }
 

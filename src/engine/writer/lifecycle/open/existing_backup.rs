@@ -1,0 +1,61 @@
+//! Keeps an empty volume from starting beside a backup. A program whose disks were replaced would otherwise serve no data,
+//! and acknowledge commits that the bucket refuses.
+
+use crate::base::lsn::PageId;
+use crate::base::printable::PrintablePath;
+use crate::bucket::Bucket;
+use crate::config::backup::Backup;
+use crate::engine::disk::mount_table;
+use crate::engine::remote::calls::Calls;
+use crate::engine::remote::log;
+use crate::engine::writer::lifecycle::open::OpenVolume;
+use crate::error::{ErrorKind, OpenError, RemoteError};
+use std::path::Path;
+use uuid::Uuid;
+
+/// Fails unless the bucket is known to hold no backup, or only that of `own_log`.
+pub(super) fn check_none(backup: Option<&Backup>, own_log: Option<Uuid>) -> Result<(), OpenError> {
+    let Some(Backup { bucket, start_empty: false, .. }) = backup else { return Ok(()) };
+    let newest = check_reachable(bucket).and_then(|()| log::newest_line(&Calls(bucket.clone())));
+    match newest {
+        Ok(Some(line)) if Some(line.geometry.log) != own_log => {
+            Err(OpenError::BackupExists { bucket: bucket.name().into(), volume: line.geometry.volume })
+        }
+        Ok(_) => Ok(()),
+        Err(e) if e.kind() == ErrorKind::Damaged => {
+            Err(OpenError::failed("no empty volume was started, because its bucket holds a damaged backup", e))
+        }
+        Err(e) => Err(OpenError::failed(
+            "no empty volume was started, because its bucket may hold a backup (`Backup::start_empty` skips this check)",
+            e,
+        )),
+    }
+}
+
+/// A directory bucket whose disk is missing lists no objects, like an empty one.
+fn check_reachable(bucket: &Bucket) -> Result<(), RemoteError> {
+    let Some(directory) = bucket.local_path() else { return Ok(()) };
+    let named = mount_table::named(Path::new("/"));
+    let why = match (mount_table::unmounted(&directory, &named), directory.parent()) {
+        (Some(point), _) => format!("{} is not mounted; mount it", point.path.printable()),
+        (None, Some(above)) if matches!(above.try_exists(), Ok(false)) => {
+            format!("{} does not exist; create it, or mount its disk", above.printable())
+        }
+        (None, _) => return Ok(()),
+    };
+    Err(RemoteError::Unavailable { bucket: bucket.name().into(), call: "list its objects".into(), why })
+}
+
+impl OpenVolume {
+    /// Applies the check of a creation to a volume that was created without its backup, and has had neither data nor a
+    /// backup since. Such a volume is usually made by the command before a program first opens it.
+    pub(crate) fn check_first_use(&self) -> Result<(), OpenError> {
+        let w = &self.writer;
+        let had_backup = self.azs().is_some_and(|azs| azs.backup.note.is_some());
+        if w.options.backup.is_none() || had_backup || w.appender.next_page() > 1 {
+            return Ok(());
+        }
+        let is_empty = w.read_newest(PageId::ROOT).is_ok_and(|root| root.iter().all(|byte| *byte == 0));
+        if is_empty { check_none(w.options.backup.as_ref(), Some(w.geometry.log)) } else { Ok(()) }
+    }
+}

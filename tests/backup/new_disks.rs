@@ -1,0 +1,84 @@
+//! A program starts on new disks, while its bucket holds the backup from the old ones.
+
+use super::tap::{refused, tap};
+use super::*;
+use quorate::backup::Bucket;
+use quorate::{ErrorKind, OpenError, Store, StoreError};
+
+type Start = fn(PathBuf, &Options) -> Result<(), StoreError>;
+
+/// Each call that may create a volume.
+const STARTS: [Start; 7] = [
+    |at, options| Ok(Volume::create(at, options).map(drop)?),
+    |at, options| Ok(Volume::open_or_create(at, options).map(drop)?),
+    |at, options| Ok(Volume::join_or_create(at, options).map(drop)?),
+    |_, options| Ok(Volume::temporary_with(options).map(drop)?),
+    |at, options| Store::create(at, options).map(drop),
+    |at, options| Store::open_or_create(at, options).map(drop),
+    |at, options| Store::join_or_create(at, options).map(drop),
+];
+
+fn site_with_backup() -> Site {
+    let site = Site::new(1);
+    let volume = site.create("old");
+    write(&volume, 7);
+    volume.close().unwrap();
+    site
+}
+
+fn is_empty(directory: PathBuf) -> bool {
+    std::fs::read_dir(directory).unwrap().next().is_none()
+}
+
+#[test]
+fn no_volume_is_created_beside_a_backup_and_the_restore_works() {
+    let site = site_with_backup();
+    // These two settings are for volumes that have data.
+    let options = site.options().backup(site.backup().adopt(true).anew(true));
+    for (number, start) in STARTS.into_iter().enumerate() {
+        let error = start(site.dir("new"), &options).unwrap_err();
+        assert!(matches!(error, StoreError::Open(OpenError::BackupExists { .. })), "{number}: {error}");
+        assert!(error.to_string().contains("`Archive::restore`") && is_empty(site.dir("new")), "{number}: {error}");
+    }
+    let synchronous = site.options().backup(site.backup().synchronous(HOUR));
+    assert!(matches!(Volume::open_or_create(site.dir("new"), &synchronous), Err(OpenError::BackupExists { .. })));
+    assert!(matches!(Volume::create(site.dir("old"), &options), Err(OpenError::NotEmpty(_))));
+
+    site.archive().restore(None, site.dir("new")).unwrap().close().unwrap();
+    let volume = Volume::open_or_create(site.dir("new"), &site.options().backup(site.backup().adopt(true))).unwrap();
+    assert_eq!(number(&volume.view()), 7);
+    volume.close().unwrap();
+}
+
+#[test]
+fn a_volume_that_was_created_without_its_backup_is_checked_at_its_first_use() {
+    let site = site_with_backup();
+    site.create_without_backup("new").close().unwrap();
+    let opened = Volume::open(site.dir("new"), &site.options().backup(site.backup()));
+    assert!(matches!(opened, Err(OpenError::BackupExists { .. })), "{opened:?}");
+}
+
+#[test]
+fn the_caller_can_start_empty_and_the_backup_stays() {
+    let site = site_with_backup();
+    let options = site.options().backup(site.backup().start_empty(true));
+    let volume = Volume::open_or_create(site.dir("new"), &options).unwrap();
+    write(&volume, 8);
+    assert_eq!(volume.close().unwrap_err().kind(), ErrorKind::Unavailable);
+    assert_eq!(number(&site.archive().view(None).unwrap()), 7);
+}
+
+#[test]
+fn a_bucket_that_cannot_be_read_refuses_a_creation_but_no_open() {
+    let site = site_with_backup();
+    let denied = tap(&site.store, |_, _| refused());
+    let without_disk = Bucket::directory(site.root.path().join("disk/bucket")).unwrap();
+    for bucket in [denied, without_disk] {
+        let options = site.options().stall_max(SECOND).backup(Backup::to(bucket).plain(true));
+        for start in STARTS {
+            let error = start(site.dir("new"), &options).unwrap_err();
+            assert!(error.kind() == ErrorKind::Unavailable && is_empty(site.dir("new")), "{error}");
+        }
+        assert_eq!(number(&Volume::open_or_create(site.dir("old"), &options).unwrap().view()), 7);
+    }
+}
