@@ -23,7 +23,7 @@ use crate::engine::writer::Writer;
 use crate::engine::writer::append::content::{ChangeKind, MtrChange, MtrContent};
 use crate::engine::writer::clock::VolumeClock;
 use crate::engine::writer::lifecycle::build::build;
-use crate::error::{OpenError, ReadError, SlotFaults};
+use crate::error::{ErrorKind, OpenError, ReadError};
 use crate::sim::dir::{SimDir, SimDisk, do_job};
 use crate::sim::faults::Fault;
 use crate::sim::model::{Effect, ModelMtr, PageImages};
@@ -108,7 +108,7 @@ pub struct KeptReader {
 
 /// The error of an opener whose process was killed.
 pub fn killed() -> OpenError {
-    OpenError::Quorum { what: "the process was killed while it opened".into(), slots: SlotFaults(Vec::new()) }
+    OpenError::of_kind(ErrorKind::Unavailable, "the process was killed while it opened")
 }
 
 impl Sim {
