@@ -318,8 +318,7 @@ impl BackupWatch {
             } else if position() > last.0 {
                 last = (position(), self.core.clock.now());
             } else if self.core.clock.now() - last.1 >= most {
-                let silence = "it is not responding in time; check the network, or choose a longer lease";
-                return Err(self.late(self.note().and_then(|note| note.trouble).as_deref().unwrap_or(silence)));
+                return Err(self.late("it is not responding in time; check the network, or choose a longer lease"));
             }
             self.core.progress.wait(turn, POLL_INTERVAL);
         }
