@@ -118,7 +118,7 @@ pub use crate::{
     health::members::{MemberHealth, MemberInfo, Via},
     health::verification::{Difference, DifferenceKind, LogKind, LogRecord, Verification},
     health::{
-        Away, AzHealth, BackupHealth, ColdHealth, FormSpace, Gap, Health, HistoryHealth, Holder, KeyUse, Limit,
+        Away, AzHealth, BackupHealth, ColdHealth, Debt, FormSpace, Gap, Health, HistoryHealth, Holder, KeyUse, Limit,
         RepairHealth, Rescue, Sealing, SlotHealth, Space, SpaceUsage, Upstream,
     },
     store::api::counter::Countable,

@@ -558,6 +558,7 @@ impl ReadOnlyVolume {
             memory_bytes: self.reads.memory(),
             memory_bytes_max: 0,
             space: self.space(),
+            debt: None,
             cold: cold_health(real.into_iter().flat_map(|(_, azs)| azs.slots()), self.recovered.survey.cold()),
             device_bytes: real.map_or(0, |(_, azs)| Slot::ALL.iter().map(|s| device_bytes(&azs.slot(*s))).sum()),
             log_bytes: extent_count(&r.kept(), r.log_end.vcl) * format::EXTENT,

@@ -2,7 +2,7 @@
 
 use crate::base::time::micros_of;
 use crate::health::condition::{Condition, ConditionKind, Severity};
-use crate::health::{BackupHealth, Health, SlotHealth};
+use crate::health::{BackupHealth, Debt, Health, SlotHealth};
 
 /// The label of a sample, and its value.
 type Sample = (Option<(&'static str, String)>, f64);
@@ -90,6 +90,7 @@ impl Health {
         let lag = self.members.iter().map(|member| member.bytes_behind).max().unwrap_or(0);
         let behind = |slot: &SlotHealth| slot.scl.map_or(0, |scl| self.vcl.0.saturating_sub(scl.0));
         let backup = |of: fn(&BackupHealth) -> f64| self.backup.iter().map(|backup| (None, of(backup))).collect();
+        let debt = |of: fn(Debt) -> u64| self.debt.map_or(Vec::new(), |debt| one(of(debt)));
         // Without a key the forks are not known.
         let is_unlocked = self.sealing.as_ref().is_none_or(|sealing| sealing.unlocked);
         let with_key = |value: u64| if is_unlocked { one(value) } else { Vec::new() };
@@ -123,6 +124,12 @@ impl Health {
             ("live_bytes", "Live log in one copy", one(space.live)),
             ("dead_bytes", "Dead log in one copy", one(space.dead)),
             ("pinned_bytes", "Log retained by views, members and past states", one(space.pinned)),
+            ("unfreed_bytes", "Pages of removed data in one copy that are not freed yet", debt(|d| d.unfreed_bytes)),
+            (
+                "unmerged_bytes",
+                "Entries in one copy that are not merged into their tables yet",
+                debt(|d| d.unmerged_bytes),
+            ),
             ("named_forks", "Named forks", with_key(self.history.named_forks as u64)),
             ("fork_held_bytes", "Log in one copy retained only by forks", with_key(self.history.held_by_forks)),
             ("disk_bytes", "Space used on all slots", one(self.device_bytes)),

@@ -209,6 +209,9 @@ pub struct Health {
     pub memory_bytes_max: u64,
     /// The space that the log takes on each slot.
     pub space: Space,
+    /// The work that commits have left for later. Only [`Volume::health`](crate::Volume::health) reports it, while the volume is
+    /// open as a [`Store`](crate::Store). [`ReadTxn::debt`](crate::ReadTxn::debt) tells it for any state.
+    pub debt: Option<Debt>,
     /// Bytes that all six slots take on their devices.
     pub device_bytes: u64,
     /// The form of cold log, and how much of `device_bytes` copies and fragments take.
@@ -294,6 +297,7 @@ impl Health {
             memory_bytes: 0,
             memory_bytes_max: 0,
             space: Space::default(),
+            debt: None,
             device_bytes: 0,
             cold: ColdHealth::default(),
             log_bytes: 0,
@@ -448,6 +452,19 @@ pub struct HistoryHealth {
     pub named_forks: usize,
     /// The snapshots, in the order in which they were taken.
     pub snapshots: Vec<Snapshot>,
+}
+
+/// The work that a store's commits have left for later, estimated in bytes of one copy before compression.
+///
+/// Background threads do it from a process's first commit on, and [`Store::wait_freed`](crate::Store::wait_freed) finishes it.
+/// Beyond [its bound](crate::manual::limits) commits do a part of it before they return.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Debt {
+    /// Pages of removed or replaced data that are not freed yet, and those of large transactions that have not committed.
+    pub unfreed_bytes: u64,
+    /// Entries in the write buffer and in sorted runs that are not merged into their tables yet.
+    pub unmerged_bytes: u64,
 }
 
 /// How much space the log takes, in bytes of one copy. Live and dead space are estimated from samples.

@@ -328,11 +328,12 @@ impl Volume {
     /// for up to 1 s, and a later call gets the result of a check that takes longer.
     pub fn health(&self) -> Health {
         let mut health = self.own_health();
+        health.debt = self.debt();
         self.add_relatives(&mut health);
         health
     }
 
-    /// Like [`health`](Self::health), but without the conditions of parents and forks.
+    /// Like [`health`](Self::health), but without the conditions of parents and forks, and without the debt.
     pub fn own_health(&self) -> Health {
         self.notice_successor();
         let mut health = self.handle.health();

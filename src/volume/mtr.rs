@@ -6,6 +6,7 @@ use crate::base::spans;
 use crate::base::spans::At;
 use crate::engine::format::patch::{Patch, WrongRanges};
 use crate::engine::quorum::WRITE_QUORUM;
+use crate::engine::slot::reserve::FREE_BESIDE_REMOVALS;
 use crate::engine::writer::Writer;
 use crate::engine::writer::append::content::{ChangeKind, KnownPage, MtrChange, MtrContent, ReserveUse};
 use crate::engine::writer::append::prepare::reserved_space;
@@ -54,9 +55,11 @@ impl super::Volume {
         let w = &self.handle.writer;
         let tail = w.log_buffer.tail();
         let (held, most) = w.replication.log_bytes(tail);
-        // All slots may share one disk.
-        let shares = Slot::ALL.map(|slot| self.handle.disk_free(slot).map_or(u64::MAX, |free| free / SLOTS as u64));
+        let free = Slot::ALL.map(|slot| self.handle.disk_free(slot));
         let engine = w.replicator();
+        let left_free = if engine.reserves_for_removals() { FREE_BESIDE_REMOVALS } else { 0 };
+        // All slots may share one disk.
+        let shares = free.map(|free| free.map_or(u64::MAX, |free| free.saturating_sub(left_free) / SLOTS as u64));
         let live = engine.quorum().live();
         let has_space = |slot: &Slot| {
             let ahead = engine.quorum().allocated_to(*slot).0.saturating_sub(tail.0);
@@ -64,6 +67,28 @@ impl super::Volume {
         };
         let with_space = live.minus(engine.full()).iter().filter(has_space).count();
         held + bytes <= most && with_space >= WRITE_QUORUM.min(live.len())
+    }
+
+    /// Sizes the slots' reserve for a structure whose keys would take so many bytes of log to remove.
+    pub(crate) fn reserve_for_removals(&self, bytes: u64) {
+        let w = &self.handle.writer;
+        w.replicator().reserve_for_removals(bytes, w.clock.now());
+    }
+
+    /// Whether this handle has appended an MTR.
+    pub(crate) fn has_committed(&self) -> bool {
+        self.handle.writer.appender.last_commit_us() > 0
+    }
+
+    /// The pages that were allocated since the volume was opened.
+    #[inline]
+    pub(crate) fn pages_allocated(&self) -> u64 {
+        self.handle.writer.appender.pages_made()
+    }
+
+    /// The same, plus those that were freed.
+    pub(crate) fn pages_turned_over(&self) -> u64 {
+        self.pages_allocated() + self.handle.writer.appender.pages_freed()
     }
 
     /// Frees unused pages while the log is in the last extent that its limit allows, for `stall_max` at most.

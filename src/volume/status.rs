@@ -7,7 +7,7 @@ use crate::engine::control::request::Request;
 use crate::engine::slot::locks;
 use crate::health::condition::{Condition, ConditionKind, in_order};
 use crate::health::status::ProcessStatus;
-use crate::health::{Gap, Health, Holder};
+use crate::health::{Debt, Gap, Health, Holder};
 use crate::os::process::is_stopped;
 use std::io::ErrorKind;
 use std::path::Path;
@@ -27,6 +27,12 @@ impl super::Volume {
         if self.is_here() {
             self.handle.writer.conditions.report(kind, cause);
         }
+    }
+
+    /// The debt of the newest state, if the volume is open as a store and its catalogue can be read.
+    pub(super) fn debt(&self) -> Option<Debt> {
+        let structure = self.is_here().then(|| self.handle.writer.reads.structure.lock().clone())??;
+        structure.debt(self.newest().state().clone())
     }
 
     /// Whether it needs a lease. This is much cheaper than its health.

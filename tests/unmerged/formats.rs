@@ -103,6 +103,7 @@ fn check_journal(archive: &Path) {
     let store = open(dir.path());
     assert_eq!(mark(&store), "QSTORE02");
     check(store.read().unwrap());
+    super::start_merge(&store);
     store.close().unwrap();
     assert!(!check(on_disk(dir.path())));
 }

@@ -23,7 +23,6 @@ fn fill(store: &Store, blob: usize, removes: bool) -> Lsn {
 
 /// The merge is stuck, the notes can be read, and commits are refused without using up the space for removals.
 fn is_full(store: &Store) {
-    until(|| stuck(store).is_some());
     let note = "x".repeat(700);
     let more: Vec<u64> = (3000..4000).collect();
     for _ in common::rounds(2, 20) {
@@ -32,6 +31,7 @@ fn is_full(store: &Store) {
         assert_eq!(refused.map(drop).map_err(|e| e.kind()), Err(ErrorKind::Full));
         assert!(begun.elapsed() < PATIENCE);
     }
+    until(|| stuck(store).is_some());
     assert!(read(&store.read().unwrap()) == buffered());
 }
 
@@ -63,6 +63,7 @@ fn a_removal_in_the_journal_frees_space_in_a_volume_at_its_limit() {
     assert_eq!((0..2000).find_map(|_| grow().err()).unwrap().kind(), ErrorKind::Full);
     let store = Store::over(volume).unwrap();
     assert!(store.read().unwrap().has_unfreed_pages().unwrap());
+    write(&store, &notes(0..1, "new", 700));
     recovers(&store, buffered());
 }
 
@@ -122,6 +123,7 @@ mod as_root {
     fn a_removal_in_the_journal_frees_space() {
         on_full_disk(true, |disk| {
             let store = open(&disk.path);
+            write(&store, &notes(0..1, "new", 700));
             recovers(&store, buffered());
             store.close().unwrap();
         });

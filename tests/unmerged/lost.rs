@@ -105,6 +105,7 @@ fn entries_of_a_lost_leaf_are_merged_when_it_is_back() {
     let dir = common::dir();
     drop(with_lost_leaf(dir.path()));
     let store = open(dir.path());
+    super::start_merge(&store);
     until(|| stuck(&store).is_some());
     replace(dir.path(), "<bad 500>", "<old 500>");
     until(|| stuck(&store).is_none() && !store.read().unwrap().has_unfreed_pages().unwrap());

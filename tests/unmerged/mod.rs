@@ -1,5 +1,6 @@
 //! Stores whose journal is not merged: on full disks, with lost pages, and as other releases find them.
 
+mod debt;
 mod formats;
 mod full;
 mod lost;
@@ -28,6 +29,11 @@ fn create(at: &Path) -> Store {
 
 fn open(at: &Path) -> Store {
     Store::open(common::placement(at), &options()).unwrap()
+}
+
+/// Makes a commit that changes no table, so that the store takes on the work that an earlier process has left.
+fn start_merge(store: &Store) {
+    store.update(|txn| txn.file("started")?.set_len(1)).unwrap().1.wait().unwrap();
 }
 
 fn on_disk(at: &Path) -> ReadTxn {

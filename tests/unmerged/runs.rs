@@ -75,6 +75,7 @@ fn a_lost_leaf_of_a_run_shows_no_older_value_and_goes_with_its_table() {
     let dir = extract(STORED);
     lost::replace(dir.path(), "<new 300>", "<bad 300>");
     let store = open(dir.path());
+    super::start_merge(&store);
     until(|| stuck(&store).is_some());
     assert_eq!(store.get(NOTES, 300).unwrap_err().kind(), ErrorKind::Damaged);
     write(&store, &notes(900..901, "more", 20));
@@ -129,7 +130,8 @@ mod as_root {
             // Without this view the merge would gain its space from the run.
             let view = volume.view();
             let store = Store::over(volume).unwrap();
-            until(|| stuck(&store).is_some());
+            assert_eq!(store.wait_freed().unwrap_err().kind(), ErrorKind::Full);
+            assert!(stuck(&store).is_some());
             let mut left = all_notes(6000, 700);
             assert!(read(&store.read().unwrap()) == left);
             drop(view);

@@ -54,11 +54,13 @@ fn the_volume_is_free_at_once_after_a_drop_during_a_merge() {
     for _ in 0..3 {
         let volume = Volume::open(dir.path(), &options(LARGE)).unwrap();
         let opened = volume.view().lsn();
-        // This begins the merge.
         let store = Store::over(volume).unwrap();
+        // This begins the merge.
+        store.update(|txn| txn.file("started")?.write_at(0, b"x")).unwrap().1.wait().unwrap();
         until(|| store.volume().view().lsn().0 > opened.0 + (64 << 10) || !has_journal(store.volume().view()));
     }
     let store = Store::open(dir.path(), &options(LARGE)).unwrap();
+    store.update(|txn| txn.remove_file("started")).unwrap().1.wait().unwrap();
     until(|| !has_journal(store.volume().view()));
     assert_eq!(verified(&store.read().unwrap()), 10);
     assert_eq!(store.read().unwrap().table(WIDE).unwrap().len().unwrap(), 4000);

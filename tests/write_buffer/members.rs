@@ -85,9 +85,10 @@ fn a_writer_that_leaves_lets_its_heir_merge() {
         let volume = second.member().wait_writer(PATIENCE).unwrap();
         let was_left = has_journal(volume.view());
         assert_eq!(verified(&second.read().unwrap()), 6);
-        let _store = second.writer().unwrap();
+        // Its first commit begins the merge.
+        commit_all(&second.writer().unwrap(), 7..=7);
         until(|| !has_journal(volume.view()));
-        assert_eq!(verified(&second.read().unwrap()), 6);
+        assert_eq!(verified(&second.read().unwrap()), 7);
         was_left
     });
 }

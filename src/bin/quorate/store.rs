@@ -21,14 +21,20 @@ pub fn with_tables<R>(
     ctx.with_writer(path, |volume| freeing_after(&Store::over(volume.clone())?, work))
 }
 
-/// Runs `work`, and then frees all that is unused. Work that has failed may have written pages, too.
+/// Runs `work`, and then frees all that is unused, unless nothing was committed. Work that has failed may have written pages, too.
 pub fn freeing_after<R, E>(store: &Store, work: impl FnOnce(&Store) -> Result<R, E>) -> Result<R, E> {
     let result = work(store);
     // After a failure the first error is the one to tell.
-    if let (Err(e), Ok(_)) = (free_unused(store), &result) {
+    if let (Err(e), Ok(_)) = (free_after_commits(store), &result) {
         warn_not_freed(&e);
     }
     result
+}
+
+fn free_after_commits(store: &Store) -> Result<(), CliError> {
+    #[cfg(feature = "mount")]
+    store.remove_unlinked_files()?;
+    if store.volume().own_health().commits.count > 0 { wait_freed(store) } else { Ok(()) }
 }
 
 fn warn_not_freed(e: &CliError) {

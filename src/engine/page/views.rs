@@ -46,6 +46,9 @@ pub(crate) trait SharedStructure: std::any::Any + Send + Sync {
 
     /// Reads what it lacks of a state, so that a later use need not. Returns false if that has failed.
     fn follow(&self, state: ReadPoint) -> bool;
+
+    /// The work that its commits have left in a state. None if that cannot be read.
+    fn debt(&self, state: ReadPoint) -> Option<crate::health::Debt>;
 }
 
 /// The reading side of an open volume, with or without a writer.

@@ -17,7 +17,7 @@ use crate::engine::slot::frames;
 use crate::engine::slot::merge::merge_tail_files;
 use crate::engine::slot::punch::free;
 use crate::engine::slot::rejoin::{Rejoined, rejoin};
-use crate::engine::slot::reserve::{self, SpaceNeed};
+use crate::engine::slot::reserve::{self, ReserveParts, SpaceNeed};
 use crate::engine::slot::superblock_io::{check_superblock, claim_of, next_version, remove_old_epochs};
 use crate::health::Gap;
 use std::io;
@@ -26,8 +26,8 @@ use uuid::Uuid;
 /// A task for a slot's worker.
 pub enum Job {
     /// Allocates space for the addresses, and creates segments where they are missing. A full disk gives up its reserve
-    /// for log that frees space. `cold_size`: the bytes that the reserve should have for fragments.
-    Allocate { from: Lsn, to: Lsn, need: SpaceNeed, cold_size: u64, pg_size: u64, epoch: u64 },
+    /// for log that frees space.
+    Allocate { from: Lsn, to: Lsn, need: SpaceNeed, parts: ReserveParts, pg_size: u64, epoch: u64 },
     /// Gives back the space of these addresses, which lie ahead of a log that is shut.
     GiveBack { from: Lsn, to: Lsn, pg_size: u64, epoch: u64 },
     /// Writes zeros over allocated space, durably.
@@ -42,8 +42,9 @@ pub enum Job {
     /// Merges tail files into the segments, and punches the `unused` addresses between the old end of the log and its
     /// new start. Waits for writes of earlier processes there, and in the segments of `possible_gaps`.
     Merge { geometry: Geometry, history: EpochHistory, unused: (Lsn, Lsn), possible_gaps: Vec<Gap> },
-    /// Allocates the first part of the reserve, which an open gets on a full disk.
-    Reserve,
+    /// Allocates the first part of the reserve, which an open gets on a full disk. With a size it resizes the part for
+    /// removals instead.
+    Reserve { for_removals: Option<u64> },
     /// Removes claims and superblocks of epochs below `below`, which a newer decision made obsolete.
     RemoveOldEpochs { below: u64 },
     /// Reports which groups of a part verify. With `keep` their bytes are returned, too; with `flush` they are durable.
@@ -93,7 +94,7 @@ impl Job {
             Job::ReadClaims(..) => JobKind::ReadClaims,
             Job::Rejoin { .. } => JobKind::Rejoin,
             Job::Merge { .. } => JobKind::Merge,
-            Job::Reserve => JobKind::Reserve,
+            Job::Reserve { .. } => JobKind::Reserve,
             Job::RemoveOldEpochs { .. } => JobKind::RemoveOldEpochs,
             Job::ReadPart { .. } => JobKind::ReadPart,
             Job::Repair { .. } => JobKind::Repair,
@@ -154,8 +155,8 @@ pub fn run_by(dir: &dyn SlotDir, job: Job, find: Option<frames::Find<'_>>) -> io
 
 fn carry_out(dir: &dyn SlotDir, job: Job, find: Option<frames::Find<'_>>) -> io::Result<JobOutput> {
     Ok(match job {
-        Job::Allocate { from, to, need, cold_size, pg_size, epoch } => {
-            allocate(dir, (from, to), need, cold_size, pg_size, epoch)?;
+        Job::Allocate { from, to, need, parts, pg_size, epoch } => {
+            allocate(dir, (from, to), need, parts, pg_size, epoch)?;
             JobOutput::Allocated(to)
         }
         Job::GiveBack { from, to, pg_size, epoch } => {
@@ -178,8 +179,8 @@ fn carry_out(dir: &dyn SlotDir, job: Job, find: Option<frames::Find<'_>>) -> io:
             merge_tail_files(dir, &geometry, &history, unused, &possible_gaps)?;
             JobOutput::Merged
         }
-        Job::Reserve => {
-            reserve::refill_first(dir)?;
+        Job::Reserve { for_removals } => {
+            for_removals.map_or_else(|| reserve::refill_first(dir), |size| reserve::resize_for_removals(dir, size))?;
             JobOutput::Reserved
         }
         Job::RemoveOldEpochs { below } => {
@@ -210,7 +211,7 @@ fn allocate(
     dir: &dyn SlotDir,
     (from, to): (Lsn, Lsn),
     need: SpaceNeed,
-    cold_size: u64,
+    ReserveParts { fragments, removals }: ReserveParts,
     pg_size: u64,
     epoch: u64,
 ) -> io::Result<()> {
@@ -229,9 +230,10 @@ fn allocate(
         dir.check_quota(to - from, frees_space)?;
         parts.clone().try_for_each(|(name, offset, len)| dir.allocate(name, offset, len))
     };
-    match cold_size {
+    let call = || reserve::allocate_beside_removals(dir, need, removals, call);
+    match fragments {
         0 => reserve::allocate_beside(dir, from, frees_space, call)?,
-        _ => reserve::allocate_beside_fragments(dir, from, need, cold_size, call)?,
+        _ => reserve::allocate_beside_fragments(dir, from, need, fragments, call)?,
     }
     let next = FileName::segment_of(to + CREATE_AHEAD, pg_size).0;
     if next > FileName::segment_of(Lsn(to.0 - 1), pg_size).0 && !names.contains(&next) {

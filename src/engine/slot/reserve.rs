@@ -14,6 +14,13 @@
 //! | 12 MiB | also checkpoints, and the live pages of a stripe beside a stripe that is not full yet |
 //! | 8 MiB | also log that frees pages, and the copies of a stripe that repair writes |
 //!
+//! A store with many keys has a part for removals, which grows with them:
+//!
+//! | part | for |
+//! |---|---|
+//! | a quarter | log that frees pages, rewrites or relocates them, or is a checkpoint |
+//! | the rest | also log that lists removed keys |
+//!
 //! Two slots share a disk, and each can take the space that the other gives up. So the reserve is given up in small
 //! steps, and it is allocated again before the log or a repair gets space.
 
@@ -38,10 +45,27 @@ const FOR_RECLAIMING: u64 = 12 << 20;
 pub const COLD_MAX: u64 = FOR_SWAPS + FOR_RECLAIMING + (8 << 20);
 const COLD_STEP: u64 = 1 << 20;
 
+/// Where the part for removals begins, its largest size, and the steps in which it is allocated.
+const REMOVALS_AT: u64 = 32 << 20;
+const REMOVALS_MAX: u64 = 512 << 20;
+const REMOVALS_STEP: u64 = 2 << 20;
+/// A directory refuses a step that is more than an eighth of its disk's free space. So the part for removals, and with it each
+/// commit, leaves this much free, and no slot takes the space that another one needs to empty a frame.
+pub const FREE_BESIDE_REMOVALS: u64 = 8 * REMOVALS_STEP;
+
+/// The sizes that the parts for fragments and for removals should have.
+#[derive(Clone, Copy)]
+pub struct ReserveParts {
+    pub fragments: u64,
+    pub removals: u64,
+}
+
 /// What space is needed for. A later one gets more of the reserve.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SpaceNeed {
     Commit,
+    /// Log that lists removed keys.
+    Removal,
     /// Log that frees pages; or a repair.
     Upkeep,
     /// Relocated pages and checkpoints.
@@ -63,7 +87,7 @@ fn with_cold_parts(dir: &dyn SlotDir, need: SpaceNeed, call: impl Fn() -> io::Re
 fn kept_from(need: SpaceNeed) -> u64 {
     match need {
         SpaceNeed::Commit => COLD_MAX,
-        SpaceNeed::Upkeep => FOR_SWAPS + FOR_RECLAIMING,
+        SpaceNeed::Removal | SpaceNeed::Upkeep => FOR_SWAPS + FOR_RECLAIMING,
         SpaceNeed::Reclaim => FOR_SWAPS,
         SpaceNeed::Swap => 0,
     }
@@ -94,6 +118,48 @@ pub fn give_up_cold_parts(dir: &dyn SlotDir) -> io::Result<()> {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
         other => unless_full(other),
     }
+}
+
+/// The size of the part for removals beside so many bytes of log, if removing all keys would take `all_keys`. With the fixed part
+/// it can list an eighth of the keys, unless that is more than a tenth of the log.
+pub fn removals_size(all_keys: u64, log_bytes: u64) -> u64 {
+    let wanted = (all_keys / 8).min(log_bytes / 10).saturating_sub(REST_MAX);
+    wanted.min(REMOVALS_MAX) / REMOVALS_STEP * REMOVALS_STEP
+}
+
+/// Gives the part for removals this size, as far as the disk allows.
+pub fn resize_for_removals(dir: &dyn SlotDir, size: u64) -> io::Result<()> {
+    let is_longer = match dir.read(FileName::Reserve, REMOVALS_AT + size, 1) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => false,
+        beyond => !beyond?.is_empty(),
+    };
+    if is_longer {
+        unless_full(dir.punch(FileName::Reserve, REMOVALS_AT + size, REMOVALS_MAX))?;
+    }
+    unless_full(refill_for_removals(dir, size))
+}
+
+fn refill_for_removals(dir: &dyn SlotDir, size: u64) -> io::Result<()> {
+    if size == 0 || dir.allocate(FileName::Reserve, REMOVALS_AT, size).is_ok() {
+        return Ok(());
+    }
+    let mut steps = (REMOVALS_AT..REMOVALS_AT + size).step_by(REMOVALS_STEP as usize);
+    steps.try_for_each(|at| dir.allocate(FileName::Reserve, at, REMOVALS_STEP))
+}
+
+/// Allocates space for the log by `call`, beside a part for removals of this size. A commit gets space only if the part is whole.
+pub fn allocate_beside_removals(
+    dir: &dyn SlotDir,
+    need: SpaceNeed,
+    size: u64,
+    call: impl Fn() -> io::Result<()>,
+) -> io::Result<()> {
+    let kept = match need {
+        SpaceNeed::Commit => return refill_for_removals(dir, size).and_then(|()| call()),
+        SpaceNeed::Removal => size / 4,
+        SpaceNeed::Upkeep | SpaceNeed::Reclaim | SpaceNeed::Swap => 0,
+    };
+    give_up_in_steps(dir, REMOVALS_AT + kept..REMOVALS_AT + size, size / 64, call)
 }
 
 /// The size of the reserve beside a log that ends at `tail`: a young volume has little to relocate.
@@ -295,6 +361,32 @@ mod tests {
         fn drain(&self, _: FileName) -> io::Result<()> {
             unreachable!()
         }
+    }
+
+    #[test]
+    fn the_part_for_removals_follows_the_keys_and_the_log() {
+        const MIB: u64 = 1 << 20;
+        let rows = [(31, 1000, 0), (32, 1000, 2), (800, 1000, 98), (800, 200, 18), (1 << 30, 1 << 30, 512)];
+        for (keys, log, size) in rows {
+            assert_eq!(removals_size(keys * MIB, log * MIB), size * MIB, "{keys} {log}");
+        }
+    }
+
+    #[test]
+    fn removals_leave_a_quarter_of_their_part_and_commits_get_none_of_it() {
+        const SIZE: u64 = 4 << 20;
+        let disk = Disk(Mutex::new((SIZE / BLOCK, BTreeSet::new())));
+        refill_for_removals(&disk, SIZE).unwrap();
+        let mut end = 0;
+        for (need, reached) in [(SpaceNeed::Commit, 0), (SpaceNeed::Removal, 3 << 20), (SpaceNeed::Upkeep, SIZE)] {
+            while allocate_beside_removals(&disk, need, SIZE, || disk.allocate(LOG, end, SPACE_LEAST)).is_ok() {
+                end += SPACE_LEAST;
+            }
+            assert_eq!(end, reached, "{need:?}");
+        }
+        disk.punch(LOG, 0, 1 << 20).unwrap();
+        assert!(allocate_beside_removals(&disk, SpaceNeed::Commit, SIZE, || Ok(())).is_err());
+        assert_eq!(disk.reserve(), 1 << 20);
     }
 
     #[test]

@@ -31,6 +31,7 @@ use crate::store::api::range::Range;
 use crate::store::api::read::{Held, ReadTxn};
 use crate::store::api::write::WriteTxn;
 use crate::store::background::merger::MergeDepth;
+use crate::store::buffer::registry::BufferRegistry;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalogue::{Catalogue, check_name};
 use crate::store::commit::retries::Retries;
@@ -110,13 +111,11 @@ impl Store {
         if inner.volume.may_pack() && matches!(catalogue.packs(&TxnSnapshot::new(inner.volume.newest())), Ok(true)) {
             inner.volume.pack_by_default();
         }
-        // An earlier process may have left something. If the catalogue cannot be read, the merge reports that.
-        inner.freeing.free_soon();
-        let oldest = catalogue.journals(&TxnSnapshot::new(inner.volume.newest())).map(|all| all.first().copied());
-        let has_runs = Catalogue::has_runs(&TxnSnapshot::new(inner.volume.newest()));
-        if !matches!((&oldest, has_runs), (Ok(None), Ok(false))) {
-            inner.volume.expect_frees_from(oldest.ok().flatten().map(|journal| journal.made_at));
-            inner.merger.merge_soon(&mut inner.locks.lock_newest());
+        // The health of the volume asks it for the debt.
+        BufferRegistry::of(&inner.volume.newest());
+        // The first commit takes on the work that an earlier process has left.
+        if let Ok([oldest, ..]) = catalogue.journals(&TxnSnapshot::new(inner.volume.newest())).as_deref() {
+            inner.volume.expect_frees_from(Some(oldest.made_at));
         }
         Ok(store)
     }
@@ -376,7 +375,7 @@ impl Store {
 
     /// Merges the write buffer, frees the pages of everything that was removed or replaced, and returns when they are free.
     /// Otherwise this work happens in the background. [`Volume::compact`] also completes it, and [`close`](Store::close)
-    /// usually does. Dropping the store leaves the rest to the next open.
+    /// usually does. Dropping the store leaves the rest to the next process that commits.
     ///
     /// # Errors
     /// The volume cannot be read or written.
@@ -406,8 +405,8 @@ impl Store {
     }
 
     /// Closes the volume: see [`Volume::close`]. First it does what [`wait_freed`](Store::wait_freed) does, for half of
-    /// [`Options::stall_max`] at most. The next open does the rest. If a [failover candidate](Options::heir) is waiting, all
-    /// of this work is left to it, starting with its first call to [`writer`](crate::StoreMember::writer).
+    /// [`Options::stall_max`] at most. The next process that commits does the rest. All of this work is left to that one if
+    /// this process has committed nothing, or if a [failover candidate](Options::heir) is waiting.
     ///
     /// Buffered inserts that are scattered over a large table are left to the next writer, too. Until it has merged them, the
     /// first read and each `len` take longer. Call `wait_freed` first if only readers follow.

@@ -6,6 +6,7 @@ use crate::health::condition::ConditionKind;
 use crate::store::api::file_numbers::FileNumbers;
 use crate::store::api::run;
 use crate::store::api::watch::hub::WatchHub;
+use crate::store::background::debt::DebtPayer;
 use crate::store::background::free::Freeing;
 use crate::store::background::lifetime::Lifetime;
 use crate::store::background::merge::MergeWorker;
@@ -70,8 +71,15 @@ impl OpenStore {
         let worker =
             MergeWorker::new(volume.clone(), locks.clone(), freeing.clone(), recounter.clone(), shrinker.clone());
         let merger = Arc::new(Merger::new(volume.clone(), locks.clone(), lifetime.clone(), freeing.clone(), worker));
-        let stager =
-            Arc::new(Stager::new(volume.clone(), locks.clone(), lifetime.clone(), freeing.clone(), merger.clone()));
+        let payer = Arc::new(DebtPayer::new(volume.clone(), locks.clone(), freeing.clone(), merger.clone()));
+        let stager = Arc::new(Stager::new(
+            volume.clone(),
+            locks.clone(),
+            lifetime.clone(),
+            freeing.clone(),
+            merger.clone(),
+            payer.clone(),
+        ));
         OpenStore {
             committer: Committer::new(
                 volume.clone(),
@@ -80,6 +88,7 @@ impl OpenStore {
                 merger.clone(),
                 shrinker,
                 stager.clone(),
+                payer,
             ),
             watches: WatchHub::new(volume.feed()),
             pool: run::pool(),

@@ -1,6 +1,7 @@
 //! Reading tables: in a state that does not change, or within a transaction.
 
 use crate::base::lsn::Lsn;
+use crate::health::Debt;
 use crate::store::api::range::{Range, RangeKeys};
 use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::lost::readable_layer;
@@ -73,6 +74,14 @@ impl ReadTxn {
     /// The state's address in the log.
     pub fn lsn(&self) -> Lsn {
         self.snapshot.view.lsn()
+    }
+
+    /// Estimates the work that commits up to this state have left for later. It reads a bounded sample of pages.
+    ///
+    /// # Errors
+    /// The catalog cannot be read.
+    pub fn debt(&self) -> Result<Debt, StoreError> {
+        self.snapshot.debt()
     }
 
     /// Whether pages of removed tables, ranges, values or files wait to be freed, or a journal to be merged.

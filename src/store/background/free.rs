@@ -6,6 +6,7 @@ use crate::engine::disk::limits::start_thread;
 use crate::error::ReadError;
 use crate::error::kind::ErrorKind;
 use crate::store::background::lifetime::Lifetime;
+use crate::store::background::removal_reserve::RemovalReserve;
 use crate::store::background::unreached::{self, FreeParts, LostParts};
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalogue::{Catalogue, Part};
@@ -120,6 +121,7 @@ pub(crate) struct Freeing {
     /// Parts are freed one after the other, because their entries are told apart by keys that are used again.
     turn: Mutex<()>,
     pub lost: LostParts,
+    pub reserve: RemovalReserve,
     /// Steps that were done, and those in which the shrinking of leaves has freed log.
     pub(super) steps: AtomicU64,
     /// Pages that these steps have freed.
@@ -139,6 +141,7 @@ impl Freeing {
     pub fn new(volume: Volume, locks: Arc<Locks>, lifetime: Arc<Lifetime>) -> Freeing {
         Freeing {
             lost: LostParts::new(volume.clone(), locks.clone()),
+            reserve: RemovalReserve::new(volume.clone()),
             volume,
             locks,
             lifetime,
@@ -196,6 +199,15 @@ impl Freeing {
     /// Frees detached pages for a commit that has found the volume full. The thread may have freed some since `steps`.
     pub fn has_freed_space(&self, steps: u64) -> bool {
         (0..FREED).take_while(|_| matches!(self.free_some(), Ok(true))).count() > 0 || self.steps() != steps
+    }
+
+    /// The newest state, and its parts that wait to be freed.
+    pub(super) fn unused_parts(&self) -> Result<(TxnSnapshot, Vec<Part>), StoreError> {
+        let pages = TxnSnapshot::new(self.volume.newest());
+        let mut parts = pages.catalogue()?.map_or(Ok(Vec::new()), |catalogue| catalogue.unused(&pages))?;
+        let in_use = self.staged.lock();
+        parts.retain(|part| !matches!(part, Part::Listed(list) if in_use.contains(list)));
+        Ok((pages, parts))
     }
 
     /// Pages that were written ahead of a commit that never came, or else the parts that were detached last.
@@ -259,13 +271,15 @@ impl Freeing {
         commit.wait()?;
         self.steps.fetch_add(1, Ordering::SeqCst);
         self.pages.fetch_add(pages, Ordering::Relaxed);
+        self.reserve.resize_if_due();
         Ok(())
     }
 
     /// Finishes the freeing before a commit that may have to wait for space. That commit would hold the lock of the trees, which
     /// the freeing needs, and the cleaner would relocate the very pages that are to be freed. The caller has no lock.
     pub fn free_before_growing(&self) {
-        if self.is_running.load(Ordering::Relaxed) && self.volume.is_here() {
+        // Until the first commit no thread works on the parts that an earlier process has left.
+        if (self.is_running.load(Ordering::Relaxed) || !self.volume.has_committed()) && self.volume.is_here() {
             self.volume.free_unused_near_limit();
         }
     }
@@ -410,6 +424,35 @@ pub(crate) mod tests {
             let view = crate::Volume::open_read_only(dir.path(), &Options::default()).unwrap().view();
             assert!(view.pages().unwrap().len() < 5, "end {i}");
             assert!(!crate::ReadTxn::of(view).unwrap().has_unfreed_pages().unwrap(), "end {i}");
+        }
+    }
+
+    #[test]
+    fn commits_keep_the_debt_within_its_bound_without_the_thread() {
+        // Its zeros take pages, and no log.
+        let value = vec![0; 1 << 20];
+        let changes: [&dyn Fn(&Store) -> crate::Commit; 4] = [
+            &|store| store.insert(BLOBS, 1, &value[..]).unwrap(),
+            &|store| store.replace_file("file", &value[..]).unwrap().1,
+            &|store| {
+                store.update(|txn| txn.remove_table("blobs")).unwrap().1.wait().unwrap();
+                store.insert(BLOBS, 1, &value[..]).unwrap()
+            },
+            &|store| {
+                store.write().unwrap().file("abandoned").unwrap().replace(&value[..]).unwrap();
+                store.volume().sync()
+            },
+        ];
+        for (kind, change) in changes.into_iter().enumerate() {
+            let store = Store::temporary().unwrap();
+            store.inner.freeing.is_running.store(true, Ordering::SeqCst);
+            let mut most = 0;
+            for _ in 0..24 {
+                change(&store).wait().unwrap();
+                most = most.max(store.read().unwrap().debt().unwrap().unfreed_bytes);
+            }
+            assert!((6 << 20..14 << 20).contains(&most), "{kind}: {most}");
+            check(&store);
         }
     }
 

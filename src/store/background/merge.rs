@@ -4,6 +4,7 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId};
+use crate::store::background::debt_rules::runs_exceed_bound;
 use crate::store::background::free::Freeing;
 use crate::store::background::recount::Recounter;
 use crate::store::background::run_rules::{JournalShare, RunRules};
@@ -119,7 +120,11 @@ impl JournalMerge {
             is_large: volume.outgrows_cache(),
             is_last: self.is_last,
         };
-        let Some(least) = self.rules.leaves_for_run(share, &pages.runs(table)?) else { return Ok(()) };
+        let own_runs = pages.runs(table)?;
+        let is_within_bound = !runs_exceed_bound(&own_runs, entry.entries().unwrap_or(0));
+        let Some(least) = self.rules.leaves_for_run(share, &own_runs).filter(|_| is_within_bound) else {
+            return Ok(());
+        };
         let runs = self.catalogue.all_runs(pages)?;
         let unmerged = runs.iter().map(|run| run.bytes).fold(self.layer.size().bytes.into(), u64::saturating_add);
         // As for journals: a merge takes space before it frees any.
@@ -248,17 +253,21 @@ impl JournalMerge {
         let mut kept = Vec::new();
         for keys in self.keys[self.done..].chunk_by(|a, b| a.table() == b.table()) {
             // A table without an entry was removed.
-            kept.extend(self.catalogue.tree_entry(pages, keys[0].table())?.map(|_| keys));
+            let table = self.catalogue.tree_entry(pages, keys[0].table())?;
+            kept.extend(table.map(|table| keys.iter().map(move |key| (table.tree, key))));
         }
-        for key in kept.into_iter().flatten() {
+        for (tree, key) in kept.into_iter().flatten() {
             let Some(entry) = self.entry(layers, key) else { continue };
+            if entry.kind == JournalKind::Remove && is_gone(pages, tree, entry) {
+                continue;
+            }
             bytes += entry.len();
             if bytes > LEFT_IF_FULL || bytes + LEFT_IF_FULL > self.layer.size().bytes as usize {
                 return Err(reason);
             }
             rest.push(*key);
         }
-        if rest.is_empty() {
+        if self.done == self.keys.len() {
             return Err(reason);
         }
         self.left.extend(rest);
@@ -267,6 +276,12 @@ impl JournalMerge {
         self.done = self.keys.len();
         Ok(())
     }
+}
+
+/// Whether neither the tree nor a run has the key of an entry. The shrinking of leaves may have applied its removal.
+fn is_gone(pages: &TxnSnapshot, tree: Tree, JournalEntry { table, key, .. }: JournalEntry<'_>) -> bool {
+    // After an error the entry is kept, and its merge reports that.
+    matches!(tree.get(pages, key), Ok(None)) && matches!(pages.get_from_runs(table, key), Ok(None))
 }
 
 /// Makes the steps of merges, for whichever thread asks.

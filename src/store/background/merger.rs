@@ -205,6 +205,7 @@ impl Merger {
 
     /// Gains space for a commit that has found the volume full: by freeing, by a merge that is not stuck, or by shrinking leaves.
     pub fn has_freed_space_or_merged(&self, steps: u64) -> bool {
+        self.freeing.reserve.resize_if_due();
         self.freeing.has_freed_space(steps) || {
             let has_removed_keys = self.has_removed_keys.swap(false, Ordering::SeqCst);
             let is_stuck = !has_removed_keys && self.trouble.lock().is_unchanged(self.removals());
@@ -220,6 +221,38 @@ impl Merger {
                 || matches!(self.worker.shrinker.gain_space(), Ok(true))
                 || self.freeing.steps() != steps
         }
+    }
+
+    /// The last resort of a removal on a full volume: applies the buffered removals to their leaves even if that gains no space,
+    /// so that their journals can be freed. Returns whether it has applied any.
+    pub fn has_applied_removals(&self) -> Result<bool, StoreError> {
+        let has_applied = self.worker.shrinker.apply_removals()?;
+        if has_applied {
+            self.note_removal();
+        }
+        Ok(has_applied)
+    }
+
+    /// Makes at most so many steps for a commit, and ends once no more than so many journals are left. The caller has no lock.
+    pub fn pay(&self, steps: u64, journals_left: usize) -> Result<(), StoreError> {
+        // The thread tries again after its pause.
+        if self.trouble.lock().is_unchanged(self.removals()) {
+            return Ok(());
+        }
+        for _ in 0..steps {
+            let goes_on = match self.step_and_report(Lsn::NONE, MergeDepth::OutOfJournals)? {
+                MergeStep::Moved => true,
+                MergeStep::Ended(None) => {
+                    self.locks.lock_newest().journals.as_ref().is_some_and(|all| all.layers().0.len() > journals_left)
+                }
+                MergeStep::Ended(Some(_)) | MergeStep::Idle => false,
+            };
+            if !goes_on {
+                break;
+            }
+        }
+        // The process may end without a close.
+        self.work.lock().runs.save_progress()
     }
 
     /// Calls `write` again as long as it finds the volume full, and freeing or a merge gains space. The caller has no lock.
@@ -253,8 +286,13 @@ impl Merger {
             drop(self.locks.check_here().and_then(|()| self.work.lock().runs.save_progress()));
         }
         let depth = if is_close { MergeDepth::OutOfJournals } else { MergeDepth::IntoTrees };
-        !is_left && matches!(self.step_and_report(before, depth), Ok(MergeStep::Moved | MergeStep::Ended(_)))
-            || matches!(self.freeing.free_some(), Ok(true))
+        let has_moved = !is_left
+            && matches!(self.step_and_report(before, depth), Ok(MergeStep::Moved | MergeStep::Ended(_)))
+            || matches!(self.freeing.free_some(), Ok(true));
+        if !has_moved {
+            self.freeing.reserve.resize_if_due();
+        }
+        has_moved
     }
 
     /// Merges all that was committed before the call.
@@ -262,6 +300,13 @@ impl Merger {
         let before = self.volume.appended();
         while !matches!(self.step_and_report(before, depth)?, MergeStep::Idle) {}
         Ok(())
+    }
+
+    /// Starts the thread for journals and runs that an earlier process has left, or a rewind has brought back.
+    pub fn merge_unless_running(self: &Arc<Self>, state: &mut CommitState) {
+        if !state.has_merger {
+            self.merge_soon(state);
+        }
     }
 
     /// Starts the thread, or wakes it. A simulated volume keeps its own schedule.

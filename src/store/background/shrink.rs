@@ -9,6 +9,7 @@ use crate::engine::checkpoint::freed::LogRange;
 use crate::engine::writer::append::content::ReserveUse;
 use crate::engine::writer::cleaner::rewrite::UnitContents;
 use crate::store::background::free::Freeing;
+use crate::store::background::replaced::{ReplacedValues, unless_damaged};
 use crate::store::buffer::journal::JournalKind;
 use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::snapshot::TxnSnapshot;
@@ -46,6 +47,8 @@ struct UnitCost {
     removed: u64,
     /// For all that the cleaner must relocate afterwards.
     others: u64,
+    /// A journal removes some of its keys.
+    has_removals: bool,
 }
 
 impl UnitCost {
@@ -54,6 +57,11 @@ impl UnitCost {
     fn is_worth(self, frees: u64) -> bool {
         let most = if self.removed >= frees / 64 { frees / 16 * 15 } else { frees / 4 * 3 };
         self.leaves + self.others <= most && self.others <= frees / 4 * 3
+    }
+
+    /// Whether its removals can be applied at no more than a small loss, which the reserve covers.
+    fn can_apply_removals(self, frees: u64) -> bool {
+        self.has_removals && self.leaves + self.others <= frees + frees / 32 && self.others <= frees / 4 * 3
     }
 }
 
@@ -143,6 +151,8 @@ struct ShrinkPass {
     resumes_at: Lsn,
     /// The end of the log and the number of removed keys at its start, unless it has gained space or was held up.
     in_vain_at: Option<(Lsn, u64)>,
+    /// The number of buffered removals when [`Shrinker::apply_removals`] last found none that it could apply.
+    unappliable: usize,
 }
 
 /// Rewrites leaves, for whichever thread finds the volume full.
@@ -150,6 +160,7 @@ pub(crate) struct Shrinker {
     volume: Volume,
     locks: Arc<Locks>,
     freeing: Arc<Freeing>,
+    replaced: ReplacedValues,
     /// It is held for a step, and taken before the lock of the trees.
     pass: Mutex<ShrinkPass>,
     /// The keys that were removed with the reserve since the last gain.
@@ -161,6 +172,7 @@ pub(crate) struct Shrinker {
 impl Shrinker {
     pub fn new(volume: Volume, locks: Arc<Locks>, freeing: Arc<Freeing>) -> Shrinker {
         Shrinker {
+            replaced: ReplacedValues::new(volume.clone(), locks.clone(), freeing.clone()),
             volume,
             locks,
             freeing,
@@ -179,8 +191,12 @@ impl Shrinker {
         self.removed.fetch_add(keys.into(), Ordering::Relaxed);
     }
 
-    /// Frees one unit of a volume that was found full. Returns whether it has. The caller has no lock.
+    /// Frees replaced values or one unit of a volume that was found full. Returns whether it has. The caller has no lock.
     pub fn gain_space(&self) -> Result<bool, StoreError> {
+        let steps = self.freeing.steps();
+        if self.replaced.detach_some()? && self.freeing.has_freed_space(steps) {
+            return Ok(true);
+        }
         let mut pass = self.pass.lock();
         if self.next_unit(&mut pass)? {
             return Ok(true);
@@ -206,6 +222,37 @@ impl Shrinker {
     pub fn go_on_below(&self, wanted: u64) -> Result<bool, StoreError> {
         let mut pass = self.pass.lock();
         Ok(!pass.left.is_empty() && !self.volume.has_space_for(wanted) && self.next_unit(&mut pass)?)
+    }
+
+    /// Rewrites all units that have leaves with buffered removals, with or without a gain. Afterwards the merge of their journals
+    /// needs no space. Returns whether there was such a unit. The caller has no lock.
+    pub fn apply_removals(&self) -> Result<bool, StoreError> {
+        let mut pass = self.pass.lock();
+        let layers = TxnSnapshot::new(self.volume.newest()).layers()?.unwrap_or_default();
+        let none = BufferLayers::default();
+        let removals = layers.entries_beyond(&none, true).filter(|entry| entry.kind == JournalKind::Remove).count();
+        if removals == 0 || removals == pass.unappliable {
+            return Ok(false);
+        }
+        let cleaner = self.volume.cleaner();
+        let mut has_applied = false;
+        for run in cleaner.units(self.volume.is_at_limit()) {
+            if !cleaner.is_ready_for_rewrite() {
+                return Ok(has_applied);
+            }
+            let Some(unit) = cleaner.contents_of(run) else { continue };
+            let Some(others) = unless_damaged(self.rewrite(&unit, UnitCost::can_apply_removals))? else { continue };
+            // A second unit that is not freed would take the space that is left.
+            if !cleaner.free_unit(&unit, others) {
+                return Ok(has_applied);
+            }
+            has_applied = true;
+            self.count_step();
+        }
+        if !has_applied && cleaner.holder().is_none() {
+            pass.unappliable = removals;
+        }
+        Ok(has_applied)
     }
 
     /// Space was freed, so commits that have found the volume full meanwhile try again.
@@ -261,7 +308,7 @@ impl Shrinker {
             }
             let Some(unit) = cleaner.contents_of(run) else { continue };
             read += unit.frees;
-            let Some(others) = unless_damaged(self.rewrite(&unit))? else { continue };
+            let Some(others) = unless_damaged(self.rewrite(&unit, UnitCost::is_worth))? else { continue };
             // A second unit that is not freed would take the space that is left.
             if !cleaner.free_unit(&unit, others) {
                 pass.in_vain_at.take_if(|_| cleaner.holder().is_some());
@@ -275,8 +322,9 @@ impl Shrinker {
         Ok(false)
     }
 
-    /// Rewrites the leaves of a unit, and returns the bytes that are still live there. None if that gains nothing, or does not fit.
-    fn rewrite(&self, unit: &UnitContents) -> Result<Option<u64>, StoreError> {
+    /// Rewrites the leaves of a unit, and returns the bytes that are still live there. None unless its cost `is_worth` it, and
+    /// it fits.
+    fn rewrite(&self, unit: &UnitContents, is_worth: fn(UnitCost, u64) -> bool) -> Result<Option<u64>, StoreError> {
         let mtr = self.volume.begin();
         let pages = TxnSnapshot::new(self.volume.newest());
         let Some(catalogue) = pages.catalogue()? else { return Ok(None) };
@@ -293,12 +341,13 @@ impl Shrinker {
             let after = self.volume.shortest_image(leaf.image.as_deref().unwrap_or_default());
             cost.leaves += after;
             cost.removed += if leaf.removed.is_empty() { 0 } else { before.saturating_sub(after) };
+            cost.has_removals |= !leaf.removed.is_empty();
             shorter += u64::from(after < before);
             leaves.push((page, after));
         }
         // The view would keep the unit from being freed.
         drop(pages);
-        if !cost.is_worth(unit.frees) {
+        if !is_worth(cost, unit.frees) {
             return Ok(None);
         }
         let mut rest = &leaves[..];
@@ -345,11 +394,6 @@ impl Shrinker {
     }
 }
 
-/// A page that cannot be read stays as it is. Its readers and the merge report it.
-fn unless_damaged<T>(result: Result<Option<T>, StoreError>) -> Result<Option<T>, StoreError> {
-    result.or_else(|e| if e.is_damage() { Ok(None) } else { Err(e) })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -366,8 +410,17 @@ mod tests {
             (0, 0, 100, true),
         ];
         for (leaves, removed, others, is_worth) in rows {
-            let cost = UnitCost { leaves, removed, others };
+            let cost = UnitCost { leaves, removed, others, has_removals: removed > 0 };
             assert_eq!(cost.is_worth(960), is_worth, "{cost:?}");
+        }
+    }
+
+    #[test]
+    fn removals_are_applied_at_a_small_loss() {
+        let rows = [(990, 0, true, true), (991, 0, true, false), (10, 721, true, false), (10, 0, false, false)];
+        for (leaves, others, has_removals, can) in rows {
+            let cost = UnitCost { leaves, removed: 0, others, has_removals };
+            assert_eq!(cost.can_apply_removals(960), can, "{cost:?}");
         }
     }
 }

@@ -3,6 +3,7 @@
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId};
 use crate::engine::page::views::{ReadPoint, SharedStructure};
+use crate::health::Debt;
 use crate::store::buffer::filters::LeafFilters;
 use crate::store::buffer::holders::{BufferHolder, BufferHolders, HeldBuffers};
 use crate::store::buffer::index::{BufferFiller, WriteBuffer};
@@ -65,6 +66,10 @@ impl SharedStructure for BufferRegistry {
 
     fn follow(&self, state: ReadPoint) -> bool {
         TxnSnapshot::new(View::new(state)).layers().is_ok()
+    }
+
+    fn debt(&self, state: ReadPoint) -> Option<Debt> {
+        TxnSnapshot::new(View::new(state)).debt().ok()
     }
 }
 

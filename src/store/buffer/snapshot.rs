@@ -2,6 +2,7 @@
 
 use crate::base::lsn::{Lsn, PageId};
 use crate::error::WriteError;
+use crate::health::Debt;
 use crate::store::buffer::holders::BufferHolder;
 use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::registry::BufferRegistry;
@@ -126,6 +127,10 @@ impl TxnSnapshot {
     /// None if nothing was ever stored.
     pub fn catalogue(&self) -> Result<Option<Catalogue>, StoreError> {
         Ok(once(&self.catalogue, || Catalogue::find_with_runs(self))?.map(|(catalogue, _)| catalogue))
+    }
+
+    pub fn debt(&self) -> Result<Debt, StoreError> {
+        self.catalogue()?.map_or(Ok(Debt::default()), |catalogue| catalogue.debt(self))
     }
 
     /// The catalogue, if any table has a sorted run.

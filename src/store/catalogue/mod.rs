@@ -4,6 +4,7 @@
 
 pub(crate) mod attributes;
 pub(crate) mod count;
+pub(crate) mod debt;
 pub(crate) mod files;
 pub(crate) mod journals;
 pub(crate) mod old_files;

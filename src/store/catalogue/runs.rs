@@ -30,9 +30,20 @@ pub(crate) struct SortedRun {
     pub tree: Tree,
     /// The Bloom filters of its keys, each at the last key that it covers.
     pub filters: Tree,
-    /// The entries that were written to it, and their bytes. Removals do not lower them.
+    /// The entries that were written to it, and their bytes. Removals do not lower them, and [long values](Self::charged)
+    /// raise them.
     pub entries: u64,
     pub bytes: u64,
+}
+
+impl SortedRun {
+    /// The run after its table has got long values of so many bytes. They count like entries towards the merge into the tree,
+    /// because a short entry of a later run may replace any of them, and only that merge frees it.
+    pub fn charged(self, bytes: u64) -> SortedRun {
+        let entry_len = (self.bytes / self.entries.max(1)).max(1);
+        let entries = self.entries.saturating_add(bytes / entry_len);
+        SortedRun { entries, bytes: self.bytes.saturating_add(bytes), ..self }
+    }
 }
 
 type RunKey = (u8, u32, u64, u8);

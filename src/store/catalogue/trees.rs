@@ -63,6 +63,16 @@ impl Catalogue {
         self.get(pages, &key(table))?.map(|bytes| TreeEntry::decode(&bytes)).transpose()
     }
 
+    /// Those of all tables.
+    pub fn tree_entries(&self, pages: &impl ReadPages) -> Result<Vec<TreeEntry>, StoreError> {
+        let mut found = self.entries(TREE);
+        let mut all = Vec::new();
+        while let Some((_, value)) = found.next(pages)? {
+            all.push(TreeEntry::decode(&self.inline(value)?)?);
+        }
+        Ok(all)
+    }
+
     /// Whether a table has had such an entry.
     pub fn has_counts(pages: &impl ReadPages) -> Result<bool, StoreError> {
         let first = pages.read(PageId::ROOT)?;

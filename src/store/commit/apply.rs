@@ -73,7 +73,21 @@ fn remove_from_runs(
         let to = to.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         runs::remove_range(catalogue, pages, &runs, (Bound::Included(from), to))?;
     }
-    changes.written(&ALL_KEYS).try_for_each(|(key, _)| runs::remove(pages, &runs, key))
+    let mut long_bytes = 0;
+    for (key, value) in changes.written(&ALL_KEYS) {
+        runs::remove(pages, &runs, key)?;
+        long_bytes += match value {
+            Some(Stored::Inline(bytes)) if bytes.len() > node::inline_max(pages.page_size(), key.len()) => {
+                bytes.len() as u64
+            }
+            Some(value) => value.blocks().map_or(0, |blocks| blocks.len),
+            None => 0,
+        };
+    }
+    match runs.last() {
+        Some(newest) if long_bytes > 0 => catalogue.set_run(pages, &newest.charged(long_bytes)),
+        _ => Ok(()),
+    }
 }
 
 /// A tree of one leaf tells its count.

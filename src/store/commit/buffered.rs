@@ -2,7 +2,7 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId};
-use crate::store::buffer::journal::{JournalBatch, JournalEntry};
+use crate::store::buffer::journal::{JournalBatch, JournalEntry, JournalKind};
 use crate::store::buffer::pace;
 use crate::store::catalogue::journals::JournalSize;
 use crate::store::collections::written_keys::WrittenKeys;
@@ -104,6 +104,16 @@ impl Committer {
         let admission = match needed {
             None => journals.admit(&self.volume, batch.size(), limits),
             Some(needed) => journals.admit_beside(&self.volume, batch.size(), needed),
+        };
+        // The merge of a full volume may rewrite a whole table, and removals have the reserve.
+        let admission = match admission {
+            Admission::Wait
+                if batch.iter().all(|(entry, _)| entry.kind == JournalKind::Remove)
+                    && !journals.has_space_for_merge(&self.volume, batch.size()) =>
+            {
+                Admission::Direct
+            }
+            other => other,
         };
         #[cfg(test)]
         {

@@ -63,6 +63,8 @@ impl Committer {
             match self.commit_direct(base, seen, |edit| change(edit).map(|()| ChangedTrees::new()), Mtr::append) {
                 Ok((commit, written)) => {
                     self.conflicts.record(commit.lsn(), None, || written);
+                    drop((locks, turn));
+                    self.payer.pay_if_due();
                     return Ok(commit);
                 }
                 Err(e) => {
@@ -78,7 +80,7 @@ impl Committer {
     pub(super) fn try_trees(&self, set: &mut WriteSet, turn: Option<&HeldTurn>) -> Result<CommitStep, StoreError> {
         self.freeing.free_before_growing();
         self.read_leaves(set);
-        let _trees = self.locks.lock_trees()?;
+        let trees = self.locks.lock_trees()?;
         let mut state = self.locks.lock_commits(&set.mtr)?;
         if !self.locks.turns.lets(turn, || set.written_tables()) {
             return Ok(CommitStep::NeedsTurn);
@@ -119,6 +121,11 @@ impl Committer {
             set.add_written(&mut written, &made);
             written
         });
+        drop((state, trees));
+        if !set.staged.is_empty() {
+            // The pages of a load were allocated before its keys could be counted.
+            self.freeing.reserve.resize();
+        }
         Ok(CommitStep::Done(commit))
     }
 

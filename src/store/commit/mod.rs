@@ -9,6 +9,7 @@ mod removal;
 pub(crate) mod retries;
 pub(crate) mod write_set;
 
+use crate::store::background::debt::DebtPayer;
 use crate::store::background::free::Freeing;
 use crate::store::background::merger::{MergeDepth, Merger};
 use crate::store::background::shrink::Shrinker;
@@ -41,6 +42,7 @@ pub(crate) struct Committer {
     merger: Arc<Merger>,
     shrinker: Arc<Shrinker>,
     stager: Arc<Stager>,
+    payer: Arc<DebtPayer>,
     pub conflicts: Arc<Conflicts>,
     /// The number of times that each [`Admission`](crate::store::locks::journals::Admission) was decided.
     #[cfg(test)]
@@ -87,6 +89,7 @@ impl Committer {
         merger: Arc<Merger>,
         shrinker: Arc<Shrinker>,
         stager: Arc<Stager>,
+        payer: Arc<DebtPayer>,
     ) -> Committer {
         Committer {
             volume,
@@ -95,6 +98,7 @@ impl Committer {
             merger,
             shrinker,
             stager,
+            payer,
             conflicts: Arc::default(),
             #[cfg(test)]
             admitted: parking_lot::Mutex::default(),
@@ -156,17 +160,25 @@ impl Committer {
                     if e.is_full()
                         && self.merger.has_freed_space_or_merged(steps)
                         && tries.go_on(self.shrinker.fill()) => {}
-                Err(e) if e.is_full() && set.is_removal() => return Err(removal::refuse_removal(&self.volume)),
+                Err(e) if e.is_full() && set.is_removal() => {
+                    if !self.merger.has_applied_removals()? {
+                        return Err(removal::refuse_removal(&self.volume));
+                    }
+                    tries = SpaceTries::default();
+                }
                 Err(e) => return Err(unless_rewound(e, &set.mtr)),
             }
         }
     }
 
-    /// Begins the write to the disks. The caller has no lock.
+    /// Begins the write to the disks, and pays the commit's share of the debt. The caller has no lock.
     pub fn sent(&self, commit: Commit) -> Commit {
         commit.send();
-        self.merger.merge_if_simulated();
-        self.freeing.free_if_simulated();
+        if self.payer.is_due() {
+            self.payer.pay_if_due();
+            self.merger.merge_if_simulated();
+            self.freeing.free_if_simulated();
+        }
         commit
     }
 

@@ -29,6 +29,7 @@ impl Committer {
         turn: Option<&HeldTurn>,
         full: StoreError,
     ) -> Result<CommitStep, StoreError> {
+        self.freeing.reserve.resize_if_due();
         let _trees = self.locks.lock_trees()?;
         let mut state = self.locks.lock_commits(&set.mtr)?;
         if !self.locks.turns.lets(turn, || set.written_tables()) {

@@ -4,6 +4,7 @@
 //! Until then they belong to an entry of the catalogue, so that they are freed if the process dies or the commit fails.
 
 use crate::base::lsn::PageId;
+use crate::store::background::debt::DebtPayer;
 use crate::store::background::free::Freeing;
 use crate::store::background::lifetime::{Lifetime, Pinned};
 use crate::store::background::merger::Merger;
@@ -33,6 +34,7 @@ pub(crate) struct Stager {
     lifetime: Arc<Lifetime>,
     freeing: Arc<Freeing>,
     merger: Arc<Merger>,
+    payer: Arc<DebtPayer>,
 }
 
 impl Stager {
@@ -42,8 +44,9 @@ impl Stager {
         lifetime: Arc<Lifetime>,
         freeing: Arc<Freeing>,
         merger: Arc<Merger>,
+        payer: Arc<DebtPayer>,
     ) -> Stager {
-        Stager { volume, locks, lifetime, freeing, merger }
+        Stager { volume, locks, lifetime, freeing, merger, payer }
     }
 
     /// A state that has all pages that were staged so far on this timeline.
@@ -115,7 +118,7 @@ impl StagedPages {
     }
 
     /// Makes new pages, or changes those that were made before, in an MTR of its own. `make` changes at most
-    /// [`BATCH`] bytes of pages.
+    /// [`BATCH`] bytes of pages. The caller has no lock.
     pub fn make<R>(&mut self, make: impl FnOnce(&mut Edit) -> Result<R, StoreError>) -> Result<R, StoreError> {
         self.mtr.check_timeline()?;
         let mut edit = Edit::new(&self.stager.volume, self.mtr.again());
@@ -123,6 +126,7 @@ impl StagedPages {
         let (new, _) = edit.new_and_changed();
         new.into_iter().try_for_each(|page| self.name(&mut edit, page)).map_err(|e| unless_rewound(e, &self.mtr))?;
         drop(edit.finish().commit().map_err(of_commit)?);
+        self.stager.payer.pay_if_due();
         Ok(made)
     }
 

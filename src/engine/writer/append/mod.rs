@@ -221,6 +221,15 @@ impl Appender {
         self.clear_exhausted();
     }
 
+    #[inline]
+    pub fn pages_made(&self) -> u64 {
+        self.made_pages.load(Ordering::Relaxed)
+    }
+
+    pub fn pages_freed(&self) -> u64 {
+        self.freed_pages.load(Ordering::Relaxed)
+    }
+
     /// The pages that were allocated since the volume was opened, less those that were freed.
     pub fn pages_gained(&self) -> i64 {
         self.made_pages.load(Ordering::Relaxed) as i64 - self.freed_pages.load(Ordering::Relaxed) as i64

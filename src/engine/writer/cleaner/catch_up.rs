@@ -44,10 +44,23 @@ impl Cleaner {
         }
     }
 
+    /// Reclaims space after a store's first commit, if the log is beyond its bound. The process may end without a close, and its
+    /// open has reclaimed nothing if writes of the one before it could still land.
+    pub fn catch_up_at_first_commit(&self) {
+        if self.keeps_too_much(1) {
+            self.catch_up(self.core.options.stall_max / 2);
+            self.state.lock().is_last_chance = false;
+        }
+    }
+
     /// Reclaims space before a close, if the log is far too large. Otherwise processes that run only shortly would
     /// leave more and more log, because they end before the background thread has found anything. Writes of a killed
     /// process are waited for only if the log is twice as large as that.
     pub fn catch_up(&self, most: Duration) {
+        // Each open adds a piece to the log, even without a commit.
+        if self.only_reads() && !self.has_many_pieces(self.replication.lock().kept()) {
+            return;
+        }
         let begun = self.core.clock.now();
         let quiet = self.replication.lock().is_quiet();
         let settled = quiet || self.tail_merge.settles_in(begun).is_none();

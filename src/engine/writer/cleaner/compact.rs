@@ -47,7 +47,7 @@ impl Cleaner {
     /// Has the structure in the volume free its unused pages before a close, for `most` and one step. Until then they
     /// count as live. Returns false if the time was too short.
     pub fn free_unused(&self, most: Duration) -> bool {
-        self.free_unused_while(self.appender.appended(), FreeingFor::Close, most, || true)
+        self.only_reads() || self.free_unused_while(self.appender.appended(), FreeingFor::Close, most, || true)
     }
 
     /// The same for work that has begun at an address, as long as `is_needed` holds.

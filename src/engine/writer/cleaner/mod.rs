@@ -310,7 +310,8 @@ impl Cleaner {
             is_urgent: r.sampling_lags || self.has_many_pieces(&kept),
         };
         r.uses_room = pressure.needs_room();
-        r.put_off = pressure.may_put_off() && self.can_wait(r);
+        r.put_off =
+            if self.only_reads() { !r.requested && !low_space } else { pressure.may_put_off() && self.can_wait(r) };
         let freed = self.replication.freed();
         let stays_in_copies = !self.replication.lock().codes_new_log();
         let costly_below =
@@ -383,11 +384,19 @@ impl Cleaner {
         !r.requested && self.patience(r).is_some() && self.below_bound(r) > queue
     }
 
-    /// The time for which cleaning may still be put off; none unless commits are being made.
+    /// The time for which cleaning may still be put off; none once commits have paused.
     fn patience(&self, r: &CleanerState) -> Option<Duration> {
+        if self.only_reads() {
+            return Some(PATIENCE_WITH_ROOM);
+        }
         let last = Some(self.appender.last_commit_us()).filter(|us| *us > 0 && !r.is_last_chance)?;
         let patience = if r.uses_room { PATIENCE_WITH_ROOM } else { PATIENCE };
         (Duration::from_micros(last) + patience).checked_sub(self.core.clock.now())
+    }
+
+    /// Whether the volume is open as a store that has committed nothing. It leaves freeing and cleaning to one that does.
+    fn only_reads(&self) -> bool {
+        self.appender.last_commit_us() == 0 && self.free_step.lock().is_some()
     }
 
     /// See [`room::room`]. A volume with a limit gets none.
@@ -498,8 +507,13 @@ impl Cleaner {
 
     /// The most bytes that can be live below the redo point.
     fn pages_bound(&self) -> u64 {
+        self.pages_at_most() * (u64::from(self.core.geometry.page_size) + CHAIN)
+    }
+
+    /// The most pages that existed at the redo point.
+    pub fn pages_at_most(&self) -> u64 {
         let pages = self.checkpointer.pages() + self.core.reads.pages.map().root.pending.changes();
-        pages.min(self.appender.next_page()) * (u64::from(self.core.geometry.page_size) + CHAIN)
+        pages.min(self.appender.next_page())
     }
 
     /// The log is in too many pieces: each epoch leaves one, however short it was.

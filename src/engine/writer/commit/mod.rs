@@ -152,6 +152,7 @@ impl SpaceSupply for Committer {
         let now = self.core.clock.now();
         match reserve {
             ReserveUse::Rewrite { .. } => self.replication.lock().want_space_to_reclaim(end, true, now),
+            ReserveUse::Removal => self.replication.lock().want_space_for_removal(end, now),
             _ => self.replication.lock().want_space(end, is_urgent, now),
         }
     }

@@ -42,7 +42,7 @@ pub fn assert_in_bounds(job: &Job, slot: Slot, quorum: &QuorumState, history: &E
         }
         Job::Allocate { .. }
         | Job::ReadClaims(..)
-        | Job::Reserve
+        | Job::Reserve { .. }
         | Job::ReadPart { .. }
         | Job::Repair { .. }
         | Job::Stripe(..)

@@ -103,6 +103,11 @@ impl Replicator {
         }
     }
 
+    /// The same for a list of removed keys, which leaves a part of the reserve to the log that applies them.
+    pub fn want_space_for_removal(&mut self, end: Lsn, now: Duration) -> bool {
+        self.space.want(end, SpaceNeed::Removal, &mut self.replicas, now)
+    }
+
     /// A commit cannot be appended yet. If lost slots are the cause, that is a stall, too.
     pub fn commit_waits_for_space(&mut self) {
         self.stall.has_unappended = self.lacks_slots();

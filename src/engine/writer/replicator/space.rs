@@ -7,7 +7,7 @@ use crate::engine::disk::SPACE_LEAST;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::reach;
 use crate::engine::slot::job::{Job, JobKind};
-use crate::engine::slot::reserve::{self, SpaceNeed};
+use crate::engine::slot::reserve::{self, ReserveParts, SpaceNeed};
 use crate::engine::writer::append::prepare::reserved_space;
 use crate::engine::writer::replicator::Replicator;
 use crate::engine::writer::replicator::replica::ReplicaSet;
@@ -37,6 +37,11 @@ pub struct SpaceAhead {
     urgent: Lsn,
     /// The same for log that gets more of the reserve: see [`SpaceNeed::Reclaim`].
     reclaiming: Lsn,
+    /// The same for log that gets less of it: see [`SpaceNeed::Removal`].
+    removing: Lsn,
+    /// The size that the reserve's part for removals should have, once a store has told it, and the one that each slot was told.
+    for_removals: Option<u64>,
+    told: [Option<u64>; SLOTS],
     /// The need of each slot's last job.
     asked: [SpaceNeed; SLOTS],
     /// The highest need for which each slot has no space, if it is full.
@@ -52,6 +57,9 @@ impl SpaceAhead {
             moved_at: Duration::ZERO,
             urgent: begin,
             reclaiming: begin,
+            removing: begin,
+            for_removals: None,
+            told: [None; SLOTS],
             asked: [SpaceNeed::Commit; SLOTS],
             spent: [SpaceNeed::Commit; SLOTS],
         }
@@ -78,10 +86,15 @@ impl SpaceAhead {
         }
         let (pg_size, epoch) = (replicas.geometry.pg_size, replicas.epoch);
         for slot in replicas.quorum.live().iter() {
+            if self.told[slot.index()] != self.for_removals && !replicas[slot].has_job(JobKind::Reserve) {
+                self.told[slot.index()] = self.for_removals;
+                replicas.give(slot, Job::Reserve { for_removals: self.for_removals });
+            }
             let (from, replica) = (replicas.quorum.allocated_to(slot), &replicas[slot]);
             let (need, until) = match replica.full {
                 true if from < self.reclaiming => (SpaceNeed::Reclaim, self.reclaiming.ceil(ALLOCATION_MIN)),
                 true if from < self.urgent => (SpaceNeed::Upkeep, self.urgent.ceil(ALLOCATION_MIN)),
+                true if from < self.removing => (SpaceNeed::Removal, self.removing.ceil(ALLOCATION_MIN)),
                 _ => (SpaceNeed::Commit, self.target),
             };
             if !replica.full {
@@ -92,8 +105,9 @@ impl SpaceAhead {
                 let to = until.min(from + replica.allocation);
                 self.asked[slot.index()] = need;
                 let log_bytes = if replicas.cold().is_on() { bytes_in(&replicas.kept, Lsn::NONE, to) } else { 0 };
-                let cold_size = reserve::cold_size(log_bytes);
-                replicas.give(slot, Job::Allocate { from, to, need, cold_size, pg_size, epoch });
+                let parts =
+                    ReserveParts { fragments: reserve::cold_size(log_bytes), removals: self.for_removals.unwrap_or(0) };
+                replicas.give(slot, Job::Allocate { from, to, need, parts, pg_size, epoch });
             }
         }
     }
@@ -102,6 +116,7 @@ impl SpaceAhead {
     pub fn want(&mut self, end: Lsn, need: SpaceNeed, replicas: &mut ReplicaSet, now: Duration) -> bool {
         match need {
             SpaceNeed::Commit => (),
+            SpaceNeed::Removal => self.removing = self.removing.max(end),
             SpaceNeed::Upkeep => self.urgent = self.urgent.max(end),
             SpaceNeed::Reclaim | SpaceNeed::Swap => self.reclaiming = self.reclaiming.max(end),
         }
@@ -167,6 +182,18 @@ impl Replicator {
     pub fn spare_bytes(&self) -> u64 {
         let ReplicaSet { quorum, disk, mounts, .. } = &self.replicas;
         room::spare_bytes(quorum.live().iter().map(|slot| (slot.index(), disk.free_bytes(slot))), mounts)
+    }
+
+    /// Sizes the reserve for a store whose keys would take so many bytes of log to remove.
+    pub fn reserve_for_removals(&mut self, bytes: u64, now: Duration) {
+        let log_bytes = bytes_in(&self.replicas.kept, Lsn::NONE, self.replicas.log.tail());
+        self.space.for_removals = Some(reserve::removals_size(bytes, log_bytes));
+        self.space.extend(&mut self.replicas, now);
+        self.replicas.disk.submit();
+    }
+
+    pub fn reserves_for_removals(&self) -> bool {
+        self.space.for_removals.is_some_and(|size| size > 0)
     }
 
     /// Keeps the steps small, so that no slot takes the space that the other one on its disk is about to need.

@@ -6,7 +6,7 @@ use crate::commands::tables::AnyTable;
 use crate::context::Context;
 use crate::output::render;
 use crate::store::BENCH_FILE;
-use quorate::{FileInfo, ReadTxn, Reader, StoreError, TableStats};
+use quorate::{Debt, FileInfo, ReadTxn, Reader, StoreError, TableStats};
 use serde_json::{Value, json};
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
@@ -26,6 +26,7 @@ struct Inventory {
     all_files: TableStats,
     /// Empty if there are too many.
     files: Vec<FileInfo>,
+    debt: Debt,
 }
 
 impl Inventory {
@@ -47,7 +48,7 @@ impl Inventory {
         let mut files = if has_few { txn.files()? } else { Vec::new() };
         files.retain(|file| file.path != BENCH_FILE);
         files.sort_by_key(|file| Reverse(file.len));
-        Ok(Inventory { tables, more_tables, all_files, files })
+        Ok(Inventory { tables, more_tables, all_files, files, debt: txn.debt()? })
     }
 }
 
@@ -64,7 +65,7 @@ pub fn print(ctx: &Context, reader: &Reader) -> Result<(), CliError> {
         Err(StoreError::NoStore) => return Ok(()),
         Err(e) => return print_labelled(ctx, "tables", format!("cannot be read: {e}")),
     };
-    let Inventory { tables, more_tables, all_files, files } = contents;
+    let Inventory { tables, more_tables, all_files, files, debt } = contents;
     for (name, stats) in tables.iter().take(LINES_MAX) {
         let (entries, size) = (render::count(stats.entries, "key"), render::bytes(stats.bytes));
         print_labelled(ctx, "table", format!("{name}  {}{entries}, {size}", at_least(stats)))?;
@@ -81,12 +82,18 @@ pub fn print(ctx: &Context, reader: &Reader) -> Result<(), CliError> {
         let size = render::bytes(all_files.bytes);
         print_labelled(ctx, "files", format!("{}{all}, {size}: `quorate ls` lists all", at_least(&all_files)))?;
     }
+    if debt != Debt::default() {
+        let [unfreed, unmerged] = [debt.unfreed_bytes, debt.unmerged_bytes].map(render::bytes);
+        print_labelled(ctx, "debt", format!("about {unfreed} to free and {unmerged} to merge in each copy"))?;
+    }
     Ok(())
 }
 
 /// The same as JSON. Null if the volume has pages of another program, or they cannot be read.
 pub fn facts(reader: &Reader) -> Value {
-    let Ok(Inventory { tables, more_tables, all_files, files }) = Inventory::read(reader) else { return Value::Null };
+    let Ok(Inventory { tables, more_tables, all_files, files, debt }) = Inventory::read(reader) else {
+        return Value::Null;
+    };
     let table = |(name, stats): (String, TableStats)| {
         json!({ "table": name, "entries": stats.entries, "depth": stats.depth, "branch_pages": stats.branch_pages,
             "leaf_pages": stats.leaf_pages, "overflow_pages": stats.overflow_pages, "bytes": stats.bytes,
@@ -97,5 +104,6 @@ pub fn facts(reader: &Reader) -> Value {
         "tables": tables.into_iter().map(table).collect::<Vec<_>>(), "more_tables": more_tables,
         "files": files.into_iter().map(file).collect::<Vec<_>>(),
         "all_files": { "count": all_files.entries, "bytes": all_files.bytes, "complete": all_files.is_complete },
+        "debt": { "unfreed_bytes": debt.unfreed_bytes, "unmerged_bytes": debt.unmerged_bytes },
     })
 }

@@ -138,8 +138,11 @@ impl<'a> Meter<'a> {
             }
         }
         let reader = self.ctx.open_reader(self.path)?;
-        #[allow(unused_mut, reason = "only a build with the mount adds a condition")]
         let mut health = reader.health();
+        // A writer tells its own. Without the key, or without tables, there is none to show.
+        if health.holder.is_none() {
+            health.debt = quorate::ReadTxn::of(reader.view()).and_then(|txn| txn.debt()).ok();
+        }
         #[cfg(feature = "mount")]
         crate::commands::ties::add_lack_of_space(&reader, &mut health);
         self.forks = reader.forks();

@@ -75,6 +75,7 @@ impl OpenVolume {
             space_waits: writer.committer.space_waits(),
             checkpointing,
             space,
+            debt: None,
             device_bytes: 0,
             cold: Default::default(),
             history: report::health(&writer.timeline.retention()),

@@ -1,0 +1,119 @@
+//! Makes commits the owners of a store's debt: the pages to free, and the journals and sorted runs to merge.
+//!
+//! The first commit of a process starts the background threads for the debt that it finds, so a process that only reads does
+//! none of this work. That commit, and then one for every few allocated pages, also pays what [the rules](debt_rules) demand.
+
+use crate::store::background::debt_rules::{self, DebtFacts, PageTurnover};
+use crate::store::background::free::Freeing;
+use crate::store::background::merger::Merger;
+use crate::store::buffer::pace::SPACE_AFTER_SHRINKING;
+use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::catalogue::Catalogue;
+use crate::store::catalogue::debt::estimate_pages;
+use crate::store::error::StoreError;
+use crate::store::locks::Locks;
+use crate::volume::Volume;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// The debt is checked again after so many pages were allocated.
+const CHECK_INTERVAL: u64 = 256;
+
+/// The pages that the process has allocated and freed.
+#[derive(Clone, Copy, Default)]
+struct PageCounts {
+    allocated: u64,
+    freed: u64,
+}
+
+pub(crate) struct DebtPayer {
+    volume: Volume,
+    locks: Arc<Locks>,
+    freeing: Arc<Freeing>,
+    merger: Arc<Merger>,
+    /// The number of allocated pages at which the next check is due.
+    due_at: AtomicU64,
+    /// The counts at the last check. It is held for a payment, and taken before all other locks.
+    checked: Mutex<Option<PageCounts>>,
+}
+
+impl DebtPayer {
+    pub fn new(volume: Volume, locks: Arc<Locks>, freeing: Arc<Freeing>, merger: Arc<Merger>) -> DebtPayer {
+        DebtPayer { volume, locks, freeing, merger, due_at: AtomicU64::default(), checked: Mutex::default() }
+    }
+
+    /// Whether [`pay_if_due`](Self::pay_if_due) would check the debt. Always true in a simulated volume.
+    #[inline]
+    pub fn is_due(&self) -> bool {
+        self.volume.pages_allocated() >= self.due_at.load(Ordering::Relaxed)
+    }
+
+    /// Follows each commit, and each batch of staged pages. The caller has no lock. A simulated volume keeps its own schedule.
+    pub fn pay_if_due(&self) {
+        if !self.is_due() || self.volume.is_driven() {
+            return;
+        }
+        let mut checked = self.checked.lock();
+        // Another commit may have paid meanwhile.
+        if !self.is_due() {
+            return;
+        }
+        let now = PageCounts { allocated: self.volume.pages_allocated(), freed: self.freeing.pages() };
+        self.due_at.store(now.allocated + CHECK_INTERVAL, Ordering::Relaxed);
+        let is_first = checked.is_none();
+        let last = checked.replace(now).unwrap_or_default();
+        // The commit has succeeded. After an error the debt stays in the catalogue, and `Store::wait_freed` tells why.
+        drop(self.pay(PageTurnover {
+            allocated: now.allocated - last.allocated,
+            freed: now.freed - last.freed,
+            is_first,
+        }));
+        self.freeing.reserve.resize_if_due();
+        if is_first {
+            self.volume.cleaner().catch_up_at_first_commit();
+        }
+    }
+
+    fn pay(&self, turnover: PageTurnover) -> Result<(), StoreError> {
+        let (pages, parts) = self.freeing.unused_parts()?;
+        if !parts.is_empty() {
+            self.freeing.free_soon();
+        }
+        let Some(catalogue) = pages.catalogue()? else { return Ok(()) };
+        let journals = catalogue.journals(&pages)?.len();
+        if journals > 0 || pages.catalogue_of_runs()?.is_some() {
+            self.merger.merge_unless_running(&mut self.locks.lock_newest());
+        }
+        let debt = DebtFacts {
+            page_size: self.volume.page_size() as u64,
+            pages: self.volume.cleaner().pages_at_most(),
+            // The estimate reads pages.
+            unfreed: if turnover.pages_owed() > 0 { estimate_pages(&pages, parts)? } else { 0 },
+            journals,
+            has_excess_runs: has_excess_runs(&pages, catalogue)?,
+        };
+        // The view would keep a full volume from freeing space.
+        drop(pages);
+        let payment = debt_rules::payment(debt, turnover);
+        // A merge takes space before it frees any. Commits that find the volume full see to it.
+        let merged = if payment.merge_steps > 0 && self.volume.has_space_for(SPACE_AFTER_SHRINKING) {
+            self.merger.pay(payment.merge_steps, debt.journals_after_payment())
+        } else {
+            Ok(())
+        };
+        let goal = self.freeing.pages() + payment.pages;
+        while self.freeing.pages() < goal && self.freeing.free_some()? {}
+        merged
+    }
+}
+
+fn has_excess_runs(pages: &TxnSnapshot, catalogue: Catalogue) -> Result<bool, StoreError> {
+    for runs in catalogue.all_runs(pages)?.chunk_by(|a, b| a.table == b.table) {
+        let entries = catalogue.tree_entry(pages, runs[0].table)?.and_then(|entry| entry.entries());
+        if debt_rules::runs_exceed_bound(runs, entries.unwrap_or(0)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

@@ -1,0 +1,142 @@
+//! The bound of a store's debt, and the work that commits do beyond it. Pure.
+//!
+//! Within the bound the background threads do all of the work. Beyond it commits free twice as many pages as they allocate, so a
+//! store cannot grow by its debt, even if those threads never run.
+
+use crate::store::catalogue::runs::SortedRun;
+
+/// Any store may have so many bytes of unfreed pages, and any table so many in its sorted runs.
+const ALLOWANCE: u64 = 8 << 20;
+/// Beyond that, the unfreed pages may be one part in so many of the others.
+const UNFREED_SHARE: u64 = 8;
+/// One journal takes commits while the other is merged.
+const JOURNALS_USUAL: usize = 2;
+/// With more journals than this a commit merges until the surplus is gone.
+const JOURNALS_MAX: usize = 5;
+/// The runs of a table may have so many times the entries of its tree. Their merge begins at half of that.
+const RUN_ENTRIES_PER_TREE_ENTRY: u64 = 2;
+/// The pages that are freed for each one that is allocated.
+const FREED_PER_ALLOCATED: u64 = 2;
+/// A step of a merge is made for so many allocated pages.
+const ALLOCATED_PER_MERGE_STEP: u64 = 32;
+/// The first commit of a process may be its only one, so it frees at least so many pages and makes so many steps.
+const FIRST_PAYMENT: Payment = Payment { pages: 2048, merge_steps: 8 };
+
+/// The debt of the newest state.
+#[derive(Clone, Copy, Default)]
+pub(super) struct DebtFacts {
+    pub page_size: u64,
+    /// All pages of the volume, and those of them that wait to be freed.
+    pub pages: u64,
+    pub unfreed: u64,
+    pub journals: usize,
+    /// The runs of some table [are beyond their bound](runs_exceed_bound).
+    pub has_excess_runs: bool,
+}
+
+/// The pages that were allocated and freed since the last payment.
+#[derive(Clone, Copy, Default)]
+pub(super) struct PageTurnover {
+    pub allocated: u64,
+    pub freed: u64,
+    /// This process has not paid yet.
+    pub is_first: bool,
+}
+
+/// The work that a commit does before it returns.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Payment {
+    /// The pages to free.
+    pub pages: u64,
+    pub merge_steps: u64,
+}
+
+impl DebtFacts {
+    /// The steps of a payment end early when only so many journals are left.
+    pub fn journals_after_payment(self) -> usize {
+        if self.journals > JOURNALS_MAX {
+            JOURNALS_MAX
+        } else if self.has_excess_runs {
+            // Runs get their steps after all closed journals.
+            0
+        } else {
+            JOURNALS_USUAL
+        }
+    }
+}
+
+impl PageTurnover {
+    /// The most pages that a commit must free. If the background thread keeps up there are none, whatever the debt is.
+    pub fn pages_owed(self) -> u64 {
+        let owed = (self.allocated * FREED_PER_ALLOCATED).saturating_sub(self.freed);
+        if self.is_first { owed.max(FIRST_PAYMENT.pages) } else { owed }
+    }
+}
+
+pub(super) fn payment(debt: DebtFacts, turnover: PageTurnover) -> Payment {
+    let bound = ALLOWANCE / debt.page_size + debt.pages.saturating_sub(debt.unfreed) / UNFREED_SHARE;
+    let least_steps = if turnover.is_first { FIRST_PAYMENT.merge_steps } else { 1 };
+    let merge_steps = if debt.journals > JOURNALS_MAX {
+        u64::MAX
+    } else if debt.journals > JOURNALS_USUAL || debt.has_excess_runs {
+        (turnover.allocated / ALLOCATED_PER_MERGE_STEP).max(least_steps)
+    } else {
+        0
+    };
+    Payment { pages: debt.unfreed.saturating_sub(bound).min(turnover.pages_owed()), merge_steps }
+}
+
+/// Whether the runs of a table hold so much that it gets no further one.
+pub(super) fn runs_exceed_bound(runs: &[SortedRun], tree_entries: u64) -> bool {
+    let sum = |of: fn(&SortedRun) -> u64| runs.iter().map(of).fold(0, u64::saturating_add);
+    sum(|run| run.bytes) > ALLOWANCE && sum(|run| run.entries) / RUN_ENTRIES_PER_TREE_ENTRY >= tree_entries
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::lsn::PageId;
+    use crate::store::catalogue::runs::SortedRunId;
+    use crate::store::tree::Tree;
+
+    #[test]
+    fn commits_pay_only_beyond_the_bound_and_in_proportion() {
+        // 512 pages are allowed, and 1,000 more for the 8,000 that are in use.
+        let unfreed =
+            |unfreed| DebtFacts { page_size: 16 << 10, pages: 8000 + unfreed, unfreed, ..DebtFacts::default() };
+        let journals = |journals| DebtFacts { journals, ..unfreed(0) };
+        let usual = PageTurnover { allocated: 320, freed: 0, is_first: false };
+        let first = PageTurnover { allocated: 0, freed: 0, is_first: true };
+        let rows = [
+            (unfreed(0), first, 0, 0),
+            (unfreed(1512), usual, 0, 0),
+            (unfreed(1513), usual, 1, 0),
+            (unfreed(1 << 30), usual, 640, 0),
+            (unfreed(1 << 30), PageTurnover { freed: 600, ..usual }, 40, 0),
+            (unfreed(1 << 30), PageTurnover { freed: 700, ..usual }, 0, 0),
+            (unfreed(1 << 30), first, 2048, 0),
+            (unfreed(1 << 30), PageTurnover { allocated: 5000, ..first }, 10_000, 0),
+            (DebtFacts { pages: 0, ..unfreed(600) }, usual, 88, 0),
+            (journals(2), first, 0, 0),
+            (journals(3), first, 0, 8),
+            (journals(5), usual, 0, 10),
+            (journals(6), usual, 0, u64::MAX),
+            (DebtFacts { has_excess_runs: true, ..unfreed(0) }, usual, 0, 10),
+        ];
+        for (row, (debt, turnover, pages, merge_steps)) in rows.into_iter().enumerate() {
+            assert_eq!(payment(debt, turnover), Payment { pages, merge_steps }, "{row}");
+        }
+        let debts = [journals(5), journals(6), DebtFacts { has_excess_runs: true, ..journals(5) }];
+        assert_eq!(debts.map(DebtFacts::journals_after_payment), [2, 5, 0]);
+    }
+
+    #[test]
+    fn runs_may_have_twice_the_entries_of_their_tree() {
+        let tree = Tree { root: PageId(1) };
+        let id = SortedRunId { journal: 1, level: 0 };
+        for (bytes, tree_entries, exceeds) in [(5 << 20, 100, true), (5 << 20, 101, false), (4 << 20, 0, false)] {
+            let run = SortedRun { table: 1, id, tree, filters: tree, entries: 100, bytes };
+            assert_eq!(runs_exceed_bound(&[run, run], tree_entries), exceeds, "{bytes} {tree_entries}");
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! Keeps the volume's reserve for removals in proportion to the keys of its tables.
+//!
+//! On a full disk removed keys wait in a journal until enough of them make it worth rewriting their leaves. The reserve holds
+//! that journal.
+
+use crate::store::buffer::journal::ENTRY_HEADER;
+use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::error::StoreError;
+use crate::store::tree::Tree;
+use crate::store::tree::range::Entries;
+use crate::volume::Volume;
+use std::cmp::Reverse;
+use std::ops::Bound;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// The size is found again after one part in so many of the pages was allocated or freed, and at least this number.
+const RESIZED_AFTER: (u64, u64) = (32, 256);
+/// The keys of so many of the largest tables are sampled. The smallest of these stands for the others.
+const SAMPLED_TABLES: usize = 16;
+/// So many keys are read at each end of a table.
+const SAMPLED_KEYS: usize = 16;
+/// The fixed part of the reserve is enough for a table with fewer entries.
+const ENTRIES_LEAST: u64 = 1000;
+
+pub(crate) struct RemovalReserve {
+    volume: Volume,
+    /// The number of allocated and freed pages at which the size is found again.
+    due_at: AtomicU64,
+}
+
+impl RemovalReserve {
+    pub fn new(volume: Volume) -> RemovalReserve {
+        RemovalReserve { volume, due_at: AtomicU64::default() }
+    }
+
+    /// The first call is due.
+    pub fn resize_if_due(&self) {
+        if self.volume.pages_turned_over() >= self.due_at.load(Ordering::Relaxed) {
+            self.resize();
+        }
+    }
+
+    /// A volume that is simulated or in memory shares no disk, and gets no such reserve.
+    pub fn resize(&self) {
+        if self.volume.is_driven() || self.volume.is_in_memory() {
+            return;
+        }
+        let interval = (self.volume.cleaner().pages_at_most() / RESIZED_AFTER.0).max(RESIZED_AFTER.1);
+        self.due_at.store(self.volume.pages_turned_over() + interval, Ordering::Relaxed);
+        // If a table cannot be read the reserve keeps its size. The readers of that table get the error.
+        if let Ok(bytes) = bytes_to_remove_all(&TxnSnapshot::new(self.volume.newest())) {
+            self.volume.reserve_for_removals(bytes);
+        }
+    }
+}
+
+/// About the bytes of a journal that removes every key of the trees and the sorted runs.
+fn bytes_to_remove_all(pages: &TxnSnapshot) -> Result<u64, StoreError> {
+    let Some(catalogue) = pages.catalogue()? else { return Ok(0) };
+    let in_trees = catalogue.tree_entries(pages)?.into_iter().map(|entry| (entry.tree, entry.entries().unwrap_or(0)));
+    let in_runs = catalogue.all_runs(pages)?.into_iter().map(|run| (run.tree, run.entries));
+    let mut trees: Vec<_> = in_trees.chain(in_runs).filter(|(_, entries)| *entries >= ENTRIES_LEAST).collect();
+    trees.sort_by_key(|(_, entries)| Reverse(*entries));
+    let mut key_len = 0;
+    let mut bytes = 0u64;
+    for (rank, (tree, entries)) in trees.into_iter().enumerate() {
+        if rank < SAMPLED_TABLES {
+            key_len = usual_key_len(pages, tree)?;
+        }
+        bytes = bytes.saturating_add(entries.saturating_mul((ENTRY_HEADER + key_len) as u64));
+    }
+    Ok(bytes)
+}
+
+fn usual_key_len(pages: &TxnSnapshot, tree: Tree) -> Result<usize, StoreError> {
+    let mut entries = Entries::new(tree, Bound::Unbounded, Bound::Unbounded);
+    let mut lens = Vec::new();
+    for _ in 0..SAMPLED_KEYS {
+        lens.extend(entries.next(pages)?.map(|(key, _)| key.len()));
+        lens.extend(entries.next_back(pages)?.map(|(key, _)| key.len()));
+    }
+    Ok(lens.iter().sum::<usize>().checked_div(lens.len()).unwrap_or(0))
+}

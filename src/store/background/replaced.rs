@@ -1,0 +1,130 @@
+//! Finds the long values that entries of sorted runs replace, and detaches them on a full volume.
+//!
+//! The merge of the runs would detach them, too. But it goes in the order of the keys, and needs space before it gets to them.
+
+use crate::store::background::free::Freeing;
+use crate::store::buffer::runs;
+use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::catalogue::Catalogue;
+use crate::store::catalogue::runs::SortedRun;
+use crate::store::collections::ranges::{RangeEnd, key_after};
+use crate::store::error::StoreError;
+use crate::store::locks::Locks;
+use crate::store::tree::Stored;
+use crate::store::tree::edit::{Edit, of_commit};
+use crate::store::tree::merge::TreeEffects;
+use crate::store::tree::union::TreeUnion;
+use crate::volume::Volume;
+use crate::volume::mtr::Mtr;
+use parking_lot::Mutex;
+use std::sync::Arc;
+
+/// A call looks up at most so many keys, and detaches at most so many values. The next one goes on from there.
+const KEYS_MAX: usize = 32 << 10;
+const VALUES_MAX: usize = 64;
+
+/// The number of a table, and one of its keys.
+type TableKey = (u32, Vec<u8>);
+
+/// One walk over the entries of all runs.
+#[derive(Default)]
+struct RunSearch {
+    timeline: u64,
+    /// The runs at its start. It is repeated only for others, because a new long value takes its key out of all runs.
+    runs: Vec<SortedRun>,
+    /// None at its end.
+    next: Option<TableKey>,
+}
+
+pub(super) struct ReplacedValues {
+    volume: Volume,
+    locks: Arc<Locks>,
+    freeing: Arc<Freeing>,
+    /// It is held for a call, and taken before the lock of the trees.
+    search: Mutex<RunSearch>,
+}
+
+impl ReplacedValues {
+    pub fn new(volume: Volume, locks: Arc<Locks>, freeing: Arc<Freeing>) -> ReplacedValues {
+        ReplacedValues { volume, locks, freeing, search: Mutex::default() }
+    }
+
+    /// Returns whether it has found any. The caller has no lock.
+    pub fn detach_some(&self) -> Result<bool, StoreError> {
+        let mut search = self.search.lock();
+        let mtr = self.volume.begin();
+        let pages = TxnSnapshot::new(self.volume.newest());
+        let Some(catalogue) = pages.catalogue_of_runs()? else { return Ok(false) };
+        let runs = catalogue.all_runs(&pages)?;
+        if search.timeline != mtr.timeline() || search.next.is_none() && search.runs != runs {
+            *search = RunSearch { timeline: mtr.timeline(), runs: runs.clone(), next: Some(TableKey::default()) };
+        }
+        let Some(from) = &search.next else { return Ok(false) };
+        let (found, next) = find(&pages, catalogue, &runs, from)?;
+        // The view would keep the values from being reclaimed.
+        drop(pages);
+        for (done, key) in found.iter().enumerate() {
+            match self.detach(catalogue, &mtr, key) {
+                // The values so far may make space for the others.
+                Err(e) if e.is_full() => return Ok(done > 0),
+                detached => detached?,
+            }
+        }
+        search.next = next;
+        Ok(!found.is_empty())
+    }
+
+    /// Puts the value that the runs have for a key into the tree, if that has a long one. The entry stays in its run.
+    fn detach(&self, catalogue: Catalogue, mtr: &Mtr, (table, key): &TableKey) -> Result<(), StoreError> {
+        // Keys leave the runs only under this lock.
+        let _trees = self.locks.lock_trees()?;
+        let mut edit = Edit::new(&self.volume, mtr.again());
+        let newest = runs::get(&edit, &catalogue.runs(&edit, *table)?, key)?;
+        let (Some(Stored::Inline(value)), Some(entry)) = (newest, catalogue.tree_entry(&edit, *table)?) else {
+            return Ok(());
+        };
+        let mut effects = TreeEffects::default();
+        entry.tree.change_leaf(&mut edit, &[(key, Some(&value))], &mut effects)?;
+        catalogue.note_effects(&mut edit, *table, entry, &effects)?;
+        if edit.must_free {
+            edit.mtr().detaches();
+            // The step that frees the value comes later in the log.
+            drop(edit.finish().append().map_err(of_commit)?);
+            self.freeing.free_soon();
+        }
+        Ok(())
+    }
+}
+
+/// The next keys of the runs that have a long value in their tree, and the key at which the search goes on. Pages that cannot be
+/// read are passed over: the merge reports them.
+fn find(
+    pages: &TxnSnapshot,
+    catalogue: Catalogue,
+    runs: &[SortedRun],
+    from: &TableKey,
+) -> Result<(Vec<TableKey>, Option<TableKey>), StoreError> {
+    let mut found = Vec::new();
+    let mut looked_up = 0;
+    for runs in runs.chunk_by(|a, b| a.table == b.table).filter(|runs| runs[0].table >= from.0) {
+        let table = runs[0].table;
+        let Some(entry) = catalogue.tree_entry(pages, table)? else { continue };
+        let first = if table == from.0 { from.1.clone() } else { Vec::new() };
+        let mut entries = TreeUnion::new(runs.iter().map(|run| run.tree), &(first, None));
+        while let Some((key, _)) = unless_damaged(entries.next(RangeEnd::Front, pages))? {
+            if let Some(Stored::Overflow { .. }) = unless_damaged(entry.tree.get(pages, &key))? {
+                found.push((table, key.to_vec()));
+            }
+            looked_up += 1;
+            if looked_up == KEYS_MAX || found.len() == VALUES_MAX {
+                return Ok((found, Some((table, key_after(&key)))));
+            }
+        }
+    }
+    Ok((found, None))
+}
+
+/// A page that cannot be read stays as it is. Its readers and the merge report it.
+pub(super) fn unless_damaged<T>(result: Result<Option<T>, StoreError>) -> Result<Option<T>, StoreError> {
+    result.or_else(|e| if e.is_damage() { Ok(None) } else { Err(e) })
+}

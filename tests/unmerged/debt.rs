@@ -1,0 +1,125 @@
+//! Who pays a store's debt, and with which space.
+
+use super::{BLOBS, NOTES, create, notes, on_disk, open, options, unmerged, write};
+use crate::common::{self, until};
+use quorate::{Debt, Store};
+use std::time::Duration;
+
+#[test]
+fn a_handle_that_commits_nothing_leaves_the_debt_to_one_that_does() {
+    let dir = common::dir();
+    unmerged(dir.path(), |store| {
+        store.insert(BLOBS, 1, &[1; 100_000][..]).unwrap().wait().unwrap();
+        write(store, &notes(0..1, "old", 10));
+        store.remove(BLOBS, 1).unwrap().wait().unwrap();
+        write(store, &notes(0..200, "new", 500))
+    });
+    let debt = on_disk(dir.path()).debt().unwrap();
+    assert!((100_000..150_000).contains(&debt.unmerged_bytes), "{debt:?}");
+    let store = open(dir.path());
+    assert!(store.get(NOTES, 7).unwrap().is_some());
+    store.update(|txn| txn.table(NOTES)?.len()).unwrap().1.wait().unwrap();
+    common::let_time_pass(Duration::from_millis(100));
+    assert_eq!(store.volume().health().debt, Some(debt));
+    assert!(store.volume().health().prometheus().contains(&format!("quorate_unmerged_bytes {}", debt.unmerged_bytes)));
+    store.close().unwrap();
+    assert_eq!(on_disk(dir.path()).debt().unwrap(), debt);
+
+    let store = open(dir.path());
+    store.file("file").unwrap().write_at(0, b"a commit to no table").unwrap().wait().unwrap();
+    until(|| store.volume().health().debt == Some(Debt::default()));
+    until(|| store.bytes_freed() >= 200_000);
+}
+
+#[test]
+fn journals_do_not_pile_up_in_processes_that_end_at_once() {
+    let dir = common::dir();
+    write(&create(dir.path()), &notes(0..1, "old", 10));
+    for round in 0..12 {
+        let store = Store::open(common::placement(dir.path()), &options()).unwrap();
+        write(&store, &notes(round..round + 1, "new", 10));
+        // A journal with a few entries has two pages.
+        let journals = store.read().unwrap().debt().unwrap().unmerged_bytes / (2 * 4096);
+        assert!(journals <= 2, "{journals} after {round} rounds");
+    }
+}
+
+mod as_root {
+    use super::*;
+    use crate::common::{Mount, PATIENCE, Random};
+    use quorate::{ErrorKind, Options, Table};
+
+    fn noise(random: &mut Random, len: usize) -> Vec<u8> {
+        (0..len.div_ceil(8)).flat_map(|_| random.next().to_le_bytes()).take(len).collect()
+    }
+
+    #[test]
+    #[ignore = "needs root: mounts file systems"]
+    fn long_values_that_a_sorted_run_replaces_make_space_on_a_full_disk() {
+        let dir = common::dir();
+        let disk = Mount::new(dir.path(), "disk", 320);
+        let mut random = Random::seeded();
+        let long = noise(&mut random, 100_000);
+        let short = noise(&mut random, 700);
+        let store = create(&disk.path);
+        store.load(BLOBS, (0..120).map(|key| (1 << 32 | key, &long[..]))).unwrap().wait().unwrap();
+        store.make_runs_eagerly();
+        // The merge of the run needs space for all of its other keys before it gets to the long values.
+        let keys = || (0..5000).chain((0..120).map(|key| 1 << 32 | key));
+        let written = store.update(|txn| keys().try_for_each(|key| txn.table(BLOBS)?.insert(key, &short[..])));
+        written.unwrap().1.wait().unwrap();
+        store.close().unwrap();
+        disk.fill();
+        let store = open(&disk.path);
+        for key in 0..40 {
+            store.insert(BLOBS, 2 << 32 | key, &long[..]).unwrap_or_else(|e| panic!("{key}: {e}")).wait().unwrap();
+        }
+        let txn = store.read().unwrap();
+        let blobs = txn.table(BLOBS).unwrap();
+        assert!(keys().all(|key| blobs.get(key).unwrap().unwrap().value() == short));
+        assert_eq!(blobs.len().unwrap(), 5160);
+        txn.verify().unwrap();
+    }
+
+    /// Loads a table of keys, lets another program fill the disk, and removes the first `removed` keys, which lie all over it.
+    fn remove_scattered_keys(mib: u64, keys: u64, removed: u64, key: impl Fn(u64) -> Vec<u8>) {
+        const KEYS: Table<&[u8], u64> = Table::new("keys");
+        let dir = common::dir();
+        let disk = Mount::new(dir.path(), "disk", mib);
+        let open = || Store::open_or_create(disk.path.join("store"), &Options::default().stall_max(PATIENCE)).unwrap();
+        let mut entries: Vec<_> = (0..keys).map(|n| (key(n), n)).collect();
+        entries.sort();
+        let store = open();
+        store.load(KEYS, entries.iter().map(|(key, n)| (&key[..], n))).unwrap().wait().unwrap();
+        store.close().unwrap();
+        disk.fill();
+        let store = open();
+        let refused = (0..100).find_map(|n| store.insert(BLOBS, n, &noise(&mut Random::new(n), 100_000)[..]).err());
+        assert_eq!(refused.map(|e| e.kind()), Some(ErrorKind::Full));
+        for from in (0..removed).step_by(200) {
+            let commit = store.update(|txn| (from..from + 200).try_for_each(|n| txn.table(KEYS)?.remove(&key(n)[..])));
+            commit.unwrap_or_else(|e| panic!("after {from} keys: {e}")).1.wait().unwrap();
+        }
+        let txn = store.read().unwrap();
+        let left = txn.table(KEYS).unwrap().iter().map(|entry| entry.unwrap().1.value());
+        assert!(left.eq(entries.iter().map(|(_, n)| *n).filter(|n| *n >= removed)));
+        txn.verify().unwrap();
+    }
+
+    #[test]
+    #[ignore = "needs root: mounts file systems"]
+    fn keys_that_take_more_space_in_a_journal_than_in_a_leaf_can_be_removed_from_a_full_disk() {
+        remove_scattered_keys(160, 60_000, 8000, |n| [vec![b'/'; 900], noise(&mut Random::new(n), 100)].concat());
+    }
+
+    /// Only `.ci/long` runs these.
+    mod long {
+        use super::*;
+
+        #[test]
+        #[ignore = "needs root: mounts file systems"]
+        fn the_reserve_for_removals_grows_with_the_keys() {
+            remove_scattered_keys(800, 200_000, 50_000, |n| noise(&mut Random::new(n), 400));
+        }
+    }
+}
