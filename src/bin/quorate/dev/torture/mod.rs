@@ -23,6 +23,7 @@ mod plan;
 mod processes;
 mod round;
 mod settle;
+mod short_runs;
 mod sql_writers;
 mod stock;
 mod timeline;

@@ -9,6 +9,7 @@ mod sql_writer;
 mod watcher;
 
 use super::lists::{self, ListEnd, ListSet};
+use super::short_runs::ShortRun;
 use super::stock;
 use super::wire::{CallKind, NodeAnswer, NodeCall};
 use crate::cli_error::CliError;
@@ -39,6 +40,9 @@ pub struct NodeArguments {
     /// Open the store for writing, and end when it takes no more writes [default: join it]
     #[arg(long)]
     open: bool,
+    /// Open the store, make a few commits, and exit without a close
+    #[arg(long)]
+    short_run: Option<ShortRun>,
     /// Join as an heir of this tier
     #[arg(long)]
     tier: Option<u8>,
@@ -115,6 +119,9 @@ pub fn run(ctx: &Context, arguments: &NodeArguments) -> Result<(), CliError> {
         return sql_writer::run(ctx, &arguments.volume, &options);
     }
     let at = arguments.volume.0.clone();
+    if let Some(run) = arguments.short_run {
+        return run.run_and_exit(ctx, &Store::open(at, &options.stall_max(super::round::RECOVERY_MAX))?);
+    }
     let store = match arguments.open {
         true => NodeStore::Opened(Store::open(at, &options)?),
         false if arguments.lease.is_some() => NodeStore::Joined(Store::join_or_create(at, &options)?, Mutex::default()),

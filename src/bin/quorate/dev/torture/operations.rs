@@ -56,6 +56,7 @@ impl TortureRound<'_> {
             Operation::Reset => self.reset_fork(),
             Operation::ReadPast => self.read_past(),
             Operation::ThreeSlots => self.read_three_slots(),
+            Operation::ShortRuns => self.make_short_runs(),
             Operation::Restore => self.restore(),
             Operation::BackupOnce => self.back_up_once(false),
             Operation::BackupAnew => self.back_up_once(true),

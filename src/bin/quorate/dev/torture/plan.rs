@@ -57,6 +57,7 @@ pub enum Operation {
     Sleep,
     Recode,
     Reset,
+    ShortRuns,
 }
 
 /// A kill in the middle of an operation's command.
@@ -170,7 +171,7 @@ impl Operation {
         use Operation::*;
         match self {
             Compact | Rewind | Clone | Fork => true,
-            AddKey | ReplaceKey | ThreeSlots => features.cluster.is_none(),
+            AddKey | ReplaceKey | ThreeSlots | ShortRuns => features.cluster.is_none(),
             Restart | Upgrade | Readers => features.cluster.is_some(),
             Recode => features.cold != Cold::Off,
             Reset => features.forks,
@@ -390,7 +391,7 @@ mod tests {
         let pairs =
             episodes.flat_map(|one| one.faults.into_iter().filter_map(move |fault| Some((fault, one.operation?))));
         assert_eq!(pairs.collect::<BTreeSet<_>>().len(), pairs_that_fit(repertoire.cluster));
-        assert_eq!([None, repertoire.cluster].map(pairs_that_fit), [17 * 16, 14 * 11]);
+        assert_eq!([None, repertoire.cluster].map(pairs_that_fit), [17 * 17, 14 * 11]);
     }
 
     #[test]
