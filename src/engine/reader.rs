@@ -79,7 +79,7 @@ pub(crate) struct ReadOnlyVolume {
 enum ReaderSlots {
     Real {
         workers: Arc<Workers>,
-        azs: Azs,
+        azs: Box<Azs>,
     },
     #[cfg_attr(not(feature = "sim"), allow(dead_code, reason = "only the simulator constructs it"))]
     Simulated(SlotsInTurn),
@@ -159,7 +159,8 @@ pub(crate) fn open_without_parent(at: &Placement, options: &Options) -> Result<R
     workers.finish_open();
     fork_backup::inherit_note(&mut azs, &recovered.survey.geometry);
     let dirs = recovered.survey.own_dirs(&*workers);
-    let mut volume = ReadOnlyVolume::new(recovered, settled, dirs, ReaderSlots::Real { workers, azs }, options)?;
+    let mut volume =
+        ReadOnlyVolume::new(recovered, settled, dirs, ReaderSlots::Real { workers, azs: Box::new(azs) }, options)?;
     volume.reads.pages.reader.source.set_read_last(SlotSet::ALL.minus(volume.recovered.survey.ours()));
     volume.note_missing(missing);
     volume.is_rescue = is_rescue;
@@ -465,7 +466,7 @@ impl ReadOnlyVolume {
     /// The workers and AZs of a volume on real disks.
     fn real_slots(&self) -> Option<(&Workers, &Azs)> {
         match &self.slots {
-            ReaderSlots::Real { workers, azs } => Some((workers, azs)),
+            ReaderSlots::Real { workers, azs } => Some((workers, &**azs)),
             ReaderSlots::Simulated(_) => None,
         }
     }
