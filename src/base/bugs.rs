@@ -570,6 +570,45 @@ bugs! {
     PunchBeforeFragment,
     /// A checkpoint is listed behind a base with the same redo point.
     BaseTwice,
+    /// The same, and the decoder refuses such a list, which the writer stores all the same. A fork that gets a history window
+    /// before its first commit cannot be opened again.
+    WindowOfNewFork,
+    /// A fork gets its pin before its directories are durable.
+    ForkUnsynced,
+    /// A removal deletes a fork's files before its pin.
+    FilesBeforePin,
+    /// Directories are deleted because a reader finds no pin for them.
+    LeftoverUnreleased,
+    /// A removal leaves the pin of an interrupted reset, which a reader does not find yet.
+    ResetOutlivesRemoval,
+    /// A fork can be written while the outcome of its removal is unknown.
+    RemovalUnannounced,
+    /// The pin of a fork retains no log.
+    ForkUnpinned,
+    /// A rewind drops the pins of forks that were made after its state.
+    RewindDropsForks,
+    /// The pin of a scratch fork is dropped while the fork is open.
+    ScratchReleased,
+    /// A reset drops the old pin in a checkpoint of its own.
+    ResetInTwoSteps,
+    /// A reset renames the directories before the pins are exchanged.
+    RenameBeforePin,
+    /// An interrupted reset is decided by the pins that a reader finds.
+    SettledUnconfirmed,
+    /// An interrupted reset replaces a directory that the new fork's writer has rebuilt.
+    RebuiltReplaced,
+    /// A fork is created on the mount point of a missing disk.
+    ForkOnMountPoint,
+    /// The mark of a removal counts although two AZs have the fork.
+    MarkTrusted,
+    /// Any directory that a fork's name leads to counts as that fork's.
+    NameTrusted,
+    /// Directories are deleted without a look at their superblocks.
+    OwnerUnchecked,
+    /// A fork gets its pin although its parent's data key has changed since it was built.
+    PinUnderFormerKey,
+    /// A fork's data key cannot be derived from its root's.
+    ForkKeyUnrelated,
     /// The writer stores what its own decoder refuses.
     StoredUndecoded,
     /// Synchronous commit is switched on without a test of concurrent creations.
@@ -607,64 +646,8 @@ bugs! {
 }
 
 #[cfg(quorate_bugs)]
-mod switch {
-    use super::Bug;
-    use std::cell::Cell;
-
-    thread_local! {
-        /// A switch for each thread, because tests run beside each other, and a simulated run has one thread.
-        static SWITCHED_ON: Cell<Option<Bug>> = const { Cell::new(None) };
-        static IS_INHERITED: Cell<bool> = const { Cell::new(false) };
-    }
-
-    /// Bugs after which slots lack log that nobody knows of. An open that compares the slots' files would find it all the
-    /// same, so `LossUnseen` is switched on with them.
-    const UNTOLD_LOSSES: [Bug; 7] = [
-        Bug::GapForgotten,
-        Bug::LagForgotten,
-        Bug::RejoinUnlisted,
-        Bug::OldImageTrusted,
-        Bug::WholeUndrained,
-        Bug::ReadFillsGap,
-        Bug::RepairUnflushed,
-    ];
-
-    /// Whether the bug is switched on in this thread.
-    pub fn is_on(bug: Bug) -> bool {
-        let on = SWITCHED_ON.get();
-        on == Some(bug) || bug == Bug::LossUnseen && on.is_some_and(|on| UNTOLD_LOSSES.contains(&on))
-    }
-
-    /// Gives the work of a new thread the bug that [`with_in_new_threads`] has switched on in this one.
-    pub fn inherited<R>(work: impl FnOnce() -> R) -> impl FnOnce() -> R {
-        let bug = SWITCHED_ON.get().filter(|_| IS_INHERITED.get());
-        move || {
-            SWITCHED_ON.set(bug);
-            IS_INHERITED.set(bug.is_some());
-            work()
-        }
-    }
-
-    /// Runs `f` with the bug switched on in this thread.
-    pub fn with<R>(bug: Bug, f: impl FnOnce() -> R) -> R {
-        struct SwitchOff;
-        impl Drop for SwitchOff {
-            fn drop(&mut self) {
-                SWITCHED_ON.set(None);
-                IS_INHERITED.set(false);
-            }
-        }
-        SWITCHED_ON.set(Some(bug));
-        let _switch_off = SwitchOff;
-        f()
-    }
-
-    /// The same, and also in the threads that the library starts for `f`.
-    pub fn with_in_new_threads<R>(bug: Bug, f: impl FnOnce() -> R) -> R {
-        IS_INHERITED.set(true);
-        with(bug, f)
-    }
-}
+#[path = "bugs/switch.rs"]
+mod switch;
 
 #[cfg(quorate_bugs)]
 pub use switch::{inherited, is_on, with, with_in_new_threads};

@@ -1,5 +1,6 @@
 //! Forks: writable volumes that read a state of their parent for all that they have not written.
 
+mod builder;
 pub(super) mod keys;
 mod parent;
 pub(super) mod repair;
@@ -135,7 +136,11 @@ impl Volume {
         at.map(|point| self.handle.writer.views.find(|finder| find_state(finder, &point))).transpose()
     }
 
-    pub(super) fn hold_fork(
+    pub(crate) fn release_fork(&self, id: Uuid) -> Result<(), HistoryError> {
+        self.handle.release_fork(id)
+    }
+
+    pub(crate) fn hold_fork(
         &self,
         fork: ForkPin,
         at: Option<Point>,

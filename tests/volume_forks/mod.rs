@@ -2,6 +2,7 @@
 
 #[cfg(feature = "encrypt")]
 mod keys;
+mod leftovers;
 mod lives;
 mod named;
 mod pages;

@@ -182,6 +182,7 @@ impl Retention {
     /// may be needed, so they are an ordinary part of the log again.
     pub fn made_from(&mut self, redo: Lsn) {
         seeded_bug!(DeadByLsn: return);
+        seeded_bug!(RewindDropsForks: self.pins.retain(|p| !p.is_fork() || p.redo <= redo));
         self.retained.retain(|r| r.since <= redo);
     }
 
@@ -261,6 +262,7 @@ impl Retention {
 
     fn pins_need(&self, r: &RetainedRange) -> bool {
         seeded_bug!(SnapshotUnpinned: return false);
+        seeded_bug!(ForkUnpinned: return self.pins.iter().any(|p| !p.is_fork() && p.needs(r)));
         self.pins.iter().any(|p| p.needs(r))
     }
 

@@ -1,6 +1,7 @@
 //! The retained states as bytes, for the manifest. First the counts, then the bases, pins, retained ranges and names of
 //! pins, padded to a multiple of 8. The format page of the manual has the layout.
 
+use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, format};
 use crate::config::options::Window;
 use crate::engine::checkpoint::freed::LogRange;
@@ -111,7 +112,9 @@ impl Retention {
         };
         let mut bases: Vec<RestoreBase> = bases.iter().map(base).collect::<Option<_>>()?;
         // Release 0.3.0 lists the empty volume also before a checkpoint with the same redo point.
-        if matches!(&bases[..], [empty, first, ..] if empty.lsn.is_none() && empty.redo == first.redo) {
+        let lists_empty = matches!(&bases[..], [empty, first, ..] if empty.lsn.is_none() && empty.redo == first.redo);
+        seeded_bug!(WindowOfNewFork: lists_empty = false);
+        if lists_empty {
             bases.remove(0);
         }
         if bases.windows(2).any(|w| w[0].redo >= w[1].redo) {

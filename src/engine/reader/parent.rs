@@ -11,6 +11,7 @@ use crate::engine::seal::key_store::KeyStore;
 use crate::engine::seal::keyring::PLAIN;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
 use crate::engine::slot::fork_swap::{self, ForkSwap};
+use crate::engine::slot::forks::tree::{ForkTree, may_be_confused};
 use crate::engine::slot::placement::Azs;
 use crate::engine::snapshots::find::{FoundState, StateFinder};
 use crate::error::{HistoryError, KeyError, OpenError};
@@ -45,6 +46,12 @@ pub(crate) fn base_of(
         OpenError::Key(_) => e,
         other => refuse(format!("its parent cannot be read: {other}")),
     })?;
+    let asked = fork_swap::name_of(&azs.paths[0]);
+    if let Some((_, own)) = volume.past.named_forks().find(|(id, _)| *id == geometry.log)
+        && may_be_confused(&own, &asked)
+    {
+        return Err(refuse(format!("its name is {own:?}, not {asked:?}; spell it exactly")));
+    }
     if let Some(list) = volume.key_store().list().filter(|_| key_store.ring().is_none()) {
         // A change of keys has not reached the fork. One that was made after it has never been plain.
         let was_plain = |lsn| list.older.iter().any(|(number, until)| *number == PLAIN && lsn < *until);
@@ -66,10 +73,11 @@ pub(crate) fn place_after_reset(at: &Placement, options: &Options) -> Result<Pla
     let Some((parent, name)) = with_short_timeout(|| fork_swap::pending(at)) else { return Ok(at.clone()) };
     let azs = Azs::open(&parent, options.allow_volatile, options.allow_remote)?;
     let _turn = DirectoryLocks::of_opening(azs.present())?;
-    let swap = ForkSwap { parent: &azs, name: &name };
+    let swap = ForkSwap { tree: ForkTree::of(&azs), name: &name };
     // The open of the fork reports a parent that cannot be read.
     let is_held = |id| open_holder(&parent, id, options).is_ok_and(|it| it.past.forks().any(|(pin, _)| pin.id == id));
-    Ok(if swap.has_begun() || swap.new_identity().is_some_and(is_held) { swap.place_of_new() } else { at.clone() })
+    // If a disk fails, the open goes on with the others. It refuses a fork without a pin.
+    Ok(swap.place_to_read(is_held).map_or_else(|_| at.clone(), Placement::from))
 }
 
 /// Opens the parent. A rescue takes another branch of it, if only that one holds the fork's state.
@@ -99,7 +107,7 @@ impl ReadOnlyVolume {
     }
 
     /// The state that is held for a fork. None if there is no such pin.
-    pub fn held_base(&self, id: Uuid, locks: DirectoryLocks) -> Option<Result<ForkBase, HistoryError>> {
+    pub fn held_base(&self, id: Uuid, locks: impl Any + Send + Sync) -> Option<Result<ForkBase, HistoryError>> {
         let (_, pin) = self.past.forks().find(|(fork, _)| fork.id == id)?;
         self.reads.pages.reader.source.follow_new_disks();
         Some(self.base_at(|finder| finder.below(finder.past.base_of(pin), pin.lsn), locks))

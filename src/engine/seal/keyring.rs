@@ -1,5 +1,6 @@
 //! The keyring: the data keys of a volume. Each user key wraps the newest one, and that one wraps all.
 
+use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::base::secret::Secret;
 use crate::config::keys::{KeyFault, Keys};
@@ -146,6 +147,7 @@ impl Keyring {
     /// need not read the root's. A key that fails to wrap still opens the fork through the root.
     pub fn of_fork(&self, log: Uuid, keys: Option<&Keys>) -> Keyring {
         let secret = derive_for_fork(&self.newest, log);
+        seeded_bug!(ForkKeyUnrelated: secret = derive_for_fork(&secret, log));
         let newest = KeyUse { log, number: self.list.newest.number };
         let at_hand: Vec<_> = keys.iter().flat_map(|keys| &keys.0).filter_map(|source| source().ok()).collect();
         let wrap = |(id, of_root): &(String, Vec<u8>)| {

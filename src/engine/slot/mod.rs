@@ -9,6 +9,7 @@
 //! | `job` | the jobs; `rejoin`, `merge`, `punch` and `frames` (repair) do the longer ones |
 //! | `cold` | fragments in place of copies: the jobs for a stripe, and their order |
 //! | `side` | small files beside the log: settings, the notes of a backup, conditions, breaks and secrets |
+//! | `forks` | the directories of named forks: creating, resetting and removing them |
 //! | `reserve` | space that a full disk gives back to an open |
 //! | `blank`, `slot_files`, `superblock_io`, `possible_gaps`, `missing`, `read_around` | reading a slot at an open |
 //! | `evidence`, `set_aside` | what a slot witnesses of the volume's history; making space for another one |
@@ -20,11 +21,7 @@ mod boxed_answer;
 pub(crate) mod cold;
 pub(crate) mod earlier_writes;
 pub(crate) mod evidence;
-pub(crate) mod fork_backup;
-mod fork_links;
-pub(crate) mod fork_places;
-pub(crate) mod fork_removal;
-pub(crate) mod fork_swap;
+pub(crate) mod forks;
 pub(crate) mod frames;
 pub(crate) mod in_memory;
 pub(crate) mod job;
@@ -53,3 +50,5 @@ pub(crate) mod superblock_io;
 pub(crate) mod uring;
 pub(crate) mod workers;
 pub(crate) mod writer_disk;
+
+pub(crate) use forks::{backup as fork_backup, places as fork_places, removal as fork_removal, swap as fork_swap};

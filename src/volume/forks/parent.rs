@@ -1,25 +1,25 @@
-//! Creates and removes named forks, with a parent that this process or another one writes.
+//! The parent of named forks on real disks, whether this process writes it or another one.
 //!
-//! The parent's pin decides whether a fork exists. It comes after the fork's directories, and goes before them.
-//! Directories without a pin are refused by every open, and deleted by the next creation or removal of that name.
+//! It takes the locks, and does what the steps in `engine::slot::forks::changes` ask of a parent.
 
-use crate::ErrorKind;
 use crate::base::lsn::Lsn;
 use crate::base::states::Fork;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::checkpoint::fork_pin::{self, ForkPin};
+use crate::engine::checkpoint::retention::Retention;
 use crate::engine::recovery::choose::branches;
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
-use crate::engine::slot::fork_removal;
+use crate::engine::slot::forks::changes::{ForkChange, ForkParent, Removed, is_given_up};
+use crate::engine::slot::forks::tree::ForkTree;
 use crate::engine::slot::placement::Azs;
-use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::older_releases::is_former_keys;
 use crate::error::refusal::RefusalCause;
-use crate::error::{AskError, ForkError, HistoryError, KeyError, OpenError, RemoteError};
+use crate::error::{AskError, ForkError, HistoryError, OpenError};
 use crate::health::event::{Action, Event};
 use crate::volume::Volume;
+use crate::volume::forks::builder::ForkBuilder;
 use crate::volume::history::Point;
 use crate::volume::reader::Reader;
 use crate::volume::requests::running_writer::RunningWriter;
@@ -37,13 +37,13 @@ pub(super) enum Parent<'a> {
 }
 
 /// Keeps other processes from changing or opening the parent's forks.
-pub(super) struct ForkChange {
+pub(super) struct ChangeLocks {
     locks: Option<DirectoryLocks>,
     /// The writer of a synchronous parent that had none. Its close ships the forks, and needs the locks for that.
     writer: Option<Volume>,
 }
 
-impl Drop for ForkChange {
+impl Drop for ChangeLocks {
     fn drop(&mut self) {
         self.locks = None;
         // A checkpoint is durable without a clean close.
@@ -52,9 +52,9 @@ impl Drop for ForkChange {
 }
 
 impl<'a> Parent<'a> {
-    pub fn begin_change(self) -> Result<ForkChange, ForkError> {
+    pub fn begin_change(self) -> Result<ChangeLocks, ForkError> {
         let azs = self.azs()?;
-        let mut change = ForkChange { locks: None, writer: None };
+        let mut change = ChangeLocks { locks: None, writer: None };
         if let Parent::Elsewhere(reader, options) = self
             && !options.rescue
             && reader.inner.health().synchronous.is_some()
@@ -73,69 +73,33 @@ impl<'a> Parent<'a> {
         Ok(change)
     }
 
-    pub fn create(self, name: &str, at: Option<Point>, no_backup: bool) -> Result<Fork, ForkError> {
-        let azs = self.azs()?;
-        let place = Placement::from(azs.paths.clone()).fork(name)?;
-        let data_key = self.key_store().newest_number();
-        let options = self.options_of_fork(azs)?;
-        let _alone = self.begin_change()?;
-        // Directories without a pin may be those of a fork that another branch holds.
-        let has_branches = || branches(&Placement::from(azs.paths.clone()), &options).map(|all| all.len() > 1);
-        if self.find(name)?.is_some() || fork_places::names(azs)?.contains(name) && has_branches()? {
-            return Err(ForkError::Exists(name.into()));
-        }
-        fork_removal::delete(azs, name)?;
-        let made = fork_places::make(azs, &place).map_err(ForkError::from).and_then(|()| {
-            fork_removal::unmark(&place, name)?;
-            let fork = self.check_keys(OpenVolume::create_fork(&place, &options, no_backup || self.is_left_out()))?;
-            fork.close(options.stall_max)?;
-            let id = fork.writer.geometry.volume;
-            let _at_work = DirectoryLocks::of_fork(azs.present(), id)?;
-            self.hold(ForkPin { id, name: Some(name.into()) }, at, Some(data_key))
-        });
-        if made.as_ref().is_err_and(|e| e.kind() != ErrorKind::OutcomeUnknown) && matches!(self.find(name), Ok(None)) {
-            // The first error is the one to tell.
-            let _ = fork_removal::delete(azs, name);
-        }
-        made?;
-        Ok(self.find(name)?.ok_or_else(|| ForkError::Missing(name.into()))?.1)
+    /// The steps of a change of the fork `name`.
+    pub fn change<'b>(&'b self, name: &'b str) -> Result<ForkChange<'b>, ForkError> {
+        Ok(ForkChange { parent: self, tree: ForkTree::of(self.azs()?), name })
     }
 
-    /// A new fork takes its key from the root's disks, which have other keys than this handle around a change.
-    pub fn check_keys(self, created: Result<OpenVolume, OpenError>) -> Result<OpenVolume, ForkError> {
-        let is_former = |number| self.key_store().list().is_some_and(|list| list.older.iter().any(|it| it.0 == number));
-        match created {
-            Err(OpenError::Key(KeyError::Wrong { .. } | KeyError::NotSealed)) => Err(ForkError::KeysChanged),
-            Ok(fork) if is_former(fork.writer.key_store().newest_number()) => Err(ForkError::KeysChanged),
-            other => Ok(other?),
-        }
+    /// The directories of the fork `name`.
+    pub fn place_of(self, name: &str) -> Result<Placement, ForkError> {
+        Placement::from(self.azs()?.paths.clone()).fork(name)
+    }
+
+    pub fn create(self, name: &str, at: Option<Point>, no_backup: bool) -> Result<Fork, ForkError> {
+        let mut new = ForkBuilder::new(self, name, at, no_backup || self.is_left_out())?;
+        let _alone = self.begin_change()?;
+        self.change(name)?.create(&mut new)?;
+        self.find(name)
     }
 
     pub fn remove(self, name: &str) -> Result<(), ForkError> {
-        let azs = self.azs()?;
-        let place = Placement::from(azs.paths.clone()).fork(name)?;
+        let place = self.place_of(name)?;
+        let options = self.options();
         let _alone = self.begin_change()?;
-        let pinned = self.find(name)?.map(|(id, _)| id);
-        Volume::end_lingering(&place, self.options());
-        if fork_places::has_writer(azs, &place)? {
-            return Err(ForkError::InUse(name.into()));
+        Volume::end_lingering(&place, options);
+        // Otherwise the writer records it, when it drops the pin.
+        if self.change(name)?.remove()? == Removed::Files {
+            options.record(Action::ForkRemoved, (0, Lsn::NONE), name, None, |event| options.deliver(event));
         }
-        if let Some(id) = pinned {
-            if fork_places::unused(azs, vec![id]).is_empty() {
-                return Err(ForkError::InUse(name.into()));
-            }
-            if !fork_places::names(&fork_places::of_fork(azs, &place)?)?.is_empty() {
-                return Err(ForkError::HasForks(name.into()));
-            }
-            match (self.release(id), self) {
-                (Err(e), Parent::Elsewhere(_, options)) if is_given_up(&e) => {
-                    return remove_files(azs, name, options)?.then_some(()).ok_or(e);
-                }
-                (released, _) => released?,
-            }
-        }
-        let was_there = fork_removal::delete(azs, name)?;
-        if was_there || pinned.is_some() { Ok(()) } else { Err(ForkError::Missing(name.into())) }
+        Ok(())
     }
 
     pub fn hold(self, fork: ForkPin, at: Option<Point>, data_key: Option<u32>) -> Result<(), ForkError> {
@@ -148,10 +112,6 @@ impl<'a> Parent<'a> {
             ForkError::Ask(e) if e.cause_of_refusal() == Some(RefusalCause::FormerKeys) => ForkError::KeysChanged,
             other => other,
         })
-    }
-
-    pub fn release(self, id: Uuid) -> Result<(), ForkError> {
-        self.with_writer(|volume| volume.handle.release_fork(id), |writer| writer.release_fork(id))
     }
 
     pub fn azs(self) -> Result<&'a Azs, ForkError> {
@@ -209,9 +169,14 @@ impl<'a> Parent<'a> {
         })
     }
 
-    /// The fork of this name, as the parent has it now. Directories are deleted if it finds none, so a handle that may
-    /// not see all pins is refused.
-    pub fn find(self, name: &str) -> Result<Option<(Uuid, Fork)>, ForkError> {
+    /// The fork of this name, as the parent has it now.
+    pub fn find(self, name: &str) -> Result<Fork, ForkError> {
+        let mut all = super::list(&self.retention()?, Some(self.azs()?), &[]).into_iter();
+        all.find(|fork| fork.name.as_deref() == Some(name)).ok_or_else(|| ForkError::Missing(name.into()))
+    }
+
+    /// The parent's pins as they are now. Directories without a pin are deleted, so a handle that may not see all is refused.
+    fn retention(self) -> Result<Retention, ForkError> {
         let azs = self.azs()?;
         let past = match self {
             Parent::Here(volume) => {
@@ -226,8 +191,7 @@ impl<'a> Parent<'a> {
                 Volume::open_read_only(Placement::from(azs.paths.clone()), &options)?.inner.past().clone()
             }
         };
-        let mut all = past.forks().map(|(fork, _)| fork.id).zip(super::list(&past, Some(azs), &[]));
-        Ok(all.find(|(_, fork)| fork.name.as_deref() == Some(name)))
+        Ok(past)
     }
 
     /// Has the parent's writer make a change that may be repeated.
@@ -280,6 +244,29 @@ impl<'a> Parent<'a> {
     }
 }
 
+impl ForkParent for Parent<'_> {
+    fn pins(&self) -> Result<Vec<(Uuid, String)>, ForkError> {
+        Ok(self.retention()?.named_forks().collect())
+    }
+
+    fn release(&self, id: Uuid) -> Result<(), ForkError> {
+        self.with_writer(|volume| volume.release_fork(id), |writer| writer.release_fork(id))
+    }
+
+    fn has_writer(&self, name: &str) -> Result<bool, ForkError> {
+        Ok(fork_places::has_writer(self.azs()?, name))
+    }
+
+    fn is_used(&self, id: Uuid) -> Result<bool, ForkError> {
+        Ok(fork_places::unused(self.azs()?, vec![id]).is_empty())
+    }
+
+    fn has_branches(&self) -> Result<bool, ForkError> {
+        let azs = self.azs()?;
+        Ok(branches(&Placement::from(azs.paths.clone()), &self.options_of_fork(azs)?)?.len() > 1)
+    }
+}
+
 /// The options of a writer that is opened for one change.
 fn options_of_writer(options: &Options, is_synchronous: bool) -> Options {
     let of_caller = options.clone();
@@ -290,21 +277,6 @@ fn options_of_writer(options: &Options, is_synchronous: bool) -> Options {
             of_caller.deliver(*event);
         }
     })
-}
-
-/// Whether the parent takes no writer, because a standby has replaced it.
-pub(super) fn is_given_up(e: &ForkError) -> bool {
-    use RemoteError::{Fenced, Switching};
-    matches!(e, ForkError::Open(OpenError::Standby(_) | OpenError::Backup(Fenced { .. } | Switching { .. })))
-}
-
-/// Removes a fork whose pin must stay. Returns whether it had files.
-fn remove_files(azs: &Azs, name: &str, options: &Options) -> Result<bool, OpenError> {
-    let was_there = fork_removal::delete(azs, name)?;
-    if was_there {
-        options.record(Action::ForkRemoved, (0, Lsn::NONE), name, None, |event| options.deliver(event));
-    }
-    Ok(was_there)
 }
 
 fn check_may_write(options: &Options) -> Result<(), OpenError> {
@@ -344,6 +316,6 @@ mod tests {
         let parent = Parent::Here(&volume);
         let _at_work = DirectoryLocks::of_fork(parent.azs().unwrap().present(), late.id).unwrap();
         parent.hold(late.clone(), None, Some(parent.key_store().newest_number())).unwrap();
-        assert_eq!((volume.forks().len(), parent.find("trial").unwrap().unwrap().0), (1, late.id));
+        assert_eq!(parent.pins().unwrap(), [(late.id, "trial".into())]);
     }
 }

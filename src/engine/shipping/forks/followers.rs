@@ -77,6 +77,7 @@ impl Parent {
         match place.superblock() {
             Some(own) if own.geometry.log == fork.id => fork_places::make_missing(&place.placement()),
             Some(_) => {
+                place.check_name(&self.options)?;
                 let why = "an earlier fork with this name is in use here, or has its own commits; close its readers, \
                     or delete it with `quorate fork --remove`: its commits cannot be read once the parent has \
                     released its state";

@@ -11,8 +11,9 @@ use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
 use crate::engine::slot::fork_swap::{self, ForkSwap};
+use crate::engine::slot::forks::tree::ForkTree;
+use crate::engine::slot::left_over;
 use crate::engine::slot::placement::{Azs, each_az};
-use crate::engine::slot::{fork_removal, left_over};
 use crate::error::OpenError;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -120,8 +121,8 @@ impl FamilyPlace {
         let Some((_, name)) = with_short_timeout(|| fork_swap::pending(&self.placement())) else { return Ok(()) };
         let parent = &self.parent_azs(options)?;
         let _alone = DirectoryLocks::of_change(parent)?;
-        let swap = ForkSwap { parent, name: &name };
-        if swap.new_identity() == Some(id) && !fork_places::has_writer(parent, &self.placement())? {
+        let swap = ForkSwap { tree: ForkTree::of(parent), name: &name };
+        if swap.new_identity()? == Some(id) && !fork_places::has_writer(parent, &name) {
             swap.finish()?;
         }
         Ok(())
@@ -153,7 +154,12 @@ impl FamilyPlace {
         if self.superblock().is_some_and(|own| fork_places::unused(&parent, vec![own.geometry.log]).is_empty()) {
             return Ok(false);
         }
-        fork_removal::delete(&parent, self.own_name()).map(|_| true)
+        ForkTree::of(&parent).delete(self.own_name(), &[]).map(|_| true)
+    }
+
+    /// Fails if the file system takes the fork's name for that of another fork.
+    pub fn check_name(&self, options: &Options) -> Result<(), OpenError> {
+        ForkTree::of(&self.parent_azs(options)?).check_name(self.own_name())
     }
 
     /// Makes empty directories for the copy of a fork.
@@ -162,6 +168,8 @@ impl FamilyPlace {
             return Err(BackupError::too_deep());
         }
         let parent = self.parent_azs(options)?;
+        let (tree, name) = (ForkTree::of(&parent), self.own_name());
+        tree.check_name(name)?;
         let is_blank =
             left_over::may_be_cleared(&Slot::ALL.map(|slot| self.paths[slot.az()].join(format!("slot-{slot}"))), true);
         if !is_blank || !self.forks()?.is_empty() {
@@ -169,8 +177,8 @@ impl FamilyPlace {
                 with `quorate fork --remove`";
             return Err(OpenError::Placement(why.into()).into());
         }
-        fork_removal::delete(&parent, self.own_name())?;
-        fork_places::make(&parent, &self.placement())?;
-        Ok(fork_removal::unmark(&self.placement(), self.own_name())?)
+        tree.delete(name, &[])?;
+        tree.make(name, name)?;
+        Ok(tree.unmark(name)?)
     }
 }

@@ -127,7 +127,9 @@ impl Checkpoint {
             undo = matches!(ask, RetentionChange::Undo);
             if let RetentionChange::HoldFork { data_key: Some(number), .. } = ask {
                 // A change of keys has begun since the fork was made.
-                if owner.core.key_store().newest_number() != number {
+                let is_former = owner.core.key_store().newest_number() != number;
+                seeded_bug!(PinUnderFormerKey: is_former = false);
+                if is_former {
                     return Err(KeyError::Limit(FORMER_KEYS).into());
                 }
             }

@@ -1,6 +1,7 @@
 //! The parent's side of forks: it pins the states that they began with, and releases those of scratch forks that have
 //! ended.
 
+use crate::base::bugs::seeded_bug;
 use crate::engine::checkpoint::fork_pin::ForkPin;
 use crate::engine::page::fork_base::ForkBase;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
@@ -72,6 +73,7 @@ impl ForkHolds {
         let scratch = |(fork, _): (ForkPin, _)| fork.name.is_none().then_some(fork.id);
         let mut ids: Vec<Uuid> = self.timeline.retention().forks().filter_map(scratch).collect();
         let own = self.state.lock().own.clone();
+        seeded_bug!(ScratchReleased: own = Vec::new());
         ids.retain(|id| !own.contains(id));
         match azs {
             Some(azs) => fork_places::unused(azs, ids),
@@ -139,9 +141,9 @@ impl OpenVolume {
     /// The pins of this name from before a reset, or that killed creations have left. Only a process that is still at work
     /// may replace them, because a late request would take the pin of a fork that was made since.
     fn replaced_by(&self, fork: &ForkPin) -> Result<Vec<Uuid>, HistoryError> {
-        let (Some(name), Some(azs)) = (&fork.name, self.azs()) else { return Ok(Vec::new()) };
+        let Some(name) = &fork.name else { return Ok(Vec::new()) };
         let named: Vec<(Uuid, String)> = self.writer.timeline.retention().named_forks().collect();
-        if !fork_places::unused(azs, vec![fork.id]).is_empty() {
+        if self.azs().is_some_and(|azs| !fork_places::unused(azs, vec![fork.id]).is_empty()) {
             return Err(HistoryError::Late("the process that created the fork has exited".into()));
         }
         Ok(named.into_iter().filter(|(id, other)| other == name && *id != fork.id).map(|(id, _)| id).collect())

@@ -6,7 +6,7 @@ use crate::engine::checkpoint::fork_pin::is_left_out;
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::format::superblock::Geometry;
-use crate::engine::slot::fork_places::parent_of;
+use crate::engine::slot::forks::places::parent_of;
 use crate::engine::slot::locks;
 use crate::engine::slot::placement::Azs;
 use std::sync::Arc;

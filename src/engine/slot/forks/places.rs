@@ -1,15 +1,14 @@
-//! The directories of named forks, and the locks that tell which forks are in use.
+//! The locks that tell which forks are in use, and where the forks of a volume on real disks lie.
 //!
-//! A named fork's AZs lie at `<az>/forks/NAME`. A process that uses a fork locks its number in each of the parent's AZ
-//! directories. Such a lock ends with its process.
+//! A process that uses a fork locks its number in each of the parent's AZ directories. Such a lock ends with its process.
 
 use crate::base::lsn::Slot;
-use crate::config::placement::{FORKS, Placement, is_fork_name};
-use crate::engine::disk::file::sync_dir;
-use crate::engine::disk::owner;
+use crate::config::placement::{FORKS, Placement};
 use crate::engine::disk::short_timeout::with_short_timeout;
+use crate::engine::slot::forks::files::DiskFiles;
+use crate::engine::slot::forks::tree::{self, ForkTree, forks_among};
+use crate::engine::slot::locks;
 use crate::engine::slot::placement::{Azs, az_paths, device_bytes, each_az, io_at, slot_path};
-use crate::engine::slot::{fork_links, fork_swap, locks};
 use crate::error::OpenError;
 use crate::os::lock::NumberLock;
 use std::collections::BTreeSet;
@@ -23,9 +22,6 @@ use uuid::Uuid;
 const AZS_NEEDED: usize = 2;
 /// How long the creation or removal of a fork waits for another one.
 const TURN_MAX: Duration = Duration::from_secs(60);
-
-/// With a fork's name, the empty file among the forks that records a removal while an AZ was away.
-pub(super) const REMOVED: &str = ".removed-";
 
 /// The number that stands for a fork. These bits of its identity are random.
 fn number_of(id: Uuid) -> i64 {
@@ -130,13 +126,8 @@ pub(crate) fn unused(parent: &Azs, ids: Vec<Uuid>) -> Vec<Uuid> {
 }
 
 /// Whether a process writes the fork. Unlike a lock on the parent's AZs, the writer's lock follows to new disks.
-pub(crate) fn has_writer(parent: &Azs, fork: &Placement) -> Result<bool, OpenError> {
-    Ok(locks::holder(&of_fork(parent, fork)?).0.is_some())
-}
-
-/// A fork's AZs, as far as its parent's are in reach.
-pub(crate) fn of_fork(parent: &Azs, fork: &Placement) -> Result<Azs, OpenError> {
-    Ok(Azs { paths: az_paths(fork)?, ..parent.clone() })
+pub(crate) fn has_writer(parent: &Azs, name: &str) -> bool {
+    locks::holder(&Azs { paths: ForkTree::of(parent).paths(name), ..parent.clone() }).0.is_some()
 }
 
 /// The AZs of the volume in which these AZs of a fork lie. None if they lie elsewhere.
@@ -147,25 +138,7 @@ pub(crate) fn parent_of(fork: &[PathBuf; 3]) -> Option<[PathBuf; 3]> {
 
 /// Makes the directory of a fork in one AZ of its parent, durably.
 pub(crate) fn make_in(parent: &Path, own: &Path) -> Result<(), OpenError> {
-    let forks = parent.join(FORKS);
-    for (directory, above) in [(&*forks, parent), (own, &*forks)] {
-        match owner::make_dir(directory, above) {
-            Err(e) if e.kind() == io::ErrorKind::AlreadyExists => (),
-            made => made.map_err(io_at(directory))?,
-        }
-        sync_dir(above).map_err(io_at(above))?;
-    }
-    Ok(())
-}
-
-/// Makes the three directories of a new fork, with links for the slots that belong on other disks.
-pub(crate) fn make(parent: &Azs, fork: &Placement) -> Result<(), OpenError> {
-    if let Some(az) = parent.probes.iter().position(Option::is_none) {
-        return Err(OpenError::Missing(parent.paths[az].clone()));
-    }
-    let own = az_paths(fork)?;
-    parent.paths.iter().zip(&own).try_for_each(|(parent, own)| make_in(parent, own))?;
-    fork_links::make(parent, &fork_swap::name_of(&own[0]), &own)
+    tree::make_in(&DiskFiles, parent, own)
 }
 
 /// Makes the directory that a fork lacks in an AZ of its parent, because that disk was replaced.
@@ -185,6 +158,7 @@ pub(crate) fn make_missing(fork: &Placement) {
 
 /// Refuses a place for a new volume in a volume's directory of forks, where it would be deleted as an unfinished fork.
 pub(crate) fn check_outside(at: &Placement) -> Result<(), OpenError> {
+    let has_slots = |az: &Path| tree::has_slots(&DiskFiles, az);
     for path in at.paths() {
         // The creation reports a directory that is missing.
         let Ok(real) = fs::canonicalize(path) else { continue };
@@ -198,17 +172,8 @@ pub(crate) fn check_outside(at: &Placement) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Whether a directory is an AZ with its disk.
-pub(super) fn has_slots(az: &Path) -> bool {
-    Slot::ALL.iter().any(|slot| az.join(format!("slot-{slot}")).symlink_metadata().is_ok())
-}
-
-/// The names in an AZ's directory of forks.
 fn entries(az: &Path) -> io::Result<BTreeSet<String>> {
-    match fs::read_dir(az.join(FORKS)) {
-        Err(e) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(BTreeSet::new()),
-        listed => listed?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect(),
-    }
+    tree::entries(&DiskFiles, az)
 }
 
 /// Whether each fork in the AZ `old`, with its forks, has its two slots in the same place below `new`.
@@ -224,33 +189,9 @@ pub(crate) fn are_moved(old: &Path, new: &Path, az: usize) -> bool {
     })
 }
 
-/// The forks among the entries of a volume's AZs. A directory does not count if its AZ has missed the fork's removal.
-fn forks_among(listings: &[BTreeSet<String>]) -> BTreeSet<String> {
-    let is_removed = |name: &String| {
-        let mark = format!("{REMOVED}{name}");
-        let marked: Vec<_> = listings.iter().filter(|entries| entries.contains(&mark)).collect();
-        // An earlier release leaves the marks when it makes a fork of that name.
-        !marked.is_empty() && marked.iter().all(|entries| !entries.contains(name))
-    };
-    listings.iter().flatten().filter(|name| is_fork_name(name) && !is_removed(name)).cloned().collect()
-}
-
-/// The forks whose removal an AZ has missed.
-pub(super) fn partly_removed(parent: &Azs) -> Result<BTreeSet<String>, OpenError> {
-    let listings = listings(parent)?;
-    let forks = forks_among(&listings);
-    let marked = listings.iter().flatten().filter_map(|entry| entry.strip_prefix(REMOVED));
-    Ok(marked.filter(|name| is_fork_name(name) && !forks.contains(*name)).map(String::from).collect())
-}
-
-/// The entries of the AZs that are in reach.
-fn listings(parent: &Azs) -> Result<Vec<BTreeSet<String>>, OpenError> {
-    parent.present().into_iter().flatten().map(|az| entries(az).map_err(io_at(&az.join(FORKS)))).collect()
-}
-
 /// The names of the forks that have a directory in an AZ that is in reach.
 pub(crate) fn names(parent: &Azs) -> Result<BTreeSet<String>, OpenError> {
-    Ok(forks_among(&listings(parent)?))
+    ForkTree::of(parent).names()
 }
 
 /// The same for a volume that is not open. It bears one disk that fails or hangs.
@@ -273,27 +214,6 @@ pub(crate) fn names_at(parent: &[PathBuf; 3]) -> Result<BTreeSet<String>, OpenEr
 
 /// The bytes that all copies of a fork take on the disks.
 pub(crate) fn bytes_of(parent: &Azs, name: &str) -> u64 {
-    let own = parent.paths.each_ref().map(|az| az.join(FORKS).join(name));
-    let present = Slot::ALL.into_iter().filter(|slot| parent.probes[slot.az()].is_some());
-    present.map(|slot| device_bytes(&slot_path(&own, slot))).sum()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_directory_is_a_fork_unless_only_its_az_has_missed_the_removal() {
-        for (azs, is_fork) in [
-            (["a", "a", "a"], true),
-            (["", "", "a"], true),
-            ([".removed-a", ".removed-a", "a"], false),
-            (["", ".removed-a", "a"], false),
-            ([".removed-b", ".removed-b", "a"], true),
-            ([".removed-a a", ".removed-a", "a"], true),
-        ] {
-            let listings = azs.map(|az| az.split_whitespace().map(String::from).collect());
-            assert_eq!(forks_among(&listings).len(), usize::from(is_fork), "{azs:?}");
-        }
-    }
+    let existing = ForkTree::of(parent).existing(name).unwrap_or_default();
+    existing.iter().flat_map(|own| tree::slots_in(own)).map(|slot| device_bytes(&slot)).sum()
 }

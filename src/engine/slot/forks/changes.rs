@@ -1,0 +1,251 @@
+//! The steps of a creation, a reset and a removal of a named fork. A crash may come between any two calls.
+//!
+//! | change | first | decides | last |
+//! |---|---|---|---|
+//! | creation | the directories and the volume, durably | a checkpoint adds the pin | |
+//! | reset | the same, beside the old fork | a checkpoint exchanges the pins | renames; the old fork is deleted |
+//! | removal | empty directories, as of a reset | a checkpoint drops the pin | the directories are deleted |
+//!
+//! The caller keeps other processes from changing or opening the parent's forks meanwhile.
+
+use crate::base::bugs::seeded_bug;
+use crate::engine::slot::forks::identity;
+use crate::engine::slot::forks::swap::ForkSwap;
+use crate::engine::slot::forks::tree::ForkTree;
+use crate::error::{ErrorKind, ForkError, OpenError, RemoteError};
+use std::path::PathBuf;
+use uuid::Uuid;
+
+/// The volume whose forks are changed.
+pub(crate) trait ForkParent {
+    /// The identities and the names of its named forks. Without a writer, it may lack a pin that a killed process has written
+    /// and that the next writer keeps.
+    fn pins(&self) -> Result<Vec<(Uuid, String)>, ForkError>;
+
+    /// Completes a checkpoint without the pin of this fork, whether there was one or not.
+    fn release(&self, id: Uuid) -> Result<(), ForkError>;
+
+    /// Whether a process writes the volume in the directories of this fork.
+    fn has_writer(&self, name: &str) -> Result<bool, ForkError>;
+
+    /// Whether a process has this fork open.
+    fn is_used(&self, id: Uuid) -> Result<bool, ForkError>;
+
+    /// Whether its slots hold more than one history.
+    fn has_branches(&self) -> Result<bool, ForkError>;
+}
+
+/// The fork that a creation or a reset makes.
+pub(crate) trait NewFork {
+    /// Takes over the choices of the fork that it replaces. No directory of the new one exists yet.
+    fn inherit(&mut self, old: Uuid) -> Result<(), ForkError>;
+
+    /// Makes its volume in these empty AZs, durably, and returns its identity.
+    fn build(&mut self, azs: &[PathBuf; 3]) -> Result<Uuid, ForkError>;
+
+    /// Has the parent pin its state. The same checkpoint drops any other pin of its name.
+    fn hold(&mut self, id: Uuid) -> Result<(), ForkError>;
+}
+
+/// What a removal has deleted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Removed {
+    All,
+    /// The pin stays, because the parent takes no writer.
+    Files,
+}
+
+/// A change of one named fork.
+#[derive(Clone, Copy)]
+pub(crate) struct ForkChange<'a> {
+    pub parent: &'a dyn ForkParent,
+    pub tree: ForkTree<'a>,
+    pub name: &'a str,
+}
+
+/// The parent's pins, seen from one name.
+struct Pins {
+    own: Option<Uuid>,
+    others: Vec<Uuid>,
+}
+
+impl<'a> ForkChange<'a> {
+    fn swap(self) -> ForkSwap<'a> {
+        ForkSwap { tree: self.tree, name: self.name }
+    }
+
+    fn pins(self) -> Result<Pins, ForkError> {
+        let all = self.parent.pins()?;
+        let own = all.iter().find(|(_, name)| name == self.name).map(|(id, _)| *id);
+        Ok(Pins { own, others: all.into_iter().map(|(id, _)| id).filter(|id| Some(*id) != own).collect() })
+    }
+
+    pub fn create(self, new: &mut dyn NewFork) -> Result<(), ForkError> {
+        let ForkChange { parent, tree, name } = self;
+        let pins = self.pins()?;
+        // Directories without a pin may be those of a fork that another branch holds.
+        if pins.own.is_some() || tree.names()?.contains(name) && parent.has_branches()? {
+            return Err(ForkError::Exists(name.into()));
+        }
+        tree.check_name(name)?;
+        self.check_all_disks()?;
+        tree.check_owner(name, &pins.others)?;
+        self.release_leftover()?;
+        tree.delete(name, &pins.others)?;
+        let made = tree.make(name, name).map_err(ForkError::from).and_then(|()| {
+            let id = new.build(&tree.paths(name))?;
+            new.hold(id)
+        });
+        let is_refused = made.as_ref().is_err_and(|e| e.kind() != ErrorKind::OutcomeUnknown);
+        if is_refused && self.pins().is_ok_and(|pins| pins.own.is_none()) {
+            // The first error is the one to report, and the next creation or removal deletes what is left.
+            let _ = tree.delete(name, &pins.others);
+        }
+        made
+    }
+
+    /// Refuses a creation while a disk is away. That disk may hold an earlier fork of this name, or the mark of its removal.
+    fn check_all_disks(self) -> Result<(), ForkError> {
+        seeded_bug!(ForkOnMountPoint: return Ok(()));
+        if let Some(az) = self.tree.present.iter().position(|is_present| !is_present) {
+            return Err(OpenError::Missing(self.tree.azs[az].clone()).into());
+        }
+        if self.tree.az_away().is_some() {
+            // A writer makes its slots on a new disk, but not on the mount point of a missing one.
+            self.parent.release(Uuid::nil())?;
+        }
+        let Some(az) = self.tree.az_away() else { return Ok(()) };
+        let why = "holds no copy of the volume, and a new fork needs all disks; mount the disk, or repair the volume";
+        Err(OpenError::Placement(format!("{}: {why}", az.display())).into())
+    }
+
+    /// Makes sure that directories without a pin never get one. Their creation may have been killed during its checkpoint.
+    fn release_leftover(self) -> Result<(), ForkError> {
+        seeded_bug!(LeftoverUnreleased: return Ok(()));
+        let Some(leftover) = identity::of_fork(self.tree.files, &self.tree.existing(self.name)?)? else {
+            return Ok(());
+        };
+        match self.parent.release(leftover.log) {
+            // A writer that takes no requests has none under way.
+            Err(e) if is_given_up(&e) || is_unasked(&e) => Ok(()),
+            released => released,
+        }
+    }
+
+    pub fn remove(self) -> Result<Removed, ForkError> {
+        seeded_bug!(ResetOutlivesRemoval: return self.remove_settled());
+        // The pin of an interrupted reset could take the place of the one that is dropped.
+        self.settle()?;
+        self.remove_settled()
+    }
+
+    fn remove_settled(self) -> Result<Removed, ForkError> {
+        let ForkChange { parent, tree, name } = self;
+        let pins = self.pins()?;
+        self.check_unused(pins.own)?;
+        if pins.own.is_some() && tree.has_forks_below(name)? {
+            return Err(ForkError::HasForks(name.into()));
+        }
+        tree.check_owner(name, &pins.others)?;
+        let Some(id) = pins.own else {
+            self.release_leftover()?;
+            let was_there = tree.delete(name, &pins.others)?;
+            return if was_there { Ok(Removed::All) } else { Err(ForkError::Missing(name.into())) };
+        };
+        seeded_bug!(FilesBeforePin: tree.delete(name, &pins.others)?;);
+        self.swap().announce_removal()?;
+        match parent.release(id) {
+            Ok(()) => tree.delete(name, &pins.others).map(|_| Removed::All).map_err(ForkError::from),
+            Err(e) if is_given_up(&e) && tree.delete(name, &pins.others)? => Ok(Removed::Files),
+            Err(e) => {
+                if is_unasked(&e) {
+                    // The first error is the one to report, and the fork's next writer deletes what is left.
+                    let _ = self.swap().delete_new();
+                }
+                Err(e)
+            }
+        }
+    }
+
+    fn check_unused(self, pinned: Option<Uuid>) -> Result<(), ForkError> {
+        let has_writer = !self.tree.existing(self.name)?.is_empty() && self.parent.has_writer(self.name)?;
+        if has_writer || pinned.map_or(Ok(false), |id| self.parent.is_used(id))? {
+            return Err(ForkError::InUse(self.name.into()));
+        }
+        Ok(())
+    }
+
+    pub fn reset(self, new: &mut dyn NewFork) -> Result<(), ForkError> {
+        let ForkChange { tree, name, .. } = self;
+        let swap = self.swap();
+        self.settle()?;
+        let pins = self.pins()?;
+        let old = pins.own.ok_or_else(|| ForkError::Missing(name.into()))?;
+        tree.check_name(name)?;
+        tree.check_owner(name, &pins.others)?;
+        swap.check_disks()?;
+        if tree.has_forks_below(name)? {
+            return Err(ForkError::HasForks(name.into()));
+        }
+        // This comes last, so that a caller who stops the fork's user after it meets no other refusal.
+        self.check_unused(Some(old))?;
+        swap.delete_old()?;
+        tree.unmark(name)?;
+        new.inherit(old)?;
+        let built = swap.make_new().map_err(ForkError::from).and_then(|azs| new.build(&azs));
+        // The first error is the one to report, and the fork's next writer deletes what is left.
+        let id = built.inspect_err(|_| drop(swap.delete_new()))?;
+        seeded_bug!(ResetInTwoSteps: self.parent.release(old)?;);
+        seeded_bug!(RenameBeforePin: swap.finish()?;);
+        let Err(e) = new.hold(id) else { return swap.finish().map_err(|e| unfinished(name, &e.into())) };
+        let settled = if is_unasked(&e) { self.follow_pin() } else { self.settle() };
+        match settled.and_then(|()| Ok(swap.is_current(id)?)) {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(e),
+            Err(_) => Err(unfinished(name, &e)),
+        }
+    }
+
+    /// Completes or undoes a reset whose process no longer works on it, and decides an interrupted removal.
+    pub fn settle(self) -> Result<(), ForkError> {
+        let swap = self.swap();
+        if swap.has_begun()? {
+            swap.finish()?;
+        }
+        if !swap.has_new()? {
+            return Ok(());
+        }
+        seeded_bug!(SettledUnconfirmed: return self.follow_pin());
+        // A change of the pin may still be on its way, or on too few slots. One more checkpoint decides it for good.
+        match self.parent.release(Uuid::nil()) {
+            Err(e) if !is_given_up(&e) => Err(e),
+            _ => self.follow_pin(),
+        }
+    }
+
+    fn follow_pin(self) -> Result<(), ForkError> {
+        let swap = self.swap();
+        let pinned = self.pins()?.own;
+        if pinned.is_none() || pinned != swap.new_identity()? {
+            return Ok(swap.delete_new()?);
+        }
+        // A process without a key can open the old fork for repairs.
+        self.check_unused(None)?;
+        Ok(swap.finish()?)
+    }
+}
+
+pub(crate) fn unfinished(name: &str, cause: &ForkError) -> ForkError {
+    ForkError::ResetUnfinished { name: name.into(), why: cause.to_string() }
+}
+
+/// Whether the parent takes no writer, because a standby has replaced it.
+pub(crate) fn is_given_up(e: &ForkError) -> bool {
+    use RemoteError::{Fenced, Switching};
+    matches!(e, ForkError::Open(OpenError::Standby(_) | OpenError::Backup(Fenced { .. } | Switching { .. })))
+}
+
+/// Whether the parent has a writer that this process cannot ask.
+fn is_unasked(e: &ForkError) -> bool {
+    matches!(e, ForkError::Ask(e) if e.cause_of_refusal().is_none() && e.kind() == ErrorKind::Unavailable)
+}

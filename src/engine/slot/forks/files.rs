@@ -1,0 +1,145 @@
+//! The file system calls that change the directories of forks, and their implementation on real disks.
+
+use crate::base::bugs::seeded_bug;
+use crate::engine::disk::file::sync_dir;
+use crate::engine::disk::owner;
+use crate::engine::slot::left_over::read_superblock;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum EntryKind {
+    File,
+    Directory,
+    Link,
+}
+
+/// A file system. A change of a directory's entries may be undone by a power cut until that directory is synced.
+pub(crate) trait ForkFiles {
+    /// The entries of a directory, spelled as the file system stores them.
+    fn names(&self, directory: &Path) -> io::Result<Vec<String>>;
+
+    /// A link at the end of the path is not followed.
+    fn kind(&self, path: &Path) -> io::Result<EntryKind>;
+
+    /// The same path without links.
+    fn resolve(&self, path: &Path) -> io::Result<PathBuf>;
+
+    fn read_link(&self, link: &Path) -> io::Result<PathBuf>;
+
+    /// The bytes of a file in which superblocks may be.
+    fn read_superblock(&self, file: &Path) -> io::Result<Vec<u8>>;
+
+    /// The new directory gets the owner of the directory `like`.
+    fn make_dir(&self, path: &Path, like: &Path) -> io::Result<()>;
+
+    /// The new link gets the owner of the directory `like`.
+    fn make_link(&self, target: &Path, link: &Path, like: &Path) -> io::Result<()>;
+
+    /// Makes an empty file that belongs to the owner of its directory.
+    fn make_file(&self, directory: &Path, name: &str) -> io::Result<()>;
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
+
+    fn remove_file(&self, path: &Path) -> io::Result<()>;
+
+    /// Fails unless the directory is empty.
+    fn remove_dir(&self, path: &Path) -> io::Result<()>;
+
+    /// Removes a directory with all that is in it, in any order. No link is followed.
+    fn remove_tree(&self, path: &Path) -> io::Result<()>;
+
+    fn sync_dir(&self, path: &Path) -> io::Result<()>;
+}
+
+impl dyn ForkFiles + '_ {
+    /// Whether the path leads to an entry, under whatever spelling.
+    pub fn exists(&self, path: &Path) -> bool {
+        self.kind(path).is_ok()
+    }
+
+    pub fn is_link(&self, path: &Path) -> bool {
+        self.kind(path).is_ok_and(|kind| kind == EntryKind::Link)
+    }
+
+    /// Links are followed.
+    pub fn is_dir(&self, path: &Path) -> bool {
+        self.resolve(path).and_then(|real| self.kind(&real)).is_ok_and(|kind| kind == EntryKind::Directory)
+    }
+
+    /// Whether the directory has an entry with exactly this name.
+    pub fn lists(&self, directory: &Path, name: &str) -> io::Result<bool> {
+        let exists = self.exists(&directory.join(name));
+        seeded_bug!(NameTrusted: return Ok(exists));
+        Ok(exists && self.names(directory)?.iter().any(|listed| listed == name))
+    }
+}
+
+pub(crate) fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+/// The file systems of this machine.
+pub(crate) struct DiskFiles;
+
+impl ForkFiles for DiskFiles {
+    fn names(&self, directory: &Path) -> io::Result<Vec<String>> {
+        fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+    }
+
+    fn kind(&self, path: &Path) -> io::Result<EntryKind> {
+        Ok(match path.symlink_metadata()?.file_type() {
+            kind if kind.is_symlink() => EntryKind::Link,
+            kind if kind.is_dir() => EntryKind::Directory,
+            _ => EntryKind::File,
+        })
+    }
+
+    fn resolve(&self, path: &Path) -> io::Result<PathBuf> {
+        fs::canonicalize(path)
+    }
+
+    fn read_link(&self, link: &Path) -> io::Result<PathBuf> {
+        fs::read_link(link)
+    }
+
+    fn read_superblock(&self, file: &Path) -> io::Result<Vec<u8>> {
+        read_superblock(file)
+    }
+
+    fn make_dir(&self, path: &Path, like: &Path) -> io::Result<()> {
+        owner::make_dir(path, like)
+    }
+
+    fn make_link(&self, target: &Path, link: &Path, like: &Path) -> io::Result<()> {
+        owner::make_link(target, link, like)
+    }
+
+    fn make_file(&self, directory: &Path, name: &str) -> io::Result<()> {
+        owner::create_file(&directory.join(name), 0o666)?.sync_all()
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        fs::rename(from, to)
+    }
+
+    fn remove_file(&self, path: &Path) -> io::Result<()> {
+        fs::remove_file(path)
+    }
+
+    fn remove_dir(&self, path: &Path) -> io::Result<()> {
+        fs::remove_dir(path)
+    }
+
+    fn remove_tree(&self, path: &Path) -> io::Result<()> {
+        fs::remove_dir_all(path)
+    }
+
+    fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        sync_dir(path)
+    }
+}

@@ -1,0 +1,88 @@
+//! Reads from superblocks whose files a directory holds.
+
+use crate::base::bugs::seeded_bug;
+use crate::config::placement::FORKS;
+use crate::engine::format::file_name::{FileName, is_beside_slots};
+use crate::engine::format::superblock::{Geometry, Superblock};
+use crate::engine::slot::forks::files::ForkFiles;
+use crate::engine::slot::forks::tree::{ForkTree, slots_in};
+use crate::engine::slot::placement::io_at;
+use crate::error::OpenError;
+use std::io;
+use std::path::{Path, PathBuf};
+use uuid::Uuid;
+
+/// The first result that has a value. An error counts only if none has, because what cannot be read may be anyone's.
+fn first_found<T, E>(results: impl Iterator<Item = Result<Option<T>, E>>) -> Result<Option<T>, E> {
+    let mut failure = None;
+    for result in results {
+        match result {
+            Ok(Some(found)) => return Ok(Some(found)),
+            Ok(None) => (),
+            Err(e) => failure = failure.or(Some(e)),
+        }
+    }
+    failure.map_or(Ok(None), Err)
+}
+
+fn is_absent(e: &io::Error) -> bool {
+    matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
+}
+
+/// The volume of a slot, by any superblock that verifies.
+pub(crate) fn of_slot(files: &dyn ForkFiles, slot: &Path) -> Result<Option<Geometry>, OpenError> {
+    let names = match files.names(slot) {
+        Err(e) if is_absent(&e) => return Ok(None),
+        listed => listed.map_err(io_at(slot))?,
+    };
+    let read = |name: &String| match files.read_superblock(&slot.join(name)) {
+        Ok(bytes) => Ok(Superblock::newest(&bytes).ok().map(|superblock| superblock.geometry)),
+        Err(e) if is_absent(&e) => Ok(None),
+        Err(e) => Err(io_at(&slot.join(name))(e)),
+    };
+    first_found(names.iter().filter(|name| matches!(FileName::parse(name), Some(FileName::Epoch(_)))).map(read))
+}
+
+/// The volume in these AZs of a fork, if possible by a slot that was not moved.
+pub(super) fn of_fork(files: &dyn ForkFiles, directories: &[PathBuf]) -> Result<Option<Geometry>, OpenError> {
+    let slots = directories.iter().flat_map(|own| slots_in(own));
+    let (moved, inside): (Vec<PathBuf>, Vec<PathBuf>) = slots.partition(|slot| files.is_link(slot));
+    first_found(inside.iter().chain(&moved).map(|slot| of_slot(files, slot)))
+}
+
+/// Whether an AZ of a fork may have an entry with this name. Desktops leave hidden files anywhere.
+fn may_be_in_az(name: &str) -> bool {
+    name.starts_with("slot-") || name.starts_with('.') || name == FORKS || is_beside_slots(name)
+}
+
+impl ForkTree<'_> {
+    /// Proves that the directories `name` may be deleted: they hold a fork that is none of `others`, or the remains of one.
+    pub(super) fn check_owner(self, name: &str, others: &[Uuid]) -> Result<(), OpenError> {
+        seeded_bug!(OwnerUnchecked: return Ok(()));
+        let refuse = |path: &Path, what: &str| {
+            let path = path.display();
+            Err(OpenError::Placement(format!("{path}: {what}, so nothing was deleted; move it away, and try again")))
+        };
+        let directories = self.existing(name)?;
+        if of_fork(self.files, &directories)?.is_none() {
+            for own in &directories {
+                let names = self.files.names(own).map_err(io_at(own))?;
+                if let Some(stranger) = names.iter().find(|name| !may_be_in_az(name)) {
+                    return refuse(&own.join(stranger), "is not a file of a fork");
+                }
+            }
+        }
+        for slot in directories.iter().flat_map(|own| slots_in(own)) {
+            // A slot that cannot be read is taken to belong to the same fork as the others.
+            let Ok(Some(found)) = of_slot(self.files, &slot) else { continue };
+            if others.contains(&found.log) {
+                return refuse(&slot, "belongs to a fork with another name");
+            }
+            // Of a link that leads to another volume, only the link is deleted.
+            if !found.is_fork && !self.files.is_link(&slot) {
+                return refuse(&slot, "belongs to a volume that is not a fork");
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,84 @@
+//! Puts the slots of a new fork on the disks to which `replace` has moved those of its parent, or of the fork before a reset.
+//!
+//! The slot of the former fork stays until the reset is decided. So the new one begins in `.new` inside of it, and moves up then.
+
+use crate::base::lsn::Slot;
+use crate::config::placement::FORKS;
+use crate::engine::format::file_name::FileName;
+use crate::engine::slot::forks::files::{ForkFiles, unless_missing};
+use crate::engine::slot::forks::identity;
+use crate::engine::slot::forks::removal::delete_slot;
+use crate::engine::slot::forks::tree::{ForkTree, make_in, slots_in};
+use crate::engine::slot::placement::{io_at, slot_path};
+use crate::error::OpenError;
+use std::path::{Path, PathBuf};
+
+const INNER: &str = ".new";
+/// The most names that are tried where forks that were removed without this disk have left their files.
+const NAMES_MAX: usize = 100;
+
+/// Makes the links in the empty AZs `own`, for the fork `name`. Each comes before its files, so that a removal finds all.
+pub(super) fn make(tree: ForkTree<'_>, name: &str, own: &[PathBuf; 3]) -> Result<(), OpenError> {
+    let files = tree.files;
+    let former = tree.paths(name);
+    let moved_to = |slot: PathBuf| files.resolve(&slot).ok().filter(|_| files.is_link(&slot));
+    for slot in Slot::ALL {
+        let link = slot_path(own, slot);
+        let link_to = |target: &Path| files.make_link(target, &link, &own[slot.az()]).map_err(io_at(&link));
+        if let Some(outer) = moved_to(slot_path(&former, slot)) {
+            let target = outer.join(INNER);
+            link_to(&target)?;
+            unless_missing(delete_slot(files, &target)).map_err(io_at(&target))?;
+            files.make_dir(&target, &outer).and_then(|()| files.sync_dir(&outer)).map_err(io_at(&target))?;
+        } else if let Some(of_parent) = moved_to(slot_path(tree.azs, slot)) {
+            let target = free_place(files, &of_parent.join(FORKS), name)?;
+            link_to(&target)?;
+            make_in(files, &of_parent, &target)?;
+        }
+    }
+    Ok(())
+}
+
+fn free_place(files: &dyn ForkFiles, forks: &Path, name: &str) -> Result<PathBuf, OpenError> {
+    let mut names = [name.to_string()].into_iter().chain((1..NAMES_MAX).map(|number| format!(".{name}-{number}")));
+    // An empty directory with another spelling may be the blank slot of another fork.
+    let is_free = |name: &String| {
+        let path = forks.join(name);
+        let is_empty = files.names(&path).is_ok_and(|names| names.is_empty());
+        !files.exists(&path) || is_empty && files.lists(forks, name).is_ok_and(|is_listed| is_listed)
+    };
+    names.find(is_free).map(|free| forks.join(free)).ok_or_else(|| OpenError::NotEmpty(forks.join(name)))
+}
+
+/// Lets the slots of a fork's AZ that lie inside of former ones take their places. It may be repeated after a crash.
+pub(super) fn move_up(files: &dyn ForkFiles, az: &Path) -> Result<(), OpenError> {
+    for link in slots_in(az) {
+        // If its disk is away, the link stays good as it is.
+        let Some(inner) = files.read_link(&link).ok().filter(|to| to.ends_with(INNER) && files.is_dir(to)) else {
+            continue;
+        };
+        let Some(outer) = inner.parent() else { continue };
+        move_files(files, &inner, outer)?;
+        let next = link.with_extension("new");
+        unless_missing(files.remove_file(&next)).map_err(io_at(&next))?;
+        files.make_link(outer, &next, az).map_err(io_at(&next))?;
+        files.rename(&next, &link).and_then(|()| files.sync_dir(az)).map_err(io_at(&link))?;
+        files.remove_dir(&inner).map_err(io_at(&inner))?;
+    }
+    Ok(())
+}
+
+/// Superblocks move first, so that a second try knows whose files `outer` has.
+fn move_files(files: &dyn ForkFiles, inner: &Path, outer: &Path) -> Result<(), OpenError> {
+    let new = identity::of_slot(files, inner)?;
+    if new.is_some() && identity::of_slot(files, outer)? != new {
+        delete_slot(files, outer).map_err(io_at(outer))?;
+    }
+    let mut names = files.names(inner).map_err(io_at(inner))?;
+    names.sort_by_key(|name| !matches!(FileName::parse(name), Some(FileName::Epoch(_))));
+    for name in names {
+        let moved = files.rename(&inner.join(&name), &outer.join(&name));
+        moved.and_then(|()| files.sync_dir(outer)).map_err(io_at(outer))?;
+    }
+    files.sync_dir(inner).map_err(io_at(inner))
+}

@@ -1,0 +1,122 @@
+//! Deletes the files of a named fork: its directories, and its slots that were moved elsewhere.
+//!
+//! If an AZ is away, the others get a mark. So the directory that comes back is known to be a remainder, also without a
+//! key, and the next scrub deletes it.
+
+use crate::config::placement::FORKS;
+use crate::engine::format::file_name::{FileName, SETTINGS};
+use crate::engine::format::superblock::Geometry;
+use crate::engine::slot::forks::files::{ForkFiles, unless_missing};
+use crate::engine::slot::forks::identity;
+use crate::engine::slot::forks::places::DirectoryLocks;
+use crate::engine::slot::forks::swap::ForkSwap;
+use crate::engine::slot::forks::tree::{ForkTree, REMOVED};
+use crate::engine::slot::placement::{Azs, io_at};
+use crate::error::OpenError;
+use std::io;
+use std::path::{Path, PathBuf};
+use uuid::Uuid;
+
+/// Deletes the remainders of forks that were removed while an AZ was away. It waits for no other process.
+pub(crate) fn finish(parent: &Azs) -> Result<(), OpenError> {
+    let tree = ForkTree::of(parent);
+    if tree.partly_removed()?.is_empty() {
+        return Ok(());
+    }
+    let _alone = DirectoryLocks::of_change_at_once(parent)?;
+    tree.finish_removals()
+}
+
+impl ForkTree<'_> {
+    /// Deletes the files of a fork, unless they are those of one of `others`. Returns whether it had a directory. The caller
+    /// has [`DirectoryLocks::of_change`].
+    pub fn delete(self, name: &str, others: &[Uuid]) -> Result<bool, OpenError> {
+        let files = self.files;
+        self.check_owner(name, others)?;
+        let swap = ForkSwap { tree: self, name };
+        if swap.has_begun()? {
+            swap.finish()?;
+        }
+        swap.delete_new()?;
+        swap.delete_old()?;
+        let directories = self.existing(name)?;
+        delete_directories(files, &directories)?;
+        let was_there = !directories.is_empty();
+        let has_all = self.az_away().is_none();
+        if has_all {
+            self.unmark(name)?;
+        }
+        let mark = format!("{REMOVED}{name}");
+        for az in self.in_reach() {
+            let forks = az.join(FORKS);
+            if !has_all && was_there && files.is_dir(&forks) && !files.exists(&forks.join(&mark)) {
+                files.make_file(&forks, &mark).map_err(io_at(&forks.join(&mark)))?;
+            }
+            // It stays while it has other entries.
+            let changed = if files.remove_dir(&forks).is_ok() || !files.exists(&forks) { az } else { &forks };
+            files.sync_dir(changed).map_err(io_at(changed))?;
+        }
+        Ok(was_there)
+    }
+
+    /// Deletes the marks of an earlier fork of this name.
+    pub fn unmark(self, name: &str) -> Result<(), OpenError> {
+        for mark in self.existing(&format!("{REMOVED}{name}"))? {
+            self.files.remove_file(&mark).map_err(io_at(&mark))?;
+            sync_above(self.files, &mark)?;
+        }
+        Ok(())
+    }
+
+    /// Deletes what [`finish`] does. It needs all AZs, because one that is away may show that a mark is out of date.
+    pub fn finish_removals(self) -> Result<(), OpenError> {
+        if self.az_away().is_some() {
+            return Ok(());
+        }
+        self.partly_removed()?.iter().try_for_each(|name| self.delete(name, &[]).map(drop))
+    }
+}
+
+pub(super) fn sync_above(files: &dyn ForkFiles, path: &Path) -> Result<(), OpenError> {
+    path.parent().map_or(Ok(()), |above| files.sync_dir(above).map_err(io_at(above)))
+}
+
+/// Deletes the AZs of one fork. Its moved slots go first, while the other slots still tell its identity.
+pub(super) fn delete_directories(files: &dyn ForkFiles, directories: &[PathBuf]) -> Result<(), OpenError> {
+    let fork = identity::of_fork(files, directories)?.filter(|found| found.is_fork);
+    directories.iter().try_for_each(|own| delete_moved_slots(files, own, fork))?;
+    directories.iter().try_for_each(|own| unless_missing(files.remove_tree(own)).map(drop).map_err(io_at(own)))
+}
+
+/// Deletes the slots to which the links in a fork's AZ lead, unless another volume lies there now.
+fn delete_moved_slots(files: &dyn ForkFiles, own: &Path, fork: Option<Geometry>) -> Result<(), OpenError> {
+    let names = unless_missing(files.names(own)).map_err(io_at(own))?.unwrap_or_default();
+    for link in names.iter().filter(|name| name.starts_with("slot-")).map(|name| own.join(name)) {
+        // A link without a target leads to a disk that is lost, or not mounted.
+        let Some(target) = files.resolve(&link).ok().filter(|_| files.is_link(&link)) else { continue };
+        let is_own = match identity::of_slot(files, &target) {
+            Ok(Some(found)) => Some(found) == fork,
+            // A slot may be blank, but the link `slot-<s>.replaced-<n>` may lead to anything by now.
+            Ok(None) => link.extension().is_none(),
+            Err(_) if link.extension().is_some() => false,
+            Err(e) => return Err(e),
+        };
+        if is_own {
+            delete_slot(files, &target).map_err(io_at(&target))?;
+        }
+    }
+    Ok(())
+}
+
+/// Deletes only the files that a slot has. Superblocks go last, so that a second try knows whose they are.
+pub(super) fn delete_slot(files: &dyn ForkFiles, slot: &Path) -> io::Result<()> {
+    let mut names = files.names(slot)?;
+    names.retain(|name| FileName::parse(name).is_some() || name.trim_end_matches(".new") == SETTINGS);
+    names.sort_by_key(|name| matches!(FileName::parse(name), Some(FileName::Epoch(_))));
+    names.iter().try_for_each(|name| files.remove_file(&slot.join(name)))?;
+    files.sync_dir(slot)?;
+    // These stay if they have other files, or if this account may not delete them.
+    let forks = slot.parent().filter(|above| above.ends_with(FORKS));
+    [slot].into_iter().chain(forks).for_each(|directory| drop(files.remove_dir(directory)));
+    Ok(())
+}

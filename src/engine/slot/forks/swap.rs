@@ -1,0 +1,223 @@
+//! The directories of a fork during a reset. The new fork is built in `forks/.new-NAME`. Once the parent holds its state, each
+//! AZ renames `NAME` to `.old-NAME`, and `.new-NAME` to `NAME`. Then the old one is deleted.
+//!
+//! An empty `.new-NAME` announces a removal. Either way the parent's pin is in doubt, and must be decided before the fork is written.
+//!
+//! The caller of a change has [`DirectoryLocks::of_change`](super::places::DirectoryLocks::of_change).
+
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::Slot;
+use crate::config::placement::{FORKS, Placement, is_fork_name};
+use crate::engine::format::file_name::{PASSWORD, TLS_KEYS, TOKEN_KEY};
+use crate::engine::format::settings::SettingsRecord;
+use crate::engine::format::superblock::Geometry;
+use crate::engine::slot::forks::files::unless_missing;
+use crate::engine::slot::forks::places::parent_of;
+use crate::engine::slot::forks::removal::{delete_directories, sync_above};
+use crate::engine::slot::forks::tree::{ForkTree, NEW, OLD, slots_in};
+use crate::engine::slot::forks::{identity, links};
+use crate::engine::slot::placement::{az_paths, each_az, io_at, slot_path};
+use crate::engine::slot::side::dir::DiskDir;
+use crate::engine::slot::side::dirs::SideDirs;
+use crate::engine::slot::side::secret_files::SecretFile;
+use crate::engine::slot::side::settings_file::SettingsFile;
+use crate::engine::slot::side::{SideCopy, SideFile};
+use crate::error::{ForkError, OpenError};
+use std::io;
+use std::path::{Path, PathBuf};
+use uuid::Uuid;
+
+const CURRENT: &str = "";
+
+/// The name that the fork in this directory has, or will have.
+pub(crate) fn name_of(directory: &Path) -> String {
+    directory.file_name().unwrap_or_default().to_string_lossy().trim_start_matches(NEW).into()
+}
+
+/// The parent and the name of the fork at `at`, if a reset of it may be under way or interrupted.
+pub(crate) fn pending(at: &Placement) -> Option<(Placement, String)> {
+    let own = az_paths(at).ok()?;
+    let parent = parent_of(&own)?;
+    let name = own[0].file_name()?.to_str().filter(|name| is_fork_name(name))?;
+    let entries = [NEW, OLD].map(|prefix| format!("{prefix}{name}"));
+    let has_one = move |az: &Path| entries.iter().any(|entry| az.join(FORKS).join(entry).exists());
+    each_az(parent.each_ref().map(Some), has_one).0.contains(&Some(true)).then(|| (parent.into(), name.into()))
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct ForkSwap<'a> {
+    pub tree: ForkTree<'a>,
+    pub name: &'a str,
+}
+
+impl ForkSwap<'_> {
+    fn entry(self, prefix: &str) -> String {
+        format!("{prefix}{}", self.name)
+    }
+
+    fn all(self, prefix: &str) -> [PathBuf; 3] {
+        self.tree.paths(&self.entry(prefix))
+    }
+
+    fn existing(self, prefix: &str) -> Result<Vec<PathBuf>, OpenError> {
+        self.tree.existing(&self.entry(prefix))
+    }
+
+    fn volume_in(self, prefix: &str) -> Result<Option<Geometry>, OpenError> {
+        identity::of_fork(self.tree.files, &self.existing(prefix)?)
+    }
+
+    /// Makes the directories in which the new fork is built.
+    pub(super) fn make_new(self) -> Result<[PathBuf; 3], OpenError> {
+        self.tree.make(&self.entry(NEW), self.name)?;
+        Ok(self.all(NEW))
+    }
+
+    /// Makes the next writer of the fork wait for the outcome of a removal. Otherwise it could commit to a fork whose pin is
+    /// gone once the parent has recovered.
+    pub(super) fn announce_removal(self) -> Result<(), OpenError> {
+        seeded_bug!(RemovalUnannounced: return Ok(()));
+        for own in self.existing(CURRENT)? {
+            let new = own.with_file_name(self.entry(NEW));
+            match self.tree.files.make_dir(&new, &own).map_err(io_at(&new)) {
+                // A removal is the way to free a full disk.
+                Err(OpenError::OutOfSpace(_)) => (),
+                Err(OpenError::Io { source, .. }) if source.kind() == io::ErrorKind::AlreadyExists => (),
+                made => made.and_then(|()| sync_above(self.tree.files, &new))?,
+            }
+        }
+        Ok(())
+    }
+
+    /// The directories of the new fork that are still to be renamed.
+    fn waiting(self) -> Result<Vec<PathBuf>, OpenError> {
+        let mut all = self.existing(NEW)?;
+        all.retain(|new| !self.tree.files.names(new).is_ok_and(|names| names.is_empty()));
+        Ok(all)
+    }
+
+    /// Where a reader finds the fork. That is the new one if the reset is decided, and some of its directories may have their
+    /// final names. `is_held` tells whether the parent has a pin for an identity.
+    pub fn place_to_read(self, is_held: impl FnOnce(Uuid) -> bool) -> Result<[PathBuf; 3], OpenError> {
+        let mut place = self.all(CURRENT);
+        if self.has_begun()? || self.new_identity()?.is_some_and(is_held) {
+            let waiting = self.waiting()?;
+            for (az, new) in self.all(NEW).into_iter().enumerate().filter(|(_, new)| waiting.contains(new)) {
+                place[az] = new;
+            }
+        }
+        Ok(place)
+    }
+
+    /// The identity of the new fork, while it has a directory to rename.
+    pub fn new_identity(self) -> Result<Option<Uuid>, OpenError> {
+        Ok(self.volume_in(NEW)?.map(|new| new.log))
+    }
+
+    pub fn has_new(self) -> Result<bool, OpenError> {
+        Ok(!self.existing(NEW)?.is_empty())
+    }
+
+    /// Whether a directory under the fork's name has this identity. One that cannot be read does not count.
+    pub(super) fn is_current(self, id: Uuid) -> Result<bool, OpenError> {
+        let has_id = |az| matches!(identity::of_fork(self.tree.files, &[az]), Ok(Some(found)) if found.log == id);
+        Ok(self.existing(CURRENT)?.into_iter().any(has_id))
+    }
+
+    /// Whether the renames have begun, which shows without a key that the new fork counts.
+    pub fn has_begun(self) -> Result<bool, OpenError> {
+        if !self.existing(OLD)?.is_empty() {
+            return Ok(true);
+        }
+        self.new_identity()?.map_or(Ok(false), |id| self.is_current(id))
+    }
+
+    /// Refuses a reset while a disk is away, because that disk would keep the old fork.
+    pub(super) fn check_disks(self) -> Result<(), ForkError> {
+        let files = self.tree.files;
+        let old = self.volume_in(CURRENT)?;
+        let slots = Slot::ALL.map(|slot| slot_path(&self.all(CURRENT), slot));
+        let moved = slots.iter().filter_map(|slot| Some(slot.parent()?.join(files.read_link(slot).ok()?)));
+        let is_own = |slot: &Path| identity::of_slot(files, slot).is_ok_and(|found| found.is_none() || found == old);
+        let mut away = moved.filter(|slot| !files.is_dir(slot) || !is_own(slot));
+        match self.tree.az_away().cloned().or_else(|| away.next()) {
+            Some(path) => Err(ForkError::DiskAway { name: self.name.into(), path }),
+            None => Ok(()),
+        }
+    }
+
+    /// Gives the new fork the settings and the secrets of the old one. Only for real disks.
+    pub fn copy_side_files(self, new: Uuid) -> Result<(), OpenError> {
+        let old = self.volume_in(CURRENT)?.map(|old| old.volume);
+        let slots = |prefix| SideDirs::of_slots(Slot::ALL.map(|slot| slot_path(&self.all(prefix), slot))).in_turn();
+        let file = SettingsFile { volume: None };
+        let copies = file.copies(&slots(CURRENT));
+        // A reset also mends a fork that has lost most of its slots, so one copy is enough.
+        let own = copies.iter().filter_map(SideCopy::good).filter(|record| old.is_none_or(|old| old == record.volume));
+        if let Some(record) = own.max_by_key(|record| record.version) {
+            file.write(&slots(NEW), SettingsRecord { volume: new, ..record.clone() })?;
+        }
+        for (from, to) in self.all(CURRENT).iter().zip(self.all(NEW)).filter(|(from, _)| from.exists()) {
+            for name in [PASSWORD, TLS_KEYS, TOKEN_KEY] {
+                let found = DiskDir::open(from).and_then(|from| SecretFile(name).try_load(&from));
+                let Some(secret) = found.map_err(io_at(&from.join(name)))? else { continue };
+                DiskDir::open(&to).and_then(|to| SecretFile(name).store(&to, &secret)).map_err(io_at(&to))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Puts the new fork in the place of the old one, in the AZs that are in reach. It may be repeated after a crash.
+    pub fn finish(self) -> Result<(), OpenError> {
+        let waiting = self.waiting()?;
+        for (az, _) in self.tree.azs.iter().zip(self.all(NEW)).filter(|(_, new)| waiting.contains(new)) {
+            self.rename_in(az)?;
+        }
+        self.delete_old()
+    }
+
+    fn rename_in(self, az: &Path) -> Result<(), OpenError> {
+        let files = self.tree.files;
+        let [new, current, old] = [NEW, CURRENT, OLD].map(|prefix| az.join(FORKS).join(self.entry(prefix)));
+        let volume_in = |own: &PathBuf| identity::of_fork(files, std::slice::from_ref(own));
+        let has_old = self.tree.has(az, &self.entry(OLD))?;
+        // A writer that did not reach this AZ at its open may have made the directory again, and committed to it.
+        let found = volume_in(&current)?;
+        let is_rebuilt = found.is_some() && (has_old || found == volume_in(&new)?);
+        seeded_bug!(RebuiltReplaced: is_rebuilt = false);
+        if is_rebuilt {
+            unless_missing(files.remove_tree(&old)).map_err(io_at(&old))?;
+            files.rename(&new, &old).map_err(io_at(&new))?;
+        } else {
+            if has_old {
+                unless_missing(files.remove_tree(&current)).map_err(io_at(&current))?;
+            }
+            unless_missing(files.rename(&current, &old)).map_err(io_at(&current))?;
+            files.rename(&new, &current).map_err(io_at(&new))?;
+        }
+        sync_above(files, &current)
+    }
+
+    /// Deletes what is left of the old fork after the renames.
+    pub(super) fn delete_old(self) -> Result<(), OpenError> {
+        let files = self.tree.files;
+        self.existing(CURRENT)?.iter().try_for_each(|az| links::move_up(files, az))?;
+        // These lead to the new fork's slots now.
+        for link in self.existing(OLD)?.iter().flat_map(|az| slots_in(az)).filter(|slot| files.is_link(slot)) {
+            files.remove_file(&link).map_err(io_at(&link))?;
+            sync_above(files, &link)?;
+        }
+        self.delete(OLD)
+    }
+
+    /// Deletes a new fork whose state the parent does not hold.
+    pub(super) fn delete_new(self) -> Result<(), OpenError> {
+        self.delete(NEW)
+    }
+
+    fn delete(self, prefix: &str) -> Result<(), OpenError> {
+        let directories = self.existing(prefix)?;
+        delete_directories(self.tree.files, &directories)?;
+        directories.iter().try_for_each(|own| sync_above(self.tree.files, own))
+    }
+}

@@ -1,0 +1,206 @@
+//! Finds and makes the directories of a volume's named forks, which lie at `<az>/forks/NAME`.
+
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::Slot;
+use crate::config::placement::{FORKS, is_fork_name};
+use crate::engine::slot::forks::files::{DiskFiles, ForkFiles};
+use crate::engine::slot::forks::links;
+use crate::engine::slot::placement::{Azs, io_at};
+use crate::error::OpenError;
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// Before a fork's name: the new fork of a reset.
+pub(super) const NEW: &str = ".new-";
+/// Before a fork's name: the old fork at the end of a reset.
+pub(super) const OLD: &str = ".old-";
+/// Before a fork's name: the empty file that records a removal while an AZ was away.
+pub(super) const REMOVED: &str = ".removed-";
+
+/// The AZs of a volume, as the place of its forks.
+#[derive(Clone, Copy)]
+pub(crate) struct ForkTree<'a> {
+    pub files: &'a dyn ForkFiles,
+    pub azs: &'a [PathBuf; 3],
+    /// False for an AZ that is missing, or did not answer.
+    pub present: [bool; 3],
+}
+
+impl<'a> ForkTree<'a> {
+    pub fn of(parent: &'a Azs) -> ForkTree<'a> {
+        ForkTree { files: &DiskFiles, azs: &parent.paths, present: parent.present().map(|az| az.is_some()) }
+    }
+
+    pub(super) fn in_reach(self) -> impl Iterator<Item = &'a PathBuf> {
+        self.azs.iter().zip(self.present).filter_map(|(az, is_present)| is_present.then_some(az))
+    }
+
+    /// The first AZ that is missing, or has no slot and so may be a mount point without its disk.
+    pub(super) fn az_away(self) -> Option<&'a PathBuf> {
+        let mut azs = self.azs.iter().zip(self.present);
+        azs.find(|(az, is_present)| !is_present || !has_slots(self.files, az)).map(|(az, _)| az)
+    }
+
+    /// The paths of an entry among the forks, in all AZs.
+    pub fn paths(self, entry: &str) -> [PathBuf; 3] {
+        self.azs.each_ref().map(|az| az.join(FORKS).join(entry))
+    }
+
+    /// Whether an AZ lists exactly this entry among its forks.
+    pub(super) fn has(self, az: &Path, entry: &str) -> Result<bool, OpenError> {
+        let forks = az.join(FORKS);
+        self.files.lists(&forks, entry).map_err(io_at(&forks))
+    }
+
+    /// The paths of an entry in the AZs that list it.
+    pub fn existing(self, entry: &str) -> Result<Vec<PathBuf>, OpenError> {
+        let mut found = Vec::new();
+        for az in self.in_reach() {
+            if self.has(az, entry)? {
+                found.push(az.join(FORKS).join(entry));
+            }
+        }
+        Ok(found)
+    }
+
+    /// Refuses a name that leads to the directories of another fork, as where the file system ignores case.
+    pub fn check_name(self, name: &str) -> Result<(), OpenError> {
+        for az in self.in_reach() {
+            for entry in ["", NEW, OLD].map(|prefix| format!("{prefix}{name}")) {
+                let path = az.join(FORKS).join(&entry);
+                if self.files.exists(&path) && !self.has(az, &entry)? {
+                    return Err(name_not_kept(&path));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the three directories `entry` for the fork `name`, with links for the slots that belong on other disks.
+    pub fn make(self, entry: &str, name: &str) -> Result<(), OpenError> {
+        if let Some(az) = self.present.iter().position(|is_present| !is_present) {
+            return Err(OpenError::Missing(self.azs[az].clone()));
+        }
+        let own = self.paths(entry);
+        self.azs.iter().zip(&own).try_for_each(|(az, own)| make_in(self.files, az, own))?;
+        links::make(self, name, &own)
+    }
+
+    /// The entries among the forks, for each AZ that is in reach.
+    fn listings(self) -> Result<Vec<BTreeSet<String>>, OpenError> {
+        self.in_reach().map(|az| entries(self.files, az).map_err(io_at(&az.join(FORKS)))).collect()
+    }
+
+    /// The names of the forks that have a directory in an AZ that is in reach.
+    pub fn names(self) -> Result<BTreeSet<String>, OpenError> {
+        Ok(forks_among(&self.listings()?))
+    }
+
+    /// Whether the fork `name` has forks of its own.
+    pub(super) fn has_forks_below(self, name: &str) -> Result<bool, OpenError> {
+        let azs = &self.paths(name);
+        Ok(!self.existing(name)?.is_empty() && !ForkTree { azs, ..self }.names()?.is_empty())
+    }
+
+    /// The forks whose removal an AZ has missed.
+    pub(super) fn partly_removed(self) -> Result<BTreeSet<String>, OpenError> {
+        let listings = self.listings()?;
+        let forks = forks_among(&listings);
+        let marked = listings.iter().flatten().filter_map(|entry| entry.strip_prefix(REMOVED));
+        Ok(marked.filter(|name| is_fork_name(name) && !forks.contains(*name)).map(String::from).collect())
+    }
+}
+
+fn name_not_kept(path: &Path) -> OpenError {
+    OpenError::Placement(format!(
+        "{}: this file system ignores case or trailing dots, and takes that name for another one; choose a fork name \
+         that differs in more than these, or a file system that tells them apart",
+        path.display()
+    ))
+}
+
+/// Whether some file systems take the two fork names for the same. Such names are ASCII, so normalization plays no part.
+pub(crate) fn may_be_confused(one: &str, other: &str) -> bool {
+    one != other && one.trim_end_matches('.').eq_ignore_ascii_case(other.trim_end_matches('.'))
+}
+
+/// Makes the directory `own` of a fork in one AZ of its parent, durably. It may exist already, under exactly that name.
+pub(super) fn make_in(files: &dyn ForkFiles, az: &Path, own: &Path) -> Result<(), OpenError> {
+    let forks = az.join(FORKS);
+    let make = |directory: &Path, above: &Path| match files.make_dir(directory, above) {
+        Err(e) if e.kind() == io::ErrorKind::AlreadyExists => Ok(false),
+        made => made.map(|()| true).map_err(io_at(directory)),
+    };
+    make(&forks, az)?;
+    files.sync_dir(az).map_err(io_at(az))?;
+    let is_new = make(own, &forks)?;
+    let name = own.file_name().unwrap_or_default().to_string_lossy();
+    if !files.lists(&forks, &name).map_err(io_at(&forks))? {
+        if is_new {
+            files.remove_dir(own).map_err(io_at(own))?;
+        }
+        return Err(name_not_kept(own));
+    }
+    seeded_bug!(ForkUnsynced: return Ok(()));
+    files.sync_dir(&forks).map_err(io_at(&forks))
+}
+
+/// The paths at which a directory may have slots.
+pub(super) fn slots_in(az: &Path) -> [PathBuf; 6] {
+    Slot::ALL.map(|slot| az.join(format!("slot-{slot}")))
+}
+
+/// Whether a directory is an AZ with its disk.
+pub(super) fn has_slots(files: &dyn ForkFiles, az: &Path) -> bool {
+    slots_in(az).iter().any(|slot| files.exists(slot))
+}
+
+/// The names in an AZ's directory of forks.
+pub(super) fn entries(files: &dyn ForkFiles, az: &Path) -> io::Result<BTreeSet<String>> {
+    match files.names(&az.join(FORKS)) {
+        Err(e) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(BTreeSet::new()),
+        listed => listed.map(BTreeSet::from_iter),
+    }
+}
+
+/// The forks among the entries of a volume's AZs. A directory does not count if its AZ has missed the fork's removal.
+pub(super) fn forks_among(listings: &[BTreeSet<String>]) -> BTreeSet<String> {
+    let is_removed = |name: &String| {
+        let mark = format!("{REMOVED}{name}");
+        let marked: Vec<_> = listings.iter().filter(|entries| entries.contains(&mark)).collect();
+        // Earlier releases may leave marks when they make a new fork of that name. Only one AZ can miss a removal.
+        let is_in_one_az = listings.iter().filter(|entries| entries.contains(name)).count() == 1;
+        seeded_bug!(MarkTrusted: is_in_one_az = true);
+        is_in_one_az && !marked.is_empty() && marked.iter().all(|entries| !entries.contains(name))
+    };
+    listings.iter().flatten().filter(|name| is_fork_name(name) && !is_removed(name)).cloned().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_is_a_fork_unless_only_its_az_has_missed_the_removal() {
+        for (azs, is_fork) in [
+            (["a", "a", "a"], true),
+            (["", "", "a"], true),
+            ([".removed-a", ".removed-a", "a"], false),
+            (["", ".removed-a", "a"], false),
+            ([".removed-b", ".removed-b", "a"], true),
+            ([".removed-a a", ".removed-a", "a"], true),
+            ([".removed-a", "a", "a"], true),
+        ] {
+            let listings = azs.map(|az| az.split_whitespace().map(String::from).collect());
+            assert_eq!(forks_among(&listings).len(), usize::from(is_fork), "{azs:?}");
+        }
+    }
+
+    #[test]
+    fn names_may_be_confused_by_case_and_trailing_dots() {
+        for (other, expected) in [("a.b", false), ("A.b", true), ("a.b..", true), ("ab", false), ("a..b", false)] {
+            assert_eq!(may_be_confused("a.b", other), expected, "{other}");
+        }
+    }
+}

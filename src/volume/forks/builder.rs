@@ -1,0 +1,86 @@
+//! Makes the volume of a named fork on real disks, for a creation or a reset.
+
+use crate::config::options::Options;
+use crate::config::placement::Placement;
+use crate::engine::checkpoint::fork_pin::{ForkPin, is_left_out};
+use crate::engine::reader::open_without_parent;
+use crate::engine::slot::forks::changes::NewFork;
+use crate::engine::slot::forks::places::DirectoryLocks;
+use crate::engine::slot::forks::swap::ForkSwap;
+use crate::engine::slot::forks::tree::ForkTree;
+use crate::engine::writer::lifecycle::open::OpenVolume;
+use crate::error::{ForkError, KeyError, OpenError};
+use crate::volume::forks::parent::Parent;
+use crate::volume::history::Point;
+use std::path::PathBuf;
+use uuid::Uuid;
+
+pub(super) struct ForkBuilder<'a> {
+    parent: Parent<'a>,
+    name: &'a str,
+    /// The parent's state that the fork begins with. None for the newest one.
+    at: Option<Point>,
+    /// The number of the parent's data key when the change began.
+    data_key: u32,
+    options: Options,
+    no_backup: bool,
+    is_reset: bool,
+}
+
+impl<'a> ForkBuilder<'a> {
+    pub fn new(parent: Parent<'a>, name: &'a str, at: Option<Point>, no_backup: bool) -> Result<Self, ForkError> {
+        parent.place_of(name)?;
+        let data_key = parent.key_store().newest_number();
+        let options = parent.options_of_fork(parent.azs()?)?;
+        Ok(ForkBuilder { parent, name, at, data_key, options, no_backup, is_reset: false })
+    }
+
+    pub fn options(&self) -> &Options {
+        &self.options
+    }
+
+    /// A new fork takes its key from the root's disks, which have other keys than the parent's handle around a change.
+    fn check_keys(&self, created: Result<OpenVolume, OpenError>) -> Result<OpenVolume, ForkError> {
+        let keys = self.parent.key_store().list();
+        let is_former = |number| keys.as_ref().is_some_and(|list| list.older.iter().any(|older| older.0 == number));
+        match created {
+            Err(OpenError::Key(KeyError::Wrong { .. } | KeyError::NotSealed)) => Err(ForkError::KeysChanged),
+            Ok(fork) if is_former(fork.writer.key_store().newest_number()) => Err(ForkError::KeysChanged),
+            other => Ok(other?),
+        }
+    }
+}
+
+impl NewFork for ForkBuilder<'_> {
+    fn inherit(&mut self, old: Uuid) -> Result<(), ForkError> {
+        self.is_reset = true;
+        self.no_backup = is_left_out(old);
+        match open_without_parent(&self.parent.place_of(self.name)?, &self.options) {
+            Ok(old) => {
+                self.options.window = Some(old.past().window);
+                self.options.cold = Some(old.view().reads().pages.reader.cold);
+                Ok(())
+            }
+            Err(e @ (OpenError::Key(_) | OpenError::Io { .. })) => Err(e.into()),
+            // A reset is also the way out for a fork that is damaged, or has no files.
+            Err(_) => Ok(()),
+        }
+    }
+
+    fn build(&mut self, azs: &[PathBuf; 3]) -> Result<Uuid, ForkError> {
+        let created = OpenVolume::create_fork(&Placement::from(azs.clone()), &self.options, self.no_backup);
+        let fork = self.check_keys(created)?;
+        fork.close(self.options.stall_max)?;
+        let id = fork.writer.geometry.volume;
+        if self.is_reset {
+            ForkSwap { tree: ForkTree::of(self.parent.azs()?), name: self.name }.copy_side_files(id)?;
+        }
+        Ok(id)
+    }
+
+    fn hold(&mut self, id: Uuid) -> Result<(), ForkError> {
+        // The writer refuses the request once this lock is gone, so that of a killed process cannot take effect late.
+        let _at_work = DirectoryLocks::of_fork(self.parent.azs()?.present(), id)?;
+        self.parent.hold(ForkPin { id, name: Some(self.name.into()) }, self.at.clone(), Some(self.data_key))
+    }
+}
