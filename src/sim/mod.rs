@@ -33,6 +33,8 @@ mod dir;
 mod fault_injection;
 mod faults;
 mod file;
+#[cfg(test)]
+mod forks;
 mod fragments;
 #[cfg(test)]
 mod high_addresses;

@@ -13,6 +13,7 @@ mod copies;
 mod forks;
 mod members;
 mod mounts;
+mod named_forks;
 mod opening;
 mod overtaken;
 mod past_states;
@@ -225,6 +226,24 @@ counterexamples! {
     C140 cold::fragments_stay_until_their_whole_stripe_is_freed [PartOfStripePunched "S1"]
     C141 cold::the_bit_stays_until_all_slots_have_gone_back [BitClearedEarly "R1"]
     C142 forks::two_histories_may_part_within_a_coded_stripe []
+    C150 named_forks::a_forks_directories_are_durable_before_its_pin [ForkUnsynced "K1"]
+    C151 named_forks::a_forks_pin_goes_before_its_files [FilesBeforePin "K1"]
+    C152 named_forks::leftovers_are_deleted_only_after_a_checkpoint [LeftoverUnreleased "K2"]
+    C153 named_forks::a_fork_is_not_written_while_its_removal_is_in_doubt [RemovalUnannounced "K2"]
+    C154 named_forks::a_parent_frees_nothing_that_a_fork_reads [ForkUnpinned "K1"]
+    C155 named_forks::a_rewind_keeps_the_pins_of_forks [RewindDropsForks "K2"]
+    C156 named_forks::a_scratch_fork_keeps_its_pin_while_it_is_open [ScratchReleased "K1"]
+    C157 named_forks::a_reset_takes_effect_in_one_checkpoint [ResetInTwoSteps "K2", RenameBeforePin "K1"]
+    C158 named_forks::an_interrupted_reset_is_decided_by_a_checkpoint [SettledUnconfirmed "K2"]
+    C159 named_forks::a_removal_decides_an_interrupted_reset_first [ResetOutlivesRemoval "K2"]
+    C160 named_forks::a_reset_keeps_a_directory_that_was_rebuilt [RebuiltReplaced "K1"]
+    C161 named_forks::a_fork_is_created_only_with_all_disks [ForkOnMountPoint "K1"]
+    C162 named_forks::an_old_mark_deletes_no_fork [MarkTrusted "K1"]
+    C163 named_forks::a_name_in_another_case_changes_no_fork [NameTrusted "K1"]
+    C164 named_forks::directories_are_deleted_only_if_no_pin_names_them [OwnerUnchecked "K1"]
+    C165 named_forks::a_checkpoint_may_be_the_first_record_of_a_fork [WindowOfNewFork "K1"]
+    C166 named_forks::a_fork_gets_no_pin_after_a_key_change [PinUnderFormerKey "K1"]
+    C167 named_forks::the_parents_new_key_opens_a_fork_that_a_key_change_has_not_reached [ForkKeyUnrelated "K1"]
 }
 
 #[test]
