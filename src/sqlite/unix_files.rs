@@ -53,7 +53,7 @@ impl UnixVfs {
     /// # Safety
     /// `file` has room for a [`Handle`], and `out_flags` is null or valid.
     pub unsafe fn open_temporary(&'static self, file: *mut sqlite3_file, flags: c_int, out_flags: *mut c_int) -> c_int {
-        let temporary = TemporaryFile::backed_by(0, Box::new(move || Ok(Box::new(UnixFile::create(self, flags)?))));
+        let temporary = TemporaryFile::backed_by(0, Box::new(move || Ok(Box::new(UnixFile::open(self, flags)?))));
         // SAFETY: the caller vouches for both.
         unsafe {
             file.cast::<Handle>().write(Handle::new(&self.host, SqliteFile::Temporary(Box::new(temporary))));
@@ -95,7 +95,7 @@ fn checked(code: Option<c_int>) -> io::Result<()> {
 }
 
 impl UnixFile {
-    fn create(unix: &UnixVfs, flags: c_int) -> io::Result<UnixFile> {
+    fn open(unix: &UnixVfs, flags: c_int) -> io::Result<UnixFile> {
         // SAFETY: the name ends with a zero.
         let vfs = unsafe { (unix.host.vfs_find)(c"unix".as_ptr()) };
         // SAFETY: a registered VFS is valid.
