@@ -57,7 +57,13 @@ impl OpenStore {
         open.unwrap_or_else(|| {
             let new = Arc::<OpenStore>::new_cyclic(|own| OpenStore::new(volume.clone(), own.clone()));
             *structure = Some(Arc::<OpenStore>::downgrade(&new));
-            new.merger.finish_before_compact_and_close();
+            // `compact` and `close` finish the merge and the freeing. A simulated volume keeps its own schedule.
+            if !volume.is_driven() {
+                let merger = new.lifetime.unpinned(&new.merger);
+                volume.free_unused_with(move |begun, purpose| {
+                    merger.pin().is_some_and(|merger| merger.merge_or_free(begun, purpose))
+                });
+            }
             new
         })
     }

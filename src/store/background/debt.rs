@@ -8,8 +8,8 @@ use crate::store::background::free::Freeing;
 use crate::store::background::merger::Merger;
 use crate::store::buffer::pace::SPACE_AFTER_SHRINKING;
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::catalogue::Catalogue;
 use crate::store::catalogue::debt::estimate_pages;
+use crate::store::catalogue::{Catalogue, Part};
 use crate::store::error::StoreError;
 use crate::store::locks::Locks;
 use crate::volume::Volume;
@@ -76,14 +76,21 @@ impl DebtPayer {
     }
 
     fn pay(&self, turnover: PageTurnover) -> Result<(), StoreError> {
-        let (pages, parts) = self.freeing.unused_parts()?;
+        let pages = TxnSnapshot::new(self.volume.newest());
+        let Some(catalogue) = pages.catalogue()? else { return Ok(()) };
+        let in_use = self.freeing.staged();
+        let mut parts = catalogue.unused(&pages)?;
+        parts.retain(|part| !matches!(part, Part::Listed(list) if in_use.contains(list)));
         if !parts.is_empty() {
             self.freeing.free_soon();
         }
-        let Some(catalogue) = pages.catalogue()? else { return Ok(()) };
         let journals = catalogue.journals(&pages)?.len();
         if journals > 0 || pages.catalogue_of_runs()?.is_some() {
-            self.merger.merge_unless_running(&mut self.locks.lock_newest());
+            // An earlier process may have left them, or a rewind brought them back.
+            let mut state = self.locks.lock_newest();
+            if !state.has_merger {
+                self.merger.merge_soon(&mut state);
+            }
         }
         let debt = DebtFacts {
             page_size: self.volume.page_size() as u64,

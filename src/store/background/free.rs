@@ -191,7 +191,7 @@ impl Freeing {
         self.free_soon();
     }
 
-    #[cfg(test)]
+    /// The first list pages of the pages that are being staged.
     pub fn staged(&self) -> Vec<PageId> {
         self.staged.lock().clone()
     }
@@ -199,15 +199,6 @@ impl Freeing {
     /// Frees detached pages for a commit that has found the volume full. The thread may have freed some since `steps`.
     pub fn has_freed_space(&self, steps: u64) -> bool {
         (0..FREED).take_while(|_| matches!(self.free_some(), Ok(true))).count() > 0 || self.steps() != steps
-    }
-
-    /// The newest state, and its parts that wait to be freed.
-    pub(super) fn unused_parts(&self) -> Result<(TxnSnapshot, Vec<Part>), StoreError> {
-        let pages = TxnSnapshot::new(self.volume.newest());
-        let mut parts = pages.catalogue()?.map_or(Ok(Vec::new()), |catalogue| catalogue.unused(&pages))?;
-        let in_use = self.staged.lock();
-        parts.retain(|part| !matches!(part, Part::Listed(list) if in_use.contains(list)));
-        Ok((pages, parts))
     }
 
     /// Pages that were written ahead of a commit that never came, or else the parts that were detached last.

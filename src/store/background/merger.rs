@@ -223,16 +223,6 @@ impl Merger {
         }
     }
 
-    /// The last resort of a removal on a full volume: applies the buffered removals to their leaves even if that gains no space,
-    /// so that their journals can be freed. Returns whether it has applied any.
-    pub fn has_applied_removals(&self) -> Result<bool, StoreError> {
-        let has_applied = self.worker.shrinker.apply_removals()?;
-        if has_applied {
-            self.note_removal();
-        }
-        Ok(has_applied)
-    }
-
     /// Makes at most so many steps for a commit, and ends once no more than so many journals are left. The caller has no lock.
     pub fn pay(&self, steps: u64, journals_left: usize) -> Result<(), StoreError> {
         // The thread tries again after its pause.
@@ -266,19 +256,9 @@ impl Merger {
         }
     }
 
-    /// Lets the volume finish the merge and the freeing while this store is open. A simulated volume keeps its own schedule.
-    pub fn finish_before_compact_and_close(self: &Arc<Self>) {
-        if !self.volume.is_driven() {
-            let weak = self.lifetime.unpinned(self);
-            self.volume.free_unused_with(move |begun, purpose| {
-                weak.pin().is_some_and(|merger| merger.merge_or_free(begun, purpose))
-            });
-        }
-    }
-
     /// Makes a step of the merge of the journals that are older than `before`, or else of the freeing. Returns whether it has.
     /// After an error the journals and the parts stay in the catalogue, and `Store::wait_freed` tells why.
-    fn merge_or_free(&self, before: Lsn, purpose: FreeingFor) -> bool {
+    pub fn merge_or_free(&self, before: Lsn, purpose: FreeingFor) -> bool {
         let is_close = purpose == FreeingFor::Close;
         let is_left = is_close && *self.is_left.get_or_init(|| self.worker.is_worth_leaving());
         if is_close {
@@ -300,13 +280,6 @@ impl Merger {
         let before = self.volume.appended();
         while !matches!(self.step_and_report(before, depth)?, MergeStep::Idle) {}
         Ok(())
-    }
-
-    /// Starts the thread for journals and runs that an earlier process has left, or a rewind has brought back.
-    pub fn merge_unless_running(self: &Arc<Self>, state: &mut CommitState) {
-        if !state.has_merger {
-            self.merge_soon(state);
-        }
     }
 
     /// Starts the thread, or wakes it. A simulated volume keeps its own schedule.

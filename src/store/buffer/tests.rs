@@ -215,7 +215,7 @@ fn a_dropped_store_leaves_its_journal_and_a_closed_one_does_not() {
     store.insert(TABLE, 1, &[1][..]).unwrap().wait().unwrap();
     drop(store);
     check(&on_disk(), &model);
-    Store::open(dir.path(), &options()).unwrap().close().unwrap();
+    commit_and_close(Store::open(dir.path(), &options()).unwrap());
     assert_eq!(journals(&on_disk()), 0);
     check(&on_disk(), &model);
 }
@@ -230,10 +230,19 @@ fn a_close_leaves_scattered_inserts_once_and_no_removal() {
         store.close().unwrap();
         assert_eq!(journals(&on_disk()), usize::from(!removes));
         check(&on_disk(), &model);
-        Store::open(dir.path(), &options().cache_bytes(SMALL_CACHE)).unwrap().close().unwrap();
+        let open = || Store::open(dir.path(), &options().cache_bytes(SMALL_CACHE)).unwrap();
+        open().close().unwrap();
+        assert_eq!(journals(&on_disk()), usize::from(!removes));
+        commit_and_close(open());
         assert_eq!(journals(&on_disk()), 0);
         check(&on_disk(), &model);
     }
+}
+
+/// Its commit changes no table.
+fn commit_and_close(store: Store) {
+    store.update(|txn| txn.file("file")?.set_len(1)).unwrap().1.wait().unwrap();
+    store.close().unwrap();
 }
 
 const SMALL_CACHE: u64 = 256 << 10;

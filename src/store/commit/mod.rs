@@ -161,9 +161,11 @@ impl Committer {
                         && self.merger.has_freed_space_or_merged(steps)
                         && tries.go_on(self.shrinker.fill()) => {}
                 Err(e) if e.is_full() && set.is_removal() => {
-                    if !self.merger.has_applied_removals()? {
+                    // The last resort: once the buffered removals are applied, their journals can be freed.
+                    if !self.shrinker.apply_removals()? {
                         return Err(removal::refuse_removal(&self.volume));
                     }
+                    self.merger.note_removal();
                     tries = SpaceTries::default();
                 }
                 Err(e) => return Err(unless_rewound(e, &set.mtr)),
