@@ -103,10 +103,10 @@ pub fn a_scratch_fork_keeps_its_pin_while_it_is_open() -> Passed {
     let pins = |family: &Family| family.writer.as_ref().map(|open| open.writer.timeline.retention().forks().count());
     let scratch = family.open_parent()?.scratch_fork(None, &Options::default()).map_err(broken("script"))?;
     family.clean_parent(None)?;
-    ensure(pins(&family) == Some(1), "K1: an open scratch fork has lost its pin")?;
+    ensure(pins(&family) == Some(1), "N1: an open scratch fork has lost its pin")?;
     scratch.close().map_err(broken("script"))?;
     family.clean_parent(None)?;
-    ensure(pins(&family) == Some(0), "K3: a closed scratch fork keeps its pin")
+    ensure(pins(&family) == Some(0), "N3: a closed scratch fork keeps its pin")
 }
 
 /// The power fails at some writes of the parent during a reset.
@@ -142,7 +142,7 @@ pub fn a_reset_keeps_a_directory_that_was_rebuilt() -> Passed {
     fork.make_stand_ins(&family.files, 2, &own).map_err(broken("script"))?;
     family.files.make_file(&own.join("slot-4"), "commits").map_err(broken("script"))?;
     family.open("a")?;
-    ensure(family.files.kind(&own.join("slot-4/commits")).is_ok(), "K1: a copy of acknowledged commits was deleted")?;
+    ensure(family.files.kind(&own.join("slot-4/commits")).is_ok(), "N1: a copy of acknowledged commits was deleted")?;
     family.remove_all()
 }
 
@@ -186,12 +186,12 @@ pub fn directories_are_deleted_only_if_no_pin_names_them() -> Passed {
     let mut family = with_fork(1, Layout::default())?;
     let rename = |family: &Family, from, to| {
         let mut both = family.tree().paths(from).into_iter().zip(family.tree().paths(to));
-        both.try_for_each(|(from, to)| family.files.rename(&from, &to)).map_err(broken("K1: the fork is gone"))
+        both.try_for_each(|(from, to)| family.files.rename(&from, &to)).map_err(broken("N1: the fork is gone"))
     };
     rename(&family, "a", "b")?;
     let removed = ForkChange { parent: &family, tree: family.tree(), name: "b" }.remove();
     rename(&family, "b", "a")?;
-    ensure(removed.is_err(), "K2: a removal that has deleted nothing succeeds")?;
+    ensure(removed.is_err(), "N2: a removal that has deleted nothing succeeds")?;
     family.check_all()
 }
 
@@ -220,7 +220,7 @@ pub fn a_fork_gets_no_pin_after_a_key_change() -> Passed {
     parent.rekey(key(1)).map_err(broken("script"))?;
     let held = parent.hold_fork(ForkPin { id: Uuid::from_u128(1), name: Some("a".into()) }, None, data_key);
     let pins = family.pins().map_err(broken("script"))?;
-    ensure(held.is_err() && pins.is_empty(), "K1: an encrypted volume has a new fork that is not encrypted")
+    ensure(held.is_err() && pins.is_empty(), "N1: an encrypted volume has a new fork that is not encrypted")
 }
 
 /// A key change ends after the parent, and the former key is thrown away. Keys are found by paths, so this uses real files.
@@ -240,5 +240,5 @@ pub fn the_parents_new_key_opens_a_fork_that_a_key_change_has_not_reached() -> P
         OpenVolume::open(&at, &with(1), false)?.writer.keys.rekey(&key(2))?;
         Ok(Volume::open(at.fork("a")?, &with(2))?.read(PageId::ROOT)?[0])
     };
-    ensure(play().map_err(broken("K1"))? == 7, "K1: the fork has lost its commit")
+    ensure(play().map_err(broken("N1"))? == 7, "N1: the fork has lost its commit")
 }

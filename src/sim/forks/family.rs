@@ -299,7 +299,7 @@ impl Family {
         let pinned = pins.into_iter().find(|(_, other)| other == name).map(|(id, _)| id);
         let possible = self.possible(name);
         if !possible.contains(&pinned) {
-            return Err(format!("K2: the fork {name} is {pinned:?}, and not among {possible:?}"));
+            return Err(format!("N2: the fork {name} is {pinned:?}, and not among {possible:?}"));
         }
         Ok(pinned)
     }
@@ -336,7 +336,7 @@ impl Family {
                 self.decide(name, None);
             }
             Err(e) if self.may_refuse(change, name, &e) => return Ok(Outcome::Refused),
-            Err(e) => return Err(format!("K2: {change:?} of {name} fails: {e}")),
+            Err(e) => return Err(format!("N2: {change:?} of {name} fails: {e}")),
         }
         Ok(Outcome::Done)
     }
@@ -357,21 +357,21 @@ impl Family {
     /// The state that the parent holds for a fork, read by a process of its own.
     fn base(&self, id: Uuid) -> Passed<ForkBase> {
         let (reader, process) = self.parent.open_read_only().map_err(broken("A1: the parent cannot be read"))?;
-        let base = reader.held_base(id, process).ok_or("K1: a reader of the parent does not find the pin")?;
-        base.map_err(broken("K1: the parent's state cannot be read"))
+        let base = reader.held_base(id, process).ok_or("N1: a reader of the parent does not find the pin")?;
+        base.map_err(broken("N1: the parent's state cannot be read"))
     }
 
     /// Reads a fork as a process does that may change nothing.
     pub fn read_fork(&self, name: &str) -> Passed {
         let Some(id) = self.pinned(name)? else { return Ok(()) };
         let fork = &self.forks[&id];
-        let place = ForkSwap { tree: self.tree(), name }.place_to_read(|new| new == id).map_err(broken("K1"))?;
+        let place = ForkSwap { tree: self.tree(), name }.place_to_read(|new| new == id).map_err(broken("N1"))?;
         let slots = fork.slots_at(&self.files, &place);
         if slots.len() < READ_QUORUM {
-            return Err(format!("K1: a reader of the fork {name} finds only the slots {slots:?}"));
+            return Err(format!("N1: a reader of the fork {name} finds only the slots {slots:?}"));
         }
         fork.volume.reach_only(slots);
-        let (reader, _process) = fork.volume.open_read_only().map_err(broken("K1: a fork cannot be reopened"))?;
+        let (reader, _process) = fork.volume.open_read_only().map_err(broken("N1: a fork cannot be reopened"))?;
         let view = reader.view();
         view.reads().base.store(Some(Arc::new(self.base(id)?)));
         fork.volume.check(|page| view.read(page)).map(drop)
@@ -393,10 +393,10 @@ impl Family {
         }
         let slots = fork.slots_at(&self.files, &place);
         if slots != self.in_reach() {
-            return Err(format!("K1: the writer of the fork {name} finds only the slots {slots:?}"));
+            return Err(format!("N1: the writer of the fork {name} finds only the slots {slots:?}"));
         }
         fork.volume.reach_only(slots);
-        let open = fork.volume.open(Some(self.base(id)?)).map_err(broken("K1: a fork cannot be reopened"))?;
+        let open = fork.volume.open(Some(self.base(id)?)).map_err(broken("N1: a fork cannot be reopened"))?;
         // It may commit now, so it must stay.
         self.decide(name, Some(id));
         self.open_fork = Some(OpenFork { name: name.into(), fork, open });
@@ -409,13 +409,13 @@ impl Family {
         fork.volume.check_writer(&open.volume)?;
         self.power.switch_on(crash.map(|crash| crash.cut));
         let written = fork.volume.write(&open.volume, &mut self.random);
-        if self.has_crashed(crash) { Ok(()) } else { written.map_err(broken("K1: a fork refuses a commit")) }
+        if self.has_crashed(crash) { Ok(()) } else { written.map_err(broken("N1: a fork refuses a commit")) }
     }
 
     /// Gives the fork that is open a history window, which a reset keeps.
     pub fn set_window_of_fork(&self) -> Passed {
         let Some(OpenFork { open, .. }) = &self.open_fork else { return Ok(()) };
-        open.volume.set_window(Duration::from_secs(3600), u64::MAX).map_err(broken("K1: a fork refuses a window"))
+        open.volume.set_window(Duration::from_secs(3600), u64::MAX).map_err(broken("N1: a fork refuses a window"))
     }
 
     /// Takes a disk away. Its AZ is missing then, or is an empty mount point. All copies must be complete.
@@ -474,7 +474,7 @@ impl Family {
 
     /// Deletes what a scrub deletes.
     pub fn finish_removals(&self) -> Passed {
-        self.tree().finish_removals().map_err(broken("K3"))
+        self.tree().finish_removals().map_err(broken("N3"))
     }
 
     /// Checks all forks once the parent's writer has decided what was interrupted, and all calls on slots so far.
@@ -498,6 +498,6 @@ impl Family {
         let mut left: Vec<PathBuf> = self.azs.iter().map(|az| az.join(FORKS)).collect();
         left.retain(|forks| self.files.kind(forks).is_ok());
         left.extend(self.files.files_below(SPARE.as_ref()).into_iter().filter(|_| !self.has_lost_links));
-        if left.is_empty() { Ok(()) } else { Err(format!("K3: {left:?} is left")) }
+        if left.is_empty() { Ok(()) } else { Err(format!("N3: {left:?} is left")) }
     }
 }

@@ -6,9 +6,9 @@
 //!
 //! | promise | |
 //! |---|---|
-//! | K1 | a fork with a pin can be opened, and shows its parent's state and its own acknowledged commits |
-//! | K2 | a change takes effect whole or not at all, and an outcome that was reported never changes |
-//! | K3 | once all forks are removed, none of their files is left |
+//! | N1 | a fork with a pin can be opened, and shows its parent's state and its own acknowledged commits |
+//! | N2 | a change takes effect whole or not at all, and an outcome that was reported never changes |
+//! | N3 | once all forks are removed, none of their files is left |
 
 pub(super) mod family;
 pub(super) mod files;

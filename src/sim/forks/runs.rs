@@ -228,12 +228,12 @@ fn equal_seeds_give_equal_runs_of_forks() {
 fn random_runs_find_seeded_bugs_of_forks() {
     use crate::base::bugs::{Bug, with};
     for (bug, expected) in [
-        (Bug::WindowOfNewFork, "K1: a fork cannot be reopened"),
+        (Bug::WindowOfNewFork, "N1: a fork cannot be reopened"),
         (Bug::NameTrusted, "K"),
-        (Bug::RewindDropsForks, "K2"),
-        (Bug::ForkUnpinned, "K1"),
-        (Bug::ForkUnsynced, "K1"),
-        (Bug::RenameBeforePin, "K1"),
+        (Bug::RewindDropsForks, "N2"),
+        (Bug::ForkUnpinned, "N1"),
+        (Bug::ForkUnsynced, "N1"),
+        (Bug::RenameBeforePin, "N1"),
     ] {
         // Other runs may fail earlier, at a check of the calls on the slots.
         let fails = |seed| Some((seed, with(bug, || run(seed)).err().filter(|what| what.starts_with(expected))?));

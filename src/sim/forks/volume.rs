@@ -211,9 +211,9 @@ impl SimVolume {
         let compare = |(page, byte): (&PageId, &Option<u8>)| match (read(*page), byte) {
             (Ok(found), Some(byte)) if found[..] == [*byte; PAGE] => Ok(()),
             (Err(ReadError::NoSuchPage(_)), None) => Ok(()),
-            (found, _) => Err(format!("K1: page {page} has {:?}, and not {byte:?}", found.map(|page| page[0]))),
+            (found, _) => Err(format!("N1: page {page} has {:?}, and not {byte:?}", found.map(|page| page[0]))),
         };
-        let mut result = Err("K1: the volume has no state".into());
+        let mut result = Err("N1: the volume has no state".into());
         for state in self.states.borrow().iter() {
             result = result.or_else(|_| state.iter().try_for_each(compare).map(|()| state.clone()));
         }
