@@ -6,6 +6,7 @@ use crate::sqlite::access::Access;
 use crate::sqlite::attached;
 use crate::sqlite::database::{hide_wal, says_wal};
 use crate::sqlite::error::SqliteError;
+use crate::sqlite::fork_connections::VolumeChoice;
 use crate::sqlite::host::SqliteApi;
 use crate::sqlite::temporary::TemporaryFile;
 use libsqlite3_sys::{self as ffi, sqlite3_file};
@@ -28,6 +29,7 @@ pub(super) struct Handle {
     base: sqlite3_file,
     host: &'static SqliteApi,
     file: SqliteFile,
+    pub choice: VolumeChoice,
 }
 
 // SQLite aligns its memory to 8 bytes.
@@ -35,7 +37,7 @@ const _: () = assert!(align_of::<Handle>() <= 8);
 
 impl Handle {
     pub fn new(host: &'static SqliteApi, file: SqliteFile) -> Handle {
-        Handle { base: sqlite3_file { pMethods: &METHODS }, host, file }
+        Handle { base: sqlite3_file { pMethods: &METHODS }, host, file, choice: VolumeChoice::default() }
     }
 }
 
@@ -73,6 +75,7 @@ unsafe fn with(
     // SAFETY: the caller vouches for it.
     let handle = unsafe { &mut *file.cast::<Handle>() };
     handle.host.answer(failed, || {
+        handle.choice.check()?;
         if let SqliteFile::Database(db) = &mut handle.file {
             db.follow_fork()?;
         }
@@ -211,6 +214,11 @@ unsafe extern "C" fn file_control(file: *mut sqlite3_file, operation: c_int, arg
         return ffi::SQLITE_NOTFOUND;
     }
     match operation {
+        // SAFETY: the argument points to the address of the connection. The file is an open handle.
+        ffi::SQLITE_FCNTL_PDB => unsafe {
+            (*file.cast::<Handle>()).choice.set_connection(*argument.cast::<usize>());
+            ffi::SQLITE_OK
+        },
         // It comes when all pages are written.
         // SAFETY: this is a method. The argument is null, or the name of a super-journal, which ends with a zero.
         ffi::SQLITE_FCNTL_SYNC => unsafe {

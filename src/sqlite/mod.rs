@@ -25,6 +25,7 @@ mod attached;
 mod database;
 mod error;
 mod extension;
+mod fork_connections;
 mod host;
 mod ignored_uris;
 mod lingering;

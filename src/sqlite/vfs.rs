@@ -4,6 +4,7 @@
 
 use crate::sqlite::access::Access;
 use crate::sqlite::error::SqliteError;
+use crate::sqlite::fork_connections::VolumeChoice;
 use crate::sqlite::host::SqliteApi;
 use crate::sqlite::methods::{Handle, SqliteFile};
 use crate::sqlite::parameters::{UriParameters, switch};
@@ -183,12 +184,13 @@ unsafe extern "C" fn open(
             return vfs.unix.open_temporary(file, flags, out_flags);
         }
         vfs.host.answer(ffi::SQLITE_CANTOPEN, || {
+            let mut choice = VolumeChoice::default();
             let opened = if flags & ffi::SQLITE_OPEN_MAIN_DB != 0 {
-                SqliteFile::Database(Box::new(vfs.open_database(
-                    CStr::from_ptr(name),
-                    &vfs.parameters(name)?,
-                    flags,
-                )?))
+                let uri = vfs.parameters(name)?;
+                if vfs.store.is_none() {
+                    choice = VolumeChoice::of(&uri);
+                }
+                SqliteFile::Database(Box::new(vfs.open_database(CStr::from_ptr(name), &uri, flags)?))
             } else if flags & ffi::SQLITE_OPEN_SUPER_JOURNAL != 0 {
                 attached::begin(CStr::from_ptr(name).to_bytes());
                 SqliteFile::SuperJournal
@@ -197,7 +199,9 @@ unsafe extern "C" fn open(
             } else {
                 return Err(SqliteError::Wal);
             };
-            file.cast::<Handle>().write(Handle::new(&vfs.host, opened));
+            let mut handle = Handle::new(&vfs.host, opened);
+            handle.choice = choice;
+            file.cast::<Handle>().write(handle);
             if let Some(out_flags) = out_flags.as_mut() {
                 *out_flags = flags;
             }

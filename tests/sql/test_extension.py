@@ -173,6 +173,23 @@ class Extension(Case):
             self.assertIn(found, [f"ok\n{last}", f"ok\n{last + 1}"])
         run(QUORATE, "verify", volume)
 
+    def test_a_connection_to_a_fork_attaches_the_live_volume_only_by_name(self):
+        volume = self.volume()
+        run(QUORATE, "sqlite", volume, "other", "CREATE TABLE t (n); INSERT INTO t VALUES (1), (2)")
+        run(QUORATE, "fork", volume, "trial")
+
+        def delete(main, name, n, status):
+            opening = ["-cmd", f".load {EXTENSION}", "-cmd", f".open file:db?vfs=quorate{main}"]
+            sql = f"ATTACH '{name}' AS other; DELETE FROM other.t WHERE n = {n}"
+            variables = os.environ | {"QUORATE_VOLUME": volume, "QUORATE_LOG": "1"}
+            return run("sqlite3", "-bail", ":memory:", *opening, sql, status=status, env=variables)
+
+        self.assertIn("main database is in a fork", delete("&fork=trial", "other", 1, status=10))
+        delete("&fork=trial", "file:other?fork=trial", 1, status=0)
+        delete("", "other", 2, status=0)
+        self.assertEqual(run(QUORATE, "sqlite", volume, "other", "SELECT n FROM t"), "1")
+        self.assertEqual(run(QUORATE, "sqlite", volume, "other", "SELECT n FROM t", "--fork", "trial"), "2")
+
     @pytest.mark.long
     def test_sqllogictest(self):
         """Each answer is that of the same SQLite in memory. A few recorded answers are those of older versions."""
