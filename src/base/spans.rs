@@ -90,8 +90,9 @@ mod on {
         pub fn returned(&self, end: Lsn) {
             let now = Instant::now();
             let engine = ENGINE.lock();
-            let sent = engine.sent.iter().find(|s| s.0 >= end).map(|s| s.1);
-            let decided = engine.decided.iter().find(|d| d.0 >= end).map(|d| (d.1, d.2));
+            // The commit's moments are among the newest.
+            let sent = engine.sent.iter().rev().take_while(|s| s.0 >= end).last().map(|s| s.1);
+            let decided = engine.decided.iter().rev().take_while(|d| d.0 >= end).last().map(|d| (d.1, d.2));
             drop(engine);
             let [Some(begun), Some(planned), Some(locked), Some(placed), Some(encoded)] = self.0 else { return };
             let (Some(sent), Some((reaped, decided))) = (sent, decided) else { return };

@@ -205,7 +205,7 @@ pub fn encode(
 /// Sets the checksum of a record that is complete otherwise.
 pub fn set_checksum(record: &mut [u8], seed: u32) {
     let crc = checksum(seed, record);
-    record[..4].copy_from_slice(&crc.to_le_bytes());
+    put(record, crc.to_le_bytes());
 }
 
 /// [`encode`] without the checksum.
@@ -238,13 +238,20 @@ pub fn encode_unchecked(out: &mut [u8], lsn: Lsn, epoch: u64, fields: &RecordFie
     let mut at = HEADER;
     if let Some(cpl) = cpl {
         let raw = RawCpl { wall_us: U64::new(cpl.wall_us), vdl: U64::new(cpl.vdl.0) };
-        out[at..at + CPL].copy_from_slice(raw.as_bytes());
+        put::<CPL>(&mut out[at..], zerocopy::transmute!(raw));
         at += CPL;
     }
     at += fields.steps.encode(&mut out[at..]);
     out[at..at + payload.len()].copy_from_slice(payload);
     out[at + payload.len()..].fill(0);
-    out[..HEADER].copy_from_slice(raw.as_bytes());
+    put::<HEADER>(out, zerocopy::transmute!(raw));
+}
+
+/// Writes `bytes` at the start of `out`. An array is copied by a few moves, even where the compiler inlines little.
+#[inline(always)]
+fn put<const N: usize>(out: &mut [u8], bytes: [u8; N]) {
+    let Some(start) = out.first_chunk_mut() else { unreachable!("a record has room for its header") };
+    *start = bytes;
 }
 
 /// Decodes and checks the record at the beginning of `bytes`, which were read at address `at`.

@@ -39,9 +39,10 @@ pub struct SpaceAhead {
     reclaiming: Lsn,
     /// The same for log that gets less of it: see [`SpaceNeed::Removal`].
     removing: Lsn,
-    /// The size that the reserve's part for removals should have, once a store has told it, and the one that each slot was told.
+    /// The size that the reserve's part for removals should have, once a store has set it.
     for_removals: Option<u64>,
-    told: [Option<u64>; SLOTS],
+    /// The slots whose reserve still has to get that size.
+    to_resize: SlotSet,
     /// The need of each slot's last job.
     asked: [SpaceNeed; SLOTS],
     /// The highest need for which each slot has no space, if it is full.
@@ -59,7 +60,7 @@ impl SpaceAhead {
             reclaiming: begin,
             removing: begin,
             for_removals: None,
-            told: [None; SLOTS],
+            to_resize: SlotSet::NONE,
             asked: [SpaceNeed::Commit; SLOTS],
             spent: [SpaceNeed::Commit; SLOTS],
         }
@@ -84,12 +85,11 @@ impl SpaceAhead {
             self.step = self.step.min(written.max(YOUNG_STEP));
             self.target = (tail + self.step).ceil(ALLOCATION_MIN).min(most);
         }
+        if self.to_resize != SlotSet::NONE {
+            self.resize_reserves(replicas);
+        }
         let (pg_size, epoch) = (replicas.geometry.pg_size, replicas.epoch);
         for slot in replicas.quorum.live().iter() {
-            if self.told[slot.index()] != self.for_removals && !replicas[slot].has_job(JobKind::Reserve) {
-                self.told[slot.index()] = self.for_removals;
-                replicas.give(slot, Job::Reserve { for_removals: self.for_removals });
-            }
             let (from, replica) = (replicas.quorum.allocated_to(slot), &replicas[slot]);
             let (need, until) = match replica.full {
                 true if from < self.reclaiming => (SpaceNeed::Reclaim, self.reclaiming.ceil(ALLOCATION_MIN)),
@@ -108,6 +108,15 @@ impl SpaceAhead {
                 let parts =
                     ReserveParts { fragments: reserve::cold_size(log_bytes), removals: self.for_removals.unwrap_or(0) };
                 replicas.give(slot, Job::Allocate { from, to, need, parts, pg_size, epoch });
+            }
+        }
+    }
+
+    fn resize_reserves(&mut self, replicas: &mut ReplicaSet) {
+        for slot in self.to_resize.and(replicas.quorum.live()).iter() {
+            if !replicas[slot].has_job(JobKind::Reserve) {
+                self.to_resize = self.to_resize.without(slot);
+                replicas.give(slot, Job::Reserve { for_removals: self.for_removals });
             }
         }
     }
@@ -187,7 +196,11 @@ impl Replicator {
     /// Sizes the reserve for a store whose keys would take so many bytes of log to remove.
     pub fn reserve_for_removals(&mut self, bytes: u64, now: Duration) {
         let log_bytes = bytes_in(&self.replicas.kept, Lsn::NONE, self.replicas.log.tail());
-        self.space.for_removals = Some(reserve::removals_size(bytes, log_bytes));
+        let size = Some(reserve::removals_size(bytes, log_bytes));
+        if size != self.space.for_removals {
+            self.space.for_removals = size;
+            self.space.to_resize = SlotSet::ALL;
+        }
         self.space.extend(&mut self.replicas, now);
         self.replicas.disk.submit();
     }
