@@ -51,6 +51,20 @@ fn another_volume_and_foreign_files_are_not_deleted() {
     assert!(notes.exists());
 }
 
+#[test]
+fn a_fork_with_foreign_files_is_neither_removed_nor_reset() {
+    let (_dir, at, trial) = with_trial();
+    let notes = trial.paths()[1].join("notes");
+    fs::write(&notes, "mine").unwrap();
+    let parent = Volume::open(at, &options()).unwrap();
+    for e in [parent.remove_fork("trial").unwrap_err(), parent.reset_fork("trial", None).unwrap_err()] {
+        assert!(e.to_string().contains("is not a file of a fork"), "{e}");
+    }
+    assert_eq!(own_note(trial).as_deref(), Some("fork"));
+    fs::remove_file(notes).unwrap();
+    parent.remove_fork("trial").unwrap();
+}
+
 /// A link leads from the one name to the other, as a file system does that ignores case.
 #[test]
 fn a_fork_does_not_open_under_another_spelling() {

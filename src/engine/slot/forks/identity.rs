@@ -2,7 +2,7 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::config::placement::FORKS;
-use crate::engine::format::file_name::{FileName, is_beside_slots};
+use crate::engine::format::file_name::{FileName, is_beside_slots, is_litter};
 use crate::engine::format::superblock::{Geometry, Superblock};
 use crate::engine::slot::forks::files::ForkFiles;
 use crate::engine::slot::forks::tree::{ForkTree, slots_in};
@@ -52,7 +52,7 @@ pub(super) fn of_fork(files: &dyn ForkFiles, directories: &[PathBuf]) -> Result<
 
 /// Whether an AZ of a fork may have an entry with this name. Desktops leave hidden files anywhere.
 fn may_be_in_az(name: &str) -> bool {
-    name.starts_with("slot-") || name.starts_with('.') || name == FORKS || is_beside_slots(name)
+    name.starts_with("slot-") || name.starts_with('.') || name == FORKS || is_beside_slots(name) || is_litter(name)
 }
 
 impl ForkTree<'_> {
@@ -64,12 +64,10 @@ impl ForkTree<'_> {
             Err(OpenError::Placement(format!("{path}: {what}, so nothing was deleted; move it away, and try again")))
         };
         let directories = self.existing(name)?;
-        if of_fork(self.files, &directories)?.is_none() {
-            for own in &directories {
-                let names = self.files.names(own).map_err(io_at(own))?;
-                if let Some(stranger) = names.iter().find(|name| !may_be_in_az(name)) {
-                    return refuse(&own.join(stranger), "is not a file of a fork");
-                }
+        for own in &directories {
+            let names = self.files.names(own).map_err(io_at(own))?;
+            if let Some(stranger) = names.iter().find(|name| !may_be_in_az(name)) {
+                return refuse(&own.join(stranger), "is not a file of a fork");
             }
         }
         for slot in directories.iter().flat_map(|own| slots_in(own)) {
