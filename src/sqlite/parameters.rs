@@ -7,8 +7,20 @@ use crate::sqlite::error::SqliteError;
 use std::ffi::CStr;
 
 /// A name that contains one of these, or is one typing error away from it, seems to choose a state.
-const STATE_NAMES: [&str; 11] =
-    ["fork", "branch", "snapshot", "clone", "volume", "settled", "timeline", "backtrack", "rewind", "restore", "asof"];
+const STATE_NAMES: [&str; 12] = [
+    "fork",
+    "branch",
+    "snapshot",
+    "clone",
+    "volume",
+    "settled",
+    "timeline",
+    "backtrack",
+    "rewind",
+    "restore",
+    "asof",
+    "scratch",
+];
 
 /// These choose a state only on their own or with [`FILLERS`]: `time` and `point_in_time` do, but `_time_format` does not.
 const STATE_WORDS: [&str; 37] = [
