@@ -211,17 +211,16 @@ fn a_scrub_reads_the_disk_where_direct_io_goes_through_the_page_cache() {
     close(volume);
 }
 
-/// Waiting for the writes of a dead process truncates a segment to its length. A write that extended it meanwhile would be
-/// cut off.
+/// ext2 cannot allocate ahead. Setting a segment's length instead could cut off the log of a successor.
 #[test]
 #[ignore = "needs root: mounts file systems"]
-fn no_log_write_extends_its_segment_on_ext2() {
+fn only_log_writes_extend_a_segment_on_ext2() {
     let dir = common::dir();
     let disk = Mount::of(dir.path(), "disk", 64, "ext2");
     let volume = Volume::create(common::make_azs(&disk.path), &options()).unwrap();
     common::patch(&volume, PageId::ROOT, 0, &[1]);
     let length = |slot| common::slot(&disk.path, slot).join("seg-00000000").metadata().map_or(0, |file| file.len());
-    common::until(|| (0..6).all(|slot| length(slot) > volume.health().tail.0));
+    common::until(|| (0..6).all(|slot| length(slot) == volume.health().tail.0.next_multiple_of(4096)));
     volume.close().unwrap();
 }
 

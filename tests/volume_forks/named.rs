@@ -306,7 +306,7 @@ fn a_uri_of_sqlite_names_a_fork() {
     fork.execute_batch("INSERT INTO t VALUES (10)").unwrap();
     parent.execute_batch("INSERT INTO t VALUES (100)").unwrap();
     assert_eq!([&parent, &fork, &other, &open("&fork=trial&mode=ro").unwrap()].map(sum), [101, 11, 11, 11]);
-    for (wrong, words) in [("&fork=other", "there is no fork"), ("&fork=", "is not a valid fork name")] {
+    for (wrong, words) in [("&fork=other", "there is no fork"), ("&fork=", "is empty")] {
         assert!(open(wrong).is_err() && quorate::sqlite::last_error().unwrap().to_string().contains(words), "{wrong}");
     }
 }

@@ -229,7 +229,7 @@ fn random_runs_find_seeded_bugs_of_forks() {
     use crate::base::bugs::{Bug, with};
     for (bug, expected) in [
         (Bug::WindowOfNewFork, "N1: a fork cannot be reopened"),
-        (Bug::NameTrusted, "K"),
+        (Bug::NameTrusted, "N"),
         (Bug::RewindDropsForks, "N2"),
         (Bug::ForkUnpinned, "N1"),
         (Bug::ForkUnsynced, "N1"),

@@ -106,8 +106,9 @@ fn a_commit_that_is_written_ahead_takes_its_keys_out_of_a_run() {
     };
     write(0..1000, 3, 300);
     write(0..1000, 1, 200);
-    write(0..1000, 2, 20_000);
     assert_eq!(runs(&store), 1);
+    // The long values put the run beyond its bound. Its merge would replace them if it still had their keys.
+    write(0..1000, 2, 20_000);
     check(&store.read().unwrap(), &model);
     store.read().unwrap().verify().unwrap();
 }
