@@ -131,6 +131,7 @@ fn child_that_is_paused() {
 fn work(dir: &Path, has_holes: bool) -> Result<(), Box<dyn Error>> {
     let step = |name| *STEP.lock().unwrap() = name;
     let volume = Volume::open(dir.join("volume"), &options_of(OLD, dir))?;
+    say("opened");
     volume.wait_repaired(PATIENCE);
     step("commit");
     (0..30).try_for_each(|_| add_and_report(&volume, 1))?;
@@ -246,7 +247,13 @@ impl Crashed {
         }
         let successor = Successor::run(dir.path(), case);
         old.signal(Signal::CONT);
-        lines.extend(old.join(PATIENCE));
+        let late = old.join(PATIENCE);
+        // A process that was paused before its claim is not replaced yet. It may become the next writer, with its own backup.
+        let is_next_writer = late.contains(&"opened".into()) && acknowledged(&late).next().is_some();
+        if !is_next_writer {
+            Successor::check_side_files(&at);
+        }
+        lines.extend(late);
         let pages = self.pages.iter().copied().chain(acknowledged(&lines));
         successor.check(dir.path(), pages.collect(), case);
         true
@@ -313,6 +320,16 @@ impl Successor {
         (!exists || volume.remove_fork("trial").is_ok()) && volume.create_fork_without_backup("trial", None).is_ok()
     }
 
+    fn check_side_files(at: &Path) {
+        let reader = Volume::open_read_only(at, &options()).unwrap();
+        if cfg!(feature = "backup") {
+            let bucket = reader.health().backup.unwrap().bucket;
+            assert!(bucket.ends_with(&format!("bucket-{NEW}")), "the backup note names {bucket}");
+        }
+        let conditions = files_named(at, "condition-backup_stopped");
+        assert_eq!(conditions.iter().filter(|file| file.extension().is_none()).count(), 3, "{conditions:?}");
+    }
+
     fn check(&self, dir: &Path, mut pages: Vec<(PageId, u8)>, case: Case<'_>) {
         fn check_pages(pages: &[(PageId, u8)], read: impl Fn(PageId) -> Result<Page, ReadError>) {
             for (page, writer) in pages {
@@ -323,12 +340,6 @@ impl Successor {
         pages.extend(self.pages.iter().map(|page| (*page, NEW)));
         let reader = Volume::open_read_only(&at, &options()).unwrap();
         check_pages(&pages, |page| reader.view().read(page));
-        if cfg!(feature = "backup") {
-            let bucket = reader.health().backup.unwrap().bucket;
-            assert!(bucket.ends_with(&format!("bucket-{NEW}")), "the backup note names {bucket}");
-        }
-        let conditions = files_named(&at, "condition-backup_stopped");
-        assert_eq!(conditions.iter().filter(|file| file.extension().is_none()).count(), 3, "{conditions:?}");
         drop(reader);
 
         // Without a scrub, repair fills only the gaps that are listed. So no copy may have been damaged unnoticed.
