@@ -448,6 +448,8 @@ pub struct HistoryHealth {
     pub held_by_snapshots: u64,
     /// The part of `held_by_snapshots` that only forks keep, named ones and scratch forks.
     pub held_by_forks: u64,
+    /// The number of rewinds whose former state is kept: see [`Volume::forget_rewinds`](crate::Volume::forget_rewinds).
+    pub rewinds: usize,
     /// The number of named forks.
     pub named_forks: usize,
     /// The snapshots, in the order in which they were taken.

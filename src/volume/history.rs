@@ -148,6 +148,16 @@ impl Volume {
         self.delete_snapshot(name)
     }
 
+    /// Gives up the states that are kept for 24 hours to undo rewinds, so that their space can be reclaimed. A snapshot or the
+    /// history window may still keep them.
+    ///
+    /// # Errors
+    /// [`HistoryError::Busy`] during a rewind, or [`HistoryError::Late`] if the checkpoint did not finish in time.
+    pub fn forget_rewinds(&self) -> Result<(), HistoryError> {
+        let writer = &self.handle.writer;
+        writer.checkpoint_with(RetentionChange::ForgetRewinds, writer.history_deadline())
+    }
+
     /// Sets how long past states are kept: see [`Options::window`](crate::Options::window). A zero `time` turns the
     /// window off.
     ///

@@ -129,3 +129,19 @@ fn a_window_that_fills_the_disks_can_be_made_shorter() {
     ok(&["window", &volume.volume, "off"]);
     assert!(volume.import("new"), "a shorter window frees no space");
 }
+
+/// A rewind discards the files that fill the disks, but keeps them for its undo.
+#[test]
+#[ignore = "needs root: mounts file systems"]
+fn the_state_before_a_rewind_that_fills_the_disks_can_be_deleted() {
+    let volume = FullVolume::new([64; 3]);
+    ok(&["snapshot", &volume.volume, "empty"]);
+    assert!(volume.fill("file") > 1);
+    let rewound = ok(&["backtrack", &volume.volume, "--to", "empty"]);
+    assert!(!volume.import("more"));
+    assert!(ok(&["info", &volume.volume, "--verbose"]).contains("1 snapshot and the undo of 1 rewind"));
+    ok(&["forget", &volume.volume, "--rewinds"]);
+    volume.is_no_dead_end(&[]);
+    assert_ne!(run(&["backtrack", &volume.volume, "--to", rewound.split_whitespace().last().unwrap()]).code, 0);
+    assert!(ok(&["snapshots", &volume.volume]).contains("empty"));
+}

@@ -143,12 +143,15 @@ fn by_many_processes_after_another_program_has_filled_the_disk() {
 #[test]
 #[ignore = "needs root: mounts file systems"]
 fn a_refusal_names_what_keeps_the_data_and_its_advice_works() {
-    for holder in ["a snapshot", "a fork", "the history window"].into_iter().take(common::cases(1, 3) as usize) {
+    for holder in
+        ["a snapshot", "a fork", "the history window", "a rewind"].into_iter().take(common::cases(1, 4) as usize)
+    {
         let mut cache = Cache::new(128, 600, Options::default());
         cache.insert(9000).unwrap();
         match holder {
             "a fork" => drop(cache.store.create_fork("kept").unwrap()),
             "the history window" => cache.store.volume().set_window(Duration::from_secs(86_400), 1 << 30).unwrap(),
+            "a rewind" => drop(cache.store.volume().backtrack(cache.store.volume().view().lsn()).unwrap()),
             _ => drop(cache.store.volume().snapshot("kept").unwrap()),
         }
         let cache = cache.filled();
@@ -158,6 +161,7 @@ fn a_refusal_names_what_keeps_the_data_and_its_advice_works() {
         match holder {
             "a fork" => cache.store.remove_fork("kept").unwrap(),
             "the history window" => cache.store.volume().set_window(Duration::ZERO, 0).unwrap(),
+            "a rewind" => cache.store.volume().forget_rewinds().unwrap(),
             _ => cache.store.volume().forget("kept").unwrap(),
         }
         cache.remove_old(0, 5000);

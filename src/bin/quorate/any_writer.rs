@@ -36,6 +36,10 @@ impl AnyWriter<'_> {
         on_either!(self.delete_snapshot(name))
     }
 
+    pub fn forget_rewinds(&self) -> Result<(), CliError> {
+        on_either!(self.forget_rewinds())
+    }
+
     pub fn set_window(&self, time: Duration, bytes: u64) -> Result<(), CliError> {
         on_either!(self.set_window(time, bytes))
     }

@@ -28,6 +28,7 @@ pub(crate) enum Request {
     DeleteSnapshot {
         name: String,
     },
+    ForgetRewinds,
     SetWindow {
         time: Duration,
         bytes: u64,
@@ -168,6 +169,7 @@ impl Request {
             Self::Members => ("members", vec![]),
             Self::Snapshot { name } => ("snapshot", vec![name.clone()]),
             Self::DeleteSnapshot { name } => ("delete_snapshot", vec![name.clone()]),
+            Self::ForgetRewinds => ("forget_rewinds", vec![]),
             Self::SetWindow { time: window, bytes } => ("set_window", vec![time(window), bytes.to_string()]),
             Self::Backtrack { to } => ("backtrack", encode_state(Some(to))),
             Self::ShareTo { at, paths } => ("share_to", [encode_state(at.as_ref()), paths.clone()].concat()),
@@ -227,6 +229,7 @@ impl Request {
             ["members"] => Self::Members,
             ["snapshot", name] => Self::Snapshot { name: name.into() },
             ["delete_snapshot", name] => Self::DeleteSnapshot { name: name.into() },
+            ["forget_rewinds"] => Self::ForgetRewinds,
             ["set_window", window, bytes] => Self::SetWindow { time: time(window)?, bytes: bytes.parse().ok()? },
             ["backtrack", kind, to] => Self::Backtrack { to: decode_state(kind, to)?? },
             ["share_to", kind, at, ref paths @ ..] => {
@@ -294,6 +297,7 @@ mod tests {
             (Request::Members, "members"),
             (Request::Snapshot { name: "a b".into() }, "snapshot\na b"),
             (Request::DeleteSnapshot { name: "a".into() }, "delete_snapshot\na"),
+            (Request::ForgetRewinds, "forget_rewinds"),
             (Request::SetWindow { time: most, bytes: 5 }, "set_window\n2000\n5"),
             (Request::Backtrack { to: StateName::Lsn(Lsn(8)) }, "backtrack\nlsn\n8"),
             (Request::Backtrack { to: StateName::Time(time_of(9)) }, "backtrack\ntime\n9"),

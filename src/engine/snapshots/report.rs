@@ -46,6 +46,7 @@ pub(crate) fn health(past: &Retention) -> HistoryHealth {
         held_by_window: held.window,
         held_by_snapshots: held.pins,
         held_by_forks: past.bytes_retained_by_forks(),
+        rewinds: past.pins.iter().filter(|pin| pin.is_undo()).count(),
         named_forks: past.named_forks().count(),
         snapshots: snapshots(past),
     }

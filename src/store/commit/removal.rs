@@ -90,7 +90,9 @@ pub(super) fn refuse_removal(volume: &Volume) -> StoreError {
     let why = match volume.cleaner().holder() {
         Some(LogHolder::Fork) => "a fork keeps the removed data: remove the fork with `quorate fork --remove`",
         Some(LogHolder::Snapshot) => "a snapshot keeps the removed data: delete it with `quorate forget`",
-        Some(LogHolder::Rewind) => "the state before a rewind keeps the removed data: wait until it is a day old",
+        Some(LogHolder::Rewind) => {
+            "the state before a rewind keeps the removed data: delete it with `quorate forget --rewinds`"
+        }
         Some(LogHolder::Window) => "the history window keeps the removed data: turn it off with `quorate window`",
         Some(LogHolder::View) => "an open transaction or view keeps the removed data: drop it",
         None if volume.has_parent() => {

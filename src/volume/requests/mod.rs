@@ -46,6 +46,7 @@ fn perform(volume: Volume, request: Request) -> Result<String, Refusal> {
             NewSnapshot { lsn, time, held }.encode()
         }
         Request::DeleteSnapshot { name } => volume.delete_snapshot(&name)?.encode(),
+        Request::ForgetRewinds => volume.forget_rewinds()?.encode(),
         Request::SetWindow { time, bytes } => volume.set_window(time, bytes)?.encode(),
         Request::Backtrack { to } => volume.backtrack(point_of(to))?.encode(),
         Request::ShareTo { at, paths } => share_to(&volume, at.map(point_of), Placement::new(paths))?.encode(),

@@ -164,6 +164,14 @@ impl RunningWriter {
         self.ask(Request::DeleteSnapshot { name: name.into() })
     }
 
+    /// See [`Volume::forget_rewinds`].
+    ///
+    /// # Errors
+    /// [`AskError`].
+    pub fn forget_rewinds(&self) -> Result<(), AskError> {
+        self.ask(Request::ForgetRewinds)
+    }
+
     /// See [`Volume::set_window`].
     ///
     /// # Errors

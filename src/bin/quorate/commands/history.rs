@@ -78,18 +78,25 @@ pub fn snapshots(ctx: &Context, arguments: &SnapshotsArguments) -> Result<(), Cl
 /// Space that only this snapshot used is reclaimed in the background.
 #[derive(clap::Args)]
 #[command(visible_alias = "delete-snapshot")]
-#[command(after_help = examples(&["quorate forget db monday"]))]
+#[command(after_help = examples(&["quorate forget db monday", "quorate forget db --rewinds"]))]
 pub struct ForgetArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
     /// The name of the snapshot
-    #[arg(value_parser = parse::name)]
-    name: String,
+    #[arg(value_parser = parse::name, required_unless_present = "rewinds")]
+    name: Option<String>,
+    /// Delete the states that are kept to undo rewinds, instead of a snapshot
+    #[arg(long, conflicts_with = "name")]
+    rewinds: bool,
 }
 
-/// `quorate forget`: deletes a snapshot.
+/// `quorate forget`: deletes a snapshot, or the states before rewinds.
 pub fn delete_snapshot(ctx: &Context, arguments: &ForgetArguments) -> Result<(), CliError> {
-    let ForgetArguments { volume: path, name } = arguments;
+    let path = &arguments.volume;
+    let Some(name) = &arguments.name else {
+        ctx.change(path, |writer| writer.forget_rewinds())?;
+        return ctx.print(json!({ "forgot_rewinds": true }), "deleted the states that were kept to undo rewinds");
+    };
     ctx.change(path, |writer| writer.delete_snapshot(name))?;
     ctx.print(json!({ "forgot": name }), format_args!("deleted snapshot {name}"))
 }
@@ -335,7 +342,7 @@ fn history_lines(
 pub fn info_facts(h: &HistoryHealth) -> Value {
     json!({ "window_seconds": h.window.map(|w| w.as_secs()), "window_bytes": h.window_bytes, "oldest": h.oldest.0,
         "cut_short": h.cut_short, "held_by_window": h.held_by_window, "held_by_snapshots": h.held_by_snapshots,
-        "snapshots": h.snapshots.len() })
+        "snapshots": h.snapshots.len(), "rewinds": h.rewinds })
 }
 
 /// The line of `quorate info` about the past states that are kept; none if there are none.
@@ -347,13 +354,18 @@ pub fn info_line(h: &HistoryHealth) -> Option<String> {
         let cut_short = if h.cut_short { ", cut short by its size limit" } else { "" };
         parts.push(format!("window {time}, from LSN {}{cut_short}{held}", h.oldest));
     }
-    let by_others = h.held_by_snapshots.saturating_sub(h.held_by_forks);
-    match (h.snapshots.len(), at_least(by_others)) {
-        (0, None) => (),
-        (0, Some(held)) => parts.push(format!("{held} kept to undo a rewind")),
-        (count, None) => parts.push(render::count(count, "snapshot")),
-        (1, Some(held)) => parts.push(format!("1 snapshot holds {held}")),
-        (many, Some(held)) => parts.push(format!("{many} snapshots hold {held}")),
+    let mut states = Vec::new();
+    if !h.snapshots.is_empty() {
+        states.push(render::count(h.snapshots.len(), "snapshot"));
+    }
+    if h.rewinds > 0 {
+        states.push(format!("the undo of {}", render::count(h.rewinds, "rewind")));
+    }
+    let verb = if states.len() > 1 || h.snapshots.len() > 1 { "hold" } else { "holds" };
+    match at_least(h.held_by_snapshots.saturating_sub(h.held_by_forks)) {
+        _ if states.is_empty() => (),
+        Some(held) => parts.push(format!("{} {verb} {held}", states.join(" and "))),
+        None => parts.push(states.join(" and ")),
     }
     parts.extend(at_least(h.held_by_forks).map(|held| format!("{held} kept only for forks")));
     (!parts.is_empty()).then(|| parts.join("; "))

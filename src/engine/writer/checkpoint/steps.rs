@@ -125,6 +125,10 @@ impl Checkpoint {
         let mut undo = false;
         if let Some(ask) = ask.into() {
             undo = matches!(ask, RetentionChange::Undo);
+            // A rewind that is under way still needs its own pin.
+            if matches!(ask, RetentionChange::ForgetRewinds) && owner.timeline.is_on() {
+                return Err(HistoryError::Busy);
+            }
             if let RetentionChange::HoldFork { data_key: Some(number), .. } = ask {
                 // A change of keys has begun since the fork was made.
                 let is_former = owner.core.key_store().newest_number() != number;

@@ -16,6 +16,8 @@ pub(crate) enum RetentionChange {
     Window(Window),
     /// Pins the present state, because the volume is about to be rewound.
     Undo,
+    /// Drops the states before rewinds.
+    ForgetRewinds,
     /// Drops all past states: a clone does not keep those of its origin.
     Alone(Window),
     /// Pins a past state for a fork, or else the present one. It releases the states of `ended` forks on the way.
@@ -52,6 +54,7 @@ impl RetentionChange {
                 }
                 past.pins.retain(|p| p.name != name);
             }
+            RetentionChange::ForgetRewinds => past.pins.retain(|p| !p.is_undo()),
             RetentionChange::Window(window) => {
                 // With more bytes it grows like a window that was just set.
                 past.cut_short &= window.bytes <= past.window.bytes;
