@@ -75,6 +75,12 @@ impl super::Volume {
         w.replicator().reserve_for_removals(bytes, w.clock.now());
     }
 
+    /// Sizes the slots' reserve for a structure that must merge so many bytes of inserts before it can free them.
+    pub(crate) fn reserve_for_merges(&self, inserted: u64) {
+        let w = &self.handle.writer;
+        w.replicator().reserve_for_merges(inserted, w.clock.now());
+    }
+
     /// Whether this handle has appended an MTR.
     pub(crate) fn has_committed(&self) -> bool {
         self.handle.writer.appender.last_commit_us() > 0

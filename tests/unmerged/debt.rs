@@ -1,4 +1,4 @@
-//! Who pays a store's debt, and with which space.
+//! Commits pay a store's debt, with space that is reserved for it. A handle that only reads pays nothing.
 
 use super::{BLOBS, NOTES, create, notes, on_disk, open, options, unmerged, write};
 use crate::common::{self, until};
@@ -110,6 +110,41 @@ mod as_root {
     #[ignore = "needs root: mounts file systems"]
     fn keys_that_take_more_space_in_a_journal_than_in_a_leaf_can_be_removed_from_a_full_disk() {
         remove_scattered_keys(160, 60_000, 8000, |n| [vec![b'/'; 900], noise(&mut Random::new(n), 100)].concat());
+    }
+
+    /// The journal has one key for each full leaf, or all keys in order. Removing them takes more than the reserve for removals.
+    #[test]
+    #[ignore = "needs root: mounts file systems"]
+    fn buffered_inserts_are_merged_and_can_be_removed_after_another_program_has_filled_the_disk() {
+        const KEYS: Table<&[u8], u64> = Table::new("keys");
+        let key = |n: u64| [&n.to_be_bytes()[..], &noise(&mut Random::new(n), 800)].concat();
+        for (loaded, step) in [(16_000, 4), (1, 1)] {
+            let dir = common::dir();
+            let disk = Mount::new(dir.path(), "disk", 640);
+            let old: Vec<_> = (0..loaded).map(|n| (key(2 * n), n)).collect();
+            let new: Vec<_> = (0..4000).map(|n| key(2 * step * n + 1)).collect();
+            unmerged(&disk.path, |store| {
+                store.load(KEYS, old.iter().map(|(key, n)| (&key[..], n))).unwrap().wait().unwrap();
+                let insert = |keys: &[Vec<u8>]| {
+                    let written =
+                        store.update(|txn| keys.iter().try_for_each(|key| txn.table(KEYS)?.insert(&key[..], 0)));
+                    super::super::durable(written.unwrap().1)
+                };
+                new.chunks(500).map(insert).max().unwrap()
+            });
+            assert!(on_disk(&disk.path).debt().unwrap().unmerged_bytes > 3_000_000);
+            disk.fill();
+            let store = open(&disk.path);
+            for (number, keys) in new[..3500].chunks(100).enumerate() {
+                let removed = store.update(|txn| keys.iter().try_for_each(|key| txn.table(KEYS)?.remove(&key[..])));
+                removed.unwrap_or_else(|e| panic!("{loaded} keys, removal {number}: {e}")).1.wait().unwrap();
+            }
+            let txn = store.read().unwrap();
+            let keys = txn.table(KEYS).unwrap();
+            assert!(new[3500..].iter().all(|key| keys.get(&key[..]).unwrap().is_some()));
+            assert_eq!(keys.len().unwrap(), loaded + 500);
+            txn.verify().unwrap();
+        }
     }
 
     /// Only `.ci/long` runs these.

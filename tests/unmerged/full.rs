@@ -84,11 +84,16 @@ mod as_root {
     use crate::unmerged::{BLOBS, NOTES, Notes, notes, on_disk, open, read, stuck, unmerged, write};
     use quorate::{Store, StoreError, WriteTxn};
 
-    /// Another program fills the disk of a closed store that has a journal.
+    /// Another program fills the disk of a closed store that has a journal. As after an earlier release, no space is reserved
+    /// for the merge.
     fn on_full_disk(removes: bool, check: impl FnOnce(&Mount)) {
         let dir = common::dir();
         let disk = Mount::new(dir.path(), "disk", 192);
         unmerged(&disk.path, |store| fill(store, 8 << 20, removes));
+        for slot in 0..6 {
+            let reserve = std::fs::File::options().write(true).open(common::slot(&disk.path, slot).join("reserve"));
+            reserve.unwrap().set_len(32 << 20).unwrap();
+        }
         disk.fill();
         check(&disk);
         on_disk(&disk.path).verify().unwrap();

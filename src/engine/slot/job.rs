@@ -42,9 +42,9 @@ pub enum Job {
     /// Merges tail files into the segments, and punches the `unused` addresses between the old end of the log and its
     /// new start. Waits for writes of earlier processes there, and in the segments of `possible_gaps`.
     Merge { geometry: Geometry, history: EpochHistory, unused: (Lsn, Lsn), possible_gaps: Vec<Gap> },
-    /// Allocates the first part of the reserve, which an open gets on a full disk. With a size it resizes the part for
-    /// removals instead.
-    Reserve { for_removals: Option<u64> },
+    /// Allocates the first part of the reserve, which an open gets on a full disk. With a size it resizes the parts for
+    /// removals and for merges instead.
+    Reserve { for_store: Option<u64> },
     /// Removes claims and superblocks of epochs below `below`, which a newer decision made obsolete.
     RemoveOldEpochs { below: u64 },
     /// Reports which groups of a part verify. With `keep` their bytes are returned, too; with `flush` they are durable.
@@ -179,8 +179,8 @@ fn carry_out(dir: &dyn SlotDir, job: Job, find: Option<frames::Find<'_>>) -> io:
             merge_tail_files(dir, &geometry, &history, unused, &possible_gaps)?;
             JobOutput::Merged
         }
-        Job::Reserve { for_removals } => {
-            for_removals.map_or_else(|| reserve::refill_first(dir), |size| reserve::resize_for_removals(dir, size))?;
+        Job::Reserve { for_store } => {
+            for_store.map_or_else(|| reserve::refill_first(dir), |size| reserve::resize_for_store(dir, size))?;
             JobOutput::Reserved
         }
         Job::RemoveOldEpochs { below } => {
@@ -211,7 +211,7 @@ fn allocate(
     dir: &dyn SlotDir,
     (from, to): (Lsn, Lsn),
     need: SpaceNeed,
-    ReserveParts { fragments, removals }: ReserveParts,
+    reserved: ReserveParts,
     pg_size: u64,
     epoch: u64,
 ) -> io::Result<()> {
@@ -221,20 +221,21 @@ fn allocate(
         return Err(io::Error::new(io::ErrorKind::NotFound, "the slot has lost its superblock"));
     }
     let parts = in_segments(from, to, pg_size);
-    let frees_space = need > SpaceNeed::Commit;
+    let frees_space = need > SpaceNeed::Merge;
     // A commit refills the reserve first, which must not use up the quota's margin either.
-    if !frees_space {
+    if need == SpaceNeed::Commit {
         dir.check_quota(to - from, frees_space)?;
     }
     let call = || {
         dir.check_quota(to - from, frees_space)?;
         parts.clone().try_for_each(|(name, offset, len)| dir.allocate(name, offset, len))
     };
-    let call = || reserve::allocate_beside_removals(dir, need, removals, call);
-    match fragments {
-        0 => reserve::allocate_beside(dir, from, frees_space, call)?,
-        _ => reserve::allocate_beside_fragments(dir, from, need, fragments, call)?,
-    }
+    let call = || reserve::allocate_beside_removals(dir, need, reserved.removals, call);
+    let call = || match reserved.fragments {
+        0 => reserve::allocate_beside(dir, from, frees_space, call),
+        size => reserve::allocate_beside_fragments(dir, from, need, size, call),
+    };
+    if need == SpaceNeed::Merge { reserve::with_part_for_merges(dir, reserved, call) } else { call() }?;
     let next = FileName::segment_of(to + CREATE_AHEAD, pg_size).0;
     if next > FileName::segment_of(Lsn(to.0 - 1), pg_size).0 && !names.contains(&next) {
         match dir.create_new(next) {

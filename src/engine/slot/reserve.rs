@@ -21,6 +21,8 @@
 //! | a quarter | log that frees pages, rewrites or relocates them, or is a checkpoint |
 //! | the rest | also log that lists removed keys |
 //!
+//! Behind that lies a part for merging the write buffer, while that holds many inserts.
+//!
 //! Two slots share a disk, and each can take the space that the other gives up. So the reserve is given up in small
 //! steps, and it is allocated again before the log or a repair gets space.
 
@@ -53,17 +55,23 @@ const REMOVALS_STEP: u64 = 2 << 20;
 /// commit, leaves this much free, and no slot takes the space that another one needs to empty a frame.
 pub const FREE_BESIDE_REMOVALS: u64 = 8 * REMOVALS_STEP;
 
-/// The sizes that the parts for fragments and for removals should have.
+/// The largest size of the part for merges.
+const MERGES_MAX: u64 = 512 << 20;
+
+/// The sizes that the parts for fragments, for removals and for merges should have.
 #[derive(Clone, Copy)]
 pub struct ReserveParts {
     pub fragments: u64,
     pub removals: u64,
+    pub merges: u64,
 }
 
 /// What space is needed for. A later one gets more of the reserve.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SpaceNeed {
     Commit,
+    /// Log that merges buffered inserts. No other need gets its part.
+    Merge,
     /// Log that lists removed keys.
     Removal,
     /// Log that frees pages; or a repair.
@@ -86,7 +94,7 @@ fn with_cold_parts(dir: &dyn SlotDir, need: SpaceNeed, call: impl Fn() -> io::Re
 /// The bytes of the parts for fragments that a need does not get.
 fn kept_from(need: SpaceNeed) -> u64 {
     match need {
-        SpaceNeed::Commit => COLD_MAX,
+        SpaceNeed::Commit | SpaceNeed::Merge => COLD_MAX,
         SpaceNeed::Removal | SpaceNeed::Upkeep => FOR_SWAPS + FOR_RECLAIMING,
         SpaceNeed::Reclaim => FOR_SWAPS,
         SpaceNeed::Swap => 0,
@@ -127,14 +135,19 @@ pub fn removals_size(all_keys: u64, log_bytes: u64) -> u64 {
     wanted.min(REMOVALS_MAX) / REMOVALS_STEP * REMOVALS_STEP
 }
 
-/// Gives the part for removals this size, as far as the disk allows.
-pub fn resize_for_removals(dir: &dyn SlotDir, size: u64) -> io::Result<()> {
+/// The size of the part for merges, if the largest journal has so many bytes of inserts.
+pub fn merges_size(inserted: u64) -> u64 {
+    (inserted + inserted / 2).next_multiple_of(REMOVALS_STEP).min(MERGES_MAX)
+}
+
+/// Gives the parts for removals and for merges this size together, as far as the disk allows.
+pub fn resize_for_store(dir: &dyn SlotDir, size: u64) -> io::Result<()> {
     let is_longer = match dir.read(FileName::Reserve, REMOVALS_AT + size, 1) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => false,
         beyond => !beyond?.is_empty(),
     };
     if is_longer {
-        unless_full(dir.punch(FileName::Reserve, REMOVALS_AT + size, REMOVALS_MAX))?;
+        unless_full(dir.punch(FileName::Reserve, REMOVALS_AT + size, REMOVALS_MAX + MERGES_MAX))?;
     }
     unless_full(refill_for_removals(dir, size))
 }
@@ -156,10 +169,21 @@ pub fn allocate_beside_removals(
 ) -> io::Result<()> {
     let kept = match need {
         SpaceNeed::Commit => return refill_for_removals(dir, size).and_then(|()| call()),
+        SpaceNeed::Merge => size,
         SpaceNeed::Removal => size / 4,
         SpaceNeed::Upkeep | SpaceNeed::Reclaim | SpaceNeed::Swap => 0,
     };
     give_up_in_steps(dir, REMOVALS_AT + kept..REMOVALS_AT + size, size / 64, call)
+}
+
+/// Allocates space for a merge by `call`. While the disk is full it gives up the part for merges, step by step.
+pub fn with_part_for_merges(
+    dir: &dyn SlotDir,
+    parts: ReserveParts,
+    call: impl Fn() -> io::Result<()>,
+) -> io::Result<()> {
+    let from = REMOVALS_AT + parts.removals;
+    give_up_in_steps(dir, from..from + parts.merges, parts.merges / 64, call)
 }
 
 /// The size of the reserve beside a log that ends at `tail`: a young volume has little to relocate.
@@ -242,7 +266,7 @@ pub fn allocate_beside_fragments(
         allocate_in_steps(dir, FileName::Reserve, COLD_AT..COLD_AT + cold_size.min(kept_from(need)))?;
         call()
     };
-    if need == SpaceNeed::Commit {
+    if need <= SpaceNeed::Merge {
         return allocate_beside(dir, tail, false, beside_kept);
     }
     match with_cold_parts(dir, need, || unless_full(refill_first(dir)).and_then(|()| beside_kept())) {

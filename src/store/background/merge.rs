@@ -4,6 +4,7 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId};
+use crate::engine::writer::append::content::ReserveUse;
 use crate::store::background::debt_rules::runs_exceed_bound;
 use crate::store::background::free::Freeing;
 use crate::store::background::recount::Recounter;
@@ -68,6 +69,9 @@ pub(crate) struct JournalMerge {
     rules: RunRules,
     /// It was begun by a pause or a call, and not by further commits.
     is_last: bool,
+    /// Space is reserved for it, and whether the last step was planned on a volume that has no other.
+    has_reserve: bool,
+    needs_reserve: bool,
     /// The table of the last step. If its inserts go to a sorted run, about the number of keys in a step.
     table: Option<u32>,
     run_step_keys: Option<usize>,
@@ -97,10 +101,12 @@ impl JournalMerge {
         &rest[..rest.partition_point(|key| key.table() == rest[0].table())]
     }
 
-    /// At the first key of a table decides whether its inserts go to a sorted run.
+    /// At the first key of a table, and when the volume becomes full, decides whether its inserts go to a sorted run.
     fn choose_target(&mut self, volume: &Volume, pages: &TxnSnapshot) -> Result<(), StoreError> {
         let table = self.keys[self.done].table();
-        if self.table.replace(table) == Some(table) {
+        let needs_reserve = self.has_reserve && !volume.has_space_for(SPACE_FOR_STEP);
+        let has_become_full = !std::mem::replace(&mut self.needs_reserve, needs_reserve) && needs_reserve;
+        if self.table.replace(table) == Some(table) && (!has_become_full || self.run_step_keys.is_some()) {
             return Ok(());
         }
         self.run_step_keys = None;
@@ -119,16 +125,17 @@ impl JournalMerge {
             removals: sample.iter().filter(|entry| entry.written().is_none()).count() as f64 / sample.len() as f64,
             is_large: volume.outgrows_cache(),
             is_last: self.is_last,
+            needs_reserve,
         };
         let own_runs = pages.runs(table)?;
-        let is_within_bound = !runs_exceed_bound(&own_runs, entry.entries().unwrap_or(0));
+        let is_within_bound = needs_reserve || !runs_exceed_bound(&own_runs, entry.entries().unwrap_or(0));
         let Some(least) = self.rules.leaves_for_run(share, &own_runs).filter(|_| is_within_bound) else {
             return Ok(());
         };
         let runs = self.catalogue.all_runs(pages)?;
         let unmerged = runs.iter().map(|run| run.bytes).fold(self.layer.size().bytes.into(), u64::saturating_add);
         // As for journals: a merge takes space before it frees any.
-        if volume.has_space_for(4 * unmerged.min(1 << 56))
+        if (needs_reserve || volume.has_space_for(4 * unmerged.min(1 << 56)))
             && self.leaves_of(pages, entry.tree, keys, least)?.1.len() >= least
         {
             self.run_step_keys = Some(pace::run_step_bytes(journal.limits) / usual_len + 1);
@@ -496,6 +503,8 @@ impl MergeWorker {
         Ok(Some(JournalMerge {
             mtr,
             catalogue,
+            has_reserve: layer.inserts_to_reserve_for() > 0,
+            needs_reserve: false,
             layer,
             made_at,
             keys,
@@ -551,6 +560,9 @@ impl MergeWorker {
         let trees = self.locks.lock_trees()?;
         let layers = self.locks.lock_commits(&merge.mtr)?.journals(&self.volume)?.layers();
         let mut edit = Edit::of_merge(&self.volume, merge.mtr.again());
+        if merge.has_reserve {
+            edit.mtr().uses_reserve(ReserveUse::Merge);
+        }
         let done = merge.apply(&mut edit, &layers, count)?;
         let table = merge.keys[merge.done].table();
         if merge.catalogue.tree_entry(&edit, table)?.is_some_and(|entry| entry.entries().is_none()) {

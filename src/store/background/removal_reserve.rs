@@ -1,7 +1,7 @@
 //! Keeps the volume's reserve for removals in proportion to the keys of its tables.
 //!
 //! On a full disk removed keys wait in a journal until enough of them make it worth rewriting their leaves. The reserve holds
-//! that journal.
+//! that journal. It also holds the merge of the inserts that are buffered before it.
 
 use crate::store::buffer::journal::ENTRY_HEADER;
 use crate::store::buffer::snapshot::TxnSnapshot;
@@ -47,8 +47,12 @@ impl RemovalReserve {
         }
         let interval = (self.volume.cleaner().pages_at_most() / RESIZED_AFTER.0).max(RESIZED_AFTER.1);
         self.due_at.store(self.volume.pages_turned_over() + interval, Ordering::Relaxed);
-        // If a table cannot be read the reserve keeps its size. The readers of that table get the error.
-        if let Ok(bytes) = bytes_to_remove_all(&TxnSnapshot::new(self.volume.newest())) {
+        let pages = TxnSnapshot::new(self.volume.newest());
+        // If a journal or a table cannot be read the reserve keeps its size. Their readers get the error.
+        if let Ok(layers) = pages.layers() {
+            self.volume.reserve_for_merges(layers.map_or(0, |layers| layers.inserts_to_reserve_for()));
+        }
+        if let Ok(bytes) = bytes_to_remove_all(&pages) {
             self.volume.reserve_for_removals(bytes);
         }
     }

@@ -33,6 +33,8 @@ pub(super) struct JournalShare {
     pub is_large: bool,
     /// Their merge was begun by a pause or a call, and not by further commits.
     pub is_last: bool,
+    /// Their merge has only the reserve, which is little more than their own size.
+    pub needs_reserve: bool,
 }
 
 /// A table that has runs.
@@ -67,6 +69,10 @@ impl RunRules {
         // An earlier writer may have begun this journal's run.
         if runs.len() >= RUNS_MAX || runs.last().is_some_and(|run| run.id.journal >= share.journal) {
             return None;
+        }
+        if share.needs_reserve {
+            // In the tree each leaf may split, and take a page.
+            return Some(share.pages / 8 + 2);
         }
         if self.is_eager {
             return (!share.journal.is_multiple_of(4)).then_some(0);
@@ -110,7 +116,14 @@ mod tests {
 
     #[test]
     fn only_many_inserts_into_a_large_volume_go_to_a_run() {
-        let usual = JournalShare { journal: 100, pages: 10, removals: 0.2, is_large: true, is_last: false };
+        let usual = JournalShare {
+            journal: 100,
+            pages: 10,
+            removals: 0.2,
+            is_large: true,
+            is_last: false,
+            needs_reserve: false,
+        };
         let rows = [
             (usual, 0, Some(40)),
             (usual, RUNS_MAX - 1, Some(40)),
@@ -121,6 +134,8 @@ mod tests {
             (JournalShare { is_large: false, ..usual }, 0, None),
             (JournalShare { is_last: true, ..usual }, 0, None),
             (JournalShare { is_last: true, ..usual }, 1, Some(40)),
+            (JournalShare { needs_reserve: true, is_large: false, is_last: true, ..usual }, 0, Some(3)),
+            (JournalShare { needs_reserve: true, journal: 3, ..usual }, 3, None),
         ];
         for (row, (share, count, leaves)) in rows.into_iter().enumerate() {
             assert_eq!(RunRules::USUAL.leaves_for_run(share, &runs(&vec![0; count])), leaves, "{row}");

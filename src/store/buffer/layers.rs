@@ -8,6 +8,11 @@ use crate::store::catalogue::journals::{Journal, JournalSize};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+/// The merge of fewer bytes of inserts gets no reserve. Removing all their keys fits the reserve for removals.
+const RESERVED_FROM: u64 = 512 << 10;
+/// So many entries of a journal show its share of inserts.
+const SAMPLED_ENTRIES: u32 = 16;
+
 /// The entries that a state has of one journal.
 #[derive(Clone)]
 pub(crate) struct BufferLayer {
@@ -30,6 +35,23 @@ impl BufferLayer {
         JournalSize { entries: self.count, bytes: WriteBuffer::bytes_below(self.end, self.count) }
     }
 
+    /// About the bytes of its inserts, if they are so many that space is reserved for their merge. Otherwise 0.
+    pub fn inserts_to_reserve_for(&self) -> u64 {
+        let bytes = u64::from(self.size().bytes);
+        if bytes < RESERVED_FROM {
+            return 0;
+        }
+        let mut sampled = 0;
+        let mut inserted = 0;
+        // An odd step also sees both kinds of entries that alternate.
+        for number in (0..self.count).step_by((self.count / SAMPLED_ENTRIES) as usize | 1) {
+            let entry = self.buffer.version(self.buffer.end_of(number)).entry;
+            sampled += entry.len() as u64;
+            inserted += if entry.kind == JournalKind::Insert { entry.len() as u64 } else { 0 };
+        }
+        Some(bytes * inserted / sampled).filter(|bytes| *bytes >= RESERVED_FROM).unwrap_or(0)
+    }
+
     /// The newest entry of the key that has this cell in the index.
     pub fn entry_in_cell(&self, cell: u32) -> Option<JournalEntry<'_>> {
         self.buffer.find_in_cell(cell, self.end).map(|version| version.entry)
@@ -49,6 +71,11 @@ impl BufferLayer {
 pub(crate) struct BufferLayers(pub Vec<BufferLayer>);
 
 impl BufferLayers {
+    /// The most that [one journal has](BufferLayer::inserts_to_reserve_for). Each is freed before the next one is merged.
+    pub fn inserts_to_reserve_for(&self) -> u64 {
+        self.0.iter().map(BufferLayer::inserts_to_reserve_for).max().unwrap_or(0)
+    }
+
     /// The entry that tells a key's value. None if the tree tells it.
     #[inline]
     pub fn find(&self, table: u32, key: &[u8]) -> Option<JournalEntry<'_>> {

@@ -30,6 +30,7 @@ impl Committer {
         full: StoreError,
     ) -> Result<CommitStep, StoreError> {
         self.freeing.reserve.resize_if_due();
+        self.merger.merge_reserved();
         let _trees = self.locks.lock_trees()?;
         let mut state = self.locks.lock_commits(&set.mtr)?;
         if !self.locks.turns.lets(turn, || set.written_tables()) {

@@ -140,6 +140,7 @@ impl Journals {
     pub fn release_merged(&self, volume: &Volume) {
         self.announce(volume, volume.appended());
         self.registry.forget_past();
+        volume.reserve_for_merges(self.layers().inserts_to_reserve_for());
     }
 
     /// Tells readers and the cleaner which journals the state at this address has.
@@ -157,16 +158,21 @@ impl Journals {
         (all - done) / self.backlog.max(1.0)
     }
 
-    /// A merge takes space before it frees any. So a volume that is nearly full keeps no journal.
+    /// A merge takes space before it frees any. So a volume that is nearly full keeps no journal, and any other reserves
+    /// that space in case another program fills the disk.
     pub fn has_space_for_merge(&mut self, volume: &Volume, more: JournalSize) -> bool {
         let now = volume.appended();
-        if now < self.has_space_until {
+        if now + u64::from(more.bytes) < self.has_space_until {
             return true;
         }
         let sizes = self.closed.iter().map(BufferLayer::size).chain(self.open.as_ref().map(|open| open.end.size));
         let buffered: u64 = sizes.chain([more]).map(|size| u64::from(size.bytes)).sum();
         let has_space = volume.has_space_for(4 * (buffered + SPACE_CHECKED_FOR));
         self.has_space_until = if has_space { now + SPACE_CHECKED_FOR } else { Lsn::NONE };
+        if has_space {
+            let coming = Some(u64::from(more.bytes)).filter(|bytes| *bytes >= SPACE_CHECKED_FOR);
+            volume.reserve_for_merges(self.layers().inserts_to_reserve_for() + coming.unwrap_or(0));
+        }
         has_space
     }
 

@@ -80,6 +80,8 @@ pub(crate) enum ReserveUse {
     IfFreeing,
     /// The same, but it must free far more. Its pages lie all over the log, so the cleaner would get little back.
     IfFreeingMuch,
+    /// The same, and otherwise it gets the part of the reserve that is kept for merging buffered inserts.
+    Merge,
     /// It lists removed keys. It leaves the space that rewrites and frees need.
     Removal,
     /// It empties a unit of the log, and leaves so many bytes to the cleaner for the rest of that.
@@ -170,7 +172,7 @@ impl MtrContent {
         }
         let factor = match self.reserve {
             ReserveUse::IfFreeing => 1,
-            ReserveUse::IfFreeingMuch => FREEING_MUCH,
+            ReserveUse::IfFreeingMuch | ReserveUse::Merge => FREEING_MUCH,
             ReserveUse::Removal | ReserveUse::Rewrite { .. } => return true,
         };
         let made = self.changes.iter().filter(|c| c.fresh).count();

@@ -286,6 +286,7 @@ impl Appender {
         let tail = append.tail();
         let exhausted = self.exhausted.load(Ordering::Relaxed);
         let bytes = match content.reserve {
+            ReserveUse::Merge if !frees_space => reserved_space(tail),
             _ if !frees_space => reserved_space(tail).max(self.lent_to.load(Ordering::Relaxed).saturating_sub(tail.0)),
             ReserveUse::Removal => reserved_space(tail) - (reserved_space(tail) - TABLE_SPACE).min(FREEING_SPACE) / 2,
             ReserveUse::Rewrite { for_cleaner } => TABLE_SPACE + u64::from(for_cleaner),

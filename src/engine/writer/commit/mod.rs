@@ -2,6 +2,7 @@
 //! missing space, a checkpoint, a rewind.
 
 use crate::base::lsn::Lsn;
+use crate::engine::slot::reserve::SpaceNeed;
 use crate::engine::writer::append::Appender;
 use crate::engine::writer::append::content::{MtrContent, ReserveUse};
 use crate::engine::writer::cleaner::Cleaner;
@@ -146,13 +147,14 @@ impl SpaceSupply for Committer {
     }
 
     fn want_space(&self, end: Lsn, is_urgent: bool, reserve: ReserveUse) -> bool {
-        if reserve == ReserveUse::Removal {
+        if matches!(reserve, ReserveUse::Removal | ReserveUse::Merge) {
             self.appender.note_lent(end);
         }
         let now = self.core.clock.now();
         match reserve {
             ReserveUse::Rewrite { .. } => self.replication.lock().want_space_to_reclaim(end, true, now),
-            ReserveUse::Removal => self.replication.lock().want_space_for_removal(end, now),
+            ReserveUse::Removal => self.replication.lock().want_space_for(SpaceNeed::Removal, end, now),
+            ReserveUse::Merge if !is_urgent => self.replication.lock().want_space_for(SpaceNeed::Merge, end, now),
             _ => self.replication.lock().want_space(end, is_urgent, now),
         }
     }

@@ -103,9 +103,9 @@ impl Replicator {
         }
     }
 
-    /// The same for a list of removed keys, which leaves a part of the reserve to the log that applies them.
-    pub fn want_space_for_removal(&mut self, end: Lsn, now: Duration) -> bool {
-        self.space.want(end, SpaceNeed::Removal, &mut self.replicas, now)
+    /// The same for log that has a part of the reserve to itself.
+    pub fn want_space_for(&mut self, need: SpaceNeed, end: Lsn, now: Duration) -> bool {
+        self.space.want(end, need, &mut self.replicas, now)
     }
 
     /// A commit cannot be appended yet. If lost slots are the cause, that is a stall, too.

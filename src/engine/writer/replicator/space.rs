@@ -39,9 +39,13 @@ pub struct SpaceAhead {
     reclaiming: Lsn,
     /// The same for log that gets less of it: see [`SpaceNeed::Removal`].
     removing: Lsn,
+    /// The same for [`SpaceNeed::Merge`].
+    merging: Lsn,
     /// The size that the reserve's part for removals should have, once a store has set it.
     for_removals: Option<u64>,
-    /// The slots whose reserve still has to get that size.
+    /// The same for the part for merges. It is allocated only once the other size is known, too.
+    for_merges: u64,
+    /// The slots whose reserve still has to get these sizes.
     to_resize: SlotSet,
     /// The need of each slot's last job.
     asked: [SpaceNeed; SLOTS],
@@ -59,7 +63,9 @@ impl SpaceAhead {
             urgent: begin,
             reclaiming: begin,
             removing: begin,
+            merging: begin,
             for_removals: None,
+            for_merges: 0,
             to_resize: SlotSet::NONE,
             asked: [SpaceNeed::Commit; SLOTS],
             spent: [SpaceNeed::Commit; SLOTS],
@@ -95,6 +101,7 @@ impl SpaceAhead {
                 true if from < self.reclaiming => (SpaceNeed::Reclaim, self.reclaiming.ceil(ALLOCATION_MIN)),
                 true if from < self.urgent => (SpaceNeed::Upkeep, self.urgent.ceil(ALLOCATION_MIN)),
                 true if from < self.removing => (SpaceNeed::Removal, self.removing.ceil(ALLOCATION_MIN)),
+                true if from < self.merging => (SpaceNeed::Merge, self.merging.ceil(ALLOCATION_MIN)),
                 _ => (SpaceNeed::Commit, self.target),
             };
             if !replica.full {
@@ -105,8 +112,11 @@ impl SpaceAhead {
                 let to = until.min(from + replica.allocation);
                 self.asked[slot.index()] = need;
                 let log_bytes = if replicas.cold().is_on() { bytes_in(&replicas.kept, Lsn::NONE, to) } else { 0 };
-                let parts =
-                    ReserveParts { fragments: reserve::cold_size(log_bytes), removals: self.for_removals.unwrap_or(0) };
+                let parts = ReserveParts {
+                    fragments: reserve::cold_size(log_bytes),
+                    removals: self.for_removals.unwrap_or(0),
+                    merges: self.for_merges,
+                };
                 replicas.give(slot, Job::Allocate { from, to, need, parts, pg_size, epoch });
             }
         }
@@ -116,7 +126,7 @@ impl SpaceAhead {
         for slot in self.to_resize.and(replicas.quorum.live()).iter() {
             if !replicas[slot].has_job(JobKind::Reserve) {
                 self.to_resize = self.to_resize.without(slot);
-                replicas.give(slot, Job::Reserve { for_removals: self.for_removals });
+                replicas.give(slot, Job::Reserve { for_store: self.for_removals.map(|size| size + self.for_merges) });
             }
         }
     }
@@ -125,6 +135,7 @@ impl SpaceAhead {
     pub fn want(&mut self, end: Lsn, need: SpaceNeed, replicas: &mut ReplicaSet, now: Duration) -> bool {
         match need {
             SpaceNeed::Commit => (),
+            SpaceNeed::Merge => self.merging = self.merging.max(end),
             SpaceNeed::Removal => self.removing = self.removing.max(end),
             SpaceNeed::Upkeep => self.urgent = self.urgent.max(end),
             SpaceNeed::Reclaim | SpaceNeed::Swap => self.reclaiming = self.reclaiming.max(end),
@@ -203,6 +214,16 @@ impl Replicator {
         }
         self.space.extend(&mut self.replicas, now);
         self.replicas.disk.submit();
+    }
+
+    /// Sizes the reserve for a store whose largest journal has so many bytes of inserts.
+    pub fn reserve_for_merges(&mut self, inserted: u64, now: Duration) {
+        let size = reserve::merges_size(inserted);
+        if std::mem::replace(&mut self.space.for_merges, size) != size && self.space.for_removals.is_some() {
+            self.space.to_resize = SlotSet::ALL;
+            self.space.extend(&mut self.replicas, now);
+            self.replicas.disk.submit();
+        }
     }
 
     pub fn reserves_for_removals(&self) -> bool {

@@ -106,7 +106,7 @@ impl Superblocks {
         self.obsolete_below = below;
         for slot in replicas.quorum.live().iter() {
             self.remove_old_epochs_of(slot, replicas);
-            replicas.give(slot, Job::Reserve { for_removals: None });
+            replicas.give(slot, Job::Reserve { for_store: None });
         }
         replicas.disk.submit();
     }
