@@ -19,10 +19,14 @@ def snapshot(call, name):
     call.volume.snapshots[name] = deepcopy(call.state)
 
 
-@rule("forget", "s1|s2|monday", weight=2, after_kill="atomic")
+@rule("forget", "s1|s2|monday", {"--rewinds": ""}, weight=2, after_kill="atomic")
 def forget(call, name):
     call.writes()
     call.destroys()
+    if "--rewinds" in call.flags:
+        call.volume.points.pop("UNDO", None)
+        call.run(call.path)
+        return
     call.must_fail_if(name not in call.volume.snapshots, "there is no such snapshot")
     call.run(call.path, name)
     del call.volume.snapshots[name]
