@@ -63,6 +63,8 @@ pub struct Options {
     pub(crate) repair_share: u32,
     pub(crate) scrub_period: Duration,
     pub(crate) door: bool,
+    /// The volume is opened by a call of [`Store`](crate::Store).
+    pub(crate) is_store: bool,
     /// Closes the volume of an epoch at the request of another process, and returns whether it has. With true, only one
     /// that has no connection.
     pub(crate) on_let_go: Option<fn(u64, bool) -> bool>,
@@ -147,6 +149,7 @@ impl Default for Options {
             repair_share: 12,
             scrub_period: Duration::from_secs(7 * 24 * 3600),
             door: true,
+            is_store: false,
             on_let_go: None,
             on_event: None,
             branch: None,
@@ -559,6 +562,10 @@ impl Options {
             caretaker: false,
             ..self.clone()
         }
+    }
+
+    pub(crate) fn of_store(&self) -> Options {
+        Options { is_store: true, ..self.clone() }
     }
 
     /// The bucket and the lease, if the options ask for synchronous commit.

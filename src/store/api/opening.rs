@@ -34,7 +34,7 @@ impl Store {
     /// # Errors
     /// The errors of [`Volume::open_or_create`], or [`StoreError::NoStore`] if the volume holds another program's pages.
     pub fn open_or_create(at: impl Into<Placement>, options: &Options) -> Result<Store, StoreError> {
-        Store::over(Volume::open_or_create(at, options)?)
+        Store::over(Volume::open_or_create(at, &options.of_store())?)
     }
 
     /// [Joins](Store::join) a store, and creates it first where [`open_or_create`](Store::open_or_create) would. Any number
@@ -43,7 +43,7 @@ impl Store {
     /// # Errors
     /// The errors of [`Volume::join_or_create`], and [`StoreError::NoStore`].
     pub fn join_or_create(at: impl Into<Placement>, options: &Options) -> Result<StoreMember, StoreError> {
-        StoreMember::over(Volume::join_or_create(at, options)?)
+        StoreMember::over(Volume::join_or_create(at, &options.of_store())?)
     }
 
     /// An empty store in memory, for tests. It is gone once it is closed or dropped, or the process exits.

@@ -18,7 +18,8 @@ const DEAD_LEFT: u64 = format::EXTENT / 4;
 
 impl Cleaner {
     /// Reclaims space before an open after a kill returns, if far too much log is kept. A process that is killed
-    /// early never comes to its close, nor does the background thread get far beside its commits.
+    /// early never comes to its close, nor does the background thread get far beside its commits. A store only takes
+    /// the checkpoint here, and leaves the rest to its first commit.
     pub fn catch_up_at_open(&self) {
         let begun = self.core.clock.now();
         if !self.core.options.reclaim || self.tail_merge.settles_in(begun).is_some() {
@@ -35,7 +36,8 @@ impl Cleaner {
             }
             let is_idle = |r: &CleanerState| r.stuck || r.idle_at.is_some();
             let merges = !self.replication.lock().is_quiet();
-            let works = is_long || self.keeps_dead_log() && (merges || !is_idle(&self.state.lock()));
+            let cleans = || !self.only_reads() && self.keeps_dead_log() && (merges || !is_idle(&self.state.lock()));
+            let works = is_long || cleans();
             if !works || self.core.clock.now() >= begun + CATCH_UP_OPEN || self.core.tickets.is_over() {
                 return;
             }
@@ -45,9 +47,10 @@ impl Cleaner {
     }
 
     /// Reclaims space after a store's first commit, if the log is beyond its bound. The process may end without a close, and its
-    /// open has reclaimed nothing if writes of the one before it could still land.
+    /// open may have reclaimed nothing.
     pub fn catch_up_at_first_commit(&self) {
-        if self.keeps_too_much(1) {
+        let is_left_by_open = self.core.options.is_store && self.tail_merge.follows_unclean();
+        if self.keeps_too_much(1) || is_left_by_open && self.keeps_dead_log() {
             self.catch_up(self.core.options.stall_max / 2);
             self.state.lock().is_last_chance = false;
         }

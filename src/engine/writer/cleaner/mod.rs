@@ -396,7 +396,7 @@ impl Cleaner {
 
     /// Whether the volume is open as a store that has committed nothing. It leaves freeing and cleaning to one that does.
     fn only_reads(&self) -> bool {
-        self.appender.last_commit_us() == 0 && self.free_step.lock().is_some()
+        self.appender.last_commit_us() == 0 && (self.core.options.is_store || self.free_step.lock().is_some())
     }
 
     /// See [`room::room`]. A volume with a limit gets none.
