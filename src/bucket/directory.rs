@@ -207,6 +207,8 @@ fn make_one(path: &Path) -> io::Result<()> {
     let above = path.parent().unwrap_or(path);
     match fs::create_dir(path) {
         Err(e) if e.kind() == ErrorKind::AlreadyExists && path.is_dir() => (),
+        // A link whose target is missing.
+        Err(e) if e.kind() == ErrorKind::AlreadyExists && !path.exists() => return Err(ErrorKind::NotFound.into()),
         Err(e) if e.kind() == ErrorKind::AlreadyExists => return Err(ErrorKind::NotADirectory.into()),
         made => {
             made?;

@@ -59,6 +59,21 @@ fn a_volume_that_was_created_without_its_backup_is_checked_at_its_first_use() {
 }
 
 #[test]
+fn a_store_is_checked_until_it_has_had_data() {
+    let site = site_with_backup();
+    let options = site.options().backup(site.backup());
+    Store::create(site.dir("new"), &site.options()).unwrap().close().unwrap();
+    for _ in 0..2 {
+        let error = Store::open_or_create(site.dir("new"), &options).map(drop).unwrap_err();
+        assert!(matches!(error, StoreError::Open(OpenError::BackupExists { .. })), "{error}");
+    }
+    let store = Store::open(site.dir("new"), &site.options()).unwrap();
+    store.replace_file("empty", &[][..]).unwrap().1.wait().unwrap();
+    store.close().unwrap();
+    assert_eq!(Store::open(site.dir("new"), &options).unwrap().read().unwrap().files().unwrap().len(), 1);
+}
+
+#[test]
 fn the_caller_can_start_empty_and_the_backup_stays() {
     let site = site_with_backup();
     let options = site.options().backup(site.backup().start_empty(true));
@@ -73,7 +88,9 @@ fn a_bucket_that_cannot_be_read_refuses_a_creation_but_no_open() {
     let site = site_with_backup();
     let denied = tap(&site.store, |_, _| refused());
     let without_disk = Bucket::directory(site.root.path().join("disk/bucket")).unwrap();
-    for bucket in [denied, without_disk] {
+    let link = site.root.path().join("link");
+    std::os::unix::fs::symlink("disk/bucket", &link).unwrap();
+    for bucket in [denied, without_disk, Bucket::directory(link).unwrap()] {
         let options = site.options().stall_max(SECOND).backup(Backup::to(bucket).plain(true));
         for start in STARTS {
             let error = start(site.dir("new"), &options).unwrap_err();

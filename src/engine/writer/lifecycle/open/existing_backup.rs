@@ -13,6 +13,9 @@ use crate::error::{ErrorKind, OpenError, RemoteError};
 use std::path::Path;
 use uuid::Uuid;
 
+/// The pages of a store that has never had a table or a file: page 0 and the root of its catalogue.
+const EMPTY_STORE_PAGES: u64 = 2;
+
 /// Fails unless the bucket is known to hold no backup, or only that of `own_log`.
 pub(super) fn check_none(backup: Option<&Backup>, own_log: Option<Uuid>) -> Result<(), OpenError> {
     let Some(Backup { bucket, start_empty: false, .. }) = backup else { return Ok(()) };
@@ -36,10 +39,14 @@ pub(super) fn check_none(backup: Option<&Backup>, own_log: Option<Uuid>) -> Resu
 fn check_reachable(bucket: &Bucket) -> Result<(), RemoteError> {
     let Some(directory) = bucket.local_path() else { return Ok(()) };
     let named = mount_table::named(Path::new("/"));
+    let is_missing = |path: &Path| matches!(path.try_exists(), Ok(false));
     let why = match (mount_table::unmounted(&directory, &named), directory.parent()) {
         (Some(point), _) => format!("{} is not mounted; mount it", point.path.printable()),
-        (None, Some(above)) if matches!(above.try_exists(), Ok(false)) => {
+        (None, Some(above)) if is_missing(above) => {
             format!("{} does not exist; create it, or mount its disk", above.printable())
+        }
+        (None, _) if directory.is_symlink() && is_missing(&directory) => {
+            "it is a link to a directory that does not exist; create that, or mount its disk".into()
         }
         (None, _) => return Ok(()),
     };
@@ -52,10 +59,13 @@ impl OpenVolume {
     pub(crate) fn check_first_use(&self) -> Result<(), OpenError> {
         let w = &self.writer;
         let had_backup = self.azs().is_some_and(|azs| azs.backup.note.is_some());
-        if w.options.backup.is_none() || had_backup || w.appender.next_page() > 1 {
+        if w.options.backup.is_none() || had_backup {
             return Ok(());
         }
-        let is_empty = w.read_newest(PageId::ROOT).is_ok_and(|root| root.iter().all(|byte| *byte == 0));
+        let is_empty = match w.appender.next_page() {
+            pages if w.options.is_store => pages <= EMPTY_STORE_PAGES,
+            pages => pages <= 1 && w.read_newest(PageId::ROOT).is_ok_and(|root| root.iter().all(|byte| *byte == 0)),
+        };
         if is_empty { check_none(w.options.backup.as_ref(), Some(w.geometry.log)) } else { Ok(()) }
     }
 }
