@@ -1,7 +1,8 @@
-//! The full names of the extension's databases.
+//! The full names of databases.
 //!
 //! SQLite's shared cache takes two databases of one VFS for the same if their full names are equal. So the databases of
 //! the first volume that a process names keep their paths as names, and those of later ones get a prefix with a number.
+//! A connection with `settled=1` may read another state, and gets a prefix, too.
 
 use crate::config::placement::Placement;
 use crate::error::ForkError;
@@ -35,10 +36,9 @@ pub(super) fn directories(volume: Option<&CStr>, fork: Option<&CStr>) -> Result<
     if may_exist { Ok(paths) } else { Err(refuse(ForkError::Missing(fork.into()))) }
 }
 
-/// The text before `path` in its full name.
-pub(super) fn prefix(volume: Option<Vec<PathBuf>>, path: &[u8]) -> String {
-    let Some(volume) = volume else { return format!("{MARK}:") };
-    let number = loop {
+/// The number of the volume in these directories.
+pub(super) fn number_of(volume: Vec<PathBuf>) -> usize {
+    loop {
         let known = VOLUMES.load_full();
         let mut all: Vec<Vec<PathBuf>> = match known.iter().find_map(|all| all.iter().position(|one| *one == volume)) {
             Some(number) => break number,
@@ -47,8 +47,17 @@ pub(super) fn prefix(volume: Option<Vec<PathBuf>>, path: &[u8]) -> String {
         all.push(volume.clone());
         // If another thread was first, the next turn adds it.
         VOLUMES.compare_and_swap(&known, Some(Arc::new(all)));
-    };
-    if number == 0 && !path.starts_with(MARK.as_bytes()) { String::new() } else { format!("{MARK}{number}:") }
+    }
+}
+
+/// The text before `path` in its full name. A VFS of one store has only the volume 0.
+pub(super) fn prefix(volume: Option<usize>, is_settled: bool, path: &[u8]) -> String {
+    match volume {
+        None => format!("{MARK}:"),
+        Some(number) if is_settled => format!("{MARK}{number}-settled:"),
+        Some(0) if !path.starts_with(MARK.as_bytes()) => String::new(),
+        Some(number) => format!("{MARK}{number}:"),
+    }
 }
 
 /// The path in the store that a full name stands for.
@@ -61,11 +70,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn full_names_are_equal_only_for_one_path_of_one_volume() {
+    fn full_names_are_equal_only_for_one_path_of_one_state() {
         let mut names = std::collections::BTreeSet::new();
-        for volume in [None, Some("/a"), Some("/b")] {
-            for path in ["db", "quorate:0:db", "quorate:1:db", "quorate::db"] {
-                let name = || prefix(volume.map(|volume| vec![volume.into()]), path.as_bytes()) + path;
+        for (volume, is_settled) in [(None, false), (Some("/a"), false), (Some("/a"), true), (Some("/b"), false)] {
+            for path in ["db", "quorate:0:db", "quorate:1:db", "quorate::db", "quorate:0-settled:db"] {
+                let name =
+                    || prefix(volume.map(|volume| number_of(vec![volume.into()])), is_settled, path.as_bytes()) + path;
                 assert!(path_in(&name()) == path && name() == name() && names.insert(name()), "{}", name());
             }
         }

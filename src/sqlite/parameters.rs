@@ -132,7 +132,7 @@ fn chooses_state(name: &str) -> bool {
     is_state_name || !core.is_empty() && is_made_of_state_words(&joined)
 }
 
-/// The words of a name in lower case. Each begins after a character that is no letter, or at a capital after a small letter.
+/// Splits a name into lowercase words, at characters that are not letters and at camel-case boundaries.
 fn words(name: &str) -> Vec<String> {
     let mut spaced = String::new();
     let mut previous = ' ';
@@ -148,7 +148,7 @@ fn words(name: &str) -> Vec<String> {
 
 /// Whether the letters are a sequence of [`STATE_WORDS`] and [`FILLERS`].
 fn is_made_of_state_words(letters: &str) -> bool {
-    // `is_boundary[i]`: the first `i` letters are such a sequence.
+    // An element is true if the letters before its index are such a sequence.
     let mut is_boundary = vec![false; letters.len() + 1];
     is_boundary[0] = true;
     for at in 0..letters.len() {

@@ -505,6 +505,16 @@ fn a_uri_that_seems_to_choose_a_state_opens_nothing_even_from_the_shared_cache()
     assert!(matches!(last_error(), Some(SqliteError::OtherVolume)));
 }
 
+#[test]
+fn the_shared_cache_keeps_settled_connections_apart() {
+    let (_dir, store) = store();
+    let writer = try_open(&store, "file:db?cache=shared").unwrap();
+    writer.execute_batch("CREATE TABLE t AS SELECT 1; BEGIN; INSERT INTO t VALUES (2)").unwrap();
+    // In the writer's cache the table would be locked.
+    let settled = try_open(&store, "file:db?cache=shared&settled=1").unwrap();
+    assert_eq!(settled.query_row("SELECT count(*) FROM t", [], |row| row.get::<_, i64>(0)).unwrap(), 1);
+}
+
 /// The contents of the temporary files that SQLite has open in this process.
 #[cfg(all(feature = "encrypt", target_os = "linux"))]
 fn open_temporary_files() -> Vec<Vec<u8>> {
@@ -527,14 +537,19 @@ fn temporary_files_are_encrypted_once_a_volume_is() {
     let (_plain_dir, plain) = store();
     let early = open(&plain, &format!("{small_caches} CREATE TEMP TABLE t(n, x); {}", fill(100)));
     assert!(open_temporary_files().iter().any(has_row), "the test cannot see temporary files");
+    let early_in_memory = Connection::open_in_memory().unwrap();
+    early_in_memory.execute_batch(&format!("{small_caches} CREATE TEMP TABLE t(n, x); {}", fill(100))).unwrap();
 
     let (_dir, store) = store_with(Options::default().keys(crate::Keys::secret(crate::Secret::new(&[1; 32]))));
     let stored = open(&store, &format!("{small_caches} CREATE TABLE t(n, x); {}", fill(700)));
     let attach = format!("ATTACH 'file:db?vfs={}' AS secret;", register(&store).unwrap());
     let in_memory = Connection::open_in_memory().unwrap();
     in_memory.execute_batch(&format!("{small_caches} {attach}")).unwrap();
-    early.execute_batch(&format!("{attach} INSERT INTO temp.t SELECT * FROM secret.t")).unwrap();
-    assert_eq!(number(&early, "SELECT count(*) FROM temp.t WHERE length(x) = 2000"), 800);
+    let early = [early, early_in_memory];
+    for db in &early {
+        db.execute_batch(&format!("{attach} INSERT INTO temp.t SELECT * FROM secret.t")).unwrap();
+        assert_eq!(number(db, "SELECT count(*) FROM temp.t WHERE length(x) = 2000"), 800);
+    }
     assert!(!open_temporary_files().iter().any(has_row));
     drop(early);
 

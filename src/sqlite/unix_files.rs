@@ -1,10 +1,10 @@
 //! Temporary files of SQLite's own VFS, `unix`, which knows the directory that the user has chosen for them.
 //!
 //! A connection opens its temporary files through the VFS of its main database. If that database is ordinary or in memory,
-//! rows of an attached volume reach `unix` directly. So a hook before its `xOpen` encrypts those files, too.
+//! rows of an attached volume reach `unix` directly. So a hook before its `xOpen` takes over those files, too. It
+//! does so before any volume is unlocked, because a file may get such rows later.
 #![allow(unsafe_code, reason = "SQLite is a C library")]
 
-use crate::engine::seal::key_store::has_unlocked_volume;
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::host::SqliteApi;
 use crate::sqlite::methods::{Handle, SqliteFile};
@@ -75,7 +75,7 @@ unsafe extern "C" fn hook<const AT: usize>(
     let unix = HOOKED[AT].wait();
     // SAFETY: these are the arguments of an `xOpen` of `unix`, whose files are large enough for a handle.
     unsafe {
-        if name.is_null() && has_unlocked_volume() {
+        if name.is_null() && cfg!(feature = "encrypt") {
             unix.open_temporary(file, flags, out_flags)
         } else {
             (unix.open)(vfs, name, file, flags, out_flags)

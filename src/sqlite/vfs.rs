@@ -136,19 +136,19 @@ impl Vfs {
     }
 
     fn open_database(&self, name: &CStr, uri: &UriParameters<'_>, flags: c_int) -> Result<Access, SqliteError> {
-        let name = name.to_str().map_err(|_| SqliteError::Name)?;
+        let path = names::path_in(name.to_str().map_err(|_| SqliteError::Name)?);
         let may_create = flags & ffi::SQLITE_OPEN_CREATE != 0;
         let is_settled = uri.settled.unwrap_or(false);
-        let (store, path) = match &self.store {
-            Some(store) => (Vfs::own_store(store, uri)?, name),
+        let store = match &self.store {
+            Some(store) => Vfs::own_store(store, uri)?,
             None => {
                 let switches = [switch("pack", uri.pack)?, switch("stagger", uri.stagger)?];
                 let linger = switch("linger", uri.linger)?;
-                let (paths, path) = (names::directories(uri.volume, uri.fork)?, names::path_in(name));
+                let paths = names::directories(uri.volume, uri.fork)?;
                 if flags & ffi::SQLITE_OPEN_READONLY == 0 {
                     return Access::share(extension::connect(&paths, switches, linger)?, path, may_create, is_settled);
                 }
-                (extension::join(paths, switches)?, path)
+                extension::join(paths, switches)?
             }
         };
         match store {
@@ -234,7 +234,7 @@ unsafe extern "C" fn access(_: *mut sqlite3_vfs, name: *const c_char, flags: c_i
     ffi::SQLITE_OK
 }
 
-/// A name is the path in the store as it is. In the extension it must tell volumes apart as well: see [`names`].
+/// A full name is the path in the store, and tells volumes and states apart: see [`names`].
 unsafe extern "C" fn full_pathname(
     raw: *mut sqlite3_vfs,
     name: *const c_char,
@@ -249,13 +249,13 @@ unsafe extern "C" fn full_pathname(
             // A connection that finds its name in the shared cache opens no file, so its URI is checked here.
             let uri = vfs.parameters(name)?;
             let path = CStr::from_ptr(name).to_bytes_with_nul();
-            let mut full = Vec::new();
-            match &vfs.store {
-                Some(store) if uri.volume.or(uri.fork).is_some() => drop(Vfs::own_store(store, &uri)?),
-                Some(_) => (),
+            let volume = match &vfs.store {
+                Some(store) if uri.volume.or(uri.fork).is_some() => Vfs::own_store(store, &uri).map(|_| Some(0))?,
+                Some(_) => Some(0),
                 // Without a volume the open fails, and tells why.
-                None => full = names::prefix(names::directories(uri.volume, uri.fork).ok(), path).into_bytes(),
-            }
+                None => names::directories(uri.volume, uri.fork).ok().map(names::number_of),
+            };
+            let mut full = names::prefix(volume, uri.settled == Some(true), path).into_bytes();
             full.extend(path);
             if full.len() > capacity as usize {
                 return Ok(ffi::SQLITE_CANTOPEN);
