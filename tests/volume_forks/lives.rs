@@ -198,5 +198,10 @@ mod as_root {
         assert!(parent.volume().forks().is_empty());
         disk.remove_filler();
         parent.volume().create_fork("named", None).unwrap();
+        disk.fill();
+        // Directories take the blocks that the filler could not.
+        (0..10_000).find(|n| std::fs::create_dir(disk.path.join(format!("other-{n}"))).is_err()).unwrap();
+        parent.remove_fork("named").unwrap();
+        assert!(parent.volume().forks().is_empty());
     }
 }

@@ -8,10 +8,10 @@
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Slot;
 use crate::config::placement::{FORKS, Placement, is_fork_name};
-use crate::engine::format::file_name::{PASSWORD, TLS_KEYS, TOKEN_KEY};
+use crate::engine::format::file_name::{FileName, PASSWORD, TLS_KEYS, TOKEN_KEY};
 use crate::engine::format::settings::SettingsRecord;
 use crate::engine::format::superblock::Geometry;
-use crate::engine::slot::forks::files::unless_missing;
+use crate::engine::slot::forks::files::{ForkFiles, unless_missing};
 use crate::engine::slot::forks::places::parent_of;
 use crate::engine::slot::forks::removal::{delete_directories, sync_above};
 use crate::engine::slot::forks::tree::{ForkTree, NEW, OLD, slots_in};
@@ -42,6 +42,15 @@ pub(crate) fn pending(at: &Placement) -> Option<(Placement, String)> {
     let entries = [NEW, OLD].map(|prefix| format!("{prefix}{name}"));
     let has_one = move |az: &Path| entries.iter().any(|entry| az.join(FORKS).join(entry).exists());
     each_az(parent.each_ref().map(Some), has_one).0.contains(&Some(true)).then(|| (parent.into(), name.into()))
+}
+
+/// Gains a little space on a full disk, by deleting the reserves in one AZ of a fork. They hold no data.
+fn give_up_reserves(files: &dyn ForkFiles, az: &Path) -> Result<(), OpenError> {
+    for slot in slots_in(az).into_iter().filter(|slot| files.is_dir(slot) && !files.is_link(slot)) {
+        let reserve = slot.join(FileName::Reserve.to_string());
+        unless_missing(files.remove_file(&reserve)).and_then(|_| files.sync_dir(&slot)).map_err(io_at(&reserve))?;
+    }
+    Ok(())
 }
 
 #[derive(Clone, Copy)]
@@ -77,13 +86,17 @@ impl ForkSwap<'_> {
     /// gone once the parent has recovered.
     pub(super) fn announce_removal(self) -> Result<(), OpenError> {
         seeded_bug!(RemovalUnannounced: return Ok(()));
+        let files = self.tree.files;
         for own in self.existing(CURRENT)? {
             let new = own.with_file_name(self.entry(NEW));
-            match self.tree.files.make_dir(&new, &own).map_err(io_at(&new)) {
-                // A removal is the way to free a full disk.
-                Err(OpenError::OutOfSpace(_)) => (),
+            let make = || files.make_dir(&new, &own).map_err(io_at(&new));
+            let made = match make() {
+                Err(OpenError::OutOfSpace(_)) => give_up_reserves(files, &own).and_then(|()| make()),
+                made => made,
+            };
+            match made {
                 Err(OpenError::Io { source, .. }) if source.kind() == io::ErrorKind::AlreadyExists => (),
-                made => made.and_then(|()| sync_above(self.tree.files, &new))?,
+                made => made.and_then(|()| sync_above(files, &new))?,
             }
         }
         Ok(())

@@ -133,8 +133,7 @@ impl DiskDir {
         let aside = format!("{name}.old");
         match self.rename(name, &aside) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
-            // A full disk may have no space for the other name, and the removal frees some.
-            Err(e) if e.kind() == io::ErrorKind::StorageFull => return self.unlink(name),
+            Err(e) if e.kind() == io::ErrorKind::StorageFull => return self.remove_from_full_disk(name),
             renamed => renamed?,
         }
         if let Err(replaced) = self.check_no_successor() {
@@ -142,6 +141,15 @@ impl DiskDir {
             return Err(replaced);
         }
         self.unlink(&aside)
+    }
+
+    /// The same without space for another name. The file comes back empty, and its name alone reports the condition.
+    fn remove_from_full_disk(&self, name: &str) -> io::Result<()> {
+        let mode = self.open_file(name, OFlags::RDONLY)?.metadata()?.mode() & 0o777;
+        self.unlink(name)?;
+        let Err(replaced) = self.check_no_successor() else { return Ok(()) };
+        self.open_to_write(name, Access::Mode(mode), WriteMode::InPlace)?;
+        self.flush().and(Err(replaced))
     }
 
     fn unlink(&self, name: &str) -> io::Result<()> {
