@@ -1,4 +1,4 @@
-//! What the program around a store may do to its process: close descriptors, send signals, run into limits, or lose files.
+//! A store inside a program that closes descriptors, sends signals, runs into limits, or loses files.
 #![allow(unsafe_code, reason = "the standard library has no calls for signals and raw descriptors")]
 
 mod descriptors;

@@ -116,7 +116,7 @@ const WEIGHTS: [(Step, usize); 17] = [
     (Step::Scrub, 1),
 ];
 
-/// What a run has done.
+/// The counts of one simulated run.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 struct Tally {
     changes: u64,

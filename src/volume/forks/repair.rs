@@ -134,7 +134,7 @@ impl ForkUpkeep for ForkRepair {
     }
 }
 
-/// What is left to do for a fork after a check.
+/// The work that a fork still needs after a check.
 enum WorkLeft {
     /// Nothing until its next scrub is due, after this time.
     Nothing(Duration),

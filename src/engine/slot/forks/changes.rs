@@ -47,7 +47,7 @@ pub(crate) trait NewFork {
     fn hold(&mut self, id: Uuid) -> Result<(), ForkError>;
 }
 
-/// What a removal has deleted.
+/// The result of a removal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Removed {
     All,

@@ -20,12 +20,12 @@ pub(crate) struct Contents {
     pub locker: Option<(u32, fs::Metadata)>,
 }
 
-/// Who may use a new file, besides the volume's owner.
+/// The access that accounts other than the volume's owner get to a new file.
 #[derive(Clone, Copy)]
 pub(crate) enum Access {
-    /// Those whom this mode lets.
+    /// The permission bits.
     Mode(u32),
-    /// Nobody.
+    /// None.
     Private,
 }
 

@@ -21,7 +21,7 @@ const RUNS: usize = 6;
 /// The bound of a small store, what may be allocated until the next check, and what two journals may hold back.
 const UNFREED_MAX: u64 = 32 << 20;
 
-/// What a short run does.
+/// The changes that a short run makes before it exits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum ShortRun {
     /// Overwrite all documents
