@@ -81,6 +81,24 @@ mod as_root {
         txn.verify().unwrap();
     }
 
+    #[test]
+    #[ignore = "needs root: mounts file systems"]
+    fn a_value_that_is_written_ahead_takes_the_space_of_those_before_it() {
+        let dir = common::dir();
+        let disk = Mount::new(dir.path(), "disk", 192);
+        let mut random = Random::seeded();
+        let store = create(&disk.path);
+        for round in 0..8 {
+            let value = noise(&mut random, 5 << 20);
+            let txn = store.write().unwrap();
+            txn.table(BLOBS).unwrap().insert(1, &value[..]).unwrap_or_else(|e| panic!("{round}: {e}"));
+            assert!(txn.table(BLOBS).unwrap().get(1).unwrap().unwrap().value() == value);
+            txn.commit().unwrap_or_else(|e| panic!("{round}: {e}")).wait().unwrap();
+            assert!(store.get(BLOBS, 1).unwrap().unwrap().value() == value);
+        }
+        store.read().unwrap().verify().unwrap();
+    }
+
     /// Loads a table of keys, lets another program fill the disk, and removes the first `removed` keys, which lie all over it.
     fn remove_scattered_keys(mib: u64, keys: u64, removed: u64, key: impl Fn(u64) -> Vec<u8>) {
         const KEYS: Table<&[u8], u64> = Table::new("keys");

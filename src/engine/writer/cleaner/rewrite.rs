@@ -144,7 +144,7 @@ impl Cleaner {
     }
 
     /// Has all freed log punched that no view needs, and returns whether any is left.
-    fn views_hold_log(&self) -> bool {
+    pub fn views_hold_log(&self) -> bool {
         self.views.drop_shared();
         let mut state = self.state.lock();
         self.puncher.punch(&mut state, self.core.clock.now());

@@ -119,9 +119,15 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         if value.len() <= PART {
             return self.set(key, Some(Stored::Inline(value)));
         }
-        let mut staged = self.txn.begin_staging()?;
-        let blocks = staged.contents(&value[..])?;
-        self.set_staged(key, staged, blocks)
+        let written = self.txn.begin_staging().and_then(|mut staged| Ok((staged.contents(&value[..])?, staged)));
+        match written {
+            Ok((blocks, staged)) => self.set_staged(key, staged, blocks),
+            // The transaction's own view keeps all log that was freed since it began. The commit has no view, and can use that.
+            Err(full) if full.is_full() && self.volume().cleaner().views_hold_log() => {
+                self.set(key, Some(Stored::Inline(value))).map_err(|_| full)
+            }
+            Err(e) => Err(e),
+        }
     }
 
     /// Gives a key a value in staged pages. A change that is dropped gives them back.
