@@ -99,6 +99,22 @@ mod as_root {
         store.read().unwrap().verify().unwrap();
     }
 
+    /// Without that word the next process would wait ten seconds before it could reclaim any space.
+    #[test]
+    #[ignore = "needs root: mounts file systems"]
+    fn a_lock_file_on_a_full_disk_still_tells_that_no_write_is_in_flight() {
+        let dir = common::dir();
+        let disk = Mount::new(dir.path(), "disk", 64);
+        create(&disk.path).close().unwrap();
+        disk.fill();
+        let _store = open(&disk.path);
+        let files = common::azs(&disk.path).into_iter().flat_map(|az| std::fs::read_dir(az).unwrap());
+        let locks = files.map(|file| file.unwrap().path()).filter(|path| path.is_file());
+        let is_own = |path: &std::path::PathBuf| std::fs::File::open(path).unwrap().try_lock_shared().is_err();
+        let texts: Vec<_> = locks.filter(is_own).map(|path| std::fs::read_to_string(path).unwrap()).collect();
+        assert!(texts.iter().any(|text| text.contains("quiet")), "{texts:?}");
+    }
+
     /// Loads a table of keys, lets another program fill the disk, and removes the first `removed` keys, which lie all over it.
     fn remove_scattered_keys(mib: u64, keys: u64, removed: u64, key: impl Fn(u64) -> Vec<u8>) {
         const KEYS: Table<&[u8], u64> = Table::new("keys");

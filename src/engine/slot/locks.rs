@@ -10,6 +10,7 @@ use crate::engine::disk::owner;
 use crate::engine::disk::work_end::WorkEnd;
 use crate::engine::slot::lock_holder::{self, LockText};
 use crate::engine::slot::placement::{Azs, each_az};
+use crate::engine::slot::reserve::is_out_of_space;
 use crate::error::OpenError;
 use crate::health::Holder;
 use crate::os;
@@ -92,7 +93,14 @@ impl Locks {
             ([(); 3].map(|()| azs.next()), locks.epoch, locks.text.encode(locks.epoch))
         };
         // The line only grows, so nobody reads half of it. Without it the next process waits.
-        let tell = move |az: &Path| File::options().write(true).open(lock_path(az, epoch))?.write_all(line.as_bytes());
+        let tell = move |az: &Path| {
+            let write = || File::options().write(true).open(lock_path(az, epoch))?.write_all(line.as_bytes());
+            write().or_else(|e| {
+                // On a full disk the line gets the block of an earlier lock file, which has nothing left to tell.
+                remove_unused(az, |number| number < epoch && is_out_of_space(&e));
+                write()
+            })
+        };
         each_az(paths.each_ref().map(Option::as_ref), tell);
     }
 
@@ -138,19 +146,8 @@ impl Locks {
     /// That of epoch `but` stays. Returns at once.
     pub fn remove_old(&mut self, epoch: u64, but: Option<u64>) {
         let azs = self.azs();
-        let remove = move || {
-            for (number, path) in azs.iter().flat_map(|az| lock_files(az)) {
-                // A shared lock, because an exclusive one would look like an earlier writer to whoever asks now: a full
-                // volume waits for space only if there is none.
-                let is_free = |path: &Path| {
-                    let file = File::open(path);
-                    file.is_ok_and(|f| f.try_lock_shared().is_ok() && os::lock::is_free(&f).unwrap_or(true))
-                };
-                if number < epoch && Some(number) != but && is_free(&path) {
-                    let _ = fs::remove_file(path);
-                }
-            }
-        };
+        let remove =
+            move || azs.iter().for_each(|az| remove_unused(az, |number| number < epoch && Some(number) != but));
         let (guard, end) = WorkEnd::new();
         self.removal = Some(end);
         in_background(move || guard.run(remove));
@@ -277,6 +274,19 @@ fn holder_in(az: &Path, counts: impl Fn(u64) -> bool) -> Option<Holder> {
         }
     }
     highest
+}
+
+/// Removes the lock files of the epochs that `is_old` accepts, unless a process holds them or has a write in flight.
+fn remove_unused(az: &Path, is_old: impl Fn(u64) -> bool) {
+    // A shared lock, because an exclusive one would look like an earlier writer to whoever asks now: a full volume waits for
+    // space only if there is none.
+    let is_free = |file: File| file.try_lock_shared().is_ok() && os::lock::is_free(&file).unwrap_or(true);
+    for (number, path) in lock_files(az) {
+        if is_old(number) && File::open(&path).is_ok_and(is_free) {
+            // The next writer tries again.
+            let _ = fs::remove_file(path);
+        }
+    }
 }
 
 fn lock_path(az: &Path, epoch: u64) -> PathBuf {
