@@ -223,16 +223,6 @@ impl Merger {
         }
     }
 
-    /// Merges the journals if space is reserved for one of them. A journal of removals could not be freed behind it. An error
-    /// becomes the condition. The caller has no lock.
-    pub fn merge_reserved(&self) {
-        let layers = self.locks.lock_newest().journals(&self.volume).map(|journals| journals.layers());
-        let has_reserve = layers.is_ok_and(|layers| layers.inserts_to_reserve_for() > 0);
-        if has_reserve && !self.trouble.lock().is_unchanged(self.removals()) {
-            drop(self.merge_all(MergeDepth::OutOfJournals));
-        }
-    }
-
     /// Makes at most so many steps for a commit, and ends once no more than so many journals are left. The caller has no lock.
     pub fn pay(&self, steps: u64, journals_left: usize) -> Result<(), StoreError> {
         // The thread tries again after its pause.

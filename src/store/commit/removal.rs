@@ -30,7 +30,7 @@ impl Committer {
         full: StoreError,
     ) -> Result<CommitStep, StoreError> {
         self.freeing.reserve.resize_if_due();
-        self.merger.merge_reserved();
+        self.merge_reserved(&set.mtr)?;
         let _trees = self.locks.lock_trees()?;
         let mut state = self.locks.lock_commits(&set.mtr)?;
         if !self.locks.turns.lets(turn, || set.written_tables()) {
@@ -53,6 +53,18 @@ impl Committer {
         });
         self.merger.note_removed_keys(batch.size().entries);
         Ok(CommitStep::Done(commit))
+    }
+
+    /// Merges the inserts for which space is reserved. A journal of removals could not be freed behind them.
+    fn merge_reserved(&self, mtr: &Mtr) -> Result<(), StoreError> {
+        let trees = self.locks.lock_trees()?;
+        let has_reserved = self.locks.lock_commits(mtr)?.journals(&self.volume)?.close_reserved();
+        drop(trees);
+        if has_reserved {
+            // An error becomes the condition, and the removal goes on without the merge.
+            drop(self.merger.pay(u64::MAX, 0));
+        }
+        Ok(())
     }
 }
 

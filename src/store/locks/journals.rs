@@ -127,6 +127,16 @@ impl Journals {
         is_due
     }
 
+    /// Leaves all journals to the merge for which space is reserved. Returns whether there are any. The caller holds the lock
+    /// of the trees, too.
+    pub fn close_reserved(&mut self) -> bool {
+        let layers = self.layers();
+        if self.open.is_some() && layers.0.last().is_some_and(|open| open.inserts_to_reserve_for() > 0) {
+            self.close();
+        }
+        layers.inserts_to_reserve_for() > 0
+    }
+
     /// The oldest journal is no longer in the newest state.
     pub fn remove_oldest(&mut self) {
         self.closed.remove(0);
