@@ -112,7 +112,7 @@ impl<'t, K: Key, V: StreamValue> WriteTable<'t, K, V> {
     ) -> Result<ValueWriter<'_, 't, K, V>, StoreError> {
         let key = self.encoded_key(key)?;
         self.check_key(&key)?;
-        Ok(ValueWriter { table: self, key, stored: None, staged: None, part: Vec::new(), has_failed: false, unflushed })
+        Ok(ValueWriter { table: self, key, stored: None, staged: None, part: Vec::new(), failure: None, unflushed })
     }
 }
 
@@ -129,7 +129,8 @@ pub struct ValueWriter<'w, 't, K: Key, V: StreamValue> {
     staged: Option<(StagedPages, Blocks)>,
     /// The last bytes of the value.
     part: Vec<u8>,
-    has_failed: bool,
+    /// The kind and the text of the first error. A `BufWriter` that is dropped does not pass it on.
+    failure: Option<(io::ErrorKind, String)>,
     /// None within `insert_with`, where a flush stores nothing.
     unflushed: Option<UnflushedBytes>,
 }
@@ -168,13 +169,15 @@ impl PageOwner for Arc<Mutex<StagedPages>> {
 impl<K: Key, V: StreamValue> ValueWriter<'_, '_, K, V> {
     /// Runs a change of the stream. After one has failed, all later ones fail.
     fn change<R>(&mut self, change: impl FnOnce(&mut Self) -> Result<R, StoreError>) -> Result<R, StoreError> {
-        if self.has_failed {
-            return Err(StoreError::Other("an earlier write to this value failed: start a new one".into()));
+        if let Some((kind, cause)) = &self.failure {
+            let why = format!("an earlier write to this value failed, so start a new one: {cause}");
+            return Err(StoreError::Other(io::Error::new(*kind, why).into()));
         }
-        self.has_failed = true;
-        let result = change(self)?;
-        self.has_failed = false;
-        Ok(result)
+        // This stays after a panic.
+        self.failure = Some((io::ErrorKind::Other, String::new()));
+        let result = change(self);
+        self.failure = result.as_ref().err().map(|e| (e.kind().into(), e.to_string()));
+        result
     }
 
     /// The length of `part` without an incomplete character at its end. Fails if a text is not UTF-8.

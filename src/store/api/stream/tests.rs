@@ -219,3 +219,18 @@ fn a_flushed_stream_may_outlive_the_commit() {
     }
     assert!(discarded.lock().is_empty());
 }
+
+#[test]
+fn an_error_that_the_caller_ignores_is_the_cause_of_the_next_one() {
+    let (_dir, store) = store();
+    let txn = store.write().unwrap();
+    let mut first = None;
+    let ignoring = txn.table(TEXTS).unwrap().insert_with(1, |text| {
+        store.clone().close().unwrap();
+        first = text.write_all(&vec![b'a'; PART + 1]).err();
+        Ok(())
+    });
+    let first = first.unwrap();
+    let last = ignoring.unwrap_err();
+    assert!(last.to_string().ends_with(&first.to_string()), "{last}");
+}
