@@ -15,6 +15,12 @@ pub fn say(line: impl std::fmt::Display) {
     out.write_all(format!("{line}\n").as_bytes()).and_then(|()| out.flush()).unwrap();
 }
 
+/// The test harness prints `test NAME ... ` before the first line of a child, whichever of its threads writes that.
+fn without_test_name(line: String) -> String {
+    let rest = line.strip_prefix("test ").and_then(|rest| rest.split_once(" ... "));
+    rest.map(|(_, own)| own.to_string()).unwrap_or(line)
+}
+
 /// A child process. Dropping it kills it and waits for its end, so a test that fails leaves no process behind.
 pub struct Child {
     pub process: std::process::Child,
@@ -34,7 +40,8 @@ impl Child {
         let mut child = Child::spawn(command.stdout(Stdio::piped()));
         let out = BufReader::new(child.process.stdout.take().unwrap());
         let (send, lines) = channel();
-        std::thread::spawn(move || out.lines().map_while(Result::ok).try_for_each(|line| send.send(line)));
+        let mut all = out.lines().map_while(Result::ok).map(without_test_name);
+        std::thread::spawn(move || all.try_for_each(|line| send.send(line)));
         child.lines = lines;
         child
     }
