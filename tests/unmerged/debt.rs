@@ -47,7 +47,8 @@ fn journals_do_not_pile_up_in_processes_that_end_at_once() {
 mod as_root {
     use super::*;
     use crate::common::{Mount, PATIENCE, Random};
-    use quorate::{ErrorKind, Options, Table};
+    use quorate::{ErrorKind, Options, StoreError, Table, WriteTxn};
+    use std::io::Write;
 
     fn noise(random: &mut Random, len: usize) -> Vec<u8> {
         (0..len.div_ceil(8)).flat_map(|_| random.next().to_le_bytes()).take(len).collect()
@@ -97,6 +98,39 @@ mod as_root {
             assert!(store.get(BLOBS, 1).unwrap().unwrap().value() == value);
         }
         store.read().unwrap().verify().unwrap();
+    }
+
+    /// The disk holds about two of the values. With `is_beside_commit` the transaction cannot give up its view.
+    fn replace_value(is_beside_commit: bool, write: impl Fn(&WriteTxn, &[u8]) -> Result<(), StoreError>) {
+        let dir = common::dir();
+        let disk = Mount::new(dir.path(), "disk", 160);
+        let mut random = Random::seeded();
+        let store = create(&disk.path);
+        for round in 0..4 {
+            let value = noise(&mut random, 7 << 20);
+            let replace = || {
+                let txn = store.write()?;
+                if is_beside_commit {
+                    store.insert(NOTES, 1, "beside")?.wait()?;
+                }
+                write(&txn, &value)?;
+                Ok::<_, StoreError>(txn.commit()?.wait()?)
+            };
+            if let Err(e) = replace() {
+                assert!(is_beside_commit && e.kind() == ErrorKind::Full, "{round}: {e}");
+                replace().unwrap_or_else(|e| panic!("the second try in round {round}: {e}"));
+            }
+            assert!(store.get(BLOBS, 1).unwrap().unwrap().value() == value);
+        }
+        store.read().unwrap().verify().unwrap();
+    }
+
+    #[test]
+    #[ignore = "needs root: mounts file systems"]
+    fn a_streamed_value_takes_the_space_of_those_before_it() {
+        for is_beside_commit in [false, true] {
+            replace_value(is_beside_commit, |txn, value| txn.table(BLOBS)?.insert_with(1, |to| to.write_all(value)));
+        }
     }
 
     /// Without that word the next process would wait ten seconds before it could reclaim any space.
@@ -184,6 +218,14 @@ mod as_root {
     /// Only `.ci/long` runs these.
     mod long {
         use super::*;
+
+        #[test]
+        #[ignore = "needs root: mounts file systems"]
+        fn a_load_takes_the_space_of_those_before_it() {
+            for is_beside_commit in [false, true] {
+                replace_value(is_beside_commit, |txn, value| txn.table(BLOBS)?.load([(1, value)]));
+            }
+        }
 
         #[test]
         #[ignore = "needs root: mounts file systems"]

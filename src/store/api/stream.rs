@@ -192,7 +192,7 @@ impl<K: Key, V: StreamValue> ValueWriter<'_, '_, K, V> {
         let len = self.valid_len()?;
         let (staged, blocks) = match &mut self.staged {
             Some(staged) => staged,
-            None => self.staged.insert((self.table.txn.begin_staging()?, Blocks::EMPTY)),
+            None => self.staged.insert((self.table.begin_staging()?, Blocks::EMPTY)),
         };
         staged.append(blocks, &self.part[..len])?;
         self.part.drain(..len);

@@ -24,7 +24,7 @@ use crate::store::locks::turns::HeldTurn;
 use crate::store::transaction::changes::TableChanges;
 use crate::store::transaction::file_changes::FileChanges;
 use crate::store::transaction::reads::TableReads;
-use crate::store::transaction::staged::StagedPages;
+use crate::store::transaction::staged::{RefusalGuard, StagedPages};
 use crate::store::tree::edit::{Edit, of_commit, unless_rewound};
 use crate::store::types::{Key, Table, Value};
 use crate::volume::commit::Commit;
@@ -32,8 +32,8 @@ use crate::volume::mtr::Mtr;
 use parking_lot::{Mutex, ReentrantMutex};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 /// The most memory that the changes of a transaction take.
 const CHANGES_MAX: isize = 256 << 20;
@@ -59,7 +59,8 @@ const CHANGES_MAX: isize = 256 << 20;
 /// ```
 pub struct WriteTxn {
     store: Store,
-    snapshot: TxnSnapshot,
+    /// See [`WriteTxn::renew_view`].
+    snapshot: Mutex<TxnSnapshot>,
     open: OpenTxn,
     /// It keeps other commits waiting.
     turn: Option<HeldTurn>,
@@ -89,6 +90,8 @@ pub struct WriteTxn {
     is_poisoned: AtomicBool,
     /// See [`WriteTxn::has_met_conflict`].
     has_met_conflict: AtomicBool,
+    /// It is dropped last, after the views and the staged pages.
+    refusal_guard: OnceLock<RefusalGuard>,
 }
 
 /// Sets the flag when it is dropped.
@@ -109,7 +112,7 @@ impl WriteTxn {
         let mtr = inner.volume.begin();
         Ok(WriteTxn {
             store: store.clone(),
-            snapshot: TxnSnapshot::of_tables(inner.volume.newest())?,
+            snapshot: Mutex::new(TxnSnapshot::of_tables(inner.volume.newest())?),
             open,
             turn,
             seen: SeenPages::default(),
@@ -127,6 +130,7 @@ impl WriteTxn {
             frees_space: AtomicBool::new(false),
             is_poisoned: AtomicBool::new(false),
             has_met_conflict: AtomicBool::new(false),
+            refusal_guard: OnceLock::new(),
         })
     }
 
@@ -139,8 +143,12 @@ impl WriteTxn {
         result
     }
 
+    fn snapshot(&self) -> TxnSnapshot {
+        self.snapshot.lock().clone()
+    }
+
     fn look_up(&self, name: &str) -> Result<OpenedTable, StoreError> {
-        let before = self.snapshot.table(name)?.map(Cow::into_owned);
+        let before = self.snapshot.lock().table(name)?.map(Cow::into_owned);
         let reads = Arc::new(TableReads::new(&self.noted));
         let now = match &before {
             Some(entry) => Now::Changed(Some(entry.clone()), entry.types.clone(), TableChanges::noting(&reads)),
@@ -209,7 +217,7 @@ impl WriteTxn {
         let loaded = changes.loaded.and_then(|_| self.loaded.lock().clone());
         let is_buffered = loaded.is_none() && is_users(name);
         let stored = entry.as_ref().map(|entry| StoredTable { is_buffered, ..StoredTable::of(name, entry) });
-        let read = ReadTable::new(loaded.unwrap_or_else(|| self.snapshot.clone()), stored, Some(changes));
+        let read = ReadTable::new(loaded.unwrap_or_else(|| self.snapshot()), stored, Some(changes));
         Ok(WriteTable { txn: self, name: name.into(), entry, types, read })
     }
 
@@ -255,7 +263,7 @@ impl WriteTxn {
     /// # Errors
     /// The catalog cannot be read, or a table is open.
     pub fn tables(&self) -> Result<Vec<TableInfo>, StoreError> {
-        let before = self.catalogue.tables(&self.snapshot)?;
+        let before = self.catalogue.tables(&self.snapshot())?;
         // A table that is made meanwhile is a conflict.
         *self.listed.lock() = Some(before.clone());
         let mut all: BTreeMap<String, [String; 2]> =
@@ -297,9 +305,12 @@ impl WriteTxn {
 
     /// Its views end here. They would keep a full volume from freeing space for the commit.
     pub(super) fn into_write_set(self) -> (WriteSet, Option<HeldTurn>) {
+        if let Some(guard) = self.refusal_guard.into_inner() {
+            guard.dismiss();
+        }
         let set = WriteSet {
             open: self.open,
-            began: self.snapshot.view.lsn(),
+            began: self.snapshot.into_inner().view.lsn(),
             mtr: self.mtr,
             catalogue: self.catalogue,
             seen: std::mem::take(&mut *self.seen.lock()),
@@ -330,12 +341,24 @@ impl WriteTxn {
         let newest = TxnSnapshot::of_tables(inner.volume.newest())?;
         let tables = self.tables.lock();
         let state = inner.locks.lock_commits(&self.mtr)?;
-        let has_conflict = inner.committer.conflicts.any_since(self.snapshot.view.lsn(), reads_of(&tables));
+        let has_conflict = inner.committer.conflicts.any_since(self.snapshot().view.lsn(), reads_of(&tables));
         drop(state);
         let checked =
             if has_conflict { Err(StoreError::Conflict) } else { check_versions(&self.mtr, &self.seen.lock()) };
         self.has_met_conflict.fetch_or(matches!(checked, Err(StoreError::Conflict)), Ordering::Relaxed);
         checked.map(|()| newest)
+    }
+
+    /// Moves the transaction to the newest state, so that its old view keeps no freed log. It does so only if no other
+    /// transaction has committed since its begin: then both states have the same tables and files.
+    fn renew_view(&self) -> Option<TxnSnapshot> {
+        let inner = &self.store.inner;
+        // After an error the transaction keeps its view, and meets that error again.
+        let newest = TxnSnapshot::of_tables(inner.volume.newest()).ok()?;
+        let state = inner.locks.lock_commits(&self.mtr).ok()?;
+        let is_same = self.open.follows_last_commit();
+        drop(state);
+        is_same.then_some(newest).inspect(|newest| *self.snapshot.lock() = newest.clone())
     }
 
     /// Whether a call has returned a conflict. The caller may have wrapped it in an error of its own.
@@ -351,6 +374,7 @@ impl WriteTxn {
     /// Begins to write pages ahead of the commit. They are freed again unless the transaction keeps them.
     pub(super) fn begin_staging(&self) -> Result<StagedPages, StoreError> {
         let inner = &self.store.inner;
+        self.refusal_guard.get_or_init(|| inner.stager.guard());
         inner.freeing.free_before_growing();
         inner.merger.retry_while_full(|| inner.stager.begin(self.catalogue, || self.mtr.again()))
     }
@@ -372,16 +396,16 @@ impl WriteTxn {
 
     /// The state that the transaction reads. The pages are noted, because the contents of files have no keys.
     pub(super) fn all_pages(&self) -> TxnSnapshot {
-        self.snapshot.noting(&self.seen)
+        self.snapshot.lock().noting(&self.seen)
     }
 
     /// A number for a new file or directory.
     pub(in crate::store) fn new_number(&self) -> Result<u64, StoreError> {
-        self.store.inner.numbers.unused_in(&ReadTxn { snapshot: self.snapshot.clone() })
+        self.store.inner.numbers.unused_in(&ReadTxn { snapshot: self.snapshot() })
     }
 
     pub(super) fn page_size(&self) -> usize {
-        self.snapshot.view.page_size()
+        self.store.volume().page_size()
     }
 
     /// Asks for more memory for changes, or gives some back if `bytes` is negative.
@@ -397,6 +421,6 @@ impl WriteTxn {
 
 impl std::fmt::Debug for WriteTxn {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("WriteTxn").field("lsn", &self.snapshot.view.lsn()).finish_non_exhaustive()
+        f.debug_struct("WriteTxn").field("lsn", &self.snapshot().view.lsn()).finish_non_exhaustive()
     }
 }

@@ -84,6 +84,13 @@ impl Conflicts {
     }
 }
 
+impl OpenTxn {
+    /// Whether no commit was made since the transaction began. The caller holds the lock of commits.
+    pub fn follows_last_commit(&self) -> bool {
+        self.conflicts.0.lock().last == self.after
+    }
+}
+
 impl Drop for OpenTxn {
     fn drop(&mut self) {
         // In a forked child the lock may be held for ever.

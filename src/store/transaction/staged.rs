@@ -7,7 +7,7 @@ use crate::base::lsn::PageId;
 use crate::store::background::debt::DebtPayer;
 use crate::store::background::free::Freeing;
 use crate::store::background::lifetime::{Lifetime, Pinned};
-use crate::store::background::merger::Merger;
+use crate::store::background::merger::{MergeDepth, Merger};
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalogue::page_list::IDS_AT;
 use crate::store::catalogue::{Catalogue, Part};
@@ -19,13 +19,20 @@ use crate::store::tree::pages::{PagesMut, ReadPages};
 use crate::store::tree::staged_value::{PageOwner, StagedPagesView};
 use crate::volume::Volume;
 use crate::volume::mtr::Mtr;
+use parking_lot::Mutex;
 use std::io::Read;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Bytes of pages in one MTR.
 pub(crate) const BATCH: usize = 4 << 20;
 /// Bytes of contents in one MTR. Longer values are written ahead of their commit.
 pub(crate) const PART: usize = BATCH / 2;
+
+/// With less space than this, the space that can be reclaimed is reclaimed before a load or a stream.
+const SPACE_WANTED: u64 = 64 << 20;
+/// A shorter log has too little to reclaim.
+const LOG_LEAST: u64 = 2 << 20;
 
 /// Begins staged pages, and gives them what they need of the store.
 pub(crate) struct Stager {
@@ -35,6 +42,10 @@ pub(crate) struct Stager {
     freeing: Arc<Freeing>,
     merger: Arc<Merger>,
     payer: Arc<DebtPayer>,
+    /// The number of freed pages when all space was last reclaimed.
+    reclaimed_at: Mutex<Option<u64>>,
+    /// The number of times that staged pages have found the volume full.
+    refusals: AtomicU64,
 }
 
 impl Stager {
@@ -46,7 +57,52 @@ impl Stager {
         merger: Arc<Merger>,
         payer: Arc<DebtPayer>,
     ) -> Stager {
-        Stager { volume, locks, lifetime, freeing, merger, payer }
+        Stager {
+            volume,
+            locks,
+            lifetime,
+            freeing,
+            merger,
+            payer,
+            reclaimed_at: Mutex::default(),
+            refusals: AtomicU64::default(),
+        }
+    }
+
+    /// Reclaims space for staged pages of an unknown size, if there is little. The view of their transaction keeps all log that
+    /// is freed later, so `renew_view` should replace it. The caller has no lock.
+    pub fn reclaim_if_short(&self, renew_view: impl FnMut()) {
+        if self.volume.appended().0 >= LOG_LEAST && !self.volume.has_space_for(SPACE_WANTED) {
+            self.reclaim(renew_view);
+        }
+    }
+
+    fn reclaim(&self, renew_view: impl FnMut()) {
+        if self.volume.is_driven() || !self.volume.is_here() {
+            return;
+        }
+        // An error of the merge becomes the condition, and `Store::wait_freed` reports one of the freeing.
+        drop(self.merger.merge_all(MergeDepth::OutOfJournals));
+        while matches!(self.freeing.free_some(), Ok(true)) {}
+        let freed = Some(self.volume.pages_turned_over() - self.volume.pages_allocated());
+        let is_new = *self.reclaimed_at.lock() != freed;
+        if is_new && self.volume.cleaner().reclaim_all(renew_view) {
+            *self.reclaimed_at.lock() = freed;
+        }
+    }
+
+    /// The guard of a transaction that is about to stage pages.
+    pub fn guard(self: &Arc<Self>) -> RefusalGuard {
+        RefusalGuard { stager: self.lifetime.pin(self), refusals: self.refusals.load(Ordering::Relaxed) }
+    }
+
+    /// Appends an MTR of staged pages. The commit that needs them comes later in the log.
+    fn append(&self, mtr: Mtr) -> Result<(), StoreError> {
+        let appended = mtr.commit().map(drop).map_err(of_commit);
+        if appended.as_ref().is_err_and(StoreError::is_full) {
+            self.refusals.fetch_add(1, Ordering::Relaxed);
+        }
+        appended
     }
 
     /// A state that has all pages that were staged so far on this timeline.
@@ -74,8 +130,30 @@ impl Stager {
         self.freeing.keep_staged(first);
         let staged = StagedPages { stager: self.lifetime.pin(self), catalogue, mtr, first, last: first, used: IDS_AT };
         catalogue.begin_staging(&mut edit, first).map_err(|e| unless_rewound(e, &staged.mtr))?;
-        drop(edit.finish().commit().map_err(of_commit)?);
+        self.append(edit.finish())?;
         Ok(staged)
+    }
+}
+
+/// Reclaims space when it is dropped, if staged pages were refused meanwhile. They are dead log then, which the next
+/// transaction could not reclaim under its own view. So every further try would be refused, too.
+pub(crate) struct RefusalGuard {
+    stager: Pinned<Stager>,
+    refusals: u64,
+}
+
+impl RefusalGuard {
+    /// The transaction goes on to its commit, which gains the space that it needs.
+    pub fn dismiss(mut self) {
+        self.refusals = u64::MAX;
+    }
+}
+
+impl Drop for RefusalGuard {
+    fn drop(&mut self) {
+        if self.stager.refusals.load(Ordering::Relaxed) > self.refusals && !std::thread::panicking() {
+            self.stager.reclaim(|| ());
+        }
     }
 }
 
@@ -111,8 +189,7 @@ impl StagedPages {
                 commit.mtr().move_allocated(*page, &mut mtr);
                 mtr.put(*page, image.clone());
             }
-            // The commit that needs them comes later in the log.
-            drop(mtr.commit().map_err(of_commit)?);
+            self.stager.append(mtr)?;
         }
         Ok(())
     }
@@ -125,7 +202,7 @@ impl StagedPages {
         let made = make(&mut edit).map_err(|e| unless_rewound(e, &self.mtr))?;
         let (new, _) = edit.new_and_changed();
         new.into_iter().try_for_each(|page| self.name(&mut edit, page)).map_err(|e| unless_rewound(e, &self.mtr))?;
-        drop(edit.finish().commit().map_err(of_commit)?);
+        self.stager.append(edit.finish())?;
         self.stager.payer.pay_if_due();
         Ok(made)
     }

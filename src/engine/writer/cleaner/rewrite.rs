@@ -118,6 +118,33 @@ impl Cleaner {
         self.state.lock().freed_bytes > before
     }
 
+    /// Reclaims the dead log frame by frame, as a commit on a full disk would. While a view keeps freed log, it calls
+    /// `renew_view`. Returns false if the log is still kept after that, or if the time is too short.
+    pub fn reclaim_all(&self, mut renew_view: impl FnMut()) -> bool {
+        let wanted = self.appender.appended();
+        if self.core.options.extents_max() == format::EXTENTS_MAX {
+            self.state.lock().low_space_until = self.core.clock.now() + LOW_SPACE_FOR;
+        }
+        self.wait_until(self.step_max(), || {
+            let is_done = self.checkpointer.redo() >= wanted;
+            if !is_done {
+                self.checkpointer.begin();
+            }
+            is_done
+        });
+        self.state.lock().request(LEAST_DEAD);
+        let mut is_kept = false;
+        let has_ended = self.wait_until(self.step_max(), || {
+            if self.views_hold_log() {
+                renew_view();
+                // Other threads end their views soon, unless they are the user's.
+                is_kept = !self.wait_until(VIEW_MOVES, || !self.views_hold_log());
+            }
+            is_kept || !self.may_reclaim()
+        });
+        has_ended && !is_kept
+    }
+
     /// Waits until the cleaner needs no space for itself. Returns false if it still does, or if views would keep a unit.
     pub fn is_ready_for_rewrite(&self) -> bool {
         self.wait_until(self.step_max(), || !self.may_reclaim()) && self.wait_until(VIEW_MOVES, || !self.has_old_view())
@@ -162,7 +189,7 @@ impl Cleaner {
         self.core.options.stall_max / 2
     }
 
-    fn wait_until(&self, most: Duration, holds: impl Fn() -> bool) -> bool {
+    fn wait_until(&self, most: Duration, mut holds: impl FnMut() -> bool) -> bool {
         let deadline = self.core.clock.now().saturating_add(most);
         loop {
             let turn = self.core.progress.turn();

@@ -13,7 +13,7 @@ use crate::store::error::StoreError;
 use crate::store::transaction::changes::TableChanges;
 use crate::store::transaction::count;
 use crate::store::transaction::load::{Load, Loaded};
-use crate::store::transaction::staged::PART;
+use crate::store::transaction::staged::{PART, StagedPages};
 use crate::store::tree::blocks::Blocks;
 use crate::store::tree::pages::ReadPages;
 use crate::store::tree::staged_value::{PageOwner, StagedValue};
@@ -128,6 +128,20 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
             }
             Err(e) => Err(e),
         }
+    }
+
+    /// Begins to write pages ahead whose size is not known, and that cannot be written a second time.
+    pub(in crate::store) fn begin_staging(&mut self) -> Result<StagedPages, StoreError> {
+        let txn = self.txn;
+        // A loaded tree has a view of its own.
+        if txn.loaded.lock().is_none() {
+            txn.store.inner.stager.reclaim_if_short(|| {
+                if let Some(newest) = txn.renew_view() {
+                    self.read.pages = newest;
+                }
+            });
+        }
+        txn.begin_staging()
     }
 
     /// Gives a key a value in staged pages. A change that is dropped gives them back.
@@ -342,9 +356,9 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
             None => self.txn.new_table_number()?,
         };
         self.note_all_read();
+        let mut staged = self.begin_staging()?;
         // Otherwise the entries that it has are loaded as well, and nothing is left of the old tree.
         let is_unchanged = self.changes_mut().is_empty() && self.merge_buffered()?;
-        let mut staged = self.txn.begin_staging()?;
         let mut load = Load::new(&mut staged, number);
         if !is_unchanged {
             let ReadTable { pages, changes, .. } = &self.read;
