@@ -140,7 +140,8 @@ fn the_state_before_a_rewind_that_fills_the_disks_can_be_deleted() {
     let rewound = ok(&["backtrack", &volume.volume, "--to", "empty"]);
     assert!(!volume.import("more"));
     assert!(ok(&["info", &volume.volume, "--verbose"]).contains("1 snapshot and the undo of 1 rewind"));
-    ok(&["forget", &volume.volume, "--rewinds"]);
+    assert!(ok(&["forget", &volume.volume, "--rewinds"]).contains("the undo of 1 rewind"));
+    assert!(ok(&["forget", &volume.volume, "--rewinds"]).starts_with("no state"));
     volume.is_no_dead_end(&[]);
     assert_ne!(run(&["backtrack", &volume.volume, "--to", rewound.split_whitespace().last().unwrap()]).code, 0);
     assert!(ok(&["snapshots", &volume.volume]).contains("empty"));

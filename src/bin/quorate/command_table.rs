@@ -95,7 +95,7 @@ pub const GROUPS: &[(&str, &[CommandRow])] = &[
     ("Snapshots and past states", &[
         ("snapshot", &[]),
         ("snapshots", &[OnlyReads]),
-        ("forget", &[Destroys("delete a snapshot")]),
+        ("forget", &[Destroys("delete a past state")]),
         ("window", &[MayDestroy]),
         ("history", &[OnlyReads]),
         ("diff", &[OnlyReads]),

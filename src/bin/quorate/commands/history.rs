@@ -94,8 +94,15 @@ pub struct ForgetArguments {
 pub fn delete_snapshot(ctx: &Context, arguments: &ForgetArguments) -> Result<(), CliError> {
     let path = &arguments.volume;
     let Some(name) = &arguments.name else {
-        ctx.change(path, |writer| writer.forget_rewinds())?;
-        return ctx.print(json!({ "forgot_rewinds": true }), "deleted the states that were kept to undo rewinds");
+        let count = ctx.change(path, |writer| {
+            let count = writer.health()?.history.rewinds;
+            writer.forget_rewinds().map(|()| count)
+        })?;
+        let text = match count {
+            0 => "no state was kept to undo a rewind; each fork keeps its own".into(),
+            _ => format!("deleted the undo of {}", render::count(count, "rewind")),
+        };
+        return ctx.print(json!({ "forgot_rewinds": count }), text);
     };
     ctx.change(path, |writer| writer.delete_snapshot(name))?;
     ctx.print(json!({ "forgot": name }), format_args!("deleted snapshot {name}"))
