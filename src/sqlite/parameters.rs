@@ -7,7 +7,7 @@ use crate::sqlite::error::SqliteError;
 use std::ffi::CStr;
 
 /// A name that contains one of these, or is one typing error away from it, seems to choose a state.
-const STATE_NAMES: [&str; 12] = [
+const STATE_NAMES: [&str; 13] = [
     "fork",
     "branch",
     "snapshot",
@@ -20,6 +20,7 @@ const STATE_NAMES: [&str; 12] = [
     "restore",
     "asof",
     "scratch",
+    "sandbox",
 ];
 
 /// These choose a state only on their own or with [`FILLERS`]: `time` and `point_in_time` do, but `_time_format` does not.
@@ -129,7 +130,8 @@ fn chooses_state(name: &str) -> bool {
     let meaningful: Vec<&str> = all.iter().map(String::as_str).filter(|word| !FILLERS.contains(word)).collect();
     let core = meaningful.concat();
     let is_state_name = STATE_NAMES.iter().any(|known| joined.contains(known) || is_typo_of(&core, known));
-    is_state_name || !core.is_empty() && is_made_of_state_words(&joined)
+    // `quorate backtrack` takes its state as `--to`.
+    is_state_name || joined == "to" || !core.is_empty() && is_made_of_state_words(&joined)
 }
 
 /// Splits a name into lowercase words, at characters that are not letters and at camel-case boundaries.
@@ -229,6 +231,8 @@ mod tests {
             ("fork=a&fork=", Some("fork")),
             ("volume=a&fork=b&volume=b", Some("volume")),
             ("settled=0&settled=1", Some("settled")),
+            ("to=monday", Some("to")),
+            ("sandbox=1", Some("sandbox")),
             ("fork=", Some("fork")),
             ("fork", Some("fork")),
             ("volume=", Some("volume")),
