@@ -225,7 +225,8 @@ mod as_root {
     #[ignore = "needs root: small blocks need a loop device"]
     fn write() {
         let to = crate::old_volumes::Archives::of("QUORATE_VOLUMES_TO");
-        let dir = common::dir();
+        // Only a loop device in memory takes small blocks.
+        let dir = common::in_memory();
         let disk = Mount::new(dir.path(), "disk", 4096);
         for name in ARCHIVES {
             let mut places = (0..10).map(|attempt| disk.path.join(format!("{attempt}-{name}")));
