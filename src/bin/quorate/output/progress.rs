@@ -185,7 +185,8 @@ pub fn wait_until_repaired(
         }
         let patience = if repair.unmendable > 0 { UNREPAIRABLE_TIMEOUT } else { NO_PROGRESS_TIMEOUT };
         let give_up = last_change.elapsed() > patience || start.elapsed() > timeout || health.ended.is_some();
-        let some_unavailable = health.slots.iter().any(|slot| slot.away.is_some());
+        // A writer in another process may not have noticed yet that a slot was replaced.
+        let some_unavailable = health.slots.iter().any(|slot| slot.away.is_some() || slot.fault.is_some());
         if give_up || repaired && (!some_unavailable || start.elapsed() > REJOIN_TIMEOUT) {
             progress.finish();
             return Ok((health, repaired));
