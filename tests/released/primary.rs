@@ -199,7 +199,9 @@ mod as_root {
         let _open = store.open_fork("local", &options(&at)).unwrap();
         store.make_runs_eagerly();
         commit(&store, 1);
-        common::until(|| store.volume().read(PageId::ROOT).unwrap().starts_with(b"QSTORE03"));
+        let has_run = || store.volume().read(PageId::ROOT).unwrap().starts_with(b"QSTORE03");
+        // On a busy machine the run may be merged before it is seen. The parent then tries again.
+        common::until(|| has_run() || store.read().unwrap().debt().unwrap().unmerged_bytes == 0);
         for _ in 0..600 {
             commit(&store, 2);
             say("\nacknowledged");
