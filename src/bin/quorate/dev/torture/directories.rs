@@ -13,8 +13,9 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-/// The size of a small disk while it is not full. It takes memory only for what is written.
-const SMALL_DISK_BYTES: u64 = 1 << 30;
+/// The size of a small disk while it is not full. It takes memory only for what is written. A history window keeps all log of
+/// a round, and a slow round writes half a gigabyte to each of the disk's two slots.
+const SMALL_DISK_BYTES: u64 = 4 << 30;
 const FILLER: &str = "filler";
 
 /// Gives this process mounts of its own, which end with it and which no other program sees. Call it before any thread
