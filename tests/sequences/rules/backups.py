@@ -180,6 +180,8 @@ def promote(call):
     call.needs_key()
     bucket = world.families[call.family.peer]
     skip_if({"--force", "--end"} <= call.flags.keys())
+    # A standby that lacks a change of keys catches up, and then refuses the former key.
+    skip_if(bucket.keys and bucket.keys != call.family.keys and call.key not in bucket.keys)
     if call.flags.get("--end") == "END":
         skip_if("END" not in bucket.volumes[""].points)
         call.flags["--end"] = bucket.volumes[""].points["END"][0]
