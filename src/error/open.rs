@@ -190,9 +190,8 @@ pub enum OpenError {
     /// The volume would start empty although its bucket holds a backup, as on a machine whose disks were replaced.
     #[error(
         "{bucket} holds a backup of volume {volume}, so no empty volume was started beside it; restore it with \
-         `quorate restore {bucket} VOLUME` (`Archive::restore`) after deleting any empty volume there, and open it once \
-         with `Backup::adopt`; \
-         to start empty instead, use another prefix, or `Backup::start_empty`"
+         `quorate restore {bucket} VOLUME` (`Archive::restore`) into empty directories, and open it once with \
+         `Backup::adopt`; to start empty instead, use another prefix, or `Backup::start_empty`"
     )]
     #[non_exhaustive]
     BackupExists {

@@ -74,6 +74,19 @@ fn a_store_is_checked_until_it_has_had_data() {
 }
 
 #[test]
+fn a_volume_with_two_pages_of_another_program_is_no_empty_store() {
+    let site = site_with_backup();
+    let volume = site.create_without_backup("new");
+    let mut mtr = volume.begin();
+    mtr.alloc().unwrap();
+    mtr.commit().unwrap().wait().unwrap();
+    write(&volume, 8);
+    volume.close().unwrap();
+    let opened = Store::open(site.dir("new"), &site.options().backup(site.backup()));
+    assert!(matches!(opened, Err(StoreError::NoStore)), "{opened:?}");
+}
+
+#[test]
 fn the_caller_can_start_empty_and_the_backup_stays() {
     let site = site_with_backup();
     let options = site.options().backup(site.backup().start_empty(true));

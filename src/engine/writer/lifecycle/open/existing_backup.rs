@@ -6,6 +6,7 @@ use crate::base::printable::PrintablePath;
 use crate::bucket::Bucket;
 use crate::config::backup::Backup;
 use crate::engine::disk::mount_table;
+use crate::engine::format::STORE_MARK;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log;
 use crate::engine::writer::lifecycle::open::OpenVolume;
@@ -62,9 +63,11 @@ impl OpenVolume {
         if w.options.backup.is_none() || had_backup {
             return Ok(());
         }
+        let root_is = |test: fn(&[u8]) -> bool| w.read_newest(PageId::ROOT).is_ok_and(|root| test(&root));
         let is_empty = match w.appender.next_page() {
-            pages if w.options.is_store => pages <= EMPTY_STORE_PAGES,
-            pages => pages <= 1 && w.read_newest(PageId::ROOT).is_ok_and(|root| root.iter().all(|byte| *byte == 0)),
+            0 | 1 => root_is(|root| root.iter().all(|byte| *byte == 0)),
+            EMPTY_STORE_PAGES if w.options.is_store => root_is(|root| root.starts_with(STORE_MARK)),
+            _ => false,
         };
         if is_empty { check_none(w.options.backup.as_ref(), Some(w.geometry.log)) } else { Ok(()) }
     }
