@@ -370,3 +370,47 @@ fn a_promoted_writer_compares_the_copies_of_its_closed_forks() {
     let far = site.level_standby("far").promote(None).unwrap();
     until(|| far.health().condition(ConditionKind::CopiesIncomplete).is_none());
 }
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn a_standby_that_lacks_a_disk_is_promoted_with_new_and_reset_forks() {
+    for has_mount_point in [false, true] {
+        let site = Site::with_trial();
+        let standby = site.level_standby("far");
+        until(|| site.get("far/trial") == Some(2));
+        drop(standby);
+        let volume = site.writer("db");
+        write(&volume, 3);
+        volume.create_fork("new", None).unwrap();
+        volume.reset_fork("trial", None).unwrap();
+        volume.close().unwrap();
+        site.put("db/trial", 4);
+        site.ship("db", &site.backup()).unwrap();
+
+        let az = site.dir("far").join("az-2");
+        let away = site.dir("away").join("az-2");
+        std::fs::rename(&az, &away).unwrap();
+        if has_mount_point {
+            std::fs::create_dir(&az).unwrap();
+        }
+        let standby = Volume::follow(site.dir("far"), site.store.bucket(), &site.options()).unwrap();
+        standby.promote(None).unwrap().close().unwrap();
+        assert_eq!(["far", "far/new", "far/trial"].map(|path| site.get(path)), [Some(3), Some(3), Some(4)]);
+        site.put("far/trial", 5);
+
+        if has_mount_point {
+            std::fs::remove_dir_all(&az).unwrap();
+        }
+        std::fs::rename(&away, &az).unwrap();
+        assert_eq!(site.get("far/trial"), Some(5));
+        let volume = site.writer("far");
+        volume.scrub();
+        assert!(volume.wait_repaired(PATIENCE));
+        for (path, expected) in [("far/new", 3), ("far/trial", 5)] {
+            let fork = site.writer(path);
+            assert!(fork.wait_repaired(PATIENCE), "{path}");
+            assert!(fork.own_health().slots.iter().all(|slot| slot.fault.is_none()), "{:?}", fork.own_health().slots);
+            assert_eq!(number(&fork.view()), expected);
+        }
+    }
+}

@@ -168,10 +168,13 @@ impl<F: VolumeAccess> Following<F> {
         };
         let read = |azs: &Azs| Local::read(azs, &*start(azs, &options)?);
         let local = found.as_ref().map(read).transpose()?.flatten();
-        let (azs, geometry) = match (found, &local) {
-            (Some(azs), Some(local)) if local.geometry.log == log.line.geometry.log => (azs, local.geometry),
-            (_, Some(_)) => {
+        let (azs, geometry) = match (found, &local, fork) {
+            (Some(azs), Some(local), _) if local.geometry.log == log.line.geometry.log => (azs, local.geometry),
+            (_, Some(_), _) => {
                 return Err(RemoteError::OtherVolume { bucket: calls.name(), volume: log.line.geometry.volume }.into());
+            }
+            (Some(azs), None, Some(volume)) if azs.present().contains(&None) => {
+                (azs.with_new_slots(options.file_mode)?, Geometry { volume, ..log.line.geometry })
             }
             _ => {
                 // Nothing is made for a bucket that has no state.

@@ -112,6 +112,19 @@ impl Azs {
         Azs::open(placement, allow_volatile, allow_remote)
     }
 
+    /// Makes the directories of the slots in the AZs that are present, for the new copy of a fork.
+    pub fn with_new_slots(self, file_mode: u32) -> Result<Azs, OpenError> {
+        let present: Vec<PathBuf> = self.present().into_iter().flatten().cloned().collect();
+        let owner = Owner::of_new_volume(&present).map_err(io_at(&self.paths[0]))?;
+        for slot in Slot::ALL.into_iter().filter(|slot| self.probes[slot.az()].is_some()) {
+            make_dir(&slot_path(&self.paths, slot), owner)?;
+        }
+        for path in &present {
+            crate::engine::disk::file::sync_dir(path).map_err(io_at(path))?;
+        }
+        Ok(Azs { file_mode, owner, ..self })
+    }
+
     /// Finds the directories of an existing volume. An AZ that is missing stays out.
     pub fn open(placement: &Placement, allow_volatile: bool, allow_remote: bool) -> Result<Azs, OpenError> {
         let paths = az_paths(placement)?;

@@ -12,7 +12,7 @@ use crate::engine::remote::objects::PieceName;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::standby::{Following, Promotion};
-use crate::engine::slot::fork_places;
+use crate::engine::slot::{fork_places, fork_removal};
 use crate::error::{OpenError, RemoteError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -166,6 +166,8 @@ impl FollowedFork {
         let begun = Instant::now();
         if self.slots_checked.is_none_or(|at| at.elapsed() >= SLOT_CHECK) {
             self.slots_checked = Some(begun);
+            // After an error the fork reports the slots of the earlier fork as faulty.
+            drop(place.parent_azs(&parent.options).and_then(|azs| fork_removal::finish(&azs)));
             fork_places::make_missing(&place.placement());
             following.mirror.check_slots()?;
         }

@@ -178,7 +178,6 @@ impl FamilyPlace {
             return Err(OpenError::Placement(why.into()).into());
         }
         tree.delete(name, &[])?;
-        tree.make(name, name)?;
-        Ok(tree.unmark(name)?)
+        Ok(tree.make_copy(name)?)
     }
 }

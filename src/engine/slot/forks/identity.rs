@@ -50,6 +50,20 @@ pub(super) fn of_fork(files: &dyn ForkFiles, directories: &[PathBuf]) -> Result<
     first_found(inside.iter().chain(&moved).map(|slot| of_slot(files, slot)))
 }
 
+/// Whether two AZs of a fork hold the same fork, and no slot in the AZ `old` does, but one holds another fork.
+pub(super) fn is_superseded(files: &dyn ForkFiles, old: &Path, others: [&PathBuf; 2]) -> Result<bool, OpenError> {
+    let [first, second] = others.map(|own| of_fork(files, std::slice::from_ref(own)));
+    let Some(current) = first?.filter(|found| found.is_fork) else { return Ok(false) };
+    if second? != Some(current) {
+        return Ok(false);
+    }
+    let mut found = Vec::new();
+    for slot in slots_in(old) {
+        found.extend(of_slot(files, &slot)?);
+    }
+    Ok(!found.is_empty() && found.iter().all(|other| other.is_fork && other.log != current.log))
+}
+
 /// Whether an AZ of a fork may have an entry with this name. Desktops leave hidden files anywhere.
 fn may_be_in_az(name: &str) -> bool {
     name.starts_with("slot-") || name.starts_with('.') || name == FORKS || is_beside_slots(name) || is_litter(name)

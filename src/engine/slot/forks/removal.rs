@@ -20,7 +20,7 @@ use uuid::Uuid;
 /// Deletes the remainders of forks that were removed while an AZ was away. It waits for no other process.
 pub(crate) fn finish(parent: &Azs) -> Result<(), OpenError> {
     let tree = ForkTree::of(parent);
-    if tree.partly_removed()?.is_empty() {
+    if tree.partly_removed()?.is_empty() && tree.superseded()?.is_empty() {
         return Ok(());
     }
     let _alone = DirectoryLocks::of_change_at_once(parent)?;
@@ -72,6 +72,12 @@ impl ForkTree<'_> {
     pub fn finish_removals(self) -> Result<(), OpenError> {
         if self.az_away().is_some() {
             return Ok(());
+        }
+        for (name, directory) in self.superseded()? {
+            self.check_owner(&name, &[])?;
+            delete_directories(self.files, std::slice::from_ref(&directory))?;
+            sync_above(self.files, &directory)?;
+            self.unmark(&name)?;
         }
         self.partly_removed()?.iter().try_for_each(|name| self.delete(name, &[]).map(drop))
     }

@@ -4,7 +4,7 @@ use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Slot;
 use crate::config::placement::{FORKS, is_fork_name};
 use crate::engine::slot::forks::files::{DiskFiles, ForkFiles};
-use crate::engine::slot::forks::links;
+use crate::engine::slot::forks::{identity, links};
 use crate::engine::slot::placement::{Azs, io_at};
 use crate::error::OpenError;
 use std::collections::BTreeSet;
@@ -82,9 +82,23 @@ impl<'a> ForkTree<'a> {
         if let Some(az) = self.present.iter().position(|is_present| !is_present) {
             return Err(OpenError::Missing(self.azs[az].clone()));
         }
-        let own = self.paths(entry);
-        self.azs.iter().zip(&own).try_for_each(|(az, own)| make_in(self.files, az, own))?;
-        links::make(self, name, &own)
+        self.make_in_reach(entry, name)
+    }
+
+    fn make_in_reach(self, entry: &str, name: &str) -> Result<(), OpenError> {
+        self.in_reach().try_for_each(|az| make_in(self.files, az, &az.join(FORKS).join(entry)))?;
+        links::make(self, name, &self.paths(entry))
+    }
+
+    /// Makes the directories for a standby's copy of a fork. One AZ may be away, because a promotion needs the copy.
+    pub fn make_copy(self, name: &str) -> Result<(), OpenError> {
+        let present = [0, 1, 2].map(|az| self.present[az] && has_slots(self.files, &self.azs[az]));
+        if present.iter().filter(|is_present| **is_present).count() != 2 {
+            self.make(name, name)?;
+            return self.unmark(name);
+        }
+        // The marks of an earlier fork stay, because the third AZ still has its directory.
+        ForkTree { present, ..self }.make_in_reach(name, name)
     }
 
     /// The entries among the forks, for each AZ that is in reach.
@@ -101,6 +115,27 @@ impl<'a> ForkTree<'a> {
     pub(super) fn has_forks_below(self, name: &str) -> Result<bool, OpenError> {
         let azs = &self.paths(name);
         Ok(!self.existing(name)?.is_empty() && !ForkTree { azs, ..self }.names()?.is_empty())
+    }
+
+    /// The directories of removed forks in an AZ that has missed both the removal and a later fork of that name.
+    pub(super) fn superseded(self) -> Result<Vec<(String, PathBuf)>, OpenError> {
+        let listings = self.listings()?;
+        let mut found = Vec::new();
+        for name in forks_among(&listings) {
+            let mark = format!("{REMOVED}{name}");
+            let mut marked = Vec::new();
+            let mut unmarked = Vec::new();
+            for (az, _) in self.in_reach().zip(&listings).filter(|(_, entries)| entries.contains(&name)) {
+                let own = az.join(FORKS).join(&name);
+                if self.has(az, &mark)? { marked.push(own) } else { unmarked.push(own) }
+            }
+            if let ([first, second], [missed]) = (&marked[..], &unmarked[..])
+                && identity::is_superseded(self.files, missed, [first, second])?
+            {
+                found.push((name, missed.clone()));
+            }
+        }
+        Ok(found)
     }
 
     /// The forks whose removal an AZ has missed.
