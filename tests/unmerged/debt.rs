@@ -133,6 +133,26 @@ mod as_root {
         }
     }
 
+    #[test]
+    #[cfg(feature = "sqlite")]
+    #[ignore = "needs root: mounts file systems"]
+    fn a_large_sqlite_transaction_takes_the_space_of_those_before_it() {
+        let dir = common::dir();
+        let disk = Mount::new(dir.path(), "disk", 400);
+        let store = create(&disk.path);
+        let vfs = quorate::sqlite::register(&store).unwrap();
+        let db = rusqlite::Connection::open_with_flags_and_vfs("db", Default::default(), vfs).unwrap();
+        db.execute_batch("CREATE TABLE t AS SELECT randomblob(20 << 20) AS x").unwrap();
+        for round in 0..3 {
+            db.execute_batch("UPDATE t SET x = randomblob(20 << 20)").unwrap_or_else(|e| panic!("{round}: {e}"));
+        }
+        // The pages that a refused transaction has written do not hold up the next one.
+        let refused = db.execute_batch("INSERT INTO t VALUES (randomblob(60 << 20))").unwrap_err();
+        assert_eq!(refused.sqlite_error_code(), Some(rusqlite::ErrorCode::DiskFull));
+        db.execute_batch("UPDATE t SET x = randomblob(20 << 20)").unwrap();
+        assert_eq!(db.query_row("PRAGMA quick_check", [], |row| row.get::<_, String>(0)).unwrap(), "ok");
+    }
+
     /// Without that word the next process would wait ten seconds before it could reclaim any space.
     #[test]
     #[ignore = "needs root: mounts file systems"]

@@ -375,8 +375,7 @@ impl WriteTxn {
     pub(super) fn begin_staging(&self) -> Result<StagedPages, StoreError> {
         let inner = &self.store.inner;
         self.refusal_guard.get_or_init(|| inner.stager.guard());
-        inner.freeing.free_before_growing();
-        inner.merger.retry_while_full(|| inner.stager.begin(self.catalogue, || self.mtr.again()))
+        inner.stager.begin_with_space(self.catalogue, &self.mtr)
     }
 
     /// A later commit frees pages because of this one, so a full volume should take it.

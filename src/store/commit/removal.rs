@@ -61,8 +61,8 @@ impl Committer {
         let has_reserved = self.locks.lock_commits(mtr)?.journals(&self.volume)?.close_reserved();
         drop(trees);
         if has_reserved {
-            // An error becomes the condition, and the removal goes on without the merge.
-            drop(self.merger.pay(u64::MAX, 0));
+            // Each step changes at least a page. An error becomes the condition, and the removal goes on without the merge.
+            drop(self.merger.pay(self.volume.cleaner().pages_at_most(), 0));
         }
         Ok(())
     }

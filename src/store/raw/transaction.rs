@@ -10,6 +10,7 @@ use crate::store::catalogue::files;
 use crate::store::error::StoreError;
 use crate::store::raw::{BlockMap, RawFile, RawFiles};
 use crate::store::transaction::file_changes::FileChanges;
+use crate::store::transaction::staged::RefusalGuard;
 use crate::store::tree::blocks::Blocks;
 use crate::store::tree::pages::ReadPages;
 use crate::volume::commit::Commit;
@@ -31,6 +32,8 @@ pub(crate) struct VersionedFile {
 pub(crate) struct FileTxn {
     base: RawFile,
     changes: FileChanges,
+    /// Set once blocks were written ahead. It is dropped after the view and the changes, which keep the space.
+    refusal_guard: Option<RefusalGuard>,
 }
 
 /// The file as it was in one state.
@@ -132,7 +135,7 @@ impl VersionedFile {
             self.files.file(view, self.number)?
         };
         self.last = (lsn, base.map());
-        Ok(FileTxn { changes: FileChanges::new(base.blocks), base })
+        Ok(FileTxn { changes: FileChanges::new(base.blocks), base, refusal_guard: None })
     }
 }
 
@@ -168,7 +171,8 @@ impl FileTxn {
         let memory = self.changes.memory(self.base.state.page_size());
         if memory >= crate::base::memory::share(MEMORY_MAX as u64, 16) as isize {
             let RawFiles { store, catalogue, opened } = &file.files;
-            self.changes.spill(|| store.inner.stager.begin(*catalogue, || opened.again()))?;
+            self.refusal_guard.get_or_insert_with(|| store.inner.stager.guard());
+            self.changes.spill(|| store.inner.stager.begin_with_space(*catalogue, opened))?;
         }
         self.changes.write_at(&self.base.state, offset, bytes, |_| Ok(()))
     }
@@ -190,8 +194,10 @@ pub(crate) fn commit(
 ) -> Result<(Commit, Vec<FileVersion>), StoreError> {
     let mut seen = BTreeMap::new();
     let mut changed = Vec::new();
+    let mut has_spilled = false;
     // The views end here. They would keep a full volume from freeing space for the commit.
-    for (FileTxn { base: RawFile { state, blocks: base }, changes }, file) in parts {
+    for (FileTxn { base: RawFile { state, blocks: base }, changes, refusal_guard }, file) in parts {
+        has_spilled |= refusal_guard.map(RefusalGuard::dismiss).is_some();
         file.files.opened.check_timeline()?;
         if let Some(header) = base.page(&state, 0)? {
             seen.insert(header, state.view.read(header)?.lsn());
@@ -224,6 +230,11 @@ pub(crate) fn commit(
         Ok(())
     })?;
     let commit = committer.sent(commit);
+    if has_spilled {
+        // The next transaction pins its view before its size is known, and could not use the space of the replaced blocks.
+        drop(changed);
+        store.inner.stager.reclaim_if_short(|| ());
+    }
     let versions =
         after.into_iter().map(|(blocks, header)| FileVersion { lsn: commit.lsn(), blocks, header }).collect();
     Ok((commit, versions))

@@ -83,7 +83,9 @@ impl Stager {
         }
         // An error of the merge becomes the condition, and `Store::wait_freed` reports one of the freeing.
         drop(self.merger.merge_all(MergeDepth::OutOfJournals));
-        while matches!(self.freeing.free_some(), Ok(true)) {}
+        // Other threads may detach more pages meanwhile.
+        let most = self.freeing.pages() + self.volume.cleaner().pages_at_most();
+        while self.freeing.pages() < most && matches!(self.freeing.free_some(), Ok(true)) {}
         let freed = Some(self.volume.pages_turned_over() - self.volume.pages_allocated());
         let is_new = *self.reclaimed_at.lock() != freed;
         if is_new && self.volume.cleaner().reclaim_all(renew_view) {
@@ -114,6 +116,12 @@ impl Stager {
         // In this order a rewind in between is noticed.
         let view = self.volume.newest();
         StagedPagesView { view, is_rewound: self.volume.begin().timeline() != timeline }
+    }
+
+    /// Like [`begin`](Self::begin), and gains space if the volume is full.
+    pub fn begin_with_space(self: &Arc<Self>, catalogue: Catalogue, like: &Mtr) -> Result<StagedPages, StoreError> {
+        self.freeing.free_before_growing();
+        self.merger.retry_while_full(|| self.begin(catalogue, || like.again()))
     }
 
     /// The caller has no lock. `mtr` is called under that of the trees.
