@@ -92,6 +92,11 @@ pub enum SqliteError {
     /// The temporary file of a large transaction or sort has failed.
     #[error("the temporary file of a large transaction or sort: {0}; check the directory in TMPDIR")]
     Temporary(#[from] std::io::Error),
+    /// The process has opened an encrypted volume, and SQLite has a temporary file from before the VFS was registered.
+    #[error(
+        "SQLite has a temporary file from before the VFS was registered, which cannot be encrypted: register the VFS or load the extension first, or close the connection that has that file"
+    )]
+    PlainTemporaryFile,
 }
 
 impl SqliteError {
@@ -115,6 +120,7 @@ impl SqliteError {
             | Self::Journal(_)
             | Self::Wal
             | Self::NoLock
+            | Self::PlainTemporaryFile
             | Self::Aborted => ErrorKind::Invalid,
         }
     }

@@ -572,3 +572,22 @@ fn temporary_files_are_encrypted_once_a_volume_is() {
         db.execute_batch("UPDATE t SET n = 0").unwrap();
     }
 }
+
+#[test]
+#[cfg(all(feature = "encrypt", target_os = "linux", not(quorate_posix)))]
+fn an_encrypted_volume_is_refused_beside_a_temporary_file_from_before_the_vfs() {
+    if !crate::own_process::in_own_process(an_encrypted_volume_is_refused_beside_a_temporary_file_from_before_the_vfs) {
+        return;
+    }
+    let early = Connection::open_in_memory().unwrap();
+    let settings = "PRAGMA temp_store = FILE; PRAGMA temp.cache_size = 10;";
+    early.execute_batch(&format!("{settings} CREATE TEMP TABLE t(n, x); {}", fill(100))).unwrap();
+    let (_plain_dir, plain) = store();
+    try_open(&plain, "db").unwrap();
+
+    let (_dir, store) = store_with(Options::default().keys(crate::Keys::secret(crate::Secret::new(&[1; 32]))));
+    early.execute_batch(&format!("ATTACH 'file:db?vfs={}' AS secret", register(&store).unwrap())).unwrap_err();
+    assert!(matches!(last_error(), Some(SqliteError::PlainTemporaryFile)));
+    drop(early);
+    try_open(&store, "db").unwrap();
+}

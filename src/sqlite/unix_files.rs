@@ -5,6 +5,8 @@
 //! does so before any volume is unlocked, because a file may get such rows later.
 #![allow(unsafe_code, reason = "SQLite is a C library")]
 
+use crate::engine::seal::key_store::has_unlocked_volume;
+use crate::os;
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::host::SqliteApi;
 use crate::sqlite::methods::{Handle, SqliteFile};
@@ -12,6 +14,7 @@ use crate::sqlite::temporary::{TemporaryFile, UnnamedFile};
 use libsqlite3_sys::{self as ffi, sqlite3_file, sqlite3_io_methods, sqlite3_vfs};
 use std::ffi::{c_char, c_int};
 use std::io;
+use std::path::PathBuf;
 use std::sync::OnceLock;
 
 type Open = unsafe extern "C" fn(*mut sqlite3_vfs, *const c_char, *mut sqlite3_file, c_int, *mut c_int) -> c_int;
@@ -25,6 +28,15 @@ pub(super) struct UnixVfs {
     host: SqliteApi,
     /// Its `xOpen` without the hook.
     open: Open,
+    /// The temporary files that were open before the hook. They cannot be encrypted.
+    plain_files: Vec<PathBuf>,
+}
+
+/// The open temporary files of SQLite, by the prefix that it gives their names.
+fn temporary_files() -> Vec<PathBuf> {
+    let mut files = os::process::deleted_files();
+    files.retain(|path| path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"etilqs_")));
+    files
 }
 
 impl UnixVfs {
@@ -41,11 +53,22 @@ impl UnixVfs {
         let open = unix.and_then(|unix| unix.xOpen).ok_or(SqliteError::Register(ffi::SQLITE_ERROR))?;
         let at =
             HOOKED.iter().position(|place| place.get().is_none()).ok_or(SqliteError::Register(ffi::SQLITE_FULL))?;
-        let unix = HOOKED[at].get_or_init(|| UnixVfs { host, open });
+        let unix = HOOKED[at].get_or_init(|| UnixVfs { host, open, plain_files: temporary_files() });
         // SAFETY: a registered VFS is writable, because SQLite links it into a list. This is one store of an aligned word.
         // Another thread reads either function, and both are valid for ever.
         unsafe { (&raw mut (*raw).xOpen).write_volatile(Some(HOOKS[at])) };
         Ok(unix)
+    }
+
+    /// Fails if rows of an encrypted volume could reach a temporary file that was opened before the hook.
+    pub fn check_no_plain_file(&self) -> Result<(), SqliteError> {
+        if self.plain_files.is_empty() || !has_unlocked_volume() {
+            return Ok(());
+        }
+        if temporary_files().iter().any(|file| self.plain_files.contains(file)) {
+            return Err(SqliteError::PlainTemporaryFile);
+        }
+        Ok(())
     }
 
     /// Answers an `xOpen` without a name.

@@ -190,7 +190,9 @@ unsafe extern "C" fn open(
                 if vfs.store.is_none() {
                     choice = VolumeChoice::of(&uri);
                 }
-                SqliteFile::Database(Box::new(vfs.open_database(CStr::from_ptr(name), &uri, flags)?))
+                let database = vfs.open_database(CStr::from_ptr(name), &uri, flags)?;
+                vfs.unix.check_no_plain_file()?;
+                SqliteFile::Database(Box::new(database))
             } else if flags & ffi::SQLITE_OPEN_SUPER_JOURNAL != 0 {
                 attached::begin(CStr::from_ptr(name).to_bytes());
                 SqliteFile::SuperJournal

@@ -17,6 +17,14 @@ pub fn namespace() -> String {
     link.to_string_lossy().chars().filter(char::is_ascii_digit).collect()
 }
 
+/// The paths of the deleted files that this process has open.
+#[cfg(feature = "sqlite")]
+pub fn deleted_files() -> Vec<PathBuf> {
+    let descriptors = fs::read_dir("/proc/self/fd").into_iter().flatten().flatten();
+    let paths = descriptors.filter_map(|descriptor| fs::read_link(descriptor.path()).ok());
+    paths.filter(|path| path.as_os_str().as_encoded_bytes().ends_with(b" (deleted)")).collect()
+}
+
 /// A process that holds the exclusive `flock` of the file with this name.
 pub fn holder_of(name: &str, lock: &Metadata) -> Option<u32> {
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();

@@ -15,6 +15,12 @@ pub fn namespace() -> String {
     "0".into()
 }
 
+/// POSIX does not tell the paths of open files.
+#[cfg(feature = "sqlite")]
+pub fn deleted_files() -> Vec<std::path::PathBuf> {
+    Vec::new()
+}
+
 pub fn has_open(pid: u32, _name: &str, _: &Metadata) -> Option<bool> {
     (!exists(pid)).then_some(false)
 }
