@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from call import BUCKET, FORM, POINT, TARGET, rule, skip_if, url
+from call import BUCKET, FORM, POINT, TARGET, Refused, rule, skip_if, url
 from model import Family, Volume, require_equal
 
 
@@ -167,6 +167,18 @@ def switch(call, word):
     take_over(call, name).copy_from(call.family)
 
 
+def promote_with_former_key(call, bucket):
+    """A standby that lacks a change of keys catches up, and then refuses the former key."""
+    has_other_cause = call.reason or call.is_optional or call.flags.keys() & {"--force", "--end"}
+    skip_if(has_other_cause or call.world.running("follow", family=call.step.family))
+    call.must_fail_if(True, "the primary has replaced the key")
+    try:
+        call.run(call.path)
+    except Refused:
+        call.family.copy_from(bucket)
+        raise
+
+
 @rule("promote", flags={"--force": "", "--end": "END|99999999999"}, on="root", weight=12,
       suits=lambda world, name, _: world.families[name].role == "standby" or len(world.running("writer", family=name)) > 1)
 def promote(call):
@@ -180,8 +192,6 @@ def promote(call):
     call.needs_key()
     bucket = world.families[call.family.peer]
     skip_if({"--force", "--end"} <= call.flags.keys())
-    # A standby that lacks a change of keys catches up, and then refuses the former key.
-    skip_if(bucket.keys and bucket.keys != call.family.keys and call.key not in bucket.keys)
     if call.flags.get("--end") == "END":
         skip_if("END" not in bucket.volumes[""].points)
         call.flags["--end"] = bucket.volumes[""].points["END"][0]
@@ -190,6 +200,8 @@ def promote(call):
     is_overtaken = bucket.promotions > (0 if "--end" in call.flags else call.family.promotions)
     skip_if(is_overtaken and "--force" not in call.flags)
     call.may_fail_if(bucket.lineage != call.family.lineage)
+    if bucket.keys and bucket.keys != call.family.keys and call.key not in bucket.keys:
+        promote_with_former_key(call, bucket)
     call.run(call.path)
     world.end(world.running("follow", family=call.step.family))
     call.family.role = "primary"
