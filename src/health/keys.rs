@@ -39,6 +39,6 @@ pub struct Sealing {
     /// The forks whose inherited states keep part of `held_bytes`, until they are reset or removed. A scratch fork has no
     /// name.
     pub held_by_forks: Vec<Option<String>>,
-    /// Whether a snapshot, the history window or the undo of a rewind keeps part of `held_bytes`.
+    /// Whether a snapshot, the history window or the state before a rewind keeps part of `held_bytes`.
     pub held_by_history: bool,
 }

@@ -139,8 +139,8 @@ fn the_state_before_a_rewind_that_fills_the_disks_can_be_deleted() {
     assert!(volume.fill("file") > 1);
     let rewound = ok(&["backtrack", &volume.volume, "--to", "empty"]);
     assert!(!volume.import("more"));
-    assert!(ok(&["info", &volume.volume, "--verbose"]).contains("1 snapshot and the undo of 1 rewind"));
-    assert!(ok(&["forget", &volume.volume, "--rewinds"]).contains("the undo of 1 rewind"));
+    assert!(ok(&["info", &volume.volume, "--verbose"]).contains("1 snapshot and the state before 1 rewind"));
+    assert!(ok(&["forget", &volume.volume, "--rewinds"]).contains("the state before 1 rewind"));
     assert!(ok(&["forget", &volume.volume, "--rewinds"]).starts_with("no state"));
     volume.is_no_dead_end(&[]);
     assert_ne!(run(&["backtrack", &volume.volume, "--to", rewound.split_whitespace().last().unwrap()]).code, 0);

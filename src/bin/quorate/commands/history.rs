@@ -73,9 +73,9 @@ pub fn snapshots(ctx: &Context, arguments: &SnapshotsArguments) -> Result<(), Cl
     Ok(())
 }
 
-/// Delete a snapshot
+/// Delete a snapshot, or the states before rewinds
 ///
-/// Space that only this snapshot used is reclaimed in the background.
+/// Space that only they used is reclaimed in the background.
 #[derive(clap::Args)]
 #[command(visible_alias = "delete-snapshot")]
 #[command(after_help = examples(&["quorate forget db monday", "quorate forget db --rewinds"]))]
@@ -90,6 +90,11 @@ pub struct ForgetArguments {
     rewinds: bool,
 }
 
+fn states_before_rewinds(count: usize) -> String {
+    let states = if count == 1 { "state" } else { "states" };
+    format!("the {states} before {}", render::count(count, "rewind"))
+}
+
 /// `quorate forget`: deletes a snapshot, or the states before rewinds.
 pub fn delete_snapshot(ctx: &Context, arguments: &ForgetArguments) -> Result<(), CliError> {
     let path = &arguments.volume;
@@ -100,7 +105,7 @@ pub fn delete_snapshot(ctx: &Context, arguments: &ForgetArguments) -> Result<(),
         })?;
         let text = match count {
             0 => "no state was kept to undo a rewind; each fork keeps its own".into(),
-            _ => format!("deleted the undo of {}", render::count(count, "rewind")),
+            _ => format!("deleted {}", states_before_rewinds(count)),
         };
         return ctx.print(json!({ "forgot_rewinds": count }), text);
     };
@@ -366,9 +371,9 @@ pub fn info_line(h: &HistoryHealth) -> Option<String> {
         states.push(render::count(h.snapshots.len(), "snapshot"));
     }
     if h.rewinds > 0 {
-        states.push(format!("the undo of {}", render::count(h.rewinds, "rewind")));
+        states.push(states_before_rewinds(h.rewinds));
     }
-    let verb = if states.len() > 1 || h.snapshots.len() > 1 { "hold" } else { "holds" };
+    let verb = if h.snapshots.len() + h.rewinds > 1 { "hold" } else { "holds" };
     match at_least(h.held_by_snapshots.saturating_sub(h.held_by_forks)) {
         _ if states.is_empty() => (),
         Some(held) => parts.push(format!("{} {verb} {held}", states.join(" and "))),

@@ -94,7 +94,7 @@ fn note_history(left: &Sealing, fork: &[String]) {
         let place = if fork.is_empty() { String::new() } else { format!(" of the fork {}", fork.join("/")) };
         note(format!(
             "{}{place} will remain unencrypted or under previous keys while needed by a snapshot, the history window, \
-             or a rewind that can still be undone (24 hours)",
+             or a rewind that can still be undone (24 hours, or until `quorate forget --rewinds`)",
             render::bytes(left.old_bytes)
         ));
     }
