@@ -374,7 +374,7 @@ fn a_promoted_writer_compares_the_copies_of_its_closed_forks() {
 #[test]
 #[ignore = "slow: .ci/tests runs it"]
 fn a_standby_that_lacks_a_disk_is_promoted_with_new_and_reset_forks() {
-    for has_mount_point in [false, true] {
+    for is_replaced in [false, true] {
         let site = Site::with_trial();
         let standby = site.level_standby("far");
         until(|| site.get("far/trial") == Some(2));
@@ -390,7 +390,7 @@ fn a_standby_that_lacks_a_disk_is_promoted_with_new_and_reset_forks() {
         let az = site.dir("far").join("az-2");
         let away = site.dir("away").join("az-2");
         std::fs::rename(&az, &away).unwrap();
-        if has_mount_point {
+        if is_replaced {
             std::fs::create_dir(&az).unwrap();
         }
         let standby = Volume::follow(site.dir("far"), site.store.bucket(), &site.options()).unwrap();
@@ -398,10 +398,9 @@ fn a_standby_that_lacks_a_disk_is_promoted_with_new_and_reset_forks() {
         assert_eq!(["far", "far/new", "far/trial"].map(|path| site.get(path)), [Some(3), Some(3), Some(4)]);
         site.put("far/trial", 5);
 
-        if has_mount_point {
-            std::fs::remove_dir_all(&az).unwrap();
+        if !is_replaced {
+            std::fs::rename(&away, &az).unwrap();
         }
-        std::fs::rename(&away, &az).unwrap();
         assert_eq!(site.get("far/trial"), Some(5));
         let volume = site.writer("far");
         volume.scrub();

@@ -269,3 +269,34 @@ impl SideDir for DiskDir {
         names.any(|name| self.path.join(name).exists())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::lsn::Lsn;
+    use crate::engine::disk::SlotDirs;
+    use crate::engine::disk::file::FileDir;
+    use crate::engine::disk::timed_reads::{ReadPool, TimedReads};
+    use crate::engine::quorum::epochs::EpochHistory;
+
+    #[test]
+    fn a_late_removal_on_a_full_disk_leaves_the_name() {
+        let az = tempfile::tempdir().unwrap();
+        let file = az.path().join("condition");
+        let mut slots = SlotDirs::default();
+        slots[0] =
+            Some(Arc::new(FileDir::new(az.path().join("slot-0"), 4096, true, TimedReads::new(&ReadPool::new(false)))));
+        let azs = [az.path().into(), PathBuf::new(), PathBuf::new()];
+        let check = SuccessorCheck::new(uuid::Uuid::nil(), EpochHistory::first(Lsn(4096)), azs, &slots);
+        let dir = DiskDir::open(az.path()).unwrap().of_writer(Some(Arc::new(check)));
+        std::fs::write(&file, "own").unwrap();
+        dir.remove_from_full_disk("condition").unwrap();
+        assert!(!file.exists());
+
+        // A writer that has closed its slots fails the check, as one with a successor does.
+        drop(slots);
+        std::fs::write(&file, "of the successor").unwrap();
+        dir.remove_from_full_disk("condition").unwrap_err();
+        assert_eq!(std::fs::read(&file).unwrap(), b"");
+    }
+}
