@@ -47,6 +47,24 @@ impl Site {
         site
     }
 
+    fn reset_trial_and_add_fork(&self) {
+        let volume = self.writer("db");
+        write(&volume, 3);
+        volume.create_fork("new", None).unwrap();
+        volume.reset_fork("trial", None).unwrap();
+        volume.close().unwrap();
+        self.put("db/trial", 4);
+        self.ship("db", &self.backup()).unwrap();
+    }
+
+    /// Promotes `far` after [`Site::reset_trial_and_add_fork`], and writes 5 to its fork `trial`.
+    fn promote_with_forks(&self) {
+        let standby = Volume::follow(self.dir("far"), self.store.bucket(), &self.options()).unwrap();
+        standby.promote(None).unwrap().close().unwrap();
+        assert_eq!(["far", "far/new", "far/trial"].map(|path| self.get(path)), [Some(3), Some(3), Some(4)]);
+        self.put("far/trial", 5);
+    }
+
     fn level_standby(&self, name: &str) -> Standby {
         let standby = Volume::follow(self.dir(name), self.store.bucket(), &self.options()).unwrap();
         assert!(
@@ -379,13 +397,7 @@ fn a_standby_that_lacks_a_disk_is_promoted_with_new_and_reset_forks() {
         let standby = site.level_standby("far");
         until(|| site.get("far/trial") == Some(2));
         drop(standby);
-        let volume = site.writer("db");
-        write(&volume, 3);
-        volume.create_fork("new", None).unwrap();
-        volume.reset_fork("trial", None).unwrap();
-        volume.close().unwrap();
-        site.put("db/trial", 4);
-        site.ship("db", &site.backup()).unwrap();
+        site.reset_trial_and_add_fork();
 
         let az = site.dir("far").join("az-2");
         let away = site.dir("away").join("az-2");
@@ -393,10 +405,7 @@ fn a_standby_that_lacks_a_disk_is_promoted_with_new_and_reset_forks() {
         if is_replaced {
             std::fs::create_dir(&az).unwrap();
         }
-        let standby = Volume::follow(site.dir("far"), site.store.bucket(), &site.options()).unwrap();
-        standby.promote(None).unwrap().close().unwrap();
-        assert_eq!(["far", "far/new", "far/trial"].map(|path| site.get(path)), [Some(3), Some(3), Some(4)]);
-        site.put("far/trial", 5);
+        site.promote_with_forks();
 
         if !is_replaced {
             std::fs::rename(&away, &az).unwrap();
@@ -411,5 +420,51 @@ fn a_standby_that_lacks_a_disk_is_promoted_with_new_and_reset_forks() {
             assert!(fork.own_health().slots.iter().all(|slot| slot.fault.is_none()), "{:?}", fork.own_health().slots);
             assert_eq!(number(&fork.view()), expected);
         }
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn a_standby_is_promoted_with_a_disk_that_missed_its_forks_and_one_that_did_not() {
+    let site = Site::with_trial();
+    drop(site.level_standby("far"));
+    let move_az =
+        |az: &str, from: &str, to: &str| std::fs::rename(site.dir(from).join(az), site.dir(to).join(az)).unwrap();
+    move_az("az-0", "far", "away");
+    site.reset_trial_and_add_fork();
+    drop(site.level_standby("far"));
+    assert_eq!(site.get("far/trial"), Some(4));
+
+    // A start on one disk fails, and must leave its copies as they are.
+    move_az("az-1", "far", "away");
+    Volume::follow(site.dir("far"), site.store.bucket(), &site.options()).unwrap_err();
+    move_az("az-1", "away", "far");
+    assert_eq!(["far", "far/trial"].map(|path| site.get(path)), [Some(3), Some(4)]);
+
+    move_az("az-0", "away", "far");
+    move_az("az-1", "far", "away");
+    site.promote_with_forks();
+}
+
+mod as_root {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs root: mounts file systems"]
+    fn a_standby_with_a_read_only_disk_is_promoted_with_new_and_reset_forks() {
+        let site = Site::with_trial();
+        drop(site.level_standby("far"));
+        site.reset_trial_and_add_fork();
+        let az = site.dir("far").join("az-0");
+        let run = |words: &str, paths| {
+            let mut words = words.split(' ');
+            let mut command = std::process::Command::new(words.next().unwrap());
+            assert!(command.args(words).args(std::iter::repeat_n(&az, paths)).status().unwrap().success());
+        };
+        run("mount --bind", 2);
+        run("mount -o remount,bind,ro", 1);
+        let promoted = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| site.promote_with_forks()));
+        run("umount --lazy", 1);
+        promoted.unwrap();
     }
 }

@@ -204,6 +204,10 @@ impl<F: VolumeAccess> Mirror<F> {
             }
             self.shown.version = self.shown.version.max(own.map_or(0, |own| own.version));
         }
+        if self.live.len() + plans.iter().flatten().count() < WRITE_QUORUM {
+            // Nothing is written, because a plan may mark the last good copies as unfinished.
+            plans = Default::default();
+        }
         self.shown.mounts = survey.as_ref().map_or(self.shown.mounts, |survey| survey.mounts);
         let (kept, end, planned) = (self.kept(), self.end, plans.clone());
         let answers =

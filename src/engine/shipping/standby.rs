@@ -7,7 +7,7 @@ pub use claim::Promotion;
 
 use crate::base::bugs::seeded_bug;
 use crate::base::cold::Cold;
-use crate::base::lsn::{Lsn, SlotSet};
+use crate::base::lsn::{Lsn, Slot, SlotSet};
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::checkpoint::freed::{FreedRanges, bytes_in};
@@ -164,10 +164,16 @@ impl<F: VolumeAccess> Following<F> {
         options.upstream = Some(calls.0.clone());
         let found = match Azs::open(at, options.allow_volatile, options.allow_remote) {
             Err(OpenError::NoVolume(_)) => None,
+            azs if fork.is_some() => Some(azs?.without_unwritable()),
             azs => Some(azs?),
         };
         let read = |azs: &Azs| Local::read(azs, &*start(azs, &options)?);
-        let local = found.as_ref().map(read).transpose()?.flatten();
+        // A disk that has become read-only keeps an earlier fork of this name.
+        let is_remainder = |local: &Local| {
+            let is_present = |slot: Slot| found.as_ref().is_some_and(|azs| azs.probes[slot.az()].is_some());
+            fork.is_some() && local.geometry.log != log.line.geometry.log && !local.slots.iter().any(is_present)
+        };
+        let local = found.as_ref().map(read).transpose()?.flatten().filter(|local| !is_remainder(local));
         let (azs, geometry) = match (found, &local, fork) {
             (Some(azs), Some(local), _) if local.geometry.log == log.line.geometry.log => (azs, local.geometry),
             (_, Some(_), _) => {

@@ -20,6 +20,7 @@ use crate::error::OpenError;
 use crate::health::{AzHealth, ColdHealth};
 use crate::os::{self, DirectIo};
 use rustix::fs::{Mode, OFlags};
+use rustix::io::Errno;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
@@ -110,6 +111,20 @@ impl Azs {
             crate::engine::disk::file::sync_dir(path).map_err(io_at(path))?;
         }
         Azs::open(placement, allow_volatile, allow_remote)
+    }
+
+    /// Treats one AZ in which no file can be made as missing. A full disk does not count, because files can be deleted there.
+    pub fn without_unwritable(mut self) -> Azs {
+        let is_refused = |az: &Path| {
+            os::standard_streams::reserve();
+            os::file::unnamed_in(az).is_err_and(|e| matches!(Errno::from_io_error(&e), Some(Errno::ROFS | Errno::IO)))
+        };
+        let refused = each_az(self.present(), is_refused).0;
+        let writable = refused.iter().filter(|answer| **answer == Some(false)).count();
+        if let Some(az) = refused.iter().position(|answer| *answer == Some(true)).filter(|_| writable == 2) {
+            self.probes[az] = None;
+        }
+        self
     }
 
     /// Makes the directories of the slots in the AZs that are present, for the new copy of a fork.
@@ -271,7 +286,7 @@ pub(crate) fn each_az<T: Send + 'static>(
 
 /// Finds out what a directory lies on. Refuses volatile and remote file systems unless they are allowed.
 pub(crate) fn probe(path: &Path, allow_volatile: bool, allow_remote: bool) -> Result<Probe, OpenError> {
-    let sys = |e: rustix::io::Errno| OpenError::Io { path: path.to_path_buf(), source: e.into() };
+    let sys = |e: Errno| OpenError::Io { path: path.to_path_buf(), source: e.into() };
     let dir =
         rustix::fs::open(path, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty()).map_err(sys)?;
     let kind = os::file_system::name(&dir).map_err(sys)?;

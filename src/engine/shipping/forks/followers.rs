@@ -12,7 +12,6 @@ use crate::engine::remote::objects::PieceName;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::standby::{Following, Promotion};
-use crate::engine::slot::{fork_places, fork_removal};
 use crate::error::{OpenError, RemoteError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -74,8 +73,10 @@ impl Parent {
     fn open(&self, fork: &ListedFork) -> Outcome<Following> {
         let place = self.place.fork(&fork.name);
         let calls = self.calls(fork);
-        match place.superblock() {
-            Some(own) if own.geometry.log == fork.id => fork_places::make_missing(&place.placement()),
+        let own = if place.exists()? { place.superblock() } else { None };
+        match own {
+            // After an error the fork has fewer slots, and reports them.
+            Some(own) if own.geometry.log == fork.id => drop(place.make_missing(fork.id, &self.options)),
             Some(_) => {
                 place.check_name(&self.options)?;
                 let why = "an earlier fork with this name is in use here, or has its own commits; close its readers, \
@@ -166,9 +167,8 @@ impl FollowedFork {
         let begun = Instant::now();
         if self.slots_checked.is_none_or(|at| at.elapsed() >= SLOT_CHECK) {
             self.slots_checked = Some(begun);
-            // After an error the fork reports the slots of the earlier fork as faulty.
-            drop(place.parent_azs(&parent.options).and_then(|azs| fork_removal::finish(&azs)));
-            fork_places::make_missing(&place.placement());
+            // After an error the fork has fewer slots, and reports them.
+            drop(place.make_missing(fork.id, &parent.options));
             following.mirror.check_slots()?;
         }
         let before = following.mirror.end;

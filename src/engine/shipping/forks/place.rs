@@ -128,6 +128,22 @@ impl FamilyPlace {
         Ok(())
     }
 
+    /// Whether the fork has directories, other than one that has missed its removal.
+    pub fn exists(&self) -> Result<bool, OpenError> {
+        Ok(fork_places::names_at(&self.parent_paths())?.contains(self.own_name()))
+    }
+
+    /// Gives the copy of the fork `id` a directory in each AZ that can be written, in place of an earlier fork's.
+    pub fn make_missing(&self, id: Uuid, options: &Options) -> Result<(), OpenError> {
+        let parent = self.parent_azs(options)?.without_unwritable();
+        let tree = ForkTree::of(&parent);
+        if let Some(directory) = tree.superseded_by(self.own_name(), id)? {
+            let _alone = DirectoryLocks::of_change_at_once(&parent)?;
+            tree.delete_superseded(self.own_name(), &directory)?;
+        }
+        tree.make_missing(self.own_name())
+    }
+
     /// Its forks that have a directory.
     pub fn forks(&self) -> Result<Vec<FamilyPlace>, OpenError> {
         Ok(fork_places::names_at(&self.paths)?.iter().map(|name| self.fork(name)).collect())
@@ -149,7 +165,7 @@ impl FamilyPlace {
 
     /// Deletes a fork's files. False if it is in use.
     pub fn delete(&self, options: &Options) -> Result<bool, OpenError> {
-        let parent = self.parent_azs(options)?;
+        let parent = self.parent_azs(options)?.without_unwritable();
         let _alone = DirectoryLocks::of_change(&parent)?;
         if self.superblock().is_some_and(|own| fork_places::unused(&parent, vec![own.geometry.log]).is_empty()) {
             return Ok(false);
@@ -167,12 +183,12 @@ impl FamilyPlace {
         if self.name.split('/').count() > super::DEPTH_MAX {
             return Err(BackupError::too_deep());
         }
-        let parent = self.parent_azs(options)?;
+        let parent = self.parent_azs(options)?.without_unwritable();
         let (tree, name) = (ForkTree::of(&parent), self.own_name());
         tree.check_name(name)?;
         let is_blank =
             left_over::may_be_cleared(&Slot::ALL.map(|slot| self.paths[slot.az()].join(format!("slot-{slot}"))), true);
-        if !is_blank || !self.forks()?.is_empty() {
+        if self.exists()? && (!is_blank || !self.forks()?.is_empty()) {
             let why = "its directories contain files that cannot be read; check their permissions, or delete them \
                 with `quorate fork --remove`";
             return Err(OpenError::Placement(why.into()).into());

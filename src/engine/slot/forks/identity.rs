@@ -50,18 +50,13 @@ pub(super) fn of_fork(files: &dyn ForkFiles, directories: &[PathBuf]) -> Result<
     first_found(inside.iter().chain(&moved).map(|slot| of_slot(files, slot)))
 }
 
-/// Whether two AZs of a fork hold the same fork, and no slot in the AZ `old` does, but one holds another fork.
-pub(super) fn is_superseded(files: &dyn ForkFiles, old: &Path, others: [&PathBuf; 2]) -> Result<bool, OpenError> {
-    let [first, second] = others.map(|own| of_fork(files, std::slice::from_ref(own)));
-    let Some(current) = first?.filter(|found| found.is_fork) else { return Ok(false) };
-    if second? != Some(current) {
-        return Ok(false);
-    }
+/// Whether an AZ of a fork has a slot of another fork than `id`, and no slot of any other kind of volume, or of that fork.
+pub(super) fn has_only_other_forks(files: &dyn ForkFiles, az: &Path, id: Uuid) -> Result<bool, OpenError> {
     let mut found = Vec::new();
-    for slot in slots_in(old) {
+    for slot in slots_in(az) {
         found.extend(of_slot(files, &slot)?);
     }
-    Ok(!found.is_empty() && found.iter().all(|other| other.is_fork && other.log != current.log))
+    Ok(!found.is_empty() && found.iter().all(|other| other.is_fork && other.log != id))
 }
 
 /// Whether an AZ of a fork may have an entry with this name. Desktops leave hidden files anywhere.

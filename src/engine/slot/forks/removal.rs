@@ -68,16 +68,22 @@ impl ForkTree<'_> {
         Ok(())
     }
 
+    /// Deletes a directory that [`superseded_by`](Self::superseded_by) has found.
+    pub fn delete_superseded(self, name: &str, directory: &Path) -> Result<(), OpenError> {
+        self.check_owner(name, &[])?;
+        delete_directories(self.files, &[directory.into()])?;
+        sync_above(self.files, directory)?;
+        // The marks would otherwise stay in only some AZs.
+        if self.az_away().is_none() { self.unmark(name) } else { Ok(()) }
+    }
+
     /// Deletes what [`finish`] does. It needs all AZs, because one that is away may show that a mark is out of date.
     pub fn finish_removals(self) -> Result<(), OpenError> {
         if self.az_away().is_some() {
             return Ok(());
         }
         for (name, directory) in self.superseded()? {
-            self.check_owner(&name, &[])?;
-            delete_directories(self.files, std::slice::from_ref(&directory))?;
-            sync_above(self.files, &directory)?;
-            self.unmark(&name)?;
+            self.delete_superseded(&name, &directory)?;
         }
         self.partly_removed()?.iter().try_for_each(|name| self.delete(name, &[]).map(drop))
     }

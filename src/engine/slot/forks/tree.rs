@@ -10,6 +10,7 @@ use crate::error::OpenError;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
+use uuid::Uuid;
 
 /// Before a fork's name: the new fork of a reset.
 pub(super) const NEW: &str = ".new-";
@@ -117,22 +118,45 @@ impl<'a> ForkTree<'a> {
         Ok(!self.existing(name)?.is_empty() && !ForkTree { azs, ..self }.names()?.is_empty())
     }
 
-    /// The directories of removed forks in an AZ that has missed both the removal and a later fork of that name.
+    /// Makes the directories that the fork `name` lacks, in the AZs that have their disks.
+    pub fn make_missing(self, name: &str) -> Result<(), OpenError> {
+        for az in self.in_reach().filter(|az| has_slots(self.files, az)) {
+            if !self.has(az, name)? {
+                make_in(self.files, az, &az.join(FORKS).join(name))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The directories of the fork `name` in the AZs that have a mark of its earlier removal, and those in the others.
+    fn by_mark(self, name: &str) -> Result<(Vec<PathBuf>, Vec<PathBuf>), OpenError> {
+        let marks = self.existing(&format!("{REMOVED}{name}"))?;
+        Ok(self.existing(name)?.into_iter().partition(|own| marks.iter().any(|mark| mark.parent() == own.parent())))
+    }
+
+    /// The directory of an earlier fork, in an AZ that has missed both its removal and the copy of the fork `id`.
+    pub fn superseded_by(self, name: &str, id: Uuid) -> Result<Option<PathBuf>, OpenError> {
+        let (marked, unmarked) = self.by_mark(name)?;
+        let [missed] = &unmarked[..] else { return Ok(None) };
+        let is_copied = identity::of_fork(self.files, &marked)?.is_some_and(|found| found.log == id);
+        Ok((is_copied && identity::has_only_other_forks(self.files, missed, id)?).then(|| missed.clone()))
+    }
+
+    /// The same for all forks whose identity two marked AZs agree on, with their names.
     pub(super) fn superseded(self) -> Result<Vec<(String, PathBuf)>, OpenError> {
         let listings = self.listings()?;
         let mut found = Vec::new();
         for name in forks_among(&listings) {
-            let mark = format!("{REMOVED}{name}");
-            let mut marked = Vec::new();
-            let mut unmarked = Vec::new();
-            for (az, _) in self.in_reach().zip(&listings).filter(|(_, entries)| entries.contains(&name)) {
-                let own = az.join(FORKS).join(&name);
-                if self.has(az, &mark)? { marked.push(own) } else { unmarked.push(own) }
+            if !listings.iter().any(|entries| entries.contains(&format!("{REMOVED}{name}"))) {
+                continue;
             }
-            if let ([first, second], [missed]) = (&marked[..], &unmarked[..])
-                && identity::is_superseded(self.files, missed, [first, second])?
+            let (marked, _) = self.by_mark(&name)?;
+            if marked.len() == 2
+                && let Some(current) = identity::of_fork(self.files, &marked[..1])?
+                && identity::of_fork(self.files, &marked[1..])? == Some(current)
+                && let Some(directory) = self.superseded_by(&name, current.log)?
             {
-                found.push((name, missed.clone()));
+                found.push((name, directory));
             }
         }
         Ok(found)
