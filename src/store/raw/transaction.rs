@@ -171,10 +171,24 @@ impl FileTxn {
         let memory = self.changes.memory(self.base.state.page_size());
         if memory >= crate::base::memory::share(MEMORY_MAX as u64, 16) as isize {
             let RawFiles { store, catalogue, opened } = &file.files;
-            self.refusal_guard.get_or_insert_with(|| store.inner.stager.guard());
+            if self.refusal_guard.is_none() {
+                store.inner.stager.reclaim_if_short(|| self.renew_view(file));
+                self.refusal_guard = Some(store.inner.stager.guard());
+            }
             self.changes.spill(|| store.inner.stager.begin_with_space(*catalogue, opened))?;
         }
         self.changes.write_at(&self.base.state, offset, bytes, |_| Ok(()))
+    }
+
+    /// Moves to the newest durable state if the file is the same there. The old view keeps the log that was freed since.
+    fn renew_view(&mut self, file: &VersionedFile) {
+        // After an error the transaction keeps its view.
+        if let Ok(newest) = file.again().begin()
+            && let Ok(known) = self.version()
+            && matches!(newest.is_changed_since(known), Ok(false))
+        {
+            self.base = newest.base;
+        }
     }
 
     pub fn set_len(&mut self, len: u64) -> Result<(), StoreError> {
@@ -194,10 +208,9 @@ pub(crate) fn commit(
 ) -> Result<(Commit, Vec<FileVersion>), StoreError> {
     let mut seen = BTreeMap::new();
     let mut changed = Vec::new();
-    let mut has_spilled = false;
     // The views end here. They would keep a full volume from freeing space for the commit.
     for (FileTxn { base: RawFile { state, blocks: base }, changes, refusal_guard }, file) in parts {
-        has_spilled |= refusal_guard.map(RefusalGuard::dismiss).is_some();
+        refusal_guard.into_iter().for_each(RefusalGuard::dismiss);
         file.files.opened.check_timeline()?;
         if let Some(header) = base.page(&state, 0)? {
             seen.insert(header, state.view.read(header)?.lsn());
@@ -230,11 +243,6 @@ pub(crate) fn commit(
         Ok(())
     })?;
     let commit = committer.sent(commit);
-    if has_spilled {
-        // The next transaction pins its view before its size is known, and could not use the space of the replaced blocks.
-        drop(changed);
-        store.inner.stager.reclaim_if_short(|| ());
-    }
     let versions =
         after.into_iter().map(|(blocks, header)| FileVersion { lsn: commit.lsn(), blocks, header }).collect();
     Ok((commit, versions))
