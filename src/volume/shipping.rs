@@ -59,6 +59,18 @@ impl Volume {
     }
 }
 
+#[cfg(feature = "cli")]
+impl super::reader::Reader {
+    /// Fails if this volume may not start empty beside the bucket of `backup`.
+    #[doc(hidden)]
+    pub fn check_may_start_empty(&self, backup: &crate::config::backup::Backup) -> Result<(), OpenError> {
+        crate::engine::writer::lifecycle::open::existing_backup::check_none(
+            Some(backup),
+            Some(self.inner.geometry().log),
+        )
+    }
+}
+
 /// Opens a volume that may be synchronous.
 pub(crate) fn open(at: &Placement, options: &Options, mode: OpenMode<'_>) -> Result<OpenVolume, OpenError> {
     #[cfg(feature = "backup")]

@@ -1,6 +1,7 @@
 """An operator's mistakes are prevented, reported or undone."""
 
 import os
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -26,6 +27,20 @@ class Mistakes(ClusterCase):
         recipe = recipe.replace("5434 shop", str(past.facts["port"])).replace("5432 shop", str(serve.port()))
         run("bash", "-eo", "pipefail", "-c", recipe, env=serve.environment | {"PGHOST": "127.0.0.1", "PGUSER": "postgres"})
         self.assertEqual(serve.sql("INSERT INTO users DEFAULT VALUES; SELECT count(*), max(id), max(n) FROM users"), "101|101|101")
+
+    def test_no_empty_database_starts_beside_a_backup(self) -> None:
+        old = f"{self.dir}/old"
+        run(QUORATE, "create", old)
+        url = f"file://{self.dir}/bucket"
+        run(QUORATE, "put", old, "t", "key", "value")
+        run(QUORATE, "backup", "run", old, url, "--once")
+        new = f"{self.dir}/new"
+        run(QUORATE, "create", new)
+        run(QUORATE, "settings", new, f"backup={url}")
+        command = [str(word) for word in (QUORATE, "serve", new, "--engine", "postgres", "--port", free_port())]
+        refused = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+        self.assertNotEqual(refused.returncode, 0)
+        self.assertIn("holds a backup", refused.stderr)
 
     def test_a_single_server_runs_as_the_stored_user(self) -> None:
         volume = self.served_volume()

@@ -2,7 +2,7 @@
 
 mod assemble;
 mod create;
-mod existing_backup;
+pub(crate) mod existing_backup;
 mod health;
 pub(crate) mod if_missing;
 mod shutdown;

@@ -204,6 +204,7 @@ fn configure(
     let reader = ctx.open_reader(&path)?;
     let volume = reader.own_health().volume.to_string();
     let engine = plan::engine(settings, &reader.view())?;
+    plan::check_new_database(settings, &reader)?;
     let running = reader.running_writer().map(|writer| writer.address());
     if let Some(theirs) = running.as_ref().and_then(|address| address.strip_suffix(MARK)) {
         plan::check_standby(stored, settings, engine, theirs)?;

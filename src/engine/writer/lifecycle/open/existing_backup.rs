@@ -18,7 +18,7 @@ use uuid::Uuid;
 const EMPTY_STORE_PAGES: u64 = 2;
 
 /// Fails unless the bucket is known to hold no backup, or only that of `own_log`.
-pub(super) fn check_none(backup: Option<&Backup>, own_log: Option<Uuid>) -> Result<(), OpenError> {
+pub(crate) fn check_none(backup: Option<&Backup>, own_log: Option<Uuid>) -> Result<(), OpenError> {
     let Some(Backup { bucket, start_empty: false, .. }) = backup else { return Ok(()) };
     let newest = check_reachable(bucket).and_then(|()| log::newest_line(&Calls(bucket.clone())));
     match newest {

@@ -13,7 +13,8 @@ use crate::context::note;
 use crate::input::engine::Engine;
 use crate::input::parse;
 use clap::ValueEnum;
-use quorate::View;
+use quorate::backup::Backup;
+use quorate::{Reader, View};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
@@ -93,6 +94,16 @@ pub fn engine(settings: &Settings, view: &View) -> Result<Engine, CliError> {
         (Some(engine), _) | (None, &[engine]) => Ok(engine),
         (None, _) => Err(CliError::usage("choose a server with --engine postgres, --engine mariadb or --engine mysql")),
     }
+}
+
+/// Refuses to create an empty database beside the backup of another one, as on a machine whose disks were replaced.
+pub fn check_new_database(settings: &Settings, reader: &Reader) -> Result<(), CliError> {
+    let Some(url) = settings.get(Setting::Backup) else { return Ok(()) };
+    let has_database = FILES.iter().any(|(_, file)| crate::store::has(reader.view(), file).unwrap_or(true));
+    if has_database || reader.is_fork() || super::site::bucket_of(&reader.own_health()).is_some() {
+        return Ok(());
+    }
+    Ok(reader.check_may_start_empty(&Backup::to(crate::commands::backup::bucket(url)?))?)
 }
 
 /// The addresses of the writer endpoint and of the reader endpoint.
