@@ -453,8 +453,15 @@ mod as_root {
     #[ignore = "needs root: mounts file systems"]
     fn a_standby_with_a_read_only_disk_is_promoted_with_new_and_reset_forks() {
         let site = Site::with_trial();
+        let add_inner = || {
+            site.writer("db/trial").create_fork("inner", None).unwrap();
+            site.ship("db", &site.backup()).unwrap();
+        };
+        add_inner();
         drop(site.level_standby("far"));
+        site.writer("db/trial").remove_fork("inner").unwrap();
         site.reset_trial_and_add_fork();
+        add_inner();
         let az = site.dir("far").join("az-0");
         let run = |words: &str, paths| {
             let mut words = words.split(' ');
@@ -463,7 +470,10 @@ mod as_root {
         };
         run("mount --bind", 2);
         run("mount -o remount,bind,ro", 1);
-        let promoted = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| site.promote_with_forks()));
+        let promoted = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+            site.promote_with_forks();
+            assert_eq!(site.get("far/trial/inner"), Some(4));
+        }));
         run("umount --lazy", 1);
         promoted.unwrap();
     }

@@ -170,7 +170,13 @@ impl FamilyPlace {
         if self.superblock().is_some_and(|own| fork_places::unused(&parent, vec![own.geometry.log]).is_empty()) {
             return Ok(false);
         }
-        ForkTree::of(&parent).delete(self.own_name(), &[]).map(|_| true)
+        let tree = ForkTree::of(&parent);
+        tree.delete(self.own_name(), &[])?;
+        if self.exists()? {
+            // Only a read-only disk has it, inside an earlier copy of its parent.
+            tree.mark_removed(self.own_name())?;
+        }
+        Ok(true)
     }
 
     /// Fails if the file system takes the fork's name for that of another fork.

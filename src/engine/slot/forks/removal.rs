@@ -59,6 +59,24 @@ impl ForkTree<'_> {
         Ok(was_there)
     }
 
+    /// Marks a fork as removed in the AZs that are in reach, although they never had it.
+    pub fn mark_removed(self, name: &str) -> Result<(), OpenError> {
+        let mark = format!("{REMOVED}{name}");
+        for az in self.in_reach() {
+            let forks = az.join(FORKS);
+            if !self.files.is_dir(&forks) {
+                self.files.make_dir(&forks, az).and_then(|()| self.files.sync_dir(az)).map_err(io_at(&forks))?;
+            }
+            if !self.files.exists(&forks.join(&mark)) {
+                self.files
+                    .make_file(&forks, &mark)
+                    .and_then(|()| self.files.sync_dir(&forks))
+                    .map_err(io_at(&forks))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Deletes the marks of an earlier fork of this name.
     pub fn unmark(self, name: &str) -> Result<(), OpenError> {
         for mark in self.existing(&format!("{REMOVED}{name}"))? {
