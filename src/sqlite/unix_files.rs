@@ -12,9 +12,9 @@ use crate::sqlite::host::SqliteApi;
 use crate::sqlite::methods::{Handle, SqliteFile};
 use crate::sqlite::temporary::{TemporaryFile, UnnamedFile};
 use libsqlite3_sys::{self as ffi, sqlite3_file, sqlite3_io_methods, sqlite3_vfs};
-use std::ffi::{c_char, c_int};
-use std::io;
-use std::path::PathBuf;
+use std::ffi::{OsStr, c_char, c_int};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 type Open = unsafe extern "C" fn(*mut sqlite3_vfs, *const c_char, *mut sqlite3_file, c_int, *mut c_int) -> c_int;
@@ -32,11 +32,28 @@ pub(super) struct UnixVfs {
     plain_files: Vec<PathBuf>,
 }
 
-/// The open temporary files of SQLite, by the prefix that it gives their names.
+/// The former names of SQLite's open temporary files. Newer versions create them without a name, like other programs do.
 fn temporary_files() -> Vec<PathBuf> {
-    let mut files = os::process::deleted_files();
-    files.retain(|path| path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"etilqs_")));
-    files
+    let is_sqlites = |(path, name): &(PathBuf, PathBuf)| match name.file_name().map(OsStr::as_encoded_bytes) {
+        Some([b'#', ..]) => has_leaf_page(path),
+        name => name.is_some_and(|name| name.starts_with(b"etilqs_")),
+    };
+    os::process::unnamed_files().into_iter().filter(is_sqlites).map(|(_, name)| name).collect()
+}
+
+/// Whether one of a file's first pages looks like a leaf of a table or an index, at SQLite's default page size.
+fn has_leaf_page(path: &Path) -> bool {
+    const PAGE: usize = 4096;
+    let mut bytes = Vec::new();
+    let read = std::fs::File::open(path).and_then(|file| file.take(256 * PAGE as u64).read_to_end(&mut bytes));
+    read.is_ok()
+        && bytes.chunks_exact(PAGE).any(|page| {
+            let number = |at: usize| usize::from(u16::from_be_bytes([page[at], page[at + 1]]));
+            let cells = number(3);
+            let contents = number(5)..PAGE;
+            let has_header = matches!(page[0], 10 | 13) && cells > 0 && 8 + 2 * cells <= contents.start;
+            has_header && !contents.is_empty() && (0..cells).all(|cell| contents.contains(&number(8 + 2 * cell)))
+        })
 }
 
 impl UnixVfs {
@@ -65,7 +82,7 @@ impl UnixVfs {
         if self.plain_files.is_empty() || !has_unlocked_volume() {
             return Ok(());
         }
-        if temporary_files().iter().any(|file| self.plain_files.contains(file)) {
+        if os::process::unnamed_files().iter().any(|(_, name)| self.plain_files.contains(name)) {
             return Err(SqliteError::PlainTemporaryFile);
         }
         Ok(())

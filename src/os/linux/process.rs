@@ -17,12 +17,12 @@ pub fn namespace() -> String {
     link.to_string_lossy().chars().filter(char::is_ascii_digit).collect()
 }
 
-/// The paths of the deleted files that this process has open.
+/// The files without a name that this process has open: a path that opens each, and the name that it had.
 #[cfg(feature = "sqlite")]
-pub fn deleted_files() -> Vec<PathBuf> {
+pub fn unnamed_files() -> Vec<(PathBuf, PathBuf)> {
     let descriptors = fs::read_dir("/proc/self/fd").into_iter().flatten().flatten();
-    let paths = descriptors.filter_map(|descriptor| fs::read_link(descriptor.path()).ok());
-    paths.filter(|path| path.as_os_str().as_encoded_bytes().ends_with(b" (deleted)")).collect()
+    let files = descriptors.filter_map(|descriptor| Some((descriptor.path(), fs::read_link(descriptor.path()).ok()?)));
+    files.filter(|(_, name)| name.as_os_str().as_encoded_bytes().ends_with(b" (deleted)")).collect()
 }
 
 /// A process that holds the exclusive `flock` of the file with this name.

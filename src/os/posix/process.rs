@@ -17,7 +17,7 @@ pub fn namespace() -> String {
 
 /// POSIX does not tell the paths of open files.
 #[cfg(feature = "sqlite")]
-pub fn deleted_files() -> Vec<std::path::PathBuf> {
+pub fn unnamed_files() -> Vec<(std::path::PathBuf, std::path::PathBuf)> {
     Vec::new()
 }
 
