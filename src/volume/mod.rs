@@ -186,6 +186,15 @@ impl Volume {
         self.handle.is_temporary() && self.handle.scratch_directories().is_empty()
     }
 
+    /// The directories on disks in which temporary files can lie.
+    pub(crate) fn directories_for_scratch(&self) -> Vec<std::path::PathBuf> {
+        self.handle.scratch_directories()
+    }
+
+    pub(crate) fn is_encrypted(&self) -> bool {
+        self.handle.writer.key_store().list().is_some()
+    }
+
     /// The volume is simulated, and has no threads.
     pub(crate) fn is_driven(&self) -> bool {
         self.handle.writer.is_driven()

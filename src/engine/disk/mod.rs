@@ -19,6 +19,7 @@ pub(crate) mod opener;
 pub(crate) mod own_ring;
 pub(crate) mod owner;
 pub(crate) mod read_rings;
+pub(crate) mod scratch_file;
 pub(crate) mod short_timeout;
 pub(crate) mod timed_reads;
 pub(crate) mod unnamed_files;

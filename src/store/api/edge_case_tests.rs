@@ -497,17 +497,39 @@ fn a_visit_gives_the_entries_of_the_iterator() {
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn the_last_entry_of_a_key_wins_in_a_load_of_many_batches() {
+    const BLOBS: Table<u64, &[u8]> = Table::new("blobs");
+    // Some values are longer than a leaf's, and some longer than a block of the scratch file.
+    let value = |n: u64| vec![n as u8; [200_000, 9000].get(n as usize % 100).copied().unwrap_or(n as usize % 700)];
+    // The first batches come in order.
+    let key = |n: u64| if n < 1000 { n } else { n.wrapping_mul(0x9E37_79B9_7F4A_7C15) % 1499 };
+    let (_dir, on_disks) = store();
+    for store in [on_disks, Store::temporary().unwrap()] {
+        let mut model = std::collections::BTreeMap::new();
+        for numbers in [0..4000, 4000..4010, 4010..5000] {
+            model.extend(numbers.clone().map(|n| (key(n), value(n))));
+            let values: Vec<_> = numbers.map(|n| (key(n), value(n))).collect();
+            store.load(BLOBS, values.iter().map(|(key, value)| (*key, &value[..]))).unwrap().wait().unwrap();
+            let table = store.read().unwrap().table(BLOBS).unwrap();
+            let found = table.iter().map(Result::unwrap).map(|(key, value)| (key.value(), value.value().to_vec()));
+            assert!(found.eq(model.clone()) && table.len().unwrap() == model.len() as u64);
+            check(&store);
+        }
+    }
+}
+
+#[test]
 fn a_load_logs_little_more_than_its_entries() {
     const ENTRIES: Table<u128, &[u8]> = Table::new("entries");
     const COUNT: u128 = 20_000;
-    // Entries in random order are written twice: as sorted runs, and merged.
-    for (factor, most) in [(u128::MAX / COUNT, 1.3), (0x9E37_79B9_7F4A_7C15_F39C_C060_5CED_C835, 2.6)] {
+    for factor in [u128::MAX / COUNT, 0x9E37_79B9_7F4A_7C15_F39C_C060_5CED_C835] {
         let (_dir, store) = store();
         let before = store.volume().sync().lsn();
         let commit = store.load(ENTRIES, (0..COUNT).map(|n| (n.wrapping_mul(factor), &[7; 100][..]))).unwrap();
         let times = (commit.lsn() - before) as f64 / (COUNT * 116) as f64;
         println!("{times:.2} bytes of log for a byte of entries");
-        assert!(times < most);
+        assert!(times < 1.3);
     }
 }
 

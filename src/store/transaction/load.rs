@@ -1,11 +1,13 @@
 //! Loading many entries at once.
 //!
-//! Entries are collected and sorted in memory, and written as trees of their own, ahead of the commit. Input that comes
-//! in order makes one tree. Other input makes several, which are merged, together with the entries that the table has,
-//! into the tree that the commit puts in the table's place.
+//! Entries are collected and sorted in memory, a batch at a time. As long as they come in order, they go straight to a tree
+//! that is written ahead of the commit. Other batches wait in a scratch file. In the end all of these are merged, together with
+//! the entries that the table has, into the tree that the commit puts in the table's place.
 
+use crate::base::lsn::PageId;
 use crate::store::catalogue::Part;
 use crate::store::error::StoreError;
+use crate::store::transaction::scratch::{BLOCK, RunReader, RunWriter, Scratch, SpilledRun};
 use crate::store::transaction::staged::{PART, StagedPages};
 use crate::store::tree::batch::EntryBatch;
 use crate::store::tree::blocks::Blocks;
@@ -14,9 +16,11 @@ use crate::store::tree::edit::Edit;
 use crate::store::tree::node::CellValue;
 use crate::store::tree::pages::{PagesMut, ReadPages};
 use crate::store::tree::range::Entries;
-use crate::store::tree::{Stored, Tree, node};
+use crate::store::tree::{Tree, node};
+use crate::volume::Volume;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::collections::binary_heap::PeekMut;
 use std::io::Read;
 use std::ops::Bound;
 
@@ -24,27 +28,24 @@ use std::ops::Bound;
 pub(crate) const SORTED_MAX: usize = if cfg!(test) { 1 << 20 } else { 64 << 20 };
 /// An MTR ends when it has this many bytes of pages.
 const STEP: usize = 1 << 20;
-/// Trees that are merged at once. More are merged in several steps.
-const MERGED_MAX: usize = 256;
-
-/// A tree that is being written ahead.
-struct SortedRun {
-    builder: Builder,
-    /// The last key.
-    last: Vec<u8>,
-}
 
 /// Entries that are being loaded.
 pub(crate) struct Load<'d> {
+    volume: Volume,
     staged: &'d mut StagedPages,
     table: u32,
-    entries: EntryBatch,
+    batch: EntryBatch,
     /// See [`SORTED_MAX`].
     sorted_max: usize,
-    run: Option<SortedRun>,
-    done: Vec<Tree>,
-    /// The entries of the tree that was finished last.
-    count: u64,
+    /// The batch has come in order.
+    is_ascending: bool,
+    /// The tree of the first batches, which have come in order.
+    ordered: Option<Builder>,
+    /// The highest key of that tree.
+    last: Option<Vec<u8>>,
+    scratch: Option<Scratch>,
+    /// The later batches, oldest first.
+    runs: Vec<SpilledRun>,
     /// Parts that were needed on the way, and values that were replaced.
     unused: Vec<Part>,
     /// A key that several entries have, if one was found.
@@ -61,10 +62,21 @@ pub(crate) struct Loaded {
 }
 
 impl<'d> Load<'d> {
-    pub fn new(staged: &'d mut StagedPages, table: u32) -> Load<'d> {
-        let (entries, done, unused) = (EntryBatch::default(), Vec::new(), Vec::new());
-        let sorted_max = crate::base::memory::share(SORTED_MAX as u64, 16) as usize;
-        Load { staged, table, entries, sorted_max, run: None, done, count: 0, unused, repeated: None }
+    pub fn new(volume: Volume, staged: &'d mut StagedPages, table: u32) -> Load<'d> {
+        Load {
+            volume,
+            staged,
+            table,
+            batch: EntryBatch::default(),
+            sorted_max: crate::base::memory::share(SORTED_MAX as u64, 16) as usize,
+            is_ascending: true,
+            ordered: None,
+            last: None,
+            scratch: None,
+            runs: Vec::new(),
+            unused: Vec::new(),
+            repeated: None,
+        }
     }
 
     /// Adds an entry. Of several with the same key the last one counts.
@@ -80,49 +92,68 @@ impl<'d> Load<'d> {
     }
 
     fn push_value(&mut self, key: &[u8], value: CellValue<'_>) -> Result<(), StoreError> {
-        self.entries.push(key, value);
-        if self.entries.memory() < self.sorted_max { Ok(()) } else { self.write() }
+        let most = node::key_max(self.staged.page_size());
+        if key.len() > most {
+            return Err(StoreError::KeyTooLong { len: key.len(), most });
+        }
+        self.is_ascending = self.is_ascending && self.batch.iter().next_back().is_none_or(|(last, _)| last <= key);
+        self.batch.push(key, value);
+        if self.batch.memory() < self.sorted_max {
+            return Ok(());
+        }
+        self.sort();
+        // The first batch of random keys would follow the empty tree, too, but the second one would not.
+        if (self.is_ascending || self.ordered.is_some()) && self.follows_tree() {
+            self.extend_tree()
+        } else {
+            self.spill()
+        }
     }
 
-    /// Sorts the entries, and writes them behind the last ones, or to a tree of their own.
-    fn write(&mut self) -> Result<(), StoreError> {
-        self.entries.sort(|key, value| {
-            if let CellValue::Overflow { len, root } = value {
-                self.unused.extend(Part::overflow(self.staged.page_size(), len, root));
-            }
+    fn sort(&mut self) {
+        self.batch.sort(|key, value| {
+            self.unused.extend(overflow_of(self.staged.page_size(), value));
             self.repeated.get_or_insert_with(|| key.to_vec());
         });
-        let Some((first, _)) = self.entries.iter().next() else { return Ok(()) };
-        if self.run.as_ref().is_some_and(|run| run.last[..] >= *first) {
-            self.end_run()?;
-        }
-        let mut run = match self.run.take() {
-            Some(run) => run,
-            None => SortedRun::begin(self.staged, self.table)?,
+    }
+
+    /// Whether the sorted batch can go behind the entries of the tree.
+    fn follows_tree(&self) -> bool {
+        let first = self.batch.iter().next().map(|(key, _)| key);
+        self.runs.is_empty() && first.is_none_or(|first| self.last.as_deref() < Some(first))
+    }
+
+    fn extend_tree(&mut self) -> Result<(), StoreError> {
+        let builder = match &mut self.ordered {
+            Some(builder) => builder,
+            none => none.insert(begin_tree(self.staged, self.table)?),
         };
-        let mut entries = self.entries.iter().peekable();
+        let mut entries = self.batch.iter().peekable();
         while entries.peek().is_some() {
             self.staged.make(|edit| {
                 while edit.changed_bytes() < STEP
                     && let Some((key, value)) = entries.next()
                 {
-                    push(edit, &mut run.builder, key, value)?;
-                    key.clone_into(&mut run.last);
+                    push(edit, builder, key, value)?;
                 }
                 Ok(())
             })?;
         }
         drop(entries);
-        self.entries.clear();
-        self.run = Some(run);
+        self.last = self.batch.iter().next_back().map(|(key, _)| key.to_vec());
+        self.batch.clear();
         Ok(())
     }
 
-    fn end_run(&mut self) -> Result<(), StoreError> {
-        if let Some(run) = self.run.take() {
-            self.count = run.builder.entries;
-            self.done.push(self.staged.make(|edit| run.builder.finish(edit))?);
-        }
+    fn spill(&mut self) -> Result<(), StoreError> {
+        let scratch = match &mut self.scratch {
+            Some(scratch) => scratch,
+            none => none.insert(Scratch::new(&self.volume)?),
+        };
+        let mut run = RunWriter::new(scratch);
+        self.batch.iter().try_for_each(|(key, value)| run.push(scratch, self.staged, key, value))?;
+        self.runs.push(run.finish(scratch, self.staged)?);
+        self.batch.clear();
         Ok(())
     }
 
@@ -132,67 +163,87 @@ impl<'d> Load<'d> {
         old: Option<(Tree, &P)>,
         newest: impl Fn() -> P,
     ) -> Result<Loaded, StoreError> {
-        self.write()?;
-        self.end_run()?;
-        if self.done.is_empty() {
-            self.run = Some(SortedRun::begin(self.staged, self.table)?);
-            self.end_run()?;
+        self.sort();
+        let needs_no_merge = old.is_none() && self.follows_tree();
+        if needs_no_merge {
+            self.extend_tree()?;
         }
-        // Later entries replace earlier ones, so trees are merged in their order.
-        while self.done.len() > MERGED_MAX {
-            let some: Vec<Tree> = self.done.drain(..MERGED_MAX).collect();
-            let merged = self.merge(&some, None::<(Tree, &P)>, &newest())?;
-            self.done.insert(0, merged);
+        let ordered = self.ordered.take().map(|builder| self.finish_tree(builder)).transpose()?;
+        if let Some((tree, entries)) = ordered.filter(|_| needs_no_merge) {
+            return Ok(Loaded { tree, entries, unused: self.unused, repeated: self.repeated });
         }
-        let done = std::mem::take(&mut self.done);
-        let tree = match (&done[..], old) {
-            ([tree], None) => *tree,
-            (all, old) => self.merge(all, old, &newest())?,
-        };
-        Ok(Loaded { tree, entries: self.count, unused: self.unused, repeated: self.repeated })
-    }
-
-    /// Makes one tree of several. Later ones replace the entries of earlier ones, and those of `old`.
-    fn merge<P: ReadPages>(&mut self, trees: &[Tree], old: Option<(Tree, &P)>, newest: &P) -> Result<Tree, StoreError> {
-        let has_old = old.is_some();
-        let sources = old.into_iter().chain(trees.iter().map(|tree| (*tree, newest)));
-        let mut merge = Merge::new(sources.collect())?;
-        let mut run = SortedRun::begin(self.staged, self.table)?;
-        let (unused, repeated, mut last) = (&mut self.unused, &mut self.repeated, None);
-        while !merge.is_over() {
+        // The readers of so many runs take as much memory as a batch.
+        let merged_max = (self.sorted_max / (2 * BLOCK)).max(2);
+        while self.runs.len() > merged_max {
+            self.combine_runs(merged_max, &newest())?;
+        }
+        let pages = newest();
+        let batch = std::mem::take(&mut self.batch);
+        let trees = old.into_iter().chain(ordered.map(|(tree, _)| (tree, &pages)));
+        let mut sources: Vec<_> = trees.map(|(tree, pages)| Source::of_tree(tree, pages)).collect();
+        for run in std::mem::take(&mut self.runs) {
+            sources.push(self.source_of(run, &pages));
+        }
+        sources.push(Source::Batch(Box::new(batch.iter())));
+        let mut merge = Merge::new(sources, old.is_some(), self.staged.page_size(), self.scratch.as_mut())?;
+        let mut builder = begin_tree(self.staged, self.table)?;
+        while merge.first().is_some() {
             self.staged.make(|edit| {
                 while edit.changed_bytes() < STEP
-                    && let Some((key, value, tree)) = merge.next()?
+                    && let Some((key, value)) = merge.first()
                 {
-                    if last.as_ref() == Some(&key) {
-                        // It was replaced.
-                        let overflow = |Blocks { len, root }| Part::overflow(edit.page_size(), len, root);
-                        unused.extend(value.blocks().and_then(overflow));
-                        if tree > 0 || !has_old {
-                            repeated.get_or_insert(key);
-                        }
-                        continue;
-                    }
-                    run.builder.push(edit, &key, value.as_value())?;
-                    last = Some(key);
+                    push(edit, &mut builder, key, value)?;
+                    merge.advance(self.scratch.as_mut())?;
                 }
                 Ok(())
             })?;
         }
-        unused.extend(trees.iter().map(|tree| Part::TreeAlone(tree.root)));
-        self.count = run.builder.entries;
-        self.staged.make(|edit| run.builder.finish(edit))
+        self.note_replaced(merge);
+        self.unused.extend(ordered.map(|(tree, _)| Part::TreeAlone(tree.root)));
+        let (tree, entries) = self.finish_tree(builder)?;
+        Ok(Loaded { tree, entries, unused: self.unused, repeated: self.repeated })
+    }
+
+    fn finish_tree(&mut self, builder: Builder) -> Result<(Tree, u64), StoreError> {
+        let entries = builder.entries;
+        Ok((self.staged.make(|edit| builder.finish(edit))?, entries))
+    }
+
+    fn source_of<'p, P>(&mut self, run: SpilledRun, pages: &'p P) -> Source<'p, P> {
+        self.unused.extend(run.part(self.staged.page_size()));
+        Source::Run(RunReader::new(run), pages)
+    }
+
+    fn note_replaced<P>(&mut self, merge: Merge<'_, P>) {
+        self.unused.extend(merge.unused);
+        self.repeated = self.repeated.take().or(merge.repeated);
+    }
+
+    /// Makes one run of every `count` adjacent ones.
+    fn combine_runs(&mut self, count: usize, pages: &impl ReadPages) -> Result<(), StoreError> {
+        let mut runs = std::mem::take(&mut self.runs).into_iter();
+        while runs.len() > 0 {
+            let sources = runs.by_ref().take(count).map(|run| self.source_of(run, pages)).collect();
+            let Some(scratch) = &mut self.scratch else { unreachable!("runs are made with a scratch file") };
+            let mut merge = Merge::new(sources, false, self.staged.page_size(), Some(scratch))?;
+            let mut combined = RunWriter::new(scratch);
+            while let Some((key, value)) = merge.first() {
+                combined.push(scratch, self.staged, key, value)?;
+                merge.advance(Some(scratch))?;
+            }
+            self.runs.push(combined.finish(scratch, self.staged)?);
+            self.note_replaced(merge);
+        }
+        Ok(())
     }
 }
 
-impl SortedRun {
-    fn begin(staged: &mut StagedPages, table: u32) -> Result<SortedRun, StoreError> {
-        let tree = staged.make(|edit| {
-            let root = edit.alloc()?;
-            Tree::format(edit, root, table)
-        })?;
-        Ok(SortedRun { builder: Builder::new(tree, table), last: Vec::new() })
-    }
+fn begin_tree(staged: &mut StagedPages, table: u32) -> Result<Builder, StoreError> {
+    let tree = staged.make(|edit| {
+        let root = edit.alloc()?;
+        Tree::format(edit, root, table)
+    })?;
+    Ok(Builder::new(tree, table))
 }
 
 /// Writes an entry behind the others.
@@ -207,43 +258,118 @@ fn push(edit: &mut Edit, builder: &mut Builder, key: &[u8], value: CellValue<'_>
     }
 }
 
-/// The entries of several trees, in order. Of equal keys that of the last tree comes first.
-struct Merge<'p, P> {
-    trees: Vec<(Entries, &'p P)>,
-    /// The value of each tree's first entry that is left.
-    values: Vec<Option<Stored>>,
-    /// The keys of these entries. The lowest one is at the top.
-    keys: BinaryHeap<(Reverse<Vec<u8>>, usize)>,
+fn overflow_of(page_size: usize, value: CellValue<'_>) -> Option<Part> {
+    match value {
+        CellValue::Overflow { len, root } => Part::overflow(page_size, len, root),
+        CellValue::Inline(_) => None,
+    }
 }
 
-impl<P: ReadPages> Merge<'_, P> {
-    fn new(trees: Vec<(Tree, &P)>) -> Result<Merge<'_, P>, StoreError> {
-        let entries = |tree| Entries::new(tree, Bound::Unbounded, Bound::Unbounded);
-        let trees: Vec<_> = trees.into_iter().map(|(tree, pages)| (entries(tree), pages)).collect();
-        let values = trees.iter().map(|_| None).collect();
-        let mut merge = Merge { trees, values, keys: BinaryHeap::new() };
-        (0..merge.trees.len()).try_for_each(|i| merge.read(i))?;
-        Ok(merge)
+/// Entries in order of their keys, each key at most once.
+enum Source<'p, P> {
+    Tree(Entries, &'p P),
+    Run(RunReader, &'p P),
+    Batch(Box<dyn Iterator<Item = (&'p [u8], CellValue<'p>)> + 'p>),
+}
+
+impl<'p, P: ReadPages> Source<'p, P> {
+    fn of_tree(tree: Tree, pages: &'p P) -> Self {
+        Source::Tree(Entries::new(tree, Bound::Unbounded, Bound::Unbounded), pages)
     }
 
-    fn read(&mut self, i: usize) -> Result<(), StoreError> {
-        let (entries, pages) = &mut self.trees[i];
-        if let Some((key, value)) = entries.next(*pages)? {
-            self.keys.push((Reverse(key.to_vec()), i));
-            self.values[i] = Some(value);
+    /// Copies the next entry to `head`. Returns false at the end.
+    fn read(&mut self, head: &mut Head, scratch: Option<&mut Scratch>) -> Result<bool, StoreError> {
+        let entry = match (self, scratch) {
+            (Source::Tree(entries, pages), _) => {
+                entries.next(*pages)?.map(|(key, value)| head.set(&key, value.as_value()))
+            }
+            (Source::Run(reader, pages), Some(scratch)) => {
+                reader.next(scratch, *pages)?.map(|(key, value)| head.set(key, value))
+            }
+            (Source::Run(..), None) => unreachable!("runs are made with a scratch file"),
+            (Source::Batch(entries), _) => entries.next().map(|(key, value)| head.set(key, value)),
+        };
+        Ok(entry.is_some())
+    }
+}
+
+/// The first entry that a source has left. The greatest has the lowest key, and among equal keys the latest source.
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Head {
+    key: Reverse<Vec<u8>>,
+    source: usize,
+    inline: Vec<u8>,
+    overflow: Option<(u64, PageId)>,
+}
+
+impl Head {
+    fn set(&mut self, key: &[u8], value: CellValue<'_>) {
+        key.clone_into(&mut self.key.0);
+        self.overflow = None;
+        match value {
+            CellValue::Inline(bytes) => bytes.clone_into(&mut self.inline),
+            CellValue::Overflow { len, root } => self.overflow = Some((len, root)),
+        }
+    }
+
+    fn value(&self) -> CellValue<'_> {
+        self.overflow.map_or(CellValue::Inline(&self.inline), |(len, root)| CellValue::Overflow { len, root })
+    }
+}
+
+/// The entries of several sources, in order. Those of later sources replace those of earlier ones.
+struct Merge<'p, P> {
+    sources: Vec<Source<'p, P>>,
+    heads: BinaryHeap<Head>,
+    /// The first source is the table as it was, so its keys do not count as repeated.
+    has_old: bool,
+    page_size: usize,
+    /// The key that is being passed over.
+    passed: Vec<u8>,
+    /// The overflow values that were replaced.
+    unused: Vec<Part>,
+    repeated: Option<Vec<u8>>,
+}
+
+impl<'p, P: ReadPages> Merge<'p, P> {
+    fn new(
+        mut sources: Vec<Source<'p, P>>,
+        has_old: bool,
+        page_size: usize,
+        mut scratch: Option<&mut Scratch>,
+    ) -> Result<Self, StoreError> {
+        let mut heads = BinaryHeap::new();
+        for (number, source) in sources.iter_mut().enumerate() {
+            let mut head = Head { source: number, ..Head::default() };
+            if source.read(&mut head, scratch.as_deref_mut())? {
+                heads.push(head);
+            }
+        }
+        Ok(Merge { sources, heads, has_old, page_size, passed: Vec::new(), unused: Vec::new(), repeated: None })
+    }
+
+    fn first(&self) -> Option<(&[u8], CellValue<'_>)> {
+        self.heads.peek().map(|head| (&head.key.0[..], head.value()))
+    }
+
+    /// Passes over the first entry, and the entries that it replaces.
+    fn advance(&mut self, mut scratch: Option<&mut Scratch>) -> Result<(), StoreError> {
+        let mut is_first = true;
+        while let Some(mut head) = self.heads.peek_mut() {
+            if std::mem::take(&mut is_first) {
+                self.passed.clone_from(&head.key.0);
+            } else if head.key.0 == self.passed {
+                self.unused.extend(overflow_of(self.page_size, head.value()));
+                if head.source > 0 || !self.has_old {
+                    self.repeated.get_or_insert_with(|| self.passed.clone());
+                }
+            } else {
+                break;
+            }
+            if !self.sources[head.source].read(&mut head, scratch.as_deref_mut())? {
+                PeekMut::pop(head);
+            }
         }
         Ok(())
-    }
-
-    fn is_over(&self) -> bool {
-        self.keys.is_empty()
-    }
-
-    /// The next entry, and the number of its tree.
-    fn next(&mut self) -> Result<Option<(Vec<u8>, Stored, usize)>, StoreError> {
-        let Some((Reverse(key), i)) = self.keys.pop() else { return Ok(None) };
-        let value = self.values[i].take();
-        self.read(i)?;
-        Ok(value.map(|value| (key, value, i)))
     }
 }

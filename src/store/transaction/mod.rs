@@ -7,5 +7,6 @@ pub(crate) mod file_changes;
 pub(crate) mod load;
 pub(crate) mod merged;
 pub(crate) mod reads;
+pub(crate) mod scratch;
 pub(crate) mod spill;
 pub(crate) mod staged;

@@ -359,7 +359,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         let mut staged = self.begin_staging()?;
         // Otherwise the entries that it has are loaded as well, and nothing is left of the old tree.
         let is_unchanged = self.changes_mut().is_empty() && self.merge_buffered()?;
-        let mut load = Load::new(&mut staged, number);
+        let mut load = Load::new(self.volume().clone(), &mut staged, number);
         if !is_unchanged {
             let ReadTable { pages, changes, .. } = &self.read;
             let mut entries = self.cursor(ALL_KEYS)?;

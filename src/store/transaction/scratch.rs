@@ -1,0 +1,297 @@
+//! The sorted batches of a load, until they are merged.
+//!
+//! They are not records, because a crash abandons the load anyway. So they lie in a scratch file, and not six times in the log.
+//! Without a working scratch file their bytes go to staged pages instead.
+
+use crate::base::lsn::PageId;
+use crate::base::secret::Secret;
+use crate::engine::disk::scratch_file::ScratchFile;
+use crate::engine::seal::cipher::{self, Nonce, Tag};
+use crate::store::catalogue::Part;
+use crate::store::error::StoreError;
+use crate::store::transaction::staged::StagedPages;
+use crate::store::tree::blocks::Blocks;
+use crate::store::tree::node::CellValue;
+use crate::store::tree::pages::ReadPages;
+use crate::volume::Volume;
+use std::io;
+use std::ops::Range;
+use std::time::Duration;
+
+/// The bytes that are written or read at once. A longer value must be an overflow value.
+pub(super) const BLOCK: usize = 128 << 10;
+/// A block in the file: its bytes, and then its tag or its checksum.
+const STORED_BLOCK: usize = BLOCK + size_of::<Tag>();
+/// In place of a value's length: the length and the root of an overflow value follow the key.
+const OVERFLOW: u32 = u32::MAX;
+
+/// The scratch file of one load.
+pub(super) struct Scratch {
+    file: Option<ScratchFile>,
+    /// A random key that exists only in memory, if the volume is encrypted.
+    key: Option<Secret>,
+    blocks: u64,
+    /// A write has failed, so later blocks go to staged pages.
+    has_failed: bool,
+    timeout: Duration,
+}
+
+impl Scratch {
+    pub fn new(volume: &Volume) -> Result<Scratch, StoreError> {
+        let file = match &volume.directories_for_scratch()[..] {
+            [first, second, ..] => ScratchFile::new([first, second]).ok(),
+            _ => None,
+        };
+        let mut key = volume.is_encrypted().then(|| Secret::zeroed(32));
+        if let Some(key) = &mut key {
+            cipher::draw(key.bytes_mut()).map_err(|e| StoreError::Other(e.into()))?;
+        }
+        Ok(Scratch { file, key, blocks: 0, has_failed: false, timeout: volume.options_of_open().stall_max })
+    }
+
+    /// Appends a block, padded to its full length. Returns false if the file cannot take it.
+    fn append(&mut self, bytes: &[u8]) -> bool {
+        let Some(file) = self.file.as_ref().filter(|_| !self.has_failed) else { return false };
+        let mut stored = Vec::with_capacity(STORED_BLOCK);
+        stored.extend_from_slice(bytes);
+        stored.resize(BLOCK, 0);
+        let tag = match &self.key {
+            Some(key) => cipher::seal(key, &nonce_of(self.blocks), &[], &mut stored),
+            None => checksum(self.blocks, &stored),
+        };
+        stored.extend_from_slice(&tag);
+        self.has_failed = file.write(self.blocks * STORED_BLOCK as u64, stored).is_err();
+        self.blocks += 1;
+        !self.has_failed
+    }
+
+    fn read(&mut self, block: u64) -> Result<Vec<u8>, StoreError> {
+        let Some(file) = &mut self.file else { unreachable!("the block was appended to the file") };
+        let verify = |stored: &mut Vec<u8>| {
+            let mut tag = Tag::default();
+            tag.copy_from_slice(&stored[BLOCK..]);
+            stored.truncate(BLOCK);
+            let is_intact = match &self.key {
+                Some(key) => cipher::open(key, &nonce_of(block), &[], stored, &tag).is_some(),
+                None => checksum(block, stored) == tag,
+            };
+            if is_intact { Ok(()) } else { Err(io::Error::other("it is damaged")) }
+        };
+        file.read(block * STORED_BLOCK as u64, STORED_BLOCK, self.timeout, verify).map_err(|e| {
+            let why = format!(
+                "neither copy of the load's scratch file can be read, so nothing was loaded: {e}; check the disks, and load again"
+            );
+            StoreError::Other(io::Error::new(e.kind(), why).into())
+        })
+    }
+}
+
+fn nonce_of(block: u64) -> Nonce {
+    let mut nonce = Nonce::default();
+    nonce[..8].copy_from_slice(&block.to_le_bytes());
+    nonce
+}
+
+fn checksum(block: u64, bytes: &[u8]) -> Tag {
+    (u128::from(block) << 64 | u128::from(crc32fast::hash(bytes))).to_le_bytes()
+}
+
+/// Entries in order of their keys, as a sequence of bytes: first those in the scratch file, then those in staged pages.
+pub(super) struct SpilledRun {
+    blocks: Range<u64>,
+    staged: Blocks,
+    entries: u64,
+}
+
+impl SpilledRun {
+    /// The staged pages, which must be freed.
+    pub fn part(&self, page_size: usize) -> Option<Part> {
+        Part::overflow(page_size, self.staged.len, self.staged.root)
+    }
+}
+
+/// Writes a run. A scratch file has one writer at a time, so that the blocks of a run are adjacent.
+pub(super) struct RunWriter {
+    run: SpilledRun,
+    unwritten: Vec<u8>,
+}
+
+impl RunWriter {
+    pub fn new(scratch: &Scratch) -> RunWriter {
+        let run = SpilledRun { blocks: scratch.blocks..scratch.blocks, staged: Blocks::EMPTY, entries: 0 };
+        RunWriter { run, unwritten: Vec::new() }
+    }
+
+    /// Adds an entry: the lengths of its key and value, the key, and the value.
+    pub fn push(
+        &mut self,
+        scratch: &mut Scratch,
+        staged: &mut StagedPages,
+        key: &[u8],
+        value: CellValue<'_>,
+    ) -> Result<(), StoreError> {
+        let value = match value {
+            CellValue::Inline(bytes) if bytes.len() > BLOCK => {
+                let Blocks { len, root } = staged.contents(bytes)?;
+                CellValue::Overflow { len, root }
+            }
+            other => other,
+        };
+        let value_len = if let CellValue::Inline(bytes) = value { bytes.len() as u32 } else { OVERFLOW };
+        self.unwritten.extend_from_slice(&(key.len() as u32).to_le_bytes());
+        self.unwritten.extend_from_slice(&value_len.to_le_bytes());
+        self.unwritten.extend_from_slice(key);
+        match value {
+            CellValue::Inline(bytes) => self.unwritten.extend_from_slice(bytes),
+            CellValue::Overflow { len, root } => {
+                self.unwritten.extend([len, root.0].map(u64::to_le_bytes).as_flattened())
+            }
+        }
+        self.run.entries += 1;
+        while self.unwritten.len() >= BLOCK {
+            self.write(scratch, staged, BLOCK)?;
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, scratch: &mut Scratch, staged: &mut StagedPages, len: usize) -> Result<(), StoreError> {
+        if scratch.append(&self.unwritten[..len]) {
+            self.run.blocks.end += 1;
+        } else {
+            staged.append(&mut self.run.staged, &self.unwritten[..len])?;
+        }
+        self.unwritten.drain(..len);
+        Ok(())
+    }
+
+    pub fn finish(mut self, scratch: &mut Scratch, staged: &mut StagedPages) -> Result<SpilledRun, StoreError> {
+        if !self.unwritten.is_empty() {
+            self.write(scratch, staged, self.unwritten.len())?;
+        }
+        Ok(self.run)
+    }
+}
+
+/// Reads a run. It holds up to two blocks and a key.
+pub(super) struct RunReader {
+    /// The part of the run that is not in `buffer` yet, apart from the first `staged_read` bytes of its staged pages.
+    run: SpilledRun,
+    staged_read: u64,
+    buffer: Vec<u8>,
+    /// The bytes of `buffer` that were taken.
+    taken: usize,
+}
+
+impl RunReader {
+    pub fn new(run: SpilledRun) -> RunReader {
+        RunReader { run, staged_read: 0, buffer: Vec::new(), taken: 0 }
+    }
+
+    pub fn next(
+        &mut self,
+        scratch: &mut Scratch,
+        pages: &impl ReadPages,
+    ) -> Result<Option<(&[u8], CellValue<'_>)>, StoreError> {
+        if self.run.entries == 0 {
+            return Ok(None);
+        }
+        self.run.entries -= 1;
+        let lengths = number(self.take(scratch, pages, 8)?);
+        let key_len = lengths as u32 as usize;
+        let value_len = (lengths >> 32) as u32;
+        if value_len != OVERFLOW {
+            let (key, value) = self.take(scratch, pages, key_len + value_len as usize)?.split_at(key_len);
+            return Ok(Some((key, CellValue::Inline(value))));
+        }
+        let (key, value) = self.take(scratch, pages, key_len + 16)?.split_at(key_len);
+        Ok(Some((key, CellValue::Overflow { len: number(value), root: PageId(number(&value[8..])) })))
+    }
+
+    fn take(&mut self, scratch: &mut Scratch, pages: &impl ReadPages, len: usize) -> Result<&[u8], StoreError> {
+        while self.buffer.len() - self.taken < len {
+            self.buffer.drain(..std::mem::take(&mut self.taken));
+            let block = match self.run.blocks.next() {
+                Some(block) => scratch.read(block)?,
+                None => self.read_staged(pages)?,
+            };
+            self.buffer.reserve_exact(block.len());
+            self.buffer.extend_from_slice(&block);
+        }
+        self.taken += len;
+        Ok(&self.buffer[self.taken - len..self.taken])
+    }
+
+    fn read_staged(&mut self, pages: &impl ReadPages) -> Result<Vec<u8>, StoreError> {
+        let mut block = vec![0; BLOCK];
+        let len = self.run.staged.read_at(pages, self.staged_read, &mut block)?;
+        assert!(len > 0, "a run has the bytes of all its entries");
+        block.truncate(len);
+        self.staged_read += len as u64;
+        Ok(block)
+    }
+}
+
+/// The number in the first eight bytes.
+fn number(bytes: &[u8]) -> u64 {
+    u64::from_le_bytes(std::array::from_fn(|at| bytes[at]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Options, Store};
+
+    const TEXT: &[u8] = b"a value that is easy to find";
+
+    fn store(options: &Options) -> (tempfile::TempDir, Store) {
+        let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+        let store = Store::create(dir.path(), options).unwrap();
+        (dir, store)
+    }
+
+    #[test]
+    fn a_run_goes_on_in_staged_pages_when_the_file_fails() {
+        let (_dir, store) = store(&Options::default());
+        let inner = &store.inner;
+        let mut staged = inner.stager.begin(inner.catalogue().unwrap(), || inner.volume.begin()).unwrap();
+        let mut scratch = Scratch::new(store.volume()).unwrap();
+        let mut writer = RunWriter::new(&scratch);
+        let value = |n: u8| vec![n; usize::from(n) * 1001];
+        for n in 0..30 {
+            scratch.has_failed = n >= 20;
+            writer.push(&mut scratch, &mut staged, &[n], CellValue::Inline(&value(n))).unwrap();
+        }
+        let run = writer.finish(&mut scratch, &mut staged).unwrap();
+        assert!(run.blocks == (0..1) && run.staged.len > 2 * BLOCK as u64);
+        let mut reader = RunReader::new(run);
+        for n in 0..30 {
+            let (key, found) = reader.next(&mut scratch, &staged.pages()).unwrap().unwrap();
+            assert!(key == [n] && matches!(found, CellValue::Inline(bytes) if bytes == value(n)));
+        }
+        assert!(reader.next(&mut scratch, &staged.pages()).unwrap().is_none());
+    }
+
+    /// Returns whether the file shows the text.
+    fn write_and_damage(options: &Options) -> bool {
+        use std::os::unix::fs::FileExt;
+        let (_dir, store) = store(options);
+        let mut scratch = Scratch::new(store.volume()).unwrap();
+        assert!(scratch.append(TEXT));
+        let stored = scratch.file.as_mut().unwrap().read(0, TEXT.len(), Duration::MAX, |_| Ok(())).unwrap();
+        let damage = |scratch: &Scratch, copy| {
+            scratch.file.as_ref().unwrap().tamper(copy, |file| file.write_all_at(b"damage", 999));
+        };
+        damage(&scratch, 0);
+        assert!(scratch.read(0).unwrap().starts_with(TEXT));
+        damage(&scratch, 1);
+        assert!(scratch.read(0).unwrap_err().to_string().contains("it is damaged"));
+        stored == TEXT
+    }
+
+    #[test]
+    fn blocks_are_verified_and_are_encrypted_with_their_volume() {
+        assert!(write_and_damage(&Options::default()));
+        #[cfg(feature = "encrypt")]
+        assert!(!write_and_damage(&Options::default().keys(crate::Keys::secret(Secret::new(&[1; 32])))));
+    }
+}
