@@ -12,6 +12,15 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+thread_local! {
+    static IS_BACKGROUND_THREAD: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+}
+
+/// No group is held for this thread's next commit, which comes only after much other work.
+pub(crate) fn mark_background_thread() {
+    IS_BACKGROUND_THREAD.set(true);
+}
+
 /// A ticket for a commit, which you can wait for or await. It resolves when the commit is acknowledged: four of the six slots
 /// have it, and no other writer has taken over. On a [synchronous](crate::manual::synchronous) volume the bucket has it, too.
 ///
@@ -126,6 +135,9 @@ impl Commit {
     /// As [`Commit::wait`].
     pub fn wait_for(&self, most: Duration) -> Result<bool, WriteError> {
         self.check_here()?;
+        if !most.is_zero() && !self.writer.tickets.has_reached(self.awaited) && !IS_BACKGROUND_THREAD.get() {
+            self.writer.tickets.count_thread_wait();
+        }
         self.writer.replication.wait_decided(self.awaited, most);
         self.marks.returned(self.lsn());
         self.decided().unwrap_or(Ok(false))

@@ -27,6 +27,15 @@ pub struct CommitTickets {
     /// The number of the last one that needs no more confirmation, and the highest that a commit wants confirmed.
     confirmed: AtomicU64,
     confirmation_wanted: AtomicU64,
+    thread_waits: AtomicU64,
+    task_waits: AtomicU64,
+}
+
+/// How often the program's threads and tasks have begun to wait for a commit.
+#[derive(Clone, Copy, Default)]
+pub struct WaitCounts {
+    pub threads: u64,
+    pub tasks: u64,
 }
 
 /// The condition on which a commit is acknowledged.
@@ -64,6 +73,8 @@ impl CommitTickets {
             check_wanted: AtomicU64::new(0),
             confirmed: AtomicU64::new(u64::MAX),
             confirmation_wanted: AtomicU64::new(0),
+            thread_waits: AtomicU64::new(0),
+            task_waits: AtomicU64::new(0),
         }
     }
 
@@ -187,8 +198,28 @@ impl CommitTickets {
         }
         let key = (if is_durable { Lsn::NONE } else { awaited.end }, state.next);
         state.next += 1;
+        if matches!(waiter, Waiter::Task(_)) {
+            self.task_waits.fetch_add(1, Ordering::SeqCst);
+        }
         state.waiters.insert(key, waiter);
         Some(key)
+    }
+
+    /// A thread of the program is about to wait for a commit.
+    pub fn count_thread_wait(&self) {
+        self.thread_waits.fetch_add(1, Ordering::SeqCst);
+    }
+
+    #[inline]
+    pub fn wait_counts(&self) -> WaitCounts {
+        WaitCounts { threads: self.thread_waits.load(Ordering::SeqCst), tasks: self.task_waits.load(Ordering::SeqCst) }
+    }
+
+    /// Wakes the thread that waits for the newest commit, before that is decided.
+    pub fn wake_newest_thread(&self) {
+        if let Some(Waiter::Thread(parked)) = self.state.lock().waiters.values().next_back() {
+            parked.unpark();
+        }
     }
 
     /// The waiter is not to be woken any more.

@@ -296,6 +296,7 @@ impl Merger {
         let run = move || {
             // Dropped last, when the thread no longer keeps the volume open.
             let _running = running;
+            crate::volume::commit::mark_background_thread();
             let now = Instant::now();
             let mut thread = MergerThread {
                 merger,

@@ -33,6 +33,9 @@ use std::time::Duration;
 /// How often a waiting thread runs the replicator: nothing reports that time has passed.
 pub(crate) const AGAIN: Duration = Duration::from_millis(100);
 
+/// The shortest sleep of the thread that ends a hold. Another thread may have the replicator's lock when the time has come.
+const HOLD_SLEEP_MIN: Duration = Duration::from_micros(100);
+
 /// Repairs and scrubs the named forks of a volume, which the engine cannot open itself.
 pub(crate) trait ForkUpkeep: Send + Sync {
     /// Soon looks for forks that lack copies, or whose scrub is due.
@@ -64,6 +67,10 @@ pub(crate) struct Replication {
     idle: AtomicBool,
     /// Before this time, in microseconds, an append is not sent off although the slots are idle.
     gathers_until_us: AtomicU64,
+    /// The end of the open group's hold in microseconds, or 0.
+    holds_until_us: AtomicU64,
+    /// The same for the hold that a waiting thread will end. One thread is enough, and the others sleep on.
+    timed_hold_us: AtomicU64,
     slow: SlowSlots,
     /// The volume has ended, and versions above VDL are hidden.
     hidden: AtomicBool,
@@ -132,6 +139,8 @@ impl Replication {
             requested: AtomicBool::new(false),
             idle: AtomicBool::new(true),
             gathers_until_us: AtomicU64::new(0),
+            holds_until_us: AtomicU64::new(0),
+            timed_hold_us: AtomicU64::new(0),
             slow: SlowSlots::new(),
             hidden: AtomicBool::new(false),
             events_pending: AtomicBool::new(false),
@@ -178,6 +187,14 @@ impl Replication {
         self.core.reads.pages.reader.source.set_read_last(replicator.read_last());
         self.gathers_until_us.store(replicator.gathers_until().as_micros() as u64, Ordering::Relaxed);
         self.idle.store(idle, Ordering::SeqCst);
+        let held = replicator.holds_until().map_or(0, |until| until.as_micros() as u64);
+        if self.holds_until_us.load(Ordering::Relaxed) != held {
+            self.holds_until_us.store(held, Ordering::SeqCst);
+            if held != 0 {
+                // A thread that waits already must learn when to end the hold.
+                self.core.tickets.wake_newest_thread();
+            }
+        }
         for slot in Slot::ALL {
             self.core.reads.pages.reader.source.set_cursor(slot, replicator.quorum().cursor(slot));
         }
@@ -306,12 +323,18 @@ impl Replication {
         let mut ticked = self.core.clock.now();
         // Nothing else notices in time that one of the first four slots is late.
         let mut backoff = Backoff::new(if self.core.options.stagger { LATE } else { AGAIN }, AGAIN);
+        let mut timed_hold_us = 0;
         loop {
             if self.core.tickets.ask_for_check(awaited) {
                 self.poll_soon();
             }
             let now = self.core.clock.now();
             if self.core.tickets.has_reached(awaited) || self.core.tickets.is_over() || now >= deadline {
+                if timed_hold_us != 0 && self.holds_until_us.load(Ordering::SeqCst) == timed_hold_us {
+                    // Another thread must end the hold.
+                    self.timed_hold_us.store(0, Ordering::SeqCst);
+                    self.core.tickets.wake_newest_thread();
+                }
                 return;
             }
             if now >= ticked + AGAIN {
@@ -329,7 +352,13 @@ impl Replication {
             // The replicator may have gone idle just before the append was published.
             self.poll_soon();
             if !self.core.tickets.has_reached(awaited) {
-                parked.park((deadline - now).min(backoff.advance()));
+                let mut sleep = (deadline - now).min(backoff.advance());
+                let held = self.holds_until_us.load(Ordering::SeqCst);
+                if held != 0 && (held == timed_hold_us || self.timed_hold_us.swap(held, Ordering::SeqCst) != held) {
+                    timed_hold_us = held;
+                    sleep = sleep.min(Duration::from_micros(held + 1).saturating_sub(now).max(HOLD_SLEEP_MIN));
+                }
+                parked.park(sleep);
             }
             self.core.tickets.forget(key);
         }

@@ -2,7 +2,11 @@
 //!
 //! A program with many commits in flight sends a burst after each acknowledgement. If the first commit of the burst
 //! went alone, all others would wait for its trip to the disks.
+//!
+//! Threads that each wait for their commit do the same, and would split into two groups that take turns. Every commit would then
+//! take two trips. So on slow disks a group is *held* until the threads that the last one has acknowledged are back.
 
+use crate::engine::writer::tickets::WaitCounts;
 use std::time::Duration;
 
 /// With a shorter trip it is better to write while the program makes its next commits.
@@ -11,6 +15,10 @@ const TRIP_MIN: Duration = Duration::from_micros(200);
 const GATHER_MAX: Duration = Duration::from_millis(5);
 /// The number of MTRs in the last two groups that makes a burst.
 const BURST: u64 = 8;
+/// With a shorter trip the threads take as long to come back as a second trip would.
+const HOLD_TRIP_MIN: Duration = Duration::from_micros(500);
+/// The most groups that are sent without a hold after a hold for which the threads did not come back.
+const SKIPPED_MAX: u32 = 128;
 
 #[derive(Default)]
 pub struct Gathering {
@@ -21,21 +29,71 @@ pub struct Gathering {
     /// The number of MTRs that were appended when each of the last two groups was sent.
     counts: [u64; 2],
     until: Duration,
+    /// The waits when the last group was sent, and the threads that had begun to wait for it.
+    waits: WaitCounts,
+    threads: u64,
+    hold: Option<Hold>,
+    /// The groups that are not held after the last futile hold, and those of them that are left.
+    skipped: u32,
+    skips_left: u32,
+}
+
+struct Hold {
+    /// The number of thread waits when the hold began. It ends when as many threads are back as the last group had.
+    from: u64,
+    until: Duration,
 }
 
 impl Gathering {
     /// A group is sent. `mtrs` counts all MTRs so far.
-    pub fn sent(&mut self, now: Duration, mtrs: u64) {
+    pub fn sent(&mut self, now: Duration, mtrs: u64, waits: WaitCounts) {
         (self.sent, self.until, self.counts) = (Some(now), Duration::ZERO, [self.counts[1], mtrs]);
+        self.hold = None;
+        self.threads = waits.threads - self.waits.threads;
+        self.waits = waits;
     }
 
     /// Four slots have nothing left to write.
-    pub fn idle(&mut self, now: Duration, mtrs: impl FnOnce() -> u64) {
+    pub fn idle(&mut self, now: Duration, mtrs: impl FnOnce() -> u64, waits: impl FnOnce() -> WaitCounts) {
         let Some(sent) = self.sent.take() else { return };
         self.trip = (self.trip * 7 + now.saturating_sub(sent).min(GATHER_MAX)) / 8;
         if self.trip >= TRIP_MIN && mtrs() - self.counts[0] >= BURST {
             self.until = now + self.trip;
         }
+        if self.trip < HOLD_TRIP_MIN || self.threads == 0 {
+            return;
+        }
+        let waits = waits();
+        let all_threads = self.threads + waits.threads - self.waits.threads;
+        // A lone thread may be counted with two groups, if it has sent the second one before it began to wait.
+        if all_threads <= 2 {
+            return;
+        }
+        match self.skips_left {
+            0 => self.hold = Some(Hold { from: waits.threads, until: now + self.trip / 2 }),
+            _ => self.skips_left -= 1,
+        }
+    }
+
+    /// Whether the open group waits for threads to come back. A task that waits ends that, because it has no timer.
+    #[inline]
+    pub fn holds(&mut self, now: Duration, waits: impl FnOnce() -> WaitCounts) -> bool {
+        let Some(hold) = &self.hold else { return false };
+        let waits = waits();
+        let returned = waits.threads - hold.from;
+        if returned < self.threads && now < hold.until && waits.tasks == self.waits.tasks {
+            return true;
+        }
+        let was_futile = 2 * returned < self.threads;
+        self.skipped = if was_futile { (2 * self.skipped + 1).min(SKIPPED_MAX) } else { 0 };
+        self.skips_left = self.skipped;
+        self.hold = None;
+        false
+    }
+
+    #[inline]
+    pub fn holds_until(&self) -> Option<Duration> {
+        self.hold.as_ref().map(|hold| hold.until)
     }
 
     /// Before this time a group is sent only if a thread or a task waits for it.
@@ -55,11 +113,72 @@ mod tests {
         {
             let (mut gathering, mut now) = (Gathering::default(), Duration::ZERO);
             for group in 1..100 {
-                gathering.sent(now, group * mtrs);
+                gathering.sent(now, group * mtrs, WaitCounts::default());
                 now += Duration::from_micros(trip_us);
-                gathering.idle(now, || group * mtrs);
+                gathering.idle(now, || group * mtrs, WaitCounts::default);
             }
             assert!(gathers_us.contains(&gathering.until().saturating_sub(now).as_micros()), "{trip_us} {mtrs}");
         }
+    }
+
+    /// Runs threads that commit again `pause_us` after each acknowledgement, each a little later than the one before. Returns the
+    /// mean time of a commit, in trips.
+    fn trips_per_commit(threads: u64, trip_us: u64, pause_us: u64) -> f64 {
+        let mut gathering = Gathering::default();
+        let mut waits = WaitCounts::default();
+        let mut returns: Vec<u64> = (0..threads).map(|thread| thread * (pause_us / threads + 10)).collect();
+        // The times at which the commits of the open group and of the one in flight were made.
+        let mut open = Vec::new();
+        let mut in_flight: Vec<u64> = Vec::new();
+        let mut done_at = 0;
+        let mut waited = Vec::new();
+        for us in (0..2000 * trip_us).step_by(10) {
+            let now = Duration::from_micros(us);
+            for _ in returns.extract_if(.., |at| *at <= us) {
+                open.push(us);
+                waits.threads += 1;
+            }
+            if us < done_at {
+                continue;
+            }
+            for (number, made) in in_flight.drain(..).enumerate() {
+                waited.push(us - made);
+                returns.push(us + pause_us + 10 * (number as u64 + 1));
+            }
+            gathering.idle(now, || 0, || waits);
+            if !gathering.holds(now, || waits) && !open.is_empty() {
+                gathering.sent(now, 0, waits);
+                in_flight = std::mem::take(&mut open);
+                done_at = us + trip_us;
+            }
+        }
+        waited.iter().sum::<u64>() as f64 / (waited.len() as u64 * trip_us) as f64
+    }
+
+    #[test]
+    fn threads_share_one_trip_on_slow_disks_and_are_not_waited_for_in_vain() {
+        for (threads, trip_us, pause_us, trips) in [
+            (16, 1000, 0, 1.0..1.15),
+            (3, 1000, 0, 1.0..1.05),
+            (16, 400, 0, 1.5..2.0),
+            (1, 1000, 0, 1.0..1.001),
+            (16, 1000, 3700, 1.0..1.6),
+        ] {
+            let found = trips_per_commit(threads, trip_us, pause_us);
+            assert!(
+                trips.contains(&found),
+                "{threads} threads, trips of {trip_us} µs, pauses of {pause_us} µs: {found}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_task_ends_a_hold() {
+        let mut gathering = Gathering { trip: GATHER_MAX, ..Gathering::default() };
+        let waits = WaitCounts { threads: 8, tasks: 0 };
+        gathering.sent(Duration::ZERO, 0, waits);
+        gathering.idle(GATHER_MAX, || 0, || waits);
+        assert!(gathering.holds(GATHER_MAX, || waits));
+        assert!(!gathering.holds(GATHER_MAX, || WaitCounts { tasks: 1, ..waits }));
     }
 }

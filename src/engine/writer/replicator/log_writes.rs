@@ -19,7 +19,7 @@ impl Replicator {
         let with_large_sectors = self.follow_sectors();
         let mut closed = self.take_closed();
         if self.replicas.quorum.wants_group() && !self.gathers() && self.replicas.log.close_group() {
-            self.gathering.sent(self.replicas.now, self.replicas.log.mtrs());
+            self.gathering.sent(self.replicas.now, self.replicas.log.mtrs(), self.replicas.tickets.wait_counts());
             self.take_closed();
             closed = true;
         }
@@ -79,8 +79,15 @@ impl Replicator {
     /// Whether the open group waits for more commits, although the slots are idle.
     fn gathers(&mut self) -> bool {
         let ReplicaSet { now, log, tickets, closing, .. } = &self.replicas;
-        self.gathering.idle(*now, || log.mtrs());
-        *now < self.gathering.until() && !closing && !tickets.any()
+        let waits = || tickets.wait_counts();
+        self.gathering.idle(*now, || log.mtrs(), waits);
+        !closing && (self.gathering.holds(*now, waits) || *now < self.gathering.until() && !tickets.any())
+    }
+
+    /// Until this time the open group may be held although threads wait for it.
+    #[inline]
+    pub fn holds_until(&self) -> Option<std::time::Duration> {
+        self.gathering.holds_until()
     }
 
     /// Before this time only a wait sends the open group.

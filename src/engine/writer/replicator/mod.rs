@@ -222,7 +222,8 @@ impl Replicator {
         } else {
             [self.repair.due(replicas), self.superblocks.due(replicas)]
         };
-        let gathered = Some(self.gathering.until()).filter(|until| *until > replicas.now);
+        let gathered =
+            Some(self.gathering.until()).max(self.gathering.holds_until()).filter(|until| *until > replicas.now);
         let put_off = self.stagger.as_ref().and_then(|stagger| stagger.due(&replicas.quorum));
         let drill = self.drill.map(|(_, until)| until);
         let others = [self.stall.due(), self.bucket_due(), self.fence.due(replicas), gathered, put_off, drill];
