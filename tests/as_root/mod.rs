@@ -4,6 +4,7 @@
 mod cold;
 #[cfg(feature = "cli")]
 mod command;
+mod commit_costs;
 mod disks;
 mod file_systems;
 #[cfg(feature = "cli")]
