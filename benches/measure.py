@@ -16,7 +16,22 @@ import sys
 import time
 from pathlib import Path
 
-from measuring import build, cluster, cold, databases, disks, engines, failures, machine, mirrors, pages, results, store, volume
+from measuring import (
+    build,
+    cluster,
+    cold,
+    databases,
+    disks,
+    engines,
+    equal_safety,
+    failures,
+    machine,
+    mirrors,
+    pages,
+    results,
+    store,
+    volume,
+)
 from measuring.comparison.side import BUILDS
 from measuring.process import Failed, Runner
 from measuring.subject import Job, Sizes, Subject
@@ -25,7 +40,7 @@ from measuring.subject import Job, Sizes, Subject
 SUBJECTS = {
     subject.name: subject
     for subject in [
-        *[engines.ENGINES, *mirrors.SUBJECTS, engines.LARGE_TABLES, databases.SQLITE, cluster.CLUSTER, failures.MEMBERS],
+        *[equal_safety.LIBRARY, engines.ENGINES, *mirrors.SUBJECTS, engines.LARGE_TABLES, databases.SQLITE, cluster.CLUSTER, failures.MEMBERS],
         *[failures.REPAIR, failures.BACKUP, failures.SYNCHRONOUS, failures.SLOTS],
         *[volume.ENCRYPTION, volume.OPTIONS, databases.WINDOW],
         *[engines.SUSTAINED, engines.RAM_DISKS, volume.SCALE, volume.CHURN, cluster.ENDPOINT, *cold.SUBJECTS],

@@ -4,13 +4,12 @@ from .engines import OURS, Metric
 from .subject import number
 
 WIDTH = 680
-# Where the bars begin, and the length of the longest.
-LEFT = 100
-LONGEST = 490
+# Where the longest bar ends.
+RIGHT = 590
 
 
-def chart(panels: dict[str, Metric]) -> str:
-    """Draws one group of bars under each title, the best engine first."""
+def chart(panels: dict[str, Metric], footer: str = "quorate writes six copies, and the others write one.", left: int = 100) -> str:
+    """Draws one group of bars under each title, the best engine first. The bars begin at `left`."""
     lines = []
     top = 10
     for title, metric in panels.items():
@@ -19,16 +18,16 @@ def chart(panels: dict[str, Metric]) -> str:
         top += 24
         values = {name: metric.medians[name] for name in metric.ranking() if name != "pages"}
         for name, value in values.items():
-            length = max(1, round(LONGEST * value / max(values.values())))
+            length = max(1, round((RIGHT - left) * value / max(values.values())))
             colour = "#1f5fa8" if name in OURS else "#b0b0b0"
             lines.append(
-                f'<text x="{LEFT - 8}" y="{top + 12}" text-anchor="end">{name}</text>'
-                f'<rect x="{LEFT}" y="{top}" width="{length}" height="15" fill="{colour}"/>'
-                f'<text x="{LEFT + length + 6}" y="{top + 12}">{number(value)}</text>'
+                f'<text x="{left - 8}" y="{top + 12}" text-anchor="end">{name}</text>'
+                f'<rect x="{left}" y="{top}" width="{length}" height="15" fill="{colour}"/>'
+                f'<text x="{left + length + 6}" y="{top + 12}">{number(value)}</text>'
             )
             top += 19
         top += 10
-    lines.append(f'<text x="10" y="{top + 10}" fill="#555">quorate writes six copies, and the others write one.</text>')
+    lines.append(f'<text x="10" y="{top + 10}" fill="#555">{footer}</text>')
     height = top + 20
     size = f'width="{WIDTH}" height="{height}" viewBox="0 0 {WIDTH} {height}"'
     head = f'<svg xmlns="http://www.w3.org/2000/svg" {size} font-family="sans-serif" font-size="12">'

@@ -90,9 +90,8 @@ def render(root: Path, subjects: dict[str, Subject]) -> dict[str, str]:
     blocks = {name: block(subjects[name], result, machines) for name, result in stored.items() if not subjects[name].group}
     blocks["machines"] = "\n".join(f"- Machine {number}: {text}." for text, number in machines.items())
     readme = {}
-    if all(name in stored for name in headline.SOURCES):
-        table, below = headline.headline(stored)
-        readme["headline"] = f"{markdown(table)}\n\n{paragraph(below)}"
+    if summary := headline.headline(stored):
+        readme["headline"] = "\n\n".join([*map(markdown, summary[0]), paragraph(summary[1])])
     rows = [stored[name] for name, subject in subjects.items() if subject.group == mirrors.GROUP and name in stored]
     blocks[mirrors.GROUP] = mirror_block(rows, machines)
     groups = list({subject.group for subject in subjects.values() if subject.group})

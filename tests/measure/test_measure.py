@@ -13,7 +13,7 @@ from unittest import mock
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "benches"))
 
 import measure
-from measuring import build, engines, headline, pages, process, results, store
+from measuring import build, engines, pages, process, results, store
 from measuring.subject import Job, Subject, Table, number
 
 
@@ -114,9 +114,3 @@ class Measure(unittest.TestCase):
         (self.at / "report.json").write_text('{"about": {"versions": {}}, "works": {}}')
         job = Job(mock.Mock(), self.at, {"quorate-peers": Path("peers")}, {})
         self.assertRaisesRegex(process.Failed, "no figure for new", engines.measure, job, {"new": "b"})
-
-    def test_the_readme_names_the_engines_that_are_faster(self):
-        cases = {9: "all the other engines are", 5: "x and y are", 3: "x is", 1: "no other engine is"}
-        for time, text in cases.items():
-            medians = {"quorate": time, "floor": 0, "pages": 0, "x": 2, "y": 4, "z": 6}
-            self.assertEqual(headline.faster(engines.Metric("µs", False, medians)), text)

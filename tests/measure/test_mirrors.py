@@ -163,9 +163,11 @@ class Stored(unittest.TestCase):
         measure.write(self.root)
 
     def test_one_row_is_enough_for_the_page_and_the_readme(self):
-        self.store(lone_commits())
+        by_side = {"quorate": figures([600, 900]), "modeled mirror": figures([400, 500]), "raid1c3": figures([200, 300])}
+        measure.keep(self.root, measure.SUBJECTS["cloudpgbench1"], result("cloudpgbench1", by_side))
+        measure.write(self.root)
         measure.check_stored(self.root)
-        for path, part in itertools.product([pages.PAGE, pages.README], ["client | 750/s |", "--only mirrors", "(P)"]):
+        for path, part in itertools.product([pages.PAGE, pages.README], ["client | 750", "--only mirrors", "(P)"]):
             self.assertIn(part, " ".join((self.root / path).read_text().split()))
 
     def test_the_check_refuses_a_trial_and_short_turns(self):

@@ -6,6 +6,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 from ..sides import wait_for
 from .side import Place
@@ -33,6 +34,10 @@ class Database(ABC):
 
     def after_slice(self) -> None:
         """Work whose costs count, and whose time does not."""
+
+    def figures(self) -> dict[str, Any]:
+        """Figures of its own, beside those that every side has."""
+        return {}
 
     @abstractmethod
     def check(self) -> None:

@@ -24,6 +24,13 @@ class Side:
     quorate: Path | None = None
     # These replace the sizes of the work.
     sizes: Sizes = field(default_factory=dict)
+    # The embedded engine, in a comparison of libraries. Its name then stands before that of a peer's disks.
+    engine: str = ""
+
+    @property
+    def layout(self) -> str:
+        """How the side uses its disks."""
+        return self.name.removeprefix(f"{self.engine} on ")
 
 
 def of_build(name: str, quorate: Path, sizes: Sizes) -> Side:
@@ -35,7 +42,7 @@ def mirror_on(kind: Storage) -> Side:
     """Without md, only modeled disks have a mirror. Elsewhere one plain copy is the nearest to it."""
     if not build.missing(MD_NEEDS):
         return Side(MD)
-    return Side(PERFECT if kind is storage.MODELLED else "ext4")
+    return Side(PERFECT if kind.model else "ext4")
 
 
 class Place:
@@ -51,19 +58,19 @@ class Place:
         self.stack = stack
         self.side = side
         self.volume = ""
-        if side.name == PERFECT:
-            self.disks = stack.enter_context(storage.modelled(self.job, 1, mirrors=3))
+        if side.layout == PERFECT and kind.model:
+            self.disks = stack.enter_context(storage.modelled(kind.model, self.job, 1, mirrors=3))
         else:
-            self.disks = stack.enter_context(kind.disks(self.job, 1 if side.name == "ext4" else 3))
+            self.disks = stack.enter_context(kind.disks(self.job, 1 if side.layout == "ext4" else 3))
         self.mounts = self.mount(self.disks.devices)
         self.servers = stack.enter_context(groups.group())
         self.clients = stack.enter_context(groups.group())
 
     def mount(self, devices: list[str]) -> list[Path]:
         runner = self.job.runner
-        if self.side.name == "raid1c3":
+        if self.side.layout == "raid1c3":
             return [self.stack.enter_context(file_systems.raid1c3(runner, self.job.at, devices))]
-        if self.side.name == MD:
+        if self.side.layout == MD:
             devices = [self.stack.enter_context(file_systems.raid1(runner, devices))]
         return [self.stack.enter_context(file_systems.ext4(runner, self.job.at, device)) for device in devices]
 

@@ -33,6 +33,7 @@ class Contender:
         self.sizes = place.job.sizes
         self.devices = place.disks.devices
         self.database = work.database(place)
+        self.writes = work.writes
         self.rounds: list[dict[str, float]] = []
         self.logs: list[stopping.Log] = []
         self.stalls: dict[str, float] = {}
@@ -41,7 +42,7 @@ class Contender:
     def own_counters(self) -> dict[str, float]:
         """These also count between the slices, when the kernel may write what a side has left in its cache."""
         counts = devices.counts(self.devices)
-        copies = 3 if self.place.side.name == PERFECT else 1
+        copies = 3 if self.place.side.layout == PERFECT else 1
         return {
             "reads": counts.reads,
             "read_bytes": counts.read_bytes,
@@ -106,7 +107,7 @@ class Contender:
     def finish(self) -> dict[str, Any]:
         """Checks the rows, and returns the figures."""
         figures: dict[str, Any] = {key: [one[key] for one in self.rounds] for key in self.rounds[0]}
-        if not sum(figures["count"]) or not sum(figures["written_bytes"]):
+        if not sum(figures["count"]) or self.writes and not sum(figures["written_bytes"]):
             raise Failed(f"{self.place.side.name} has committed or written nothing")
         figures["memory_bytes"] = self.place.servers.memory_bytes()
         if self.logs:
@@ -115,7 +116,7 @@ class Contender:
             figures["stalls"] = self.stalls
         self.place.release()
         self.database.check()
-        return figures
+        return figures | self.database.figures()
 
 
 @contextmanager

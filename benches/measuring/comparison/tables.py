@@ -18,10 +18,7 @@ COSTS = {
     "Server CPU, µs": ("server_seconds", 1e-6),
     "Total CPU, µs": ("machine_seconds", 1e-6),
 }
-MODEL = (
-    f" Each disk takes {storage.WRITE_US / 1e3} ms per write and {storage.READ_US / 1e3} ms per read, "
-    f"and is limited to {storage.OPERATIONS:,} IOPS and {storage.MEGABYTES} MB/s."
-)
+MODEL = f" {storage.CLOUD.description()}"
 
 
 class Row(NamedTuple):

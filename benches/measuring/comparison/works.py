@@ -26,6 +26,7 @@ class Work:
     # The usual time with all sides.
     seconds: int = 150
     has_replicas: bool = True
+    writes: bool = True
 
 
 BLOCKS: SizePairs = {"block": (512, 512)}

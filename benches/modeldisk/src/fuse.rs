@@ -18,6 +18,7 @@ pub enum Call<'a> {
     Open,
     Read { at: usize, len: u32 },
     Write { at: usize, bytes: &'a [u8] },
+    Flush,
     NeedsNoReply,
     Unsupported,
 }
@@ -43,6 +44,7 @@ pub fn parse(message: &[u8]) -> Request<'_> {
         15 => Call::Read { at: number(&body[8..16]) as usize, len: number(&body[16..20]) as u32 },
         16 => Call::Write { at: number(&body[8..16]) as usize, bytes: &body[40..] },
         17 => Call::Statistics,
+        20 => Call::Flush,
         26 => Call::Init,
         // FORGET, INTERRUPT and BATCH_FORGET.
         2 | 36 | 42 => Call::NeedsNoReply,

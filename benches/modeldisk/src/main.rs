@@ -59,6 +59,7 @@ impl Disks {
             Call::Read { at, len } => {
                 self.admit(node, Access::Read, at, len, &mut due).map(|at| self.memory.read(at, len as usize))
             }
+            Call::Flush => self.admit(node, Access::Flush, 0, 0, &mut due).map(|_| Vec::new()),
             Call::Unsupported => Err(Errno::NOSYS),
             Call::NeedsNoReply => return None,
         };
@@ -105,7 +106,7 @@ fn serve(device: &File, mut disks: Disks) -> Result<(), Box<dyn Error>> {
 fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [directory, mib, model] = &arguments[..] else {
-        return Err("usage: modeldisk DIR MIB 'WRITE_US READ_US OPERATIONS MEGABYTES MIRRORS'".into());
+        return Err("usage: modeldisk DIR MIB 'WRITE_US READ_US FLUSH_US OPERATIONS MEGABYTES MIRRORS'".into());
     };
     let size = (mib.parse::<u32>()? as usize) << 20;
     let memory = Memory::zeroed(DISKS * size);

@@ -52,7 +52,7 @@ fn file_system(dir: &Path) -> String {
 }
 
 /// Returns the engines' versions from the lock file.
-fn versions(names: &[&str]) -> Value {
+pub fn versions(names: &[&str]) -> Value {
     let crates = [("lmdb", "heed"), ("sqlite", "rusqlite")];
     let lock = include_str!("../Cargo.lock");
     let version = |name: &str| {

@@ -46,7 +46,7 @@ pub fn run(args: Args) -> Result<()> {
     let kind = peers::find(&args.peer)?;
     let keep_log = args.commits.is_none() && !args.journal;
     let buffers = if args.journal { journal::DEFAULT_BUFFERS } else { BUFFERS };
-    let setup = Setup { dirs: args.dirs, cache: 64 << 20, buffers, keep_log, uring: !args.no_uring };
+    let setup = Setup { buffers, keep_log, uring: !args.no_uring, ..Setup::new(&args.dirs) };
     let peer = (kind.open)(&setup)?;
     let pool = Pool::new();
     if let Some(commits) = args.commits {

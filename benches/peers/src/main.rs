@@ -11,10 +11,13 @@ mod place;
 mod pool;
 mod random;
 mod report;
+mod serve;
 mod shared;
 mod sustained;
 mod trace;
 mod work;
+mod workload;
+mod ycsb;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Parser, Subcommand};
@@ -79,13 +82,16 @@ struct ChildCli {
 #[derive(Subcommand, Debug)]
 enum ChildCommand {
     Child(child::Args),
+    Serve(serve::Args),
 }
 
 fn main() -> Result<()> {
-    // The hidden subcommand has its own parser, because it takes none of the bench's options.
-    if std::env::args().nth(1).as_deref() == Some("child") {
-        let ChildCommand::Child(args) = ChildCli::parse().command;
-        return child::run(args);
+    // The hidden subcommands have their own parser, because they take none of the bench's options.
+    if matches!(std::env::args().nth(1).as_deref(), Some("child" | "serve")) {
+        return match ChildCli::parse().command {
+            ChildCommand::Child(args) => child::run(args),
+            ChildCommand::Serve(args) => serve::run(&args),
+        };
     }
     let cli = Cli::parse();
     ensure!(matches!(cli.at.len(), 1 | 3), "--at takes one directory or three");

@@ -40,6 +40,27 @@ pub struct Setup {
     pub keep_log: bool,
     /// Allows io_uring. Without it `strace` sees all writes. Only quorate has a setting for it.
     pub uring: bool,
+    /// Uses the settings that the engine's own guide advises, instead of its defaults.
+    pub is_tuned: bool,
+    /// Keeps values apart from their keys, if the engine is tuned and has a setting for it.
+    pub has_large_values: bool,
+    /// Creates quorate's volume with small blocks.
+    pub small_blocks: bool,
+}
+
+impl Setup {
+    pub fn new(dirs: &[PathBuf]) -> Setup {
+        Setup {
+            dirs: dirs.to_vec(),
+            cache: 64 << 20,
+            buffers: BUFFERS,
+            keep_log: false,
+            uring: true,
+            is_tuned: false,
+            has_large_values: false,
+            small_blocks: false,
+        }
+    }
 }
 
 /// A function that waits until a submitted commit is durable.
@@ -49,6 +70,23 @@ pub type Ticket<'a> = Box<dyn FnOnce() -> Result<()> + 'a>;
 pub trait Peer: Sync {
     /// Writes all pairs of a key's number and a value as one atomic commit, and returns when it is durable.
     fn commit_batch(&self, all: &[(u64, &[u8])]) -> Result<()>;
+
+    /// The same, and removes the keys `removed` in that commit.
+    fn commit_changes(&self, all: &[(u64, &[u8])], removed: &[u64]) -> Result<()> {
+        let _ = (all, removed);
+        bail!("this engine's removals are not measured")
+    }
+
+    /// Passes the values of the first `count` keys from the key `from` on to `see`.
+    fn range(&self, from: u64, count: usize, see: &mut dyn FnMut(&[u8])) -> Result<()> {
+        let _ = (from, count, see);
+        bail!("this engine's ranges are not measured")
+    }
+
+    /// Facts about how the engine writes to these disks.
+    fn facts(&self) -> serde_json::Value {
+        serde_json::Value::Null
+    }
 
     /// Writes one value, and returns when it is durable.
     fn commit(&self, key: u64, value: &[u8]) -> Result<()> {

@@ -32,7 +32,7 @@ pub const LOADS: [(&str, Load); 4] = [
 /// Entries of the table that is overwritten, unless the large table has fewer.
 const CACHED: u64 = 300_000;
 /// Bytes that an entry takes in leaves that are 50 to 100 % full.
-const ENTRY_IN_LEAF: u64 = 168;
+pub const ENTRY_IN_LEAF: u64 = 168;
 /// Neighbouring entries of the large table whose leaves are about equally full.
 const STRETCH: usize = 1024;
 
@@ -58,7 +58,7 @@ impl<'a> Run<'a> {
     pub fn measure(&self, setup: &Setup) -> Result<Vec<(&'static str, f64)>> {
         let cache = if self.load == Load::Large { self.entries() * ENTRY_IN_LEAF / 10 } else { setup.cache };
         let peer = (self.kind.open)(&Setup { cache, ..setup.clone() })?;
-        self.prepare(&*peer)?;
+        prepare(&*peer, self.pool, self.entries(), self.load == Load::Large)?;
         let quarter = self.plan.sustained_time / 4;
         let flight = self.warm_up(&*peer, quarter)?;
         let before = peer.log_bytes();
@@ -78,17 +78,6 @@ impl<'a> Run<'a> {
             Load::Cached => CACHED.min(self.plan.sustained_entries),
             Load::Large => self.plan.sustained_entries,
         }
-    }
-
-    /// Makes the table, leaves no merge to do, and fills the cache.
-    fn prepare(&self, peer: &dyn Peer) -> Result<()> {
-        let mut numbers = Vec::from_iter(SMALL..SMALL + self.entries());
-        numbers.sort_by_cached_key(|number| key(*number));
-        let (loaded, inserted) = if self.load == Load::Large { uneven(&numbers) } else { (numbers, Vec::new()) };
-        peer.load(&loaded, self.pool)?;
-        insert_all(peer, self.pool, &inserted)?;
-        peer.merge()?;
-        scan(peer, self.entries()).map(drop)
     }
 
     /// Runs the time that is left out. An engine without tickets tries both ways with 64 threads in it, and goes on with
@@ -139,6 +128,17 @@ impl<'a> Run<'a> {
             }
         }
     }
+}
+
+/// Makes a table of small values, leaves no merge to do, and fills the cache.
+pub fn prepare(peer: &dyn Peer, pool: &Pool, entries: u64, is_uneven: bool) -> Result<()> {
+    let mut numbers = Vec::from_iter(SMALL..SMALL + entries);
+    numbers.sort_by_cached_key(|number| key(*number));
+    let (loaded, inserted) = if is_uneven { uneven(&numbers) } else { (numbers, Vec::new()) };
+    peer.load(&loaded, pool)?;
+    insert_all(peer, pool, &inserted)?;
+    peer.merge()?;
+    scan(peer, entries).map(drop)
 }
 
 /// Divides sorted entries into those to load and those to insert afterwards. A load fills all leaves equally, so they

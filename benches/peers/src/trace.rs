@@ -5,7 +5,7 @@
 //! io_uring switched off.
 
 use crate::child::{self, MARK};
-use crate::peer::{BUFFERS, Kind, Setup};
+use crate::peer::{Kind, Setup};
 use crate::place::Place;
 use anyhow::{Context, Result, ensure};
 use std::collections::HashSet;
@@ -42,7 +42,7 @@ pub fn run(kinds: &[&'static Kind], dirs: &[PathBuf]) -> Result<String> {
         for uring in if kind.name == "quorate" { vec![true, false] } else { vec![true] } {
             let name = if uring { kind.name.to_string() } else { format!("{}, no io_uring", kind.name) };
             let place = Place::make(dirs, kind.name)?;
-            let setup = Setup { dirs: place.dirs.clone(), cache: 64 << 20, buffers: BUFFERS, keep_log: false, uring };
+            let setup = Setup { uring, ..Setup::new(&place.dirs) };
             let c = trace(kind, &setup)?;
             let per = |n: i64| format!("{:.2}", n as f64 / COMMITS as f64);
             let all = [c.fsync, c.fdatasync, c.msync, c.dsync_writes, c.uring, c.all()].map(per);

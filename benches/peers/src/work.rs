@@ -1,13 +1,13 @@
 //! The workloads. Every engine runs the same ones, and the time of every loop is limited.
 
 use crate::group::Group;
-use crate::peer::{BUFFERS, Kind, PAGE, Peer, Reads, SMALL, SMALL_BYTES, SMALL_KEYS, Setup, Ticket, key};
+use crate::peer::{Kind, PAGE, Peer, Reads, SMALL, SMALL_BYTES, SMALL_KEYS, Setup, Ticket, key};
 use crate::pool::Pool;
 use crate::random::Random;
 use crate::shared::statistics::quantile;
 use crate::{child, journal, place, sustained};
 use anyhow::{Context, Result, ensure};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -85,8 +85,6 @@ pub const METRICS: &[Metric] = &[
     less("sustained_large", "log", "bytes"),
 ];
 
-/// Size of each engine's cache in bytes, except in `read_cold`, `sustained_large` and for loaded tables.
-const CACHE: u64 = 64 << 20;
 /// Size of the cache for a table that is read hot: larger than any table.
 const CACHE_ALL: u64 = 4 << 30;
 /// Small values in one transaction of `transactions`.
@@ -149,6 +147,15 @@ impl Took {
     /// Returns the quantile `part` of the operations' durations in microseconds: 0.5 is the median.
     pub fn us(&self, part: f64) -> f64 {
         quantile(self.ns.iter().map(|ns| *ns as f64 / 1e3), part)
+    }
+
+    /// The number of operations in each bucket of durations. Bucket `n` holds those of about `e^(n / 100)` nanoseconds.
+    pub fn histogram(&self) -> BTreeMap<u32, u64> {
+        let mut buckets = BTreeMap::new();
+        for ns in &self.ns {
+            *buckets.entry(((*ns as f64).ln() * 100.0).round() as u32).or_default() += 1;
+        }
+        buckets
     }
 
     pub fn count(&self) -> usize {
@@ -214,7 +221,7 @@ struct Bench<'a> {
 pub fn round(kind: &Kind, plan: &Plan, pool: &Pool, seed: u64, tell: &mut dyn FnMut(&str, &str, f64)) -> Result<()> {
     let mut bench = Bench { kind, plan, pool, pages: 0, seed, tell };
     let place = place::Place::make(&plan.dirs, kind.name)?;
-    let setup = Setup { dirs: place.dirs.clone(), cache: CACHE, buffers: BUFFERS, keep_log: false, uring: true };
+    let setup = Setup::new(&place.dirs);
     let commits =
         ["commit_1", "commit_16", "commit_16_grouped", "pipelined_64", "transactions", "put_8_pages", "mixed_90_10"];
     if plan.wants(&["batch_load", "read_hot", "read_cold"]) || plan.wants(&commits) {

@@ -17,11 +17,18 @@ pub fn open(setup: &Setup) -> Result<Box<dyn Peer>> {
 
 impl Peer for Redb {
     fn commit_batch(&self, all: &[(u64, &[u8])]) -> Result<()> {
+        self.commit_changes(all, &[])
+    }
+
+    fn commit_changes(&self, all: &[(u64, &[u8])], removed: &[u64]) -> Result<()> {
         let mut txn = self.0.begin_write()?;
         txn.set_durability(Durability::Immediate)?;
         let mut table = txn.open_table(TABLE)?;
         for (key, value) in all {
             table.insert(peer::key(*key), value)?;
+        }
+        for key in removed {
+            table.remove(peer::key(*key))?;
         }
         drop(table);
         Ok(txn.commit()?)
@@ -31,6 +38,13 @@ impl Peer for Redb {
         let table = self.0.begin_read()?.open_table(TABLE)?;
         for key in keys {
             see(table.get(peer::key(*key))?.context("no such key")?.value());
+        }
+        Ok(())
+    }
+
+    fn range(&self, from: u64, count: usize, see: &mut dyn FnMut(&[u8])) -> Result<()> {
+        for entry in self.0.begin_read()?.open_table(TABLE)?.range(peer::key(from)..)?.take(count) {
+            see(entry?.1.value());
         }
         Ok(())
     }

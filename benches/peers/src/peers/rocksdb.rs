@@ -19,6 +19,9 @@ pub fn open(setup: &Setup) -> Result<Box<dyn Peer>> {
     options.create_if_missing(true);
     // An installed library would compress by default, and gain nothing from random values.
     options.set_compression_type(DBCompressionType::None);
+    if setup.is_tuned {
+        tune(&mut options, &mut blocks, setup.has_large_values);
+    }
     options.set_block_based_table_factory(&blocks);
     options.set_max_write_buffer_number(2);
     options.set_write_buffer_size(if setup.keep_log { 512 << 20 } else { usize::try_from(setup.buffers / 2)? });
@@ -27,11 +30,33 @@ pub fn open(setup: &Setup) -> Result<Box<dyn Peer>> {
     Ok(Box::new(Rocks { db: DB::open(&options, setup.dirs[0].join("kv.rocksdb"))?, sync }))
 }
 
+/// The usual advice for a new project, recycled logs, and blob files for large values.
+fn tune(options: &mut Options, blocks: &mut BlockBasedOptions, has_large_values: bool) {
+    blocks.set_bloom_filter(10.0, false);
+    blocks.set_block_size(16 << 10);
+    blocks.set_cache_index_and_filter_blocks(true);
+    blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
+    options.set_level_compaction_dynamic_level_bytes(true);
+    options.set_max_background_jobs(6);
+    options.set_bytes_per_sync(1 << 20);
+    options.set_recycle_log_file_num(4);
+    options.set_enable_blob_files(has_large_values);
+    options.set_enable_blob_gc(has_large_values);
+    options.set_min_blob_size(4096);
+}
+
 impl Peer for Rocks {
     fn commit_batch(&self, all: &[(u64, &[u8])]) -> Result<()> {
+        self.commit_changes(all, &[])
+    }
+
+    fn commit_changes(&self, all: &[(u64, &[u8])], removed: &[u64]) -> Result<()> {
         let mut batch = WriteBatch::default();
         for (key, value) in all {
             batch.put(peer::key(*key), value);
+        }
+        for key in removed {
+            batch.delete(peer::key(*key));
         }
         Ok(self.db.write_opt(batch, &self.sync)?)
     }
@@ -50,6 +75,17 @@ impl Peer for Rocks {
     fn merge(&self) -> Result<()> {
         self.db.flush()?;
         Ok(self.db.wait_for_compact(&WaitForCompactOptions::default())?)
+    }
+
+    fn range(&self, from: u64, count: usize, see: &mut dyn FnMut(&[u8])) -> Result<()> {
+        let mut at = self.db.raw_iterator();
+        at.seek(peer::key(from));
+        for _ in 0..count {
+            let Some(value) = at.value() else { break };
+            see(value);
+            at.next();
+        }
+        Ok(at.status()?)
     }
 
     fn scan(&self, see: &mut dyn FnMut(&[u8], &[u8])) -> Result<()> {
