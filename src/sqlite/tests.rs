@@ -574,7 +574,7 @@ fn temporary_files_are_encrypted_once_a_volume_is() {
 }
 
 #[test]
-#[cfg(all(feature = "encrypt", target_os = "linux", not(quorate_posix)))]
+#[cfg(feature = "encrypt")]
 fn an_encrypted_volume_is_refused_beside_a_temporary_file_from_before_the_vfs() {
     if !crate::own_process::in_own_process(an_encrypted_volume_is_refused_beside_a_temporary_file_from_before_the_vfs) {
         return;

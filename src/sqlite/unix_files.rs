@@ -13,7 +13,8 @@ use crate::sqlite::methods::{Handle, SqliteFile};
 use crate::sqlite::temporary::{TemporaryFile, UnnamedFile};
 use libsqlite3_sys::{self as ffi, sqlite3_file, sqlite3_io_methods, sqlite3_vfs};
 use std::ffi::{OsStr, c_char, c_int};
-use std::io::{self, Read};
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -29,31 +30,49 @@ pub(super) struct UnixVfs {
     /// Its `xOpen` without the hook.
     open: Open,
     /// The temporary files that were open before the hook. They cannot be encrypted.
-    plain_files: Vec<PathBuf>,
+    plain_files: Vec<(u64, PathBuf)>,
 }
 
-/// The former names of SQLite's open temporary files. Newer versions create them without a name, like other programs do.
-fn temporary_files() -> Vec<PathBuf> {
-    let is_sqlites = |(path, name): &(PathBuf, PathBuf)| match name.file_name().map(OsStr::as_encoded_bytes) {
-        Some([b'#', ..]) => has_leaf_page(path),
-        name => name.is_some_and(|name| name.starts_with(b"etilqs_")),
-    };
-    os::process::unnamed_files().into_iter().filter(is_sqlites).map(|(_, name)| name).collect()
+/// The bytes at the beginning of a file in which a leaf is looked for.
+const SEARCHED_BYTES: usize = 2 << 20;
+
+/// The inode and the former name of each of SQLite's open temporary files.
+fn temporary_files() -> Vec<(u64, PathBuf)> {
+    let mut files = Vec::new();
+    for (path, name) in os::process::unnamed_files() {
+        // Newer versions of SQLite create them without a name, like other programs do. Some systems tell no name.
+        let is_sqlites = match name.file_name().map(OsStr::as_encoded_bytes) {
+            None | Some([b'#', ..]) => has_leaf_page(&path),
+            Some(name) => name.starts_with(b"etilqs_"),
+        };
+        if is_sqlites && let Ok(metadata) = path.metadata() {
+            files.push((metadata.ino(), name));
+        }
+    }
+    files
 }
 
-/// Whether one of a file's first pages looks like a leaf of a table or an index, at SQLite's default page size.
+/// Whether one of a file's first pages looks like a leaf of a table or an index, at any page size of SQLite.
 fn has_leaf_page(path: &Path) -> bool {
-    const PAGE: usize = 4096;
-    let mut bytes = Vec::new();
-    let read = std::fs::File::open(path).and_then(|file| file.take(256 * PAGE as u64).read_to_end(&mut bytes));
-    read.is_ok()
-        && bytes.chunks_exact(PAGE).any(|page| {
-            let number = |at: usize| usize::from(u16::from_be_bytes([page[at], page[at + 1]]));
-            let cells = number(3);
-            let contents = number(5)..PAGE;
-            let has_header = matches!(page[0], 10 | 13) && cells > 0 && 8 + 2 * cells <= contents.start;
-            has_header && !contents.is_empty() && (0..cells).all(|cell| contents.contains(&number(8 + 2 * cell)))
-        })
+    let mut bytes = vec![0; SEARCHED_BYTES];
+    // On a Mac this descriptor shares its position with the original.
+    let Ok(len) = std::fs::File::open(path).and_then(|file| file.read_at(&mut bytes, 0)) else { return false };
+    (9..=16).any(|bits| bytes[..len].chunks_exact(1 << bits).any(is_leaf_page))
+}
+
+fn is_leaf_page(page: &[u8]) -> bool {
+    const HEADER: usize = 8;
+    const FRAGMENTED_MAX: u8 = 60;
+    let number = |at: usize| usize::from(u16::from_be_bytes([page[at], page[at + 1]]));
+    let cells = number(3);
+    let contents = number(5)..page.len();
+    if !matches!(page[0], 10 | 13) || page[7] > FRAGMENTED_MAX || contents.is_empty() {
+        return false;
+    }
+    let offsets = || (0..cells).map(|cell| number(HEADER + 2 * cell));
+    HEADER + 2 * cells <= contents.start
+        && offsets().all(|offset| contents.contains(&offset))
+        && offsets().any(|offset| offset == contents.start)
 }
 
 impl UnixVfs {
@@ -82,7 +101,7 @@ impl UnixVfs {
         if self.plain_files.is_empty() || !has_unlocked_volume() {
             return Ok(());
         }
-        if os::process::unnamed_files().iter().any(|(_, name)| self.plain_files.contains(name)) {
+        if temporary_files().iter().any(|file| self.plain_files.contains(file)) {
             return Err(SqliteError::PlainTemporaryFile);
         }
         Ok(())
@@ -177,5 +196,25 @@ impl Drop for UnixFile {
     fn drop(&mut self) {
         // SAFETY: the file is not used again. An error loses nothing, because the contents end with the file.
         drop(self.call(|methods, file| Some(unsafe { methods.xClose?(file) })));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_database_is_recognized_at_each_page_size_and_text_is_not() {
+        let dir = tempfile::tempdir().unwrap();
+        for page_size in (9..=16).map(|bits| 1 << bits) {
+            let path = dir.path().join(format!("{page_size}.db"));
+            let db = rusqlite::Connection::open(&path).unwrap();
+            let fill = "CREATE TABLE t AS SELECT 'a row'";
+            db.execute_batch(&format!("PRAGMA synchronous = OFF; PRAGMA page_size = {page_size}; {fill}")).unwrap();
+            assert!(has_leaf_page(&path), "{page_size}");
+        }
+        let text = dir.path().join("text");
+        std::fs::write(&text, "\n 12 lines of a log\r\n".repeat(100_000)).unwrap();
+        assert!(!has_leaf_page(&text));
     }
 }

@@ -15,10 +15,13 @@ pub fn namespace() -> String {
     "0".into()
 }
 
-/// POSIX does not tell the paths of open files.
+/// The files without a name that this process has open: a path that opens each, and an empty path for the name that it had.
 #[cfg(feature = "sqlite")]
 pub fn unnamed_files() -> Vec<(std::path::PathBuf, std::path::PathBuf)> {
-    Vec::new()
+    use std::os::unix::fs::MetadataExt;
+    let descriptors = std::fs::read_dir("/dev/fd").into_iter().flatten().flatten().map(|entry| entry.path());
+    let files = descriptors.filter(|path| path.metadata().is_ok_and(|file| file.is_file() && file.nlink() == 0));
+    files.map(|path| (path, std::path::PathBuf::new())).collect()
 }
 
 pub fn has_open(pid: u32, _name: &str, _: &Metadata) -> Option<bool> {
