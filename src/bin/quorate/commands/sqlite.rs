@@ -5,6 +5,8 @@ pub mod connection;
 #[cfg(feature = "sqlite")]
 mod rows;
 #[cfg(feature = "sqlite")]
+mod sqlite3;
+#[cfg(feature = "sqlite")]
 mod statements;
 
 use crate::help::examples;

@@ -3,6 +3,7 @@
 use super::SqliteArguments;
 use super::connection::{self, Connection};
 use super::rows::RowPrinter;
+use super::sqlite3::Sqlite3;
 use crate::cli_error::{CliError, PIPE_CLOSED, at_path};
 use crate::commands::files;
 use crate::commands::protection::Protection;
@@ -14,9 +15,7 @@ use quorate::{ReadTxn, Store};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::io::{self, BufRead, IsTerminal, Read};
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// The longest statement that SQLite takes.
 const STATEMENT_MAX: usize = 1_000_000_000;
@@ -46,9 +45,6 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
             || is_standby()
             || lacks_quorum(ctx, volume));
     if is_typed {
-        if !only_reads {
-            become_sqlite3(ctx, arguments)?;
-        }
         note("end each statement with `;`. Use .tables and .schema to explore the database, and .quit to exit");
     }
     if only_reads {
@@ -60,11 +56,13 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
             .inspect(|unsettled| crate::input::unsettled::tell(unsettled, !is_settled && !unsettled.is_synchronous));
         let vfs = quorate::sqlite::register_member(&member).map_err(CliError::new)?;
         let db = Connection::open(database, &format!("{vfs}&settled={is_settled}"))?;
-        return sql.as_ref().map_or_else(
-            || read_statements(ctx, &db, is_typed),
-            |sql| RowPrinter::new(ctx, false).execute(&db, sql.as_bytes()),
-        );
+        return match sql {
+            Some(sql) => RowPrinter::new(ctx, false).execute(&db, sql.as_bytes()),
+            None => read_statements(ctx, &db, is_typed, None).map(drop),
+        };
     }
+    let sqlite3 = if is_typed && !ctx.json { Sqlite3::find() } else { None };
+    let mut dot_command = None;
     with_tables(ctx, volume, |store| {
         if source.is_some() {
             let is_there = || crate::store::has(store.volume().view(), database);
@@ -80,7 +78,7 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
                 ctx.print(json!({ "stored": database, "bytes": bytes }), format_args!("stored {database} {bytes}"))?;
             }
             (None, Some(sql)) => RowPrinter::new(ctx, false).execute(&db, sql.as_bytes())?,
-            (None, None) => read_statements(ctx, &db, is_typed)?,
+            (None, None) => dot_command = read_statements(ctx, &db, is_typed, sqlite3.as_ref())?,
         }
         // The statements have committed, so an error here must not invite a retry.
         if let Err(e) = before.and_then(|before| warn_of_new_paths(store, &before)) {
@@ -90,7 +88,11 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
             return Err(CliError::new("the last transaction had no COMMIT and was rolled back"));
         }
         Ok(())
-    })
+    })?;
+    match sqlite3.zip(dot_command) {
+        Some((sqlite3, dot_command)) => Err(sqlite3.replace_process(ctx, arguments, &dot_command)),
+        None => Ok(()),
+    }
 }
 
 fn warn_of_new_paths(store: &Store, before: &BTreeSet<String>) -> Result<(), CliError> {
@@ -133,27 +135,14 @@ fn check_no_journal(file: &Path) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Replaces this process by SQLite's own shell, if that is installed and the extension lies beside this program.
-fn become_sqlite3(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
-    let beside = |name| Some(std::env::current_exe().ok()?.with_file_name(name)).filter(|file| file.is_file());
-    let extension: Option<PathBuf> = beside("libquorate_sqlite.so").or_else(|| beside("examples/libquorate_sqlite.so"));
-    let Some(extension) = extension.filter(|_| !ctx.json) else { return Ok(()) };
-    // After an open that fails, the shell would go on with a database in memory.
-    ctx.with_writer(&arguments.volume, |volume| Ok(Store::over(volume.clone()).map(drop)?))?;
-    let load: String = extension.as_os_str().as_bytes().iter().map(|byte| format!("\\{byte:03o}")).collect();
-    let uri = connection::uri(arguments.database.as_bytes());
-    let open = format!(".open {uri}?vfs=quorate&pack={}&stagger={}", ctx.packs, ctx.staggers);
-    let mut shell = std::process::Command::new("sqlite3");
-    shell.envs(ctx.key_files.first().map(|key| (crate::commands::keys::VARIABLE, key)));
-    shell.env("QUORATE_VOLUME", arguments.volume.to_argument());
-    match shell.args(["-cmd", &format!(".load \"{load}\""), "-cmd", &open]).exec() {
-        e if e.kind() == io::ErrorKind::NotFound => Ok(()),
-        e => Err(at_path(Path::new("sqlite3"))(e)),
-    }
-}
-
-/// Runs the statements of standard input. An error ends a script, but not a shell.
-fn read_statements(ctx: &Context, db: &Connection, is_typed: bool) -> Result<(), CliError> {
+/// Runs the statements of standard input. An error ends a script, but not a shell. Returns the dot command for which
+/// `sqlite3` must take over, if there is one.
+fn read_statements(
+    ctx: &Context,
+    db: &Connection,
+    is_typed: bool,
+    sqlite3: Option<&Sqlite3>,
+) -> Result<Option<Vec<u8>>, CliError> {
     let (mut input, mut sql) = (io::stdin().lock(), Vec::new());
     let mut printer = RowPrinter::new(ctx, is_typed);
     for line in 1_u64.. {
@@ -171,6 +160,10 @@ fn read_statements(ctx: &Context, db: &Connection, is_typed: bool) -> Result<(),
                 printer.execute(db, b"SELECT name FROM sqlite_schema WHERE type IN ('table', 'view') ORDER BY 1")
             }
             b".schema" => printer.execute(db, b"SELECT sql || ';' AS sql FROM sqlite_schema WHERE sql NOT NULL"),
+            [b'.', ..] if sqlite3.is_some() && db.is_in_transaction() => {
+                Err(CliError::new("this dot command needs a new connection: end the transaction first"))
+            }
+            dot_command @ [b'.', ..] if sqlite3.is_some() => return Ok(Some(dot_command.to_vec())),
             [b'.', ..] => Err(CliError::new(
                 "only .tables, .schema and .quit are supported: for other dot commands, use sqlite3 with the \
                      extension",
@@ -190,5 +183,5 @@ fn read_statements(ctx: &Context, db: &Connection, is_typed: bool) -> Result<(),
             break;
         }
     }
-    Ok(())
+    Ok(None)
 }
