@@ -81,6 +81,12 @@ impl super::Volume {
         w.replicator().reserve_for_merges(inserted, w.clock.now());
     }
 
+    /// Sizes the slots' reserve for a structure that has so many bytes in sorted runs.
+    pub(crate) fn reserve_for_runs(&self, bytes: u64) {
+        let w = &self.handle.writer;
+        w.replicator().reserve_for_runs(bytes, w.clock.now());
+    }
+
     /// Whether this handle has appended an MTR.
     pub(crate) fn has_committed(&self) -> bool {
         self.handle.writer.appender.last_commit_us() > 0

@@ -235,6 +235,35 @@ mod as_root {
         }
     }
 
+    #[test]
+    #[ignore = "needs root: mounts file systems"]
+    fn a_sorted_run_is_merged_after_another_program_has_filled_the_disk() {
+        let dir = common::dir();
+        let disk = Mount::new(dir.path(), "disk", 640);
+        let mut random = Random::seeded();
+        let mut values = || (0..12_000).map(|_| noise(&mut random, 700)).collect::<Vec<_>>();
+        let old = values();
+        let new = values();
+        let store = create(&disk.path);
+        store.load(BLOBS, (0..).zip(old.iter().map(|value| &value[..]))).unwrap().wait().unwrap();
+        store.make_runs_eagerly();
+        for keys in [0..4000, 4000..8000, 8000..12_000] {
+            let written = store
+                .update(|txn| keys.clone().try_for_each(|key| txn.table(BLOBS)?.insert(key, &new[key as usize][..])));
+            written.unwrap().1.wait().unwrap();
+        }
+        store.close().unwrap();
+        assert!(on_disk(&disk.path).debt().unwrap().unmerged_bytes > 8_000_000);
+        disk.fill();
+        let store = open(&disk.path);
+        store.remove(BLOBS, 0).unwrap().wait().unwrap();
+        until(|| store.read().unwrap().debt().unwrap().unmerged_bytes < 100_000);
+        let txn = store.read().unwrap();
+        let blobs = txn.table(BLOBS).unwrap();
+        assert!((1..12_000).all(|key| blobs.get(key).unwrap().unwrap().value() == new[key as usize]));
+        txn.verify().unwrap();
+    }
+
     /// Only `.ci/long` runs these.
     mod long {
         use super::*;

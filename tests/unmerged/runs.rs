@@ -123,6 +123,11 @@ mod as_root {
             let dir = common::dir();
             let disk = common::Mount::new(dir.path(), "disk", 320);
             with_run(&disk.path, 6000, 700);
+            // Earlier releases reserve nothing for the merge. That part of the reserve lies above 32 MiB.
+            for (slot, az) in common::azs(&disk.path).iter().flat_map(|az| [az, az]).enumerate() {
+                let reserve = std::fs::File::options().write(true).open(az.join(format!("slot-{slot}/reserve")));
+                reserve.unwrap().set_len(32 << 20).unwrap();
+            }
             disk.fill();
             let volume = Volume::open(common::placement(&disk.path), &options()).unwrap();
             // These take the space that the volume has allocated ahead.

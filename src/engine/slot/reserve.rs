@@ -21,7 +21,7 @@
 //! | a quarter | log that frees pages, rewrites or relocates them, or is a checkpoint |
 //! | the rest | also log that lists removed keys |
 //!
-//! Behind that lies a part for merging the write buffer, while that holds many inserts.
+//! Behind that lies a part for merges, while the write buffer holds many inserts or there are sorted runs.
 //!
 //! Two slots share a disk, and each can take the space that the other gives up. So the reserve is given up in small
 //! steps, and it is allocated again before the log or a repair gets space.
@@ -57,6 +57,8 @@ pub const FREE_BESIDE_REMOVALS: u64 = 8 * REMOVALS_STEP;
 
 /// The largest size of the part for merges.
 const MERGES_MAX: u64 = 512 << 20;
+/// The log that a merge of sorted runs writes before the space of its earlier steps has come back.
+const RUN_STEPS_SPACE: u64 = 16 << 20;
 
 /// The sizes that the parts for fragments, for removals and for merges should have.
 #[derive(Clone, Copy)]
@@ -70,7 +72,7 @@ pub struct ReserveParts {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SpaceNeed {
     Commit,
-    /// Log that merges buffered inserts. No other need gets its part.
+    /// Log that merges buffered inserts or sorted runs. No other need gets its part.
     Merge,
     /// Log that lists removed keys.
     Removal,
@@ -135,9 +137,11 @@ pub fn removals_size(all_keys: u64, log_bytes: u64) -> u64 {
     wanted.min(REMOVALS_MAX) / REMOVALS_STEP * REMOVALS_STEP
 }
 
-/// The size of the part for merges, if the largest journal has so many bytes of inserts.
-pub fn merges_size(inserted: u64) -> u64 {
-    (inserted + inserted / 2).next_multiple_of(REMOVALS_STEP).min(MERGES_MAX)
+/// The size of the part for merges, if the largest journal has so many bytes of inserts, and the sorted runs so many entries.
+/// A tree takes half again as much space as they do. A journal is freed at the end of its merge, and a run step by step.
+pub fn merges_size(inserted: u64, in_runs: u64) -> u64 {
+    let for_runs = (in_runs / 2 + in_runs.min(RUN_STEPS_SPACE)).min(MERGES_MAX);
+    (inserted + inserted / 2 + for_runs).next_multiple_of(REMOVALS_STEP).min(MERGES_MAX)
 }
 
 /// Gives the parts for removals and for merges this size together, as far as the disk allows.

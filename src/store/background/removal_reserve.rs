@@ -1,7 +1,7 @@
 //! Keeps the volume's reserve for removals in proportion to the keys of its tables.
 //!
 //! On a full disk removed keys wait in a journal until enough of them make it worth rewriting their leaves. The reserve holds
-//! that journal. It also holds the merge of the inserts that are buffered before it.
+//! that journal. It also holds the merge of the inserts that are buffered before it, and of the sorted runs.
 
 use crate::store::buffer::journal::ENTRY_HEADER;
 use crate::store::buffer::snapshot::TxnSnapshot;
@@ -52,10 +52,23 @@ impl RemovalReserve {
         if let Ok(layers) = pages.layers() {
             self.volume.reserve_for_merges(layers.map_or(0, |layers| layers.inserts_to_reserve_for()));
         }
+        self.resize_for_runs(&pages);
         if let Ok(bytes) = bytes_to_remove_all(&pages) {
             self.volume.reserve_for_removals(bytes);
         }
     }
+
+    /// Resizes only the part for the merge of sorted runs.
+    pub fn resize_for_runs(&self, pages: &TxnSnapshot) {
+        if let Ok(bytes) = bytes_in_runs(pages) {
+            self.volume.reserve_for_runs(bytes);
+        }
+    }
+}
+
+fn bytes_in_runs(pages: &TxnSnapshot) -> Result<u64, StoreError> {
+    let Some(catalogue) = pages.catalogue_of_runs()? else { return Ok(0) };
+    Ok(catalogue.all_runs(pages)?.iter().map(|run| run.bytes).fold(0, u64::saturating_add))
 }
 
 /// About the bytes of a journal that removes every key of the trees and the sorted runs.

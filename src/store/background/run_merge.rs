@@ -4,6 +4,7 @@
 //! Now and then the sources lose the keys that are done. That frees their pages, and the next writer goes on from there.
 
 use crate::base::lsn::Lsn;
+use crate::engine::writer::append::content::ReserveUse;
 use crate::store::background::free::Freeing;
 use crate::store::background::run_rules::{RunPlan, RunRules, TableRuns};
 use crate::store::background::shrink::Shrinker;
@@ -178,6 +179,7 @@ impl RunMerger {
             return Ok(());
         }
         let pages = TxnSnapshot::new(self.volume.newest());
+        self.freeing.reserve.resize_for_runs(&pages);
         let mut all = catalogue.all_runs(&pages)?;
         // The run of a journal that is still there may get more entries.
         all.retain(|run| oldest.is_none_or(|oldest| run.id.journal < oldest));
@@ -259,6 +261,10 @@ impl RunMerger {
         // Keys leave the sources only under this lock.
         let trees = self.locks.lock_trees()?;
         let mut edit = Edit::of_merge(&self.volume, mtr.again());
+        // The reserve holds one copy of each entry, so merges between runs do not get it.
+        if merge.plan.target.is_none() {
+            edit.mtr().uses_reserve(ReserveUse::Merge);
+        }
         let mut left = merge.entries(&edit, end.clone())?;
         let mut entries = Vec::new();
         let mut bytes = 0;
@@ -310,6 +316,9 @@ impl RunMerger {
         drop(trees);
         merge.steps = 0;
         self.schedule.in_flight = None;
+        if is_end {
+            self.freeing.reserve.resize_for_runs(&TxnSnapshot::new(self.volume.newest()));
+        }
         Ok(commit.wait()?)
     }
 

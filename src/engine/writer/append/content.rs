@@ -80,7 +80,7 @@ pub(crate) enum ReserveUse {
     IfFreeing,
     /// The same, but it must free far more. Its pages lie all over the log, so the cleaner would get little back.
     IfFreeingMuch,
-    /// The same, and otherwise it gets the part of the reserve that is kept for merging buffered inserts.
+    /// The same, and otherwise it gets the part of the reserve that is kept for merges.
     Merge,
     /// It lists removed keys. It leaves the space that rewrites and frees need.
     Removal,

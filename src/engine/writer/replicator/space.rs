@@ -45,6 +45,9 @@ pub struct SpaceAhead {
     for_removals: Option<u64>,
     /// The same for the part for merges. It is allocated only once the other size is known, too.
     for_merges: u64,
+    /// The bytes that this part is for: the inserts of the largest journal, and the entries of all sorted runs.
+    inserted: u64,
+    in_runs: u64,
     /// The slots whose reserve still has to get these sizes.
     to_resize: SlotSet,
     /// The need of each slot's last job.
@@ -66,6 +69,8 @@ impl SpaceAhead {
             merging: begin,
             for_removals: None,
             for_merges: 0,
+            inserted: 0,
+            in_runs: 0,
             to_resize: SlotSet::NONE,
             asked: [SpaceNeed::Commit; SLOTS],
             spent: [SpaceNeed::Commit; SLOTS],
@@ -218,7 +223,18 @@ impl Replicator {
 
     /// Sizes the reserve for a store whose largest journal has so many bytes of inserts.
     pub fn reserve_for_merges(&mut self, inserted: u64, now: Duration) {
-        let size = reserve::merges_size(inserted);
+        self.space.inserted = inserted;
+        self.resize_part_for_merges(now);
+    }
+
+    /// Sizes the reserve for a store whose sorted runs have so many bytes.
+    pub fn reserve_for_runs(&mut self, bytes: u64, now: Duration) {
+        self.space.in_runs = bytes;
+        self.resize_part_for_merges(now);
+    }
+
+    fn resize_part_for_merges(&mut self, now: Duration) {
+        let size = reserve::merges_size(self.space.inserted, self.space.in_runs);
         if std::mem::replace(&mut self.space.for_merges, size) != size && self.space.for_removals.is_some() {
             self.space.to_resize = SlotSet::ALL;
             self.space.extend(&mut self.replicas, now);
