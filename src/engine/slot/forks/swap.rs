@@ -44,7 +44,7 @@ pub(crate) fn pending(at: &Placement) -> Option<(Placement, String)> {
     each_az(parent.each_ref().map(Some), has_one).0.contains(&Some(true)).then(|| (parent.into(), name.into()))
 }
 
-/// Gains a little space on a full disk, by deleting the reserves in one AZ of a fork. They hold no data.
+/// Gains a little space on a full disk, by deleting the reserves in one AZ. They hold no data.
 fn give_up_reserves(files: &dyn ForkFiles, az: &Path) -> Result<(), OpenError> {
     for slot in slots_in(az).into_iter().filter(|slot| files.is_dir(slot) && !files.is_link(slot)) {
         let reserve = slot.join(FileName::Reserve.to_string());
@@ -90,10 +90,13 @@ impl ForkSwap<'_> {
         for own in self.existing(CURRENT)? {
             let new = own.with_file_name(self.entry(NEW));
             let make = || files.make_dir(&new, &own).map_err(io_at(&new));
-            let made = match make() {
-                Err(OpenError::OutOfSpace(_)) => give_up_reserves(files, &own).and_then(|()| make()),
-                made => made,
-            };
+            let mut made = make();
+            // The fork's AZ is `forks/NAME` in that of its parent, whose reserves come last.
+            for az in own.ancestors().step_by(2).take(2) {
+                if matches!(made, Err(OpenError::OutOfSpace(_))) {
+                    made = give_up_reserves(files, az).and_then(|()| make());
+                }
+            }
             match made {
                 Err(OpenError::Io { source, .. }) if source.kind() == io::ErrorKind::AlreadyExists => (),
                 made => made.and_then(|()| sync_above(files, &new))?,
