@@ -167,9 +167,20 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     close(volume);
     let forks = forks_without_files(&options, path);
     let forks = forks.inspect_err(|e| warn(format!("cannot list the forks: {}", e.message))).unwrap_or_default();
+    let names = |no_backup: bool| -> Vec<String> {
+        forks.iter().filter(|fork| fork.no_backup == no_backup).map(|fork| fork.path.clone()).collect()
+    };
+    if !names(false).is_empty() {
+        warn(format!(
+            "the forks {} had not arrived and were not promoted: when the bucket is back, `quorate restore` it to a new \
+             place to get them",
+            names(false).join(", ")
+        ));
+    }
     let what = "here, because the backup does not include them: if the old volume no longer needs one, `quorate fork VOLUME \
          NAME --remove --destroy` releases its state";
-    crate::commands::forks::note_names(&forks, what);
+    crate::commands::forks::note_names(&names(true), what);
+    let forks: Vec<&String> = forks.iter().map(|fork| &fork.path).collect();
     if family::fork_names(&options, path).is_ok_and(|names| !names.is_empty()) {
         note("the forks were promoted too; a running writer or `quorate repair` will compare their copies");
     }
@@ -191,15 +202,20 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     )
 }
 
-/// The forks whose states a volume or its forks hold, although their files are not there.
-fn forks_without_files(options: &Options, path: &VolumePath) -> Result<Vec<String>, CliError> {
+/// A fork whose state its parent holds, although its files are not there.
+struct AbsentFork {
+    path: String,
+    no_backup: bool,
+}
+
+fn forks_without_files(options: &Options, path: &VolumePath) -> Result<Vec<AbsentFork>, CliError> {
     let forks = family::forks(options, path)?.into_iter().map(|(name, path)| (name + "/", path));
-    let mut names = Vec::new();
+    let mut absent = Vec::new();
     for (prefix, path) in [(String::new(), path.clone())].into_iter().chain(forks) {
         let held = Volume::open_read_only(path.0, options)?.forks().into_iter();
-        names.extend(
-            held.filter(|fork| fork.device_bytes == Some(0)).filter_map(|fork| Some(prefix.clone() + &fork.name?)),
-        );
+        for fork in held.filter(|fork| fork.device_bytes == Some(0)) {
+            absent.extend(fork.name.map(|name| AbsentFork { path: prefix.clone() + &name, no_backup: fork.no_backup }));
+        }
     }
-    Ok(names)
+    Ok(absent)
 }
