@@ -1,17 +1,22 @@
 //! Joins an open volume to its backup, and records its opens in the audit trail.
 
 use crate::base::lsn::Lsn;
+use crate::config::backup::Backup;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 #[cfg(feature = "backup")]
 use crate::engine::shipping::{commit_mode, own_writer};
 use crate::engine::slot::placement::Azs;
+use crate::engine::slot::placement::az_paths;
 use crate::engine::slot::side::backup_files;
 use crate::engine::writer::lifecycle::locking::OpenMode;
 use crate::engine::writer::lifecycle::open::OpenVolume;
+use crate::engine::writer::lifecycle::open::existing_backup;
 use crate::error::{OpenError, RemoteError};
 use crate::health::event::Action;
 use crate::volume::Volume;
+use crate::volume::reader::Reader;
+use crate::volume::view::View;
 use std::sync::Arc;
 
 impl Volume {
@@ -59,16 +64,32 @@ impl Volume {
     }
 }
 
-#[cfg(feature = "cli")]
-impl super::reader::Reader {
+impl Reader {
     /// Fails if this volume may not start empty beside the bucket of `backup`.
     #[doc(hidden)]
-    pub fn check_may_start_empty(&self, backup: &crate::config::backup::Backup) -> Result<(), OpenError> {
-        crate::engine::writer::lifecycle::open::existing_backup::check_none(
-            Some(backup),
-            Some(self.inner.geometry().log),
-        )
+    pub fn check_may_start_empty(&self, backup: &Backup) -> Result<(), OpenError> {
+        existing_backup::check_none(Some(backup), Some(self.inner.geometry().log))
     }
+}
+
+/// Applies the check of a creation to a volume that is about to get its first backup, if `is_empty` finds no data in it.
+pub(crate) fn check_first_backup(
+    at: &Placement,
+    options: &Options,
+    is_empty: fn(View) -> bool,
+) -> Result<(), OpenError> {
+    let Some(backup) = options.backup.as_ref().filter(|backup| !backup.start_empty) else { return Ok(()) };
+    if backup_files::read_note(&az_paths(at)?).is_some() {
+        return Ok(());
+    }
+    let quiet = Options { backup: None, on_event: None, caretaker: false, ..options.clone() };
+    // The open for writing reports why the volume cannot be read.
+    let Ok(reader) = Volume::open_read_only(at.clone(), &quiet) else { return Ok(()) };
+    let is_standby = reader.own_health().upstream.is_some();
+    if reader.is_fork() || is_standby || !is_empty(reader.view()) {
+        return Ok(());
+    }
+    reader.check_may_start_empty(backup)
 }
 
 /// Opens a volume that may be synchronous.

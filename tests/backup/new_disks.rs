@@ -59,17 +59,27 @@ fn a_volume_that_was_created_without_its_backup_is_checked_at_its_first_use() {
 }
 
 #[test]
-fn a_store_is_checked_until_it_has_had_data() {
+fn a_store_is_checked_until_it_has_data() {
     let site = site_with_backup();
     let options = site.options().backup(site.backup());
-    Store::create(site.dir("new"), &site.options()).unwrap().close().unwrap();
-    for _ in 0..2 {
-        let error = Store::open_or_create(site.dir("new"), &options).map(drop).unwrap_err();
-        assert!(matches!(error, StoreError::Open(OpenError::BackupExists { .. })), "{error}");
-    }
-    let store = Store::open(site.dir("new"), &site.options()).unwrap();
-    store.replace_file("empty", &[][..]).unwrap().1.wait().unwrap();
-    store.close().unwrap();
+    let table = quorate::Table::<u64, u64>::new("table");
+    let change = |change: &dyn Fn(&quorate::WriteTxn) -> Result<(), StoreError>| {
+        let store = Store::open_or_create(site.dir("new"), &site.options()).unwrap();
+        store.update(change).unwrap().1.wait().unwrap();
+        store.close().unwrap();
+    };
+    let check_refused = || {
+        let opened = Store::open_or_create(site.dir("new"), &options).map(drop);
+        for error in [opened, Store::join(site.dir("new"), &options).map(drop)].map(Result::unwrap_err) {
+            assert!(matches!(error, StoreError::Open(OpenError::BackupExists { .. })), "{error}");
+        }
+    };
+    change(&|_| Ok(()));
+    check_refused();
+    // A query on a new SQLite database leaves such a file.
+    change(&|txn| txn.file("empty").map(drop).and(txn.table(table).map(drop)));
+    check_refused();
+    change(&|txn| txn.table(table)?.insert(1, 1));
     assert_eq!(Store::open(site.dir("new"), &options).unwrap().read().unwrap().files().unwrap().len(), 1);
 }
 

@@ -37,10 +37,11 @@ class Mistakes(ClusterCase):
         new = f"{self.dir}/new"
         run(QUORATE, "create", new)
         run(QUORATE, "settings", new, f"backup={url}")
-        command = [str(word) for word in (QUORATE, "serve", new, "--engine", "postgres", "--port", free_port())]
-        refused = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
-        self.assertNotEqual(refused.returncode, 0)
-        self.assertIn("holds a backup", refused.stderr)
+        for words in (["serve", new, "--engine", "postgres"], ["postgres", new]):
+            command = [str(word) for word in (QUORATE, *words, "--port", free_port())]
+            refused = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+            self.assertNotEqual(refused.returncode, 0)
+            self.assertIn("holds a backup", refused.stderr)
 
     def test_a_single_server_runs_as_the_stored_user(self) -> None:
         volume = self.served_volume()

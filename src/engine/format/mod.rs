@@ -17,6 +17,3 @@ pub(crate) mod settings;
 pub(crate) mod stripe;
 pub(crate) mod superblock;
 pub(crate) mod tail_file;
-
-/// Page 0 of a store begins with this, and then has the version of its layout.
-pub(crate) const STORE_MARK: &[u8] = b"QSTORE";

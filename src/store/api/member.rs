@@ -53,7 +53,7 @@ impl Store {
     /// # Errors
     /// The errors of `Volume::join`, and [`StoreError::NoStore`].
     pub fn join(at: impl Into<Placement>, options: &Options) -> Result<StoreMember, StoreError> {
-        StoreMember::over(Volume::join(at, &options.of_store())?)
+        StoreMember::over(super::opening::open_with(Volume::join, at.into(), options)?)
     }
 }
 

@@ -94,7 +94,7 @@ impl Store {
     /// # Errors
     /// The errors of [`Volume::open`], or [`StoreError::NoStore`] if the volume holds another program's pages.
     pub fn open(at: impl Into<Placement>, options: &Options) -> Result<Store, StoreError> {
-        Store::over(Volume::open(at, &options.of_store())?)
+        Store::over(opening::open_with(Volume::open, at.into(), options)?)
     }
 
     /// Opens the store in a volume that is already open. The caller must not change its pages; a second store over it is the

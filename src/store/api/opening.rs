@@ -2,10 +2,38 @@
 
 use crate::config::options::Options;
 use crate::config::placement::Placement;
+use crate::error::OpenError;
 use crate::store::api::Store;
 use crate::store::api::member::StoreMember;
+use crate::store::api::read::ReadTxn;
 use crate::store::error::StoreError;
+use crate::store::types::Table;
 use crate::volume::Volume;
+use crate::volume::shipping::check_first_backup;
+use crate::volume::view::View;
+
+/// Opens or joins the volume of a store, unless that would start an empty store beside a backup.
+pub(super) fn open_with<V>(
+    open: impl FnOnce(Placement, &Options) -> Result<V, OpenError>,
+    at: Placement,
+    options: &Options,
+) -> Result<V, OpenError> {
+    // A store that cannot be read reports that, and does not pass for an empty one.
+    check_first_backup(&at, options, |view| matches!(has_data(view), Ok(false)))?;
+    open(at, &options.of_store())
+}
+
+/// Whether a table has an entry, or a file a byte.
+fn has_data(view: View) -> Result<bool, StoreError> {
+    let txn = ReadTxn::of(view)?;
+    for info in txn.tables()? {
+        let table: Table<&[u8], &[u8]> = Table::with_types(&info.name, [&info.key_type, &info.value_type]);
+        if !txn.table(table)?.is_empty()? {
+            return Ok(true);
+        }
+    }
+    Ok(txn.files()?.iter().any(|file| file.len > 0))
+}
 
 impl Store {
     /// Opens a store, creating it if none has ever existed there. A single directory is created if it is missing.
@@ -34,7 +62,7 @@ impl Store {
     /// # Errors
     /// The errors of [`Volume::open_or_create`], or [`StoreError::NoStore`] if the volume holds another program's pages.
     pub fn open_or_create(at: impl Into<Placement>, options: &Options) -> Result<Store, StoreError> {
-        Store::over(Volume::open_or_create(at, &options.of_store())?)
+        Store::over(open_with(Volume::open_or_create, at.into(), options)?)
     }
 
     /// [Joins](Store::join) a store, and creates it first where [`open_or_create`](Store::open_or_create) would. Any number
@@ -43,7 +71,7 @@ impl Store {
     /// # Errors
     /// The errors of [`Volume::join_or_create`], and [`StoreError::NoStore`].
     pub fn join_or_create(at: impl Into<Placement>, options: &Options) -> Result<StoreMember, StoreError> {
-        StoreMember::over(Volume::join_or_create(at, &options.of_store())?)
+        StoreMember::over(open_with(Volume::join_or_create, at.into(), options)?)
     }
 
     /// An empty store in memory, for tests. It is gone once it is closed or dropped, or the process exits.

@@ -77,7 +77,7 @@ pub struct ServeArguments {
 }
 
 #[cfg(feature = "serve")]
-pub use start::run;
+pub use start::{plan::check_new_database, run};
 
 #[cfg(not(feature = "serve"))]
 pub fn run(_: crate::context::Context, _: &ServeArguments) -> Result<(), crate::cli_error::CliError> {

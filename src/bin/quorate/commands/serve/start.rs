@@ -2,7 +2,7 @@
 //! volume, so a standby that has started can take over.
 
 mod owner;
-mod plan;
+pub mod plan;
 mod reset;
 mod services;
 mod site;

@@ -77,6 +77,10 @@ fn configure(ctx: &Context, kind: &'static ServerKind, arguments: &ServerArgumen
         _ => ServerRole::Own,
     };
     let stored = if role == ServerRole::Own { stored } else { Settings::default() };
+    #[cfg(feature = "serve")]
+    if stored.get(Setting::Backup).is_some() {
+        crate::commands::serve::check_new_database(&stored, &ctx.open_reader(&arguments.volume)?)?;
+    }
     let account = account.with_variables([stored.variables(), arguments.access.env.clone()].concat());
     let options = options::merged(&stored.server_choice().options, &arguments.options);
     let choice = ServerChoice { bindir: arguments.bindir.clone(), options };

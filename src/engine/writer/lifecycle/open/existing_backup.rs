@@ -6,16 +6,12 @@ use crate::base::printable::PrintablePath;
 use crate::bucket::Bucket;
 use crate::config::backup::Backup;
 use crate::engine::disk::mount_table;
-use crate::engine::format::STORE_MARK;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{ErrorKind, OpenError, RemoteError};
 use std::path::Path;
 use uuid::Uuid;
-
-/// The pages of a store that has never had a table or a file: page 0 and the root of its catalogue.
-const EMPTY_STORE_PAGES: u64 = 2;
 
 /// Fails unless the bucket is known to hold no backup, or only that of `own_log`.
 pub(crate) fn check_none(backup: Option<&Backup>, own_log: Option<Uuid>) -> Result<(), OpenError> {
@@ -63,12 +59,9 @@ impl OpenVolume {
         if w.options.backup.is_none() || had_backup {
             return Ok(());
         }
-        let root_is = |test: fn(&[u8]) -> bool| w.read_newest(PageId::ROOT).is_ok_and(|root| test(&root));
-        let is_empty = match w.appender.next_page() {
-            0 | 1 => root_is(|root| root.iter().all(|byte| *byte == 0)),
-            EMPTY_STORE_PAGES if w.options.is_store => root_is(|root| root.starts_with(STORE_MARK)),
-            _ => false,
-        };
+        // A root that cannot be read does not show that there are data.
+        let has_root = || w.read_newest(PageId::ROOT).is_ok_and(|root| root.iter().any(|byte| *byte != 0));
+        let is_empty = w.appender.next_page() <= 1 && !has_root();
         if is_empty { check_none(w.options.backup.as_ref(), Some(w.geometry.log)) } else { Ok(()) }
     }
 }

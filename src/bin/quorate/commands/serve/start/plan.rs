@@ -99,7 +99,7 @@ pub fn engine(settings: &Settings, view: &View) -> Result<Engine, CliError> {
 /// Refuses to create an empty database beside the backup of another one, as on a machine whose disks were replaced.
 pub fn check_new_database(settings: &Settings, reader: &Reader) -> Result<(), CliError> {
     let Some(url) = settings.get(Setting::Backup) else { return Ok(()) };
-    let has_database = FILES.iter().any(|(_, file)| crate::store::has(reader.view(), file).unwrap_or(true));
+    let has_database = FILES.iter().any(|(_, file)| crate::store::has(reader.view(), file).unwrap_or(false));
     if has_database || reader.is_fork() || super::site::bucket_of(&reader.own_health()).is_some() {
         return Ok(());
     }
