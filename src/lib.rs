@@ -154,4 +154,6 @@ pub use base::spans;
 pub use base::{backoff, memory, printable};
 #[cfg(feature = "cli")]
 #[doc(hidden)]
-pub use {base::time::shift_wall_clock, error::older_releases, store::types::named, volume::side_files};
+pub use {
+    base::time::shift_wall_clock, error::older_releases, store::types::named, volume::any_writer, volume::side_files,
+};

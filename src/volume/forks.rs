@@ -72,7 +72,7 @@ impl Volume {
     /// [`ForkError::Name`], [`ForkError::Exists`], and the errors of [`Volume::create`], [`Volume::find`] and
     /// [`Volume::snapshot`].
     pub fn create_fork(&self, name: &str, at: Option<Point>) -> Result<Fork, ForkError> {
-        Parent::Here(self).create(name, at, false)
+        Parent::Writer(self).create(name, at, false)
     }
 
     /// Like [`create_fork`](Self::create_fork), but excludes the fork and its own forks from backups, restores and standbys.
@@ -80,7 +80,7 @@ impl Volume {
     /// # Errors
     /// The errors of [`Volume::create_fork`].
     pub fn create_fork_without_backup(&self, name: &str, at: Option<Point>) -> Result<Fork, ForkError> {
-        Parent::Here(self).create(name, at, true)
+        Parent::Writer(self).create(name, at, true)
     }
 
     /// Opens a named fork of this volume for writing. If `options` have no keys, those of this handle are used. The fork
@@ -109,7 +109,7 @@ impl Volume {
     /// # Errors
     /// [`ForkError::Missing`], [`ForkError::InUse`], [`ForkError::HasForks`], and the errors of [`Volume::delete_snapshot`].
     pub fn remove_fork(&self, name: &str) -> Result<(), ForkError> {
-        Parent::Here(self).remove(name)
+        Parent::Writer(self).remove(name)
     }
 
     /// The named forks, and the scratch forks that are in use, oldest first.
@@ -142,11 +142,11 @@ impl Volume {
 
     pub(crate) fn hold_fork(
         &self,
-        fork: ForkPin,
+        fork: &ForkPin,
         at: Option<Point>,
         data_key: Option<u32>,
     ) -> Result<(), HistoryError> {
-        self.handle.hold_fork(fork, self.found(at)?, data_key)
+        self.handle.hold_fork(fork.clone(), self.found(at)?, data_key)
     }
 }
 
@@ -175,7 +175,7 @@ impl Reader {
 
     fn held_base(&self, azs: &Azs, id: Uuid, at: Option<Point>, options: &Options) -> Result<ForkBase, ForkError> {
         let locks = DirectoryLocks::of_fork(azs.present(), id)?;
-        Parent::Elsewhere(self, options).hold(ForkPin { id, name: None }, at, None)?;
+        Parent::Reader(self, options).hold(ForkPin { id, name: None }, at, None)?;
         let newer = Volume::open_read_only(Placement::from(azs.paths.clone()), options)?;
         let lost = || HistoryError::Late("the reachable slots do not confirm that the state is retained".into());
         Ok(newer.inner.held_base(id, locks).ok_or_else(lost)??)
@@ -188,7 +188,7 @@ impl Reader {
     /// The errors of `Volume::create_fork`; the writer cannot be reached.
     pub fn create_fork(&self, name: &str, at: Option<Point>, options: &Options) -> Result<Fork, ForkError> {
         at.clone().map(|point| self.find(point)).transpose()?;
-        Parent::Elsewhere(self, options).with_present_keys(|parent| parent.create(name, at, false))
+        Parent::Reader(self, options).with_present_keys(|parent| parent.create(name, at, false))
     }
 
     /// Like [`Volume::create_fork_without_backup`], through the writer.
@@ -202,7 +202,7 @@ impl Reader {
         options: &Options,
     ) -> Result<Fork, ForkError> {
         at.clone().map(|point| self.find(point)).transpose()?;
-        Parent::Elsewhere(self, options).with_present_keys(|parent| parent.create(name, at, true))
+        Parent::Reader(self, options).with_present_keys(|parent| parent.create(name, at, true))
     }
 
     /// Like [`Volume::remove_fork`], through the writer. A volume that was demoted in favor of a standby cannot release the
@@ -211,7 +211,7 @@ impl Reader {
     /// # Errors
     /// The errors of `Volume::remove_fork`; the writer cannot be reached.
     pub fn remove_fork(&self, name: &str, options: &Options) -> Result<(), ForkError> {
-        Parent::Elsewhere(self, options).remove(name)
+        Parent::Reader(self, options).remove(name)
     }
 
     /// The named forks, and the scratch forks that are in use, oldest first. It is empty without a key.

@@ -1,5 +1,6 @@
 //! The public face of the engine: thin types that callers hold.
 
+pub mod any_writer;
 mod breaks;
 pub(crate) mod clone;
 mod cold;

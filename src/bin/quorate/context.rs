@@ -1,6 +1,5 @@
 //! The context of every command: it opens volumes and prints results as the global options say.
 
-use crate::any_writer::AnyWriter;
 use crate::cli_error::{CliError, SecondTry, not_printed};
 use crate::input::branch_name;
 use crate::input::misnamed;
@@ -16,6 +15,8 @@ use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+
+pub type AnyWriter<'a> = quorate::any_writer::AnyWriter<'a, CliError>;
 
 /// How long a command waits at least for slots that lack something.
 const COPIES_MIN: Duration = Duration::from_secs(10);
@@ -193,6 +194,11 @@ impl Context {
         result
     }
 
+    /// The writer of `path` in another process.
+    pub fn other_writer<'a>(&'a self, path: &'a VolumePath, writer: RunningWriter) -> AnyWriter<'a> {
+        AnyWriter::Elsewhere { writer, open_reader: Box::new(|| self.open_reader(path)) }
+    }
+
     /// Runs `work` with the process that has the volume open for writing, or else opens the volume for it.
     pub fn with_any_writer<R>(
         &self,
@@ -201,7 +207,7 @@ impl Context {
     ) -> Result<R, CliError> {
         Volume::end_lingering(&path.0, &self.options);
         match self.running_writer(path)? {
-            Some(writer) => work(&AnyWriter::Elsewhere { writer, ctx: self, path }),
+            Some(writer) => work(&self.other_writer(path, writer)),
             None => self.with_writer(path, |volume| work(&AnyWriter::Here(volume))),
         }
     }

@@ -5,7 +5,6 @@
 
 #[cfg(target_env = "gnu")]
 mod allocator;
-mod any_writer;
 mod args;
 mod cli_error;
 #[cfg(feature = "mount")]

@@ -218,7 +218,7 @@ pub fn a_fork_gets_no_pin_after_a_key_change() -> Passed {
     let parent = family.open_parent()?;
     let data_key = family.writer.as_ref().map(|open| open.writer.key_store().newest_number());
     parent.rekey(key(1)).map_err(broken("script"))?;
-    let held = parent.hold_fork(ForkPin { id: Uuid::from_u128(1), name: Some("a".into()) }, None, data_key);
+    let held = parent.hold_fork(&ForkPin { id: Uuid::from_u128(1), name: Some("a".into()) }, None, data_key);
     let pins = family.pins().map_err(broken("script"))?;
     ensure(held.is_err() && pins.is_empty(), "N1: an encrypted volume has a new fork that is not encrypted")
 }

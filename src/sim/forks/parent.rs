@@ -93,6 +93,6 @@ impl NewFork for SimBuilder<'_> {
 
     fn hold(&mut self, id: Uuid) -> Result<(), ForkError> {
         let pin = ForkPin { id, name: Some(self.name.into()) };
-        self.family.with_writer(|open| open.volume.hold_fork(pin, self.at.clone(), None))
+        self.family.with_writer(|open| open.volume.hold_fork(&pin, self.at.clone(), None))
     }
 }

@@ -16,6 +16,7 @@ use crate::engine::slot::placement::Azs;
 use crate::error::{AskError, ForkError, ForksLeft, HistoryError, KeyError, OpenError};
 use crate::health::condition::{Condition, ConditionKind};
 use crate::volume::Volume;
+use crate::volume::any_writer::AnyWriter;
 use crate::volume::family;
 use crate::volume::forks::parent::Parent;
 use crate::volume::reader::Reader;
@@ -141,10 +142,12 @@ fn give_key_of_root(fork: &Placement, options: &Options) -> Result<(), ForkError
     let reader = Volume::open_read_only(fork.clone(), options)?;
     let root = reader.inner.view().reads().root_keyring().ok_or(OpenError::Key(KeyError::NotSealed))?;
     // A writer refuses the request if its keys have changed since the reader's open. So it cannot undo a later change.
-    let given = Parent::Elsewhere(&reader, options).with_writer(
-        |volume| volume.handle.writer.keys.take_key_of_root(),
-        |writer| writer.set_keyring(&root.of_fork(reader.inner.geometry().log, options.keys.as_ref()), true),
-    );
+    let given = Parent::Reader(&reader, options).with_writer(|writer| match writer {
+        AnyWriter::Here(volume) => Ok(volume.handle.writer.keys.take_key_of_root()?),
+        AnyWriter::Elsewhere { writer, .. } => {
+            Ok(writer.set_keyring(&root.of_fork(reader.inner.geometry().log, options.keys.as_ref()), true)?)
+        }
+    });
     given.map_err(|e| match e {
         ForkError::Ask(AskError::Refused { pid, why }) => {
             let why = format!("close the fork if that process runs an earlier release: {why}");
@@ -182,9 +185,9 @@ impl Parent<'_> {
     /// Calls `make` with this parent, once it has the keys that a new fork gets. Its next writer would change them.
     pub fn with_present_keys<R>(self, make: impl FnOnce(Parent<'_>) -> Result<R, ForkError>) -> Result<R, ForkError> {
         match self {
-            Parent::Elsewhere(reader, options) if reader.take_keys_of_parent(options)? => {
+            Parent::Reader(reader, options) if reader.take_keys_of_parent(options)? => {
                 let newer = Volume::open_read_only(self.azs()?.paths.clone(), options)?;
-                make(Parent::Elsewhere(&newer, options))
+                make(Parent::Reader(&newer, options))
             }
             _ => make(self),
         }

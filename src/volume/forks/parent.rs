@@ -19,10 +19,10 @@ use crate::error::refusal::RefusalCause;
 use crate::error::{AskError, ForkError, HistoryError, OpenError};
 use crate::health::event::{Action, Event};
 use crate::volume::Volume;
+use crate::volume::any_writer::AnyWriter;
 use crate::volume::forks::builder::ForkBuilder;
 use crate::volume::history::Point;
 use crate::volume::reader::Reader;
-use crate::volume::requests::running_writer::RunningWriter;
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
@@ -30,10 +30,11 @@ use uuid::Uuid;
 const CHANGES_MAX: Duration = Duration::from_secs(30);
 const AGAIN: Duration = Duration::from_millis(20);
 
+/// The handle by which the caller has the parent open.
 #[derive(Clone, Copy)]
 pub(super) enum Parent<'a> {
-    Here(&'a Volume),
-    Elsewhere(&'a Reader, &'a Options),
+    Writer(&'a Volume),
+    Reader(&'a Reader, &'a Options),
 }
 
 /// Keeps other processes from changing or opening the parent's forks.
@@ -55,7 +56,7 @@ impl<'a> Parent<'a> {
     pub fn begin_change(self) -> Result<ChangeLocks, ForkError> {
         let azs = self.azs()?;
         let mut change = ChangeLocks { locks: None, writer: None };
-        if let Parent::Elsewhere(reader, options) = self
+        if let Parent::Reader(reader, options) = self
             && !options.rescue
             && reader.inner.health().synchronous.is_some()
             && reader.running_writer().is_none()
@@ -103,10 +104,7 @@ impl<'a> Parent<'a> {
     }
 
     pub fn hold(self, fork: ForkPin, at: Option<Point>, data_key: Option<u32>) -> Result<(), ForkError> {
-        let held = self.with_writer(
-            |volume| volume.hold_fork(fork.clone(), at.clone(), data_key),
-            |writer| writer.hold_fork(&fork, at.clone(), data_key),
-        );
+        let held = self.with_writer(|writer| writer.hold_fork(&fork, at.clone(), data_key));
         held.map_err(|e| match e {
             ForkError::History(HistoryError::Key(e)) if is_former_keys(&e) => ForkError::KeysChanged,
             ForkError::Ask(e) if e.cause_of_refusal() == Some(RefusalCause::FormerKeys) => ForkError::KeysChanged,
@@ -116,10 +114,10 @@ impl<'a> Parent<'a> {
 
     pub fn azs(self) -> Result<&'a Azs, ForkError> {
         let azs = match self {
-            Parent::Here(volume) => {
+            Parent::Writer(volume) => {
                 volume.handle.writer.check_open().map(|()| volume.handle.azs()).map_err(HistoryError::from)?
             }
-            Parent::Elsewhere(reader, _) => reader.inner.azs(),
+            Parent::Reader(reader, _) => reader.inner.azs(),
         };
         azs.ok_or(ForkError::NoDirectories)
     }
@@ -127,33 +125,33 @@ impl<'a> Parent<'a> {
     /// Backups leave out the parent, and so its forks.
     fn is_left_out(self) -> bool {
         fork_pin::is_left_out(match self {
-            Parent::Here(volume) => volume.handle.writer.geometry.log,
-            Parent::Elsewhere(reader, _) => reader.inner.geometry().log,
+            Parent::Writer(volume) => volume.handle.writer.geometry.log,
+            Parent::Reader(reader, _) => reader.inner.geometry().log,
         })
     }
 
     fn options(self) -> &'a Options {
         match self {
-            Parent::Here(volume) => &volume.handle.writer.options,
-            Parent::Elsewhere(_, options) => options,
+            Parent::Writer(volume) => &volume.handle.writer.options,
+            Parent::Reader(_, options) => options,
         }
     }
 
     pub fn key_store(self) -> &'a KeyStore {
         match self {
-            Parent::Here(volume) => volume.handle.writer.key_store(),
-            Parent::Elsewhere(reader, _) => reader.inner.key_store(),
+            Parent::Writer(volume) => volume.handle.writer.key_store(),
+            Parent::Reader(reader, _) => reader.inner.key_store(),
         }
     }
 
     pub fn options_of_fork(self, azs: &Azs) -> Result<Options, HistoryError> {
         let geometry = match self {
-            Parent::Here(volume) => volume.handle.writer.geometry,
-            Parent::Elsewhere(reader, _) => reader.inner.geometry(),
+            Parent::Writer(volume) => volume.handle.writer.geometry,
+            Parent::Reader(reader, _) => reader.inner.geometry(),
         };
         let cold = match self {
-            Parent::Here(volume) => volume.handle.writer.replicator().cold().wanted,
-            Parent::Elsewhere(reader, _) => reader.inner.view().reads().pages.reader.cold,
+            Parent::Writer(volume) => volume.handle.writer.replicator().cold().wanted,
+            Parent::Reader(reader, _) => reader.inner.view().reads().pages.reader.cold,
         };
         Ok(Options {
             cold: Some(cold),
@@ -179,13 +177,13 @@ impl<'a> Parent<'a> {
     fn retention(self) -> Result<Retention, ForkError> {
         let azs = self.azs()?;
         let past = match self {
-            Parent::Here(volume) => {
+            Parent::Writer(volume) => {
                 volume.handle.writer.key_store().check_key().map_err(HistoryError::from)?;
                 // It fails if another process has taken over.
                 volume.sync().wait().map_err(HistoryError::from)?;
                 volume.handle.writer.timeline.retention().clone()
             }
-            Parent::Elsewhere(_, options) => {
+            Parent::Reader(_, options) => {
                 check_may_write(options)?;
                 let options = options.clone().caretaker(false);
                 Volume::open_read_only(Placement::from(azs.paths.clone()), &options)?.inner.past().clone()
@@ -197,16 +195,16 @@ impl<'a> Parent<'a> {
     /// Has the parent's writer make a change that may be repeated.
     pub fn with_writer(
         self,
-        here: impl Fn(&Volume) -> Result<(), HistoryError>,
-        there: impl Fn(&RunningWriter) -> Result<(), AskError>,
+        change: impl Fn(&AnyWriter<'_, ForkError>) -> Result<(), ForkError>,
     ) -> Result<(), ForkError> {
         let (reader, options) = match self {
-            Parent::Here(volume) => return Ok(here(volume)?),
-            Parent::Elsewhere(reader, options) => (reader, options),
+            Parent::Writer(volume) => return change(&AnyWriter::Here(volume)),
+            Parent::Reader(reader, options) => (reader, options),
         };
         check_may_write(options)?;
         let at = Placement::from(self.azs()?.paths.clone());
         let options = options_of_writer(options, reader.inner.health().synchronous.is_some());
+        let open_reader = || Ok(Volume::open_read_only(at.clone(), &options)?);
         let begun = Instant::now();
         let mut refused_by = None;
         if reader.is_fork() {
@@ -214,23 +212,25 @@ impl<'a> Parent<'a> {
         }
         loop {
             let (failure, may_pass) = match reader.running_writer() {
-                Some(writer) => match there(&writer) {
-                    Ok(()) => return Ok(()),
-                    Err(e) => {
-                        // A writer that gives up its lock during the check seems to refuse, too, but only once.
-                        let refuses = writer.refuses_requests().then_some(writer.holder().epoch);
-                        let is_lasting = refuses.is_some() && refuses == refused_by;
-                        refused_by = refuses;
-                        let may_pass = is_of_change(&e) && !is_lasting;
-                        (e.into(), may_pass)
+                Some(writer) => {
+                    match change(&AnyWriter::Elsewhere { writer: writer.clone(), open_reader: Box::new(open_reader) }) {
+                        Err(ForkError::Ask(e)) => {
+                            // A writer that gives up its lock during the check seems to refuse, too, but only once.
+                            let refuses = writer.refuses_requests().then_some(writer.holder().epoch);
+                            let is_lasting = refuses.is_some() && refuses == refused_by;
+                            refused_by = refuses;
+                            let may_pass = is_of_change(&e) && !is_lasting;
+                            (e.into(), may_pass)
+                        }
+                        done => return done,
                     }
-                },
+                }
                 None => match Volume::open(at.clone(), &options) {
                     Ok(volume) => {
-                        let done = here(&volume);
+                        let done = change(&AnyWriter::Here(&volume));
                         // A checkpoint is durable without a clean close.
                         let _ = volume.close();
-                        return Ok(done?);
+                        return done;
                     }
                     Err(e @ (OpenError::Locked { .. } | OpenError::Outbid { .. })) => (e.into(), true),
                     Err(e) => (e.into(), false),
@@ -250,7 +250,7 @@ impl ForkParent for Parent<'_> {
     }
 
     fn release(&self, id: Uuid) -> Result<(), ForkError> {
-        self.with_writer(|volume| volume.release_fork(id), |writer| writer.release_fork(id))
+        self.with_writer(|writer| writer.release_fork(id))
     }
 
     fn has_writer(&self, name: &str) -> Result<bool, ForkError> {
@@ -304,7 +304,7 @@ mod tests {
         volume.create_fork("trial", None).unwrap();
         let reader = Volume::open_read_only(dir.path(), &options).unwrap();
         let late = ForkPin { id: Uuid::from_u128(9), name: Some("trial".into()) };
-        for parent in [Parent::Here(&volume), Parent::Elsewhere(&reader, &options)] {
+        for parent in [Parent::Writer(&volume), Parent::Reader(&reader, &options)] {
             let data_key = parent.key_store().newest_number();
             let ended = parent.hold(late.clone(), None, Some(data_key)).unwrap_err();
             assert!(ended.to_string().contains("has exited"), "{ended}");
@@ -313,7 +313,7 @@ mod tests {
         }
         Volume::open(Placement::from(dir.path()).fork("trial").unwrap(), &options).unwrap().close().unwrap();
 
-        let parent = Parent::Here(&volume);
+        let parent = Parent::Writer(&volume);
         let _at_work = DirectoryLocks::of_fork(parent.azs().unwrap().present(), late.id).unwrap();
         parent.hold(late.clone(), None, Some(parent.key_store().newest_number())).unwrap();
         assert_eq!(parent.pins().unwrap(), [(late.id, "trial".into())]);

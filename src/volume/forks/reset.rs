@@ -27,7 +27,7 @@ impl Volume {
     /// [`Volume::create_fork`]. Only after [`ForkError::ResetUnfinished`] may the fork have changed.
     pub fn reset_fork(&self, name: &str, at: Option<Point>) -> Result<Fork, ForkError> {
         self.found(at.clone())?;
-        Parent::Here(self).reset(name, at)
+        Parent::Writer(self).reset(name, at)
     }
 
     /// Completes or undoes an interrupted reset, if `at` is a fork that has one. Call it before any change to a volume.
@@ -52,7 +52,7 @@ impl Volume {
             ..Options::default()
         };
         let reader = Volume::open_read_only(parent, &of_parent).map_err(ForkError::from);
-        match reader.and_then(|reader| Parent::Elsewhere(&reader, &of_parent).change(&name)?.settle()) {
+        match reader.and_then(|reader| Parent::Reader(&reader, &of_parent).change(&name)?.settle()) {
             // Without a key nothing can be committed to the old fork.
             Err(ForkError::Open(OpenError::Key(_))) if options.keys.is_none() => Ok(()),
             Err(ForkError::Open(e @ OpenError::Key(_))) => Err(e),
@@ -68,9 +68,9 @@ impl Volume {
     /// The same by the parent's own handle, which need not take requests.
     pub(super) fn settle_reset_of(&self, fork: &Placement) -> Result<(), ForkError> {
         let Some((_, name)) = swap::pending(fork) else { return Ok(()) };
-        let parent = Parent::Here(self).azs()?;
+        let parent = Parent::Writer(self).azs()?;
         let _alone = DirectoryLocks::of_change(parent)?;
-        Parent::Here(self).change(&name)?.settle()
+        Parent::Writer(self).change(&name)?.settle()
     }
 }
 
@@ -82,7 +82,7 @@ impl Reader {
     /// The errors of `Volume::reset_fork`; the writer cannot be reached.
     pub fn reset_fork(&self, name: &str, at: Option<Point>, options: &Options) -> Result<Fork, ForkError> {
         at.clone().map(|point| self.find(point)).transpose()?;
-        Parent::Elsewhere(self, options).with_present_keys(|parent| parent.reset(name, at))
+        Parent::Reader(self, options).with_present_keys(|parent| parent.reset(name, at))
     }
 }
 

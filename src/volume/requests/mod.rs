@@ -50,7 +50,7 @@ fn perform(volume: Volume, request: Request) -> Result<String, Refusal> {
         Request::SetWindow { time, bytes } => volume.set_window(time, bytes)?.encode(),
         Request::Backtrack { to } => volume.backtrack(point_of(to))?.encode(),
         Request::ShareTo { at, paths } => share_to(&volume, at.map(point_of), Placement::new(paths))?.encode(),
-        Request::HoldFork { fork, at, data_key } => volume.hold_fork(fork, at.map(point_of), data_key)?.encode(),
+        Request::HoldFork { fork, at, data_key } => volume.hold_fork(&fork, at.map(point_of), data_key)?.encode(),
         Request::ReleaseFork { id } => volume.handle.release_fork(id)?.encode(),
         Request::Rekey { message, walks_family } => rekey(&volume, &message, walks_family)?.encode(),
         Request::Reseal { most } => volume.reseal_own(most.min(TURN))?.encode(),

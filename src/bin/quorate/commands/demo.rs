@@ -1,11 +1,11 @@
 //! The command `demo`: shows on a temporary volume that a file survives the loss of an AZ and one more copy, how the
 //! volume is repaired, how a mistake is undone, and how a reader replaces a dead writer.
 
-use crate::any_writer::AnyWriter;
 use crate::cli_error::{CliError, at_path};
 use crate::commands::info;
 use crate::commands::info::space_chart;
 use crate::commands::repair::compact;
+use crate::context::AnyWriter;
 use crate::context::{Context, close, warn};
 use crate::dev::random::Xorshift;
 use crate::dev::scratch::ScratchDir;

@@ -8,10 +8,10 @@ pub mod moving;
 pub mod replace;
 pub mod verify;
 
-use crate::any_writer::AnyWriter;
 use crate::cli_error::{CliError, SecondTry};
 use crate::commands::info::check;
 use crate::commands::{family, info, settings};
+use crate::context::AnyWriter;
 use crate::context::{CHANGE_MAX, Context, close, warn};
 use crate::help::examples;
 use crate::input::shared::{DAY, VOLUME};
@@ -142,8 +142,7 @@ fn repair_one(ctx: &Context, path: &VolumePath, wait: bool, left: &dyn Fn() -> D
         match wait.then(|| writer.scrub_own().map_err(CliError::from)) {
             Some(Ok(())) => {
                 unheard_since = None;
-                let (health, repaired) =
-                    wait_until_repaired(ctx, &AnyWriter::Elsewhere { ctx, path, writer }, "repair", left())?;
+                let (health, repaired) = wait_until_repaired(ctx, &ctx.other_writer(path, writer), "repair", left())?;
                 // The next writer begins the scrub anew.
                 if let Some(closed) = check_takes_writes(&health).err().filter(|e| e.second_try != SecondTry::Useless) {
                     return Err(closed);
@@ -198,7 +197,7 @@ fn scrub_one(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
             return scrub_and_repair(ctx, path, "scrub", Duration::MAX);
         };
         writer.scrub_own()?;
-        finish(ctx, path, &AnyWriter::Elsewhere { ctx, path, writer }, &Mutex::default(), "scrub", Duration::MAX)
+        finish(ctx, path, &ctx.other_writer(path, writer), &Mutex::default(), "scrub", Duration::MAX)
     })
 }
 

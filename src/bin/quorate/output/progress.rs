@@ -1,7 +1,7 @@
 //! Shows how far long work has come: a bar or a spinner on a terminal, else a line every two seconds.
 
-use crate::any_writer::AnyWriter;
 use crate::cli_error::CliError;
+use crate::context::AnyWriter;
 use crate::context::Context;
 use crate::output::render;
 use indicatif::{ProgressBar, ProgressStyle};

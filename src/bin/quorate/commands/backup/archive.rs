@@ -1,12 +1,12 @@
 //! The commands that read a backup.
 
 use super::{URL, bucket, no_backup};
-use crate::any_writer::AnyWriter;
 use crate::cli_error::CliError;
 use crate::commands::family;
 use crate::commands::info::print_labelled;
 use crate::commands::repair::cold::finish_coding;
 use crate::commands::ties;
+use crate::context::AnyWriter;
 use crate::context::{Context, close, note, warn};
 use crate::help::examples;
 use crate::input::restore_point;

@@ -1,8 +1,8 @@
 //! The command `cold`: chooses between full copies and fragments for the settled log, and waits until it has that form.
 
-use crate::any_writer::AnyWriter;
 use crate::cli_error::{CliError, SecondTry};
 use crate::commands::family;
+use crate::context::AnyWriter;
 use crate::context::{Context, note, warn};
 use crate::help::examples;
 use crate::input::parse;

@@ -1,7 +1,7 @@
 //! The command `compact`: reclaims all dead space of the log now, without waiting until it is a fifth.
 
-use crate::any_writer::AnyWriter;
 use crate::cli_error::{CliError, SecondTry};
+use crate::context::AnyWriter;
 use crate::context::{Context, warn};
 use crate::help::examples;
 use crate::input::parse;
@@ -62,7 +62,7 @@ fn with_present_writer(ctx: &Context, path: &VolumePath, timeout: Duration) -> R
     };
     let (had_parts, journal_before) = unfreed();
     let holder = writer.holder();
-    compact(ctx, &AnyWriter::Elsewhere { ctx, path, writer }, timeout)?;
+    compact(ctx, &ctx.other_writer(path, writer), timeout)?;
     let (has_parts, journal) = unfreed();
     // A writer that goes on has a newer journal.
     if had_parts && has_parts || journal.is_some() && journal == journal_before {

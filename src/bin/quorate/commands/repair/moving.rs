@@ -4,9 +4,9 @@
 //! lie there, the AZ's old path becomes a link to it. So the volume opens after a crash at any moment, under its old
 //! name, and the same command goes on. The slots of named forks go to `forks/NAME` in the new AZ before it takes over.
 
-use crate::any_writer::AnyWriter;
 use crate::cli_error::{CliError, at_path};
 use crate::commands::{family, repair, settings};
+use crate::context::AnyWriter;
 use crate::context::{Context, warn};
 use crate::help::examples;
 use crate::input::misnamed::quoted;

@@ -1,8 +1,8 @@
 //! The command `replace`: moves a slot to another directory, with or without a running writer.
 
-use crate::any_writer::AnyWriter;
 use crate::cli_error::{CliError, at_path};
 use crate::commands::{family, repair, settings};
+use crate::context::AnyWriter;
 use crate::context::Context;
 use crate::help::examples;
 use crate::input::parse;

@@ -1,15 +1,29 @@
-//! The writer of a volume, in this process or in another one. Commands do the same with both.
+//! The writer of a volume, in this process or in another one.
 
-use crate::cli_error::CliError;
-use crate::context::Context;
-use crate::input::volume_path::VolumePath;
-use quorate::{AskError, Backtrack, Cold, Health, Keys, MemberInfo, Point, RunningWriter, Snapshot, Volume};
-use std::time::Duration;
+use crate::engine::checkpoint::fork_pin::ForkPin;
+use crate::error::{AskError, HistoryError};
+use crate::volume::Volume;
+use crate::volume::history::Point;
+use crate::volume::reader::Reader;
+use crate::volume::requests::running_writer::RunningWriter;
+use uuid::Uuid;
+#[cfg(feature = "cli")]
+use {
+    crate::{Backtrack, Cold, ColdError, Health, Keys, MemberInfo, Snapshot},
+    std::time::Duration,
+};
 
-/// The methods are those of [`Volume`]. The ones that wait return whether the work is done, and the volume's health.
-pub enum AnyWriter<'a> {
+/// The methods are those of [`Volume`], and fail with the caller's error type `E`.
+pub enum AnyWriter<'a, E> {
+    /// This process has opened the volume.
     Here(&'a Volume),
-    Elsewhere { writer: RunningWriter, ctx: &'a Context, path: &'a VolumePath },
+    /// Another process has.
+    Elsewhere {
+        /// Takes the requests.
+        writer: RunningWriter,
+        /// Opens the volume's newest state.
+        open_reader: Box<dyn Fn() -> Result<Reader, E> + Sync + 'a>,
+    },
 }
 
 /// Calls a method that both kinds of writer have.
@@ -22,41 +36,54 @@ macro_rules! on_either {
     };
 }
 
-impl AnyWriter<'_> {
+impl<E: From<HistoryError> + From<AskError>> AnyWriter<'_, E> {
+    pub(crate) fn hold_fork(&self, fork: &ForkPin, at: Option<Point>, data_key: Option<u32>) -> Result<(), E> {
+        on_either!(self.hold_fork(fork, at, data_key))
+    }
+
+    pub(crate) fn release_fork(&self, id: Uuid) -> Result<(), E> {
+        on_either!(self.release_fork(id))
+    }
+}
+
+/// The methods that wait return whether the work is done, and the volume's health.
+#[cfg(feature = "cli")]
+#[allow(missing_docs, clippy::missing_errors_doc, reason = "`Volume` documents them")]
+impl<E: From<HistoryError> + From<AskError> + From<ColdError>> AnyWriter<'_, E> {
     /// The volume, if this process has opened it.
     pub fn here(&self) -> Option<&Volume> {
         if let AnyWriter::Here(volume) = self { Some(volume) } else { None }
     }
 
-    pub fn snapshot(&self, name: &str) -> Result<Snapshot, CliError> {
+    pub fn snapshot(&self, name: &str) -> Result<Snapshot, E> {
         on_either!(self.snapshot(name))
     }
 
-    pub fn delete_snapshot(&self, name: &str) -> Result<(), CliError> {
+    pub fn delete_snapshot(&self, name: &str) -> Result<(), E> {
         on_either!(self.delete_snapshot(name))
     }
 
-    pub fn forget_rewinds(&self) -> Result<(), CliError> {
+    pub fn forget_rewinds(&self) -> Result<(), E> {
         on_either!(self.forget_rewinds())
     }
 
-    pub fn set_window(&self, time: Duration, bytes: u64) -> Result<(), CliError> {
+    pub fn set_window(&self, time: Duration, bytes: u64) -> Result<(), E> {
         on_either!(self.set_window(time, bytes))
     }
 
-    pub fn backtrack(&self, to: Point) -> Result<Backtrack, CliError> {
+    pub fn backtrack(&self, to: Point) -> Result<Backtrack, E> {
         on_either!(self.backtrack(to))
     }
 
-    pub fn set_cold(&self, form: Cold) -> Result<(), CliError> {
+    pub fn set_cold(&self, form: Cold) -> Result<(), E> {
         on_either!(self.set_cold(form))
     }
 
-    pub fn reseal_own(&self, most: Duration) -> Result<bool, CliError> {
+    pub fn reseal_own(&self, most: Duration) -> Result<bool, E> {
         on_either!(self.reseal_own(most))
     }
 
-    pub fn rekey(&self, keys: &Keys) -> Result<(), CliError> {
+    pub fn rekey(&self, keys: &Keys) -> Result<(), E> {
         match self {
             AnyWriter::Here(volume) => Ok(volume.rekey(keys.clone())?),
             AnyWriter::Elsewhere { writer, .. } => Ok(writer.rekey(keys)?),
@@ -71,14 +98,14 @@ impl AnyWriter<'_> {
     }
 
     /// The health of another process's volume lacks what only the writer knows.
-    pub fn health(&self) -> Result<Health, CliError> {
+    pub fn health(&self) -> Result<Health, E> {
         match self {
             AnyWriter::Here(volume) => Ok(volume.own_health()),
-            AnyWriter::Elsewhere { ctx, path, .. } => Ok(ctx.open_reader(path)?.own_health()),
+            AnyWriter::Elsewhere { open_reader, .. } => Ok(open_reader()?.own_health()),
         }
     }
 
-    pub fn scrub_own(&self) -> Result<(), CliError> {
+    pub fn scrub_own(&self) -> Result<(), E> {
         match self {
             AnyWriter::Here(volume) => volume.scrub_own(),
             AnyWriter::Elsewhere { writer, .. } => writer.scrub_own()?,
@@ -86,7 +113,7 @@ impl AnyWriter<'_> {
         Ok(())
     }
 
-    pub fn wait_repaired(&self, most: Duration) -> Result<(bool, Health), CliError> {
+    pub fn wait_repaired(&self, most: Duration) -> Result<(bool, Health), E> {
         let writer = match self {
             AnyWriter::Here(volume) => return Ok((volume.wait_repaired(most), volume.own_health())),
             AnyWriter::Elsewhere { writer, .. } => writer,
@@ -100,7 +127,7 @@ impl AnyWriter<'_> {
         Ok((writer.wait_repaired(most, &mut health)?, health))
     }
 
-    pub fn compact(&self, most: Duration) -> Result<(bool, Health), CliError> {
+    pub fn compact(&self, most: Duration) -> Result<(bool, Health), E> {
         match self {
             AnyWriter::Here(volume) => Ok((volume.compact(most), volume.own_health())),
             AnyWriter::Elsewhere { writer, .. } => {
@@ -111,7 +138,7 @@ impl AnyWriter<'_> {
     }
 
     /// Another process is waited for only up to the end of the log in `health`, because it may go on writing.
-    pub fn wait_cold(&self, most: Duration, mut health: Health) -> Result<(bool, Health), CliError> {
+    pub fn wait_cold(&self, most: Duration, mut health: Health) -> Result<(bool, Health), E> {
         let writer = match self {
             AnyWriter::Here(volume) => return Ok((volume.wait_cold(most)?, volume.own_health())),
             AnyWriter::Elsewhere { writer, .. } => writer,
