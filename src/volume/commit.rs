@@ -4,6 +4,7 @@ use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::base::spans;
 use crate::engine::writer::Writer;
+use crate::engine::writer::append::pacer::{Pace, is_background_thread};
 use crate::engine::writer::tickets::{Awaited, CommitStatus, EndReason, Waiter};
 use crate::error::{CommitId, WriteError};
 use std::future::Future;
@@ -11,15 +12,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
-
-thread_local! {
-    static IS_BACKGROUND_THREAD: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
-}
-
-/// No group is held for this thread's next commit, which comes only after much other work.
-pub(crate) fn mark_background_thread() {
-    IS_BACKGROUND_THREAD.set(true);
-}
 
 /// A ticket for a commit, which you can wait for or await. It resolves when the commit is acknowledged: four of the six slots
 /// have it, and no other writer has taken over. On a [synchronous](crate::manual::synchronous) volume the bucket has it, too.
@@ -115,6 +107,17 @@ impl Commit {
         }
     }
 
+    /// Makes this step of background work the one `in_flight`. At full speed it is sent, and the step before it is waited for.
+    /// Otherwise it is written with the next commit.
+    pub(crate) fn follow(self, in_flight: &mut Option<Commit>, pace: Pace) -> Result<(), WriteError> {
+        if pace != Pace::FullSpeed {
+            *in_flight = Some(self);
+            return Ok(());
+        }
+        self.send();
+        in_flight.replace(self).map_or(Ok(()), |earlier| earlier.wait())
+    }
+
     /// Waits until the commit is acknowledged.
     ///
     /// # Errors
@@ -135,7 +138,7 @@ impl Commit {
     /// As [`Commit::wait`].
     pub fn wait_for(&self, most: Duration) -> Result<bool, WriteError> {
         self.check_here()?;
-        if !most.is_zero() && !self.writer.tickets.has_reached(self.awaited) && !IS_BACKGROUND_THREAD.get() {
+        if !most.is_zero() && !self.writer.tickets.has_reached(self.awaited) && !is_background_thread() {
             self.writer.tickets.count_thread_wait();
         }
         self.writer.replication.wait_decided(self.awaited, most);

@@ -9,6 +9,7 @@ use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::slot::reserve::FREE_BESIDE_REMOVALS;
 use crate::engine::writer::Writer;
 use crate::engine::writer::append::content::{ChangeKind, KnownPage, MtrChange, MtrContent, ReserveUse};
+use crate::engine::writer::append::pacer::Pace;
 use crate::engine::writer::append::prepare::reserved_space;
 use crate::engine::writer::cleaner::rewrite::BESIDE_PAYLOAD;
 use crate::engine::writer::cleaner::{Cleaner, FreeingFor};
@@ -85,6 +86,18 @@ impl super::Volume {
     pub(crate) fn reserve_for_runs(&self, bytes: u64) {
         let w = &self.handle.writer;
         w.replicator().reserve_for_runs(bytes, w.clock.now());
+    }
+
+    /// How much background work with this lag may append now.
+    pub(crate) fn pace(&self, lag: f64) -> Pace {
+        self.handle.writer.pace(lag)
+    }
+
+    /// Background work with this lag has made a step at this pace.
+    pub(crate) fn note_step(&self, pace: Pace, lag: f64) {
+        if let Pace::Step(bytes) = pace {
+            self.handle.writer.pacer.spend(bytes as u64, lag);
+        }
     }
 
     /// Whether this handle has appended an MTR.

@@ -25,6 +25,7 @@ use crate::engine::page::views::{ReadPoint, Reads};
 use crate::engine::slot::earlier_writes::EarlierWriters;
 use crate::engine::writer::append::Appender;
 use crate::engine::writer::append::content::MtrContent;
+use crate::engine::writer::append::pacer::Pacer;
 use crate::engine::writer::append::prepare::{AppendError, PreparedMtr};
 use crate::engine::writer::checkpoint::{Checkpointer, LastManifest};
 use crate::engine::writer::cleaner::state::CleanerState;
@@ -115,6 +116,7 @@ pub(crate) struct WriterParts {
     pub log_buffer: Arc<LogBuffer>,
     pub reads: Arc<Reads>,
     pub tickets: Arc<CommitTickets>,
+    pub pacer: Arc<Pacer>,
     pub next_page: u64,
     pub pages: u64,
     /// The redo point of the manifest that superblocks name.

@@ -8,6 +8,7 @@ use crate::engine::log::buffer::LogBuffer;
 use crate::engine::page::views::Reads;
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::writer::WriterParts;
+use crate::engine::writer::append::pacer::{Pace, Pacer};
 #[cfg(feature = "sim")]
 use crate::engine::writer::clock::Driver;
 use crate::engine::writer::clock::VolumeClock;
@@ -32,6 +33,7 @@ pub(crate) struct WriterCore {
     pub reads: Arc<Reads>,
     /// Commits that wait for VDL.
     pub tickets: Arc<CommitTickets>,
+    pub pacer: Arc<Pacer>,
     /// Tells waiting threads that something moved.
     pub progress: Progress,
     pub background: BackgroundWaker,
@@ -53,12 +55,18 @@ impl WriterCore {
             log_buffer: parts.log_buffer.clone(),
             reads: parts.reads.clone(),
             tickets: parts.tickets.clone(),
+            pacer: parts.pacer.clone(),
             progress: Progress::new(),
             background: BackgroundWaker::new(),
             gate: AtomicBool::new(false),
             #[cfg(feature = "sim")]
             driver: parts.driver.clone(),
         }
+    }
+
+    /// How much background work with this lag may append now.
+    pub fn pace(&self, lag: f64) -> Pace {
+        self.pacer.pace(lag, self.tickets.vdl(), self.clock.now())
     }
 
     pub fn is_gate_closed(&self) -> bool {

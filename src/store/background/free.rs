@@ -289,7 +289,7 @@ impl Freeing {
         let free = move || {
             // Dropped last, when the thread no longer keeps the volume open.
             let _running = running;
-            crate::volume::commit::mark_background_thread();
+            crate::engine::writer::append::pacer::mark_background_thread();
             while let Some(freeing) = weak.pin()
                 && freeing.free_on()
             {}

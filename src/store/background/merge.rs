@@ -5,6 +5,7 @@
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId};
 use crate::engine::writer::append::content::ReserveUse;
+use crate::engine::writer::append::pacer::Pace;
 use crate::store::background::debt_rules::runs_exceed_bound;
 use crate::store::background::free::Freeing;
 use crate::store::background::recount::Recounter;
@@ -34,7 +35,7 @@ use crate::volume::mtr::Mtr;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A step ends at about this many bytes of log, or an eighth of its journal's limit. Commits wait behind it in the one log.
+/// A step ends at about this many bytes of log, or an eighth of its journal's limit.
 const STEP_BYTES: usize = 128 << 10;
 /// The most leaves of a step. They are read at the same time.
 const STEP_LEAVES: usize = 64;
@@ -67,6 +68,9 @@ pub(crate) struct JournalMerge {
     /// The number of keys that are done.
     pub done: usize,
     rules: RunRules,
+    /// The pace of the present step, and the bytes that the last one has logged for each leaf.
+    pace: Pace,
+    logged_per_leaf: usize,
     /// It was begun by a pause or a call, and not by further commits.
     is_last: bool,
     /// Space is reserved for it, and whether the last step was planned on a volume that has no other.
@@ -149,7 +153,9 @@ impl JournalMerge {
         let Some(entry) = self.catalogue.tree_entry(pages, of_table[0].table())? else {
             return Ok((of_table.len(), Vec::new()));
         };
-        let keys = &of_table[..of_table.len().min(self.run_step_keys.unwrap_or(STEP_KEYS))];
+        let usual = pace::run_step_bytes(self.layer.buffer.journal.limits);
+        let most_keys = self.run_step_keys.map_or(STEP_KEYS, |keys| (keys * self.pace.limit(usual)).div_ceil(usual));
+        let keys = &of_table[..of_table.len().min(most_keys)];
         if self.run_step_keys.is_none() {
             return self.leaves_of(pages, entry.tree, keys, most);
         }
@@ -317,6 +323,7 @@ impl MergeWorker {
         work: &mut Option<JournalMerge>,
         before: Lsn,
         rules: RunRules,
+        pace: Pace,
     ) -> Result<MergeStep, StoreError> {
         work.take_if(|merge| merge.mtr.check_timeline().is_err());
         let merge = match work {
@@ -326,6 +333,7 @@ impl MergeWorker {
                 None => return Ok(MergeStep::Idle),
             },
         };
+        merge.pace = pace;
         // The freeing reports its own errors.
         if !self.volume.has_space_for(SPACE_FOR_STEP) && matches!(self.freeing.free_some(), Ok(true)) {
             return Ok(MergeStep::Moved);
@@ -510,6 +518,8 @@ impl MergeWorker {
             keys,
             done: 0,
             rules,
+            pace: Pace::FullSpeed,
+            logged_per_leaf: self.volume.page_size(),
             is_last: !before.is_none(),
             table: None,
             run_step_keys: None,
@@ -533,9 +543,11 @@ impl MergeWorker {
             pages.prefetch(&leaves);
             // The view would keep a full volume from freeing space for the step.
             drop(pages);
-            self.append_step(merge, planned)
+            self.append_step(merge, planned, leaves.len())
         };
-        let merged = match merge_leaves(merge, STEP_LEAVES) {
+        // A small step has fewer leaves, and not a part of one: each step may log all of a leaf.
+        let leaves = (merge.pace.limit(usize::MAX) / merge.logged_per_leaf).clamp(1, STEP_LEAVES);
+        let merged = match merge_leaves(merge, leaves) {
             Err(e) if e.is_damage() => {
                 merge.run_step_keys = None;
                 merge_leaves(merge, 1)
@@ -545,17 +557,14 @@ impl MergeWorker {
         match merged {
             Err(e) if e.is_damage() => merge.leave(count, e)?,
             Err(e) => return Err(e),
-            Ok(commit) => {
-                commit.send();
-                merge.in_flight.replace(commit).map_or(Ok(()), |earlier| earlier.wait())?;
-            }
+            Ok(commit) => commit.follow(&mut merge.in_flight, merge.pace)?,
         }
         self.locks.lock_commits(&merge.mtr)?.journals(&self.volume)?.merged =
             merge.done as f64 / merge.keys.len() as f64;
         Ok(None)
     }
 
-    fn append_step(&self, merge: &mut JournalMerge, count: usize) -> Result<Commit, StoreError> {
+    fn append_step(&self, merge: &mut JournalMerge, count: usize, leaves: usize) -> Result<Commit, StoreError> {
         // Keys are hidden only under this lock.
         let trees = self.locks.lock_trees()?;
         let layers = self.locks.lock_commits(&merge.mtr)?.journals(&self.volume)?.layers();
@@ -576,6 +585,9 @@ impl MergeWorker {
             mtr.detaches();
         }
         let commit = mtr.append().map_err(of_commit)?;
+        if let Some(logged) = (commit.lsn().0.saturating_sub(after.0) as usize).checked_div(leaves) {
+            merge.logged_per_leaf = logged + 1;
+        }
         let filtered = filtered.map(|pages| (pages, self.volume.newest()));
         drop(trees);
         let keys = &merge.keys[merge.done..][..done];

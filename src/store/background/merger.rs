@@ -3,6 +3,7 @@
 use crate::base::backoff::Backoff;
 use crate::base::lsn::Lsn;
 use crate::engine::disk::limits::start_thread;
+use crate::engine::writer::append::pacer::{self, PAUSE, Pace};
 use crate::engine::writer::cleaner::FreeingFor;
 use crate::engine::writer::tickets::Parked;
 use crate::health::condition::ConditionKind;
@@ -48,8 +49,9 @@ struct MergeWork {
 
 impl MergeWork {
     /// Journals go first, as long as the merges of runs keep up with them. A close leaves the runs to the next writer.
-    fn step(&mut self, merger: &Merger, before: Lsn, depth: MergeDepth) -> Result<MergeStep, StoreError> {
+    fn step(&mut self, merger: &Merger, before: Lsn, depth: MergeDepth, pace: Pace) -> Result<MergeStep, StoreError> {
         let MergeWork { journal, runs, is_stuck } = self;
+        runs.pace = pace;
         runs.rules = if merger.is_eager.load(Ordering::Relaxed) { RunRules::EAGER } else { RunRules::USUAL };
         let with_runs = before.is_none() && merger.is_left.get().is_none();
         if with_runs && runs.is_behind() && runs.step(before)? {
@@ -57,7 +59,7 @@ impl MergeWork {
         }
         let done = journal.as_ref().map_or(0, |merge| merge.done);
         let is_newer = journal.as_ref().is_some_and(|merge| !before.is_none() && merge.made_at >= before);
-        let step = if is_newer { Ok(MergeStep::Idle) } else { merger.worker.step(journal, before, runs.rules) };
+        let step = if is_newer { Ok(MergeStep::Idle) } else { merger.worker.step(journal, before, runs.rules, pace) };
         *is_stuck = step.is_err();
         let step = step?;
         runs.owe(journal.as_ref().filter(|_| with_runs).map_or(0, |merge| merge.done.saturating_sub(done)));
@@ -153,14 +155,15 @@ impl Merger {
     /// Makes one step of the merge of the journals that are older than `before`, or with `Lsn::NONE` of all that are closed and
     /// of the runs that are due. Returns whether there was any. The caller has no lock.
     pub fn merge_some(&self, before: Lsn) -> Result<bool, StoreError> {
-        self.step_and_report(before, MergeDepth::OutOfJournals).map(|step| !matches!(step, MergeStep::Idle))
+        self.step_and_report(Pace::FullSpeed, before, MergeDepth::OutOfJournals)
+            .map(|step| !matches!(step, MergeStep::Idle))
     }
 
-    fn step_and_report(&self, before: Lsn, depth: MergeDepth) -> Result<MergeStep, StoreError> {
+    fn step_and_report(&self, pace: Pace, before: Lsn, depth: MergeDepth) -> Result<MergeStep, StoreError> {
         self.locks.check_here()?;
         let mut work = self.work.lock();
         let removals = self.removals();
-        let step = work.step(self, before, depth);
+        let step = work.step(self, before, depth, pace);
         let mut state = self.locks.lock_newest();
         if !matches!(step, Ok(MergeStep::Idle)) {
             state.journals.iter_mut().for_each(|journals| journals.is_stuck = work.is_stuck);
@@ -213,7 +216,7 @@ impl Merger {
             // Runs are merged only until pages are freed. An error becomes the condition.
             let mut goes_on = !is_stuck && self.merge_all(MergeDepth::OutOfJournals).is_ok();
             while goes_on && self.freeing.steps() == steps {
-                let step = self.step_and_report(before, MergeDepth::IntoTrees);
+                let step = self.step_and_report(Pace::FullSpeed, before, MergeDepth::IntoTrees);
                 goes_on = matches!(step, Ok(MergeStep::Moved | MergeStep::Ended(_)));
             }
             // After an error the volume is still full, which the commit reports.
@@ -230,7 +233,7 @@ impl Merger {
             return Ok(());
         }
         for _ in 0..steps {
-            let goes_on = match self.step_and_report(Lsn::NONE, MergeDepth::OutOfJournals)? {
+            let goes_on = match self.step_and_report(Pace::FullSpeed, Lsn::NONE, MergeDepth::OutOfJournals)? {
                 MergeStep::Moved => true,
                 MergeStep::Ended(None) => {
                     self.locks.lock_newest().journals.as_ref().is_some_and(|all| all.layers().0.len() > journals_left)
@@ -267,7 +270,10 @@ impl Merger {
         }
         let depth = if is_close { MergeDepth::OutOfJournals } else { MergeDepth::IntoTrees };
         let has_moved = !is_left
-            && matches!(self.step_and_report(before, depth), Ok(MergeStep::Moved | MergeStep::Ended(_)))
+            && matches!(
+                self.step_and_report(Pace::FullSpeed, before, depth),
+                Ok(MergeStep::Moved | MergeStep::Ended(_))
+            )
             || matches!(self.freeing.free_some(), Ok(true));
         if !has_moved {
             self.freeing.reserve.resize_if_due();
@@ -278,7 +284,7 @@ impl Merger {
     /// Merges all that was committed before the call.
     pub fn merge_all(&self, depth: MergeDepth) -> Result<(), StoreError> {
         let before = self.volume.appended();
-        while !matches!(self.step_and_report(before, depth)?, MergeStep::Idle) {}
+        while !matches!(self.step_and_report(Pace::FullSpeed, before, depth)?, MergeStep::Idle) {}
         Ok(())
     }
 
@@ -296,7 +302,7 @@ impl Merger {
         let run = move || {
             // Dropped last, when the thread no longer keeps the volume open.
             let _running = running;
-            crate::volume::commit::mark_background_thread();
+            pacer::mark_background_thread();
             let now = Instant::now();
             let mut thread = MergerThread {
                 merger,
@@ -404,8 +410,16 @@ impl MergerThread {
         }
         let has_runs = state.journals.as_ref().is_some_and(|journals| journals.has_runs);
         let may_be_empty = state.journals.is_none();
+        let lag = state.journals.as_ref().map_or(1.0, |journals| journals.merge_lag(&merger.volume));
         drop(state);
-        let step = merger.step_and_report(before, MergeDepth::OutOfJournals);
+        let pace = merger.volume.pace(lag);
+        if pace == Pace::Wait {
+            return Some(PAUSE);
+        }
+        let step = merger.step_and_report(pace, before, MergeDepth::OutOfJournals);
+        if matches!(step, Ok(MergeStep::Moved)) {
+            merger.volume.note_step(pace, lag);
+        }
         self.has_failed = step.is_err() && (may_be_empty || merger.work.lock().is_stuck);
         match step {
             // A state without a catalogue has no journal.

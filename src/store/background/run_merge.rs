@@ -5,6 +5,7 @@
 
 use crate::base::lsn::Lsn;
 use crate::engine::writer::append::content::ReserveUse;
+use crate::engine::writer::append::pacer::Pace;
 use crate::store::background::free::Freeing;
 use crate::store::background::run_rules::{RunPlan, RunRules, TableRuns};
 use crate::store::background::shrink::Shrinker;
@@ -40,8 +41,8 @@ struct RunMerge {
     plan: RunPlan,
     /// The keys below this one are done.
     from: Vec<u8>,
-    /// The steps since the sources have last lost those keys.
-    steps: u32,
+    /// The steps since the sources have last lost those keys. A small one counts in part.
+    steps: f64,
     /// A call waits for its end.
     is_awaited: bool,
 }
@@ -58,14 +59,14 @@ impl RunMerge {
         Ok(TreeUnion::new(self.sources(pages)?.iter().map(|run| run.tree), &(self.from.clone(), to)))
     }
 
-    /// Reads the next leaves of the table's tree that get entries. Returns the lowest key after them.
-    fn read_ahead(&self, pages: &TxnSnapshot) -> Result<Option<Vec<u8>>, StoreError> {
+    /// Reads the next leaves of the table's tree that get entries, of so many bytes. Returns the lowest key after them.
+    fn read_ahead(&self, pages: &TxnSnapshot, bytes: usize) -> Result<Option<Vec<u8>>, StoreError> {
         let table = self.catalogue.tree_entry(pages, self.table)?.filter(|_| self.plan.target.is_none());
         let Some(table) = table else { return Ok(None) };
         let mut entries = self.entries(pages, None)?;
         let mut leaves = Vec::new();
         let mut end = None;
-        while leaves.len() * pages.page_size() < STEP_LEAF_BYTES
+        while leaves.len() * pages.page_size() < bytes
             && let Some((key, _)) = entries.next(RangeEnd::Front, pages)?
         {
             let path = table.tree.path_to(pages, &key)?;
@@ -128,12 +129,21 @@ pub(super) struct RunMerger {
     freeing: Arc<Freeing>,
     shrinker: Arc<Shrinker>,
     pub rules: RunRules,
+    pub pace: Pace,
     schedule: RunSchedule,
 }
 
 impl RunMerger {
     pub fn new(volume: Volume, locks: Arc<Locks>, freeing: Arc<Freeing>, shrinker: Arc<Shrinker>) -> RunMerger {
-        RunMerger { volume, locks, freeing, shrinker, rules: RunRules::USUAL, schedule: RunSchedule::default() }
+        RunMerger {
+            volume,
+            locks,
+            freeing,
+            shrinker,
+            rules: RunRules::USUAL,
+            pace: Pace::FullSpeed,
+            schedule: RunSchedule::default(),
+        }
     }
 
     /// So many keys have left a journal. Each may be copied once for each level, and once to the tree.
@@ -203,7 +213,7 @@ impl RunMerger {
             if plan.target.is_none() {
                 schedule.merges.retain(|merge| merge.table != table);
             }
-            schedule.merges.push(RunMerge { catalogue, table, plan, from: Vec::new(), steps: 0, is_awaited });
+            schedule.merges.push(RunMerge { catalogue, table, plan, from: Vec::new(), steps: 0.0, is_awaited });
         }
         schedule.planned_at = oldest;
         schedule.awaited_below = schedule.awaited_below.max(before);
@@ -233,7 +243,7 @@ impl RunMerger {
         let mtr = self.volume.begin();
         let schedule = std::mem::take(&mut self.schedule);
         let mut begun =
-            schedule.merges.into_iter().filter(|merge| merge.steps > 0 && schedule.timeline == mtr.timeline());
+            schedule.merges.into_iter().filter(|merge| merge.steps > 0.0 && schedule.timeline == mtr.timeline());
         begun.try_for_each(|mut merge| self.trim(&mut merge, &mtr, false))
     }
 
@@ -245,10 +255,8 @@ impl RunMerger {
         if is_short && matches!(self.freeing.free_some(), Ok(true)) {
             return Ok(true);
         }
-        let goes_on = match merge.steps >= if is_short { 1 } else { self.rules.steps_to_trim } {
-            true => self.trim(merge, mtr, false).map(|()| true),
-            false => self.copy(merge, mtr),
-        };
+        let must_trim = if is_short { merge.steps > 0.0 } else { merge.steps >= self.rules.steps_to_trim.into() };
+        let goes_on = if must_trim { self.trim(merge, mtr, false).map(|()| true) } else { self.copy(merge, mtr) };
         match goes_on {
             Err(e) if e.is_full() && (self.freeing.has_freed_space(freed) || self.shrinker.gain_space()?) => Ok(true),
             goes_on => goes_on,
@@ -257,7 +265,8 @@ impl RunMerger {
 
     /// Copies the next entries. If none is left it removes the sources, and returns false.
     fn copy(&mut self, merge: &mut RunMerge, mtr: &Mtr) -> Result<bool, StoreError> {
-        let end = merge.read_ahead(&TxnSnapshot::new(self.volume.newest()))?;
+        let leaf_bytes = self.pace.limit(STEP_LEAF_BYTES);
+        let end = merge.read_ahead(&TxnSnapshot::new(self.volume.newest()), leaf_bytes)?;
         // Keys leave the sources only under this lock.
         let trees = self.locks.lock_trees()?;
         let mut edit = Edit::of_merge(&self.volume, mtr.again());
@@ -268,7 +277,9 @@ impl RunMerger {
         let mut left = merge.entries(&edit, end.clone())?;
         let mut entries = Vec::new();
         let mut bytes = 0;
-        let most = pace::run_step_bytes(pace::limits(self.volume.write_buffer_bytes()));
+        let usual = pace::run_step_bytes(pace::limits(self.volume.write_buffer_bytes()));
+        // A step into the tree ends with its last leaf.
+        let most = if end.is_some() { usual } else { self.pace.limit(usual) };
         while bytes < most
             && let Some((key, value)) = left.next(RangeEnd::Front, &edit)?
         {
@@ -290,10 +301,9 @@ impl RunMerger {
             BufferRegistry::of(&view).filters.add(&view, merge.table, &changed, None, memory);
         }
         merge.from = next;
-        merge.steps += 1;
+        merge.steps += leaf_bytes as f64 / STEP_LEAF_BYTES as f64;
         self.schedule.owed = self.schedule.owed.saturating_sub(done);
-        commit.send();
-        self.schedule.in_flight.replace(commit).map_or(Ok(()), |earlier| earlier.wait())?;
+        commit.follow(&mut self.schedule.in_flight, self.pace)?;
         Ok(true)
     }
 
@@ -314,7 +324,7 @@ impl RunMerger {
         }
         let commit = self.append(edit)?;
         drop(trees);
-        merge.steps = 0;
+        merge.steps = 0.0;
         self.schedule.in_flight = None;
         if is_end {
             self.freeing.reserve.resize_for_runs(&TxnSnapshot::new(self.volume.newest()));

@@ -13,7 +13,7 @@ pub(crate) const AGE_MAX: Duration = Duration::from_secs(60);
 /// A larger commit changes the trees directly. An MTR holds twice as much.
 pub(crate) const COMMIT_MAX: u32 = 4 << 20;
 /// Commits can fill this share of a journal while the merge of the one before it has done nothing.
-const HEAD_START: f64 = 0.1;
+const HEAD_START: f64 = 0.3;
 /// With less space than this the shrinking goes on once it has begun, because it removes keys at a gain and a merge at a cost.
 pub(crate) const SPACE_AFTER_SHRINKING: u64 = 16 << 20;
 /// The most bytes of entries that a step takes to or from sorted runs. Commits wait behind it in the one log.
@@ -49,10 +49,30 @@ pub(crate) fn must_wait(fill: f64, unmerged: f64) -> bool {
     unmerged > 0.0 && fill > 1.0 - (1.0 - HEAD_START) * unmerged.min(1.0)
 }
 
-/// Whether a journal that is not full should be merged all the same. `wasted` is the work that it has cost readers: a queue
-/// passes over its removed keys at each read, for example. A merge costs about as much as four reads of each entry.
+/// The lag of a merge that has done this share of its work, while the next journal has done the share `used` of its life. It is 1
+/// a little before commits [must wait](must_wait).
+pub(crate) fn merge_lag(used: f64, merged: f64) -> f64 {
+    (used - (1.0 - HEAD_START) * merged) / (0.8 * HEAD_START)
+}
+
+/// The share of its life that a journal has used, by its size, the log since it was made, or its age.
+pub(crate) fn life_used(size: JournalSize, limits: JournalSize, log: u64, age: Duration) -> f64 {
+    fill(size, limits).max(log as f64 / log_max(limits) as f64).max(age.div_duration_f64(AGE_MAX))
+}
+
+fn log_max(limits: JournalSize) -> u64 {
+    LOG_MAX.max(2 * u64::from(limits.bytes))
+}
+
+/// Whether a journal has cost readers more than its merge would. A queue passes over its removed keys at each read, for example.
+/// A merge costs about as much as four reads of each entry.
+pub(crate) fn is_wasteful(size: JournalSize, wasted: u64) -> bool {
+    wasted > 20_000 + 4 * u64::from(size.entries)
+}
+
+/// Whether a journal that is not full should be merged all the same. `wasted` is the work that it has cost readers.
 pub(crate) fn should_end(size: JournalSize, limits: JournalSize, log: u64, wasted: u64) -> bool {
-    log > LOG_MAX.max(2 * u64::from(limits.bytes)) || wasted > 20_000 + 4 * u64::from(size.entries)
+    log > log_max(limits) || is_wasteful(size, wasted)
 }
 
 #[cfg(test)]
@@ -72,15 +92,16 @@ mod tests {
     fn commits_keep_step_with_the_merge() {
         let rows = [
             (0.99, 0.0, false),
-            (0.09, 1.0, false),
-            (0.11, 1.0, true),
-            (0.09, 2.0, false),
-            (0.54, 0.5, false),
-            (0.56, 0.5, true),
+            (0.29, 1.0, false),
+            (0.31, 1.0, true),
+            (0.29, 2.0, false),
+            (0.64, 0.5, false),
+            (0.66, 0.5, true),
             (0.9, 0.01, false),
         ];
         for (fill, unmerged, waits) in rows {
             assert_eq!(must_wait(fill, unmerged), waits, "{fill} {unmerged}");
+            assert!(!waits || merge_lag(fill, 1.0 - unmerged) > 1.0, "the merge runs at full speed by then");
         }
     }
 

@@ -27,6 +27,9 @@ const REMOVAL_MEMORY: u64 = 32 << 20;
 /// The space for a merge is checked again after so many bytes of log.
 const SPACE_CHECKED_FOR: u64 = 256 << 10;
 
+/// The lag of a merge that no open journal waits for: that of sorted runs, or one beside direct commits.
+const LAG_WITHOUT_DEADLINE: f64 = 0.6;
+
 /// The journal that takes commits.
 pub(crate) struct OpenJournal {
     pub buffer: Arc<WriteBuffer>,
@@ -158,6 +161,20 @@ impl Journals {
         let layers = self.layers();
         self.registry.keep(at, &layers);
         volume.expect_frees_from(layers.0.first().map(|oldest| oldest.buffer.journal.made_at));
+    }
+
+    /// The lag of the merges, for the pacer.
+    pub fn merge_lag(&self, volume: &Volume) -> f64 {
+        match (&self.closed[..], &self.open) {
+            ([closed], _) if pace::is_wasteful(closed.size(), closed.buffer.wasted.load(Ordering::Relaxed)) => 1.0,
+            ([_], Some(open)) => {
+                let Journal { made_at, limits, .. } = open.buffer.journal;
+                let log = volume.appended().0.saturating_sub(made_at.0);
+                pace::merge_lag(pace::life_used(open.end.size, limits, log, open.opened_at.elapsed()), self.merged)
+            }
+            ([_, _, ..], _) => 1.0,
+            _ => LAG_WITHOUT_DEADLINE,
+        }
     }
 
     /// The share of its work that the merge has left, of a full journal at most.

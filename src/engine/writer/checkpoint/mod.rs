@@ -12,6 +12,7 @@ use crate::engine::page::overlay::Layer;
 use crate::engine::page::views::ReadPoint;
 use crate::engine::seal::keyring::KeyList;
 use crate::engine::writer::append::Appender;
+use crate::engine::writer::append::pacer::Pace;
 use crate::engine::writer::checkpoint::rewind::Rewind;
 use crate::engine::writer::checkpoint::steps::{Checkpoint, CheckpointStep};
 use crate::engine::writer::cleaner::state::CleanerState;
@@ -26,10 +27,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Commits were made within this time: a checkpoint gives way to them.
-const ACTIVE: Duration = Duration::from_millis(100);
-/// Bytes of a checkpoint that may be appended beside commits before they are durable.
-const BESIDE: u64 = 32 << 10;
 /// How often a thread that waits for a checkpoint checks again.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -153,17 +150,20 @@ impl Checkpointer {
     pub fn drive(&self) -> bool {
         let mut running = self.running.lock();
         let Some(checkpoint) = running.as_mut() else { return false };
+        let lag = self.lag();
         // The number of steps is bounded: the next turn of the background thread goes on.
         for _ in 0..512 {
-            match checkpoint.step(self) {
-                // Commits that come now wait for what the checkpoint has appended, so it appends no more until that is
-                // durable.
-                Ok(CheckpointStep::More)
-                    if self.gives_way() && self.core.log_buffer.tail() > self.core.tickets.vdl() + BESIDE =>
-                {
-                    self.replication.poll_soon();
-                    return true;
-                }
+            let pace = self.core.pace(lag);
+            if pace == Pace::Wait {
+                self.replication.poll_soon();
+                return true;
+            }
+            let tail = self.core.log_buffer.tail();
+            let step = checkpoint.step(self);
+            if pace != Pace::FullSpeed {
+                self.core.pacer.spend(self.core.log_buffer.tail().0.saturating_sub(tail.0), lag);
+            }
+            match step {
                 Ok(CheckpointStep::More) => (),
                 Ok(CheckpointStep::Wait) => return true,
                 Ok(CheckpointStep::Done) => {
@@ -184,13 +184,14 @@ impl Checkpointer {
         true
     }
 
-    /// The checkpoint gives way to commits: there are some, and the next checkpoint is not due yet.
-    fn gives_way(&self) -> bool {
-        let last = Duration::from_micros(self.appender.last_commit_us());
-        let active = !last.is_zero() && self.core.clock.now() < last + ACTIVE;
+    /// The lag of the checkpoint under way, for the pacer. It reaches 1 when the next one is due.
+    fn lag(&self) -> f64 {
+        if self.core.overlay_is_full() || self.timeline.is_on() || self.core.reads.closed.load(Ordering::SeqCst) {
+            return 1.0;
+        }
         let log = self.core.log_buffer.published().0.saturating_sub(self.redo().0);
-        let late = log > 2 * self.core.options.checkpoint_bytes || self.core.overlay_is_full();
-        active && !late && !self.timeline.is_on() && !self.core.reads.closed.load(Ordering::SeqCst)
+        // Callers may wait for it, so it is never put off for long.
+        (log as f64 / (2.0 * self.core.options.checkpoint_bytes as f64)).max(0.6)
     }
 
     /// Enough has changed since the last checkpoint.

@@ -27,8 +27,7 @@ use std::sync::Arc;
 
 /// Bytes of pages in one MTR.
 const BATCH_BYTES: usize = 512 << 10;
-/// The same where space may be short, or where commits would wait behind the MTR. With 512 KiB there, commits of
-/// whole pages are 12 % slower on a disk, and 16 % on RAM disks.
+/// The same where space may be short.
 const BATCH_LOW_SPACE: usize = 128 << 10;
 /// Pages that one step looks up for each reading thread: many, so that the threads do not wait long for the slowest
 /// read.
@@ -190,7 +189,7 @@ impl Relocator {
         mut e: ExtentCleaner,
     ) -> Result<CleanerStep, WriteError> {
         let low_space = e.low_space;
-        let most = if low_space || r.beside { BATCH_LOW_SPACE } else { BATCH_BYTES };
+        let most = if low_space { BATCH_LOW_SPACE } else { r.step_bytes.unwrap_or(BATCH_BYTES).max(1) };
         // A frame that is cleaned in part frees nothing, so nothing is relocated before everything is known to fit.
         let gathers = low_space && !(e.pages.is_empty() && e.parts.is_empty() && e.leaves.is_empty());
         if !gathers && e.purpose == Purpose::Trial {

@@ -15,6 +15,7 @@ use crate::engine::cleaner::room;
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::writer::append::Appender;
+use crate::engine::writer::append::pacer::{PAUSE, Pace};
 use crate::engine::writer::checkpoint::Checkpointer;
 use crate::engine::writer::cleaner::extent::{ExtentCleaner, Relocator};
 use crate::engine::writer::cleaner::puncher::Puncher;
@@ -52,12 +53,10 @@ pub(super) mod throttle;
 
 /// Replaces [`LEAST_DEAD`] when a caller asked for all space that can be reclaimed.
 const LEAST_DEAD_ASKED: u64 = 32;
-/// While commits are made the cleaner rests this many times as long as its step took.
+/// While the cleaner waits for something, it rests this many times as long as its step took.
 const REST: u32 = 3;
 /// A longer step earns no more rest: a disk has hung, or the process was stopped.
 const TOOK_MAX: Duration = Duration::from_millis(200);
-/// While commits are made the cleaner appends no more if this much log is not durable yet.
-const BESIDE: u64 = 128 << 10;
 /// Cleaning that was put off begins this long after the last commit.
 const PATIENCE: Duration = Duration::from_millis(500);
 /// The same for a log that has grown into its room. That is much work, which a short pause must not begin.
@@ -188,24 +187,31 @@ impl Cleaner {
         if reclaim.put_off && self.patience(&reclaim).is_none() {
             (reclaim.put_off, reclaim.idle_at) = (false, None);
         }
-        let busy = std::mem::replace(&mut reclaim.appended, self.appender.appended()) < self.appender.appended();
         reclaim.room = self.room(reclaim.estimate.live);
         let left = self.left_until_behind(&reclaim);
         self.throttle.set(left);
         let behind = left == 0;
-        let busy = busy && !behind;
-        reclaim.beside = busy;
+        let lag = self.lag(&reclaim, left, now);
+        let pace = self.core.pace(lag);
+        if pace == Pace::Wait && reclaim.extent.is_some() {
+            return Some(PAUSE);
+        }
+        reclaim.step_bytes = Some(pace.limit(usize::MAX)).filter(|_| pace != Pace::FullSpeed);
+        let relocated = reclaim.relocated_bytes;
         let spared = self.spared_now(&reclaim, now);
         if std::mem::replace(&mut reclaim.spared, spared).is_some_and(|before| spared != Some(before)) {
             reclaim.idle_at = None;
         }
         let mut step = self.step(&mut reclaim);
         for _ in 1..STEPS {
-            let full = busy && self.core.log_buffer.tail() > self.core.tickets.vdl() + BESIDE;
-            if full || !matches!(step, Ok(CleanerStep::More)) || self.core.clock.now() > now + TURN {
+            let is_spent = reclaim.step_bytes.is_some_and(|most| reclaim.relocated_bytes - relocated >= most as u64);
+            if is_spent || !matches!(step, Ok(CleanerStep::More)) || self.core.clock.now() > now + TURN {
                 break;
             }
             step = self.step(&mut reclaim);
+        }
+        if reclaim.step_bytes.take().is_some() {
+            self.core.pacer.spend(reclaim.relocated_bytes - relocated, lag);
         }
         if behind {
             self.core.progress.moved();
@@ -217,7 +223,6 @@ impl Cleaner {
         }
         let took = self.core.clock.now().saturating_sub(now).min(TOOK_MAX);
         let rest = match step {
-            Ok(CleanerStep::More) if busy => took * REST,
             Ok(CleanerStep::More) => Duration::ZERO,
             Ok(CleanerStep::Idle) => {
                 let put_off = reclaim.put_off.then(|| self.patience(&reclaim).unwrap_or_default());
@@ -234,6 +239,18 @@ impl Cleaner {
         }
         let rest = rest.max(Duration::from_millis(1));
         Some(owed.map_or(rest, |owed| owed.min(rest)))
+    }
+
+    /// The cleaner's lag, for the pacer. `left` is the log that may be appended until commits are throttled.
+    fn lag(&self, r: &CleanerState, left: i64, now: Duration) -> f64 {
+        if now < r.low_space_until {
+            return 1.0;
+        }
+        // About this much is left when cleaning begins. The lag is 1 when a quarter of it is.
+        let at_first = self.reserve(r) - r.room + r.estimate.live / 10;
+        let lag = (1.0 - left as f64 / at_first as f64) / 0.75;
+        let is_awaited = r.requested || !r.reseal_below.is_none() || r.extent.as_ref().is_some_and(|e| e.is_damaged());
+        lag.max(if is_awaited { 0.9 } else { 0.25 })
     }
 
     /// Does a bounded part of the work: counts dead images, cleans the extent at hand, takes a sample, or chooses the

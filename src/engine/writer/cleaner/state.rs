@@ -51,8 +51,8 @@ pub struct CleanerState {
     pub(super) stuck_at: u64,
     /// No step before this time.
     pub(super) rests_until: Duration,
-    /// Commits are being made that do not wait for space, so they must not wait long for the cleaner's appends either.
-    pub(super) beside: bool,
+    /// The bytes that the present turn may relocate, unless it runs at full speed.
+    pub(super) step_bytes: Option<usize>,
     /// The `progress` at which there was nothing to do.
     pub(super) idle_at: Option<u64>,
     /// An extent would be cleaned if no commits were made. They make more of it dead, so that less is relocated later.
@@ -79,8 +79,6 @@ pub struct CleanerState {
     pub(super) samples: usize,
     /// The log is far too large and grows faster than it is sampled, so that each sample is acted upon.
     pub(super) sampling_lags: bool,
-    /// The end of the log at the last turn.
-    pub(super) appended: Lsn,
     /// The last estimate of what is kept and what is live.
     pub(super) estimate: LivenessSum,
     /// Bytes of log below the redo point that were left alone because the backup lacks them.

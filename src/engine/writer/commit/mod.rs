@@ -98,7 +98,9 @@ impl Committer {
                     let end = self.appender.finish(prepared);
                     self.cleaner.throttle().appended(end - begin);
                     self.core.log_buffer.wait_published(end, self.core.options.stall_max);
-                    self.appender.note_commit(self.core.clock.now());
+                    let now = self.core.clock.now();
+                    self.appender.note_commit(now);
+                    self.core.pacer.note_commit(begin, end, now);
                     self.core.background.wake();
                     return Ok(end);
                 }

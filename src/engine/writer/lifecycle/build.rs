@@ -14,6 +14,7 @@ use crate::engine::recovery::redo::redo_map;
 use crate::engine::slot::earlier_writes::EarlierWriters;
 use crate::engine::slot::writer_disk::WriterDisk;
 use crate::engine::writer::WriterParts;
+use crate::engine::writer::append::pacer::Pacer;
 use crate::engine::writer::clock::VolumeClock;
 use crate::engine::writer::lifecycle::rekey::KeysAtOpen;
 use crate::engine::writer::replicator::{Replicator, ReplicatorParts};
@@ -76,10 +77,12 @@ pub(crate) fn build(
     let kept = freed.kept(&history);
     past.retain_unnamed(&manifest.freed, &kept);
     log_buffer.set_limit(log_limit(&kept, options.extents_max()));
+    let pacer = Arc::new(Pacer::default());
     let replicator = ReplicatorParts {
         quorum: writer,
         log: log_buffer.clone(),
         tickets: tickets.clone(),
+        pacer: pacer.clone(),
         disk,
         superblocks: all,
         history,
@@ -97,6 +100,7 @@ pub(crate) fn build(
         log_buffer,
         reads: Arc::new(Reads::new(pages)),
         tickets,
+        pacer,
         next_page: manifest.next_page.max(used),
         pages: manifest.pages,
         redo: recovered.named.1.max(Lsn(format::BLOCK_MIN)),

@@ -5,6 +5,8 @@
 //!
 //! Threads that each wait for their commit do the same, and would split into two groups that take turns. Every commit would then
 //! take two trips. So on slow disks a group is *held* until the threads that the last one has acknowledged are back.
+//!
+//! A group with only background work would cost the next commit a trip, too. So it waits for that commit.
 
 use crate::engine::writer::tickets::WaitCounts;
 use std::time::Duration;
@@ -19,6 +21,8 @@ const BURST: u64 = 8;
 const HOLD_TRIP_MIN: Duration = Duration::from_micros(500);
 /// The most groups that are sent without a hold after a hold for which the threads did not come back.
 const SKIPPED_MAX: u32 = 128;
+/// After a group with a commit, background work waits this long for the next one.
+const BACKGROUND_WAIT: Duration = Duration::from_millis(2);
 
 #[derive(Default)]
 pub struct Gathering {
@@ -36,6 +40,9 @@ pub struct Gathering {
     /// The groups that are not held after the last futile hold, and those of them that are left.
     skipped: u32,
     skips_left: u32,
+    /// The last group that was sent has more than background work.
+    has_commits: bool,
+    background_until: Duration,
 }
 
 struct Hold {
@@ -53,9 +60,20 @@ impl Gathering {
         self.waits = waits;
     }
 
+    /// Tells whether the group that is sent has more than background work.
+    pub fn note_commits(&mut self, has_commits: bool) {
+        self.has_commits = has_commits;
+    }
+
+    /// Before this time a group with only background work is sent only if a thread or a task waits for it.
+    pub fn background_until(&self) -> Duration {
+        self.background_until
+    }
+
     /// Four slots have nothing left to write.
     pub fn idle(&mut self, now: Duration, mtrs: impl FnOnce() -> u64, waits: impl FnOnce() -> WaitCounts) {
         let Some(sent) = self.sent.take() else { return };
+        self.background_until = if self.has_commits { now + BACKGROUND_WAIT } else { Duration::ZERO };
         self.trip = (self.trip * 7 + now.saturating_sub(sent).min(GATHER_MAX)) / 8;
         if self.trip >= TRIP_MIN && mtrs() - self.counts[0] >= BURST {
             self.until = now + self.trip;

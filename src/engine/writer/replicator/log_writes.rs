@@ -19,6 +19,7 @@ impl Replicator {
         let with_large_sectors = self.follow_sectors();
         let mut closed = self.take_closed();
         if self.replicas.quorum.wants_group() && !self.gathers() && self.replicas.log.close_group() {
+            self.gathering.note_commits(self.pacer.commit_end() > self.replicas.quorum.closed_end());
             self.gathering.sent(self.replicas.now, self.replicas.log.mtrs(), self.replicas.tickets.wait_counts());
             self.take_closed();
             closed = true;
@@ -78,10 +79,17 @@ impl Replicator {
 
     /// Whether the open group waits for more commits, although the slots are idle.
     fn gathers(&mut self) -> bool {
-        let ReplicaSet { now, log, tickets, closing, .. } = &self.replicas;
+        let ReplicaSet { now, log, tickets, closing, quorum, .. } = &self.replicas;
         let waits = || tickets.wait_counts();
         self.gathering.idle(*now, || log.mtrs(), waits);
-        !closing && (self.gathering.holds(*now, waits) || *now < self.gathering.until() && !tickets.any())
+        if *closing {
+            return false;
+        }
+        if self.gathering.holds(*now, waits) {
+            return true;
+        }
+        let awaits_commit = self.pacer.commit_end() <= quorum.closed_end() && *now < self.gathering.background_until();
+        (awaits_commit || *now < self.gathering.until()) && !tickets.any()
     }
 
     /// Until this time the open group may be held although threads wait for it.

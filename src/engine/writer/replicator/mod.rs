@@ -40,6 +40,7 @@ use crate::engine::quorum::cursors::{FenceCheck, QuorumState};
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::repair::copies::{LogPart, SlotCopy};
 use crate::engine::slot::writer_disk::{Completion, WriterDisk};
+use crate::engine::writer::append::pacer::Pacer;
 use crate::engine::writer::replicator::fence::{CheckResult, FenceChecks};
 use crate::engine::writer::replicator::punching::Punching;
 use crate::engine::writer::replicator::repair::Repair;
@@ -59,6 +60,7 @@ pub struct Replicator {
     replicas: ReplicaSet,
     fence: FenceChecks,
     gathering: gather::Gathering,
+    pacer: Arc<Pacer>,
     /// None if all slots are written at once.
     stagger: Option<stagger::Stagger>,
     space: SpaceAhead,
@@ -83,6 +85,7 @@ pub struct ReplicatorParts {
     pub quorum: QuorumState,
     pub log: Arc<LogBuffer>,
     pub tickets: Arc<CommitTickets>,
+    pub pacer: Arc<Pacer>,
     pub disk: Box<dyn WriterDisk>,
     /// The newest one of each slot.
     pub superblocks: [Superblock; SLOTS],
@@ -97,7 +100,7 @@ pub struct ReplicatorParts {
 
 impl Replicator {
     pub fn new(parts: ReplicatorParts, options: &Options) -> Replicator {
-        let ReplicatorParts { quorum, log, tickets, disk, superblocks, history, freed, epoch, covering } = parts;
+        let ReplicatorParts { quorum, log, tickets, pacer, disk, superblocks, history, freed, epoch, covering } = parts;
         let begin = quorum.begin();
         let (mounts, mut events) = (superblocks[0].mounts, Events::default());
         covering.iter().for_each(|slot| events.push(Event::Covered { slot }));
@@ -105,6 +108,7 @@ impl Replicator {
         Replicator {
             fence: FenceChecks::default(),
             gathering: gather::Gathering::default(),
+            pacer,
             stagger: options.stagger.then(stagger::Stagger::default),
             space: SpaceAhead::new(begin),
             zeroing: Zeroing::new(options.zero_chunk),

@@ -1,0 +1,196 @@
+//! One budget for the background work that appends to the log: merges, cleaning and checkpoints.
+//!
+//! There is one log, so a commit waits for all that was appended before it. While commits are made, background work therefore
+//! appends only in proportion to them, and in small steps. Each step is written together with the next commit.
+//!
+//! Each kind of work states its *lag*: 0 if it has plenty of time, and 1 shortly before commits would have to wait for it. The
+//! higher the lag, the more bytes it gets for each byte that is committed. So it settles at the pace that keeps up, and need not
+//! know that pace. With a lag of 1, or without commits, it runs at full speed.
+
+use crate::base::lsn::{Lsn, format};
+use parking_lot::Mutex;
+use std::cell::Cell;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+/// Work runs at full speed this long after the last commit, if that is durable.
+const QUIET: Duration = Duration::from_millis(5);
+/// Work that has used up the budget asks again after this time.
+pub(crate) const PAUSE: Duration = Duration::from_millis(1);
+/// The least and the most bytes of a step. A smaller one would log mostly its own bookkeeping.
+const STEP_MIN: f64 = (16 << 10) as f64;
+const STEP_MAX: f64 = (128 << 10) as f64;
+/// The budget keeps at most so many committed bytes, so that no burst follows a time without work.
+const SAVED_MAX: f64 = (32 << 10) as f64;
+/// Few commits leave the disks idle, so they count as so many bytes a second at least.
+const RATE_MIN: f64 = 4e6;
+/// The bytes of work for each committed byte, at a lag of 0 and of 1.
+const SHARE_MIN: f64 = 0.25;
+const SHARE_MAX: f64 = 16.0;
+
+thread_local! {
+    static IS_BACKGROUND_THREAD: Cell<bool> = const { Cell::new(false) };
+}
+
+/// This thread's commits are background work. They add nothing to the budget, and no group is held for them.
+pub(crate) fn mark_background_thread() {
+    IS_BACKGROUND_THREAD.set(true);
+}
+
+#[inline]
+pub(crate) fn is_background_thread() -> bool {
+    IS_BACKGROUND_THREAD.get()
+}
+
+/// How much background work may append now.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Pace {
+    FullSpeed,
+    /// About so many bytes.
+    Step(usize),
+    /// Nothing for a [`PAUSE`].
+    Wait,
+}
+
+impl Pace {
+    /// The bytes of the next step, if one at full speed has `usual`.
+    pub fn limit(self, usual: usize) -> usize {
+        match self {
+            Pace::FullSpeed => usual,
+            Pace::Step(bytes) => bytes.min(usual),
+            Pace::Wait => 0,
+        }
+    }
+}
+
+fn share(lag: f64) -> f64 {
+    SHARE_MIN * (SHARE_MAX / SHARE_MIN).powf(lag.clamp(0.0, 1.0))
+}
+
+/// The committed bytes for which no work was done yet. Pure.
+#[derive(Default)]
+struct Budget {
+    /// Negative after a step that was larger than the budget.
+    left: f64,
+    /// The sum of all commits and the time, at the last call of [`Budget::earn`].
+    committed: u64,
+    at: Duration,
+}
+
+impl Budget {
+    fn earn(&mut self, committed: u64, now: Duration) {
+        let by_commits = committed.saturating_sub(self.committed) as f64;
+        let by_time = now.saturating_sub(self.at).min(QUIET).as_secs_f64() * RATE_MIN;
+        let earned = by_commits.max(by_time);
+        self.left = (self.left + earned).min(SAVED_MAX.max(earned));
+        self.committed = self.committed.max(committed);
+        self.at = self.at.max(now);
+    }
+
+    fn pace(&self, lag: f64) -> Pace {
+        if self.left <= 0.0 {
+            return Pace::Wait;
+        }
+        Pace::Step((self.left * share(lag)).clamp(STEP_MIN, STEP_MAX) as usize)
+    }
+
+    fn spend(&mut self, bytes: u64, lag: f64) {
+        self.left = (self.left - bytes as f64 / share(lag)).max(-STEP_MAX);
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Pacer {
+    /// The end and the time of the last commit that was no background work.
+    commit_end: AtomicU64,
+    commit_us: AtomicU64,
+    /// The bytes of all such commits, with the padding before them.
+    committed: AtomicU64,
+    budget: Mutex<Budget>,
+}
+
+impl Pacer {
+    /// The calling thread has appended this range.
+    #[inline]
+    pub fn note_commit(&self, begin: Lsn, end: Lsn, now: Duration) {
+        if is_background_thread() {
+            return;
+        }
+        let before = self.commit_end.fetch_max(end.0, Ordering::SeqCst);
+        let padding = begin.0.saturating_sub(before).min(format::BLOCK_MIN);
+        self.committed.fetch_add(end - begin + padding, Ordering::Relaxed);
+        self.commit_us.store(now.as_micros() as u64, Ordering::Relaxed);
+    }
+
+    /// The log above this address has only background work.
+    #[inline]
+    pub fn commit_end(&self) -> Lsn {
+        Lsn(self.commit_end.load(Ordering::SeqCst))
+    }
+
+    pub fn pace(&self, lag: f64, vdl: Lsn, now: Duration) -> Pace {
+        let end = self.commit_end();
+        let is_recent = now < Duration::from_micros(self.commit_us.load(Ordering::Relaxed)) + QUIET;
+        if lag >= 1.0 || end.is_none() || end <= vdl && !is_recent {
+            return Pace::FullSpeed;
+        }
+        let mut budget = self.budget.lock();
+        budget.earn(self.committed.load(Ordering::Relaxed), now);
+        budget.pace(lag)
+    }
+
+    /// Work with this lag has appended so many bytes in a [`Pace::Step`].
+    pub fn spend(&self, bytes: u64, lag: f64) {
+        self.budget.lock().spend(bytes, lag);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    #[test]
+    fn work_runs_at_full_speed_only_if_it_is_late_or_no_commit_waits() {
+        let pacer = Pacer::default();
+        assert_eq!(pacer.pace(0.0, Lsn(0), MS), Pace::FullSpeed);
+        pacer.note_commit(Lsn(100), Lsn(200), 10 * MS);
+        // The lag, VDL, the milliseconds, and whether that gives full speed.
+        for row in [(0.9, 200, 11, false), (1.0, 100, 11, true), (0.0, 200, 15, true), (0.0, 100, 900, false)] {
+            assert_eq!(pacer.pace(row.0, Lsn(row.1), row.2 * MS) == Pace::FullSpeed, row.3, "{row:?}");
+        }
+        let in_background = || {
+            mark_background_thread();
+            pacer.note_commit(Lsn(200), Lsn(300), 901 * MS);
+        };
+        std::thread::scope(|scope| drop(scope.spawn(in_background)));
+        assert_eq!(pacer.pace(0.0, Lsn(200), 901 * MS), Pace::FullSpeed);
+    }
+
+    /// Two kinds of work share the budget. Each has to do so many bytes for each committed one, and lags by 1 if 8 MB are left.
+    #[test]
+    fn each_kind_of_work_settles_at_the_pace_that_it_needs() {
+        for (commit, needs) in [(12_000, [1.0, 0.5]), (4096, [0.1, 6.0]), (30_000, [2.0, 2.0])] {
+            let mut budget = Budget::default();
+            let mut undone = [0.0; 2];
+            let mut largest = 0;
+            for number in 1..20_000 {
+                budget.earn(number * commit, number as u32 * MS);
+                let mut appended = 0;
+                for kind in [number as usize % 2, 1 - number as usize % 2] {
+                    undone[kind] += needs[kind] * commit as f64;
+                    let lag = undone[kind] / 8e6;
+                    assert!(lag < 1.0, "{commit} {needs:?}");
+                    let bytes = budget.pace(lag).limit(undone[kind] as usize);
+                    budget.spend(bytes as u64, lag);
+                    undone[kind] -= bytes as f64;
+                    appended += bytes;
+                }
+                largest = largest.max(appended);
+            }
+            let mean = (needs[0] + needs[1]) * commit as f64;
+            assert!(largest as f64 <= 3.0 * mean + STEP_MIN, "{commit} {needs:?}: {largest}");
+        }
+    }
+}
