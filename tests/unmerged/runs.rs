@@ -1,7 +1,7 @@
-//! Stores with sorted runs. This writes `tests/vectors/format_4/runs.tar.gz`:
+//! Stores with sorted runs. This writes `runs.tar.gz` of `tests/vectors/format_4`, and `removals.tar.gz` of `format_5`:
 //!
 //! ```text
-//! QUORATE_RUNS_TO=tests/vectors/format_4 cargo test --all-features --test integration unmerged::runs::generator -- --ignored
+//! QUORATE_RUNS_TO=DIRECTORY cargo test --all-features --test integration unmerged::runs::generator -- --ignored
 //! ```
 
 use super::formats::{extract, vector};
@@ -22,17 +22,36 @@ fn all_notes(count: u64, len: usize) -> Notes {
     notes(0..count / 2, "old", len).into_iter().chain(notes(count / 8..count, "new", len)).collect()
 }
 
+/// [`all_notes`] without the keys that `is_removed` chooses.
+fn notes_without(count: u64, len: usize, is_removed: fn(u64) -> bool) -> Notes {
+    all_notes(count, len).into_iter().filter(|(key, _)| !is_removed(*key)).collect()
+}
+
+fn is_third(key: u64) -> bool {
+    key % 3 == 1
+}
+
 /// Makes a closed store with [`all_notes`] in an empty directory.
 fn with_run(at: &Path, count: u64, len: usize) {
+    with_removals(at, count, len, |_| false, "QSTORE03");
+}
+
+/// The same, but the run also removes some keys.
+fn with_removals(at: &Path, count: u64, len: usize, is_removed: fn(u64) -> bool, expected: &str) {
     // On a busy machine the merge may be first.
     for _ in 0..10 {
         let store = create(at);
         store.make_runs_eagerly();
         write(&store, &notes(0..count / 2, "old", len));
-        let end = write(&store, &notes(count / 8..count, "new", len));
+        let mut end = write(&store, &notes(count / 8..count, "new", len));
+        let removed: Vec<u64> = (0..count).filter(|key| is_removed(*key)).collect();
+        if !removed.is_empty() {
+            let written = store.update(|txn| removed.iter().try_for_each(|key| txn.table(NOTES)?.remove(key)));
+            end = super::durable(written.unwrap().1);
+        }
         let is_unmerged = store.volume().view().lsn().0 < end.0 + 8192;
         store.close().unwrap();
-        if is_unmerged && mark(at) == "QSTORE03" {
+        if is_unmerged && mark(at) == expected {
             return;
         }
         common::azs(at).iter().for_each(|az| common::remove_live(az));
@@ -40,16 +59,17 @@ fn with_run(at: &Path, count: u64, len: usize) {
     panic!("each run was merged");
 }
 
-fn check_stored(archive: &Path) {
+fn check_stored(archive: &Path, is_removed: fn(u64) -> bool, first_mark: &str) {
     let dir = extract(archive);
     let check = |expected: &str| {
         let txn = on_disk(dir.path());
         txn.verify().unwrap();
-        assert!(read(&txn) == all_notes(800, 20));
+        assert!(read(&txn) == notes_without(800, 20, is_removed));
+        assert_eq!(txn.table(NOTES).unwrap().get(1).unwrap().is_none(), is_removed(1));
         assert!(txn.table(NOTES).unwrap().get(300).unwrap().unwrap().value().starts_with("<new 300>"));
         assert_eq!(mark(dir.path()), expected);
     };
-    check("QSTORE03");
+    check(first_mark);
     let store = open(dir.path());
     assert!(store.volume().compact(PATIENCE));
     store.close().unwrap();
@@ -58,7 +78,8 @@ fn check_stored(archive: &Path) {
 
 #[test]
 fn a_stored_run_is_read_and_compacting_restores_the_earlier_mark() {
-    check_stored(&vector(STORED));
+    check_stored(&vector(STORED), |_| false, "QSTORE03");
+    check_stored(&vector("format_5/removals.tar.gz"), is_third, "QSTORE04");
 }
 
 #[test]
@@ -67,7 +88,10 @@ fn generator() {
     let dir = common::dir();
     with_run(dir.path(), 800, 20);
     let to = crate::old_volumes::Archives::of("QUORATE_RUNS_TO");
-    check_stored(&std::path::absolute(to.store("runs.tar.gz", dir.path())).unwrap());
+    check_stored(&std::path::absolute(to.store("runs.tar.gz", dir.path())).unwrap(), |_| false, "QSTORE03");
+    let dir = common::dir();
+    with_removals(dir.path(), 800, 20, is_third, "QSTORE04");
+    check_stored(&std::path::absolute(to.store("removals.tar.gz", dir.path())).unwrap(), is_third, "QSTORE04");
 }
 
 #[test]
@@ -114,6 +138,30 @@ mod as_root {
         pages.iter().for_each(|page| _ = mtr.put(*page, vec![1; 4096]));
         mtr.commit()?.wait()?;
         Ok(pages)
+    }
+
+    #[test]
+    #[ignore = "needs root: mounts file systems"]
+    fn the_keys_that_a_run_removes_make_space_on_a_full_disk() {
+        let dir = common::dir();
+        let disk = common::Mount::new(dir.path(), "disk", 320);
+        let store = create(&disk.path);
+        let mut left = notes(0..20_000, "old", 700);
+        store.load(NOTES, left.iter().map(|(key, note)| (key, &note[..]))).unwrap().wait().unwrap();
+        store.make_runs_eagerly();
+        let removed = left.extract_if(.., |key, _| key % 8 > 0).map(|(key, _)| key).collect::<Vec<_>>();
+        store.update(|txn| removed.iter().try_for_each(|key| txn.table(NOTES)?.remove(key))).unwrap().1.wait().unwrap();
+        store.close().unwrap();
+        assert_eq!(mark(&disk.path), "QSTORE04");
+        disk.fill();
+        let store = open(&disk.path);
+        for first in (20_000..28_000).step_by(200) {
+            let new = notes(first..first + 200, "new", 700);
+            write(&store, &new);
+            left.extend(new);
+        }
+        assert!(read(&store.read().unwrap()) == left);
+        store.read().unwrap().verify().unwrap();
     }
 
     #[test]

@@ -178,7 +178,11 @@ impl Comparison {
         let mut pairs = BTreeMap::<_, [Option<Tree>; 2]>::new();
         for (side, state) in [&old, &new].into_iter().enumerate() {
             pairs.entry(None).or_default()[side] = state.table.map(|table| table.tree);
-            state.runs.iter().for_each(|run| pairs.entry(Some(run.id)).or_default()[side] = Some(run.tree));
+            for run in &state.runs {
+                for (number, tree) in run.key_trees().enumerate() {
+                    pairs.entry(Some((run.id, number))).or_default()[side] = Some(tree);
+                }
+            }
         }
         let trees = pairs.into_values().map(|[old, new]| Ok((self.of_tree(old, new, keys)?, None)));
         let trees = trees.collect::<Result<_, StoreError>>()?;
@@ -227,7 +231,7 @@ impl TableState {
         if let Some(value) = table.buffered(&self.pages, key)? {
             return Ok(value);
         }
-        let known = runs::get(&self.pages, &self.runs, key)?.map(Some).or(in_tree);
+        let known = runs::get(&self.pages, &self.runs, key)?.or(in_tree);
         known.map_or_else(|| table.tree.get(&self.pages, key), Ok)
     }
 }

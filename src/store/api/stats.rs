@@ -61,7 +61,7 @@ impl<K: Key, V: Value> ReadTable<K, V> {
         let Some(table) = self.stored else { return Ok(TableStats { is_complete: true, ..TableStats::default() }) };
         let is_over = |share| begin.elapsed() >= time.mul_f32(share);
         let mut stats = count(&self.pages, table.tree, is_over)?;
-        for tree in table.runs(&self.pages)?.iter().flat_map(|run| [run.tree, run.filters]) {
+        for tree in table.runs(&self.pages)?.iter().flat_map(|run| run.all_trees()) {
             let of_run = count(&self.pages, tree, is_over)?;
             stats.branch_pages += of_run.branch_pages;
             stats.leaf_pages += of_run.leaf_pages;
@@ -71,10 +71,13 @@ impl<K: Key, V: Value> ReadTable<K, V> {
         match buffered_growth(&self.pages, table, &ALL_KEYS, || is_over(1.0))? {
             Some(growth) => stats.entries = stats.entries.saturating_add_signed(growth),
             None => {
-                // Each buffered entry may remove one.
+                // Each buffered entry may remove one, and so may each of a run with removals.
                 let layers = table.layers(&self.pages)?.unwrap_or_default();
                 let layers = layers.0.iter();
                 stats.entries = stats.entries.saturating_sub(layers.map(|layer| u64::from(layer.count)).sum());
+                let runs = table.runs(&self.pages)?;
+                let removing = runs.iter().filter(|run| run.removed.is_some());
+                stats.entries = removing.fold(stats.entries, |left, run| left.saturating_sub(run.entries));
                 stats.is_complete = false;
             }
         }

@@ -135,7 +135,7 @@ mod tests {
         let tree = Tree { root: PageId(1) };
         let id = SortedRunId { journal: 1, level: 0 };
         for (bytes, tree_entries, exceeds) in [(5 << 20, 100, true), (5 << 20, 101, false), (4 << 20, 0, false)] {
-            let run = SortedRun { table: 1, id, tree, filters: tree, entries: 100, bytes };
+            let run = SortedRun { table: 1, id, tree, removed: None, filters: tree, entries: 100, bytes };
             assert_eq!(runs_exceed_bound(&[run, run], tree_entries), exceeds, "{bytes} {tree_entries}");
         }
     }

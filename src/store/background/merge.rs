@@ -79,6 +79,8 @@ pub(crate) struct JournalMerge {
     /// The table of the last step. If its inserts go to a sorted run, about the number of keys in a step.
     table: Option<u32>,
     run_step_keys: Option<usize>,
+    /// Its removals go to that run, too.
+    run_has_removals: bool,
     /// Those of them that move on to a newer journal, their bytes, and the last reason.
     left: Vec<SortedKey>,
     left_bytes: usize,
@@ -142,9 +144,22 @@ impl JournalMerge {
         if (needs_reserve || volume.has_space_for(4 * unmerged.min(1 << 56)))
             && self.leaves_of(pages, entry.tree, keys, least)?.1.len() >= least
         {
+            self.run_has_removals = match self.rules.leaves_for_removals(share) {
+                Some(least) => self.leaves_of(pages, entry.tree, &self.removals(keys).1, least)?.1.len() >= least,
+                None => false,
+            };
             self.run_step_keys = Some(pace::run_step_bytes(journal.limits) / usual_len + 1);
         }
         Ok(())
+    }
+
+    /// Those of the keys that the journal removes, after their places among them.
+    fn removals(&self, keys: &[SortedKey]) -> (Vec<usize>, Vec<SortedKey>) {
+        let fetched =
+            keys.chunks(PREFETCHED).inspect(|keys| self.layer.buffer.prefetch_cells(keys.iter().map(|key| key.cell)));
+        let removes =
+            |key: &SortedKey| self.layer.entry_in_cell(key.cell).is_some_and(|entry| entry.kind == JournalKind::Remove);
+        fetched.flatten().copied().enumerate().filter(|(_, key)| removes(key)).unzip()
     }
 
     /// The number of the next keys that belong to one table and change at most `most` leaves of its tree, and these leaves.
@@ -159,12 +174,10 @@ impl JournalMerge {
         if self.run_step_keys.is_none() {
             return self.leaves_of(pages, entry.tree, keys, most);
         }
-        let fetched =
-            keys.chunks(PREFETCHED).inspect(|keys| self.layer.buffer.prefetch_cells(keys.iter().map(|key| key.cell)));
-        let removes =
-            |key: &SortedKey| self.layer.entry_in_cell(key.cell).is_some_and(|entry| entry.kind == JournalKind::Remove);
-        let removals = fetched.flatten().copied().enumerate().filter(|(_, key)| removes(key));
-        let (places, removals): (Vec<usize>, Vec<SortedKey>) = removals.unzip();
+        if self.run_has_removals {
+            return Ok((keys.len(), Vec::new()));
+        }
+        let (places, removals) = self.removals(keys);
         let (count, leaves) = self.leaves_of(pages, entry.tree, &removals, most)?;
         Ok((places.get(count).copied().unwrap_or(keys.len()), leaves))
     }
@@ -223,7 +236,7 @@ impl JournalMerge {
             }
             let Some(entry) = self.entry(layers, key) else { continue };
             bytes += entry.len();
-            if self.run_step_keys.is_some() && entry.kind == JournalKind::Insert {
+            if self.run_step_keys.is_some() && (self.run_has_removals || entry.kind == JournalKind::Insert) {
                 for_run.push((entry.key, entry.written()));
                 continue;
             }
@@ -291,10 +304,14 @@ impl JournalMerge {
     }
 }
 
-/// Whether neither the tree nor a run has the key of an entry. The shrinking of leaves may have applied its removal.
+/// Whether the runs and the tree have no value for an entry's key. The shrinking of leaves may have applied its removal.
 fn is_gone(pages: &TxnSnapshot, tree: Tree, JournalEntry { table, key, .. }: JournalEntry<'_>) -> bool {
     // After an error the entry is kept, and its merge reports that.
-    matches!(tree.get(pages, key), Ok(None)) && matches!(pages.get_from_runs(table, key), Ok(None))
+    match pages.get_from_runs(table, key) {
+        Ok(None) => matches!(tree.get(pages, key), Ok(None)),
+        Ok(Some(value)) => value.is_none(),
+        Err(_) => false,
+    }
 }
 
 /// Makes the steps of merges, for whichever thread asks.
@@ -523,6 +540,7 @@ impl MergeWorker {
             is_last: !before.is_none(),
             table: None,
             run_step_keys: None,
+            run_has_removals: false,
             left: Vec::new(),
             left_bytes: 0,
             damage: None,

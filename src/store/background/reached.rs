@@ -69,8 +69,7 @@ impl Reached {
             if pages.catalogue_of_runs()?.is_none() || catalogue.tree_entry(pages, run.table)?.is_none() {
                 return Err(StoreError::Damaged { page: run.tree.root, what: "no table refers to its sorted run" });
             }
-            self.check_tree(pages, run.tree, run.table)?;
-            self.check_tree(pages, run.filters, run.table)?;
+            run.all_trees().try_for_each(|tree| self.check_tree(pages, tree, run.table).map(drop))?;
             runs::check(pages, &run)?;
         }
         for journal in catalogue.journals(pages)? {

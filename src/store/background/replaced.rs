@@ -7,13 +7,12 @@ use crate::store::buffer::runs;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalogue::Catalogue;
 use crate::store::catalogue::runs::SortedRun;
-use crate::store::collections::ranges::{RangeEnd, key_after};
+use crate::store::collections::ranges::key_after;
 use crate::store::error::StoreError;
 use crate::store::locks::Locks;
 use crate::store::tree::Stored;
 use crate::store::tree::edit::{Edit, of_commit};
 use crate::store::tree::merge::TreeEffects;
-use crate::store::tree::union::TreeUnion;
 use crate::volume::Volume;
 use crate::volume::mtr::Mtr;
 use parking_lot::Mutex;
@@ -74,17 +73,21 @@ impl ReplacedValues {
         Ok(!found.is_empty())
     }
 
-    /// Puts the value that the runs have for a key into the tree, if that has a long one. The entry stays in its run.
+    /// Applies the entry that the runs have for a key to the tree, if that has a long value. The entry stays in its run.
     fn detach(&self, catalogue: Catalogue, mtr: &Mtr, (table, key): &TableKey) -> Result<(), StoreError> {
         // Keys leave the runs only under this lock.
         let _trees = self.locks.lock_trees()?;
         let mut edit = Edit::new(&self.volume, mtr.again());
         let newest = runs::get(&edit, &catalogue.runs(&edit, *table)?, key)?;
-        let (Some(Stored::Inline(value)), Some(entry)) = (newest, catalogue.tree_entry(&edit, *table)?) else {
-            return Ok(());
+        let Some((newest, entry)) = newest.zip(catalogue.tree_entry(&edit, *table)?) else { return Ok(()) };
+        let value = match &newest {
+            Some(Stored::Inline(value)) => Some(&value[..]),
+            None => None,
+            // The merge reports a run with a long value.
+            Some(_) => return Ok(()),
         };
         let mut effects = TreeEffects::default();
-        entry.tree.change_leaf(&mut edit, &[(key, Some(&value))], &mut effects)?;
+        entry.tree.change_leaf(&mut edit, &[(key, value)], &mut effects)?;
         catalogue.note_effects(&mut edit, *table, entry, &effects)?;
         if edit.must_free {
             edit.mtr().detaches();
@@ -110,8 +113,8 @@ fn find(
         let table = runs[0].table;
         let Some(entry) = catalogue.tree_entry(pages, table)? else { continue };
         let first = if table == from.0 { from.1.clone() } else { Vec::new() };
-        let mut entries = TreeUnion::new(runs.iter().map(|run| run.tree), &(first, None));
-        while let Some((key, _)) = unless_damaged(entries.next(RangeEnd::Front, pages))? {
+        let mut entries = runs::union(None, runs, &(first, None));
+        while let Some((key, _)) = unless_damaged(entries.next_change(pages))? {
             if let Some(Stored::Overflow { .. }) = unless_damaged(entry.tree.get(pages, &key))? {
                 found.push((table, key.to_vec()));
             }

@@ -23,8 +23,7 @@ use crate::store::tree::edit::{Edit, of_commit};
 use crate::store::tree::merge::{KeyChange, TreeEffects};
 use crate::store::tree::node::OUT_OF_ORDER;
 use crate::store::tree::pages::ReadPages;
-use crate::store::tree::range::SharedEntry;
-use crate::store::tree::union::TreeUnion;
+use crate::store::tree::union::{TreeUnion, UnionChange};
 use crate::volume::Volume;
 use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
@@ -56,7 +55,7 @@ impl RunMerge {
     }
 
     fn entries(&self, pages: &impl ReadPages, to: Option<Vec<u8>>) -> Result<TreeUnion, StoreError> {
-        Ok(TreeUnion::new(self.sources(pages)?.iter().map(|run| run.tree), &(self.from.clone(), to)))
+        Ok(runs::union(None, &self.sources(pages)?, &(self.from.clone(), to)))
     }
 
     /// Reads the next leaves of the table's tree that get entries, of so many bytes. Returns the lowest key after them.
@@ -67,7 +66,7 @@ impl RunMerge {
         let mut leaves = Vec::new();
         let mut end = None;
         while leaves.len() * pages.page_size() < bytes
-            && let Some((key, _)) = entries.next(RangeEnd::Front, pages)?
+            && let Some((key, _)) = entries.next_change(pages)?
         {
             let path = table.tree.path_to(pages, &key)?;
             leaves.push(path.leaf);
@@ -80,25 +79,26 @@ impl RunMerge {
     }
 
     /// Writes entries to the target. Returns the number of the first ones that it has taken.
-    fn write(&self, edit: &mut Edit, entries: &[SharedEntry]) -> Result<usize, StoreError> {
+    fn write(&self, edit: &mut Edit, entries: &[UnionChange]) -> Result<usize, StoreError> {
         let root = self.catalogue.tree().root;
-        let inserts = entries.iter().map(|(key, value)| match value {
-            Stored::Inline(value) => Ok((&key[..], Some(&value[..]))),
-            _ => Err(LONG_VALUE.at(root)),
+        let changes = entries.iter().map(|(key, value)| match value {
+            Some(Stored::Inline(value)) => Ok((&key[..], Some(&value[..]))),
+            None => Ok((&key[..], None)),
+            Some(_) => Err(LONG_VALUE.at(root)),
         });
-        let inserts: Vec<KeyChange<'_>> = inserts.collect::<Result<_, _>>()?;
-        if !inserts.is_sorted_by(|a, b| a.0 < b.0) || inserts.first().is_some_and(|(key, _)| **key < *self.from) {
+        let changes: Vec<KeyChange<'_>> = changes.collect::<Result<_, _>>()?;
+        if !changes.is_sorted_by(|a, b| a.0 < b.0) || changes.first().is_some_and(|(key, _)| **key < *self.from) {
             return Err(OUT_OF_ORDER.at(root));
         }
         if let Some(id) = self.plan.target {
-            return runs::append(&self.catalogue, edit, (self.table, id), &inserts).map(|()| inserts.len());
+            return runs::append(&self.catalogue, edit, (self.table, id), &changes).map(|()| changes.len());
         }
-        let Some(table) = self.catalogue.tree_entry(edit, self.table)? else { return Ok(inserts.len()) };
+        let Some(table) = self.catalogue.tree_entry(edit, self.table)? else { return Ok(changes.len()) };
         let mut effects = TreeEffects::default();
         let mut done = 0;
         // A commit may have given these keys many more leaves since they were read.
-        while done < inserts.len() && edit.changed_bytes() < 4 * STEP_LEAF_BYTES {
-            done += table.tree.change_leaf(edit, &inserts[done..], &mut effects)?;
+        while done < changes.len() && edit.changed_bytes() < 4 * STEP_LEAF_BYTES {
+            done += table.tree.change_leaf(edit, &changes[done..], &mut effects)?;
         }
         self.catalogue.note_effects(edit, self.table, table, &effects).map(|()| done)
     }
@@ -281,9 +281,9 @@ impl RunMerger {
         // A step into the tree ends with its last leaf.
         let most = if end.is_some() { usual } else { self.pace.limit(usual) };
         while bytes < most
-            && let Some((key, value)) = left.next(RangeEnd::Front, &edit)?
+            && let Some((key, value)) = left.next_change(&edit)?
         {
-            bytes += key.len() + value.as_value().size();
+            bytes += key.len() + value.as_ref().map_or(0, |value| value.as_value().size());
             entries.push((key, value));
         }
         let done = merge.write(&mut edit, &entries)?;

@@ -11,6 +11,11 @@ const RUNS_MAX: usize = 48;
 /// The runs of a table go into its tree after so many journals that have given it none.
 const JOURNALS_WITHOUT_RUN: u64 = 2;
 
+/// With a smaller share of removals these go to the tree, which costs little. With a larger one all entries do, because the
+/// table shrinks, and its space should come back soon.
+const REMOVALS_MIN: f64 = 1.0 / 32.0;
+const REMOVALS_MAX: f64 = 0.75;
+
 #[derive(Clone, Copy)]
 pub(crate) struct RunRules {
     /// Any entries are worth a run, but for those of every fourth journal.
@@ -77,8 +82,20 @@ impl RunRules {
         if self.is_eager {
             return (!share.journal.is_multiple_of(4)).then_some(0);
         }
-        let is_worth = share.is_large && share.pages >= 2 && share.removals < 0.25;
+        let is_worth = share.is_large && share.pages >= 2 && share.removals < REMOVALS_MAX;
         (is_worth && !(share.is_last && runs.is_empty())).then_some(4 * share.pages)
+    }
+
+    /// The number of leaves over which the removals must be scattered to follow the inserts into their run. None if they go to
+    /// the tree in any case.
+    pub(super) fn leaves_for_removals(self, share: JournalShare) -> Option<usize> {
+        if share.needs_reserve {
+            return None;
+        }
+        if self.is_eager {
+            return (!share.journal.is_multiple_of(3)).then_some(0);
+        }
+        (share.removals >= REMOVALS_MIN).then_some((4.0 * share.removals * share.pages as f64) as usize + 2)
     }
 
     /// The merge that should begin. One into the tree replaces all that are under way.
@@ -111,11 +128,11 @@ mod tests {
     fn runs(levels: &[u8]) -> Vec<SortedRun> {
         let tree = Tree { root: PageId(1) };
         let ids = levels.iter().zip(1..).map(|(&level, journal)| SortedRunId { journal, level });
-        ids.map(|id| SortedRun { table: 1, id, tree, filters: tree, entries: 10, bytes: 100 }).collect()
+        ids.map(|id| SortedRun { table: 1, id, tree, removed: None, filters: tree, entries: 10, bytes: 100 }).collect()
     }
 
     #[test]
-    fn only_many_inserts_into_a_large_volume_go_to_a_run() {
+    fn only_many_changes_in_a_large_volume_go_to_a_run() {
         let usual = JournalShare {
             journal: 100,
             pages: 10,
@@ -130,7 +147,8 @@ mod tests {
             (usual, RUNS_MAX, None),
             (JournalShare { journal: 3, ..usual }, 3, None),
             (JournalShare { pages: 1, ..usual }, 0, None),
-            (JournalShare { removals: 0.3, ..usual }, 0, None),
+            (JournalShare { removals: 0.5, ..usual }, 0, Some(40)),
+            (JournalShare { removals: 0.8, ..usual }, 0, None),
             (JournalShare { is_large: false, ..usual }, 0, None),
             (JournalShare { is_last: true, ..usual }, 0, None),
             (JournalShare { is_last: true, ..usual }, 1, Some(40)),
@@ -139,6 +157,9 @@ mod tests {
         ];
         for (row, (share, count, leaves)) in rows.into_iter().enumerate() {
             assert_eq!(RunRules::USUAL.leaves_for_run(share, &runs(&vec![0; count])), leaves, "{row}");
+        }
+        for (removals, needs_reserve, leaves) in [(0.01, false, None), (0.5, false, Some(22)), (0.5, true, None)] {
+            assert_eq!(RunRules::USUAL.leaves_for_removals(JournalShare { removals, needs_reserve, ..usual }), leaves);
         }
     }
 

@@ -2,7 +2,8 @@
 //!
 //! A removed key leaves a hole in its leaf, which the log keeps. A merge in the order of keys cannot help: it writes much before
 //! any unit of the log is dead. So this goes in the order of the log. It rewrites the leaves of one unit without their holes and
-//! without the keys that journals remove, and has that unit freed before it takes the next. The entries stay in their journals.
+//! without the keys that journals and sorted runs remove, and has that unit freed before it takes the next. The removals stay
+//! where they are.
 
 use crate::base::lsn::{Lsn, PageId};
 use crate::engine::checkpoint::freed::LogRange;
@@ -12,6 +13,7 @@ use crate::store::background::free::Freeing;
 use crate::store::background::replaced::{ReplacedValues, unless_damaged};
 use crate::store::buffer::journal::JournalKind;
 use crate::store::buffer::layers::BufferLayers;
+use crate::store::buffer::runs;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalogue::{Catalogue, TreeEntry, is_users};
 use crate::store::error::StoreError;
@@ -100,9 +102,13 @@ impl ShrunkLeaf {
         let mut leaf =
             ShrunkLeaf { table, entry, tree, image: None, removed: Vec::new(), effects: TreeEffects::default() };
         let mut kept = Vec::new();
+        let own_runs = catalogue.runs(pages, table)?;
+        let has_removals = own_runs.iter().any(|run| run.removed.is_some());
         for cell in node.entries(0..node.len()).map_err(|damage| damage.at(page))? {
             let key = cell.key();
-            if layers.find(table, &key).is_some_and(|newest| newest.kind == JournalKind::Remove) {
+            let is_removed = layers.find(table, &key).is_some_and(|newest| newest.kind == JournalKind::Remove)
+                || has_removals && matches!(unless_damaged(runs::get(pages, &own_runs, &key))?, Some(None));
+            if is_removed {
                 leaf.effects.lose(cell.value);
                 leaf.removed.push(key);
             } else {

@@ -10,7 +10,6 @@ use crate::store::catalogue::runs::SortedRun;
 use crate::store::collections::bloom::{BYTES_A_KEY, BloomKey};
 use crate::store::collections::ranges::first_word;
 use crate::store::error::StoreError;
-use crate::store::tree::Stored;
 use crate::store::tree::node::CellValue;
 use crate::store::tree::range::Entries;
 use parking_lot::RwLock;
@@ -87,14 +86,14 @@ pub(crate) struct RunFilters {
 }
 
 impl RunFilters {
-    /// The value of a key in the newest run that has it. `versions` are those of the runs' filters.
+    /// The entry of a key in the newest run that has it. `versions` are those of the runs' filters.
     pub fn get(
         &self,
         pages: &TxnSnapshot,
         runs: &[SortedRun],
         versions: &[FilterVersion],
         key: &[u8],
-    ) -> Result<Option<Stored>, StoreError> {
+    ) -> Result<runs::RunEntry, StoreError> {
         let hash = BloomKey::of(key);
         let mut newest_first = runs.iter().zip(versions).rev();
         loop {
@@ -106,7 +105,7 @@ impl RunFilters {
             drop(copies);
             let value = match next {
                 None => return Ok(None),
-                Some((run, _, true)) => run.tree.get(pages, key)?,
+                Some((run, _, true)) => runs::get_in(pages, run, key)?,
                 Some((run, version, false)) => {
                     self.count_search(pages, run, version);
                     runs::get(pages, std::slice::from_ref(run), key)?

@@ -1,19 +1,23 @@
 //! Sorted runs: small trees between the journals and the tree of a large table.
 //!
-//! - A key that no journal tells has its value in the newest run that has the key, or else in the table's tree.
-//! - A run has only inserts. A change that goes to the table's tree takes its key out of all runs.
+//! - A key that no journal tells is decided by the newest run that inserts or removes it, or else by the table's tree.
+//! - A change that goes to the table's tree takes its key out of all runs.
 //! - A run is written once, in order of its keys. Afterwards it only loses entries, so its filters stay right.
 
 use crate::store::catalogue::runs::{SortedRun, SortedRunId};
 use crate::store::catalogue::{Catalogue, Part};
 use crate::store::collections::bloom::{BYTES_A_KEY, BloomKey};
+use crate::store::collections::ranges::ByteRange;
 use crate::store::error::StoreError;
 use crate::store::tree::Stored;
+use crate::store::tree::Tree;
 use crate::store::tree::merge::{KeyChange, TreeEffects};
 use crate::store::tree::node::{self, CellValue, Damage};
 use crate::store::tree::pages::{PagesMut, ReadPages};
 use crate::store::tree::range::Entries;
+use crate::store::tree::union::{TreeUnion, UnionTree};
 use std::ops::Bound;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The most keys of one filter.
@@ -30,22 +34,42 @@ fn may_have(pages: &impl ReadPages, run: &SortedRun, key: &[u8]) -> Result<bool,
     }
 }
 
-/// The value of a key in the newest run that has it.
-pub(crate) fn get(pages: &impl ReadPages, runs: &[SortedRun], key: &[u8]) -> Result<Option<Stored>, StoreError> {
+/// What a run says about a key: nothing, that it is removed, or its value.
+pub(crate) type RunEntry = Option<Option<Stored>>;
+
+/// Reads a key in one run, without asking its filters.
+pub(crate) fn get_in(pages: &impl ReadPages, run: &SortedRun, key: &[u8]) -> Result<RunEntry, StoreError> {
+    if let Some(value) = run.tree.get(pages, key)? {
+        return Ok(Some(Some(value)));
+    }
+    let Some(removed) = run.removed else { return Ok(None) };
+    Ok(removed.get(pages, key)?.map(|_| None))
+}
+
+/// The entry of the newest run that has the key.
+pub(crate) fn get(pages: &impl ReadPages, runs: &[SortedRun], key: &[u8]) -> Result<RunEntry, StoreError> {
     for run in runs.iter().rev() {
         if may_have(pages, run, key)?
-            && let Some(value) = run.tree.get(pages, key)?
+            && let Some(entry) = get_in(pages, run, key)?
         {
-            return Ok(Some(value));
+            return Ok(Some(entry));
         }
     }
     Ok(None)
 }
 
+/// Reads the changes of these runs in a range, above the entries of the table's tree if that is given.
+pub(crate) fn union(tree: Option<Tree>, runs: &[SortedRun], keys: &ByteRange) -> TreeUnion {
+    let trees_of =
+        |run: &SortedRun| [UnionTree::Entries(run.tree)].into_iter().chain(run.removed.map(UnionTree::Removals));
+    TreeUnion::new(tree.map(UnionTree::Entries).into_iter().chain(runs.iter().flat_map(trees_of)), keys)
+}
+
+/// Takes a key out of the runs, so that the table's tree decides it.
 pub(crate) fn remove(pages: &mut impl PagesMut, runs: &[SortedRun], key: &[u8]) -> Result<(), StoreError> {
     for run in runs {
         if may_have(pages, run, key)? {
-            run.tree.remove(pages, key)?;
+            run.key_trees().try_for_each(|tree| tree.remove(pages, key).map(drop))?;
         }
     }
     Ok(())
@@ -57,59 +81,84 @@ pub(crate) fn remove_range(
     runs: &[SortedRun],
     (from, to): (Bound<&[u8]>, Bound<&[u8]>),
 ) -> Result<(), StoreError> {
-    for run in runs {
-        let detached = run.tree.detach(pages, from, to)?;
+    for tree in runs.iter().flat_map(SortedRun::key_trees) {
+        let detached = tree.detach(pages, from, to)?;
         detached.pages.into_iter().try_for_each(|root| catalogue.detach(pages, Part::Tree(root)))?;
     }
     Ok(())
 }
 
-/// Adds inserts to a run, which the first ones make. Their keys ascend, and are above all that it ever had.
+/// Adds changes to a run, which the first ones make. Their keys ascend, and are above all that it ever had.
 pub(crate) fn append(
     catalogue: &Catalogue,
     pages: &mut impl PagesMut,
     (table, id): (u32, SortedRunId),
-    inserts: &[KeyChange<'_>],
+    changes: &[KeyChange<'_>],
 ) -> Result<(), StoreError> {
-    let Some((first, _)) = inserts.first() else { return Ok(()) };
+    let Some((first, _)) = changes.first() else { return Ok(()) };
     let mut run = catalogue.run_or_new(pages, table, id)?;
     if run.filters.first_from(pages, first)?.is_some() {
         return Err(node::OUT_OF_ORDER.at(run.filters.root));
     }
-    let mut done = 0;
-    while done < inserts.len() {
-        done += run.tree.change_leaf(pages, &inserts[done..], &mut TreeEffects::default())?;
+    let (inserts, mut removals): (Vec<KeyChange<'_>>, Vec<_>) = changes.iter().partition(|(_, value)| value.is_some());
+    insert_all(pages, run.tree, &inserts)?;
+    if !removals.is_empty() {
+        let removed = match run.removed {
+            Some(removed) => removed,
+            None => pages.alloc().and_then(|root| Tree::format(pages, root, table))?,
+        };
+        run.removed = Some(removed);
+        removals.iter_mut().for_each(|(_, value)| *value = Some(&[]));
+        insert_all(pages, removed, &removals)?;
     }
-    for some in inserts.chunks(FILTER_KEYS) {
+    for some in changes.chunks(FILTER_KEYS) {
         let (last, _) = some[some.len() - 1];
         let mut filter = vec![0; node::inline_max(pages.page_size(), last.len()).min(some.len() * BYTES_A_KEY)];
         some.iter().for_each(|(key, _)| BloomKey::of(key).add_to(&mut filter));
         run.filters.insert(pages, last, CellValue::Inline(&filter))?;
     }
-    let bytes: usize = inserts.iter().map(|(key, value)| key.len() + value.map_or(0, <[u8]>::len)).sum();
-    run.entries = run.entries.saturating_add(inserts.len() as u64);
+    let bytes: usize = changes.iter().map(|(key, value)| key.len() + value.map_or(0, <[u8]>::len)).sum();
+    run.entries = run.entries.saturating_add(changes.len() as u64);
     run.bytes = run.bytes.saturating_add(bytes as u64);
     catalogue.set_run(pages, &run)
 }
 
-/// Checks that all values are inline, and that the filters have all keys.
+fn insert_all(pages: &mut impl PagesMut, tree: Tree, inserts: &[KeyChange<'_>]) -> Result<(), StoreError> {
+    let mut done = 0;
+    while done < inserts.len() {
+        done += tree.change_leaf(pages, &inserts[done..], &mut TreeEffects::default())?;
+    }
+    Ok(())
+}
+
+/// Checks that all values are inline, that the filters have all keys, and that no key is both inserted and removed.
 pub(crate) fn check(pages: &impl ReadPages, run: &SortedRun) -> Result<(), StoreError> {
-    Entries::new(run.tree, Bound::Unbounded, Bound::Unbounded).visit(pages, |key, value| match value {
-        CellValue::Overflow { .. } => Err(LONG_VALUE.at(run.tree.root)),
-        CellValue::Inline(_) if may_have(pages, run, key)? => Ok(true),
-        CellValue::Inline(_) => Err(Damage("the filters of its sorted run are missing a key").at(run.filters.root)),
-    })
+    for tree in run.key_trees() {
+        Entries::new(tree, Bound::Unbounded, Bound::Unbounded).visit(pages, |key, value| {
+            if matches!(value, CellValue::Overflow { .. }) {
+                return Err(LONG_VALUE.at(tree.root));
+            }
+            if !may_have(pages, run, key)? {
+                return Err(Damage("the filters of its sorted run are missing a key").at(run.filters.root));
+            }
+            if tree != run.tree && run.tree.get(pages, key)?.is_some() {
+                return Err(Damage("its sorted run both inserts and removes a key").at(tree.root));
+            }
+            Ok(true)
+        })?;
+    }
+    Ok(())
 }
 
 /// The work that runs have cost the readers of this process, in lookups of a filter. Several tables may share a counter.
 #[derive(Default)]
-pub(crate) struct RunWaste([AtomicU64; 32]);
+pub(crate) struct RunWaste([Arc<AtomicU64>; 32]);
 
 impl RunWaste {
     /// A range reads a leaf of each run, which may not be cached.
     pub const OF_RANGE: u64 = 64;
 
-    fn counter(&self, table: u32) -> &AtomicU64 {
+    pub fn counter(&self, table: u32) -> &Arc<AtomicU64> {
         &self.0[table as usize % self.0.len()]
     }
 

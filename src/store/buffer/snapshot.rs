@@ -160,8 +160,8 @@ impl TxnSnapshot {
         self.runs.get()?.iter().map_while(OnceLock::get).find(|kept| kept.table == table)
     }
 
-    /// The value of a key in the newest of a table's runs that has it.
-    pub fn get_from_runs(&self, table: u32, key: &[u8]) -> Result<Option<Stored>, StoreError> {
+    /// The entry of a key in the newest of a table's runs that has it.
+    pub fn get_from_runs(&self, table: u32, key: &[u8]) -> Result<runs::RunEntry, StoreError> {
         // In a forked child the locks of the registry may be held for ever.
         self.view.state().reads().check_here()?;
         let Some(KeptRuns { runs, filters, .. }) = self.kept_runs(table) else {

@@ -4,7 +4,7 @@ use crate::store::buffer::cursor::BufferCursor;
 use crate::store::buffer::journal::JournalEntry;
 use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::registry::BufferRegistry;
-use crate::store::buffer::runs::RunWaste;
+use crate::store::buffer::runs::{self, RunWaste};
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalogue::runs::SortedRun;
 use crate::store::catalogue::{TableEntry, is_users};
@@ -68,7 +68,7 @@ impl StoredTable {
             && pages.catalogue_of_runs()?.is_some()
             && let Some(value) = pages.get_from_runs(self.number, key)?
         {
-            return Ok(Some(value));
+            return Ok(value);
         }
         self.tree.get(pages, key)
     }
@@ -104,8 +104,12 @@ impl StoredTable {
     pub fn cursor(&self, pages: &TxnSnapshot, keys: &ByteRange) -> Result<TableCursor, StoreError> {
         let runs = self.runs(pages)?;
         self.note_waste(pages, runs.len() as u64 * RunWaste::OF_RANGE);
-        let tree = Some(TreeUnion::new([self.tree].into_iter().chain(runs.iter().map(|run| run.tree)), keys));
-        Ok(TableCursor { tree, buffered: self.buffer_cursor(pages, keys)?, peeked: Peeked::default() })
+        let buffered = self.buffer_cursor(pages, keys)?;
+        let mut tree = runs::union(Some(self.tree), &runs, keys);
+        if runs.iter().any(|run| run.removed.is_some()) && pages.view.state().reads().check_here().is_ok() {
+            tree.count_skipped_in(BufferRegistry::of(&pages.view).run_waste.counter(self.number).clone());
+        }
+        Ok(TableCursor { tree: Some(tree), buffered, peeked: Peeked::default() })
     }
 }
 

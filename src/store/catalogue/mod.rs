@@ -36,6 +36,8 @@ const MARK: &[u8; 8] = b"QSTORE01";
 const BUFFERED_MARK: &[u8; 8] = b"QSTORE02";
 /// The mark of such a store while it has sorted runs.
 const RUNS_MARK: &[u8; 8] = b"QSTORE03";
+/// The mark from the first run with removals until no run is left.
+const REMOVALS_MARK: &[u8; 8] = b"QSTORE04";
 const ROOT_AT: usize = 8;
 const FIRST_PAGE_USED: usize = 16;
 
@@ -56,6 +58,11 @@ const JOURNALS: u8 = 1;
 
 /// The names of the store's own tables begin with it.
 const SYSTEM: char = '\0';
+
+/// Whether page 0 says that a table has a sorted run.
+fn marks_runs(first: &[u8]) -> bool {
+    first.starts_with(RUNS_MARK) || first.starts_with(REMOVALS_MARK)
+}
 
 /// Whether it is not the name of one of the store's own tables.
 pub(crate) fn is_users(name: &str) -> bool {
@@ -203,7 +210,7 @@ impl Catalogue {
     /// The same, and whether any table has a sorted run.
     pub fn find_with_runs(pages: &impl ReadPages) -> Result<Option<(Catalogue, bool)>, StoreError> {
         let Some(first) = pages.first_page()? else { return Ok(None) };
-        let has_runs = first.starts_with(RUNS_MARK);
+        let has_runs = marks_runs(&first);
         let root = first[ROOT_AT..].first_chunk().map(|root| PageId(u64::from_le_bytes(*root)));
         let is_ours = (has_runs || first.starts_with(MARK) || first.starts_with(BUFFERED_MARK))
             && is_zero(&first[FIRST_PAGE_USED..]);

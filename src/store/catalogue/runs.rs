@@ -1,6 +1,6 @@
 //! The catalogue's entries for the sorted runs of tables.
 
-use super::{BUFFERED_MARK, Catalogue, Part, ROOT_AT, RUN, RUNS_MARK};
+use super::{BUFFERED_MARK, Catalogue, Part, REMOVALS_MARK, ROOT_AT, RUN, RUNS_MARK, marks_runs};
 use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
 use crate::store::tree::Tree;
@@ -21,22 +21,33 @@ pub(crate) struct SortedRunId {
     pub level: u8,
 }
 
-/// Inserts that have left their journals, and are not in their table's tree yet.
+/// Changes that have left their journals, and are not in their table's tree yet.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct SortedRun {
     pub table: u32,
     pub id: SortedRunId,
-    /// Its entries. All values are inline.
+    /// Its inserts. All values are inline.
     pub tree: Tree,
-    /// The Bloom filters of its keys, each at the last key that it covers.
+    /// The keys that it removes, with empty values. None of them is among its inserts.
+    pub removed: Option<Tree>,
+    /// The Bloom filters of all its keys, each at the last key that it covers.
     pub filters: Tree,
-    /// The entries that were written to it, and their bytes. Removals do not lower them, and [long values](Self::charged)
+    /// The changes that were written to it, and their bytes. Keys that it loses do not lower them, and [long values](Self::charged)
     /// raise them.
     pub entries: u64,
     pub bytes: u64,
 }
 
 impl SortedRun {
+    /// The trees that have its keys.
+    pub fn key_trees(&self) -> impl Iterator<Item = Tree> + use<> {
+        [self.tree].into_iter().chain(self.removed)
+    }
+
+    pub fn all_trees(&self) -> impl Iterator<Item = Tree> + use<> {
+        self.key_trees().chain([self.filters])
+    }
+
     /// The run after its table has got long values of so many bytes. They count like entries towards the merge into the tree,
     /// because a short entry of a later run may replace any of them, and only that merge frees it.
     pub fn charged(self, bytes: u64) -> SortedRun {
@@ -48,6 +59,8 @@ impl SortedRun {
 
 type RunKey = (u8, u32, u64, u8);
 type RunFields = (u64, u64, u64, u64);
+/// The bytes of these fields. The root of the removed keys may follow them.
+const FIELDS_LEN: usize = 32;
 
 fn key(table: u32, id: SortedRunId) -> Vec<u8> {
     own_key::<RunKey>(&(RUN, table, id.journal, id.level))
@@ -56,7 +69,7 @@ fn key(table: u32, id: SortedRunId) -> Vec<u8> {
 impl Catalogue {
     /// Whether any table has a run.
     pub fn has_runs(pages: &impl ReadPages) -> Result<bool, StoreError> {
-        Ok(pages.first_page()?.is_some_and(|first| first.starts_with(RUNS_MARK)))
+        Ok(pages.first_page()?.is_some_and(|first| marks_runs(&first)))
     }
 
     /// The runs of a table, oldest first.
@@ -82,12 +95,14 @@ impl Catalogue {
 
     pub(super) fn decode_run(&self, key: &[u8], value: &[u8]) -> Result<SortedRun, StoreError> {
         let (_, table, journal, level) = decode_key::<RunKey>(key)?;
-        let (tree, filters, entries, bytes) = decode_value::<RunFields>(value)?;
+        let (fields, rest) = value.split_at(value.len().min(FIELDS_LEN));
+        let (tree, filters, entries, bytes) = decode_value::<RunFields>(fields)?;
+        let removed = if rest.is_empty() { None } else { Some(Tree { root: PageId(decode_value::<u64>(rest)?) }) };
         if level > RUN_LEVEL_MAX {
             return Err(Damage("it refers to a sorted run above the maximum level").at(self.tree.root));
         }
         let [tree, filters] = [tree, filters].map(|root| Tree { root: PageId(root) });
-        Ok(SortedRun { table, id: SortedRunId { journal, level }, tree, filters, entries, bytes })
+        Ok(SortedRun { table, id: SortedRunId { journal, level }, tree, removed, filters, entries, bytes })
     }
 
     /// The run with this id, or a new one that the caller must [set](Self::set_run).
@@ -97,24 +112,27 @@ impl Catalogue {
             return self.decode_run(&key, &value);
         }
         let mut new_tree = || pages.alloc().and_then(|root| Tree::format(pages, root, table));
-        Ok(SortedRun { table, id, tree: new_tree()?, filters: new_tree()?, entries: 0, bytes: 0 })
+        Ok(SortedRun { table, id, tree: new_tree()?, removed: None, filters: new_tree()?, entries: 0, bytes: 0 })
     }
 
     /// Earlier releases refuse the store as long as it has a run, because they would miss its entries.
     pub fn set_run(&self, pages: &mut impl PagesMut, run: &SortedRun) -> Result<(), StoreError> {
-        if !Catalogue::has_runs(pages)? {
-            pages.edit(PageId::ROOT)?[..ROOT_AT].copy_from_slice(RUNS_MARK);
+        let mark = if run.removed.is_some() { REMOVALS_MARK } else { RUNS_MARK };
+        let is_marked =
+            pages.first_page()?.is_some_and(|first| first.starts_with(mark) || first.starts_with(REMOVALS_MARK));
+        if !is_marked {
+            pages.edit(PageId::ROOT)?[..ROOT_AT].copy_from_slice(mark);
         }
-        let fields = (run.tree.root.0, run.filters.root.0, run.entries, run.bytes);
-        self.put(pages, &key(run.table, run.id), &own_value::<RunFields>(&fields))
+        let mut value = own_value::<RunFields>(&(run.tree.root.0, run.filters.root.0, run.entries, run.bytes));
+        value.extend(run.removed.iter().flat_map(|removed| own_value::<u64>(&removed.root.0)));
+        self.put(pages, &key(run.table, run.id), &value)
     }
 
     /// Their entries no longer count, and their pages are freed in the background.
     pub fn remove_runs(&self, pages: &mut impl PagesMut, runs: &[SortedRun]) -> Result<(), StoreError> {
         for run in runs {
             self.tree.remove(pages, &key(run.table, run.id))?;
-            self.detach(pages, Part::Tree(run.tree.root))?;
-            self.detach(pages, Part::Tree(run.filters.root))?;
+            run.all_trees().try_for_each(|tree| self.detach(pages, Part::Tree(tree.root)))?;
         }
         if !runs.is_empty() && self.entries(RUN).next(pages)?.is_none() {
             pages.edit(PageId::ROOT)?[..ROOT_AT].copy_from_slice(BUFFERED_MARK);

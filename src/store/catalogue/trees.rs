@@ -1,7 +1,7 @@
 //! The catalogue's entries for the trees of users' tables, by the tables' numbers. A merge finds a tree by them, and they count
 //! its entries.
 
-use super::{BUFFERED_MARK, Catalogue, ROOT_AT, RUNS_MARK, TREE};
+use super::{BUFFERED_MARK, Catalogue, ROOT_AT, TREE, marks_runs};
 use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
 use crate::store::tree::Tree;
@@ -76,7 +76,7 @@ impl Catalogue {
     /// Whether a table has had such an entry.
     pub fn has_counts(pages: &impl ReadPages) -> Result<bool, StoreError> {
         let first = pages.read(PageId::ROOT)?;
-        Ok(first.starts_with(BUFFERED_MARK) || first.starts_with(RUNS_MARK))
+        Ok(first.starts_with(BUFFERED_MARK) || marks_runs(&first))
     }
 
     /// From the first one on earlier releases refuse the store. They would miss the journals, and leave the counts wrong.

@@ -4,6 +4,7 @@ use crate::base::lsn::PageId;
 use crate::store::buffer::filters::LeafFilter;
 use crate::store::buffer::journal::JournalKind;
 use crate::store::buffer::registry::BufferRegistry;
+use crate::store::buffer::runs;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::buffer::stored::StoredTable;
 use crate::store::catalogue::count::without_unfreed;
@@ -15,7 +16,6 @@ use crate::store::tree::Tree;
 use crate::store::tree::merge::{LeafPath, count_in_leaf};
 use crate::store::tree::pages::ReadPages;
 use crate::store::tree::range::Entries;
-use crate::store::tree::union::TreeUnion;
 
 /// A lookup in a tree takes about as long as passing over so many buffered entries.
 const LOOKUP_COST: u64 = 8;
@@ -53,7 +53,7 @@ pub(crate) fn buffered_growth(
     if cursor.is_none() && runs.is_empty() {
         return Ok(Some(0));
     }
-    let mut of_runs = TreeUnion::new(runs.iter().map(|run| run.tree), keys);
+    let mut of_runs = runs::union(None, &runs, keys);
     let layers = table.layers(pages)?.unwrap_or_default();
     // In a forked child the lock that leads to the registry may be held for ever.
     pages.view.state().reads().check_here()?;
@@ -61,8 +61,7 @@ pub(crate) fn buffered_growth(
     let mut growth = 0;
     let mut leaf: Option<(LeafPath, Option<LeafFilter>)> = None;
     let mut unknown = UnknownKeys::default();
-    // `buffered` is none for a key of a run.
-    let mut count = |key: &[u8], buffered: Option<JournalKind>| {
+    let mut count = |key: &[u8], is_insert: bool, is_buffered: bool| {
         leaf.take_if(|(path, _)| !path.covers(key));
         let (path, filter) = match &mut leaf {
             Some(leaf) => leaf,
@@ -72,16 +71,16 @@ pub(crate) fn buffered_growth(
                 none.insert((path, filter))
             }
         };
-        let is_insert = buffered != Some(JournalKind::Remove);
-        let is_in_tree = filter.as_ref().and_then(|filter| match buffered {
-            Some(_) => filter.has(&layers, table.number, key, is_insert),
-            None => (!filter.may_have(key)).then_some(false),
-        });
+        let is_in_tree = match filter {
+            Some(filter) if is_buffered => filter.has(&layers, table.number, key, is_insert),
+            Some(filter) => (!filter.may_have(key)).then_some(false),
+            None => None,
+        };
         growth += i64::from(is_insert);
         growth -= is_in_tree.map_or_else(|| unknown.add(pages, path.leaf, key), |is_in_tree| Ok(is_in_tree.into()))?;
         Ok::<_, StoreError>(())
     };
-    let mut next_of_runs = of_runs.next(RangeEnd::Front, pages)?;
+    let mut next_of_runs = of_runs.next_change(pages)?;
     let mut read_of_runs = 0;
     let is_in_time = loop {
         let mut is_run_next = true;
@@ -90,11 +89,11 @@ pub(crate) fn buffered_growth(
             && next_of_runs.as_ref().is_none_or(|(key, _)| *entry.key <= **key)
         {
             is_run_next = next_of_runs.as_ref().is_some_and(|(key, _)| *entry.key == **key);
-            count(entry.key, Some(entry.kind))?;
+            count(entry.key, entry.kind != JournalKind::Remove, true)?;
             cursor.pass(RangeEnd::Front);
             cursor.skipped += LOOKUP_COST;
-        } else if let Some((key, _)) = &next_of_runs {
-            count(key, None)?;
+        } else if let Some((key, value)) = &next_of_runs {
+            count(key, value.is_some(), false)?;
         } else {
             break true;
         }
@@ -102,7 +101,7 @@ pub(crate) fn buffered_growth(
             break false;
         }
         if is_run_next {
-            next_of_runs = of_runs.next(RangeEnd::Front, pages)?;
+            next_of_runs = of_runs.next_change(pages)?;
             read_of_runs += 1;
         }
     };

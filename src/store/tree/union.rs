@@ -1,14 +1,28 @@
 //! Reads the entries of several trees as those of one, in order, from both ends.
 
 use crate::store::collections::ranges::{self, ByteRange, RangeEnd};
+use crate::store::collections::small_bytes::SmallBytes;
 use crate::store::error::StoreError;
+use crate::store::tree::Stored;
 use crate::store::tree::Tree;
 use crate::store::tree::node::CellValue;
 use crate::store::tree::pages::ReadPages;
 use crate::store::tree::range::{Entries, SharedEntry};
 use std::cmp::Ordering;
+use std::sync::Arc;
+use std::sync::atomic::{self, AtomicU64};
 
-/// The entries within a range that were not returned yet. Of the trees that have a key, the last one gives its value.
+#[derive(Clone, Copy)]
+pub(crate) enum UnionTree {
+    Entries(Tree),
+    /// Its keys have no value, whatever the trees before it say.
+    Removals(Tree),
+}
+
+/// A key, and its value unless it is removed.
+pub(crate) type UnionChange = (SmallBytes, Option<Stored>);
+
+/// The entries within a range that were not returned yet. Of the trees that have a key, the last one decides it.
 pub(crate) enum TreeUnion {
     One(Entries),
     Many(ManyTrees),
@@ -22,10 +36,13 @@ pub(crate) struct ManyTrees {
     queue: Vec<(u64, usize)>,
     /// The other parts, unless they are known to be empty.
     unread: Vec<usize>,
+    /// Counts the removed keys that are passed over.
+    skipped: Option<Arc<AtomicU64>>,
 }
 
 struct UnionPart {
     entries: Entries,
+    removes: bool,
     /// The entry that was read at either end.
     peeked: [Option<SharedEntry>; 2],
 }
@@ -36,9 +53,8 @@ fn next_of(entries: &mut Entries, end: RangeEnd, pages: &impl ReadPages) -> Resu
 }
 
 impl ManyTrees {
-    fn new(trees: impl Iterator<Item = Entries>) -> ManyTrees {
-        let parts: Vec<_> = trees.map(|entries| UnionPart { entries, peeked: [None, None] }).collect();
-        ManyTrees { unread: (0..parts.len()).collect(), parts, end: RangeEnd::Front, queue: Vec::new() }
+    fn new(parts: Vec<UnionPart>) -> ManyTrees {
+        ManyTrees { unread: (0..parts.len()).collect(), parts, end: RangeEnd::Front, queue: Vec::new(), skipped: None }
     }
 
     fn empty_queue(&mut self) {
@@ -55,7 +71,7 @@ impl ManyTrees {
     #[inline]
     fn enqueue(&mut self, part: usize, pages: &impl ReadPages) -> Result<(), StoreError> {
         let end = self.end;
-        let UnionPart { entries, peeked } = &mut self.parts[part];
+        let UnionPart { entries, peeked, .. } = &mut self.parts[part];
         if peeked[end as usize].is_none() {
             peeked[end as usize] = next_of(entries, end, pages)?.or_else(|| peeked[end.other() as usize].take());
         }
@@ -72,6 +88,19 @@ impl ManyTrees {
     }
 
     fn next(&mut self, end: RangeEnd, pages: &impl ReadPages) -> Result<Option<SharedEntry>, StoreError> {
+        while let Some((key, value)) = self.next_change(end, pages)? {
+            if let Some(value) = value {
+                return Ok(Some((key, value)));
+            }
+            if let Some(skipped) = &self.skipped {
+                skipped.fetch_add(1, atomic::Ordering::Relaxed);
+            }
+        }
+        Ok(None)
+    }
+
+    #[inline]
+    fn next_change(&mut self, end: RangeEnd, pages: &impl ReadPages) -> Result<Option<UnionChange>, StoreError> {
         if std::mem::replace(&mut self.end, end) != end {
             self.empty_queue();
         }
@@ -86,17 +115,39 @@ impl ManyTrees {
             self.unread.push(replaced);
         }
         self.unread.push(next.1);
-        Ok(self.parts[next.1].peeked[end as usize].take())
+        let UnionPart { peeked, removes, .. } = &mut self.parts[next.1];
+        Ok(peeked[end as usize].take().map(|(key, value)| (key, (!*removes).then_some(value))))
     }
 }
 
 impl TreeUnion {
-    pub fn new(trees: impl Iterator<Item = Tree>, keys: &ByteRange) -> TreeUnion {
+    pub fn new(mut trees: impl Iterator<Item = UnionTree>, keys: &ByteRange) -> TreeUnion {
         let (from, to) = ranges::bounds(keys);
-        let mut all = trees.map(|tree| Entries::new(tree, from, to));
-        match (all.next(), all.next()) {
-            (Some(only), None) => TreeUnion::One(only),
-            (first, second) => TreeUnion::Many(ManyTrees::new(first.into_iter().chain(second).chain(all))),
+        let part = |tree| {
+            let (UnionTree::Entries(own) | UnionTree::Removals(own)) = tree;
+            let removes = matches!(tree, UnionTree::Removals(_));
+            UnionPart { entries: Entries::new(own, from, to), removes, peeked: [None, None] }
+        };
+        match (trees.next(), trees.next()) {
+            (Some(UnionTree::Entries(only)), None) => TreeUnion::One(Entries::new(only, from, to)),
+            (first, second) => {
+                TreeUnion::Many(ManyTrees::new(first.into_iter().chain(second).chain(trees).map(part).collect()))
+            }
+        }
+    }
+
+    /// Adds the removed keys that [`next`](Self::next) passes over to a counter.
+    pub fn count_skipped_in(&mut self, counter: Arc<AtomicU64>) {
+        if let TreeUnion::Many(trees) = self {
+            trees.skipped = Some(counter);
+        }
+    }
+
+    /// The lowest key that is left, also if it is removed.
+    pub fn next_change(&mut self, pages: &impl ReadPages) -> Result<Option<UnionChange>, StoreError> {
+        match self {
+            TreeUnion::One(entries) => Ok(entries.next(pages)?.map(|(key, value)| (key, Some(value)))),
+            TreeUnion::Many(trees) => trees.next_change(RangeEnd::Front, pages),
         }
     }
 
