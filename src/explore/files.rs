@@ -12,6 +12,7 @@ use crate::engine::quorum::vote::Join;
 use crate::explore::disk::{Disk, EpochFile, GroupId, GroupState, LogCell};
 use crate::explore::state::{BLOCK, CPL, SharedState};
 use crate::health::Gap;
+use crate::os::WriteMode;
 use std::io;
 use std::ops::Range;
 use uuid::Uuid;
@@ -148,7 +149,7 @@ impl SlotDir for ModelDir<'_> {
         Ok(holes.as_slice().iter().take(most).map(|hole| hole.from - begin..hole.to - begin).collect())
     }
 
-    fn zero(&self, _: FileName, _: u64, _: usize) -> io::Result<()> {
+    fn zero(&self, _: FileName, _: u64, _: usize, _: WriteMode) -> io::Result<()> {
         Ok(())
     }
 

@@ -41,7 +41,7 @@ impl SearchState {
     pub fn may_zero(&self, r: &WritingProcess, slot: Slot, range: ZeroedRange, setting: &Setting) -> bool {
         let Gap { from, to } = range.of(r, setting);
         let dir = ModelDir { world: &self.world, disk: &self.slot(slot).disk, end: to };
-        let job = Job::Zero { from, to, pg_size: GEOMETRY.pg_size, epoch: self.world.number(r.by) };
+        let job = Job::Zero { from, to, pg_size: GEOMETRY.pg_size, epoch: self.world.number(r.by), flushes: true };
         r.writer.next_zeroing(slot, from, to).is_some() && job::run(&dir, job).is_ok()
     }
 

@@ -11,6 +11,7 @@ use crate::engine::repair::copies::GroupCopy;
 use crate::engine::slot::frames;
 use crate::engine::slot::job::{self, Job, JobOutput};
 use crate::engine::slot::writer_disk::{Completion, LogWrite, WriterDisk};
+use crate::os::WriteMode;
 use crate::sim::faults::Fault;
 use crate::sim::file::{BLOCK, SimFile};
 use crate::sim::memo::GroupKey;
@@ -246,7 +247,7 @@ impl SlotDir for SimDir {
         Ok(())
     }
 
-    fn zero(&self, name: FileName, offset: u64, len: usize) -> io::Result<()> {
+    fn zero(&self, name: FileName, offset: u64, len: usize, _: WriteMode) -> io::Result<()> {
         self.write(name, offset, &vec![0; len], true, true)
     }
 

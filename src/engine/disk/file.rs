@@ -4,7 +4,7 @@
 
 mod directory;
 pub(crate) mod epoch_lock;
-mod open_files;
+pub(crate) mod open_files;
 mod quota;
 mod sectors;
 #[cfg(test)]
@@ -64,6 +64,8 @@ pub struct FileDir {
     pub mode: AtomicU32,
     /// The volume's owner.
     pub owner: OnceLock<Owner>,
+    /// Log writes to the segment that was zeroed last can share a flush.
+    pub shares_flushes: AtomicBool,
     /// Nothing is opened any more.
     closed: AtomicBool,
 }
@@ -116,6 +118,7 @@ impl FileDir {
             punching: Arc::default(),
             mode: AtomicU32::new(0o600),
             owner: OnceLock::new(),
+            shares_flushes: AtomicBool::new(false),
             closed: AtomicBool::new(false),
         }
     }
@@ -438,14 +441,18 @@ impl SlotDir for FileDir {
         if self.quota.allows(len, left, frees_space) { Ok(()) } else { Err(Errno::DQUOT.into()) }
     }
 
-    fn zero(&self, name: FileName, offset: u64, len: usize) -> io::Result<()> {
+    fn zero(&self, name: FileName, offset: u64, len: usize, mode: WriteMode) -> io::Result<()> {
         let fd = self.open(name, false)?;
         if !os::file_system::gains_from_zeroing(&fd)? {
             return Err(io::ErrorKind::Unsupported.into());
         }
         self.find_flush_device(name, &fd)?;
         // A mapping that is never written takes one page of memory, whatever its length.
-        self.write_chunks(&fd, offset, &memmap2::MmapMut::map_anon(len)?, WriteMode::Durable)
+        self.write_chunks(&fd, offset, &memmap2::MmapMut::map_anon(len)?, WriteMode::Unflushed)?;
+        match mode {
+            WriteMode::Durable => Ok(os::file::sync_data(&fd)?),
+            WriteMode::Unflushed => Ok(()),
+        }
     }
 
     fn flush(&self, name: FileName) -> io::Result<()> {

@@ -3,6 +3,7 @@
 use crate::base::lsn::format::BLOCK_MIN;
 use crate::engine::disk::{SlotDir, TemporaryDir};
 use crate::engine::format::file_name::FileName;
+use crate::os::WriteMode;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::io;
@@ -124,7 +125,7 @@ impl SlotDir for MemoryFiles {
         Ok(())
     }
 
-    fn zero(&self, _: FileName, _: u64, _: usize) -> io::Result<()> {
+    fn zero(&self, _: FileName, _: u64, _: usize, _: WriteMode) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 

@@ -34,6 +34,7 @@ use crate::engine::format::superblock::SuperblockCopies;
 use crate::engine::format::tail_file::{self, Seeds, Stretches};
 use crate::engine::quorum::mounts::{SlotMount, SlotMounts};
 use crate::error::SlotFault;
+use crate::os::WriteMode;
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -174,9 +175,9 @@ pub(crate) trait SlotDir: Send + Sync {
         Ok(())
     }
 
-    /// Writes zeros over allocated space, durably. [`io::ErrorKind::Unsupported`] where that would not speed up later
-    /// writes.
-    fn zero(&self, name: FileName, offset: u64, len: usize) -> io::Result<()> {
+    /// Writes zeros over allocated space. A durable call covers the file's earlier zeros, too. [`io::ErrorKind::Unsupported`] where
+    /// zeros would not speed up later writes.
+    fn zero(&self, name: FileName, offset: u64, len: usize, _mode: WriteMode) -> io::Result<()> {
         self.write_at(name, offset, &vec![0; len])
     }
 

@@ -5,6 +5,7 @@ use crate::engine::disk::memory_files::MemoryFiles;
 use crate::engine::disk::{SlotDir, TemporaryDir};
 use crate::engine::format::file_name::FileName;
 use crate::os;
+use crate::os::WriteMode;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -118,7 +119,7 @@ impl SlotDir for UnnamedFiles {
         Ok(os::file::allocate(&file, offset, len)?)
     }
 
-    fn zero(&self, _: FileName, _: u64, _: usize) -> io::Result<()> {
+    fn zero(&self, _: FileName, _: u64, _: usize, _: WriteMode) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 

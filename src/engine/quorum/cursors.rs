@@ -321,10 +321,10 @@ impl QuorumState {
         }
     }
 
-    /// Whether all of the range was zeroed on the slot, and no zeroing is in flight that could delay a write to it.
+    /// Whether all of the range was zeroed on the slot, durably or not.
     pub fn is_zeroed(&self, slot: Slot, from: Lsn, to: Lsn) -> bool {
         let s = &self.slots[slot.index()];
-        s.zeroed.0 <= from && to <= s.zeroed.1 && s.zeroing.is_none()
+        s.zeroed.0 <= from && to <= s.zeroed.1
     }
 
     pub fn is_zeroing(&self, slot: Slot) -> bool {

@@ -20,6 +20,7 @@ use crate::engine::slot::rejoin::{Rejoined, rejoin};
 use crate::engine::slot::reserve::{self, ReserveParts, SpaceNeed};
 use crate::engine::slot::superblock_io::{check_superblock, claim_of, next_version, remove_old_epochs};
 use crate::health::Gap;
+use crate::os::WriteMode;
 use std::io;
 use uuid::Uuid;
 
@@ -30,8 +31,8 @@ pub enum Job {
     Allocate { from: Lsn, to: Lsn, need: SpaceNeed, parts: ReserveParts, pg_size: u64, epoch: u64 },
     /// Gives back the space of these addresses, which lie ahead of a log that is shut.
     GiveBack { from: Lsn, to: Lsn, pg_size: u64, epoch: u64 },
-    /// Writes zeros over allocated space, durably.
-    Zero { from: Lsn, to: Lsn, pg_size: u64, epoch: u64 },
+    /// Writes zeros over allocated space. If it `flushes`, they and all earlier zeros of their segment are durable.
+    Zero { from: Lsn, to: Lsn, pg_size: u64, epoch: u64, flushes: bool },
     /// Writes the next version of this epoch's superblock. If the slot is `whole`, it gives up its join point.
     WriteSuperblock { superblock: Box<Superblock>, whole: bool },
     /// Reads the highest claim that the slot holds of this volume, for the writer with this history.
@@ -163,8 +164,8 @@ fn carry_out(dir: &dyn SlotDir, job: Job, find: Option<frames::Find<'_>>) -> io:
             give_back(dir, (from, to), pg_size, epoch)?;
             JobOutput::GivenBack
         }
-        Job::Zero { from, to, pg_size, epoch } => {
-            zero(dir, from, to, pg_size, epoch)?;
+        Job::Zero { from, to, pg_size, epoch, flushes } => {
+            zero(dir, from, to, pg_size, epoch, if flushes { WriteMode::Durable } else { WriteMode::Unflushed })?;
             JobOutput::Zeroed
         }
         Job::WriteSuperblock { superblock, whole } => {
@@ -267,7 +268,7 @@ fn give_back(dir: &dyn SlotDir, (from, to): (Lsn, Lsn), pg_size: u64, epoch: u64
     there.into_iter().try_for_each(|(name, offset, len)| dir.punch(name, offset, len))
 }
 
-fn zero(dir: &dyn SlotDir, from: Lsn, to: Lsn, pg_size: u64, epoch: u64) -> io::Result<()> {
+fn zero(dir: &dyn SlotDir, from: Lsn, to: Lsn, pg_size: u64, epoch: u64, mode: WriteMode) -> io::Result<()> {
     let _lock = EpochLock::take(dir, epoch)?;
     let (name, offset) = FileName::segment_of(from, pg_size);
     let names = dir.list()?;
@@ -281,5 +282,5 @@ fn zero(dir: &dyn SlotDir, from: Lsn, to: Lsn, pg_size: u64, epoch: u64) -> io::
     if is_claimed {
         return Err(io::ErrorKind::Unsupported.into());
     }
-    dir.zero(name, offset, (to - from) as usize)
+    dir.zero(name, offset, (to - from) as usize, mode)
 }

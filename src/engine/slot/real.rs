@@ -112,6 +112,11 @@ impl WriterDisk for RealDisk {
         Some(self.workers.dir(slot).meter.disk_free.load(Ordering::Relaxed)).filter(|free| *free > 0)
     }
 
+    fn shares_flushes(&self, slot: Slot) -> bool {
+        matches!(self.writes, LogWrites::Uring(_))
+            && self.workers.dir(slot).shares_flushes.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
     fn has_small_sectors(&self, slot: Slot) -> bool {
         self.workers.dir(slot).appends_small_blocks()
     }

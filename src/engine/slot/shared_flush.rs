@@ -33,13 +33,11 @@ enum FlushStage {
 pub struct SharedFlushes([Option<(FlushDevice, FlushStage)>; SLOTS]);
 
 impl SharedFlushes {
-    /// Writes begin on the slots that have a device here. One that finds no other write to share with keeps `RWF_DSYNC`.
+    /// Writes begin on the slots that have a device here. Even a single one goes without `RWF_DSYNC`, which would commit the
+    /// journal for the zeros that its file gets meanwhile.
     pub fn begin(&mut self, devices: [Option<FlushDevice>; SLOTS], now: Instant) {
         for (i, device) in devices.iter().enumerate().filter_map(|(i, device)| Some((i, (*device)?))) {
-            let together = devices.iter().filter(|other| **other == Some(device)).count();
-            if together > 1 || self.awaited(device, now).next().is_some() {
-                self.0[i] = Some((device, FlushStage::Writing { until: now + WRITE_MAX }));
-            }
+            self.0[i] = Some((device, FlushStage::Writing { until: now + WRITE_MAX }));
         }
     }
 
@@ -128,11 +126,11 @@ mod tests {
     }
 
     #[test]
-    fn two_slots_of_a_file_system_take_one_flush_and_a_lone_one_takes_its_own() {
+    fn two_slots_of_a_file_system_take_one_flush() {
         let now = Instant::now();
         let mut flushes = begun([1, 1, 2, 0, 3, 3], now);
-        assert_eq!(Slot::ALL.map(|slot| flushes.shares(slot)), [true, true, false, false, true, true]);
-        assert_eq!(flushes.wake_after(now), Some((2, Some(now + WRITE_MAX))));
+        assert_eq!(Slot::ALL.map(|slot| flushes.shares(slot)), [true, true, true, false, true, true]);
+        assert_eq!(flushes.wake_after(now), Some((1, Some(now + WRITE_MAX))));
         [1, 4].into_iter().for_each(|slot| flushes.written(Slot(slot)));
         assert_eq!(flushes.next_flush(now), None);
         flushes.written(Slot(0));
@@ -149,7 +147,8 @@ mod tests {
         assert_eq!(flushes.next_flush(now + WRITE_MAX), Some(Slot(1)));
         assert_eq!(flushes.flushed(Slot(1)), set(&[1]));
         flushes.begin([0, 1, 0, 0, 0, 0].map(FlushDevice::new), now + WRITE_MAX);
-        assert!(!flushes.shares(Slot(1)));
+        flushes.written(Slot(1));
+        assert_eq!(flushes.next_flush(now + WRITE_MAX), Some(Slot(1)));
         assert_eq!(flushes.wake_after(now + WRITE_MAX), Some((1, None)), "nothing spins");
 
         let mut flushes = begun([1, 1, 0, 0, 0, 0], now);

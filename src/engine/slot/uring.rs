@@ -17,12 +17,13 @@
 #![allow(unsafe_code)]
 
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
+use crate::engine::disk::file::open_files::DeviceFlush;
 use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::opener::Opener;
 use crate::engine::disk::own_ring::OwnRing;
 use crate::engine::disk::work_end::{WorkEnd, WorkGuard};
 use crate::engine::format::file_name::FileName;
-use crate::engine::slot::shared_flush::{FlushDevice, SharedFlushes};
+use crate::engine::slot::shared_flush::SharedFlushes;
 use crate::engine::slot::submit_queue::SubmitQueue;
 use crate::engine::slot::workers::{Workers, write_blocking};
 use crate::engine::slot::writer_disk::{Completion, LogWrite};
@@ -70,7 +71,7 @@ struct RingWrite {
     done: usize,
     begun: Instant,
     /// None if it cannot share a flush.
-    device: Option<FlushDevice>,
+    device: Option<DeviceFlush>,
 }
 
 impl RingWrite {
@@ -449,7 +450,7 @@ impl WriteRing {
     /// Queues new writes.
     fn begin(&mut self, writes: Vec<RingWrite>) {
         let mut devices = [None; SLOTS];
-        writes.iter().for_each(|f| devices[f.write.slot.index()] = f.device);
+        writes.iter().for_each(|f| devices[f.write.slot.index()] = f.device.as_ref().map(|flush| flush.device));
         self.flushes.begin(devices, Instant::now());
         for write in writes {
             let i = write.write.slot.index();
@@ -470,7 +471,7 @@ impl WriteRing {
         let Some(f) = &self.in_flight[slot] else { return };
         let fd = f.fd.as_raw_fd();
         let call = match f.left() {
-            0 => RingCall::Flush { fd },
+            0 => RingCall::Flush { fd: f.device.as_ref().map_or(fd, |flush| flush.file.as_raw_fd()) },
             left => RingCall::Write {
                 fd,
                 offset: f.offset + f.done as u64,
@@ -513,6 +514,7 @@ impl WriteRing {
                 _ if was_flush => self.flushes.flushed(slot),
                 // `chattr +j` sends the writes of an open file to the page cache, which only its own flush empties.
                 1.. if self.flushes.shares(slot) && os::file_system::direct_io(&f.fd) == os::DirectIo::Cached => {
+                    f.device = None;
                     self.flushes.leave(slot);
                     again.push(i);
                     continue;

@@ -48,6 +48,10 @@ pub(crate) trait WriterDisk: Send {
     fn has_small_sectors(&self, _slot: Slot) -> bool {
         false
     }
+    /// Whether writes over the slot's zeroed space become durable by a flush of the disk, and not of their own file.
+    fn shares_flushes(&self, _slot: Slot) -> bool {
+        false
+    }
     /// The limits of the process that the disk has met.
     fn limits(&self) -> Option<&ProcessLimits> {
         None

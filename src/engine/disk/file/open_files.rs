@@ -2,6 +2,7 @@
 
 use crate::base::time::NEVER;
 use crate::engine::disk::ANSWER_MAX;
+use crate::engine::disk::SlotDir;
 use crate::engine::disk::file::FileDir;
 use crate::engine::disk::limits::{self, is_out_of_files};
 use crate::engine::format::file_name::FileName;
@@ -34,7 +35,16 @@ struct OpenFile {
     fd: Arc<OwnedFd>,
     last_used: u64,
     /// See [`FileDir::flush_device`]. None until the file is zeroed for the first time.
-    flush_device: Option<Option<NonZeroU64>>,
+    flush_device: Option<Option<DeviceFlush>>,
+}
+
+/// The way to flush the disk below a file system.
+#[derive(Clone)]
+pub(crate) struct DeviceFlush {
+    /// The number of the file system.
+    pub device: NonZeroU64,
+    /// A file there whose blocks do not change. The flush of a segment that is being zeroed would also commit the journal.
+    pub file: Arc<OwnedFd>,
 }
 
 impl OpenFiles {
@@ -108,18 +118,27 @@ impl FileDir {
         Ok(fd)
     }
 
-    /// The device number of the file system, if writes over zeroed blocks of this open file can share a flush with other
-    /// files there. It makes no call that could hang.
-    pub fn flush_device(&self, name: FileName, fd: &Arc<OwnedFd>) -> Option<NonZeroU64> {
-        self.files.lock().open.get(&name).filter(|file| Arc::ptr_eq(&file.fd, fd))?.flush_device?
+    /// The flush that writes over zeroed blocks of this open file can share with other files of its file system, if there is one.
+    /// It makes no call that could hang.
+    pub fn flush_device(&self, name: FileName, fd: &Arc<OwnedFd>) -> Option<DeviceFlush> {
+        self.files.lock().open.get(&name).filter(|file| Arc::ptr_eq(&file.fd, fd))?.flush_device.clone()?
     }
 
     pub(super) fn find_flush_device(&self, name: FileName, fd: &Arc<OwnedFd>) -> io::Result<()> {
-        if self.files.lock().open.get(&name).is_some_and(|file| file.flush_device.is_none()) {
-            let device = os::file_system::flush_device(fd)?.filter(|_| !self.buffered);
-            if let Some(file) = self.files.lock().open.get_mut(&name).filter(|file| Arc::ptr_eq(&file.fd, fd)) {
-                file.flush_device = Some(device);
-            }
+        if self.files.lock().open.get(&name).is_none_or(|file| file.flush_device.is_some()) {
+            return Ok(());
+        }
+        let mut flush = None;
+        if let Some(device) = os::file_system::flush_device(fd)?.filter(|_| !self.buffered)
+            && let Some(superblock) = self.list()?.into_iter().rfind(|name| matches!(name, FileName::Epoch(_)))
+        {
+            let file = self.open(superblock, false)?;
+            flush = (rustix::fs::fstat(&file)?.st_dev == rustix::fs::fstat(fd)?.st_dev)
+                .then_some(DeviceFlush { device, file });
+        }
+        self.shares_flushes.store(flush.is_some(), Ordering::Relaxed);
+        if let Some(file) = self.files.lock().open.get_mut(&name).filter(|file| Arc::ptr_eq(&file.fd, fd)) {
+            file.flush_device = Some(flush);
         }
         Ok(())
     }

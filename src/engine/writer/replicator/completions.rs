@@ -59,7 +59,7 @@ impl Replicator {
         let replicas = &mut self.replicas;
         match output {
             JobOutput::Allocated(to) => replicas.allocated(slot, to),
-            JobOutput::Zeroed => replicas.quorum.zeroed(slot, true),
+            JobOutput::Zeroed => self.zeroing.ended(slot, replicas),
             JobOutput::SuperblockWritten => {
                 self.superblocks.ended(slot, true, replicas);
                 replicas.superblock_written(slot);

@@ -44,7 +44,8 @@ impl Replicator {
                     assert!(to <= self.replicas.quorum.vcl() + format::LAL, "no write passes the limit ahead of VCL");
                     self.replicas.quorum.submitted(slot, from, to);
                     spans::sent(to);
-                    let is_over_zeros = self.replicas.quorum.is_zeroed(slot, from, to);
+                    let is_over_zeros =
+                        self.replicas.quorum.is_zeroed(slot, from, to) && to <= self.zeroing.durable_to(slot);
                     self.replicas.disk.write(LogWrite { slot, from, to, frame, is_over_zeros });
                 }
                 // The ring has dropped what the slot needs next.

@@ -7,8 +7,12 @@
 //! decides where it is allowed: see the protocol page of the manual. It writes as many bytes again, so a bulk load,
 //! which is limited by bytes, gets none. A burst, such as a database's checkpoint, is not a bulk load.
 //!
+//! On a disk with a cache, a commit's flush waits for all zeros in that cache. Slots that share their flushes therefore get
+//! small pieces in step with the log, and a flush of their own only once in a while. Other slots get larger, durable jobs.
+//!
 //! Other ways do not pay:
 //!
+//! - `FALLOC_FL_ZERO_RANGE` leaves the space unwritten. `FALLOC_FL_WRITE_ZEROES` needs a drive that zeroes by unmapping.
 //! - Zeroing all six slots at once more than doubles the p99 of commits, so AZs take turns. With only four live slots
 //!   neither the size of a job nor the order makes a measurable difference.
 //! - Zeroing only four slots saves a sixth of the bytes, and makes a lone commit a fifth slower. With `stagger` it
@@ -36,6 +40,8 @@ const LEAD_TIME: Duration = Duration::from_secs(1);
 const LEAD_CHUNKS: (u64, u64) = (2, 32);
 /// The most chunks of one job.
 const JOB_CHUNKS: u64 = 4;
+/// The pieces of one chunk.
+const PIECES: u64 = 4;
 /// An AZ that takes longer holds up the next one no more.
 const TURN: Duration = Duration::from_millis(30);
 
@@ -52,6 +58,26 @@ struct SlotZeroing {
     refused: bool,
     /// When its last job began.
     begun: Duration,
+    /// All of its zeros below this address are durable.
+    durable_to: Lsn,
+    /// The same once its job has ended.
+    flushing_to: Lsn,
+}
+
+impl SlotZeroing {
+    fn begin(&mut self, from: Lsn, to: Lsn, flushes: bool, now: Duration) {
+        self.begun = now;
+        // A slot that has rejoined is zeroed again, and may be another disk.
+        self.durable_to = self.durable_to.min(from);
+        self.flushing_to = if flushes { to } else { self.durable_to };
+    }
+
+    /// Whether a piece that ends at `to` is flushed. A flush covers one segment, so the last piece of each is.
+    fn must_flush(&self, to: Lsn, tail: Lsn, lead: u64, pg_size: u64) -> bool {
+        let is_needed = self.durable_to < tail + lead / 3;
+        let is_worth = to >= self.durable_to.max(tail) + lead / 3;
+        is_needed && is_worth || to.0.is_multiple_of(pg_size)
+    }
 }
 
 /// How the log has grown lately.
@@ -110,37 +136,75 @@ impl Zeroing {
         if self.chunk == 0 || self.growth.is_bulk_load() || is_over || is_young {
             return;
         }
-        let wanted = tail + self.growth.lead(self.chunk);
+        let lead = self.growth.lead(self.chunk);
         let mut order = Slot::ALL;
         order.sort_unstable_by_key(|slot| (replicas.quorum.zeroed_to(*slot), *slot));
         for slot in order {
-            if replicas.quorum.zeroed_to(slot) >= wanted {
+            if replicas.quorum.zeroed_to(slot) >= tail + lead {
                 return;
             }
-            // The other two AZs are enough for a commit. A slot that hangs is not waited for.
-            let has_turn = |s: &Slot| replicas.quorum.is_zeroing(*s) && now < self.slots[s.index()].begun + TURN;
-            if self.slots[slot.index()].refused || Slot::ALL.iter().any(|s| s.az() != slot.az() && has_turn(s)) {
+            if self.slots[slot.index()].refused || replicas.quorum.is_zeroing(slot) {
                 continue;
             }
-            if let Some((from, to)) = self.next_range(slot, tail, wanted, replicas) {
-                self.slots[slot.index()].begun = now;
-                replicas.quorum.zeroes(slot, from, to);
-                replicas.give(slot, Job::Zero { from, to, pg_size: replicas.geometry.pg_size, epoch: replicas.epoch });
+            let in_pieces = replicas.disk.shares_flushes(slot);
+            // The other two AZs are enough for a commit. A slot that hangs is not waited for.
+            let has_turn = |s: &Slot| replicas.quorum.is_zeroing(*s) && now < self.slots[s.index()].begun + TURN;
+            if !in_pieces && Slot::ALL.iter().any(|s| s.az() != slot.az() && has_turn(s)) {
+                continue;
             }
+            let Some((from, to)) = self.next_range(slot, tail, tail + lead, in_pieces, replicas) else { continue };
+            let pg_size = replicas.geometry.pg_size;
+            let own = &mut self.slots[slot.index()];
+            let flushes = !in_pieces || own.must_flush(to, tail, lead, pg_size);
+            own.begin(from, to, flushes, now);
+            replicas.quorum.zeroes(slot, from, to);
+            replicas.give(slot, Job::Zero { from, to, pg_size, epoch: replicas.epoch, flushes });
         }
     }
 
-    fn next_range(&self, slot: Slot, tail: Lsn, wanted: Lsn, replicas: &ReplicaSet) -> Option<(Lsn, Lsn)> {
+    fn next_range(
+        &self,
+        slot: Slot,
+        tail: Lsn,
+        wanted: Lsn,
+        in_pieces: bool,
+        replicas: &ReplicaSet,
+    ) -> Option<(Lsn, Lsn)> {
         let zeroed_to = replicas.quorum.zeroed_to(slot);
+        let block = replicas.geometry.block();
         // After a gap it begins a little ahead, so that the next log writes do not wait for it.
-        let from = if zeroed_to > tail { zeroed_to } else { (tail + self.chunk / 16).ceil(replicas.geometry.block()) };
+        let from = if zeroed_to > tail { zeroed_to } else { (tail + self.chunk / 16).ceil(block) };
         let allocated = replicas.quorum.allocated_to(slot).floor(self.chunk);
-        let mut to = (from + 1).ceil(JOB_CHUNKS * self.chunk).min(wanted.ceil(self.chunk)).min(allocated);
+        let mut to = (from + 1).ceil(JOB_CHUNKS * self.chunk).min(allocated);
+        if in_pieces {
+            let piece = self.chunk / PIECES;
+            // Pieces grow while the slot is far behind. Each slot has its own phase, so that a commit meets one piece at most.
+            let least = from + wanted.0.saturating_sub(from.0) / 16 + piece / 2;
+            let phase = slot.index() as u64 * piece / SLOTS as u64;
+            let end = (least.ceil(piece) + phase).ceil(block);
+            let end = if end >= least + piece { Lsn(end.0 - piece) } else { end };
+            to = end.ceil(block).min((from + 1).ceil(replicas.geometry.pg_size)).min(allocated);
+        } else {
+            to = to.min(wanted.ceil(self.chunk));
+        }
         // An open knows an older copy of a segment by the hole at its end, so that goes last.
         if to.0.is_multiple_of(replicas.geometry.pg_size) && to > tail + (LEAD_CHUNKS.0 + 1) * self.chunk {
             to = Lsn(to.0 - self.chunk);
         }
         replicas.quorum.next_zeroing(slot, from, to)
+    }
+
+    /// The slot's job has succeeded.
+    pub fn ended(&mut self, slot: Slot, replicas: &mut ReplicaSet) {
+        replicas.quorum.zeroed(slot, true);
+        let own = &mut self.slots[slot.index()];
+        own.durable_to = own.flushing_to;
+    }
+
+    /// The slot's zeros below this address are durable (I82).
+    #[inline]
+    pub fn durable_to(&self, slot: Slot) -> Lsn {
+        self.slots[slot.index()].durable_to
     }
 
     /// A slot was not zeroed. True if its disk has failed.
