@@ -172,8 +172,7 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     };
     if !names(false).is_empty() {
         warn(format!(
-            "the forks {} had not arrived and were not promoted: when the bucket is back, `quorate restore` it to a new \
-             place to get them",
+            "the forks {} had not arrived and were not promoted: when the bucket is back, `quorate restore URL NEW` gets them",
             names(false).join(", ")
         ));
     }
