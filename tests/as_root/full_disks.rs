@@ -83,18 +83,23 @@ fn something_can_be_removed_when_others_fill_the_disks() {
 #[test]
 #[ignore = "needs root: mounts file systems"]
 fn a_fork_without_a_reserve_can_be_removed_when_others_fill_the_disks() {
-    let volume = FullVolume::new([64; 3]);
-    ok(&["fork", &volume.volume, "trial"]);
-    ok(&["import", &volume.volume, text(&volume.file), "--fork", "trial"]);
-    for (az, disk) in volume.disks.iter().enumerate() {
-        for slot in [2 * az, 2 * az + 1] {
-            std::fs::remove_file(disk.path.join(format!("az/forks/trial/slot-{slot}/reserve"))).unwrap();
+    for has_writer in [false, true] {
+        let volume = FullVolume::new([64; 3]);
+        ok(&["fork", &volume.volume, "trial"]);
+        ok(&["import", &volume.volume, text(&volume.file), "--fork", "trial"]);
+        let azs = [0, 1, 2].map(|az| volume.disks[az].path.join("az"));
+        let writer = has_writer.then(|| quorate::Volume::open(azs.clone(), &quorate::Options::default()).unwrap());
+        for (az, disk) in volume.disks.iter().enumerate() {
+            for slot in [2 * az, 2 * az + 1] {
+                std::fs::remove_file(azs[az].join(format!("forks/trial/slot-{slot}/reserve"))).unwrap();
+            }
+            disk.fill();
+            assert!((0..1000).any(|n| std::fs::create_dir(disk.path.join(n.to_string())).is_err()));
         }
-        disk.fill();
-        assert!((0..1000).any(|n| std::fs::create_dir(disk.path.join(n.to_string())).is_err()));
+        ok(&["fork", &volume.volume, "trial", "--remove"]);
+        drop(writer);
+        ok(&["put", &volume.volume, "table", "key", "value"]);
     }
-    ok(&["fork", &volume.volume, "trial", "--remove"]);
-    ok(&["put", &volume.volume, "table", "key", "value"]);
 }
 
 /// Processes are killed at any moment while the disks are full.

@@ -221,6 +221,11 @@ impl ForkFiles for SimFiles {
         self.remove(path, false)
     }
 
+    fn empty_file(&self, path: &Path) -> io::Result<()> {
+        // These files take no space.
+        self.kind(path).map(drop)
+    }
+
     fn remove_dir(&self, path: &Path) -> io::Result<()> {
         self.remove(path, true)
     }

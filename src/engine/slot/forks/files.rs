@@ -4,8 +4,10 @@ use crate::base::bugs::seeded_bug;
 use crate::engine::disk::file::sync_dir;
 use crate::engine::disk::owner;
 use crate::engine::slot::left_over::read_superblock;
+use rustix::fs::{Mode, OFlags};
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -43,6 +45,9 @@ pub(crate) trait ForkFiles {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     fn remove_file(&self, path: &Path) -> io::Result<()>;
+
+    /// Frees a file's space, also if a process has it open. A link is not followed.
+    fn empty_file(&self, path: &Path) -> io::Result<()>;
 
     /// Fails unless the directory is empty.
     fn remove_dir(&self, path: &Path) -> io::Result<()>;
@@ -129,6 +134,17 @@ impl ForkFiles for DiskFiles {
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         fs::remove_file(path)
+    }
+
+    fn empty_file(&self, path: &Path) -> io::Result<()> {
+        let flags = OFlags::WRONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        let file = fs::File::from(rustix::fs::open(path, flags, Mode::empty())?);
+        // Another name may be that of somebody else's file.
+        if file.metadata()?.nlink() > 1 {
+            return fs::remove_file(path);
+        }
+        file.set_len(0)?;
+        file.sync_all()
     }
 
     fn remove_dir(&self, path: &Path) -> io::Result<()> {

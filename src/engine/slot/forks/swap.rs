@@ -44,11 +44,11 @@ pub(crate) fn pending(at: &Placement) -> Option<(Placement, String)> {
     each_az(parent.each_ref().map(Some), has_one).0.contains(&Some(true)).then(|| (parent.into(), name.into()))
 }
 
-/// Gains a little space on a full disk, by deleting the reserves in one AZ. They hold no data.
+/// Gains a little space on a full disk, by emptying the reserves in one AZ. They hold no data.
 fn give_up_reserves(files: &dyn ForkFiles, az: &Path) -> Result<(), OpenError> {
     for slot in slots_in(az).into_iter().filter(|slot| files.is_dir(slot) && !files.is_link(slot)) {
         let reserve = slot.join(FileName::Reserve.to_string());
-        unless_missing(files.remove_file(&reserve)).and_then(|_| files.sync_dir(&slot)).map_err(io_at(&reserve))?;
+        unless_missing(files.empty_file(&reserve)).map_err(io_at(&reserve))?;
     }
     Ok(())
 }
