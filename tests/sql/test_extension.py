@@ -151,23 +151,23 @@ class Extension(Case):
         self.assertEqual(run(QUORATE, "sqlite", volume, "db", "SELECT * FROM t"), "from Node")
 
     def test_a_terminal_holds_back_rows_and_gets_the_shell_of_sqlite_for_dot_commands(self):
-        volume, (keyboard, terminal) = self.volume(), os.openpty()
-        lines = [
+        volume = self.volume()
+
+        def typed(*lines):
+            keyboard, terminal = os.openpty()
+            os.write(keyboard, "\n".join([*lines, ".quit\n"]).encode())
+            return run(QUORATE, "sqlite", volume, "a b?", stdin=terminal, env={**os.environ, "SQLITE_HISTORY": self.dir / "history"})
+
+        own = typed(
             "PRAGMA foreign_keys = ON; CREATE TABLE t (n PRIMARY KEY); INSERT INTO t VALUES (5);",
             "CREATE TABLE u (n REFERENCES t DEFERRABLE INITIALLY DEFERRED);",
-            "INSERT INTO u VALUES (6) RETURNING 'refused' || n;",
-            "BEGIN; INSERT INTO u VALUES (5);",
             ".mode csv",
-            "COMMIT;",
-            ".mode insert",
-            "SELECT * FROM u;",
-            ".quit\n",
-        ]
-        os.write(keyboard, "\n".join(lines).encode())
-        typed = run(QUORATE, "sqlite", volume, "a b?", stdin=terminal, env={**os.environ, "SQLITE_HISTORY": self.dir / "history"})
-        self.assertIn("SQLite version", typed)
-        self.assertIn("VALUES(5)", typed)
-        self.assertNotIn("refused6", typed)
+            "INSERT INTO u VALUES (6) RETURNING 'refused' || n;",
+        )
+        self.assertNotIn("refused6", own)
+        other = typed("BEGIN; INSERT INTO u VALUES (5);", ".mode csv", "COMMIT;", ".mode insert", "SELECT * FROM u;")
+        self.assertIn("SQLite version", other)
+        self.assertIn("VALUES(5)", other)
         self.assertEqual(run(QUORATE, "sqlite", volume, "a b?", "SELECT * FROM u"), "5")
 
     def test_kills_lose_no_acknowledged_transaction(self):

@@ -135,6 +135,14 @@ fn check_no_journal(file: &Path) -> Result<(), CliError> {
     Ok(())
 }
 
+/// Whether statements may leave something in their connection that later ones depend on.
+fn may_change_connection(sql: &[u8]) -> bool {
+    let mut words = sql.split(|byte| !byte.is_ascii_alphanumeric() && *byte != b'_');
+    words.any(|word| {
+        ["pragma", "attach", "temp", "temporary"].iter().any(|key| word.eq_ignore_ascii_case(key.as_bytes()))
+    })
+}
+
 /// Runs the statements of standard input. An error ends a script, but not a shell. Returns the dot command for which
 /// `sqlite3` must take over, if there is one.
 fn read_statements(
@@ -145,6 +153,7 @@ fn read_statements(
 ) -> Result<Option<Vec<u8>>, CliError> {
     let (mut input, mut sql) = (io::stdin().lock(), Vec::new());
     let mut printer = RowPrinter::new(ctx, is_typed);
+    let mut has_own_state = false;
     for line in 1_u64.. {
         if is_typed {
             eprint!("{}> ", if sql.is_empty() { "sqlite" } else { "   ..." });
@@ -163,12 +172,17 @@ fn read_statements(
             [b'.', ..] if sqlite3.is_some() && db.is_in_transaction() => {
                 Err(CliError::new("this dot command needs a new connection: end the transaction first"))
             }
+            [b'.', ..] if sqlite3.is_some() && has_own_state => Err(CliError::new(
+                "this dot command needs a new connection, which would lack the settings, attached databases and temporary \
+                 tables of this one: quit, and type it first",
+            )),
             dot_command @ [b'.', ..] if sqlite3.is_some() => return Ok(Some(dot_command.to_vec())),
             [b'.', ..] => Err(CliError::new(
                 "only .tables, .schema and .quit are supported: for other dot commands, use sqlite3 with the \
                      extension",
             )),
             sql if is_over || sql.is_empty() || sql.ends_with(b";") && connection::is_complete(sql) => {
+                has_own_state |= sqlite3.is_some() && may_change_connection(sql);
                 printer.execute(db, sql)
             }
             _ => continue,
