@@ -19,9 +19,12 @@ impl Replicator {
         let with_large_sectors = self.follow_sectors();
         let mut closed = self.take_closed();
         if self.replicas.quorum.wants_group() && !self.gathers() && self.replicas.log.close_group() {
-            self.gathering.note_commits(self.pacer.commit_end() > self.replicas.quorum.closed_end());
+            let from = self.replicas.quorum.closed_end();
+            self.gathering.note_commits(self.pacer.commit_end() > from);
             self.gathering.sent(self.replicas.now, self.replicas.log.mtrs(), self.replicas.tickets.wait_counts());
             self.take_closed();
+            let quorum = &self.replicas.quorum;
+            self.zeroing.sent(from, quorum.closed_end(), quorum, self.replicas.now);
             closed = true;
         }
         let later = self.put_off();
@@ -83,6 +86,7 @@ impl Replicator {
         let ReplicaSet { now, log, tickets, closing, quorum, .. } = &self.replicas;
         let waits = || tickets.wait_counts();
         self.gathering.idle(*now, || log.mtrs(), waits);
+        self.zeroing.idle(*now);
         if *closing {
             return false;
         }

@@ -23,6 +23,7 @@ mod space;
 pub(super) mod stagger;
 mod stall;
 mod superblocks;
+mod zero_gain;
 mod zeroing;
 
 use crate::base::bugs::seeded_bug;

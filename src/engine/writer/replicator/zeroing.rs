@@ -5,7 +5,8 @@
 //!
 //! Zeroing is a second, different write to a block, so [`QuorumState`](crate::engine::quorum::cursors::QuorumState)
 //! decides where it is allowed: see the protocol page of the manual. It writes as many bytes again, so a bulk load,
-//! which is limited by bytes, gets none. A burst, such as a database's checkpoint, is not a bulk load.
+//! which is limited by bytes, gets none. A burst, such as a database's checkpoint, is not a bulk load. Groups of medium
+//! size get zeros only while [trials](super::zero_gain) show a gain.
 //!
 //! On a disk with a cache, a commit's flush waits for all zeros in that cache. Slots that share their flushes therefore get
 //! small pieces in step with the log, and a flush of their own only once in a while. Other slots get larger, durable jobs.
@@ -21,8 +22,11 @@
 //!   ext4 cannot move written blocks to another offset without writing them again.
 
 use crate::base::lsn::{Lsn, SLOTS, Slot};
+use crate::engine::quorum::WRITE_QUORUM;
+use crate::engine::quorum::cursors::QuorumState;
 use crate::engine::slot::job::Job;
 use crate::engine::writer::replicator::replica::ReplicaSet;
+use crate::engine::writer::replicator::zero_gain::{GroupSpace, ZeroGain};
 use std::io;
 use std::time::Duration;
 
@@ -50,6 +54,9 @@ pub struct Zeroing {
     chunk: u64,
     slots: [SlotZeroing; SLOTS],
     growth: Growth,
+    gain: ZeroGain,
+    /// The group in flight, if its trip is measured: its bytes, its space, and when it was sent.
+    timed: Option<(u64, GroupSpace, Duration)>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -119,12 +126,40 @@ impl Growth {
 
 impl Zeroing {
     pub fn new(chunk: u64) -> Zeroing {
-        Zeroing { chunk, slots: [SlotZeroing::default(); SLOTS], growth: Growth::default() }
+        Zeroing {
+            chunk,
+            slots: [SlotZeroing::default(); SLOTS],
+            growth: Growth::default(),
+            gain: ZeroGain::default(),
+            timed: None,
+        }
     }
 
     /// A group of so many bytes was closed.
     pub fn count_group(&mut self, bytes: u64, now: Duration) {
         self.growth.count(bytes, now);
+    }
+
+    /// This range of the log is sent to idle slots.
+    #[inline]
+    pub fn sent(&mut self, from: Lsn, to: Lsn, quorum: &QuorumState, now: Duration) {
+        if !self.gain.counts_group(to - from) {
+            return;
+        }
+        let space = match Slot::ALL.into_iter().filter(|slot| quorum.is_zeroed(*slot, from, to)).count() {
+            0 => GroupSpace::Unwritten,
+            WRITE_QUORUM.. => GroupSpace::Zeroed,
+            _ => GroupSpace::Mixed,
+        };
+        self.timed = Some((to - from, space, now));
+    }
+
+    /// Four slots have nothing left to write.
+    #[inline]
+    pub fn idle(&mut self, now: Duration) {
+        if let Some((bytes, space, sent)) = self.timed.take() {
+            self.gain.record(bytes, space, now.saturating_sub(sent));
+        }
     }
 
     /// Begins jobs on the slots with the least zeroed space, if they have too little.
@@ -133,7 +168,7 @@ impl Zeroing {
         let now = replicas.now;
         let is_young = self.growth.groups < GROUPS_LEAST && tail < replicas.quorum.begin() + self.chunk / 4;
         let is_over = replicas.closing || replicas.tickets.is_over();
-        if self.chunk == 0 || self.growth.is_bulk_load() || is_over || is_young {
+        if self.chunk == 0 || self.growth.is_bulk_load() || !self.gain.wants_zeros() || is_over || is_young {
             return;
         }
         let lead = self.growth.lead(self.chunk);
@@ -223,6 +258,30 @@ impl Zeroing {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_flushed_zeros_are_durable_and_a_flush_comes_before_the_log_needs_them() {
+        const LEAD: u64 = 6 << 20;
+        const PIECE: u64 = 64 << 10;
+        const SEGMENT: u64 = 64 << 20;
+        let mut slot = SlotZeroing::default();
+        let mut flushes = 0;
+        for from in (0..2 * SEGMENT).step_by(PIECE as usize).map(Lsn) {
+            let tail = Lsn(from.0.saturating_sub(LEAD));
+            let must_flush = slot.must_flush(from + PIECE, tail, LEAD, SEGMENT);
+            let before = slot.durable_to;
+            slot.begin(from, from + PIECE, must_flush, Duration::ZERO);
+            assert!(slot.durable_to == before && before >= from.floor(SEGMENT));
+            assert!(tail.is_none() || before > tail + LEAD / 4, "{from}");
+            assert_eq!(slot.flushing_to, if must_flush { from + PIECE } else { before });
+            slot.durable_to = slot.flushing_to;
+            flushes += u64::from(must_flush);
+        }
+        assert!(flushes < 2 * SEGMENT / (LEAD / 2), "{flushes}");
+        // The slot has rejoined on another disk.
+        slot.begin(Lsn(SEGMENT), Lsn(SEGMENT + PIECE), false, Duration::ZERO);
+        assert_eq!([slot.durable_to, slot.flushing_to], [Lsn(SEGMENT); 2]);
+    }
 
     #[test]
     fn only_lasting_growth_is_a_bulk_load_and_the_lead_follows_the_rest() {

@@ -1,0 +1,175 @@
+//! Finds out whether zeros speed up the present workload on these disks. Pure.
+//!
+//! Zeros spare a group the file system's journal, and double its bytes. For a small group that always pays. For one of 20 KiB it
+//! is three times as fast where each write takes long, and slower where bytes are the limit. No setting of a disk tells which, so
+//! the writer now and then tries the other way for a few groups, and compares their trips.
+
+use std::time::Duration;
+
+/// Groups below this mean size always get zeros.
+const SMALL_GROUP: u64 = 8 << 10;
+/// The groups before the first trial, and the fewest and the most between later ones. Trials with the same result get rarer.
+const FIRST_INTERVAL: u32 = 1024;
+const INTERVAL_MIN: u32 = 8192;
+const INTERVAL_MAX: u32 = 8 * INTERVAL_MIN;
+/// The groups of a trial without zeros. It ends after the smaller number if they are clearly slower.
+const GROUPS_WITHOUT: u32 = 64;
+const GROUPS_IF_SLOWER: u32 = 8;
+/// The groups of a trial with zeros. As many before them do not count, because the zeros must first get ahead.
+const GROUPS_WITH: u32 = 256;
+/// A longer trip counts as this one, because a disk has stalled.
+const TRIP_MAX: Duration = Duration::from_millis(50);
+
+/// The space that a group was written to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum GroupSpace {
+    Zeroed,
+    Unwritten,
+    /// The slots differ.
+    Mixed,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Stage {
+    With,
+    TryingWithout,
+    Without,
+    TryingWith,
+}
+
+/// The sums over the last few hundred groups of one kind.
+#[derive(Clone, Copy, Default)]
+struct Trips {
+    count: u32,
+    seconds: f64,
+    bytes: f64,
+}
+
+impl Trips {
+    fn add(&mut self, bytes: u64, trip: Duration) {
+        if self.count == 2 * GROUPS_WITH {
+            *self = Trips { count: GROUPS_WITH, seconds: self.seconds / 2.0, bytes: self.bytes / 2.0 };
+        }
+        self.count += 1;
+        self.seconds += trip.min(TRIP_MAX).as_secs_f64();
+        self.bytes += bytes as f64;
+    }
+
+    fn mean_seconds(self) -> f64 {
+        self.seconds / f64::from(self.count.max(1))
+    }
+
+    fn mean_bytes(self) -> f64 {
+        self.bytes / f64::from(self.count.max(1))
+    }
+}
+
+pub struct ZeroGain {
+    stage: Stage,
+    /// The groups until the next trial, or until a trial with zeros begins to count.
+    left: u32,
+    interval: u32,
+    mean_group: u64,
+    with: Trips,
+    without: Trips,
+}
+
+impl Default for ZeroGain {
+    fn default() -> ZeroGain {
+        let none = Trips::default();
+        ZeroGain { stage: Stage::With, left: FIRST_INTERVAL, interval: 0, mean_group: 0, with: none, without: none }
+    }
+}
+
+impl ZeroGain {
+    #[inline]
+    pub fn wants_zeros(&self) -> bool {
+        matches!(self.stage, Stage::With | Stage::TryingWith)
+    }
+
+    /// A group of so many bytes is sent. Returns whether its trip must be [reported](Self::record).
+    #[inline]
+    pub fn counts_group(&mut self, bytes: u64) -> bool {
+        self.mean_group = (31 * self.mean_group + bytes) / 32;
+        let is_small = self.mean_group < SMALL_GROUP;
+        if is_small && self.stage != Stage::With {
+            self.stage = Stage::With;
+            self.left = INTERVAL_MIN;
+        }
+        !is_small
+    }
+
+    pub fn record(&mut self, bytes: u64, space: GroupSpace, trip: Duration) {
+        self.left = self.left.saturating_sub(1);
+        match (self.stage, space) {
+            (Stage::With, GroupSpace::Zeroed) => self.with.add(bytes, trip),
+            (Stage::TryingWith, GroupSpace::Zeroed) if self.left == 0 => self.with.add(bytes, trip),
+            (Stage::Without | Stage::TryingWithout, GroupSpace::Unwritten) => self.without.add(bytes, trip),
+            _ => (),
+        }
+        let is_slower = self.without.mean_seconds() > 1.7 * self.with.mean_seconds();
+        match self.stage {
+            Stage::With if self.left == 0 && self.with.count >= GROUPS_WITH => {
+                self.stage = Stage::TryingWithout;
+                self.without = Trips::default();
+            }
+            Stage::Without if self.left == 0 => {
+                self.stage = Stage::TryingWith;
+                self.with = Trips::default();
+                self.left = GROUPS_WITH;
+            }
+            Stage::TryingWithout if self.without.count >= if is_slower { GROUPS_IF_SLOWER } else { GROUPS_WITHOUT } => {
+                self.decide(Stage::With);
+            }
+            Stage::TryingWith if self.with.count >= GROUPS_WITH => self.decide(Stage::Without),
+            _ => (),
+        }
+    }
+
+    fn decide(&mut self, before: Stage) {
+        // Trips of groups of other sizes show nothing. Zeros stay then, because a mistake costs less that way.
+        let are_alike = (0.5..=2.0).contains(&(self.with.mean_bytes() / self.without.mean_bytes()));
+        let gains = self.with.mean_seconds() < 0.95 * self.without.mean_seconds();
+        self.stage = if gains || !are_alike { Stage::With } else { Stage::Without };
+        self.interval =
+            if self.stage == before { (2 * self.interval).clamp(INTERVAL_MIN, INTERVAL_MAX) } else { INTERVAL_MIN };
+        self.left = self.interval;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Sends 200,000 groups, whose trips take so many microseconds with zeros and without. Returns the share that met zeros.
+    fn share_zeroed(gain: &mut ZeroGain, kib: u64, with_us: u64, without_us: u64) -> f64 {
+        let mut zeroed_ahead = 0;
+        let mut zeroed = 0;
+        for _ in 0..200_000 {
+            let (space, micros) =
+                if zeroed_ahead > 0 { (GroupSpace::Zeroed, with_us) } else { (GroupSpace::Unwritten, without_us) };
+            zeroed += u32::from(space == GroupSpace::Zeroed);
+            if gain.counts_group(kib << 10) {
+                gain.record(kib << 10, space, Duration::from_micros(micros));
+            }
+            zeroed_ahead = if gain.wants_zeros() { 400 } else { (zeroed_ahead - 1).max(0) };
+        }
+        f64::from(zeroed) / 200_000.0
+    }
+
+    #[test]
+    fn zeros_follow_the_disks_and_the_workload_and_trials_are_rare() {
+        let mut gain = ZeroGain::default();
+        let rows = [
+            ("slow writes", 20, 1300, 4400, 0.999..1.0),
+            ("bytes are the limit", 20, 1200, 1000, 0.0..0.4),
+            ("still so", 20, 1200, 1000, 0.0..0.02),
+            ("small groups", 4, 1200, 1000, 0.999..1.0),
+            ("a small gain", 20, 1000, 1200, 0.997..1.0),
+        ];
+        for (name, kib, with_us, without_us, expected) in rows {
+            let share = share_zeroed(&mut gain, kib, with_us, without_us);
+            assert!(expected.contains(&share), "{name}: {share}");
+        }
+    }
+}
