@@ -1,7 +1,7 @@
 //! `quorate bench` on small volumes: its figures are complete and add up.
 
 use super::interface::check_keys;
-use super::{command, json, ok, ran, text};
+use super::{command, json, ok, ran, run, text};
 use crate::common;
 use serde_json::Value;
 
@@ -130,4 +130,17 @@ fn torture_tries_an_episode_even_if_its_start_takes_longer_than_its_minutes() {
     let choices = ["--seed", "7", "--faults", "stop-writer", "--operations", "compact"];
     let out = ok(&[&["torture", text(dir.path()), "--minutes", "0.01", "--json"], &choices[..]].concat());
     assert!(out.contains("\"episode\""), "{out}");
+}
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn small_blocks_are_measured_only_where_a_volume_gets_them() {
+    let dir = common::dir();
+    let volume = dir.path().join("volume");
+    let has_them = !run(&["create", text(&volume), "--small-blocks"]).err.contains("small blocks are not safe");
+    let sizes = ["--pages", "1000", "--every-mib", "1", "--rounds", "1", "--seconds", "1"];
+    let ran = run(&[&["bench", "checkpoint", text(dir.path()), "--small-blocks"][..], &sizes].concat());
+    assert_eq!(ran.err.contains("small blocks are not safe"), !has_them, "{}", ran.err);
+    assert_eq!(ran.code == 0, has_them, "{}", ran.err);
+    assert_eq!(run(&["bench", text(&volume), "--small-blocks"]).code, 2);
 }

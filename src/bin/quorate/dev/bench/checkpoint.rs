@@ -84,7 +84,7 @@ impl TimedCommits {
 #[command(after_help = examples(&["quorate bench checkpoint . --rounds 1"]))]
 pub struct CheckpointArguments {
     #[arg(value_name = "DIRECTORY", help = PARENT)]
-    under: VolumePath,
+    pub(super) under: VolumePath,
     /// Number of pages in the volume. Each commit changes a random one
     #[arg(long, default_value_t = 256 << 10, value_parser = clap::value_parser!(u64).range(1000..=16 << 20))]
     pages: u64,

@@ -80,7 +80,7 @@ pub struct ChurnPlan {
 #[command(after_help = examples(&["quorate bench churn . --minutes 2 --svg churn.svg"]))]
 pub struct ChurnArguments {
     #[arg(value_name = "DIRECTORY", help = PARENT)]
-    under: VolumePath,
+    pub(super) under: VolumePath,
     /// MiB of live pages
     #[arg(long, value_name = "MIB", default_value_t = 64, value_parser = clap::value_parser!(u64).range(1..=4096))]
     live_mib: u64,

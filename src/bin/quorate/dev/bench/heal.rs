@@ -152,7 +152,7 @@ impl Results {
 #[command(after_help = examples(&["quorate bench heal /disk-a,/disk-b,/disk-c"]))]
 pub struct HealArguments {
     #[arg(value_name = "DIRECTORY", help = PARENT)]
-    under: VolumePath,
+    pub(super) under: VolumePath,
     /// GiB of log
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1024))]
     gib: u64,

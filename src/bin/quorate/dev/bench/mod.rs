@@ -15,6 +15,7 @@ mod volume;
 
 use crate::cli_error::CliError;
 use crate::context::Context;
+use crate::dev::scratch::ScratchVolume;
 use crate::help::examples;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
@@ -37,6 +38,9 @@ pub struct BenchArguments {
     /// Run only these measurements, separated by commas
     #[arg(long, value_name = "MEASUREMENTS", value_delimiter = ',', value_parser = volume::MEASUREMENTS)]
     only: Vec<String>,
+    /// Give a subcommand's volume 512-byte blocks. Fails where they are not safe
+    #[arg(long, global = true)]
+    small_blocks: bool,
 }
 
 // Measurements that make a volume of their own.
@@ -48,14 +52,44 @@ enum BenchCommand {
     Churn(churn::ChurnArguments),
 }
 
+impl BenchCommand {
+    fn directories(&self) -> &VolumePath {
+        match self {
+            BenchCommand::Heal(arguments) => &arguments.under,
+            BenchCommand::Checkpoint(arguments) => &arguments.under,
+            BenchCommand::Scale(arguments) => &arguments.under,
+            BenchCommand::Churn(arguments) => &arguments.under,
+        }
+    }
+}
+
+/// A volume falls back to usual blocks, and its figures would pass for those of small ones.
+fn check_small_blocks(ctx: &Context, directories: &VolumePath) -> Result<(), CliError> {
+    let scratch = ScratchVolume::create(directories, "bench")?;
+    let volume = quorate::Volume::create(scratch.path.0.clone(), &ctx.options)?;
+    let health = volume.own_health();
+    crate::context::close(volume);
+    if health.block_size == 512 {
+        return Ok(());
+    }
+    let reason = health.azs.iter().find_map(|az| az.no_small_blocks).unwrap_or("the disks have larger sectors");
+    Err(CliError::new(format!("small blocks are not safe in {}: {reason}", directories.to_argument().display())))
+}
+
 pub fn run(mut ctx: Context, arguments: BenchArguments) -> Result<(), CliError> {
-    let BenchArguments { what, volume, seconds, only } = arguments;
+    let BenchArguments { what, volume, seconds, only, small_blocks } = arguments;
     let Some(what) = what else {
+        if small_blocks {
+            return Err(CliError::usage("the block size of an existing volume was chosen when it was created"));
+        }
         // Clap requires VOLUME where there is no subcommand.
         return volume.map_or(Ok(()), |volume| volume::run(&ctx, &volume, Duration::from_secs(seconds), &only));
     };
     // Their pages repeat a few bytes, and would pack to nothing.
-    ctx.options = ctx.options.pack(false);
+    ctx.options = ctx.options.pack(false).small_blocks(small_blocks);
+    if small_blocks {
+        check_small_blocks(&ctx, what.directories())?;
+    }
     match what {
         BenchCommand::Heal(arguments) => heal::run(&ctx, arguments),
         BenchCommand::Checkpoint(arguments) => checkpoint::run(&ctx, arguments),

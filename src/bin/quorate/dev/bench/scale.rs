@@ -60,7 +60,7 @@ fn setups() -> impl Iterator<Item = Setup> {
 #[command(after_help = examples(&["quorate bench scale ."]))]
 pub struct ScaleArguments {
     #[arg(value_name = "DIRECTORY", help = PARENT)]
-    under: VolumePath,
+    pub(super) under: VolumePath,
     /// Duration of each measurement
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=600))]
     seconds: u64,
