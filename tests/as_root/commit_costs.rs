@@ -1,4 +1,4 @@
-//! What a lone commit costs in bytes, flushes and context switches. Unlike times, these hardly depend on the machine.
+//! The bytes, flushes and context switches of a lone commit. Unlike times, these hardly depend on the machine.
 
 use crate::common::{self, Mount};
 use quorate::{Options, Store, Table};
