@@ -88,14 +88,13 @@ impl Budget {
     }
 
     fn pace(&self, lag: f64) -> Pace {
-        if self.left <= 0.0 {
-            return Pace::Wait;
-        }
-        Pace::Step((self.left * share(lag)).clamp(STEP_MIN, STEP_MAX) as usize)
+        // The work that lags most can afford its step first.
+        let bytes = self.left * share(lag);
+        if bytes < STEP_MIN { Pace::Wait } else { Pace::Step(bytes.min(STEP_MAX) as usize) }
     }
 
     fn spend(&mut self, bytes: u64, lag: f64) {
-        self.left = (self.left - bytes as f64 / share(lag)).max(-STEP_MAX);
+        self.left = (self.left - bytes as f64 / share(lag)).max(-SAVED_MAX);
     }
 }
 

@@ -67,6 +67,8 @@ pub(crate) struct Checkpointer {
     unnamed: AtomicBool,
     /// Steps that failed because a node of the page table could not be read.
     errors: AtomicU64,
+    /// Until this time, in microseconds, a caller waits for a checkpoint.
+    awaited_until_us: AtomicU64,
     /// The keys in the named manifest.
     named_keys: Mutex<Option<KeyList>>,
 }
@@ -93,6 +95,7 @@ impl Checkpointer {
             pages: AtomicU64::new(last.pages),
             unnamed: AtomicBool::new(last.unnamed),
             errors: AtomicU64::new(0),
+            awaited_until_us: AtomicU64::new(0),
             named_keys: Mutex::new(last.keys),
         }
     }
@@ -190,8 +193,8 @@ impl Checkpointer {
             return 1.0;
         }
         let log = self.core.log_buffer.published().0.saturating_sub(self.redo().0);
-        // Callers may wait for it, so it is never put off for long.
-        (log as f64 / (2.0 * self.core.options.checkpoint_bytes as f64)).max(0.6)
+        let is_awaited = self.core.clock.now() < Duration::from_micros(self.awaited_until_us.load(Ordering::Relaxed));
+        (log as f64 / (2.0 * self.core.options.checkpoint_bytes as f64)).max(if is_awaited { 0.95 } else { 0.6 })
     }
 
     /// Enough has changed since the last checkpoint.
@@ -286,6 +289,8 @@ impl Checkpointer {
                 };
                 return Err(HistoryError::Late(format!("no checkpoint could be completed: {why}")));
             }
+            let until = self.core.clock.now() + 4 * POLL_INTERVAL;
+            self.awaited_until_us.store(until.as_micros() as u64, Ordering::Relaxed);
             self.core.background.wake_now();
             if self.core.tickets.vdl() < self.appender.appended() {
                 self.replication.wait_decided(self.appender.appended(), POLL_INTERVAL);
