@@ -177,7 +177,12 @@ impl SlotSet {
     }
 
     pub fn iter(self) -> impl Iterator<Item = Slot> {
-        Slot::ALL.into_iter().filter(move |s| self.contains(*s))
+        let mut left = self.0 & SlotSet::ALL.0;
+        std::iter::from_fn(move || {
+            let lowest = (left != 0).then(|| Slot(left.trailing_zeros() as u8))?;
+            left &= left - 1;
+            Some(lowest)
+        })
     }
 }
 

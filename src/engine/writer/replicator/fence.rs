@@ -30,7 +30,7 @@ pub struct FencedActions {
 }
 
 impl FencedActions {
-    fn any(&self) -> bool {
+    pub fn any(&self) -> bool {
         self.rejoin.len() > 0
             || self.merge.is_some()
             || self.repair

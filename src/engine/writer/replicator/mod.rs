@@ -165,7 +165,11 @@ impl Replicator {
                 self.replicas.directory_changed(slot, now);
             }
             moved |= self.write_log();
-            moved |= self.go_on_with_repair();
+            // Repair gets its turn once the log has nothing left to do. It may ask for a fence check, which the next pass begins.
+            if !moved {
+                let had_request = self.fence.waiting.any();
+                moved = self.go_on_with_repair() || !had_request && self.fence.waiting.any();
+            }
             self.replicas.disk.submit();
             if !moved {
                 break;

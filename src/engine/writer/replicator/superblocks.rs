@@ -162,7 +162,7 @@ impl Superblocks {
 
     /// Has superblocks checked that the scrub has not checked yet.
     pub fn check(&mut self, replicas: &mut ReplicaSet, scrub: ScrubMark) {
-        if replicas.closing {
+        if replicas.closing || self.to_check == SlotSet::NONE {
             return;
         }
         for slot in self.to_check.and(replicas.quorum.live()).iter() {
