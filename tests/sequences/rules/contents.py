@@ -134,8 +134,9 @@ def sqlite(call, value):
     files.setdefault("app.db", []).append(value)
 
 
-@rule("bench", flags={"--seconds": "1", "--only": "commit_1|read_hot_1"}, weight=0.05)
+@rule("bench", flags={"--seconds": "1", "--only": "commit_1|read_hot_1", "--small-blocks": ""}, weight=0.05)
 def bench(call):
     call.flags = {"--seconds": "1", "--only": "commit_1"} | call.flags
+    call.must_fail_if("--small-blocks" in call.flags, "an existing volume keeps its blocks")
     call.commits()
     call.run(call.path)
