@@ -170,7 +170,8 @@ impl Journals {
             ([_], Some(open)) => {
                 let Journal { made_at, limits, .. } = open.buffer.journal;
                 let log = volume.appended().0.saturating_sub(made_at.0);
-                pace::merge_lag(pace::life_used(open.end.size, limits, log, open.opened_at.elapsed()), self.merged)
+                let used = pace::life_used(open.end.size, limits, log, open.opened_at.elapsed());
+                pace::merge_lag(used, self.merged).max(volume.cleaner().lag_of_spared())
             }
             ([_, _, ..], _) => 1.0,
             _ => LAG_WITHOUT_DEADLINE,

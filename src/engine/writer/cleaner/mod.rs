@@ -84,6 +84,11 @@ const SETTLING: Duration = Duration::from_millis(5);
 /// How long a volume without space is cleaned frame by frame.
 const LOW_SPACE_FOR: Duration = Duration::from_secs(10);
 
+/// A lag that is 0 while all of `at_first` is left, and 1 when a quarter of it is.
+fn lag_at(left: f64, at_first: u64) -> f64 {
+    (1.0 - left / at_first as f64) / 0.75
+}
+
 /// The result of a step.
 enum CleanerStep {
     /// The next step can follow at once.
@@ -133,6 +138,8 @@ pub(crate) struct Cleaner {
     free_step: Mutex<Option<compact::UnusedPagesStep>>,
     /// See [`Cleaner::spare_from`], and the time until which that holds.
     spared: Mutex<Option<(Lsn, Duration)>>,
+    /// See [`Cleaner::lag_of_spared`].
+    spared_lag: Mutex<f64>,
 }
 
 impl Cleaner {
@@ -155,6 +162,7 @@ impl Cleaner {
             unfinished: Mutex::default(),
             free_step: Mutex::default(),
             spared: Mutex::default(),
+            spared_lag: Mutex::default(),
         }
     }
 
@@ -168,10 +176,18 @@ impl Cleaner {
         *self.spared.lock() = from.map(|from| (from, now + SPARED_MAX));
     }
 
+    /// The lag of the work that frees the spared pages, for the pacer. It is 1 a little before the cleaner must relocate them.
+    pub fn lag_of_spared(&self) -> f64 {
+        *self.spared_lag.lock()
+    }
+
     /// The log is spared only while it is well within its bound.
     fn spared_now(&self, r: &CleanerState, now: Duration) -> Option<Lsn> {
         let (from, until) = (*self.spared.lock())?;
-        (now < until && !r.is_last_chance && self.below_bound(r) > self.unit(r)).then_some(from)
+        let left = self.below_bound(r).saturating_sub(self.unit(r));
+        let at_first = self.left_at_first(r) - self.core.options.checkpoint_bytes;
+        *self.spared_lag.lock() = if r.estimate.kept == 0 { 0.0 } else { lag_at(left as f64, at_first) };
+        (now < until && !r.is_last_chance && left > 0).then_some(from)
     }
 
     /// One turn. Returns how long until the next one; none if there is nothing to do.
@@ -246,11 +262,13 @@ impl Cleaner {
         if now < r.low_space_until {
             return 1.0;
         }
-        // About this much is left when cleaning begins. The lag is 1 when a quarter of it is.
-        let at_first = self.reserve(r) - r.room + r.estimate.live / 10;
-        let lag = (1.0 - left as f64 / at_first as f64) / 0.75;
         let is_awaited = r.requested || !r.reseal_below.is_none() || r.extent.as_ref().is_some_and(|e| e.is_damaged());
-        lag.max(if is_awaited { 0.9 } else { 0.25 })
+        lag_at(left as f64, self.left_at_first(r)).max(if is_awaited { 0.9 } else { 0.25 })
+    }
+
+    /// About the log that is left until the bound when cleaning begins.
+    fn left_at_first(&self, r: &CleanerState) -> u64 {
+        self.reserve(r) - r.room + r.estimate.live / 10
     }
 
     /// Does a bounded part of the work: counts dead images, cleans the extent at hand, takes a sample, or chooses the
