@@ -42,7 +42,11 @@ def flatten(found, name):
 def read_back(world, family, arguments, kind, fork=""):
     """What a new process reads, for each volume of the family. The keys take turns."""
     key = f" --key {family.keys[len(world.shell.script) % len(family.keys)]}" if family.keys else ""
-    ran = world.shell.run(f"read_back{key}{f' --fork {fork}' if fork else ''} {arguments}", is_check=True)
+    for _ in range(3):
+        ran = world.shell.run(f"read_back{key}{f' --fork {fork}' if fork else ''} {arguments}", is_check=True)
+        # A reader that is no member holds no log, so a running writer may free its state.
+        if not (world.processes and "another process freed the log" in ran.stderr):
+            break
     require(ran.returncode == 0, kind, ran.stderr)
     return dict(flatten(json.loads(ran.stdout), fork))
 
