@@ -23,17 +23,6 @@ pub fn with_buffer<R>(len: usize, f: impl FnOnce(&mut [u8]) -> io::Result<R>) ->
     result
 }
 
-/// A huge page of zeros for all volumes of the process. A device takes it as one piece, and no call has to map it.
-pub fn zeros() -> io::Result<&'static [u8]> {
-    static ZEROS: std::sync::OnceLock<memmap2::MmapMut> = std::sync::OnceLock::new();
-    if let Some(zeros) = ZEROS.get() {
-        return Ok(zeros);
-    }
-    let mut zeros = in_huge_pages(HUGE_PAGE)?;
-    zeros.fill(0);
-    Ok(ZEROS.get_or_init(|| zeros))
-}
-
 /// Maps memory that lies in as few pieces as possible. A device takes a limited number of them in a request: a virtio
 /// disk 254, while a frame in pages of 4 KiB has 256.
 pub fn in_huge_pages(len: usize) -> io::Result<memmap2::MmapMut> {

@@ -447,10 +447,8 @@ impl SlotDir for FileDir {
             return Err(io::ErrorKind::Unsupported.into());
         }
         self.find_flush_device(name, &fd)?;
-        let zeros = super::buffers::zeros()?;
-        for done in (0..len).step_by(zeros.len()) {
-            self.write_chunks(&fd, offset + done as u64, &zeros[..zeros.len().min(len - done)], WriteMode::Unflushed)?;
-        }
+        // A mapping that is never written takes one page of memory, whatever its length.
+        self.write_chunks(&fd, offset, &memmap2::MmapMut::map_anon(len)?, WriteMode::Unflushed)?;
         match mode {
             WriteMode::Durable => Ok(os::file::sync_data(&fd)?),
             WriteMode::Unflushed => Ok(()),
