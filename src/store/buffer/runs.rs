@@ -34,7 +34,7 @@ fn may_have(pages: &impl ReadPages, run: &SortedRun, key: &[u8]) -> Result<bool,
     }
 }
 
-/// What a run says about a key: nothing, that it is removed, or its value.
+/// The entry of a key in a run: none, its removal, or its value.
 pub(crate) type RunEntry = Option<Option<Stored>>;
 
 /// Reads a key in one run, without asking its filters.
