@@ -12,7 +12,7 @@ use crate::engine::slot::side::backup_files;
 use crate::engine::writer::lifecycle::locking::OpenMode;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::engine::writer::lifecycle::open::existing_backup;
-use crate::error::{OpenError, RemoteError};
+use crate::error::{ErrorKind, OpenError, RemoteError};
 use crate::health::event::Action;
 use crate::volume::Volume;
 use crate::volume::reader::Reader;
@@ -83,8 +83,15 @@ pub(crate) fn check_first_backup(
         return Ok(());
     }
     let quiet = Options { backup: None, on_event: None, caretaker: false, ..options.clone() };
-    // The open for writing reports why the volume cannot be read.
-    let Ok(reader) = Volume::open_read_only(at.clone(), &quiet) else { return Ok(()) };
+    let open = || Volume::open_read_only(at.clone(), &quiet);
+    let reader = match open() {
+        Ok(reader) => reader,
+        // A creation makes its own check, and any volume may start beside an empty bucket.
+        Err(e) if e.kind() == ErrorKind::NotFound => return Ok(()),
+        Err(_) if existing_backup::check_none(Some(backup), None).is_ok() => return Ok(()),
+        // Another process may have been creating the volume, and have started this backup since.
+        Err(_) => open()?,
+    };
     let is_standby = reader.own_health().upstream.is_some();
     if reader.is_fork() || is_standby || !is_empty(reader.view()) {
         return Ok(());

@@ -3,6 +3,7 @@
 
 use crate::base::lsn::{Slot, SlotSet};
 use crate::base::time::micros_of;
+use crate::engine::checkpoint::fork_pin::is_left_out;
 use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::dirs::SideDirs;
@@ -121,8 +122,9 @@ pub(super) fn add_conditions(health: &mut Health, azs: &Azs, mut forks: Vec<(uui
     forks.retain(|(_, name)| fork_places::bytes_of(azs, name) == 0);
     if !forks.is_empty() {
         let left_out = left_out_files::read(azs);
-        facts.forks_missing =
-            forks.into_iter().filter(|(id, _)| !left_out.contains(id)).map(|(_, name)| name).collect();
+        // A promotion is expected to lack only the forks that the backup does not include.
+        forks.retain(|(id, _)| !(left_out.contains(id) && is_left_out(*id)));
+        facts.forks_missing = forks.into_iter().map(|(_, name)| name).collect();
     }
     let found = facts.conditions(health);
     health.conditions = in_order(std::mem::take(&mut health.conditions).into_iter().chain(found));

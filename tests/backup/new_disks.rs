@@ -83,6 +83,42 @@ fn a_store_is_checked_until_it_has_data() {
     assert_eq!(Store::open(site.dir("new"), &options).unwrap().read().unwrap().files().unwrap().len(), 1);
 }
 
+#[cfg(feature = "encrypt")]
+#[test]
+fn a_key_service_that_fails_once_does_not_skip_the_check() {
+    use quorate::{KeyFault, KeyProvider, KeyUse, Keys, Secret};
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    struct FailsOnce(AtomicBool);
+
+    impl KeyProvider for FailsOnce {
+        fn id(&self) -> String {
+            "service".into()
+        }
+
+        fn wrap(&self, _: &KeyUse, key: &[u8; 32]) -> Result<Vec<u8>, KeyFault> {
+            Ok(key.into())
+        }
+
+        fn unwrap(&self, _: &KeyUse, wrapped: &[u8]) -> Result<Secret, KeyFault> {
+            if self.0.swap(false, Ordering::SeqCst) {
+                return Err(KeyFault::Unavailable("down".into()));
+            }
+            Ok(Secret::new(wrapped.try_into().unwrap()))
+        }
+    }
+
+    let site = site_with_backup();
+    let service = Arc::new(FailsOnce(AtomicBool::new(false)));
+    let options = site.options().keys(Keys::provider(service.clone()));
+    let store = Store::create(site.dir("new"), &options).unwrap();
+    store.update(|txn| txn.file("empty").map(drop)).unwrap().1.wait().unwrap();
+    store.close().unwrap();
+    service.0.store(true, Ordering::SeqCst);
+    let opened = Store::open(site.dir("new"), &options.backup(site.backup()));
+    assert!(matches!(opened, Err(StoreError::Open(OpenError::BackupExists { .. }))), "{opened:?}");
+}
+
 #[test]
 fn a_volume_with_two_pages_of_another_program_is_no_empty_store() {
     let site = site_with_backup();

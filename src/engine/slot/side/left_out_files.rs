@@ -1,4 +1,5 @@
-//! Records the forks that a promoted volume never got: an empty file `left-out-<fork>` in each AZ. They do not count as lost.
+//! Records the forks that a promoted volume never got: an empty file `left-out-<fork>` in each AZ.
+//! Those that backups do not include do not count as lost.
 
 use super::dir::{Access, SideDir, WriteMode};
 use super::{SideCopy, SideFile};
