@@ -3,6 +3,7 @@
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId};
 use crate::engine::disk::limits::start_thread;
+use crate::engine::writer::append::pacer::{self, LAG_WITHOUT_DEADLINE, PAUSE, Pace};
 use crate::error::ReadError;
 use crate::error::kind::ErrorKind;
 use crate::store::background::lifetime::Lifetime;
@@ -26,6 +27,8 @@ use std::time::Duration;
 
 /// The most pages that one step frees.
 const STEP: usize = 512;
+/// The log that such a step appends, roughly.
+const STEP_BYTES: usize = 16 << 10;
 /// Steps of freeing before a commit is tried again on a full volume.
 const FREED: usize = 8;
 
@@ -219,12 +222,16 @@ impl Freeing {
 
     /// Frees some pages of unused parts. Returns whether there were any.
     pub fn free_some(&self) -> Result<bool, StoreError> {
+        self.free_step(Pace::FullSpeed)
+    }
+
+    fn free_step(&self, pace: Pace) -> Result<bool, StoreError> {
         self.locks.check_here()?;
         let _alone = self.turn.lock();
         let mtr = self.volume.begin();
         let freed = match self.next_step() {
             Ok(None) => return Ok(false),
-            Ok(Some(ready)) => self.free(ready),
+            Ok(Some(ready)) => self.free(ready, pace),
             Err(e) if is_lost(&e) => self
                 .find_parts()
                 .and_then(|parts| parts.map_or(Ok(()), |parts| self.lost.replace(parts, e, &mtr, &self.at_once))),
@@ -245,7 +252,7 @@ impl Freeing {
         Ok(Some(Ready { mtr, catalogue, step, at: snapshot.view.lsn() }))
     }
 
-    fn free(&self, Ready { mtr, catalogue, step, at }: Ready) -> Result<(), StoreError> {
+    fn free(&self, Ready { mtr, catalogue, step, at }: Ready, pace: Pace) -> Result<(), StoreError> {
         let trees = self.locks.lock_trees()?;
         // A commit on a full volume has freed the same parts, and their ids may be others' by now.
         let are_gone = self.at_once.load(Ordering::SeqCst) > at.0;
@@ -256,8 +263,13 @@ impl Freeing {
         let mut edit = Edit::new(&self.volume, mtr);
         let pages = step.freed.len() as u64;
         step.free(&catalogue, &mut edit)?;
-        let commit = edit.finish().commit().map_err(of_commit)?;
+        let commit = edit.finish().append().map_err(of_commit)?;
         drop(trees);
+        if pace != Pace::FullSpeed {
+            self.volume.note_step(Pace::Step(STEP_BYTES), LAG_WITHOUT_DEADLINE);
+            // The next commit takes the step along. A wait would write it alone, ahead of that commit.
+            std::thread::sleep(PAUSE);
+        }
         // So that freeing gets no further ahead than the disks are.
         commit.wait()?;
         self.steps.fetch_add(1, Ordering::SeqCst);
@@ -289,7 +301,7 @@ impl Freeing {
         let free = move || {
             // Dropped last, when the thread no longer keeps the volume open.
             let _running = running;
-            crate::engine::writer::append::pacer::mark_background_thread();
+            pacer::mark_background_thread();
             while let Some(freeing) = weak.pin()
                 && freeing.free_on()
             {}
@@ -315,7 +327,14 @@ impl Freeing {
 
     /// A step of the thread. Returns whether there is another one.
     fn free_on(&self) -> bool {
-        let result = if self.lifetime.is_over() { Ok(false) } else { self.free_some() };
+        let result = match self.volume.pace(LAG_WITHOUT_DEADLINE) {
+            _ if self.lifetime.is_over() => Ok(false),
+            Pace::Wait => {
+                std::thread::sleep(PAUSE);
+                return true;
+            }
+            pace => self.free_step(pace),
+        };
         if matches!(result, Ok(true)) {
             return true;
         }
@@ -373,7 +392,7 @@ pub(crate) mod tests {
         }
         // It gets the ids of these pages.
         store.insert(BLOBS, 2, &[2; 300_000][..]).unwrap().wait().unwrap();
-        inner.freeing.free(ready).unwrap();
+        inner.freeing.free(ready, Pace::FullSpeed).unwrap();
         drop(alone);
         check(&store);
         let read = store.read().unwrap().table(BLOBS).unwrap();
@@ -389,7 +408,7 @@ pub(crate) mod tests {
         store.volume().snapshot("removed").unwrap();
         let ready = inner.freeing.next_step().unwrap().unwrap();
         store.volume().backtrack("removed").unwrap();
-        assert!(matches!(inner.freeing.free(ready), Err(StoreError::Write(WriteError::Rewound))));
+        assert!(matches!(inner.freeing.free(ready, Pace::FullSpeed), Err(StoreError::Write(WriteError::Rewound))));
         drop(alone);
         store.wait_freed().unwrap();
         check(&store);

@@ -2,6 +2,7 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
+use crate::engine::writer::append::pacer::LAG_WITHOUT_DEADLINE;
 use crate::error::WriteError;
 use crate::store::buffer::index::WriteBuffer;
 use crate::store::buffer::journal::{JournalBatch, JournalEnd};
@@ -26,9 +27,6 @@ const CLOSED_MAX: usize = 4;
 const REMOVAL_MEMORY: u64 = 32 << 20;
 /// The space for a merge is checked again after so many bytes of log.
 const SPACE_CHECKED_FOR: u64 = 256 << 10;
-
-/// The lag of a merge that no open journal waits for: that of sorted runs, or one beside direct commits.
-const LAG_WITHOUT_DEADLINE: f64 = 0.6;
 
 /// The journal that takes commits.
 pub(crate) struct OpenJournal {

@@ -1,4 +1,4 @@
-//! One budget for the background work that appends to the log: merges, cleaning and checkpoints.
+//! One budget for the background work that appends to the log: merges, freeing, cleaning and checkpoints.
 //!
 //! There is one log, so a commit waits for all that was appended before it. While commits are made, background work therefore
 //! appends only in proportion to them, and in small steps. Each step is written together with the next commit.
@@ -17,6 +17,9 @@ use std::time::Duration;
 const QUIET: Duration = Duration::from_millis(5);
 /// Work that has used up the budget asks again after this time.
 pub(crate) const PAUSE: Duration = Duration::from_millis(1);
+/// The lag of work that no commit waits for: freeing pages, and merging sorted runs or a journal beside direct commits. If this
+/// pace lets the store's debt exceed its bound, commits do the rest themselves.
+pub(crate) const LAG_WITHOUT_DEADLINE: f64 = 0.6;
 /// The least and the most bytes of a step. A smaller one would log mostly its own bookkeeping.
 const STEP_MIN: f64 = (16 << 10) as f64;
 const STEP_MAX: f64 = (128 << 10) as f64;
