@@ -135,7 +135,7 @@ def compare(name: str, args: argparse.Namespace, programs: dict[str, Path]) -> N
     work = placed(WORKS[name], args, log)
     sizes = sizes_of(work, args)
     sides = [
-        side.Side(one) if one in side.PEERS else side.of_build(one, command or programs[one], changes(work, args, one))
+        side.Side(one) if one in side.PEERS else side.Side(one, command or programs[one], changes(work, args, one))
         for one, command in args.sides.items()
     ]
     say(f"{name}: measuring; the log is {log}")

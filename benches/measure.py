@@ -32,7 +32,6 @@ from measuring import (
     store,
     volume,
 )
-from measuring.comparison.side import BUILDS
 from measuring.process import Failed, Runner
 from measuring.subject import Job, Sizes, Subject
 
@@ -85,8 +84,8 @@ def setting(text: str) -> tuple[str, str, float]:
 
 def finished_build(text: str) -> tuple[str, Path]:
     name, _, directory = text.partition("=")
-    if name not in BUILDS or not directory:
-        raise argparse.ArgumentTypeError(f"{text!r} is not quorate=DIR or release=DIR")
+    if name != "quorate" or not directory:
+        raise argparse.ArgumentTypeError(f"{text!r} is not quorate=DIR")
     return name, build.finished(Path(directory))
 
 
@@ -102,8 +101,8 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--only", type=names, action="extend", metavar="TABLES", help="these tables, separated by commas")
     parser.add_argument("--set", type=setting, action="append", default=[], metavar="TABLE.SIZE=N", help="such as engines.rounds=9")
     parser.add_argument("--limit", type=float, metavar="SECONDS", help="the time limit of each table (default: by its sizes)")
-    use = "for mirrors: take the side quorate or release from DIR, and do not build it"
-    parser.add_argument("--use", type=finished_build, action="append", default=[], metavar="SIDE=DIR", help=use)
+    use = "for mirrors: take the command from DIR, and do not build it"
+    parser.add_argument("--use", type=finished_build, action="append", default=[], metavar="quorate=DIR", help=use)
     args = parser.parse_args()
     others = [name for name in args.only or SUBJECTS if SUBJECTS[name].group != mirrors.GROUP and name != "endpoint"]
     if "quorate" in dict(args.use) and others:

@@ -18,7 +18,7 @@ TESTS_MINIO = "/var/cache/quorate-ci/minio/bin"
 # Debian's Python can load extensions of SQLite.
 PYTHON = "/usr/bin/python3"
 MARIADBD = "/usr/sbin/mariadbd"
-LAST_RELEASE = "6ef6709"
+LAST_RELEASE = "412c894a"
 RELEASE_SOURCES = TARGET / "releases" / LAST_RELEASE
 # The longest time of one build, in seconds.
 LIMIT = 3600

@@ -11,6 +11,7 @@ DATABASES = {
     "cloudpgbench1": "PostgreSQL, 1 client",
     "pgcheckpoints": "PostgreSQL, 16 clients, WAL of only {wal} MiB",
     "cloudsysbench1": "MariaDB, 1 client, redo log of {redo} MiB",
+    "mariadefaults": "MariaDB, 16 clients, cold data, **defaults**: redo log of {redo} MiB, 4 KiB blocks",
     "mariacold": "MariaDB, 16 clients, cold data, redo log of {redo} MiB",
     "mariacheckpoints": "MariaDB, 16 clients, redo log of only {redo} MiB",
 }
@@ -22,7 +23,7 @@ def mirror_of(row: Row, prefix: str = "") -> Figures:
 
 def library(result: Result) -> Table:
     def cell(figures: Figures) -> str:
-        return f"{number(tables.rate(figures))} ({number(figures['p99']['all'])})"
+        return f"{number(tables.rate(figures))} ({tables.p99(figures)})"
 
     def cells(row: Row) -> list[str]:
         on_btrfs = max((row.sides[f"{name} on raid1c3"] for name in embedded.PEERS), key=tables.rate)
@@ -35,13 +36,17 @@ def library(result: Result) -> Table:
 
 
 def databases(stored: dict[str, Result]) -> Table:
+    def cell(figures: Figures) -> str:
+        return f"{number(tables.rate(figures))} ({tables.p99(figures)}; {number(figures['memory_bytes'] / 1e6)})"
+
     def cells(name: str) -> list[str]:
         row = Row(**stored[name]["results"], sizes=stored[name]["sizes"])
-        figures = [row.ours, mirror_of(row), row.sides["raid1c3"]]
-        rates = [f"{number(tables.rate(one))} ({number(one['memory_bytes'] / 1e6)})" for one in figures]
-        return [DATABASES[name].format(**row.sizes), *rates]
+        return [DATABASES[name].format(**row.sizes), *map(cell, [row.ours, mirror_of(row), row.sides["raid1c3"]])]
 
-    text = "**Databases:** transactions per second, with memory in MB. The volumes use `--small-blocks` and compression."
+    text = (
+        "**Databases:** transactions per second, with p99 in ms and memory in MB. The volumes use compression, and "
+        "`--small-blocks` unless a row says otherwise."
+    )
     head = ["Workload", "quorate", "Three-way mirror", "btrfs raid1c3"]
     return Table(text, head, [cells(name) for name in DATABASES if name in stored])
 

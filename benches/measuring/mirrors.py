@@ -13,8 +13,7 @@ PEERS = ("mirror", "raid1c3", "replicas")
 
 
 def measure(work: Work, job: Job) -> Any:
-    builds = [side.of_build(name, job.programs[name], {}) for name in side.BUILDS]
-    return slices.compare(job, work, [*builds, *map(side.Side, PEERS)])
+    return slices.compare(job, work, [side.Side("quorate", job.programs["quorate"]), *map(side.Side, PEERS)])
 
 
 def show(results: Any, sizes: Sizes) -> Table:
@@ -32,7 +31,7 @@ SUBJECTS = [
         sizes=work.sizes,
         seconds=work.seconds,
         needs=(*work.needs, *BTRFS),
-        more_packages=("release", "modeldisk") if work.storage is MODELLED else ("release",),
+        more_packages=("modeldisk",) if work.storage is MODELLED else (),
         group=GROUP,
         least={size: work.sizes[size][0] for size in ["seconds", "rewrites"] if size in work.sizes} | {"rounds": 2},
     )

@@ -2,6 +2,7 @@
 
 import re
 import textwrap
+from collections.abc import Callable
 from pathlib import Path
 
 from . import headline, machine, mirrors, results
@@ -13,6 +14,7 @@ from .subject import Subject, Table
 
 PAGE = "src/manual/performance.md"
 README = "README.md"
+COSTS = f"{results.DIRECTORY}/README.md"
 COLUMNS = 130
 BLOCK = re.compile(r"<!-- table (\w+) -->\n(.*?)<!-- end -->", re.DOTALL)
 # The subject of each chart, and the metric under each of its titles.
@@ -52,16 +54,14 @@ def block(subject: Subject, result: results.Result, machines: dict[str, int]) ->
     return "\n\n".join([markdown(table), source([result["command"]], [result], machines)])
 
 
-def mirror_block(stored: list[results.Result], machines: dict[str, int]) -> str:
-    """The comparison of databases, with the rows whose results are stored."""
+def mirror_block(stored: list[results.Result], machines: dict[str, int], show: Callable[[list[tables.Row]], list[Table]]) -> str:
+    """Tables of the comparison of databases, with the rows whose results are stored."""
     command = f"benches/measure.py --only {mirrors.GROUP}"
     if not stored:
         return f"No results are stored. `{command}` measures them."
     rows = [tables.Row(**result["results"], sizes=result["sizes"]) for result in stored]
-    summary = [markdown(table) for table in tables.summary(rows)]
     commands = [command, *(result["command"] for result in stored if "--set" in result["command"])]
-    page = [*summary, *map(markdown, tables.details(rows)), source(commands, stored, machines)]
-    return "\n\n".join(page)
+    return "\n\n".join([*map(markdown, show(rows)), source(commands, stored, machines)])
 
 
 def filled(path: Path, names: list[str], blocks: dict[str, str]) -> str:
@@ -93,10 +93,12 @@ def render(root: Path, subjects: dict[str, Subject]) -> dict[str, str]:
     if summary := headline.headline(stored):
         readme["headline"] = "\n\n".join([*map(markdown, summary[0]), paragraph(summary[1])])
     rows = [stored[name] for name, subject in subjects.items() if subject.group == mirrors.GROUP and name in stored]
-    blocks[mirrors.GROUP] = mirror_block(rows, machines)
+    blocks[mirrors.GROUP] = mirror_block(rows, machines, tables.summary)
     groups = list({subject.group for subject in subjects.values() if subject.group})
     alone = [name for name, subject in subjects.items() if not subject.group]
     files = {PAGE: filled(root / PAGE, ["machines", *groups, *alone], blocks), README: filled(root / README, ["headline"], readme)}
+    intro = paragraph(f"These are the details of the comparison in [the performance page](../../{PAGE}), which also lists the machines.")
+    files[COSTS] = f"# Costs of databases\n\n{intro}\n\n{mirror_block(rows, machines, tables.details)}\n"
     for path, (name, panels) in CHARTS.items():
         if name in stored:
             files[path] = chart({title: metric(stored[name]["results"], work) for title, work in panels.items()})

@@ -35,6 +35,10 @@ class Database(ABC):
     def after_slice(self) -> None:
         """Work whose costs count, and whose time does not."""
 
+    def p99_ms(self, seconds: int) -> float | None:
+        """Times each transaction for so many seconds, after the last slice."""
+        return None
+
     def figures(self) -> dict[str, Any]:
         """Figures of its own, beside those that every side has."""
         return {}
@@ -55,8 +59,12 @@ class Server(Database):
         self.transactions = 0
 
     @abstractmethod
-    def driver(self) -> tuple[object, ...]:
-        """The command of the clients. They work until they are killed."""
+    def driver(self, seconds: float) -> tuple[object, ...]:
+        """The command of clients that work for so long."""
+
+    @abstractmethod
+    def run_timed_clients(self, seconds: int) -> float:
+        """Returns the p99 of their transactions, in milliseconds."""
 
     @abstractmethod
     def commits(self) -> int:
@@ -64,7 +72,8 @@ class Server(Database):
 
     def start_clients(self) -> None:
         self.commits_before = self.commits()
-        self.clients = self.place.stack.enter_context(self.job.runner.started((*self.place.clients.enter, *self.driver()), None, {}))
+        command = (*self.place.clients.enter, *self.driver(self.job.runner.seconds))
+        self.clients = self.place.stack.enter_context(self.job.runner.started(command, None, {}))
         wait_for(self.job, "the first commit", lambda: self.run(0.1) > 0)
 
     def run(self, seconds: float) -> int:
@@ -77,6 +86,13 @@ class Server(Database):
         before = self.transactions
         self.transactions = self.commits() - self.commits_before
         return self.transactions - before
+
+    def p99_ms(self, seconds: int) -> float:
+        """New clients do this, because the times of the others include the time for which they were frozen."""
+        self.place.clients.kill()
+        p99 = self.run_timed_clients(seconds)
+        self.transactions = self.commits() - self.commits_before
+        return p99
 
     def copies(self, name: str, user: str, create: Callable[[Path], tuple[object, ...]]) -> list[Path]:
         """A new server's files on each mount. They are written whole, like a log that has been in use for a while."""

@@ -3,6 +3,7 @@
 from ..build import MARIADBD
 from ..process import free_port
 from ..sides import OWN_MOUNTS, expect, wait_for
+from ..turns import figure
 from .database import Server, as_user
 from .side import Place
 
@@ -84,8 +85,11 @@ class Mariadb(Server):
         to = ("--mysql-host=127.0.0.1", f"--mysql-port={self.ports[0]}", "--mysql-user=root")
         return ("sysbench", "oltp_write_only", *to, f"--table-size={self.job.sizes['rows']}", f"--rand-type={self.distribution}")
 
-    def driver(self) -> tuple[object, ...]:
-        return (*self.sysbench(), f"--threads={self.job.sizes['clients']}", f"--time={self.job.runner.seconds:.0f}", "run")
+    def driver(self, seconds: float) -> tuple[object, ...]:
+        return (*self.sysbench(), f"--threads={self.job.sizes['clients']}", f"--time={seconds:.0f}", "--percentile=99", "run")
+
+    def run_timed_clients(self, seconds: int) -> float:
+        return figure(r"99th percentile: +([\d.]+)", self.job.runner.run(*self.driver(seconds)))
 
     def commits(self) -> int:
         return self.status("Com_commit")

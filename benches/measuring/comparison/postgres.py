@@ -5,6 +5,7 @@ from pathlib import Path
 from ..build import installed_postgres
 from ..process import free_port
 from ..sides import OWN_MOUNTS, expect, wait_for
+from ..turns import percentile
 from .database import Server, as_user
 from .side import Place
 
@@ -74,8 +75,13 @@ class Postgres(Server):
         self.sql("CREATE EXTENSION pg_prewarm; SELECT pg_prewarm(oid) FROM pg_class WHERE relname LIKE 'pgbench%'")
         self.catch_up()
 
-    def driver(self) -> tuple[object, ...]:
-        return (*self.client("pgbench"), "-n", f"-c{self.job.sizes['clients']}", f"-T{self.job.runner.seconds:.0f}")
+    def driver(self, seconds: float) -> tuple[object, ...]:
+        return (*self.client("pgbench"), "-n", f"-c{self.job.sizes['clients']}", f"-T{seconds:.0f}")
+
+    def run_timed_clients(self, seconds: int) -> float:
+        self.job.runner.run(*self.driver(seconds), "--log", f"--log-prefix={self.job.at / 'times'}")
+        lines = [line for log in self.job.at.glob("times.*") for line in log.read_text().splitlines()]
+        return percentile([int(line.split()[2]) for line in lines], 99) / 1e3
 
     def commits(self) -> int:
         return int(self.ask("SELECT pg_snapshot_xmax(pg_current_snapshot());"))

@@ -33,11 +33,6 @@ class Side:
         return self.name.removeprefix(f"{self.engine} on ")
 
 
-def of_build(name: str, quorate: Path, sizes: Sizes) -> Side:
-    """The last release has no small blocks, and keeps its default pages for PostgreSQL, too."""
-    return Side(name, quorate, {"page": 16, "block": 4096} | sizes if name == "release" else sizes)
-
-
 def mirror_on(kind: Storage) -> Side:
     """Without md, only modeled disks have a mirror. Elsewhere one plain copy is the nearest to it."""
     if not build.missing(MD_NEEDS):

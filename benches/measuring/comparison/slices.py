@@ -15,9 +15,6 @@ from . import devices, stopping, volume_log
 from .side import PERFECT, Place, Side, mirror_on
 from .works import Work
 
-# The run does not wait until the last release has rewritten its log, so it needs no longer slices.
-RELEASE_SHARE_MAX = 4
-
 
 def machine_seconds() -> float:
     """The processor time of all programs and of the kernel."""
@@ -37,6 +34,8 @@ class Contender:
         self.rounds: list[dict[str, float]] = []
         self.logs: list[stopping.Log] = []
         self.stalls: dict[str, float] = {}
+        self.memory_bytes = 0
+        self.p99_ms: float | None = None
         self.mark = self.own_counters()
 
     def own_counters(self) -> dict[str, float]:
@@ -80,8 +79,6 @@ class Contender:
 
     def run_slice(self) -> None:
         share = self.sizes.get("share", 1) if self.place.volume else 1
-        if self.place.side.name == "release":
-            share = min(share, RELEASE_SHARE_MAX)
         before = self.mark | self.shared_counters()
         with self.thawed():
             begun = time.monotonic()
@@ -91,6 +88,7 @@ class Contender:
         self.mark = self.own_counters()
         costs = {key: value - before[key] for key, value in (self.mark | self.shared_counters()).items()}
         self.rounds.append({"count": count, "seconds": seconds} | costs)
+        self.memory_bytes = self.place.servers.memory_bytes()
         self.place.job.runner.note(f"slice of {self.place.side.name}: {json.dumps(self.rounds[-1])}")
         self.sample_log()
 
@@ -104,12 +102,18 @@ class Contender:
                 with devices.stalled(self.place.job.runner, device, seconds):
                     self.stalls[name] = self.database.run(seconds) / seconds
 
+    def time_transactions(self) -> None:
+        with self.thawed():
+            self.p99_ms = self.database.p99_ms(int(self.sizes["timed"]))
+
     def finish(self) -> dict[str, Any]:
         """Checks the rows, and returns the figures."""
         figures: dict[str, Any] = {key: [one[key] for one in self.rounds] for key in self.rounds[0]}
         if not sum(figures["count"]) or self.writes and not sum(figures["written_bytes"]):
             raise Failed(f"{self.place.side.name} has committed or written nothing")
-        figures["memory_bytes"] = self.place.servers.memory_bytes()
+        figures["memory_bytes"] = self.memory_bytes
+        if self.p99_ms is not None:
+            figures["p99"] = {"all": self.p99_ms}
         if self.logs:
             figures["rewrites"] = stopping.rewrites(self.logs)
         if self.stalls:
@@ -152,11 +156,13 @@ def compare(job: Job, work: Work, sides: list[Side]) -> dict[str, Any]:
                 raise job.runner.too_late()
             for contender in random.sample(contenders, len(contenders)):
                 contender.run_slice()
-            # The last release would take much longer, and cleaning that it puts off counts in its favour.
-            rewritten = [stopping.rewrites(one.logs) for one in contenders if one.logs and one.place.side.name != "release"]
+            rewritten = [stopping.rewrites(one.logs) for one in contenders if one.logs]
             job.runner.note(f"round ended at {time.monotonic() - begun:.0f} s; logs rewritten: {rewritten}")
         if "stall" in job.sizes:
             for contender in contenders:
                 contender.run_stalls()
+        if "timed" in job.sizes:
+            for contender in contenders:
+                contender.time_transactions()
         figures = {contender.place.side.name: contender.finish() for contender in contenders}
     return {"work": work.label, "disks": work.storage.label, "database": versions.pop(), "sides": figures}

@@ -50,6 +50,10 @@ def speed(row: Row, side: Figures) -> str:
     return f"{number(1 / rate(side))} s" if row.is_load else f"{number(rate(side))}/s"
 
 
+def p99(side: Figures) -> str:
+    return number(side["p99"]["all"]) if "p99" in side else "-"
+
+
 def speed_ratio(row: Row, name: str) -> str:
     theirs = row.sides.get(name)
     return shown(intervals.ratio((row.ours["count"], row.ours["seconds"]), (theirs["count"], theirs["seconds"]))) if theirs else "-"
@@ -101,19 +105,19 @@ def costs(rows: list[Row]) -> Table:
         for name, side in row.sides.items():
             each = [number(sum(side[key]) / sum(side["count"]) / unit) for key, unit in COSTS.values()]
             label = row.work if side is row.ours else ""
-            cells.append([label, name, speed(row, side), *each, number(side["memory_bytes"] / 1e6), rewrites(row, side)])
+            cells.append([label, name, speed(row, side), p99(side), *each, number(side["memory_bytes"] / 1e6), rewrites(row, side)])
     text = "Cost per transaction or load, summed over all disks."
-    head = [rows[0].disks.capitalize(), "Side", "Speed", *COSTS, "Memory, MB", "Log rewritten"]
+    head = [rows[0].disks.capitalize(), "Side", "Speed", "p99, ms", *COSTS, "Memory, MB", "Log rewritten"]
     return without_empty_columns(text, head, cells)
 
 
 def setups(rows: list[Row]) -> Table:
     def setup(row: Row) -> list[str]:
-        sizes = [f"{name} {row.sizes[name]:,}" for name in ["scale", "rows", "buffers", "cache", "wal", "redo"] if name in row.sizes]
+        sizes = [f"{name} {row.sizes[name]:,}" for name in ["scale", "rows", "buffers", "cache", "wal", "redo", "block"] if name in row.sizes]
         return [row.work, row.database, ", ".join(sizes), str(len(row.ours["count"])), number(sum(row.ours["seconds"]))]
 
     head = [rows[0].disks.capitalize(), "Database", "Sizes", "Rounds", f"Seconds on {next(iter(rows[0].sides))}"]
-    return Table("Workload parameters, with memory and log sizes in MiB.", head, [setup(row) for row in rows])
+    return Table("Workload parameters, with memory and log sizes in MiB and blocks in bytes.", head, [setup(row) for row in rows])
 
 
 def by_disks(rows: list[Row]) -> list[list[Row]]:

@@ -40,9 +40,10 @@ LONG: SizePairs = SHORT | {
     "rewrites": (3.0, 3.0),
     "patience": (600, 1),
     "clients": (16, 16),
+    "timed": (15, 1),
 }
-ONE_CLIENT: SizePairs = SHORT | {"clients": (1, 1)}
-MANY_CLIENTS: SizePairs = SHORT | {"clients": (16, 16)}
+ONE_CLIENT: SizePairs = SHORT | {"clients": (1, 1), "timed": (4, 1)}
+MANY_CLIENTS: SizePairs = SHORT | {"clients": (16, 16), "timed": (4, 1)}
 PGBENCH: SizePairs = {"scale": (10, 1), "buffers": (512, 64), "wal": (100_000, 100_000), "page": (8, 8), "mib": (1280, 512)}
 SYSBENCH: SizePairs = {"rows": (200_000, 10_000), "buffers": (128, 32), "redo": (96, 16), "mib": (1024, 512)}
 LOAD: SizePairs = BLOCKS | PGBENCH | {"rounds": (4, 2), "mib": (1536, 512)}
@@ -53,6 +54,7 @@ SERVER = (*DEVICES, "fuse", "unshare", "setpriv")
 POSTGRES = (*SERVER, "postgres")
 MARIADB = (*SERVER, build.MARIADBD, "sysbench")
 
+COLD_DATA: SizePairs = {"rows": (500_000, 60_000), "buffers": (64, 9), "cache": (8, 1)}
 UNIFORM = partial(Mariadb, distribution="uniform")
 LONE_PGBENCH = Work("pgbench, 1 client", Postgres, ONE_CLIENT | PGBENCH, POSTGRES)
 LONE_SYSBENCH = Work("MariaDB, 1 client", Mariadb, ONE_CLIENT | SYSBENCH, MARIADB)
@@ -78,9 +80,8 @@ WORKS = {
         PGBENCH | {"buffers": (21, 4), "wal": (32, 32), "share": (24, 1), "patience": (1800, 1), "mib": LONG["mib"]},
         POSTGRES,
     ),
-    "mariacold": headline(
-        "MariaDB with cold data", UNIFORM, {"rows": (500_000, 60_000), "buffers": (64, 9), "cache": (8, 1), "redo": (48, 8)}, MARIADB
-    ),
+    "mariacold": headline("MariaDB with cold data", UNIFORM, COLD_DATA | {"redo": (48, 8)}, MARIADB),
+    "mariadefaults": headline("MariaDB with cold data and defaults", UNIFORM, COLD_DATA | {"redo": (96, 8), "block": (4096, 4096)}, MARIADB),
     "cloudpgbench1": on_model(LONE_PGBENCH),
     "cloudsysbench1": on_model(LONE_SYSBENCH),
     "pgbench1": LONE_PGBENCH,
