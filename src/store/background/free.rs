@@ -303,7 +303,7 @@ impl Freeing {
             let _running = running;
             pacer::mark_background_thread();
             while let Some(freeing) = weak.pin()
-                && freeing.free_on()
+                && step_of_thread(&freeing)
             {}
         };
         match start_thread("quorate-free", 512 << 10, Duration::ZERO, free) {
@@ -324,27 +324,27 @@ impl Freeing {
             while matches!(self.free_some(), Ok(true)) {}
         }
     }
+}
 
-    /// A step of the thread. Returns whether there is another one.
-    fn free_on(&self) -> bool {
-        let result = match self.volume.pace(LAG_WITHOUT_DEADLINE) {
-            _ if self.lifetime.is_over() => Ok(false),
-            Pace::Wait => {
-                std::thread::sleep(PAUSE);
-                return true;
-            }
-            pace => self.free_step(pace),
-        };
-        if matches!(result, Ok(true)) {
+/// Makes a step of the background thread, if the pacer allows it. Returns whether there is another one.
+fn step_of_thread(freeing: &Freeing) -> bool {
+    let result = match freeing.volume.pace(LAG_WITHOUT_DEADLINE) {
+        _ if freeing.lifetime.is_over() => Ok(false),
+        Pace::Wait => {
+            std::thread::sleep(PAUSE);
             return true;
         }
-        self.is_running.store(false, Ordering::SeqCst);
-        // A part may have been detached just before that. After an error the next detached part tries again.
-        result.is_ok()
-            && !self.lifetime.is_over()
-            && matches!(self.find_parts(), Ok(Some(_)))
-            && !self.is_running.swap(true, Ordering::SeqCst)
+        pace => freeing.free_step(pace),
+    };
+    if matches!(result, Ok(true)) {
+        return true;
     }
+    freeing.is_running.store(false, Ordering::SeqCst);
+    // A part may have been detached just before that. After an error the next detached part tries again.
+    result.is_ok()
+        && !freeing.lifetime.is_over()
+        && matches!(freeing.find_parts(), Ok(Some(_)))
+        && !freeing.is_running.swap(true, Ordering::SeqCst)
 }
 
 #[cfg(test)]
