@@ -5,11 +5,13 @@
 //! which submits them, waits until enough have ended to move VCL, reports them, and runs the engine.
 //!
 //! - The ring has a thread of its own because the kernel lets no thread end while a write that it submitted hangs
-//!   (`io_wq_put_and_exit`). A user's thread must not submit writes. That would save a lone commit a fifth of its time
-//!   on RAM disks and nothing on a disk, and it would slow down 16 threads.
+//!   (`io_wq_put_and_exit`). If a user's thread submitted, one hung disk would hang whoever joins that thread. It would
+//!   save a lone write a tenth of its time on a disk, and a quarter on RAM disks.
 //! - Each write is marked `ASYNC`, so that a kernel worker of its own does it. Without the mark one disk that hangs can
 //!   stop all writes, also with `RWF_NOWAIT`: ext4 changes the file's time in the submitting call, and that waits for
 //!   its journal. Without the mark a lone commit would be 6 % faster on a disk, and 13 % on RAM disks.
+//! - `IORING_SETUP_DEFER_TASKRUN` saves one wake-up and up to 8 % of a lone write. But writes in flight would never be
+//!   reported if the kernel began to refuse io_uring. A single kernel worker for all six writes saves no time.
 //! - A ring and a thread for each AZ cannot replace the mark. A slot that hangs could stop the other one of its AZ, so
 //!   two such slots could stop all commits.
 //! - A write that the ring cannot do goes to the slot's worker: no thread can be had for it, or the kernel refuses
