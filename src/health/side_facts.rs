@@ -26,16 +26,17 @@ fn with_action(kind: ConditionKind, cause: String, action: impl Into<String>) ->
 }
 
 /// The condition of named forks without files.
-#[doc(hidden)]
-pub fn of_missing_forks(names: &[String]) -> Option<Condition> {
+pub(crate) fn of_missing_forks(names: &[String]) -> Option<Condition> {
     let (subject, name) = match names {
         [] => return None,
         [name] => (format!("the fork {name} has"), name.as_str()),
         _ => (format!("the forks {} have", names.join(", ")), "NAME"),
     };
     let cause = format!("{subject} no files: they are lost, or a restore or a standby skipped them");
-    let action =
-        format!("`quorate fork VOLUME {name} --remove` releases its state, including on standbys that have its files");
+    let action = format!(
+        "save what you need from a restore of the backup; then `quorate fork VOLUME {name} --remove` releases the fork's \
+         state, including on standbys that have its files"
+    );
     Some(with_action(ConditionKind::SlotUnavailable, cause, action))
 }
 

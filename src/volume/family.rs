@@ -11,10 +11,10 @@ use crate::engine::slot::placement::{Azs, az_paths};
 use crate::error::{ForkError, OpenError};
 use crate::health::Health;
 use crate::health::condition::{Condition, ConditionKind, in_order};
-use crate::health::relatives;
-use crate::volume::Volume;
+use crate::health::{relatives, side_facts};
 use crate::volume::forks::keys;
 use crate::volume::reader::Reader;
+use crate::volume::{Volume, side_files};
 use std::path::{Path, PathBuf};
 
 /// The most volumes in one walk. It also ends a circle of links.
@@ -99,7 +99,7 @@ impl Volume {
         let forks = kin.forks.clone().unwrap_or_default();
         let own = azs.clone();
         relatives::add(&mut health.conditions, self.handle.relatives.conditions(&forks, move || survey(&own, kin)));
-        name_forks(health, azs, self.is_fork());
+        name_forks(&mut health.conditions, azs, self.is_fork());
     }
 }
 
@@ -108,19 +108,30 @@ impl Reader {
         // A child of the process that has opened the volume knows no slots.
         if let Some(azs) = self.inner.azs().filter(|_| !health.slots.is_empty()) {
             relatives::add(&mut health.conditions, survey(azs, Kin::of(&self.inner)));
-            name_forks(health, azs, self.is_fork());
+            name_forks(&mut health.conditions, azs, self.is_fork());
         }
+    }
+
+    /// The condition of this volume's forks that have no files. A parent's health lacks it if this volume is encrypted,
+    /// because relatives are read without a key.
+    #[doc(hidden)]
+    pub fn condition_of_missing_forks(&self) -> Option<Condition> {
+        let azs = self.inner.azs()?;
+        let names = side_files::missing_forks(azs, self.inner.past().named_forks().collect());
+        let mut found = [side_facts::of_missing_forks(&names)?];
+        name_forks(&mut found, azs, self.is_fork());
+        found.into_iter().next()
     }
 }
 
 /// Makes the advised commands name the forks that they are for.
-fn name_forks(health: &mut Health, azs: &Azs, is_fork: bool) {
+fn name_forks(conditions: &mut [Condition], azs: &Azs, is_fork: bool) {
     let places = std::iter::successors(is_fork.then(|| azs.paths.clone()), fork_places::parent_of);
     let mut own =
         Vec::from_iter(places.map(|azs| azs[0].file_name().unwrap_or_default().to_string_lossy().into_owned()));
     own.pop();
     own.reverse();
-    health.conditions.iter_mut().for_each(|condition| relatives::name_fork(condition, &own));
+    conditions.iter_mut().for_each(|condition| relatives::name_fork(condition, &own));
 }
 
 /// `known` saves an open of the volume at `at`. Another volume is opened only if its directories suggest a relative.

@@ -104,7 +104,8 @@ impl Volume {
         Ok(Volume::open(at, &Options { keys, ..options.clone() })?)
     }
 
-    /// Removes a named fork with everything that it has written, and releases its state.
+    /// Removes a named fork with everything that it has written, and releases its state. If the fork has lost four of its
+    /// copies, its own forks cannot be read either, and are removed with it.
     ///
     /// # Errors
     /// [`ForkError::Missing`], [`ForkError::InUse`], [`ForkError::HasForks`], and the errors of [`Volume::delete_snapshot`].

@@ -29,7 +29,7 @@ pub use crate::engine::format::settings::SettingValues;
 pub use crate::engine::slot::side::settings_file::READ_MIN;
 pub use crate::error::SettingsError;
 #[cfg(feature = "cli")]
-pub use crate::health::side_facts::{of_missing_forks, of_stale_peers};
+pub use crate::health::side_facts::of_stale_peers;
 
 /// The files of settings in six slots, as they were at one time. The volume need not be fit to be opened.
 pub struct SettingsCopies(Vec<SettingsCopy>);
@@ -103,7 +103,7 @@ pub(super) fn fill_live_slots(volume: &OpenVolume) {
 }
 
 /// Adds the conditions of the settings and the named forks.
-pub(super) fn add_conditions(health: &mut Health, azs: &Azs, mut forks: Vec<(uuid::Uuid, String)>) {
+pub(super) fn add_conditions(health: &mut Health, azs: &Azs, forks: Vec<(Uuid, String)>) {
     let file = SettingsFile { volume: Some(health.volume) };
     let own = own_slots(health);
     // The sizes of these directories have just been read in this thread.
@@ -119,15 +119,20 @@ pub(super) fn add_conditions(health: &mut Health, azs: &Azs, mut forks: Vec<(uui
         Ok(None) | Err(SettingsError::Away) => (),
         Err(e) => facts.settings_lost = Some(e.to_string()),
     }
+    facts.forks_missing = missing_forks(azs, forks);
+    let found = facts.conditions(health);
+    health.conditions = in_order(std::mem::take(&mut health.conditions).into_iter().chain(found));
+}
+
+/// The names of those forks that should have files here, and have none.
+pub(super) fn missing_forks(azs: &Azs, mut forks: Vec<(Uuid, String)>) -> Vec<String> {
     forks.retain(|(_, name)| fork_places::bytes_of(azs, name) == 0);
     if !forks.is_empty() {
         let left_out = left_out_files::read(azs);
         // A promotion is expected to lack only the forks that the backup does not include.
         forks.retain(|(id, _)| !(left_out.contains(id) && is_left_out(*id)));
-        facts.forks_missing = forks.into_iter().map(|(_, name)| name).collect();
     }
-    let found = facts.conditions(health);
-    health.conditions = in_order(std::mem::take(&mut health.conditions).into_iter().chain(found));
+    forks.into_iter().map(|(_, name)| name).collect()
 }
 
 /// The text of a secret in each directory, or none if it has none. A disk that hangs gives an error soon after another one

@@ -88,6 +88,43 @@ fn the_check_verify_and_repair_cover_the_copies_of_forks() {
     assert!(check.code == 1 && check.out.contains("the fork trial has no files"), "{}", check.out);
 }
 
+#[cfg(feature = "encrypt")]
+#[test]
+fn a_missing_fork_of_an_encrypted_fork_is_reported_with_its_parent() {
+    let dir = common::dir();
+    let db = &text(&dir.path().join("db")).to_string();
+    let key = &text(&dir.path().join("key")).to_string();
+    ok(&["key", "new", key]);
+    ok(&["create", db, "--key", key]);
+    ok(&["fork", db, "outer", "--key", key]);
+    ok(&["fork", db, "inner", "--fork", "outer", "--key", key]);
+    (0..3).for_each(|az| fs::remove_dir_all(dir.path().join(format!("db/az-{az}/forks/outer/forks"))).unwrap());
+    let advice = "inner --remove --fork outer`";
+    let check = run(&["info", db, "--check", "--key", key]);
+    assert!(check.code == 1 && check.out.matches(advice).count() == 1, "{}", check.out);
+    let verified = run(&["verify", db, "--key", key]);
+    assert!(verified.err.contains(advice), "{}", verified.err);
+    assert!(run(&["info", db, "--check"]).out.contains("the list of forks cannot be checked"));
+    ok(&["fork", db, "inner", "--remove", "--fork", "outer", "--key", key]);
+    ok(&["info", db, "--check", "--key", key]);
+}
+
+#[test]
+fn a_lost_fork_is_removed_with_its_forks() {
+    let dir = common::dir();
+    let db = &volume(&dir);
+    ok(&["fork", db, "outer"]);
+    ok(&["fork", db, "inner", "--fork", "outer"]);
+    let lose = |az| fs::remove_dir_all(dir.path().join(format!("db/az-{az}/forks"))).unwrap();
+    lose(0);
+    fails(&["fork", db, "outer", "--remove", "--destroy"], 1, &["remove them first"]);
+    lose(1);
+    fails(&["fork", db, "outer", "--remove"], 1, &["add --destroy"]);
+    ok(&["fork", db, "outer", "--remove", "--destroy"]);
+    assert!(!dir.path().join("db/az-2/forks").exists());
+    ok(&["info", db, "--check"]);
+}
+
 #[test]
 fn forks_that_cannot_be_listed_are_not_taken_for_none() {
     let dir = common::dir();

@@ -57,6 +57,7 @@ pub fn fork(ctx: &Context, arguments: &ForkArguments) -> Result<(), CliError> {
     if *remove {
         check_protection(ctx, path, &own, "remove")?;
         check_not_elsewhere(ctx, &reader, name)?;
+        check_unreadable(ctx, &own, name)?;
         let away = own.slots().into_iter().filter(|slot| !slot.exists()).filter_map(|slot| slot.read_link().ok());
         let away: Vec<_> = away.collect();
         reader.remove_fork(name, &ctx.options)?;
@@ -95,6 +96,17 @@ fn check_not_elsewhere(ctx: &Context, reader: &Reader, name: &str) -> Result<(),
     Err(CliError::new(format!(
         "the fork {name} has no files here, but this would also delete it on a former primary that has them; add \
          --destroy to confirm"
+    )))
+}
+
+/// A fork that has lost its copies is removed together with its own forks, whose protection cannot be read.
+fn check_unreadable(ctx: &Context, own: &VolumePath, name: &str) -> Result<(), CliError> {
+    let has_forks = own.slots().iter().any(|slot| slot.with_file_name("forks").is_dir());
+    if ctx.destroys || !has_forks || ctx.open_reader(own).is_ok() {
+        return Ok(());
+    }
+    Err(CliError::new(format!(
+        "the fork {name} cannot be read, and has forks of its own: add --destroy to remove them too"
     )))
 }
 
@@ -161,12 +173,7 @@ pub fn info_line(reader: &Reader) -> Option<String> {
 
 /// Warns of each fork whose state the volume holds, although its files are gone.
 pub fn warn_of_missing(reader: &Reader) {
-    // Standbys and promoted volumes lack some forks on purpose, and have no condition for them.
-    if reader.own_health().condition(quorate::ConditionKind::SlotUnavailable).is_none() {
-        return;
-    }
-    let names = reader.forks().into_iter().filter(|fork| fork.device_bytes == Some(0)).filter_map(|fork| fork.name);
-    for Condition { cause, action, .. } in names.filter_map(|name| quorate::side_files::of_missing_forks(&[name])) {
+    if let Some(Condition { cause, action, .. }) = reader.condition_of_missing_forks() {
         warn(format!("{cause}; {action}"));
     }
 }

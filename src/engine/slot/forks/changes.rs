@@ -143,7 +143,8 @@ impl<'a> ForkChange<'a> {
         let ForkChange { parent, tree, name } = self;
         let pins = self.pins()?;
         self.check_unused(pins.own)?;
-        if pins.own.is_some() && tree.has_forks_below(name)? {
+        // The forks of a lost fork cannot be removed first, because that needs their parent.
+        if pins.own.is_some() && tree.has_forks_below(name)? && !tree.is_lost(name)? {
             return Err(ForkError::HasForks(name.into()));
         }
         tree.check_owner(name, &pins.others)?;

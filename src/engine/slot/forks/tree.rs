@@ -3,6 +3,7 @@
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Slot;
 use crate::config::placement::{FORKS, is_fork_name};
+use crate::engine::quorum::READ_QUORUM;
 use crate::engine::slot::forks::files::{DiskFiles, ForkFiles};
 use crate::engine::slot::forks::{identity, links};
 use crate::engine::slot::placement::{Azs, io_at};
@@ -116,6 +117,15 @@ impl<'a> ForkTree<'a> {
     pub(super) fn has_forks_below(self, name: &str) -> Result<bool, OpenError> {
         let azs = &self.paths(name);
         Ok(!self.existing(name)?.is_empty() && !ForkTree { azs, ..self }.names()?.is_empty())
+    }
+
+    /// Whether too few slots of the fork `name` are left to read it, although all disks are there.
+    pub fn is_lost(self, name: &str) -> Result<bool, OpenError> {
+        // A link may lead to a disk that is not mounted.
+        let may_be_left =
+            |slot: &PathBuf| self.files.is_link(slot) || !matches!(identity::of_slot(self.files, slot), Ok(None));
+        let left = self.existing(name)?.iter().flat_map(|az| slots_in(az)).filter(may_be_left).count();
+        Ok(left < READ_QUORUM && self.az_away().is_none())
     }
 
     /// Makes the directories that the fork `name` lacks, in the AZs that have their disks.

@@ -5,7 +5,7 @@ use crate::cli_error::CliError;
 use crate::context::Context;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
-use quorate::{Condition, ConditionKind, Health, Relation, Severity};
+use quorate::{Condition, ConditionKind, Health, Reader, Relation, Severity};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -47,9 +47,20 @@ pub fn caveats(health: &Health) -> Vec<String> {
         caveats.push("no writer is running, and the bucket was not checked for a promoted standby".into());
     }
     if health.holder.is_none() && health.sealing.as_ref().is_some_and(|sealing| !sealing.unlocked) {
-        caveats.push("a stopped database server, if there is one, cannot be checked without the key".into());
+        caveats.push("a stopped database server and the list of forks cannot be checked without the key".into());
     }
     caveats
+}
+
+/// Adds the condition of the missing forks below the fork `name`, which only a reader with the key finds.
+pub fn add_missing_forks(fork: &Reader, name: &str, health: &mut Health) {
+    let Some(mut condition) = fork.condition_of_missing_forks() else { return };
+    condition.relation = Relation::Fork(name.into());
+    condition.cause = format!("{}: {}", condition.relation, condition.cause);
+    if !health.conditions.iter().any(|listed| listed.cause == condition.cause) {
+        health.conditions.push(condition);
+        health.conditions.sort_by_key(|condition| std::cmp::Reverse(condition.severity));
+    }
 }
 
 pub fn conditions_of(health: &Health) -> Vec<Condition> {
