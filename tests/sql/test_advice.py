@@ -90,7 +90,7 @@ class Advice(ClusterCase):
         found = re.search(rf"(?:`quorate |: quorate |`(?=backup ))({re.escape(start)}\b[^`\n]*)", self.advice)
         self.assertTrue(found, self.advice)
         words = [f"${word}" if word.isupper() else word for word in found[1].replace("DIR", "VOLUME").split()]
-        if not {"$VOLUME", self.variables["VOLUME"]} & set(words):
+        if not {"$VOLUME", "$NEW", self.variables["VOLUME"]} & set(words):
             words.insert(2 if words[0] in GROUPS else 1, "$VOLUME")
         return " ".join(["quorate" if "--fork" in words else "q", *words, more])
 
