@@ -35,4 +35,6 @@ def sample(slot: Path) -> Log:
     size = last.stat().st_size
     ahead = bytes_ahead(last, size)
     end = int(last.name.removeprefix("seg-"), 16) * SEGMENT_BYTES + size
-    return Log(written=end - ahead, kept=sum(segment.stat().st_blocks * 512 for segment in segments) - ahead)
+    kept = sum(segment.stat().st_blocks * 512 for segment in segments) - ahead
+    # The end is known only to within a step, so a shorter log would count as empty.
+    return Log(written=end - ahead, kept=max(kept, STEP))
