@@ -5,6 +5,7 @@
 
 pub(crate) mod backup_note;
 pub(crate) mod chain_steps;
+mod crc_of_zeros;
 pub(crate) mod erasure_code;
 pub(crate) mod file_name;
 pub(crate) mod group;

@@ -202,6 +202,13 @@ pub fn encode(
     set_checksum(out, seed);
 }
 
+/// Encodes a filler that takes all of `out`.
+pub fn encode_filler(out: &mut [u8], seed: u32, lsn: Lsn, epoch: u64) {
+    encode_unchecked(out, lsn, epoch, &RecordFields::filler(), None, &[]);
+    let crc = super::crc_of_zeros::extend(checksum(seed, &out[..HEADER]), (out.len() - HEADER) / 8);
+    put(out, crc.to_le_bytes());
+}
+
 /// Sets the checksum of a record that is complete otherwise.
 pub fn set_checksum(record: &mut [u8], seed: u32) {
     let crc = checksum(seed, record);

@@ -334,10 +334,7 @@ impl LogBuffer {
         #[allow(unsafe_code)]
         unsafe {
             if filler > 0 {
-                let fields = RecordFields::filler();
-                frame.fill(filler_at, filler, |out| {
-                    record::encode(out, self.seed, filler_at, self.epoch, &fields, None, &[]);
-                });
+                frame.fill(filler_at, filler, |out| record::encode_filler(out, self.seed, filler_at, self.epoch));
             }
             frame.fill(begin, group::HEADER, |out| {
                 group::encode_header(out, self.seed, begin, self.epoch, end - begin);

@@ -220,9 +220,10 @@ impl QuorumState {
 
     /// The next write to a slot: whole groups of one frame. The caller submits it, and reports it to
     /// [`QuorumState::submitted`].
+    #[inline]
     pub fn next_write(&self, slot: Slot) -> Option<(Lsn, Lsn)> {
         let s = &self.slots[slot.index()];
-        if s.unavailable.is_some() || s.write.is_some() || self.fenced.is_some() {
+        if s.cursor >= self.closed_end || s.write.is_some() || s.unavailable.is_some() || self.fenced.is_some() {
             return None;
         }
         let zeroing_from = s.zeroing.map_or(Lsn::MAX, |(from, _)| from);

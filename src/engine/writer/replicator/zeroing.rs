@@ -172,6 +172,10 @@ impl Zeroing {
             return;
         }
         let lead = self.growth.lead(self.chunk);
+        // Every commit comes by here, and most find enough zeros.
+        if Slot::ALL.into_iter().all(|slot| replicas.quorum.zeroed_to(slot) >= tail + lead) {
+            return;
+        }
         let mut order = Slot::ALL;
         order.sort_unstable_by_key(|slot| (replicas.quorum.zeroed_to(*slot), *slot));
         for slot in order {
