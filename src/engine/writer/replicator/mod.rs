@@ -112,7 +112,7 @@ impl Replicator {
             pacer,
             stagger: options.stagger.then(stagger::Stagger::default),
             space: SpaceAhead::new(begin),
-            zeroing: Zeroing::new(options.zero_chunk),
+            zeroing: Zeroing::new(options.zero_chunk, options.stagger),
             superblocks: Superblocks::default(),
             repair: Repair::new(options.repair_share, scrub),
             coding: coding::Coding::new(superblocks[0].redo),

@@ -10,6 +10,7 @@
 //!
 //! On a disk with a cache, a commit's flush waits for all zeros in that cache. Slots that share their flushes therefore get
 //! small pieces in step with the log, and a flush of their own only once in a while. Other slots get larger, durable jobs.
+//! So do all slots with `stagger`: frequent pieces would keep changing the first four, which would then need three flushes.
 //!
 //! Other ways do not pay:
 //!
@@ -52,6 +53,8 @@ const TURN: Duration = Duration::from_millis(30);
 pub struct Zeroing {
     /// The unit of zeroing, in bytes; 0 disables it.
     chunk: u64,
+    /// Commits go to four slots first.
+    is_staggered: bool,
     slots: [SlotZeroing; SLOTS],
     growth: Growth,
     gain: ZeroGain,
@@ -125,9 +128,10 @@ impl Growth {
 }
 
 impl Zeroing {
-    pub fn new(chunk: u64) -> Zeroing {
+    pub fn new(chunk: u64, is_staggered: bool) -> Zeroing {
         Zeroing {
             chunk,
+            is_staggered,
             slots: [SlotZeroing::default(); SLOTS],
             growth: Growth::default(),
             gain: ZeroGain::default(),
@@ -185,7 +189,7 @@ impl Zeroing {
             if self.slots[slot.index()].refused || replicas.quorum.is_zeroing(slot) {
                 continue;
             }
-            let in_pieces = replicas.disk.shares_flushes(slot);
+            let in_pieces = !self.is_staggered && replicas.disk.shares_flushes(slot);
             // The other two AZs are enough for a commit. A slot that hangs is not waited for.
             let has_turn = |s: &Slot| replicas.quorum.is_zeroing(*s) && now < self.slots[s.index()].begun + TURN;
             if !in_pieces && Slot::ALL.iter().any(|s| s.az() != slot.az() && has_turn(s)) {
