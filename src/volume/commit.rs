@@ -141,6 +141,19 @@ impl Commit {
         if !most.is_zero() && !self.writer.tickets.has_reached(self.awaited) && !is_background_thread() {
             self.writer.tickets.count_thread_wait();
         }
+        self.wait_uncounted(most)
+    }
+
+    /// Like [`wait`](Self::wait), but no group is held for this thread to come back. A database forms its own groups.
+    #[cfg(any(feature = "mount", feature = "sqlite"))]
+    pub(crate) fn wait_without_hold(&self) -> Result<(), WriteError> {
+        self.check_here()?;
+        while !self.wait_uncounted(Duration::from_secs(3600))? {}
+        Ok(())
+    }
+
+    #[inline]
+    fn wait_uncounted(&self, most: Duration) -> Result<bool, WriteError> {
         self.writer.replication.wait_decided(self.awaited, most);
         self.marks.returned(self.lsn());
         self.decided().unwrap_or(Ok(false))

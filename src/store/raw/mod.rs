@@ -132,7 +132,7 @@ impl RawFiles {
 
     /// Waits until all commits so far are durable.
     pub fn sync(&self) -> Result<(), StoreError> {
-        Ok(self.opened.again().commit()?.only_durable().wait()?)
+        Ok(self.opened.again().commit()?.only_durable().wait_without_hold()?)
     }
 
     /// Fails if the volume has ended, or was rewound.
