@@ -26,7 +26,8 @@ fn with_action(kind: ConditionKind, cause: String, action: impl Into<String>) ->
 }
 
 /// The condition of named forks without files.
-pub(crate) fn of_missing_forks(names: &[String]) -> Option<Condition> {
+#[doc(hidden)]
+pub fn of_missing_forks(names: &[String]) -> Option<Condition> {
     let (subject, name) = match names {
         [] => return None,
         [name] => (format!("the fork {name} has"), name.as_str()),

@@ -119,6 +119,10 @@ impl Reader {
         let azs = self.inner.azs()?;
         let names = side_files::missing_forks(azs, self.inner.past().named_forks().collect());
         let mut found = [side_facts::of_missing_forks(&names)?];
+        // A standby lacks some forks on purpose, and reports those that it fails to fetch.
+        if self.health_of_log().upstream.is_some_and(|upstream| upstream.follows) {
+            return None;
+        }
         name_forks(&mut found, azs, self.is_fork());
         found.into_iter().next()
     }

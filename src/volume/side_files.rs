@@ -29,7 +29,7 @@ pub use crate::engine::format::settings::SettingValues;
 pub use crate::engine::slot::side::settings_file::READ_MIN;
 pub use crate::error::SettingsError;
 #[cfg(feature = "cli")]
-pub use crate::health::side_facts::of_stale_peers;
+pub use crate::health::side_facts::{of_missing_forks, of_stale_peers};
 
 /// The files of settings in six slots, as they were at one time. The volume need not be fit to be opened.
 pub struct SettingsCopies(Vec<SettingsCopy>);

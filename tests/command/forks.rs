@@ -109,6 +109,24 @@ fn a_missing_fork_of_an_encrypted_fork_is_reported_with_its_parent() {
     ok(&["info", db, "--check", "--key", key]);
 }
 
+#[cfg(feature = "backup")]
+#[test]
+fn a_standby_does_not_miss_the_forks_without_a_backup() {
+    let dir = common::dir();
+    let db = &volume(&dir);
+    let standby = &text(&dir.path().join("standby")).to_string();
+    let url = &format!("file://{}/bucket", dir.path().display());
+    ok(&["fork", db, "outer"]);
+    ok(&["fork", db, "local", "--fork", "outer", "--no-backup"]);
+    ok(&["backup", "run", db, url, "--once"]);
+    ok(&["follow", standby, "--from", url, "--once"]);
+    for command in [&["info", standby, "--check"][..], &["verify", standby]] {
+        let ran = run(command);
+        assert!(!ran.out.contains("no files") && !ran.err.contains("no files"), "{} {}", ran.out, ran.err);
+    }
+    ok(&["verify", standby]);
+}
+
 #[test]
 fn a_lost_fork_is_removed_with_its_forks() {
     let dir = common::dir();

@@ -46,8 +46,9 @@ pub fn caveats(health: &Health) -> Vec<String> {
     if health.backup.as_ref().is_some_and(|backup| backup.is_role_unknown) {
         caveats.push("no writer is running, and the bucket was not checked for a promoted standby".into());
     }
-    if health.holder.is_none() && health.sealing.as_ref().is_some_and(|sealing| !sealing.unlocked) {
-        caveats.push("a stopped database server and the list of forks cannot be checked without the key".into());
+    if health.sealing.as_ref().is_some_and(|sealing| !sealing.unlocked) {
+        let server = if health.holder.is_none() { "a stopped database server and " } else { "" };
+        caveats.push(format!("{server}the list of forks cannot be checked without the key"));
     }
     caveats
 }
