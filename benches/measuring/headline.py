@@ -12,7 +12,6 @@ DATABASES = {
     "pgcheckpoints": "PostgreSQL, 16 clients, WAL of only {wal} MiB",
     "cloudsysbench1": "MariaDB, 1 client, redo log of {redo} MiB",
     "mariadefaults": "MariaDB, 16 clients, cold data, **defaults**: redo log of {redo} MiB, 4 KiB blocks",
-    "mariacold": "MariaDB, 16 clients, cold data, redo log of {redo} MiB",
     "mariacheckpoints": "MariaDB, 16 clients, redo log of only {redo} MiB",
 }
 
@@ -45,7 +44,7 @@ def databases(stored: dict[str, Result]) -> Table:
 
     text = (
         "**Databases:** transactions per second, with p99 in ms and memory in MB. The volumes use compression, and "
-        "`--small-blocks` unless a row says otherwise."
+        "`--small-blocks` unless a row says otherwise. A dash means not measured."
     )
     head = ["Workload", "quorate", "Three-way mirror", "btrfs raid1c3"]
     return Table(text, head, [cells(name) for name in DATABASES if name in stored])
