@@ -28,6 +28,7 @@ mod engine {
 
     pub(crate) mod format {
         pub(crate) mod chain_steps;
+        pub(crate) mod crc_of_zeros;
         pub(crate) mod group;
         pub(crate) mod patch;
         pub(crate) mod record;
