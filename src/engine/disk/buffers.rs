@@ -2,6 +2,7 @@
 
 use crate::os;
 use std::io;
+use std::sync::OnceLock;
 
 /// Most bytes that one write call moves, and one read call of [`SlotDir::read`](crate::engine::disk::SlotDir::read).
 pub const CHUNK: usize = 1 << 20;
@@ -21,6 +22,18 @@ pub fn with_buffer<R>(len: usize, f: impl FnOnce(&mut [u8]) -> io::Result<R>) ->
     let result = f(&mut map[..len]);
     BUFFER.set(Some(map));
     result
+}
+
+/// Zeros for all volumes of the process. They are never written, so Linux maps its shared page of zeros and uses no memory.
+///
+/// A new mapping for each write would cost page faults, and the commit beside it would wait for the processor.
+pub fn zeros() -> io::Result<&'static [u8]> {
+    static ZEROS: OnceLock<memmap2::MmapMut> = OnceLock::new();
+    if let Some(zeros) = ZEROS.get() {
+        return Ok(zeros);
+    }
+    let zeros = in_huge_pages(HUGE_PAGE)?;
+    Ok(ZEROS.get_or_init(|| zeros))
 }
 
 /// Maps memory that lies in as few pieces as possible. A device takes a limited number of them in a request: a virtio

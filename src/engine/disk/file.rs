@@ -11,7 +11,7 @@ mod sectors;
 mod tests;
 
 use crate::base::lsn::{Slot, format};
-use crate::engine::disk::buffers::{CHUNK, in_huge_pages, with_buffer};
+use crate::engine::disk::buffers::{CHUNK, in_huge_pages, with_buffer, zeros};
 use crate::engine::disk::file::directory::Above;
 use crate::engine::disk::file::open_files::OpenFiles;
 use crate::engine::disk::mount::mount_of;
@@ -447,8 +447,11 @@ impl SlotDir for FileDir {
             return Err(io::ErrorKind::Unsupported.into());
         }
         self.find_flush_device(name, &fd)?;
-        // A mapping that is never written takes one page of memory, whatever its length.
-        self.write_chunks(&fd, offset, &memmap2::MmapMut::map_anon(len)?, WriteMode::Unflushed)?;
+        let zeros = zeros()?;
+        for done in (0..len).step_by(zeros.len()) {
+            let step = zeros.len().min(len - done);
+            self.write_chunks(&fd, offset + done as u64, &zeros[..step], WriteMode::Unflushed)?;
+        }
         match mode {
             WriteMode::Durable => Ok(os::file::sync_data(&fd)?),
             WriteMode::Unflushed => Ok(()),
