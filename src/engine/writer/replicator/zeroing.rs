@@ -45,8 +45,8 @@ const LEAD_TIME: Duration = Duration::from_secs(1);
 const LEAD_CHUNKS: (u64, u64) = (2, 32);
 /// The most chunks of one job.
 const JOB_CHUNKS: u64 = 4;
-/// The pieces of one chunk.
-const PIECES: u64 = 4;
+/// The pieces of one chunk. Smaller ones slow down the median commit, because more commits meet one. Larger ones raise the p99.
+const PIECES: u64 = 2;
 /// An AZ that takes longer holds up the next one no more.
 const TURN: Duration = Duration::from_millis(30);
 
