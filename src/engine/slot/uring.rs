@@ -9,11 +9,11 @@
 //!   save a lone write a tenth of its time on a disk, and a quarter on RAM disks.
 //! - Each write is marked `ASYNC`, so that a kernel worker of its own does it. Without the mark one disk that hangs can
 //!   stop all writes, also with `RWF_NOWAIT`: ext4 changes the file's time in the submitting call, and that waits for
-//!   its journal. Without the mark a lone commit would be 6 % faster on a disk, and 13 % on RAM disks.
-//! - `IORING_SETUP_DEFER_TASKRUN` saves one wake-up and up to 8 % of a lone write. But writes in flight would never be
-//!   reported if the kernel began to refuse io_uring. A single kernel worker for all six writes saves no time.
-//! - A ring and a thread for each AZ cannot replace the mark. A slot that hangs could stop the other one of its AZ, so
-//!   two such slots could stop all commits.
+//!   its journal.
+//! - Fewer context switches gain little. Without the mark and with `IORING_SETUP_DEFER_TASKRUN`, a lone commit has a sixth
+//!   fewer, and is at most 2 % faster, also on RAM disks. A single kernel worker for all six writes saves no time.
+//! - A ring and a thread for each AZ cannot replace the mark, and are no faster. A slot that hangs could stop the other
+//!   one of its AZ, so two such slots could stop all commits.
 //! - A write that the ring cannot do goes to the slot's worker: no thread can be had for it, or the kernel refuses
 //!   io_uring since the volume was opened.
 #![allow(unsafe_code)]
