@@ -5,13 +5,13 @@
 //! which submits them, waits until enough have ended to move VCL, reports them, and runs the engine.
 //!
 //! - The ring has a thread of its own because the kernel lets no thread end while a write that it submitted hangs
-//!   (`io_wq_put_and_exit`). If a user's thread submitted, one hung disk would hang whoever joins that thread. It would
-//!   save a lone write a tenth of its time on a disk, and a quarter on RAM disks.
+//!   (`io_wq_put_and_exit`). If a user's thread submitted, one hung disk would hang whoever joins that thread. This
+//!   has a price: with the caller submitting and reaping, lone commits are 12 % faster on a disk, and 20 % on RAM disks.
 //! - Each write is marked `ASYNC`, so that a kernel worker of its own does it. Without the mark one disk that hangs can
 //!   stop all writes, also with `RWF_NOWAIT`: ext4 changes the file's time in the submitting call, and that waits for
 //!   its journal.
-//! - Fewer context switches gain little. Without the mark and with `IORING_SETUP_DEFER_TASKRUN`, a lone commit has a sixth
-//!   fewer, and is at most 2 % faster, also on RAM disks. A single kernel worker for all six writes saves no time.
+//! - The kernel's workers cost little. Without the mark and with `IORING_SETUP_DEFER_TASKRUN`, a lone commit has a sixth
+//!   fewer context switches, and is at most 2 % faster, also on RAM disks.
 //! - A ring and a thread for each AZ cannot replace the mark, and are no faster. A slot that hangs could stop the other
 //!   one of its AZ, so two such slots could stop all commits.
 //! - A write that the ring cannot do goes to the slot's worker: no thread can be had for it, or the kernel refuses
