@@ -235,6 +235,28 @@ fn a_hung_az_does_not_stall_commits() {
     }
 }
 
+/// The kernel lets no thread end while a write that it has submitted to io_uring hangs.
+#[test]
+#[ignore = "needs root: mounts file systems"]
+fn a_thread_whose_commit_met_a_hung_az_can_be_joined() {
+    let mut disks = Disks::new([128; 3]);
+    let volume = Volume::create(disks.at(), &options()).unwrap();
+    let commit = |n| put(&volume, PageId::ROOT, n).unwrap().wait().unwrap();
+    // Now the segments are open, and their writes go to the ring.
+    (0..10).for_each(commit);
+    disks.mounts[1].freeze();
+    let (send, joined) = std::sync::mpsc::channel();
+    let in_time = std::thread::scope(|scope| {
+        let committer = scope.spawn(|| (10..20).for_each(commit));
+        scope.spawn(move || send.send(committer.join().is_ok()));
+        let in_time = joined.recv_timeout(common::AT_ONCE);
+        disks.mounts[1].thaw();
+        in_time
+    });
+    assert_eq!(in_time, Ok(true));
+    volume.close().unwrap();
+}
+
 #[test]
 #[ignore = "needs root: mounts file systems"]
 fn staggered_commits_go_on_beside_each_hung_az() {
