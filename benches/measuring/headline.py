@@ -44,7 +44,7 @@ def databases(stored: dict[str, Result]) -> Table:
 
     text = (
         "**Databases:** transactions per second, with p99 in ms and memory in MB. The volumes use compression, and "
-        "`--small-blocks` unless a row says otherwise. A dash means not measured."
+        "`--small-blocks` unless a row says otherwise."
     )
     head = ["Workload", "quorate", "Three-way mirror", "btrfs raid1c3"]
     return Table(text, head, [cells(name) for name in DATABASES if name in stored])
