@@ -31,6 +31,7 @@ use crate::engine::recovery::open::{Recovered, RecoveredState, fence_check, reco
 use crate::engine::recovery::redo::redo_map;
 use crate::engine::recovery::unsettled::LastChanges;
 use crate::engine::recovery::{rescue, verify};
+use crate::engine::seal::keyring::Keyring;
 use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::placement::{Azs, az_health, cold_health, device_bytes};
 use crate::engine::slot::side::condition_files;
@@ -122,8 +123,20 @@ pub(crate) fn open(at: &Placement, options: &Options) -> Result<ReadOnlyVolume, 
 
 /// The same, but a fork can read only its own pages, and does not count as in use.
 pub(crate) fn open_without_parent(at: &Placement, options: &Options) -> Result<ReadOnlyVolume, OpenError> {
+    open_with_root_keys(at, options, None)
+}
+
+/// Like [`open_without_parent`]. A named fork whose data key is derived from one in `root` needs no user key.
+pub(crate) fn open_with_root_keys(
+    at: &Placement,
+    options: &Options,
+    root: Option<Arc<Keyring>>,
+) -> Result<ReadOnlyVolume, OpenError> {
     let mut azs = Azs::open(&parent::place_after_reset(at, options)?, options.allow_volatile, options.allow_remote)?;
     let workers = start(&azs, options)?;
+    if let Some(root) = root {
+        workers.key_store.set_root(root);
+    }
     let highest_claims = || {
         let claims = workers.each(SlotSet::ALL, |_, dir| superblock_io::highest_claim(dir));
         claims.map(|c| c.and_then(Result::ok).filter(|c| *c > 0))

@@ -1,14 +1,17 @@
 //! The one walk over a volume's family: its parents, itself, and its named forks with theirs. Checks and upkeep take it.
 
 use crate::base::states::Relation;
+use crate::config::keys::Keys;
 use crate::config::options::Options;
 use crate::config::placement::{FORKS, Placement, is_fork_name};
 use crate::engine::checkpoint::retention::Retention;
-use crate::engine::reader::{ReadOnlyVolume, open_without_parent};
+use crate::engine::page::views::Reads;
+use crate::engine::reader::{ReadOnlyVolume, open_with_root_keys, open_without_parent};
 use crate::engine::seal::key_store::KeyStore;
+use crate::engine::seal::keyring::Keyring;
 use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::{Azs, az_paths};
-use crate::error::{ForkError, OpenError};
+use crate::error::{ForkError, KeyError, OpenError};
 use crate::health::Health;
 use crate::health::condition::{Condition, ConditionKind, in_order};
 use crate::health::{relatives, side_facts};
@@ -16,6 +19,7 @@ use crate::volume::forks::keys;
 use crate::volume::reader::Reader;
 use crate::volume::{Volume, side_files};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// The most volumes in one walk. It also ends a circle of links.
 const RELATIVES_MAX: usize = 4096;
@@ -50,9 +54,35 @@ impl Kin {
     fn of(volume: &ReadOnlyVolume) -> Kin {
         Kin::new(volume.geometry().is_fork, volume.key_store(), volume.past())
     }
+}
 
-    fn read(at: &Placement, options: &Options) -> Result<Kin, OpenError> {
-        Ok(Kin::of(&open_without_parent(at, options)?))
+/// The options and keys with which a walk opens volumes. The list of an encrypted volume's forks needs its key.
+struct Access {
+    options: Options,
+    /// The data keys of the family's root. They open its forks without a call to a key provider.
+    root: Option<Arc<Keyring>>,
+    /// For the forks that `root` does not open, such as those of release 0.3.0.
+    user_keys: Option<Keys>,
+}
+
+impl Access {
+    /// With the keys of the open volume in `azs`, if it has any.
+    fn for_health(azs: &Azs, reads: &Reads, is_fork: bool) -> Access {
+        let key_store = &reads.pages.reader.key_store;
+        let root = if is_fork { reads.root_keyring() } else { key_store.ring() };
+        Access { options: check_options(azs), root, user_keys: key_store.user_keys.lock().clone() }
+    }
+
+    fn open(&self, at: &Placement) -> Result<ReadOnlyVolume, OpenError> {
+        let volume = open_with_root_keys(at, &self.options, self.root.clone())?;
+        if !volume.key_store().is_locked() || self.user_keys.is_none() {
+            return Ok(volume);
+        }
+        match open_without_parent(at, &self.options.clone().keys(self.user_keys.clone())) {
+            // `fork_keys_differ` reports a fork that has other user keys.
+            Err(OpenError::Key(KeyError::Wrong { .. })) => Ok(volume),
+            unlocked => unlocked,
+        }
     }
 }
 
@@ -75,7 +105,7 @@ impl Volume {
     /// # Ok(()) }
     /// ```
     pub fn family(at: impl Into<Placement>, options: &Options) -> Vec<Relative> {
-        walk(at.into(), &options.clone().caretaker(true), None)
+        walk(at.into(), &Access { options: options.clone().caretaker(true), root: None, user_keys: None }, None)
     }
 
     /// Makes the place for the slots of the fork `name`, which may be `PARENT/NAME`, in a new directory of its parent.
@@ -98,7 +128,9 @@ impl Volume {
         }
         let forks = kin.forks.clone().unwrap_or_default();
         let own = azs.clone();
-        relatives::add(&mut health.conditions, self.handle.relatives.conditions(&forks, move || survey(&own, kin)));
+        let access = Access::for_health(azs, &writer.reads, kin.is_fork);
+        let found = self.handle.relatives.conditions(&forks, move || survey(&own, &access, kin));
+        relatives::add(&mut health.conditions, found);
         name_forks(&mut health.conditions, azs, self.is_fork());
     }
 }
@@ -107,13 +139,13 @@ impl Reader {
     pub(super) fn add_relatives(&self, health: &mut Health) {
         // A child of the process that has opened the volume knows no slots.
         if let Some(azs) = self.inner.azs().filter(|_| !health.slots.is_empty()) {
-            relatives::add(&mut health.conditions, survey(azs, Kin::of(&self.inner)));
+            let access = Access::for_health(azs, self.inner.view().reads(), self.is_fork());
+            relatives::add(&mut health.conditions, survey(azs, &access, Kin::of(&self.inner)));
             name_forks(&mut health.conditions, azs, self.is_fork());
         }
     }
 
-    /// The condition of this volume's forks that have no files. A parent's health lacks it if this volume is encrypted,
-    /// because relatives are read without a key.
+    /// The condition of this volume's forks that have no files.
     #[doc(hidden)]
     pub fn condition_of_missing_forks(&self) -> Option<Condition> {
         let azs = self.inner.azs()?;
@@ -139,13 +171,14 @@ fn name_forks(conditions: &mut [Condition], azs: &Azs, is_fork: bool) {
 }
 
 /// `known` saves an open of the volume at `at`. Another volume is opened only if its directories suggest a relative.
-fn walk(at: Placement, options: &Options, known: Option<Kin>) -> Vec<Relative> {
+fn walk(at: Placement, access: &Access, known: Option<Kin>) -> Vec<Relative> {
     let mut all = Vec::new();
     let mut below = at.clone();
     let mut is_fork = known.as_ref().map(|kin| kin.is_fork);
     while let Some(parent) = az_paths(&below).ok().and_then(|azs| fork_places::parent_of(&azs)) {
         // Of a volume that cannot be opened only the place is known.
-        if !is_fork.take().unwrap_or_else(|| Kin::read(&below, options).map_or(true, |kin| kin.is_fork)) {
+        let read = || open_without_parent(&below, &access.options).map_or(true, |volume| volume.geometry().is_fork);
+        if !is_fork.take().unwrap_or_else(read) {
             break;
         }
         below = Placement::from(parent);
@@ -154,7 +187,7 @@ fn walk(at: Placement, options: &Options, known: Option<Kin>) -> Vec<Relative> {
     let mut known = known;
     let mut waiting = vec![Relative::new(Relation::Itself, at)];
     while let Some(mut relative) = waiting.pop() {
-        match relative.forks(options, known.take()) {
+        match relative.forks(access, known.take()) {
             Ok(forks) if all.len() + waiting.len() + forks.len() < RELATIVES_MAX => {
                 waiting.extend(forks.into_iter().rev());
             }
@@ -211,12 +244,15 @@ impl Relative {
     }
 
     /// Returns its forks, and notes the unfinished ones.
-    fn forks(&mut self, options: &Options, known: Option<Kin>) -> Result<Vec<Relative>, OpenError> {
+    fn forks(&mut self, access: &Access, known: Option<Kin>) -> Result<Vec<Relative>, OpenError> {
         let names = fork_places::names_at(&az_paths(&self.placement)?)?;
         if names.is_empty() {
             return Ok(Vec::new());
         }
-        let held = known.map_or_else(|| Kin::read(&self.placement, options), Ok)?.forks;
+        let held = match known {
+            Some(kin) => kin.forks,
+            None => Kin::of(&access.open(&self.placement)?).forks,
+        };
         let mut forks = Vec::new();
         for name in names {
             if held.as_ref().is_some_and(|held| !held.contains(&name)) {
@@ -230,15 +266,14 @@ impl Relative {
         Ok(forks)
     }
 
-    fn conditions(&self, options: &Options) -> Vec<Condition> {
+    fn conditions(&self, access: &Access) -> Vec<Condition> {
         let unreadable = |e: &OpenError| Condition::new(ConditionKind::VolumeUnreadable, e);
         let own = match &self.relation {
             Relation::Itself => Ok(Vec::new()),
-            relation => open_without_parent(&self.placement, options).map(|inner| match relation {
-                // Its settings and its other forks are of no concern here.
-                Relation::Parent(_) => Reader { inner }.health_of_log().conditions,
-                _ => Reader { inner }.own_health().conditions,
-            }),
+            // Its settings and its other forks are of no concern here, so it needs no key.
+            Relation::Parent(_) => open_without_parent(&self.placement, &access.options)
+                .map(|inner| Reader { inner }.health_of_log().conditions),
+            _ => access.open(&self.placement).map(|inner| Reader { inner }.own_health().conditions),
         };
         let own = own.unwrap_or_else(|e| {
             let mut condition = unreadable(&e);
@@ -254,12 +289,11 @@ impl Relative {
     }
 }
 
-/// The conditions of the relatives of the volume in `azs`. They are read without a key, so no key provider is called.
-fn survey(azs: &Azs, kin: Kin) -> Vec<Condition> {
-    let options = check_options(azs);
+/// The conditions of the relatives of the volume in `azs`.
+fn survey(azs: &Azs, access: &Access, kin: Kin) -> Vec<Condition> {
     let at = Placement::from(azs.paths.clone());
-    let family = walk(at.clone(), &options, Some(kin));
-    let mut found: Vec<Condition> = family.iter().flat_map(|relative| relative.conditions(&options)).collect();
+    let family = walk(at.clone(), access, Some(kin));
+    let mut found: Vec<Condition> = family.iter().flat_map(|relative| relative.conditions(access)).collect();
     if let Some((root, forks)) = family.split_first() {
         let of_keys =
             |fork: &Relative| relatives::taken_over(&fork.relation, keys::condition(&fork.placement, &root.placement)?);
@@ -267,7 +301,7 @@ fn survey(azs: &Azs, kin: Kin) -> Vec<Condition> {
     }
     if found.iter().any(|condition| matches!(condition.relation, Relation::Fork(_))) {
         // A fork that was removed meanwhile looks like one that has lost its slots.
-        let now = walk(at, &options, None);
+        let now = walk(at, access, None);
         if now.iter().all(|relative| relative.forks_unknown.is_none()) {
             found.retain(|condition| now.iter().any(|relative| relative.relation == condition.relation));
         }

@@ -105,6 +105,11 @@ fn a_missing_fork_of_an_encrypted_fork_is_reported_with_its_parent() {
     let verified = run(&["verify", db, "--key", key]);
     assert!(verified.err.contains(advice), "{}", verified.err);
     assert!(run(&["info", db, "--check"]).out.contains("the list of forks cannot be checked"));
+    let options = quorate::Options::default().keys(quorate::Keys::file(key));
+    let volume = quorate::Volume::open(db.as_str(), &options).unwrap();
+    let is_reported = || volume.health().conditions.iter().any(|condition| condition.action.contains(advice));
+    common::until(is_reported);
+    volume.close().unwrap();
     ok(&["fork", db, "inner", "--remove", "--fork", "outer", "--key", key]);
     ok(&["info", db, "--check", "--key", key]);
 }
@@ -124,6 +129,11 @@ fn a_standby_does_not_miss_the_forks_without_a_backup() {
         let ran = run(command);
         assert!(!ran.out.contains("no files") && !ran.err.contains("no files"), "{} {}", ran.out, ran.err);
     }
+    // The only warnings are that nothing follows the bucket now.
+    let check = run(&["info", standby, "--check", "--json"]);
+    let found: serde_json::Value = serde_json::from_str(&check.out).unwrap();
+    let names = Vec::from_iter(found["conditions"].as_array().unwrap().iter().map(|condition| &condition["name"]));
+    assert!(check.code == 1 && names == ["standby_stopped"; 2], "{}", check.out);
     ok(&["verify", standby]);
 }
 

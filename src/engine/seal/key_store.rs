@@ -38,6 +38,8 @@ pub struct KeyStore {
     ring: ArcSwapOption<Keyring>,
     /// Set if the volume is encrypted, and was opened without a key.
     locked: OnceLock<KeyList>,
+    /// The keys of a named fork's root, if they were given. The fork's data keys are derived from them.
+    root: OnceLock<Arc<Keyring>>,
     runs: RwLock<HashMap<Run, Arc<Sealer>>>,
 }
 
@@ -66,6 +68,11 @@ impl KeyStore {
         self.ring.store(other.ring());
         let keys = other.user_keys.lock().clone();
         *self.user_keys.lock() = keys;
+    }
+
+    /// Lets a named fork be unlocked by the data keys of its root, so that no provider is asked.
+    pub fn set_root(&self, root: Arc<Keyring>) {
+        self.root.get_or_init(|| root);
     }
 
     /// None on a plain volume.
@@ -145,7 +152,8 @@ impl KeyStore {
         let (list, wrapped) = KeyList::decode(log, keyring).ok_or(KeyError::Damaged)?;
         let keys = self.user_keys.lock().clone();
         let before = self.ring().filter(|before| before.list.newest.log == log);
-        let newest = match known.and_then(|known| known.key_for(list.newest)) {
+        let mut rings = known.into_iter().chain(self.root.get().map(Arc::as_ref));
+        let newest = match rings.find_map(|ring| ring.key_for(list.newest)) {
             Some(known) => known,
             None if keys.is_none() && !self.needs_key => {
                 self.locked.get_or_init(|| list);

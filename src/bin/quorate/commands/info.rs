@@ -68,7 +68,6 @@ fn health(ctx: &Context, path: &VolumePath, reader: &Reader) -> Health {
     // The health already reports forks that cannot be listed or opened.
     for (name, fork) in family::forks(&ctx.options, path).unwrap_or_default() {
         if let Ok(reader) = ctx.open_reader(&fork) {
-            check::add_missing_forks(&reader, &name, &mut health);
             ties::add_conditions(&reader, Relation::Fork(name), &mut health);
         }
     }

@@ -5,7 +5,7 @@ use crate::cli_error::CliError;
 use crate::context::Context;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
-use quorate::{Condition, ConditionKind, Health, Reader, Relation, Severity};
+use quorate::{Condition, ConditionKind, Health, Relation, Severity};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -51,17 +51,6 @@ pub fn caveats(health: &Health) -> Vec<String> {
         caveats.push(format!("{server}the list of forks cannot be checked without the key"));
     }
     caveats
-}
-
-/// Adds the condition of the missing forks below the fork `name`, which only a reader with the key finds.
-pub fn add_missing_forks(fork: &Reader, name: &str, health: &mut Health) {
-    let Some(mut condition) = fork.condition_of_missing_forks() else { return };
-    condition.relation = Relation::Fork(name.into());
-    condition.cause = format!("{}: {}", condition.relation, condition.cause);
-    if !health.conditions.iter().any(|listed| listed.cause == condition.cause) {
-        health.conditions.push(condition);
-        health.conditions.sort_by_key(|condition| std::cmp::Reverse(condition.severity));
-    }
 }
 
 pub fn conditions_of(health: &Health) -> Vec<Condition> {
