@@ -54,6 +54,8 @@ def loop(runner: Runner, image: Path) -> Iterator[str]:
         device = runner.run("losetup", "--direct-io=on", "--sector-size=512", "--show", "--find", image).strip()
         if attribute(device, "loop/dio").read_text().strip() != "1":
             raise Failed(f"{image.parent} has no direct I/O with sectors of 512 bytes: name another directory with --at")
+        # A loop device keeps this setting from its last user. Without flushes one side would be faster than the others.
+        attribute(device, "queue/write_cache").write_text("write back")
         yield device
     finally:
         detach(image)
