@@ -86,6 +86,11 @@ fn the_check_verify_and_repair_cover_the_copies_of_forks() {
     (0..3).for_each(|az| fs::remove_dir_all(dir.path().join(format!("db/az-{az}/forks"))).unwrap());
     let check = run(&["info", db, "--check"]);
     assert!(check.code == 1 && check.out.contains("the fork trial has no files"), "{}", check.out);
+    #[cfg(feature = "backup")]
+    {
+        let shipped = run(&["backup", "run", db, &format!("file://{}/bucket", dir.path().display()), "--once"]);
+        assert!(shipped.err.contains("the fork trial has no files"), "{}", shipped.err);
+    }
 }
 
 #[cfg(feature = "encrypt")]
@@ -103,7 +108,8 @@ fn a_missing_fork_of_an_encrypted_fork_is_reported_with_its_parent() {
     let check = run(&["info", db, "--check", "--key", key]);
     assert!(check.code == 1 && check.out.matches(advice).count() == 1, "{}", check.out);
     let verified = run(&["verify", db, "--key", key]);
-    assert!(verified.err.contains(advice), "{}", verified.err);
+    assert!(verified.code == 1 && verified.err.contains(advice), "{}", verified.err);
+    assert!(ok(&["verify", db]).contains("neither was the list of forks"));
     assert!(run(&["info", db, "--check"]).out.contains("the list of forks cannot be checked"));
     let options = quorate::Options::default().keys(quorate::Keys::file(key));
     let volume = quorate::Volume::open(db.as_str(), &options).unwrap();
@@ -199,9 +205,11 @@ fn a_restore_names_the_forks_that_it_leaves_out_and_only_lost_ones_get_a_warning
     ok(&["info", &restored, "--check"]);
     (0..3).for_each(|az| fs::remove_dir_all(format!("{restored}/az-{az}/forks")).unwrap());
     assert!(ok(&["forks", &restored]).contains("its files are missing"));
-    let verified = run(&["verify", &restored]);
-    assert!(verified.code == 0 && verified.err.contains("trial --remove"), "{}", verified.err);
+    for command in ["verify", "scrub", "repair"] {
+        fails(&[command, &restored], 1, &["the fork trial has no files", "trial --remove"]);
+    }
     ok(&["fork", &restored, "trial", "--remove"]);
+    ok(&["verify", &restored]);
     assert_eq!(ok(&["forks", &restored]), "");
 }
 

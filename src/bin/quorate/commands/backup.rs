@@ -209,9 +209,15 @@ fn ship(ctx: &Context, arguments: &ShipArguments) -> Result<(), CliError> {
     ctx.print(json!({ "bucket": bucket.name(), "shipped": shipped.0 }), text)
 }
 
-/// Warns about a bucket on the volume's disk, a backup that this one replaces, and pages that are uploaded unencrypted.
+/// Warns about a lost fork, a bucket on the volume's disk, a backup that this one replaces, and pages that are uploaded
+/// unencrypted.
 pub fn warn_before_shipping(ctx: &Context, volume: &VolumePath, bucket: &Bucket, plain: bool) -> Result<(), CliError> {
-    let health = ctx.open_reader(volume)?.own_health();
+    let reader = ctx.open_reader(volume)?;
+    if let Err(lost) = super::forks::check_none_missing(ctx, volume, &reader) {
+        warn(lost.message);
+    }
+    let health = reader.own_health();
+    drop(reader);
     let is_new = health.backup.as_ref().is_none_or(|own| own.bucket != bucket.name());
     if is_new && crate::output::copies::is_on_volume_disk(bucket.name(), &health) {
         warn(format!("{} is on the same disk as the volume, so both could be lost together", bucket.name()));

@@ -171,10 +171,15 @@ pub fn info_line(reader: &Reader) -> Option<String> {
     parts.into_iter().flatten().reduce(|all, part| format!("{all}; {part}"))
 }
 
-/// Warns of each fork whose state the volume holds, although its files are gone.
-pub fn warn_of_missing(reader: &Reader) {
-    if let Some(Condition { cause, action, .. }) = reader.condition_of_missing_forks() {
-        warn(format!("{cause}; {action}"));
+/// Fails if the volume at `path` holds the state of a fork whose files are gone. `reader` is a reader of that volume.
+pub fn check_none_missing(ctx: &Context, path: &VolumePath, reader: &Reader) -> Result<(), CliError> {
+    if reader.condition_of_missing_forks().is_none() {
+        return Ok(());
+    }
+    // The fork may have been removed since `reader` was opened.
+    match ctx.open_reader(path)?.condition_of_missing_forks() {
+        Some(Condition { cause, action, .. }) => Err(CliError::new(format!("{cause}; {action}"))),
+        None => Ok(()),
     }
 }
 

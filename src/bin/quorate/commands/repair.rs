@@ -10,7 +10,7 @@ pub mod verify;
 
 use crate::cli_error::{CliError, SecondTry};
 use crate::commands::info::check;
-use crate::commands::{family, info, settings};
+use crate::commands::{family, forks, info, settings};
 use crate::context::AnyWriter;
 use crate::context::{CHANGE_MAX, Context, close, warn};
 use crate::help::examples;
@@ -125,7 +125,12 @@ fn with_settings_and_family(
         Volume::end_lingering(&path.0, &ctx.options);
         let result = work(ctx, path);
         settings::mend(ctx, path);
-        result
+        result?;
+        match relation {
+            // Its other forks are not part of the work.
+            Relation::Parent(_) => Ok(()),
+            _ => forks::check_none_missing(ctx, path, &ctx.open_reader(path)?),
+        }
     })
 }
 

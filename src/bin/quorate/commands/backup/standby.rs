@@ -172,7 +172,8 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     };
     if !names(false).is_empty() {
         warn(format!(
-            "the forks {} had not arrived and were not promoted: when the bucket is back, `quorate restore URL NEW` gets them",
+            "the forks {} had not arrived and were not promoted: when the bucket is back, `quorate restore URL NEW` \
+             gets those that were backed up",
             names(false).join(", ")
         ));
     }

@@ -10,7 +10,7 @@ use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
 use quorate::{ConditionKind, Difference, DifferenceKind, Gap, Health, Limit, ReadError, ReadTxn, Reader};
-use quorate::{StoreError, Verification};
+use quorate::{Relation, StoreError, Verification};
 use rustix::io::Errno;
 use serde_json::{Value, json};
 
@@ -30,7 +30,7 @@ pub struct VerifyArguments {
 
 /// `quorate verify`: prints each difference, and succeeds only if there is none.
 pub fn run(ctx: &Context, arguments: &VerifyArguments) -> Result<(), CliError> {
-    family::on_all(ctx, &arguments.volume, &|ctx, path, _| verify(ctx, path))
+    family::on_all(ctx, &arguments.volume, &verify)
 }
 
 /// Tells of a page that no slot gives, although all six are in reach.
@@ -41,9 +41,13 @@ fn lost_page(verification: &Verification, health: &Health) -> Option<String> {
     Some(format!("pages cannot be read from any copy; the first one is page {page}"))
 }
 
-fn verify(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
+fn verify(ctx: &Context, path: &VolumePath, relation: &Relation) -> Result<(), CliError> {
     let reader = ctx.open_state(path)?;
-    forks::warn_of_missing(&reader);
+    // A parent's other forks are not part of the check.
+    let of_forks = match relation {
+        Relation::Parent(_) => Ok(()),
+        _ => forks::check_none_missing(ctx, path, &reader),
+    };
     let verification = reader.verify();
     let health = reader.own_health();
     let is_locked = health.sealing.as_ref().is_some_and(|sealing| !sealing.unlocked);
@@ -64,6 +68,7 @@ fn verify(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
         .then(|| unfetched(&verification, &health).unwrap_or_else(|| error(&verification, &health)));
     let error = error.map(|e| with_lost_journal(e, &verification, &reader));
     let error = error.or_else(|| damage.as_ref().map(CliError::new));
+    let error = family::both(error.map_or(Ok(()), Err), of_forks).err();
     if ctx.json {
         let mut facts = facts(&verification);
         facts["damage"] = json!(damage);
@@ -71,7 +76,8 @@ fn verify(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
     } else {
         match &error {
             None if is_locked => ctx.print_text(
-                "OK: the six copies are complete and identical; pages were not read because no key was given",
+                "OK: the six copies are complete and identical; pages were not read because no key was given, and \
+                 neither was the list of forks",
             )?,
             None => ctx.print_text("OK: the six copies are complete and identical, and every page can be read")?,
             Some(e) => ctx.print_text(format_args!("NOT OK: {}", e.message))?,
