@@ -524,6 +524,8 @@ bugs! {
     JournalFreedEarly,
     /// A writer overlooks the journals that an earlier one has left. Test: `the_next_writer_finishes_a_merge`.
     LeftJournalOverlooked,
+    /// Readers of the newest state share a view that lacks the last commits. Test: `a_commit_is_read_before_it_is_durable`.
+    NewestStateStale,
     ;
 
     /// An heir punches at once what earlier writers have freed.

@@ -43,7 +43,7 @@ pub enum ReadError {
     /// The view's state is gone: the view was revoked because it was too old or held too much, or a writer in another
     /// process freed the log that it needs.
     #[error(
-        "the state at LSN {0} is gone: its transaction or view was too old or retained too much log (`Options::view_max`), or another process freed the log that it needs; begin a new transaction or view"
+        "the state at LSN {0} is gone: its transaction or view was too old or retained too much log (`Options::view_max`), another process freed the log that it needs, or the volume failed before the state was durable; begin a new transaction or view"
     )]
     ReadPointGone(Lsn),
     /// The state that a fork began with cannot be read any more.

@@ -473,6 +473,14 @@ impl History {
         Ok(())
     }
 
+    /// A read that does not wait has every commit so far.
+    fn check_newest(&mut self, store: &Store) -> Result<(), StoreError> {
+        let txn = store.no_wait().read()?;
+        self.count("reads of states that are not durable", txn.lsn() > store.volume().view().lsn());
+        assert!(read(&txn)? == *self.newest(), "the newest state at {} lacks commits", txn.lsn());
+        Ok(())
+    }
+
     /// A transaction that begins now.
     fn begin(&self, store: &Store) -> Result<Script, StoreError> {
         // If the volume has ended, the newest state is the durable one.
@@ -558,6 +566,7 @@ impl History {
         self.count("rewinds", true);
         clients.drain(..).try_for_each(|client| self.commit(client))?;
         self.count("rewinds into a journal", has_journal(store)?);
+        self.check_newest(store)?;
         self.check(&store.read()?)
     }
 
@@ -625,6 +634,7 @@ impl History {
 
     /// Makes small commits, and waits for none. They may be faster than the merge.
     fn write_many(&mut self, store: &Store) -> Result<(), StoreError> {
+        self.check_newest(store)?;
         for _ in 0..self.random.below(16) {
             let mut script = self.begin(store)?;
             let key = self.random.below(400) as u32;
@@ -641,7 +651,7 @@ impl History {
             script.add(done)?;
             self.enter(script, &commit);
         }
-        Ok(())
+        self.check_newest(store)
     }
 
     /// A transaction that meets no conflict. Other commits would wait for it in real time, so only the merge goes on.
@@ -687,7 +697,7 @@ impl History {
                 self.read_beside(others)?;
             }
         }
-        if self.random.below(3) == 0 { self.take_over(clients, others) } else { Ok(()) }
+        if self.random.below(3) == 0 { self.take_over(store, clients, others) } else { Ok(()) }
     }
 
     /// Counts what the write buffer of a process has done.
@@ -747,7 +757,8 @@ impl History {
     }
 
     /// Another process takes over. The clients of the old one do not know it, and nothing of theirs is acknowledged.
-    fn take_over(&mut self, clients: Vec<Client>, others: &Others) -> Result<(), StoreError> {
+    fn take_over(&mut self, old: &Store, clients: Vec<Client>, others: &Others) -> Result<(), StoreError> {
+        let newest = old.no_wait().read()?;
         let volume = others.take_over()?;
         self.recover(&volume)?;
         let store = Store::over(volume)?;
@@ -759,6 +770,10 @@ impl History {
             let acknowledged = inserted.and_then(|()| txn.commit()).is_ok_and(|commit| commit.wait().is_ok());
             assert!(!acknowledged, "an overtaken store acknowledges a transaction");
         }
+        assert!(old.no_wait().sync().wait().is_err(), "an overtaken store acknowledges its commits");
+        assert!(old.no_wait().read().is_err(), "an overtaken store shows a newest state");
+        let is_durable = newest.lsn() <= old.volume().view().lsn();
+        assert!(is_durable || read(&newest).is_err(), "a state is read that did not become durable");
         let mut clients = Vec::new();
         for _ in 0..20 {
             if self.rewinding.is_none() {
@@ -841,6 +856,7 @@ fn transactions_are_serializable_and_outlive_faults() {
         ("commits to a journal", 600),
         ("conflicts", 30),
         ("exclusive transactions", 20),
+        ("reads of states that are not durable", 20),
         ("failures during a merge", 1),
         ("journals found by a new writer", 10),
         ("past states", 20),

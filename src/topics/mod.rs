@@ -6,6 +6,7 @@ pub mod tables {
     //! A [`Store`] holds tables, which are ordered maps from keys to values. Read them through a [`ReadTxn`], change them through a
     //! [`WriteTxn`], and follow their changes with a [`Watch`]. See [the guide to tables](crate::manual::tables).
 
+    pub use crate::store::api::no_wait::NoWaitStore;
     pub use crate::store::api::range::{Range, RangeKeys};
     pub use crate::store::api::read::{Held, HeldEntry, ReadTable, ReadTxn, TableInfo};
     pub use crate::store::api::run::RunFuture;

@@ -188,6 +188,8 @@ impl Commit {
     }
 
     fn failure(&self, ended: &EndReason) -> WriteError {
+        // The thread that has ended the volume may not have come so far. No read may see a commit after its failure is known.
+        self.writer.replication.hide_above_vdl();
         let is_certain = self.is_empty || self.writer.tickets.vdl() >= self.lsn();
         let refusal = self.writer.check_open().err().filter(|_| is_certain);
         refusal.unwrap_or_else(|| WriteError::Unknown { unknown: self.id(), why: ended.to_string() })

@@ -26,6 +26,7 @@ mod status;
 mod undecodable_tests;
 pub(crate) mod view;
 
+use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId, Slot};
 use crate::base::page::Page;
 use crate::base::states::Branch;
@@ -35,8 +36,8 @@ use crate::config::placement::Placement;
 use crate::engine;
 use crate::engine::writer::lifecycle::locking::{BY_FORCE, OpenMode};
 use crate::engine::writer::lifecycle::open::OpenVolume;
-use crate::engine::writer::past::views::SharedView;
-use crate::error::{CloseError, CommitId, HistoryError, OpenError, ReadError, ReplaceError};
+use crate::engine::writer::past::views::{SharedState, SharedView};
+use crate::error::{CloseError, CommitId, HistoryError, OpenError, ReadError, ReplaceError, WriteError};
 use crate::health::Health;
 use crate::health::event::Action;
 use crate::volume::commit::Commit;
@@ -212,21 +213,46 @@ impl Volume {
         &self,
         make: impl FnOnce(View) -> Result<T, E>,
     ) -> Result<T, E> {
+        self.share(SharedState::Durable, self.handle.writer.log_buffer.vdl(), || self.view(), make)
+    }
+
+    /// The same for a view of everything that was appended so far. Fails once the volume has ended.
+    pub(crate) fn shared_newest_state<T: Any + Clone + Send + Sync, E: From<WriteError>>(
+        &self,
+        make: impl FnOnce(View) -> Result<T, E>,
+    ) -> Result<T, E> {
         let writer = &self.handle.writer;
-        let vdl = writer.log_buffer.vdl();
+        let least = writer.appended();
+        seeded_bug!(NewestStateStale: least = writer.log_buffer.vdl());
+        let state = self.share(SharedState::Newest, least, || self.newest(), make);
+        // This comes last, because a view that is taken after the end shows only the durable state.
+        writer.check_open()?;
+        state
+    }
+
+    /// The shared result of `make` if its view reaches `least`, or else a new one.
+    #[inline]
+    fn share<T: Any + Clone + Send + Sync, E>(
+        &self,
+        of: SharedState,
+        least: Lsn,
+        view: impl FnOnce() -> View,
+        make: impl FnOnce(View) -> Result<T, E>,
+    ) -> Result<T, E> {
+        let writer = &self.handle.writer;
         if writer.reads.is_here()
-            && let Some(shared) = &*writer.views.shared()
-            && shared.view.lsn() >= vdl
+            && let Some(shared) = &*writer.views.shared(of)
+            && shared.view.lsn() >= least
             && shared.view.check().is_ok()
             && let Some(state) = shared.state.downcast_ref::<T>()
         {
             return Ok(state.clone());
         }
-        let view = self.view();
+        let view = view();
         let state = make(view.clone())?;
         let shared =
             SharedView { since: writer.clock.now(), view: view.state().clone(), state: Box::new(state.clone()) };
-        writer.views.share(shared);
+        writer.views.share(of, shared);
         Ok(state)
     }
 

@@ -43,6 +43,7 @@ scenarios! {
     a_write_to_another_key_is_no_conflict [ConflictByTable]
     a_journal_stays_until_all_of_it_is_merged [JournalFreedEarly]
     the_next_writer_finishes_a_merge [LeftJournalOverlooked]
+    a_commit_is_read_before_it_is_durable [NewestStateStale]
 }
 
 const TABLE: Table<'static, u32, &[u8]> = Table::new("table");
@@ -299,5 +300,16 @@ pub fn the_next_writer_finishes_a_merge() -> Passed {
         assert_eq!(keys_with(&second, LONG)?, [0, 199], "the merge has replaced newer values");
         assert_eq!((buffered(&second)?, keys_with(&second, &[1; 100])?.len()), (0, 198), "commits are lost");
         Ok(second)
+    })
+}
+
+fn a_commit_is_read_before_it_is_durable() -> Passed {
+    play(|store| {
+        let db = store.no_wait();
+        for value in [b"first", b"later", b"final"] {
+            db.insert(TABLE, 1, value)?;
+            assert_eq!(db.get(TABLE, 1)?.unwrap().value(), value);
+        }
+        Ok(())
     })
 }

@@ -8,6 +8,7 @@ pub(crate) mod file_handle;
 mod file_numbers;
 mod forks;
 pub(crate) mod member;
+pub(crate) mod no_wait;
 pub(crate) mod open_store;
 mod opening;
 pub(crate) mod range;
@@ -148,7 +149,7 @@ impl Store {
         node::key_max(self.volume().page_size())
     }
 
-    /// Reads the newest durable state. See [`Commit::wait`](crate::Commit::wait).
+    /// Reads the newest durable state. [`no_wait`](Store::no_wait) also reads commits that are not durable yet.
     ///
     /// # Errors
     /// The catalog cannot be read.
@@ -158,8 +159,8 @@ impl Store {
 
     /// The value of a key in the newest durable state. A table that was never written has none.
     ///
-    /// To read your own write, [wait](Commit::wait) for it first. For several keys of one state, call
-    /// [`read`](Store::read).
+    /// To read your own write, [wait](Commit::wait) for it first, or use [`no_wait`](Store::no_wait). For several keys of one
+    /// state, call [`read`](Store::read).
     ///
     /// # Errors
     /// [`StoreError::OtherTypes`], or the table cannot be read.

@@ -22,7 +22,15 @@ use std::time::Duration;
 /// The longest time for which readers share a view, or a hundredth of the age at which views are revoked.
 const SHARED_MAX: Duration = Duration::from_millis(100);
 
-/// A view that readers share while it is the newest durable one, in the form that they have given it.
+/// The states for which readers share a view.
+#[derive(Clone, Copy)]
+pub(crate) enum SharedState {
+    Durable,
+    /// It may not be durable yet.
+    Newest,
+}
+
+/// A view that readers share until there is a newer state, in the form that they have given it.
 pub(crate) struct SharedView {
     pub since: Duration,
     pub view: ReadPoint,
@@ -36,12 +44,13 @@ pub(crate) struct WriterViews {
     cleaner_state: Arc<Mutex<CleanerState>>,
     /// Views were taken: the background thread wakes when one may have been kept for too long.
     taken: AtomicBool,
-    shared: ArcSwapOption<SharedView>,
+    /// One for each [`SharedState`].
+    shared: [ArcSwapOption<SharedView>; 2],
 }
 
 impl WriterViews {
     pub fn new(core: Arc<WriterCore>, timeline: Arc<Timeline>, cleaner_state: Arc<Mutex<CleanerState>>) -> WriterViews {
-        WriterViews { core, timeline, cleaner_state, taken: AtomicBool::new(false), shared: ArcSwapOption::empty() }
+        WriterViews { core, timeline, cleaner_state, taken: AtomicBool::new(false), shared: Default::default() }
     }
 
     /// Pins the newest durable state.
@@ -122,28 +131,31 @@ impl WriterViews {
 
     /// The view that readers share.
     #[inline]
-    pub fn shared(&self) -> arc_swap::Guard<Option<Arc<SharedView>>> {
-        self.shared.load()
+    pub fn shared(&self, of: SharedState) -> arc_swap::Guard<Option<Arc<SharedView>>> {
+        self.shared[of as usize].load()
     }
 
     /// Has readers share this view from now on.
-    pub fn share(&self, view: SharedView) {
-        if self.shared.swap(Some(Arc::new(view))).is_none() {
+    pub fn share(&self, of: SharedState, view: SharedView) {
+        if self.shared[of as usize].swap(Some(Arc::new(view))).is_none() {
             self.core.background.wake();
         }
     }
 
-    /// The shared view must not keep log from being freed once its readers have ended.
+    /// A shared view must not keep log from being freed once its readers have ended.
     pub fn drop_shared(&self) {
-        if self.shared.load().is_some() {
-            self.shared.store(None);
+        for shared in &self.shared {
+            if shared.load().is_some() {
+                shared.store(None);
+            }
         }
     }
 
     /// Ends views that passed a limit. Returns how long until the next one is too old.
     pub fn enforce(&self, now: Duration) -> Option<Duration> {
         let most = SHARED_MAX.min(self.core.options.view_time / 100);
-        let shared = self.shared.load().as_ref().map(|shared| (shared.since + most).saturating_sub(now));
+        let since = self.shared.iter().filter_map(|shared| shared.load().as_ref().map(|shared| shared.since)).min();
+        let shared = since.map(|since| (since + most).saturating_sub(now));
         if shared == Some(Duration::ZERO) {
             self.drop_shared();
         }

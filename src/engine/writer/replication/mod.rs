@@ -233,7 +233,7 @@ impl Replication {
     }
 
     /// The volume turned read-only at VDL: a later recovery may drop newer versions, so no read may see them.
-    fn hide_above_vdl(&self) {
+    pub fn hide_above_vdl(&self) {
         let _append = self.core.log_buffer.lock();
         let map = self.core.reads.pages.map();
         let vdl = self.core.tickets.vdl();

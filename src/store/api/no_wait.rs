@@ -1,0 +1,131 @@
+//! A handle of a store whose reads and writes do not wait for the disks.
+
+use crate::store::api::Store;
+use crate::store::api::range::Range;
+use crate::store::api::read::{Held, ReadTxn};
+use crate::store::api::write::WriteTxn;
+use crate::store::buffer::snapshot::TxnSnapshot;
+use crate::store::error::StoreError;
+use crate::store::types::{AsValue, Key, KeyRange, Table, Value, key_bytes, value_bytes};
+use crate::volume::commit::Commit;
+
+/// A handle of a [`Store`] whose writes return no ticket, and whose reads see every commit at once, durable or not.
+///
+/// ```
+/// # use quorate::Table;
+/// # let store = quorate::Store::temporary()?;
+/// const USERS: Table<u64, &str> = Table::new("users");
+/// let db = store.no_wait();
+/// db.insert(USERS, 7, "Ada")?;
+/// assert_eq!(db.get(USERS, 7)?.unwrap().value(), "Ada");
+/// db.sync().wait()?; // everything that was written or read so far is durable
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+///
+/// **A crash may take back what this handle has written or read**, until a later [`sync`](Self::sync) has succeeded. It takes
+/// back only whole commits, and only the last ones, so the store returns to a state that it once had. Wait for `sync` before
+/// you tell anyone outside the process that a write has happened.
+///
+/// Once the volume has failed, was taken over or is closed, all calls fail. So do the reads of an open transaction whose
+/// state did not become durable. No read falls back to an older state.
+///
+/// Like a clone of the store, this handle keeps the volume open.
+#[derive(Clone, Debug)]
+pub struct NoWaitStore(Store);
+
+impl Store {
+    /// A handle that reads its own writes without waiting until they are durable.
+    #[doc(alias = "read_uncommitted", alias = "eventual", alias = "relaxed")]
+    pub fn no_wait(&self) -> NoWaitStore {
+        NoWaitStore(self.clone())
+    }
+}
+
+impl NoWaitStore {
+    /// The store, for all other calls.
+    pub fn store(&self) -> &Store {
+        &self.0
+    }
+
+    /// Reads the newest state. It has every commit that any handle has made before this call.
+    ///
+    /// # Errors
+    /// [`StoreError::Write`] if the volume takes no more commits, or the catalog cannot be read.
+    pub fn read(&self) -> Result<ReadTxn, StoreError> {
+        Ok(ReadTxn { snapshot: self.0.volume().shared_newest_state(TxnSnapshot::of_tables)? })
+    }
+
+    /// Like [`Store::get`], in the newest state.
+    ///
+    /// # Errors
+    /// The errors of [`read`](Self::read) and [`Store::get`].
+    pub fn get<'k, K: Key, V: Value, How>(
+        &self,
+        table: Table<'_, K, V>,
+        key: impl AsValue<'k, K, How>,
+    ) -> Result<Option<Held<V>>, StoreError> {
+        self.read()?.table_or_empty(table)?.get(key)
+    }
+
+    /// Like [`Store::range`], in the newest state.
+    ///
+    /// # Errors
+    /// The errors of [`read`](Self::read) and [`Store::range`].
+    pub fn range<K: Key, V: Value, How>(
+        &self,
+        table: Table<'_, K, V>,
+        keys: impl KeyRange<K, How>,
+    ) -> Result<Range<'static, K, V>, StoreError> {
+        Ok(self.read()?.table_or_empty(table)?.iter_in(keys))
+    }
+
+    /// Like [`Store::insert`], without a ticket.
+    ///
+    /// # Errors
+    /// The errors of [`Store::insert`].
+    pub fn insert<'k, 'v, K: Key, V: Value, KeyHow, ValueHow>(
+        &self,
+        table: Table<'_, K, V>,
+        key: impl AsValue<'k, K, KeyHow>,
+        value: impl AsValue<'v, V, ValueHow>,
+    ) -> Result<(), StoreError> {
+        self.0.change(table, key_bytes(&key)?, Some(value_bytes(&value)?.into())).map(drop)
+    }
+
+    /// Like [`Store::remove`], without a ticket.
+    ///
+    /// # Errors
+    /// The errors of [`Store::remove`].
+    pub fn remove<'k, K: Key, V: Value, How>(
+        &self,
+        table: Table<'_, K, V>,
+        key: impl AsValue<'k, K, How>,
+    ) -> Result<(), StoreError> {
+        self.0.change(table, key_bytes(&key)?, None).map(drop)
+    }
+
+    /// Like [`Store::update`], without a ticket.
+    ///
+    /// # Errors
+    /// The errors of [`Store::update`].
+    pub fn update<R>(&self, transaction: impl FnMut(&WriteTxn) -> Result<R, StoreError>) -> Result<R, StoreError> {
+        self.0.update(transaction).map(|(result, _)| result)
+    }
+
+    /// Like [`Store::try_update`], without a ticket.
+    ///
+    /// # Errors
+    /// The errors of [`Store::try_update`].
+    pub fn try_update<R, E: From<StoreError>>(
+        &self,
+        transaction: impl FnMut(&WriteTxn) -> Result<R, E>,
+    ) -> Result<R, E> {
+        self.0.try_update(transaction).map(|(result, _)| result)
+    }
+
+    /// A ticket that resolves when all commits so far are acknowledged. They are written whether or not you ask for one.
+    #[doc(alias = "flush", alias = "persist")]
+    pub fn sync(&self) -> Commit {
+        self.0.volume().sync()
+    }
+}
