@@ -136,7 +136,10 @@ pub use crate::{
     store::api::stream::{StreamValue, ValueWriter},
     store::api::watch::{ChangeBatch, ChangedFuture, Watch},
     store::api::write::{Extract, WriteTable, WriteTxn},
-    store::types::{AsValue, DecodeError, Decoder, EncodeError, Encoder, Key, KeyPrefix, KeyRange, Updatable, Value},
+    store::types::{
+        Argument, AsTableType, AsValue, DecodeError, Decoder, EncodeError, Encoder, Key, KeyBounds, KeyPrefix,
+        KeyRange, Updatable, Value,
+    },
     volume::family::Relative,
     volume::history::{Point, RestorePoint},
     volume::member::{Member, News},

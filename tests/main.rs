@@ -16,6 +16,7 @@
 //! `common::in_own_process`.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failing test names its line")]
 
+mod argument_forms;
 mod as_root;
 #[cfg(feature = "sim")]
 mod backup;
@@ -46,6 +47,7 @@ mod limits;
 mod lost_records;
 mod manual;
 mod members;
+mod no_wait;
 mod obvious_lines;
 mod old_volumes;
 mod opening;

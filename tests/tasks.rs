@@ -135,6 +135,13 @@ mod as_root {
         let store = Store::create(quorate::Placement::new(azs), &Options::default().stall_max(PATIENCE)).unwrap();
         disks.iter_mut().for_each(common::Mount::freeze);
         write_while_stalled(&store, || disks.iter_mut().for_each(common::Mount::thaw)).await;
-        store.close().unwrap();
+        disks.iter_mut().for_each(common::Mount::freeze);
+        let closed = tokio::spawn(store.close_async());
+        for _ in 0..50 {
+            let_tasks_run(TICK).await;
+        }
+        assert!(!closed.is_finished());
+        disks.iter_mut().for_each(common::Mount::thaw);
+        closed.await.unwrap().unwrap();
     }
 }

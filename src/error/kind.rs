@@ -102,6 +102,19 @@ impl From<ErrorKind> for io::ErrorKind {
     }
 }
 
+/// Lets `?` convert these errors to an `io::Error`. They keep their kind: [`ErrorKind::of`] finds it again.
+macro_rules! into_io_error {
+    ($($error:ty),*) => {$(
+        impl From<$error> for io::Error {
+            fn from(e: $error) -> io::Error {
+                io::Error::new(e.kind().into(), e)
+            }
+        }
+    )*};
+}
+
+into_io_error!(OpenError, ReadError, WriteError, CloseError, HistoryError, ForkError);
+
 /// The kind of a call on the operating system that this crate has made for its own needs.
 pub(crate) fn of_own_call(error: &io::Error) -> ErrorKind {
     Some(ErrorKind::of_chain(error, |_| None)).filter(|kind| matches!(kind, Full | Invalid)).unwrap_or(Unavailable)

@@ -29,7 +29,9 @@ pub mod values {
     pub use crate::store::api::stream::StreamValue;
     #[cfg(feature = "serde")]
     pub use crate::store::types::serialized::{Json, Postcard};
-    pub use crate::store::types::{AsValue, Decoder, Encoder, Key, KeyPrefix, KeyRange, Updatable, Value};
+    pub use crate::store::types::{
+        Argument, AsTableType, AsValue, Decoder, Encoder, Key, KeyBounds, KeyPrefix, KeyRange, Updatable, Value,
+    };
 }
 
 pub mod files {

@@ -8,6 +8,7 @@ mod reset;
 
 use crate::base::states::Fork;
 use crate::base::time::time_of;
+use crate::bucket::forks::name_of_fork;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::checkpoint::fork_pin::{self, ForkPin};
@@ -83,8 +84,8 @@ impl Volume {
         Parent::Writer(self).create(name, at, true)
     }
 
-    /// Opens a named fork of this volume for writing. If `options` have no keys, those of this handle are used. The fork
-    /// does not need this handle.
+    /// Opens a named fork of this volume for writing. If `options` have no keys, those of this handle are used. They may name
+    /// this volume's backup, which includes its forks, but no other. The fork does not need this handle.
     ///
     /// # Errors
     /// [`ForkError::Missing`], and the errors of [`Volume::open`].
@@ -101,7 +102,16 @@ impl Volume {
             return Err(ForkError::Missing(name.into()));
         }
         self.settle_reset_of(&at)?;
-        Ok(Volume::open(at, &Options { keys, ..options.clone() })?)
+        let backup = options.backup.clone().filter(|backup| !self.is_backed_up_to(backup.bucket.name()));
+        Ok(Volume::open(at, &Options { keys, backup, ..options.clone() })?)
+    }
+
+    /// Whether the backup in this bucket is that of this volume, or of its root.
+    fn is_backed_up_to(&self, bucket: &str) -> bool {
+        let writer = &self.handle.writer;
+        let given = writer.options.backup.as_ref().map(|backup| backup.bucket.name());
+        let own = if self.is_fork() { name_of_fork(bucket, false, writer.geometry.log) } else { bucket.into() };
+        given == Some(bucket) || writer.backup.note().is_some_and(|note| note.bucket == own)
     }
 
     /// Removes a named fork with everything that it has written, and releases its state. If the fork has lost four of its

@@ -478,3 +478,21 @@ mod as_root {
         promoted.unwrap();
     }
 }
+
+#[test]
+fn a_fork_opens_with_the_backup_of_its_root_and_no_other() {
+    let site = Site::new(1);
+    let options = site.options().backup(site.backup());
+    let root = Volume::create(site.dir("db"), &options).unwrap();
+    write(&root, 1);
+    root.sync().wait_shipped(PATIENCE).unwrap();
+    root.create_fork("outer", None).unwrap();
+    let elsewhere = quorate::backup::Bucket::url(&format!("file://{}", site.dir("other").display())).unwrap();
+    let refused = root.open_fork("outer", &site.options().backup(Backup::to(elsewhere))).unwrap_err();
+    assert!(refused.to_string().contains("cannot be backed up alone"), "{refused}");
+    let outer = root.open_fork("outer", &options).unwrap();
+    outer.create_fork("inner", None).unwrap();
+    assert_eq!(number(&outer.open_fork("inner", &options).unwrap().view()), 1);
+    write(&outer, 2);
+    until(|| site.in_bucket("outer") == Some(2));
+}

@@ -72,6 +72,26 @@ fn a_commit_is_acknowledged_and_shown_only_when_the_bucket_has_it() {
 }
 
 #[test]
+fn a_read_that_does_not_wait_fails_if_the_bucket_never_gets_its_state() {
+    const NUMBERS: quorate::Table<u64, u64> = quorate::Table::new("numbers");
+    let site = Site::new(1);
+    let network = Network::to(&site);
+    let options = site.options().backup(network.backup(HOUR));
+    let store = quorate::Store::create(site.dir("a"), &options).unwrap();
+    store.insert(NUMBERS, 1, 1).unwrap().wait().unwrap();
+    store.close().unwrap();
+    let store = quorate::Store::open(site.dir("a"), &options.stall_max(3 * SECOND)).unwrap();
+    let db = store.no_wait();
+    network.cut(true);
+    db.insert(NUMBERS, 1, 2).unwrap();
+    let newest = db.read().unwrap().table(NUMBERS).unwrap();
+    assert_eq!(newest.get(1).unwrap().unwrap().value(), 2);
+    db.sync().wait().unwrap_err();
+    assert!(newest.get(1).is_err() && db.get(NUMBERS, 1).is_err());
+    assert_eq!(store.get(NUMBERS, 1).unwrap().unwrap().value(), 1);
+}
+
+#[test]
 fn without_the_bucket_the_writer_ends_and_only_force_leaves_the_mode() {
     let site = Site::new(1);
     let network = Network::to(&site);

@@ -40,12 +40,13 @@ use crate::store::error::StoreError;
 use crate::store::locks::turns::{TableScope, TurnKind};
 use crate::store::tree::edit::Edit;
 use crate::store::tree::node;
-use crate::store::types::{AsValue, Key, KeyRange, Table, Value, encode_key, encode_value};
+use crate::store::types::{
+    Argument, AsTableType, AsValue, Key, KeyRange, Table, Value, table_key_bytes, table_value_bytes,
+};
 use crate::volume::Volume;
 use crate::volume::commit::Commit;
 use crate::volume::history::Point;
 use bytes::Bytes;
-use std::borrow::Borrow;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -182,8 +183,7 @@ impl Store {
         table: Table<'_, K, V>,
         keys: impl KeyRange<K, How>,
     ) -> Result<Range<'static, K, V>, StoreError> {
-        let table = self.read()?.table_or_empty(table)?;
-        Ok(Range::within(&table, KeyRange::encode_range(&keys)).into_owned())
+        Ok(self.read()?.table_or_empty(table)?.iter_in(keys))
     }
 
     /// Reads a past state, identified by a time, a snapshot or an LSN.
@@ -321,19 +321,18 @@ impl Store {
         Ok(commit)
     }
 
-    /// Writes one entry, creating the table if needed. The key and the value have the table's types, or are references to
-    /// them. So declare text as `&str`, and pass a `String` with `as_str`.
+    /// Writes one entry, creating the table if needed.
     ///
     /// # Errors
     /// [`StoreError::OtherTypes`], [`StoreError::KeyTooLong`], [`StoreError::Encode`], or the volume cannot be written.
     pub fn insert<'k, 'v, K: Key, V: Value>(
         &self,
         table: Table<'_, K, V>,
-        key: impl Borrow<K::SelfType<'k>>,
-        value: impl Borrow<V::SelfType<'v>>,
+        key: impl Argument<Type: AsTableType<'k, K, impl Sized>>,
+        value: impl Argument<Type: AsTableType<'v, V, impl Sized>>,
     ) -> Result<Commit, StoreError> {
-        let key = encode_key::<K>(key.borrow())?;
-        self.change(table, key, Some(encode_value::<V>(value.borrow())?.into()))
+        let key = table_key_bytes(&key)?;
+        self.change(table, key, Some(table_value_bytes(&value)?.into()))
     }
 
     /// Removes one entry, if it exists.
@@ -343,9 +342,9 @@ impl Store {
     pub fn remove<'k, K: Key, V: Value>(
         &self,
         table: Table<'_, K, V>,
-        key: impl Borrow<K::SelfType<'k>>,
+        key: impl Argument<Type: AsTableType<'k, K, impl Sized>>,
     ) -> Result<Commit, StoreError> {
-        self.change(table, encode_key::<K>(key.borrow())?, None)
+        self.change(table, table_key_bytes(&key)?, None)
     }
 
     /// Writes many entries atomically, in any order: see [`WriteTable::load`](crate::WriteTable::load).
@@ -367,7 +366,12 @@ impl Store {
     pub fn load<'k, 'v, K: Key, V: Value>(
         &self,
         table: Table<'_, K, V>,
-        entries: impl IntoIterator<Item = (impl Borrow<K::SelfType<'k>>, impl Borrow<V::SelfType<'v>>)>,
+        entries: impl IntoIterator<
+            Item = (
+                impl Argument<Type: AsTableType<'k, K, impl Sized>>,
+                impl Argument<Type: AsTableType<'v, V, impl Sized>>,
+            ),
+        >,
     ) -> Result<Commit, StoreError> {
         let txn = self.write()?;
         txn.table(table)?.load(entries)?;

@@ -16,13 +16,11 @@ use crate::store::transaction::count;
 use crate::store::transaction::merged::Merged;
 use crate::store::tree::Stored;
 use crate::store::types::{
-    AsValue, DecodeError, Exact, Key, KeyPrefix, KeyRange, Table, Value, decode, encode_bounds, key_bytes,
+    Argument, AsValue, DecodeError, Key, KeyBounds, KeyPrefix, KeyRange, Table, Value, decode, key_bytes,
 };
 use crate::volume::view::View;
 use bytes::Bytes;
-use std::borrow::Borrow;
 use std::marker::PhantomData;
-use std::ops::RangeBounds;
 use std::sync::Arc;
 
 /// A read transaction: a consistent view of all tables and files, unaffected by later commits. Reads never wait for writes.
@@ -351,10 +349,13 @@ impl<K: Key, V: Value> ReadTable<K, V> {
 
     /// The entries whose keys are in a range, in order. The iterator has two ends: `rev` gives the last one first.
     ///
-    /// The bounds have the type of the keys. [`iter_in`](Self::iter_in) also takes a bare `..`, from which the compiler
-    /// cannot infer `B`, and `&str` for keys of `String`.
-    pub fn range<'k, B: Borrow<K::SelfType<'k>>>(&self, keys: impl RangeBounds<B>) -> Range<'static, K, V> {
-        Range::within(self, encode_bounds::<K, Exact, B>(&keys)).into_owned()
+    /// It takes any `RangeBounds`. For `..` and `&a..&b`, from which the compiler cannot infer `B`, call
+    /// [`iter_in`](Self::iter_in).
+    pub fn range<'k, B>(
+        &self,
+        keys: impl Argument<Type: KeyBounds<'k, K, B, impl Sized>>, // For `..` or `&a..&b`, call `iter_in`.
+    ) -> Range<'static, K, V> {
+        Range::within(self, KeyBounds::encode_range(Argument::itself(&keys))).into_owned()
     }
 
     /// The entries whose keys begin with `prefix`: the leading elements of a tuple, or the beginning of text or bytes.

@@ -1,5 +1,7 @@
 //! Calls that may block, as futures: a pool of threads runs them.
 
+use crate::config::options::Options;
+use crate::config::placement::Placement;
 use crate::engine::writer::pool::{Pool, PoolJob};
 use crate::error::WriteError;
 use crate::store::api::Store;
@@ -54,6 +56,50 @@ impl Store {
     ) -> RunFuture<R> {
         RunFuture::new(&self.inner.pool, &self._handles, self.clone(), work)
     }
+
+    /// [`open`](Store::open) on a thread of its own, so that the task that awaits it never blocks.
+    ///
+    /// # Errors
+    /// The errors of `open`, and [`StoreError::NoThread`].
+    pub fn open_async(at: impl Into<Placement>, options: &Options) -> RunFuture<Store> {
+        open_elsewhere(Store::open, at.into(), options.clone())
+    }
+
+    /// [`open_or_create`](Store::open_or_create) on a thread of its own, so that the task that awaits it never blocks.
+    ///
+    /// ```
+    /// # use quorate::{Options, Store};
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> std::io::Result<()> {
+    /// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
+    /// # let path = dir.path().join("store");
+    /// let store = Store::open_or_create_async(&path, &Options::default()).await?;
+    /// store.close_async().await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// The errors of `open_or_create`, and [`StoreError::NoThread`].
+    pub fn open_or_create_async(at: impl Into<Placement>, options: &Options) -> RunFuture<Store> {
+        open_elsewhere(Store::open_or_create, at.into(), options.clone())
+    }
+
+    /// [`close`](Store::close) on a thread of its own, so that the task that awaits it never blocks.
+    ///
+    /// # Errors
+    /// The errors of `close`, and [`StoreError::NoThread`].
+    pub fn close_async(self) -> RunFuture<()> {
+        // The store's own pool may be full of closures that wait for the close.
+        RunFuture::new(&pool(), &self._handles.clone(), self, |store| store.clone().close())
+    }
+}
+
+fn open_elsewhere(
+    open: impl FnOnce(Placement, &Options) -> Result<Store, StoreError> + Send + 'static,
+    at: Placement,
+    options: Options,
+) -> RunFuture<Store> {
+    RunFuture::new(&pool(), &Arc::new(()), (), move |()| open(at, &options))
 }
 
 impl StoreMember {

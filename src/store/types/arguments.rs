@@ -2,6 +2,12 @@
 //!
 //! Rust refuses two implementations of a trait that a later `Borrow` in `std` could make overlap. The parameter `How`
 //! keeps them apart, and the compiler infers it.
+//!
+//! Some calls of earlier releases took `impl Borrow`. Two things that their callers may have written must still compile:
+//!
+//! - The call's type parameters, as in `insert::<K, V>`. So `How` must have no name there, which [`Argument`] allows.
+//! - A reference whose type is inferred, as in `&name.into()` for a `String`. A second form that is a reference would make
+//!   that ambiguous, so [`AsTableType`] and [`KeyPrefix`](super::KeyPrefix) have none where one was accepted alone.
 
 use super::coding::{encode_key_by, encode_value_by};
 use super::{EncodeError, Encoder, Key, Value};
@@ -40,10 +46,51 @@ impl<'a, T: Value, A: Borrow<T::SelfType<'a>>> AsValue<'a, T, Exact> for A {
     }
 }
 
-/// The table's type, and the other types that stand for it.
+/// Like [`AsValue`], but a table that is declared with `String` or `Vec<u8>` takes only that type, or a reference to it.
+///
+/// `&str` and `&[u8]` are stored in the same way, and a table that is declared with them takes every form.
+#[diagnostic::on_unimplemented(
+    message = "the table has keys or values of the type `{T}`, and this call does not take `{Self}` for one",
+    label = "pass a `{T}`, or a reference to one",
+    note = "for other forms of text and bytes, declare the table with `&str` or `&[u8]`, which reads the same data",
+    note = "or call `no_wait().insert`, `no_wait().remove`, or a table's `insert`, `try_load` or `iter_in`"
+)]
+pub trait AsTableType<'a, T: Value, How> {
+    /// Writes the argument as `T` would.
+    #[doc(hidden)]
+    fn encode_argument(argument: &Self, to: Encoder<'_>);
+}
+
+impl<'a, T: Value, A: Borrow<T::SelfType<'a>>> AsTableType<'a, T, Exact> for A {
+    #[inline]
+    fn encode_argument(argument: &A, to: Encoder<'_>) {
+        T::encode(argument.borrow(), to);
+    }
+}
+
+/// Any type. Read `impl Argument<Type: Bound>` as `impl Bound`: only in this form may the bound contain another `impl`.
+pub trait Argument {
+    /// The type itself.
+    type Type;
+
+    /// The argument itself.
+    #[doc(hidden)]
+    fn itself(argument: &Self) -> &Self::Type;
+}
+
+impl<A> Argument for A {
+    type Type = A;
+
+    #[inline]
+    fn itself(argument: &A) -> &A {
+        argument
+    }
+}
+
+/// The trait, the table's type, and the other types that stand for it.
 macro_rules! converted {
-    ($($table:ty: $($(const $len:ident in)? $argument:ty),*;)*) => {$($(
-        impl<$(const $len: usize)?> AsValue<'_, $table, Converted> for $argument {
+    ($($form:ident for $table:ty: $($(const $len:ident in)? $argument:ty),*;)*) => {$($(
+        impl<$(const $len: usize)?> $form<'_, $table, Converted> for $argument {
             fn encode_argument(argument: &Self, to: Encoder<'_>) {
                 to.variable(argument.as_ref());
             }
@@ -52,10 +99,28 @@ macro_rules! converted {
 }
 
 converted! {
-    String: &str;
-    &'static str: String, &String;
-    Vec<u8>: &[u8], const N in &[u8; N];
-    &'static [u8]: Vec<u8>, &Vec<u8>, const N in &[u8; N];
+    AsValue for String: &str;
+    AsValue for Vec<u8>: &[u8], const N in &[u8; N];
+    AsValue for &'static str: String, &String;
+    AsValue for &'static [u8]: Vec<u8>, &Vec<u8>, const N in &[u8; N];
+    AsTableType for &'static str: String, &String;
+    AsTableType for &'static [u8]: Vec<u8>, &Vec<u8>, const N in &[u8; N];
+}
+
+/// [`key_bytes`] for [`AsTableType`].
+#[inline]
+pub(crate) fn table_key_bytes<'k, K: Key, How>(
+    key: &impl Argument<Type: AsTableType<'k, K, How>>,
+) -> Result<Vec<u8>, EncodeError> {
+    encode_key_by::<K>(|to| AsTableType::encode_argument(Argument::itself(key), to))
+}
+
+/// [`value_bytes`] for [`AsTableType`].
+#[inline]
+pub(crate) fn table_value_bytes<'v, V: Value, How>(
+    value: &impl Argument<Type: AsTableType<'v, V, How>>,
+) -> Result<Vec<u8>, EncodeError> {
+    encode_value_by::<V>(|to| AsTableType::encode_argument(Argument::itself(value), to))
 }
 
 /// The bytes of an argument as a key.
@@ -73,8 +138,9 @@ pub(crate) fn value_bytes<'v, V: Value, How, A: AsValue<'v, V, How>>(value: &A) 
 /// The bounds of a range of keys, as bytes.
 pub(crate) type EncodedBounds = (Bound<Vec<u8>>, Bound<Vec<u8>>);
 
-pub(crate) fn encode_bounds<'k, K: Key, How, A: AsValue<'k, K, How>>(
+fn encode_bounds<A>(
     keys: &impl RangeBounds<A>,
+    key_bytes: impl Fn(&A) -> Result<Vec<u8>, EncodeError>,
 ) -> Result<EncodedBounds, EncodeError> {
     let encode = |bound: Bound<&A>| match bound {
         Bound::Included(key) => key_bytes(key).map(Bound::Included),
@@ -84,11 +150,27 @@ pub(crate) fn encode_bounds<'k, K: Key, How, A: AsValue<'k, K, How>>(
     Ok((encode(keys.start_bound())?, encode(keys.end_bound())?))
 }
 
+/// Any [`RangeBounds<B>`](RangeBounds) whose bounds are [keys of the table's type](AsTableType).
+pub trait KeyBounds<'k, K: Key, B, How> {
+    /// The bounds as bytes.
+    #[doc(hidden)]
+    fn encode_range(keys: &Self) -> Result<EncodedBounds, EncodeError>;
+}
+
+impl<'k, K: Key, B: AsTableType<'k, K, How>, How, R: RangeBounds<B>> KeyBounds<'k, K, B, How> for R {
+    fn encode_range(keys: &R) -> Result<EncodedBounds, EncodeError> {
+        encode_bounds(keys, |key: &B| table_key_bytes::<K, How>(key))
+    }
+}
+
 /// A range of keys of type `K`: `..`, `1..5`, `"a"..`, `..=&key`, or a pair of [`Bound`]s.
 ///
 /// Its bounds are arguments as [`AsValue`] lists them. Pass any other [`RangeBounds`] as
 /// `(keys.start_bound(), keys.end_bound())`. The compiler infers `How`.
-#[diagnostic::on_unimplemented(message = "`{Self}` is not a range of keys of the type `{K}`")]
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not a range of keys of the type `{K}`",
+    note = "for a generic `RangeBounds`, call a table's `range`, or pass `(keys.start_bound(), keys.end_bound())`"
+)]
 pub trait KeyRange<K: Key, How> {
     /// The bounds as bytes.
     #[doc(hidden)]
@@ -105,7 +187,7 @@ macro_rules! ranges {
     ($($range:ty),*) => {$(
         impl<'k, K: Key, How, A: AsValue<'k, K, How>> KeyRange<K, How> for $range {
             fn encode_range(keys: &Self) -> Result<EncodedBounds, EncodeError> {
-                encode_bounds::<K, How, A>(keys)
+                encode_bounds(keys, key_bytes::<K, How, A>)
             }
         }
     )*};

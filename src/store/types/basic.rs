@@ -169,10 +169,23 @@ macro_rules! variable {
     )*};
 }
 
-impl KeyPrefix<Vec<u8>> for &[u8] {
-    fn encode(&self) -> Vec<u8> {
-        self.to_vec()
-    }
+/// The type of the keys, and a further type of their beginnings.
+macro_rules! prefixes {
+    ($($type:ty, $prefix:ty;)*) => {$(
+        impl KeyPrefix<$type> for $prefix {
+            fn encode(&self) -> Vec<u8> {
+                AsRef::<[u8]>::as_ref(self).to_vec()
+            }
+        }
+    )*};
+}
+
+prefixes! {
+    Vec<u8>, &[u8];
+    Vec<u8>, Vec<u8>;
+    &'static [u8], Vec<u8>;
+    String, String;
+    &'static str, String;
 }
 
 variable! {

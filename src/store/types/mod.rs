@@ -11,8 +11,8 @@ pub(crate) mod serialized;
 #[cfg(test)]
 mod tests;
 
-pub use arguments::{AsValue, KeyRange, Updatable};
-pub(crate) use arguments::{EncodedBounds, Exact, encode_bounds, key_bytes, value_bytes};
+pub use arguments::{Argument, AsTableType, AsValue, KeyBounds, KeyRange, Updatable};
+pub(crate) use arguments::{EncodedBounds, key_bytes, table_key_bytes, table_value_bytes, value_bytes};
 #[cfg(feature = "redb")]
 pub(crate) use coding::encode_pair;
 pub use coding::{DecodeError, Decoder, EncodeError, Encoder};
@@ -135,7 +135,13 @@ pub trait Key: Value {}
 
 /// A prefix of keys of type `K`: the leading elements of a tuple, as a tuple, or the beginning of text or bytes.
 ///
-/// Keys `(&str, u64, bool)` can begin with `("Ada",)`, and with `("Ada", 7)`.
+/// Keys `(&str, u64, bool)` can begin with `("Ada",)`, and with `("Ada", 7)`. Pass text as `&str` or `String`, and bytes as
+/// `&[u8]` or `Vec<u8>`.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not a prefix of keys of the type `{K}`",
+    note = "for a reference to text call `as_str()`, and for one to bytes `as_slice()`, as in `b\"ab\".as_slice()`",
+    note = "for keys that are tuples, pass the first elements as a tuple, as in `(\"Ada\",)`"
+)]
 pub trait KeyPrefix<K: Key> {
     /// The bytes with which the keys begin, and no others.
     #[doc(hidden)]

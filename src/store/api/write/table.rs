@@ -19,14 +19,13 @@ use crate::store::tree::pages::ReadPages;
 use crate::store::tree::staged_value::{PageOwner, StagedValue};
 use crate::store::tree::{Stored, node};
 use crate::store::types::{
-    AsValue, EncodeError, Exact, Key, KeyPrefix, KeyRange, Updatable, Value, encode_bounds, encode_key, encode_value,
-    encode_value_by, key_bytes, value_bytes,
+    Argument, AsTableType, AsValue, EncodeError, Key, KeyBounds, KeyPrefix, KeyRange, Updatable, Value,
+    encode_value_by, key_bytes, prefix_end, table_key_bytes, table_value_bytes, value_bytes,
 };
 use crate::volume::Volume;
 use bytes::Bytes;
-use std::borrow::Borrow;
 use std::error::Error;
-use std::ops::{Deref, RangeBounds};
+use std::ops::Deref;
 use std::sync::Arc;
 
 /// A table within a transaction, for reading and writing. It reads the transaction's own changes.
@@ -173,8 +172,11 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     }
 
     /// The entries whose keys are in a range: see [`ReadTable::range`].
-    pub fn range<'k, B: Borrow<K::SelfType<'k>>>(&self, keys: impl RangeBounds<B>) -> Range<'_, K, V> {
-        Range::within(&self.read, encode_bounds::<K, Exact, B>(&keys))
+    pub fn range<'k, B>(
+        &self,
+        keys: impl Argument<Type: KeyBounds<'k, K, B, impl Sized>>, // For `..` or `&a..&b`, call `iter_in`.
+    ) -> Range<'_, K, V> {
+        Range::within(&self.read, KeyBounds::encode_range(Argument::itself(&keys)))
     }
 
     /// The entries whose keys begin with `prefix`: see [`ReadTable::prefix`].
@@ -241,13 +243,13 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     /// The errors of [`replace`](Self::replace).
     pub fn update<'k, T>(
         &mut self,
-        key: impl Borrow<K::SelfType<'k>>,
+        key: impl Argument<Type: AsTableType<'k, K, impl Sized>>,
         change: impl for<'v> FnOnce(Option<V::SelfType<'v>>) -> Option<T>,
     ) -> Result<(), StoreError>
     where
         V: Updatable<T>,
     {
-        let key = self.encoded_key(key)?;
+        let key = self.txn.guard(|| table_key_bytes(&key))?;
         let old: Option<Held<V>> = self.txn.guard(|| self.get_encoded(&key))?;
         let encode = |new: T| encode_value_by::<V>(|to| V::encode_new(&new, to));
         let new = self.txn.guard(|| change(old.as_ref().map(Held::value)).map(encode));
@@ -282,12 +284,21 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     ///
     /// # Errors
     /// [`StoreError::TooLarge`].
-    pub fn remove_range<'k, B: Borrow<K::SelfType<'k>>>(
+    pub fn remove_range<'k, B>(
         &mut self,
-        keys: impl RangeBounds<B>,
+        keys: impl Argument<Type: KeyBounds<'k, K, B, impl Sized>>, // For `..`, call `clear`. For `&a..&b`, pass `a..b`.
     ) -> Result<(), StoreError> {
-        let bounds = self.txn.guard(|| encode_bounds::<K, Exact, B>(&keys))?;
+        let bounds = self.txn.guard(|| KeyBounds::encode_range(Argument::itself(&keys)))?;
         self.remove_keys(&key_range(bounds))
+    }
+
+    /// Removes all entries whose keys begin with `prefix`, as [`remove_range`](Self::remove_range) does.
+    ///
+    /// # Errors
+    /// [`StoreError::Encode`], or [`StoreError::TooLarge`].
+    pub fn remove_prefix(&mut self, prefix: impl KeyPrefix<K>) -> Result<(), StoreError> {
+        let from = self.txn.guard(|| prefix.try_encode())?;
+        self.remove_keys(&(from.clone(), prefix_end(from)))
     }
 
     fn remove_keys(&mut self, range: &ByteRange) -> Result<(), StoreError> {
@@ -315,9 +326,14 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     /// the volume cannot be read or written.
     pub fn load<'k, 'v>(
         &mut self,
-        entries: impl IntoIterator<Item = (impl Borrow<K::SelfType<'k>>, impl Borrow<V::SelfType<'v>>)>,
+        entries: impl IntoIterator<
+            Item = (
+                impl Argument<Type: AsTableType<'k, K, impl Sized>>,
+                impl Argument<Type: AsTableType<'v, V, impl Sized>>,
+            ),
+        >,
     ) -> Result<(), StoreError> {
-        self.txn.guard(|| self.load_entries(entries.into_iter().map(encode_entry::<K, V>), false)).map(drop)
+        self.txn.guard(|| self.load_entries(entries.into_iter().map(encode_entry), false)).map(drop)
     }
 
     /// Like [`load`](Self::load), for entries from a source that can fail, such as a file or another table.
@@ -341,9 +357,14 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     #[doc(hidden)]
     pub fn load_distinct<'k, 'v>(
         &mut self,
-        entries: impl IntoIterator<Item = (impl Borrow<K::SelfType<'k>>, impl Borrow<V::SelfType<'v>>)>,
+        entries: impl IntoIterator<
+            Item = (
+                impl Argument<Type: AsTableType<'k, K, impl Sized>>,
+                impl Argument<Type: AsTableType<'v, V, impl Sized>>,
+            ),
+        >,
     ) -> Result<Option<Vec<u8>>, StoreError> {
-        self.txn.guard(|| self.load_entries(entries.into_iter().map(encode_entry::<K, V>), true))
+        self.txn.guard(|| self.load_entries(entries.into_iter().map(encode_entry), true))
     }
 
     fn load_entries(
@@ -439,9 +460,12 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
 type EncodedEntry = (Vec<u8>, Vec<u8>);
 
 fn encode_entry<'k, 'v, K: Key, V: Value>(
-    (key, value): (impl Borrow<K::SelfType<'k>>, impl Borrow<V::SelfType<'v>>),
+    (key, value): (
+        impl Argument<Type: AsTableType<'k, K, impl Sized>>,
+        impl Argument<Type: AsTableType<'v, V, impl Sized>>,
+    ),
 ) -> Result<EncodedEntry, StoreError> {
-    Ok((encode_key::<K>(key.borrow())?, encode_value::<V>(value.borrow())?))
+    Ok((table_key_bytes(&key)?, table_value_bytes(&value)?))
 }
 
 impl<'r, K: Key, V: Value> IntoIterator for &'r WriteTable<'_, K, V> {

@@ -1,0 +1,81 @@
+//! A handle that does not wait reads its own writes, and never an older state in their place.
+
+use crate::common::{self, PATIENCE, until};
+use quorate::{ErrorKind, NoWaitStore, Options, Store, Table, Volume};
+use std::path::Path;
+use std::time::Duration;
+
+const NUMBERS: Table<u64, u64> = Table::new("numbers");
+
+fn number(db: &NoWaitStore, key: u64) -> Option<u64> {
+    db.get(NUMBERS, key).unwrap().map(|value| value.value())
+}
+
+/// A store with the entry 0, in which no further commit becomes durable.
+fn without_two_disks(at: &Path) -> Store {
+    let azs = common::make_azs(at);
+    let store = Store::create(common::placement(at), &Options::default().stall_max(PATIENCE)).unwrap();
+    store.insert(NUMBERS, 0, 0).unwrap().wait().unwrap();
+    azs[1..].iter().for_each(|az| std::fs::rename(az, az.with_extension("away")).unwrap());
+    until(|| store.volume().health().slots.iter().filter(|slot| slot.away.is_some()).count() >= 4);
+    store
+}
+
+#[test]
+fn writes_are_read_while_they_cannot_become_durable() {
+    let dir = common::dir();
+    let store = without_two_disks(dir.path());
+    let db = store.no_wait();
+    db.insert(NUMBERS, 1, 10).unwrap();
+    let earlier = db.read().unwrap();
+    db.remove(NUMBERS, 0).unwrap();
+    db.update(|txn| txn.table(NUMBERS)?.insert(2, 20)).unwrap();
+    assert_eq!([0, 1, 2].map(|key| number(&db, key)), [None, Some(10), Some(20)]);
+    assert_eq!(db.range(NUMBERS, 2..).unwrap().count(), 1);
+    assert!(earlier.table(NUMBERS).unwrap().contains(0).unwrap());
+    assert!(store.get(NUMBERS, 1).unwrap().is_none() && !db.sync().wait_for(Duration::ZERO).unwrap());
+    common::azs(dir.path())[1..].iter().for_each(|az| std::fs::rename(az.with_extension("away"), az).unwrap());
+    db.sync().wait().unwrap();
+    assert!(store.get(NUMBERS, 2).unwrap().is_some());
+}
+
+#[test]
+fn each_thread_reads_its_last_write_through_merges_and_a_rewind() {
+    let dir = common::dir();
+    let store = Store::create(dir.path(), &Options::default().write_buffer_bytes(32 << 10)).unwrap();
+    let db = store.no_wait();
+    db.insert(NUMBERS, 0, 7).unwrap();
+    db.sync().wait().unwrap();
+    store.volume().snapshot("before").unwrap();
+    std::thread::scope(|scope| {
+        for thread in 0..4 {
+            let db = &db;
+            scope.spawn(move || {
+                for n in 0..500 {
+                    let key = thread + 4 * (n % 100);
+                    db.insert(NUMBERS, key, n).unwrap();
+                    assert_eq!(number(db, key), Some(n));
+                }
+            });
+        }
+    });
+    store.volume().backtrack("before").unwrap();
+    assert_eq!([0, 1].map(|key| number(&db, key)), [Some(7), None]);
+    store.close().unwrap();
+    assert_eq!(db.read().unwrap_err().kind(), ErrorKind::Reopen);
+}
+
+#[test]
+fn a_replaced_writer_reads_nothing_that_its_successor_lacks() {
+    let dir = common::dir();
+    let old = Store::create(dir.path(), &Options::default()).unwrap();
+    old.insert(NUMBERS, 0, 0).unwrap().wait().unwrap();
+    let db = old.no_wait();
+    let _successor = Volume::take_over(dir.path(), &Options::default()).unwrap();
+    // The old writer may or may not have noticed by now.
+    let seen = db.insert(NUMBERS, 1, 10).and_then(|()| db.read()?.table(NUMBERS));
+    db.sync().wait().unwrap_err();
+    assert!(seen.and_then(|table| table.get(1)).is_err());
+    assert_eq!(db.get(NUMBERS, 0).unwrap_err().kind(), ErrorKind::NotWriter);
+    assert!(old.get(NUMBERS, 1).unwrap().is_none());
+}
