@@ -1,7 +1,7 @@
 #![cfg_attr(all(doc, not(doctest)), doc = include_str!("manual/rustdoc_links.txt"))]
 #![doc = include_str!("manual/overview.md")]
-// An example that drops a ticket would give its reader a warning.
-#![doc(test(attr(allow(unused), deny(unused_must_use))))]
+// An example that drops a ticket would give its reader a warning. Only `.ci/long` checks that, because it compiles each one alone.
+#![cfg_attr(quorate_strict_examples, doc(test(attr(allow(unused), deny(unused_must_use)))))]
 // Labels each item with the Cargo features that it needs.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 // loom's models include their files by path: see tests/loom/main.rs. A plain `cfg` would show up in every label.

@@ -72,7 +72,7 @@ impl Store {
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let store = Store::temporary()?;
     /// const VISITS: Table<&str, u64> = Table::new("visits");
-    /// store.add(VISITS, "/", 3)?;
+    /// store.add(VISITS, "/", 3)?.wait()?;
     /// store.add(VISITS, "/", -1)?.wait()?;
     /// assert_eq!(store.get(VISITS, "/")?.unwrap().value(), 2);
     /// # Ok(()) }
