@@ -1,42 +1,13 @@
 //! A handle that does not wait reads its own writes, and never an older state in their place.
 
-use crate::common::{self, PATIENCE, until};
+use crate::common;
 use quorate::{ErrorKind, NoWaitStore, Options, Store, Table, Volume};
-use std::path::Path;
 use std::time::Duration;
 
 const NUMBERS: Table<u64, u64> = Table::new("numbers");
 
 fn number(db: &NoWaitStore, key: u64) -> Option<u64> {
     db.get(NUMBERS, key).unwrap().map(|value| value.value())
-}
-
-/// A store with the entry 0, in which no further commit becomes durable.
-fn without_two_disks(at: &Path) -> Store {
-    let azs = common::make_azs(at);
-    let store = Store::create(common::placement(at), &Options::default().stall_max(PATIENCE)).unwrap();
-    store.insert(NUMBERS, 0, 0).unwrap().wait().unwrap();
-    azs[1..].iter().for_each(|az| std::fs::rename(az, az.with_extension("away")).unwrap());
-    until(|| store.volume().health().slots.iter().filter(|slot| slot.away.is_some()).count() >= 4);
-    store
-}
-
-#[test]
-fn writes_are_read_while_they_cannot_become_durable() {
-    let dir = common::dir();
-    let store = without_two_disks(dir.path());
-    let db = store.no_wait();
-    db.insert(NUMBERS, 1, 10).unwrap();
-    let earlier = db.read().unwrap();
-    db.remove(NUMBERS, 0).unwrap();
-    db.update(|txn| txn.table(NUMBERS)?.insert(2, 20)).unwrap();
-    assert_eq!([0, 1, 2].map(|key| number(&db, key)), [None, Some(10), Some(20)]);
-    assert_eq!(db.range(NUMBERS, 2..).unwrap().count(), 1);
-    assert!(earlier.table(NUMBERS).unwrap().contains(0).unwrap());
-    assert!(store.get(NUMBERS, 1).unwrap().is_none() && !db.sync().wait_for(Duration::ZERO).unwrap());
-    common::azs(dir.path())[1..].iter().for_each(|az| std::fs::rename(az.with_extension("away"), az).unwrap());
-    db.sync().wait().unwrap();
-    assert!(store.get(NUMBERS, 2).unwrap().is_some());
 }
 
 #[test]
@@ -78,4 +49,31 @@ fn a_replaced_writer_reads_nothing_that_its_successor_lacks() {
     assert!(seen.and_then(|table| table.get(1)).is_err());
     assert_eq!(db.get(NUMBERS, 0).unwrap_err().kind(), ErrorKind::NotWriter);
     assert!(old.get(NUMBERS, 1).unwrap().is_none());
+}
+
+mod as_root {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs root: mounts file systems"]
+    fn writes_are_read_while_the_disk_hangs() {
+        let dir = common::dir();
+        let mut disk = common::Mount::new(dir.path(), "disk", 64);
+        let store = Store::create(disk.path.join("db"), &Options::default().stall_max(common::PATIENCE)).unwrap();
+        store.insert(NUMBERS, 0, 0).unwrap().wait().unwrap();
+        disk.freeze();
+        let db = store.no_wait();
+        db.insert(NUMBERS, 1, 10).unwrap();
+        let earlier = db.read().unwrap();
+        db.remove(NUMBERS, 0).unwrap();
+        db.update(|txn| txn.table(NUMBERS)?.insert(2, 20)).unwrap();
+        assert_eq!([0, 1, 2].map(|key| number(&db, key)), [None, Some(10), Some(20)]);
+        assert_eq!(db.range(NUMBERS, 2..).unwrap().count(), 1);
+        assert!(earlier.table(NUMBERS).unwrap().contains(0).unwrap());
+        assert!(store.get(NUMBERS, 1).unwrap().is_none() && !db.sync().wait_for(Duration::ZERO).unwrap());
+        disk.thaw();
+        db.sync().wait().unwrap();
+        assert!(store.get(NUMBERS, 2).unwrap().is_some());
+        store.close().unwrap();
+    }
 }

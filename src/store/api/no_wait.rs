@@ -29,6 +29,8 @@ use crate::volume::commit::Commit;
 /// Once the volume has failed, was taken over or is closed, all calls fail. So do the reads of an open transaction whose
 /// state did not become durable. No read falls back to an older state.
 ///
+/// A write still blocks while the disks are far behind, or fewer than four slots are available.
+///
 /// Like a clone of the store, this handle keeps the volume open.
 #[derive(Clone, Debug)]
 pub struct NoWaitStore(Store);

@@ -314,13 +314,7 @@ fn not_stored(EncodeError(what): EncodeError, part: &str, name: &str) -> EncodeE
     EncodeError::new(format!("a {part} of type `{name}` cannot be stored: {what}"))
 }
 
-/// The bytes of a key. They are in the same order as the keys.
-#[inline]
-pub(crate) fn encode_key<K: Key>(key: &K::SelfType<'_>) -> Result<Vec<u8>, EncodeError> {
-    encode_key_by::<K>(|to| K::encode(key, to))
-}
-
-/// The bytes of a key that a function writes.
+/// The bytes of a key that a function writes. They are in the same order as the keys.
 #[inline]
 pub(super) fn encode_key_by<K: Key>(encode: impl FnOnce(Encoder<'_>)) -> Result<Vec<u8>, EncodeError> {
     write(true, true, encode).map_err(|e| not_stored(e, "key", &K::type_name()))
@@ -366,12 +360,6 @@ pub(crate) fn prefix_end(mut prefix: Vec<u8>) -> Option<Vec<u8>> {
 /// The key that has these bytes.
 pub(crate) fn decode_key<K: Key>(bytes: &[u8]) -> Result<K::SelfType<'_>, DecodeError> {
     decode::<K>(bytes, true)
-}
-
-/// The bytes of a value.
-#[inline]
-pub(crate) fn encode_value<V: Value>(value: &V::SelfType<'_>) -> Result<Vec<u8>, EncodeError> {
-    encode_value_by::<V>(|to| V::encode(value, to))
 }
 
 /// The bytes of a value that a function writes.

@@ -17,8 +17,7 @@ pub(crate) use arguments::{EncodedBounds, key_bytes, table_key_bytes, table_valu
 pub(crate) use coding::encode_pair;
 pub use coding::{DecodeError, Decoder, EncodeError, Encoder};
 pub(crate) use coding::{
-    decode, decode_key, decode_value, encode_key, encode_prefix, encode_value, encode_value_by, own_key, own_prefix,
-    own_value, prefix_end,
+    decode, decode_key, decode_value, encode_prefix, encode_value_by, own_key, own_prefix, own_value, prefix_end,
 };
 
 use std::borrow::Cow;

@@ -5,7 +5,7 @@
 use crate::store::api::write::WriteTxn;
 use crate::store::catalogue::check_name;
 use crate::store::error::StoreError;
-use crate::store::types::{EncodeError, Key, Table, Value, encode_key, encode_pair, encode_value};
+use crate::store::types::{EncodeError, Key, Table, Value, encode_pair, key_bytes, value_bytes};
 use redb::{MultimapTableDefinition, MultimapTableHandle, ReadTransaction, TableDefinition, TableHandle};
 use redb::{ReadableMultimapTable, ReadableTable};
 use std::borrow::Borrow;
@@ -57,7 +57,7 @@ impl WriteTxn {
         let table = database.open_table(from).map_err(|e| unread(name, e))?;
         let entries = table.iter().map_err(|e| unread(name, e))?.map(|entry| {
             let (key, value) = entry.map_err(|e| unread(name, e))?;
-            Ok((encode_key::<K>(K::of(&key.value()))?, encode_value::<V>(V::of(&value.value()))?))
+            Ok((key_bytes::<K, _, _>(&K::of(&key.value()))?, value_bytes::<V, _, _>(&V::of(&value.value()))?))
         });
         self.import(name, to, entries)
     }

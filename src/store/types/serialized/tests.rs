@@ -1,5 +1,5 @@
 use super::*;
-use crate::store::types::{decode_value, encode_value};
+use crate::store::types::{EncodeError, decode_value, encode_value_by};
 use proptest::prelude::*;
 use serde::Deserialize;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -39,6 +39,10 @@ types! {
 
 fn ada() -> User {
     User { name: "Ada".into(), age: 36 }
+}
+
+fn encode_value<V: Value>(value: &V::SelfType<'_>) -> Result<Vec<u8>, EncodeError> {
+    encode_value_by::<V>(|to| V::encode(value, to))
 }
 
 #[test]
