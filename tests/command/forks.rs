@@ -110,6 +110,7 @@ fn a_missing_fork_of_an_encrypted_fork_is_reported_with_its_parent() {
     let verified = run(&["verify", db, "--key", key]);
     assert!(verified.code == 1 && verified.err.contains(advice), "{}", verified.err);
     assert!(ok(&["verify", db]).contains("neither was the list of forks"));
+    assert!(run(&["scrub", db]).err.contains("the list of forks was not read"));
     assert!(run(&["info", db, "--check"]).out.contains("the list of forks cannot be checked"));
     let options = quorate::Options::default().keys(quorate::Keys::file(key));
     let volume = quorate::Volume::open(db.as_str(), &options).unwrap();
