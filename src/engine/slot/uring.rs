@@ -8,8 +8,8 @@
 //!   (`io_wq_put_and_exit`), so one hung disk would hang whoever joins that thread. And the two writes that end after the
 //!   acknowledgement would interrupt that thread's next call: a read with a timeout then fails with `EINTR`. A caller that
 //!   submits and reaps has a median up to a fifth lower in short runs, and no higher rate in long ones.
-//! - With Linux AIO a caller can reap what another thread has submitted. That saves 20 µs on a RAM disk without a cache, and
-//!   nothing on a disk with one. Its submission can block, as described next.
+//! - With Linux AIO a caller can reap what another thread has submitted. That saves 25 µs at most, and the submission can
+//!   block, as described next.
 //! - Each write is marked `ASYNC`, so that a kernel worker of its own does it. Without the mark one disk that hangs can
 //!   stop all writes, also with `RWF_NOWAIT`: ext4 changes the file's time in the submitting call, and that waits for
 //!   its journal.
