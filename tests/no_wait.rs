@@ -51,6 +51,20 @@ fn a_replaced_writer_reads_nothing_that_its_successor_lacks() {
     assert!(old.get(NUMBERS, 1).unwrap().is_none());
 }
 
+#[test]
+#[cfg(target_os = "linux")]
+fn an_idle_writer_that_was_replaced_stops_answering() {
+    let dir = common::dir();
+    let db = Store::create(dir.path(), &Options::default()).unwrap().no_wait();
+    db.insert(NUMBERS, 0, 0).unwrap();
+    db.sync().wait().unwrap();
+    // The fence check of the filler record that follows a commit would find the successor.
+    common::let_time_pass(Duration::from_secs(1));
+    assert_eq!(number(&db, 0), Some(0));
+    let _successor = Volume::take_over(dir.path(), &Options::default()).unwrap();
+    common::until(|| db.get(NUMBERS, 0).is_err_and(|e| e.kind() == ErrorKind::NotWriter));
+}
+
 mod as_root {
     use super::*;
 
@@ -59,7 +73,8 @@ mod as_root {
     fn writes_are_read_while_the_disk_hangs() {
         let dir = common::dir();
         let mut disk = common::Mount::new(dir.path(), "disk", 64);
-        let store = Store::create(disk.path.join("db"), &Options::default().stall_max(common::PATIENCE)).unwrap();
+        let store =
+            Store::open_or_create(disk.path.join("db"), &Options::default().stall_max(common::PATIENCE)).unwrap();
         store.insert(NUMBERS, 0, 0).unwrap().wait().unwrap();
         disk.freeze();
         let db = store.no_wait();

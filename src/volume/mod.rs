@@ -224,7 +224,14 @@ impl Volume {
         let writer = &self.handle.writer;
         let least = writer.appended();
         seeded_bug!(NewestStateStale: least = writer.log_buffer.vdl());
-        let state = self.share(SharedState::Newest, least, || self.newest(), make);
+        let view = || {
+            // An idle writer makes no fence check. Shared views expire, so this looks for a successor at intervals.
+            if writer.views.shared(SharedState::Newest).is_none() && writer.reads.is_here() && self.may_be_replaced() {
+                writer.replication.is_still_writer(std::time::Duration::ZERO);
+            }
+            self.newest()
+        };
+        let state = self.share(SharedState::Newest, least, view, make);
         // This comes last, because a view that is taken after the end shows only the durable state.
         writer.check_open()?;
         state

@@ -26,8 +26,9 @@ use crate::volume::commit::Commit;
 /// back only whole commits, and only the last ones, so the store returns to a state that it once had. Wait for `sync` before
 /// you tell anyone outside the process that a write has happened.
 ///
-/// Once the volume has failed, was taken over or is closed, all calls fail. So do the reads of an open transaction whose
-/// state did not become durable. No read falls back to an older state.
+/// Once the volume has failed, was taken over or is closed, reads and writes fail. So do the reads of an open transaction whose
+/// state did not become durable. No read falls back to an older state. A takeover is noticed at the next commit, and on Linux
+/// within about 0.1 s. To be sure that a read was the newest state, wait for `sync` after it.
 ///
 /// A write still blocks while the disks are far behind, or fewer than four slots are available.
 ///
