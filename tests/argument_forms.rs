@@ -115,13 +115,14 @@ fn inferred_types_stay_inferred() -> Result<(), StoreError> {
 }
 
 /// A line that does not compile, and a part of the compiler's message.
-const REFUSED: [(&str, &str); 9] = [
+const REFUSED: [(&str, &str); 10] = [
     (r#"store.insert(Table::<String, u8>::new("t"), "a", 1)"#, "declare the table with `&str`"),
     (r#"store.remove(Table::<Vec<u8>, u8>::new("t"), b"a")"#, "`no_wait().remove`"),
     (r#"store.range(Table::<u64, u8>::new("t"), keys)"#, "call a table's `range`"),
     (r#"table.prefix(b"ab")"#, "`as_slice()`"),
     (r#"table.prefix(&vec![1u8])"#, "`as_slice()`"),
     ("table.range(..)", "call `iter_in`"),
+    (r#"table.range("a".."b")"#, "read the range with `iter_in`"),
     ("table.range(&vec![1u8]..)", "call `iter_in`"),
     ("quorate::ReadTable::range(&table, ..)", "call `iter_in`"),
     ("table.remove_range(..)", "call `clear`"),
@@ -134,6 +135,8 @@ fn the_compiler_names_the_call_to_use() {
     let is_library = |name: &str| name.starts_with("libquorate-") && name.ends_with(".rlib");
     let files = std::fs::read_dir(&built).unwrap().map(Result::unwrap);
     let libraries = files.filter(|file| is_library(&file.file_name().to_string_lossy()));
+    // The build for loom has an empty library.
+    let libraries = libraries.filter(|file| file.metadata().unwrap().len() > 1 << 20);
     // Builds with other features have the same calls, and older ones may not.
     let library = libraries.max_by_key(|file| file.metadata().unwrap().modified().unwrap()).unwrap().path();
     let dir = common::dir();

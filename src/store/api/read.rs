@@ -353,7 +353,7 @@ impl<K: Key, V: Value> ReadTable<K, V> {
     /// [`iter_in`](Self::iter_in).
     pub fn range<'k, B>(
         &self,
-        keys: impl Argument<Type: KeyBounds<'k, K, B, impl Sized>>, // For `..` or `&a..&b`, call `iter_in`.
+        keys: impl Argument<Type: KeyBounds<'k, K, B, impl Sized>>, // For `..` and references, call `iter_in`.
     ) -> Range<'static, K, V> {
         Range::within(self, KeyBounds::encode_range(Argument::itself(&keys))).into_owned()
     }

@@ -59,13 +59,15 @@ impl Store {
 
     /// [`open`](Store::open) on a thread of its own, so that the task that awaits it never blocks.
     ///
+    /// If the future is dropped, an open that has begun goes on, and the store is closed again. Until then it is locked.
+    ///
     /// # Errors
     /// The errors of `open`, and [`StoreError::NoThread`].
     pub fn open_async(at: impl Into<Placement>, options: &Options) -> RunFuture<Store> {
         open_elsewhere(Store::open, at.into(), options.clone())
     }
 
-    /// [`open_or_create`](Store::open_or_create) on a thread of its own, so that the task that awaits it never blocks.
+    /// [`open_or_create`](Store::open_or_create) in the way of [`open_async`](Store::open_async).
     ///
     /// ```
     /// # use quorate::{Options, Store};
@@ -85,6 +87,8 @@ impl Store {
     }
 
     /// [`close`](Store::close) on a thread of its own, so that the task that awaits it never blocks.
+    ///
+    /// If the future is dropped, a close that has begun goes on. Until it has ended the store is locked.
     ///
     /// # Errors
     /// The errors of `close`, and [`StoreError::NoThread`].

@@ -151,12 +151,17 @@ fn encode_bounds<A>(
 }
 
 /// Any [`RangeBounds<B>`](RangeBounds) whose bounds are [keys of the table's type](AsTableType).
+#[diagnostic::on_unimplemented(
+    message = "this call does not take `{Self}` as a range of keys of the type `{K}`",
+    note = "pass bounds of the type `{K}`, or read the range with `iter_in`"
+)]
 pub trait KeyBounds<'k, K: Key, B, How> {
     /// The bounds as bytes.
     #[doc(hidden)]
     fn encode_range(keys: &Self) -> Result<EncodedBounds, EncodeError>;
 }
 
+#[diagnostic::do_not_recommend]
 impl<'k, K: Key, B: AsTableType<'k, K, How>, How, R: RangeBounds<B>> KeyBounds<'k, K, B, How> for R {
     fn encode_range(keys: &R) -> Result<EncodedBounds, EncodeError> {
         encode_bounds(keys, |key: &B| table_key_bytes::<K, How>(key))

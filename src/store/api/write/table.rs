@@ -174,7 +174,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     /// The entries whose keys are in a range: see [`ReadTable::range`].
     pub fn range<'k, B>(
         &self,
-        keys: impl Argument<Type: KeyBounds<'k, K, B, impl Sized>>, // For `..` or `&a..&b`, call `iter_in`.
+        keys: impl Argument<Type: KeyBounds<'k, K, B, impl Sized>>, // For `..` and references, call `iter_in`.
     ) -> Range<'_, K, V> {
         Range::within(&self.read, KeyBounds::encode_range(Argument::itself(&keys)))
     }
