@@ -15,7 +15,7 @@ const NEAR_LIMIT_PERCENT: u64 = 85;
 /// Commits count as stalled, and a member as stuck, after this time without progress.
 const STANDSTILL_MAX: Duration = Duration::from_secs(5);
 /// A standby is behind if it has not had everything for this time and two polls.
-const STANDBY_LAG_MAX: Duration = Duration::from_secs(15);
+pub(crate) const STANDBY_LAG_MAX: Duration = Duration::from_secs(15);
 
 /// The default is a volume that is well.
 #[derive(Debug, Default)]

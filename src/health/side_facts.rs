@@ -17,7 +17,7 @@ pub(crate) struct SideFacts {
     pub settings_lost: Option<String>,
     /// The good slots on which they are missing or damaged.
     pub settings_lacking: usize,
-    /// The named forks whose states the volume holds, although their files are gone.
+    /// The named forks whose states the volume holds, although they have no files here.
     pub forks_missing: Vec<String>,
 }
 
@@ -39,6 +39,17 @@ pub fn of_missing_forks(names: &[String]) -> Option<Condition> {
          state, including on standbys that have its files"
     );
     Some(with_action(ConditionKind::SlotUnavailable, cause, action))
+}
+
+/// The condition of a standby that has no files of forks that the backup includes.
+pub(crate) fn of_unfetched_forks(names: &[String]) -> Option<Condition> {
+    let subject = match names {
+        [] => return None,
+        [name] => format!("the fork {name}"),
+        _ => format!("the forks {}", names.join(", ")),
+    };
+    let action = "`quorate follow` fetches a fork once it is in the bucket; if it does not arrive, check the primary";
+    Some(with_action(ConditionKind::StandbyBehind, format!("the standby has no files of {subject}"), action))
 }
 
 /// The condition of a database's standbys and subscribers that a rewind has cut off.
@@ -66,8 +77,9 @@ impl SideFacts {
         }
         let peers = self.settings.get(STALE_PEERS).into_iter().flat_map(|names| names.split(','));
         found.extend(of_stale_peers(&peers.map(|name| name.trim().into()).collect()));
-        // A standby has no backup of its own, and reports the forks that it fails to fetch.
+        // A standby has no backup of its own.
         if health.upstream.as_ref().is_some_and(|upstream| upstream.follows) {
+            found.extend(of_unfetched_forks(&self.forks_missing));
             return found;
         }
         let running = health.backup.as_ref().map(|backup| &backup.bucket);

@@ -149,12 +149,11 @@ impl Reader {
     #[doc(hidden)]
     pub fn condition_of_missing_forks(&self) -> Option<Condition> {
         let azs = self.inner.azs()?;
-        let names = side_files::missing_forks(azs, self.inner.past().named_forks().collect());
-        let mut found = [side_facts::of_missing_forks(&names)?];
-        // A standby lacks some forks on purpose, and reports those that it fails to fetch.
-        if self.health_of_log().upstream.is_some_and(|upstream| upstream.follows) {
-            return None;
-        }
+        let forks = Vec::from_iter(self.inner.past().named_forks());
+        let is_standby = !forks.is_empty() && self.health_of_log().upstream.is_some_and(|upstream| upstream.follows);
+        let names = side_files::missing_forks(azs, forks, is_standby);
+        let describe = if is_standby { side_facts::of_unfetched_forks } else { side_facts::of_missing_forks };
+        let mut found = [describe(&names)?];
         name_forks(&mut found, azs, self.is_fork());
         found.into_iter().next()
     }

@@ -85,7 +85,8 @@ impl Volume {
     }
 
     /// Opens a named fork of this volume for writing. If `options` have no keys, those of this handle are used. They may name
-    /// this volume's backup, which includes its forks, but no other. The fork does not need this handle.
+    /// this volume's backup, which includes its forks, but no other. A fork's commits never wait for the bucket, even if this
+    /// volume's commits are synchronous. The fork does not need this handle.
     ///
     /// # Errors
     /// [`ForkError::Missing`], and the errors of [`Volume::open`].

@@ -2,8 +2,8 @@
 //! command gives them their meanings.
 
 use crate::base::lsn::{Slot, SlotSet};
-use crate::base::time::micros_of;
-use crate::engine::checkpoint::fork_pin::is_left_out;
+use crate::base::time::{micros_of, wall_now};
+use crate::engine::checkpoint::fork_pin::{created_us, is_left_out};
 use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::dirs::SideDirs;
@@ -14,12 +14,13 @@ use crate::engine::slot::side::{SideCopy, SideFile, new_disks};
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::OpenError;
 use crate::health::condition::in_order;
+use crate::health::facts::STANDBY_LAG_MAX;
 use crate::health::side_facts::SideFacts;
 use crate::health::{Away, Health};
 use crate::volume::reader::Reader;
 use std::io;
 use std::path::PathBuf;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 use uuid::Uuid;
 
 #[cfg(feature = "cli")]
@@ -103,7 +104,7 @@ pub(super) fn fill_live_slots(volume: &OpenVolume) {
 }
 
 /// Adds the conditions of the settings and the named forks.
-pub(super) fn add_conditions(health: &mut Health, azs: &Azs, forks: Vec<(Uuid, String)>) {
+pub(super) fn add_conditions(health: &mut Health, azs: &Azs, mut forks: Vec<(Uuid, String)>) {
     let file = SettingsFile { volume: Some(health.volume) };
     let own = own_slots(health);
     // The sizes of these directories have just been read in this thread.
@@ -119,18 +120,24 @@ pub(super) fn add_conditions(health: &mut Health, azs: &Azs, forks: Vec<(Uuid, S
         Ok(None) | Err(SettingsError::Away) => (),
         Err(e) => facts.settings_lost = Some(e.to_string()),
     }
-    facts.forks_missing = missing_forks(azs, forks);
+    let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
+    if is_standby {
+        // A new fork may lag as long as the log may. The primary's clock gave its time, and may be ahead of this one.
+        let now_us = micros_of(wall_now());
+        forks.retain(|(id, _)| Duration::from_micros(now_us.abs_diff(created_us(*id))) > STANDBY_LAG_MAX);
+    }
+    facts.forks_missing = missing_forks(azs, forks, is_standby);
     let found = facts.conditions(health);
     health.conditions = in_order(std::mem::take(&mut health.conditions).into_iter().chain(found));
 }
 
 /// The names of those forks that should have files here, and have none.
-pub(super) fn missing_forks(azs: &Azs, mut forks: Vec<(Uuid, String)>) -> Vec<String> {
+pub(super) fn missing_forks(azs: &Azs, mut forks: Vec<(Uuid, String)>, is_standby: bool) -> Vec<String> {
     forks.retain(|(_, name)| fork_places::bytes_of(azs, name) == 0);
     if !forks.is_empty() {
         let left_out = left_out_files::read(azs);
-        // A promotion is expected to lack only the forks that the backup does not include.
-        forks.retain(|(id, _)| !(left_out.contains(id) && is_left_out(*id)));
+        // A standby, and a volume that was one, are expected to lack only the forks that the backup does not include.
+        forks.retain(|(id, _)| !(is_left_out(*id) && (is_standby || left_out.contains(id))));
     }
     forks.into_iter().map(|(_, name)| name).collect()
 }

@@ -22,6 +22,11 @@ pub fn left_out(id: Uuid) -> Uuid {
     Builder::from_bytes(id.into_bytes()).with_version(Version::Custom).into_uuid()
 }
 
+/// When the fork with this identity was created, in microseconds. An identity begins with that time, in milliseconds.
+pub fn created_us(id: Uuid) -> u64 {
+    (id.as_u128() >> 80) as u64 * 1000
+}
+
 /// Names the fork of a pin.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ForkPin {

@@ -2,7 +2,7 @@
 
 use crate::bucket::forks::name_of_fork;
 use crate::config::placement::Placement;
-use crate::engine::checkpoint::fork_pin::is_left_out;
+use crate::engine::checkpoint::fork_pin::{created_us, is_left_out};
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::format::superblock::Geometry;
@@ -22,8 +22,7 @@ pub(crate) fn inherit_note(azs: &mut Azs, geometry: &Geometry) {
     let Some(note) = parent.backup.note.filter(|_| parent.backup.fence.is_none()) else { return };
     let bucket = name_of_fork(&note.bucket, parent_of(&parent.paths).is_some(), id);
     if azs.backup.note.as_ref().is_none_or(|own| own.bucket != bucket) {
-        // An identity begins with the time of its creation, in milliseconds.
-        let told_us = (id.as_u128() >> 80) as u64 * 1000;
+        let told_us = created_us(id);
         let BackupNote { rpo, hold, late, .. } = *note;
         azs.backup.note = Some(Arc::new(BackupNote { bucket, rpo, hold, late, told_us, ..BackupNote::default() }));
     }

@@ -36,17 +36,22 @@ pub fn run(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
 
 /// The limits of an `OK`. They are not conditions, because there is nothing to fix on this volume.
 pub fn caveats(health: &Health) -> Vec<String> {
-    if health.upstream.as_ref().is_some_and(|upstream| upstream.follows) {
-        return vec!["this is a standby, so check its primary separately".into()];
-    }
     let mut caveats = Vec::new();
+    let is_locked = health.sealing.as_ref().is_some_and(|sealing| !sealing.unlocked);
+    if health.upstream.as_ref().is_some_and(|upstream| upstream.follows) {
+        caveats.push("this is a standby, so check its primary separately".into());
+        if is_locked {
+            caveats.push("the list of forks cannot be checked without the key".into());
+        }
+        return caveats;
+    }
     if let Some(lsn) = health.backup.as_ref().and_then(|backup| backup.gap_below) {
         caveats.push(format!("the backup has a gap: some states below LSN {lsn} cannot be restored"));
     }
     if health.backup.as_ref().is_some_and(|backup| backup.is_role_unknown) {
         caveats.push("no writer is running, and the bucket was not checked for a promoted standby".into());
     }
-    if health.sealing.as_ref().is_some_and(|sealing| !sealing.unlocked) {
+    if is_locked {
         let server = if health.holder.is_none() { "a stopped database server and " } else { "" };
         caveats.push(format!("{server}the list of forks cannot be checked without the key"));
     }
