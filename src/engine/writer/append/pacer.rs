@@ -1,7 +1,8 @@
-//! One budget for the background work that appends to the log: merges, freeing, cleaning and checkpoints.
+//! One budget for all background work: merges, freeing, cleaning, checkpoints and zeroing.
 //!
 //! There is one log, so a commit waits for all that was appended before it. While commits are made, background work therefore
-//! appends only in proportion to them, and in small steps. Each step is written together with the next commit.
+//! appends only in proportion to them, and in small steps. Each step is written together with the next commit. Zeros
+//! take the same disks' time, so a byte of zeros costs as much of the budget as a byte of log.
 //!
 //! Each kind of work states its *lag*: 0 if it has plenty of time, and 1 shortly before commits would have to wait for it. The
 //! higher the lag, the more bytes it gets for each byte that is committed. So it settles at the pace that keeps up, and need not

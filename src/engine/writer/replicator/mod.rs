@@ -176,7 +176,7 @@ impl Replicator {
             }
         }
         self.space.extend(&mut self.replicas, now);
-        self.zeroing.begin(&mut self.replicas);
+        self.zeroing.begin(&mut self.replicas, &self.pacer);
         self.replicas.disk.submit();
         self.expect_writes()
     }

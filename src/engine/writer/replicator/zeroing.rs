@@ -8,6 +8,9 @@
 //! which is limited by bytes, gets none. A burst, such as a database's checkpoint, is not a bulk load. Groups of medium
 //! size get zeros only while [trials](super::zero_gain) show a gain.
 //!
+//! The [pacer](crate::engine::writer::append::pacer) decides how fast the zeros advance, from the budget that all background
+//! work shares. This module decides how far, and cuts that range into jobs.
+//!
 //! On a disk with a cache, a commit's flush waits for all zeros in that cache. Slots that share their flushes therefore get
 //! small pieces in step with the log, and a flush of their own only once in a while. Other slots get larger, durable jobs.
 //! So do all slots with `stagger`: frequent pieces would keep changing the first four, which would then need three flushes.
@@ -26,6 +29,7 @@ use crate::base::lsn::{Lsn, SLOTS, Slot};
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::cursors::QuorumState;
 use crate::engine::slot::job::Job;
+use crate::engine::writer::append::pacer::{PAUSE, Pace, Pacer};
 use crate::engine::writer::replicator::replica::ReplicaSet;
 use crate::engine::writer::replicator::zero_gain::{GroupSpace, ZeroGain};
 use std::io;
@@ -43,6 +47,8 @@ const GROUPS_LEAST: u64 = 8;
 const LEAD_TIME: Duration = Duration::from_secs(1);
 /// The fewest and the most chunks that are kept zeroed.
 const LEAD_CHUNKS: (u64, u64) = (2, 32);
+/// The pacer is asked after so many bytes of log, which saves most small commits the call.
+const ASK_EVERY: u64 = 16 << 10;
 /// The most chunks of one job.
 const JOB_CHUNKS: u64 = 4;
 /// The pieces of one chunk. Smaller ones slow down the median commit, because more commits meet one. Larger ones raise the p99.
@@ -56,6 +62,7 @@ pub struct Zeroing {
     /// Commits go to four slots first.
     is_staggered: bool,
     slots: [SlotZeroing; SLOTS],
+    target: Target,
     growth: Growth,
     gain: ZeroGain,
     /// The group in flight, if its trip is measured: its bytes, its space, and when it was sent.
@@ -87,6 +94,34 @@ impl SlotZeroing {
         let is_needed = self.durable_to < tail + lead / 3;
         let is_worth = to >= self.durable_to.max(tail) + lead / 3;
         is_needed && is_worth || to.0.is_multiple_of(pg_size)
+    }
+}
+
+/// The address up to which the pacer has allowed zeros on every slot.
+#[derive(Default)]
+struct Target {
+    address: Lsn,
+    /// The pacer is asked again once the log or the time has come this far.
+    ask_at_tail: Lsn,
+    ask_at: Duration,
+}
+
+impl Target {
+    /// Moves towards `lead` bytes ahead of the log's tail. The lag is 1 if a quarter of them is missing.
+    fn advance(&mut self, tail: Lsn, lead: u64, vdl: Lsn, pacer: &Pacer, now: Duration) {
+        if tail < self.ask_at_tail && now < self.ask_at {
+            return;
+        }
+        self.ask_at_tail = tail + ASK_EVERY;
+        self.ask_at = now + PAUSE;
+        let missing = (tail + lead).0.saturating_sub(self.address.0);
+        let lag = 4.0 * missing as f64 / lead as f64;
+        let pace = pacer.pace(lag, vdl, now);
+        let bytes = pace.limit(missing as usize) as u64;
+        if pace != Pace::FullSpeed {
+            pacer.spend(bytes, lag);
+        }
+        self.address = self.address + bytes;
     }
 }
 
@@ -133,6 +168,7 @@ impl Zeroing {
             chunk,
             is_staggered,
             slots: [SlotZeroing::default(); SLOTS],
+            target: Target::default(),
             growth: Growth::default(),
             gain: ZeroGain::default(),
             timed: None,
@@ -167,7 +203,7 @@ impl Zeroing {
     }
 
     /// Begins jobs on the slots with the least zeroed space, if they have too little.
-    pub fn begin(&mut self, replicas: &mut ReplicaSet) {
+    pub fn begin(&mut self, replicas: &mut ReplicaSet, pacer: &Pacer) {
         let tail = replicas.log.tail();
         let now = replicas.now;
         let is_young = self.growth.groups < GROUPS_LEAST && tail < replicas.quorum.begin() + self.chunk / 4;
@@ -176,14 +212,16 @@ impl Zeroing {
             return;
         }
         let lead = self.growth.lead(self.chunk);
+        self.target.advance(tail, lead, replicas.tickets.vdl(), pacer, now);
+        let wanted = self.target.address;
         // Every commit comes by here, and most find enough zeros.
-        if Slot::ALL.into_iter().all(|slot| replicas.quorum.zeroed_to(slot) >= tail + lead) {
+        if Slot::ALL.into_iter().all(|slot| replicas.quorum.zeroed_to(slot) >= wanted) {
             return;
         }
         let mut order = Slot::ALL;
         order.sort_unstable_by_key(|slot| (replicas.quorum.zeroed_to(*slot), *slot));
         for slot in order {
-            if replicas.quorum.zeroed_to(slot) >= tail + lead {
+            if replicas.quorum.zeroed_to(slot) >= wanted {
                 return;
             }
             if self.slots[slot.index()].refused || replicas.quorum.is_zeroing(slot) {
@@ -195,7 +233,7 @@ impl Zeroing {
             if !in_pieces && Slot::ALL.iter().any(|s| s.az() != slot.az() && has_turn(s)) {
                 continue;
             }
-            let Some((from, to)) = self.next_range(slot, tail, tail + lead, in_pieces, replicas) else { continue };
+            let Some((from, to)) = self.next_range(slot, tail, wanted, in_pieces, replicas) else { continue };
             let pg_size = replicas.geometry.pg_size;
             let own = &mut self.slots[slot.index()];
             let flushes = !in_pieces || own.must_flush(to, tail, lead, pg_size);
@@ -289,6 +327,41 @@ mod tests {
         // The slot has rejoined on another disk.
         slot.begin(Lsn(SEGMENT), Lsn(SEGMENT + PIECE), false, Duration::ZERO);
         assert_eq!([slot.durable_to, slot.flushing_to], [Lsn(SEGMENT); 2]);
+    }
+
+    /// A merge has a deadline, and needs two bytes for each committed one. Its log needs zeros, too.
+    #[test]
+    fn zeros_share_the_budget_and_stay_ahead_in_small_steps() {
+        const LEAD: u64 = 8 << 20;
+        for commit in [4096, 12_000, 30_000] {
+            let pacer = Pacer::default();
+            let mut target = Target::default();
+            let mut tail = Lsn(1);
+            let mut unmerged = 0;
+            let mut now = Duration::ZERO;
+            target.advance(tail, LEAD, tail, &pacer, now);
+            assert_eq!(target.address, tail + LEAD);
+            for _ in 0..20_000 {
+                now += Duration::from_micros(500);
+                let vdl = tail;
+                tail = tail + commit;
+                pacer.note_commit(vdl, tail, now);
+                let before = target.address;
+                target.advance(tail, LEAD, vdl, &pacer, now);
+                assert!(target.address - before <= 128 << 10, "{commit}");
+                assert!(target.address > tail + LEAD * 2 / 3, "{commit}");
+                unmerged += 2 * commit;
+                let lag = unmerged as f64 / 8e6;
+                assert!(lag < 1.0, "{commit}");
+                let merged = pacer.pace(lag, vdl, now).limit(unmerged as usize) as u64;
+                pacer.spend(merged, lag);
+                unmerged -= merged;
+                tail = tail + merged;
+            }
+            assert!(target.address < tail + LEAD);
+            target.advance(tail, LEAD, tail, &pacer, now + Duration::from_secs(1));
+            assert_eq!(target.address, tail + LEAD, "without commits the zeros catch up");
+        }
     }
 
     #[test]
