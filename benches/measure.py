@@ -29,6 +29,7 @@ from measuring import (
     mirrors,
     pages,
     results,
+    small_store,
     store,
     volume,
 )
@@ -43,7 +44,7 @@ SUBJECTS = {
         *[failures.REPAIR, failures.BACKUP, failures.SYNCHRONOUS, failures.SLOTS],
         *[volume.ENCRYPTION, volume.OPTIONS, databases.WINDOW],
         *[engines.SUSTAINED, engines.RAM_DISKS, volume.SCALE, volume.CHURN, cluster.ENDPOINT, *cold.SUBJECTS],
-        *[store.RUNS, store.WATCHES],
+        *[store.RUNS, store.WATCHES, small_store.SMALL],
     ]
 }
 LOGS = build.TARGET / "measure"

@@ -53,6 +53,7 @@ PROGRAMS = {
     "mkfs.ext4": "install e2fsprogs",
     "pgbench": "install postgresql",
     "setpriv": "install util-linux",
+    "strip": "install binutils",
     "sysbench": "install sysbench",
     "unshare": "install util-linux",
     "wipefs": "install util-linux",
