@@ -4,6 +4,7 @@
 //! Tests then ask for its alert and its row in the manual.
 
 use crate::base::printable::steers;
+use crate::base::sort::sort_few_by_key;
 use crate::base::states::Relation;
 use std::fmt;
 use std::time::SystemTime;
@@ -242,6 +243,6 @@ pub(crate) fn in_order(all: impl IntoIterator<Item = Condition>) -> Vec<Conditio
             list.push(condition);
         }
     }
-    list.sort_by_key(|condition| (std::cmp::Reverse(condition.severity), condition.kind()));
+    sort_few_by_key(&mut list, |condition| (std::cmp::Reverse(condition.severity), condition.kind()));
     list
 }

@@ -3,6 +3,7 @@
 
 use crate::base::cold::Cold;
 use crate::base::lsn::{EpochNumber, Lsn, PageId, Slot, format};
+use crate::base::sort::sort_few_by_key;
 use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::checkpoint::page_table::{self, TableRoot};
 use crate::engine::checkpoint::pending::{self, PendingChanges};
@@ -229,7 +230,7 @@ impl LogReader {
             let lack = self.fallback.as_ref().and_then(|fallback| fallback.lack());
             faults.extend(lack.map(|e| (Slot(0), SlotFault::Bucket(e))));
         }
-        faults.sort_by_key(|(slot, _)| *slot);
+        sort_few_by_key(&mut faults, |(slot, _)| *slot);
         Err(faults)
     }
 

@@ -6,6 +6,7 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{EpochNumber, Lsn, SLOTS, Slot, SlotSet};
+use crate::base::sort::sort_few_by_key;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::quorum::{READ_QUORUM, WRITE_QUORUM};
 use std::cmp::Ordering;
@@ -128,7 +129,7 @@ pub fn choose_history(
     let voters: SlotSet = Slot::ALL.into_iter().filter(|s| slot_evidence[s.index()].is_some()).collect();
     let mut branches: Vec<PossibleHistory> =
         decisions.iter().map(|(number, h)| branch(*number, h, slot_evidence)).collect();
-    branches.sort_by_key(|b| std::cmp::Reverse(b.number));
+    sort_few_by_key(&mut branches, |b| std::cmp::Reverse(b.number));
     branches.dedup_by_key(|b| b.number);
     let whole = branches.iter().find(|b| b.apart == SlotSet::NONE).cloned();
     seeded_bug!(HighestGoesOn: whole = branches.first().map(|b| PossibleHistory { apart: SlotSet::NONE, ..b.clone() }));

@@ -2,6 +2,7 @@
 //! take no part in an open (I60 to I63, see the protocol page).
 
 use crate::base::lsn::{EpochNumber, SLOTS, Slot, SlotSet};
+use crate::base::sort::sort_few_by_key;
 use crate::base::states::Branch;
 use crate::config::options::EPOCHS_LISTED;
 use crate::engine::checkpoint::manifest::Manifest;
@@ -117,7 +118,7 @@ impl<'a> Evidence<'a> {
             in_work: in_work == Some(b.number),
         };
         let mut all: Vec<Branch> = found.all.iter().map(branch).collect();
-        all.sort_by_key(|b| !b.in_work);
+        sort_few_by_key(&mut all, |b| !b.in_work);
         all
     }
 

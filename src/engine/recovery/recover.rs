@@ -3,6 +3,7 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId, format};
+use crate::base::sort::sort_few_by_key;
 use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::checkpoint::manifest::Manifest;
 use crate::engine::checkpoint::preamble;
@@ -285,7 +286,7 @@ pub(super) fn read_manifest(
         let found = survey.faults().0;
         faults.retain(|(slot, _)| !found.iter().any(|(s, _)| s == slot));
         faults.extend(found);
-        faults.sort_by_key(|(slot, _)| *slot);
+        sort_few_by_key(&mut faults, |(slot, _)| *slot);
         lost(lsn, faults)
     })?;
     // The keys are those of this copy, whichever manifest was tried before.

@@ -2,6 +2,7 @@
 //! durable. So no commit has an unknown outcome.
 
 use crate::base::bugs::seeded_bug;
+use crate::base::sort::sort_few_by_key;
 use crate::engine::disk::connection::send_message;
 use crate::engine::format::member_message::MemberMessage;
 use crate::engine::writer::members::server::{Connection, MemberServer};
@@ -49,7 +50,7 @@ fn ready_heir(
     heirs.retain(|connection| {
         to.is_none_or(|pid| pid == connection.info.pid) && connection.heard.lock().stuck.is_none()
     });
-    heirs.sort_by_key(|connection| connection.info.tier);
+    sort_few_by_key(&mut heirs, |connection| connection.info.tier);
     for (i, heir) in heirs.iter().enumerate() {
         heir.heard.lock().answer = None;
         send_message(&heir.socket, &MemberMessage::Ping);

@@ -4,6 +4,7 @@
 //! disk. So these two get several small groups in one write. They get them at once if one of the four is late.
 
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
+use crate::base::sort::sort_few_by_key;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::cursors::QuorumState;
 use std::cmp::Reverse;
@@ -67,7 +68,7 @@ impl Stagger {
     /// because they can share a flush: four slots of two AZs need two flushes, and four of three AZs need three.
     fn ranking(&self, quorum: &QuorumState) -> [Slot; SLOTS] {
         let mut slots = Slot::ALL;
-        slots.sort_unstable_by_key(|slot| (Reverse(quorum.cursor(*slot)), self.ended[slot.az()], *slot));
+        sort_few_by_key(&mut slots, |slot| (Reverse(quorum.cursor(*slot)), self.ended[slot.az()], *slot));
         slots
     }
 
