@@ -26,6 +26,7 @@
 //!   ext4 cannot move written blocks to another offset without writing them again.
 
 use crate::base::lsn::{Lsn, SLOTS, Slot};
+use crate::base::sort::sort_few_by_key;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::cursors::QuorumState;
 use crate::engine::slot::job::Job;
@@ -47,8 +48,8 @@ const GROUPS_LEAST: u64 = 8;
 const LEAD_TIME: Duration = Duration::from_secs(1);
 /// The fewest and the most chunks that are kept zeroed.
 const LEAD_CHUNKS: (u64, u64) = (2, 32);
-/// The pacer is asked after so many bytes of log, which saves most small commits the call.
-const ASK_EVERY: u64 = 16 << 10;
+/// A step at full speed. The pacer is also asked after so many bytes of log, which saves most small commits the call.
+const STEP: u64 = 16 << 10;
 /// The most chunks of one job.
 const JOB_CHUNKS: u64 = 4;
 /// The pieces of one chunk. Smaller ones slow down the median commit, because more commits meet one. Larger ones raise the p99.
@@ -107,20 +108,26 @@ struct Target {
 }
 
 impl Target {
-    /// Moves towards `lead` bytes ahead of the log's tail. The lag is 1 if a quarter of them is missing.
+    /// Stays about `lead` bytes ahead of the log's tail. The lag is 0 with an eighth more, and 1 with an eighth less.
     fn advance(&mut self, tail: Lsn, lead: u64, vdl: Lsn, pacer: &Pacer, now: Duration) {
         if tail < self.ask_at_tail && now < self.ask_at {
             return;
         }
-        self.ask_at_tail = tail + ASK_EVERY;
+        self.ask_at_tail = tail + STEP;
         self.ask_at = now + PAUSE;
-        let missing = (tail + lead).0.saturating_sub(self.address.0);
+        self.address = self.address.max(tail + lead * 7 / 8);
+        let missing = (tail + lead * 9 / 8).0.saturating_sub(self.address.0);
         let lag = 4.0 * missing as f64 / lead as f64;
-        let pace = pacer.pace(lag, vdl, now);
-        let bytes = pace.limit(missing as usize) as u64;
-        if pace != Pace::FullSpeed {
-            pacer.spend(bytes, lag);
-        }
+        let bytes = match pacer.pace(lag, vdl, now) {
+            Pace::Wait => 0,
+            // One slow commit looks like a pause, and a burst of zeros would make the next one slow, too.
+            Pace::FullSpeed => missing.min(STEP),
+            Pace::Step(bytes) => {
+                let bytes = missing.min(bytes as u64);
+                pacer.spend(bytes, lag);
+                bytes
+            }
+        };
         self.address = self.address + bytes;
     }
 }
@@ -219,7 +226,7 @@ impl Zeroing {
             return;
         }
         let mut order = Slot::ALL;
-        order.sort_unstable_by_key(|slot| (replicas.quorum.zeroed_to(*slot), *slot));
+        sort_few_by_key(&mut order, |slot| (replicas.quorum.zeroed_to(*slot), *slot));
         for slot in order {
             if replicas.quorum.zeroed_to(slot) >= wanted {
                 return;
@@ -340,8 +347,8 @@ mod tests {
             let mut unmerged = 0;
             let mut now = Duration::ZERO;
             target.advance(tail, LEAD, tail, &pacer, now);
-            assert_eq!(target.address, tail + LEAD);
-            for _ in 0..20_000 {
+            assert_eq!(target.address, tail + LEAD * 7 / 8 + STEP);
+            for number in 0..20_000 {
                 now += Duration::from_micros(500);
                 let vdl = tail;
                 tail = tail + commit;
@@ -349,7 +356,7 @@ mod tests {
                 let before = target.address;
                 target.advance(tail, LEAD, vdl, &pacer, now);
                 assert!(target.address - before <= 128 << 10, "{commit}");
-                assert!(target.address > tail + LEAD * 2 / 3, "{commit}");
+                assert!(number < 1000 || target.address > tail + LEAD * 7 / 8 + STEP, "{commit}: the pace is too low");
                 unmerged += 2 * commit;
                 let lag = unmerged as f64 / 8e6;
                 assert!(lag < 1.0, "{commit}");
@@ -358,9 +365,9 @@ mod tests {
                 unmerged -= merged;
                 tail = tail + merged;
             }
-            assert!(target.address < tail + LEAD);
+            let before = target.address;
             target.advance(tail, LEAD, tail, &pacer, now + Duration::from_secs(1));
-            assert_eq!(target.address, tail + LEAD, "without commits the zeros catch up");
+            assert_eq!(target.address, before + STEP, "a pause brings no burst");
         }
     }
 
