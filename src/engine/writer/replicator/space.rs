@@ -21,8 +21,6 @@ pub const ALLOCATION_MAX: u64 = format::EXTENT;
 const YOUNG_STEP: u64 = 4 << 20;
 /// Space that is only of use is not taken from a disk with less free.
 const SPARED: u64 = 64 << 20;
-/// A close gives back no less than this.
-const GIVEN_BACK_LEAST: u64 = 1 << 20;
 /// The step is doubled if the space that it gave is used up within this time.
 const STEP_TIME_MIN: Duration = Duration::from_secs(1);
 
@@ -86,7 +84,10 @@ impl SpaceAhead {
         let tail = replicas.log.tail() + reserved_space(replicas.log.tail());
         // A clean close gives back only what no successor can write to, so no slot goes further.
         let most = reach(replicas.log.tail());
-        if !replicas.closing && tail + self.step / 2 >= self.target && self.target < most {
+        if replicas.log.tail() <= replicas.quorum.begin() {
+            // The last close has left this much, so a writer that only reads takes no space, and gives none back.
+            self.target = self.target.max(tail.ceil(ALLOCATION_MIN).min(most));
+        } else if !replicas.closing && tail + self.step / 2 >= self.target && self.target < most {
             if self.target > replicas.quorum.begin() && now < self.moved_at + STEP_TIME_MIN {
                 self.step = (self.step * 2).min(self.step_max);
             }
@@ -262,7 +263,7 @@ impl ReplicaSet {
         let (pg_size, epoch) = (self.geometry.pg_size, self.epoch);
         for slot in self.quorum.live().iter() {
             let to = self.quorum.allocated_to(slot).min(reach(self.quorum.vcl()));
-            if from + GIVEN_BACK_LEAST < to {
+            if from < to {
                 self.give(slot, Job::GiveBack { from, to, pg_size, epoch });
             }
         }
