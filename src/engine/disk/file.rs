@@ -178,6 +178,25 @@ impl FileDir {
         self.write_chunks(fd, offset, bytes, mode)
     }
 
+    /// The length of a superblock without the blocks of zeros at its end, if the file has those already, or gets them by
+    /// allocating. After any error it is the whole length, so that a bad sector is written, too.
+    fn len_to_write(&self, name: FileName, fd: &OwnedFd, offset: u64, bytes: &[u8]) -> usize {
+        let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| (last + 1).next_multiple_of(self.block));
+        // Other file systems are not known to make an allocation durable with the next write.
+        let is_known = || os::file_system::gains_from_zeroing(fd).is_ok_and(|is_known| is_known);
+        if used == 0 || used >= bytes.len() || self.cached.load(Ordering::Relaxed) || !is_known() {
+            return bytes.len();
+        }
+        let is_new = rustix::fs::fstat(fd).is_ok_and(|stat| stat.st_size as u64 <= offset);
+        if is_new && os::file::allocate(fd, offset, bytes.len() as u64).is_err() {
+            return bytes.len();
+        }
+        match self.read(name, offset + used as u64, bytes.len() - used) {
+            Ok(rest) if rest == bytes[used..] => used,
+            _ => bytes.len(),
+        }
+    }
+
     fn write_chunks(&self, fd: &OwnedFd, offset: u64, bytes: &[u8], mode: WriteMode) -> io::Result<()> {
         for (i, chunk) in bytes.chunks(CHUNK).enumerate() {
             let at = offset + (i * CHUNK) as u64;
@@ -408,7 +427,9 @@ impl SlotDir for FileDir {
 
     fn write_at(&self, name: FileName, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let fd = self.open(name, true)?;
-        self.write((name, &fd), offset, bytes, WriteMode::Durable)
+        let len =
+            if matches!(name, FileName::Epoch(_)) { self.len_to_write(name, &fd, offset, bytes) } else { bytes.len() };
+        self.write((name, &fd), offset, &bytes[..len], WriteMode::Durable)
     }
 
     fn allocate(&self, name: FileName, offset: u64, len: u64) -> io::Result<()> {

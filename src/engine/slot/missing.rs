@@ -23,7 +23,7 @@ const ZEROED_MAX: u64 = 2 * (format::EXTENT + format::LAL) / format::FRAME;
 /// Segments whose first group is read, to see whether they belong to this volume: the newest ones. Each keeps a
 /// descriptor.
 const SEGMENTS_MAX: usize = 16;
-/// Bytes that are read at a time while groups are verified. A longer group is read again with the rest of its frame.
+/// Bytes that are read at a time while groups are verified. A longer group is read again, as a whole.
 const PIECE: u64 = 64 << 10;
 /// How often the files are looked at, because a running writer has swapped a stripe meanwhile.
 const TRIES: usize = 8;
@@ -205,12 +205,13 @@ pub fn verified_end(dir: &dyn SlotDir, from: Lsn, to: Lsn, geometry: &Geometry, 
             at = at + sum.header.len;
             pos += sum.header.len as usize;
         }
-        let is_longer =
-            |header: group::GroupHeader| (most + 1..=frame_rest).contains(&header.len) && header.epoch == epoch;
-        match pos {
-            0 if group::decode_header(&bytes, at, geometry.seed()).is_ok_and(is_longer) => most = format::FRAME,
-            0 => break,
-            _ => most = PIECE,
+        if pos > 0 {
+            most = PIECE;
+            continue;
+        }
+        match group::decode_header(&bytes, at, geometry.seed()) {
+            Ok(header) if (most + 1..=frame_rest).contains(&header.len) && header.epoch == epoch => most = header.len,
+            _ => break,
         }
     }
     at
