@@ -40,8 +40,6 @@ pub static ON_TRANSACTION: std::sync::OnceLock<fn(&str, OwnedFd)> = std::sync::O
 pub struct Listener {
     socket: OwnedFd,
     az: PathBuf,
-    /// The AZ's directory.
-    directory: OwnedFd,
     name: String,
     /// The file under that name. A later socket may take its place.
     file: Stat,
@@ -74,7 +72,7 @@ pub fn listen(az: &Path, epoch: u64, file_mode: u32) -> io::Result<Listener> {
     Owner::of(&directory)?.take_socket(&directory, &name)?;
     rustix::net::listen(&socket, WAITING_MAX)?;
     let file = rustix::fs::statat(&directory, &name, AtFlags::SYMLINK_NOFOLLOW)?;
-    Ok(Listener { socket, az: az.to_path_buf(), directory, name, owner: file.st_uid, file })
+    Ok(Listener { socket, az: az.to_path_buf(), name, owner: file.st_uid, file })
 }
 
 /// Whether the socket of epoch `epoch` is in the AZ.
@@ -84,9 +82,10 @@ pub fn is_in(az: &Path, epoch: u64) -> bool {
 
 impl Drop for Listener {
     fn drop(&mut self) {
-        let now = rustix::fs::statat(&self.directory, &self.name, AtFlags::SYMLINK_NOFOLLOW);
-        if now.is_ok_and(|now| now.st_ino == self.file.st_ino) {
-            let _ = rustix::fs::unlinkat(&self.directory, &self.name, AtFlags::empty());
+        // A socket that stays answers nobody, and the next writer removes it.
+        let path = self.az.join(&self.name);
+        if rustix::fs::lstat(&path).is_ok_and(|now| (now.st_dev, now.st_ino) == (self.file.st_dev, self.file.st_ino)) {
+            let _ = rustix::fs::unlink(&path);
         }
     }
 }

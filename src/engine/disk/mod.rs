@@ -18,12 +18,14 @@ pub(crate) mod mount_table;
 pub(crate) mod opener;
 pub(crate) mod own_ring;
 pub(crate) mod owner;
+pub(crate) mod process_wide;
 pub(crate) mod read_rings;
 pub(crate) mod scratch_file;
 pub(crate) mod short_timeout;
 pub(crate) mod timed_reads;
 pub(crate) mod unnamed_files;
 pub(crate) mod watch;
+pub(crate) mod watch_thread;
 pub(crate) mod work_end;
 
 use crate::base::lsn::{SLOTS, Slot, SlotSet, format};

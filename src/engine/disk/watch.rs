@@ -11,6 +11,7 @@
 use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use crate::engine::disk::file_system;
 use crate::engine::disk::limits::{ProcessLimits, start_thread};
+use crate::engine::disk::watch_thread::{Subscription, subscribe};
 use crate::engine::format::file_name::FileName;
 use crate::engine::quorum::READ_QUORUM;
 use crate::engine::quorum::cursors::FenceCheck;
@@ -37,8 +38,8 @@ pub struct DirectoryWatch {
     is_beginning: Arc<AtomicBool>,
     /// When another thread was last asked for a new instance.
     asked_at: Option<Instant>,
-    /// Dropping what it holds ends the thread that listens.
-    pub listener: Arc<Mutex<Option<io::PipeWriter>>>,
+    /// Dropping what it holds ends the calls of `wake`.
+    pub listener: Arc<Mutex<Option<Subscription>>>,
     doubt: Doubt,
     /// The highest claim that was reported. Fence checks tell it from then on.
     claimed: Option<u64>,
@@ -67,7 +68,7 @@ struct WatchPlan {
 struct Instance {
     events: Arc<Watcher>,
     slots: [SlotWatch; SLOTS],
-    listener: Option<io::PipeWriter>,
+    listener: Option<Subscription>,
 }
 
 /// The state of the slots as far as events have reported it.
@@ -291,7 +292,8 @@ impl Instance {
             for (slot, directory) in slots.iter_mut().zip(&plan.directories) {
                 *slot = watch_slot(&events, directory)?;
             }
-            Ok(Instance { listener: spawn_watcher(&events, plan.clone()).ok(), events, slots })
+            let plan = plan.clone();
+            Ok(Instance { listener: subscribe(events.clone(), move || (plan.wake)()).ok(), events, slots })
         })();
         match &made {
             Ok(_) => plan.limits.over(Limit::Inotify),
@@ -312,23 +314,6 @@ fn watch_slot(events: &Watcher, directory: &Path) -> io::Result<SlotWatch> {
     // watched.
     let is_local = opened.and_then(os::file_system::name).is_ok_and(|kind| !file_system::is_remote(kind));
     Ok(SlotWatch { directory: watch.filter(|_| is_local), az, identity })
-}
-
-/// The pause after a call of `wake` in [`spawn_watcher`], because many events may come at once.
-const REST: Duration = Duration::from_millis(100);
-
-/// Calls `wake` from a thread of its own whenever there are events. The thread ends when the returned pipe is dropped.
-fn spawn_watcher(events: &Arc<Watcher>, plan: Arc<WatchPlan>) -> io::Result<io::PipeWriter> {
-    let events = events.clone();
-    let (stopped, stop) = io::pipe()?;
-    let listening = move || {
-        while events.wait(&stopped) {
-            (plan.wake)();
-            std::thread::sleep(REST);
-        }
-    };
-    start_thread("quorate-watch", 256 << 10, Duration::ZERO, listening)?;
-    Ok(stop)
 }
 
 #[cfg(test)]

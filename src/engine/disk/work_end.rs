@@ -44,11 +44,6 @@ impl WorkEnd {
         (WorkGuard(state.clone()), WorkEnd(state))
     }
 
-    /// The calling thread is the one that does the work.
-    pub fn is_own(&self) -> bool {
-        self.0.facts.lock().0 == Some(std::thread::current().id())
-    }
-
     /// Waits until `deadline` at most, and returns whether the work has ended. A thread does not wait for itself.
     pub fn wait(&self, deadline: Instant) -> bool {
         let own = Some(std::thread::current().id());
@@ -69,7 +64,7 @@ mod tests {
         assert!(!end.wait(Instant::now()));
         let (own_end, held) = (end.clone(), owned.clone());
         let thread = std::thread::spawn(move || {
-            guard.run(move || assert!(own_end.is_own() && !own_end.wait(late) && Arc::strong_count(&held) == 2));
+            guard.run(move || assert!(!own_end.wait(late) && Arc::strong_count(&held) == 2));
         });
         assert!(end.wait(late) && Arc::strong_count(&owned) == 1 && Instant::now() < late);
         thread.join().unwrap();

@@ -47,6 +47,7 @@ mod side_by_side;
 pub(crate) mod slot_files;
 pub(crate) mod submit_queue;
 pub(crate) mod superblock_io;
+mod task_queue;
 pub(crate) mod uring;
 pub(crate) mod workers;
 pub(crate) mod writer_disk;

@@ -25,6 +25,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::os::unix::fs::FileTypeExt;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -55,6 +56,8 @@ pub(crate) struct Probe {
     /// The disks below the file system.
     disks: BTreeSet<PathBuf>,
     pub file_system: &'static str,
+    /// The number of the file system.
+    pub device: u64,
     /// Alignment that direct I/O needs there; none where it is refused.
     pub direct: Option<u32>,
     /// The file system uses the page cache all the same.
@@ -75,7 +78,7 @@ fn superblock_mode(az: &Path) -> Option<u32> {
     };
     let slots = named(az.into(), "slot-").filter(|slot| slot.file_type().is_ok_and(|kind| kind.is_dir()));
     let file = slots.flat_map(|slot| named(slot.path(), "epoch-")).find_map(|file| file.metadata().ok())?;
-    Some(std::os::unix::fs::MetadataExt::mode(&file))
+    Some(file.mode())
 }
 
 impl Azs {
@@ -311,7 +314,9 @@ pub(crate) fn probe(path: &Path, allow_volatile: bool, allow_remote: bool) -> Re
     let direct = (!volatile).then_some(block);
     let stack = StorageStack::below(&dir, direct_io);
     let no_small_blocks = stack.check_small_blocks().err();
-    Ok(Probe { disks, file_system: kind, direct, cached, volatile, no_small_blocks, write_unit: stack.write_unit() })
+    let write_unit = stack.write_unit();
+    let device = fs::File::from(dir).metadata().map_err(io_at(path))?.dev();
+    Ok(Probe { disks, file_system: kind, device, direct, cached, volatile, no_small_blocks, write_unit })
 }
 
 /// How direct I/O works in an AZ. Any file in a slot's directory is asked, because a reader may make none.

@@ -74,6 +74,12 @@ impl WriterDisk for RealDisk {
         }
     }
 
+    fn close_idle_files(&mut self) {
+        if !self.is_closed {
+            self.workers.close_idle_files();
+        }
+    }
+
     fn reap(&mut self, done: &mut Vec<Completion>) {
         self.workers.completions.take(done);
     }

@@ -1,5 +1,5 @@
-//! One thread for each slot, which does all blocking calls on it except log writes. A slot that hangs holds up only its
-//! own thread.
+//! One worker for each slot, which does all blocking calls on it except log writes. A slot that hangs holds up only its
+//! own [queue](super::task_queue).
 //!
 //! An open asks several slots at once and waits for the answers ([`Fleet`]); a writer hands over jobs and gets
 //! completions.
@@ -7,7 +7,7 @@
 use crate::base::lsn::{EpochNumber, SLOTS, Slot, SlotSet};
 use crate::config::options::Options;
 use crate::engine::disk::file::FileDir;
-use crate::engine::disk::limits::{PATIENCE, ProcessLimits, start_thread};
+use crate::engine::disk::limits::ProcessLimits;
 use crate::engine::disk::opener::Opener;
 use crate::engine::disk::short_timeout::AnswerDeadline;
 use crate::engine::disk::timed_reads::{self, TimedReads};
@@ -22,25 +22,23 @@ use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::boxed_answer::BoxedAnswer;
 use crate::engine::slot::job::{self, Job, JobOutput};
 use crate::engine::slot::placement::Azs;
+use crate::engine::slot::task_queue::TaskQueue;
 use crate::engine::slot::writer_disk::{Completion, Completions, LogWrite};
 use crate::error::{OpenError, ReadError};
 use parking_lot::Mutex;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{SyncSender, sync_channel as channel};
+use std::sync::mpsc::sync_channel as channel;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
-
-/// Calls that may wait for a slot's thread. One more fails at once with `TimedOut`, because the slot must be hanging.
-const QUEUE: usize = 16;
 
 type SlotHook = Box<dyn Fn(Slot) + Send + Sync>;
 type SlotCall = Arc<dyn Fn(Slot, &dyn SlotDir) -> io::Result<BoxedAnswer> + Send + Sync>;
 type SlotAnswer = Option<io::Result<BoxedAnswer>>;
 type Task = Box<dyn FnOnce(&Arc<FileDir>) + Send>;
 
-/// The threads of the six slots.
+/// The workers of the six slots.
 pub struct Workers {
     slots: Vec<Worker>,
     pub completions: Arc<Completions>,
@@ -59,39 +57,38 @@ pub struct Workers {
 
 struct Worker {
     dir: Arc<FileDir>,
-    /// Not a channel of crossbeam, which yields before it sleeps. Beside a busy process each yield costs milliseconds.
-    tasks: SyncSender<Task>,
+    tasks: TaskQueue,
     /// A call was not answered in time, and none has ended since. The slot is not asked while that is so.
     hangs: Arc<AtomicBool>,
     /// The slot has not answered in time during this open. It is not asked again by it, so that an open waits for
     /// hanging slots only once.
     silent: AtomicBool,
-    end: WorkEnd,
+}
+
+impl Worker {
+    /// False if too many tasks are waiting, so that the slot must be hanging.
+    fn send(&self, task: Task) -> bool {
+        let dir = self.dir.clone();
+        let hangs = self.hangs.clone();
+        self.tasks.push(Box::new(move || {
+            task(&dir);
+            hangs.store(false, Ordering::SeqCst);
+        }))
+    }
 }
 
 impl Workers {
-    /// Starts a thread for each directory. The threads end when this is dropped. They are waited for a limited time,
-    /// because one may hang.
-    pub fn start(directories: [PathBuf; SLOTS], block: usize, buffered: bool, io_uring: bool) -> io::Result<Workers> {
+    /// Starts a worker for each directory. A drop waits for their tasks only for a limited time, because one may hang.
+    fn start(azs: &Azs, io_uring: bool) -> io::Result<Workers> {
         let mut slots = Vec::with_capacity(SLOTS);
         let reads = timed_reads::ReadPool::new(io_uring);
         let punching = Arc::<Mutex<()>>::default();
-        for (i, path) in directories.into_iter().enumerate() {
-            let mut dir = FileDir::new(path, block, buffered, TimedReads::new(&reads));
+        for slot in Slot::ALL {
+            let mut dir = FileDir::new(azs.slot(slot), azs.block() as usize, azs.buffered(), TimedReads::new(&reads));
             dir.punching = punching.clone();
-            let dir = Arc::new(dir);
-            let (tasks, queue) = channel::<Task>(QUEUE);
-            let hangs = Arc::new(AtomicBool::new(false));
-            let (own_dir, own_hangs) = (dir.clone(), hangs.clone());
-            let work = move || {
-                for task in queue {
-                    task(&own_dir);
-                    own_hangs.store(false, Ordering::SeqCst);
-                }
-            };
-            let (guard, end) = WorkEnd::new();
-            start_thread(&format!("quorate-{i}"), 256 << 10, PATIENCE, move || guard.run(work))?;
-            slots.push(Worker { dir, tasks, hangs, silent: AtomicBool::new(false), end });
+            let file_system = azs.probes[slot.az()].as_ref().map(|probe| probe.device);
+            let tasks = TaskQueue::new(slot, file_system, reads.limits.clone())?;
+            slots.push(Worker { dir: Arc::new(dir), tasks, hangs: Arc::default(), silent: AtomicBool::new(false) });
         }
         let (completions, opened) = (Arc::new(Completions::default()), AtomicBool::new(false));
         Ok(Workers {
@@ -125,18 +122,25 @@ impl Workers {
         let mut closing = Vec::new();
         for worker in &self.slots {
             worker.dir.patient.store(false, Ordering::Relaxed);
-            if worker.end.is_own() {
+            if worker.tasks.is_own() {
                 worker.dir.close(deadline);
                 continue;
             }
             let (guard, end) = WorkEnd::new();
-            let is_sent = worker.tasks.try_send(Box::new(move |dir| guard.run(|| dir.close(deadline)))).is_ok();
+            let is_sent = worker.send(Box::new(move |dir| guard.run(|| dir.close(deadline))));
             if is_sent && !worker.hangs.load(Ordering::SeqCst) {
                 closing.push((worker, end));
             }
         }
         for (worker, _) in closing.iter().filter(|(_, end)| !end.wait(deadline)) {
             worker.hangs.store(true, Ordering::SeqCst);
+        }
+    }
+
+    /// Has the slots close the files that an idle volume does not need.
+    pub fn close_idle_files(&self) {
+        for worker in self.slots.iter().filter(|worker| worker.dir.has_idle_files() && worker.tasks.is_empty()) {
+            worker.send(Box::new(|dir| dir.close_idle_files()));
         }
     }
 
@@ -152,7 +156,7 @@ impl Workers {
             let result = write(dir);
             completions.push(Completion::Wrote { slot, result });
         });
-        if self.slots[slot.index()].tasks.try_send(task).is_err() {
+        if !self.slots[slot.index()].send(task) {
             // Not by `push`, because the caller may be the engine.
             let result = Err(io::ErrorKind::TimedOut.into());
             self.completions.done.lock().push(Completion::Wrote { slot, result });
@@ -174,7 +178,7 @@ impl Workers {
             }
             completions.push(Completion::Job { slot, kind, output });
         });
-        if self.slots[slot.index()].tasks.try_send(task).is_err() {
+        if !self.slots[slot.index()].send(task) {
             // Not by `push`, which would run the engine: the caller is the engine.
             let output = Err(io::ErrorKind::TimedOut.into());
             self.completions.done.lock().push(Completion::Job { slot, kind, output });
@@ -198,7 +202,7 @@ impl Workers {
             });
             let worker = &self.slots[slot.index()];
             let silent = worker.silent.load(Ordering::SeqCst) && !self.opened.load(Ordering::SeqCst);
-            if !silent && !worker.hangs.load(Ordering::SeqCst) && worker.tasks.try_send(task).is_ok() {
+            if !silent && !worker.hangs.load(Ordering::SeqCst) && worker.send(task) {
                 waiting += 1;
             }
             out[slot.index()] = Some(Err(io::ErrorKind::TimedOut.into()));
@@ -219,7 +223,7 @@ impl Workers {
                 worker.silent.store(true, Ordering::SeqCst);
                 // The call may have ended just now. Then this task takes the mark away.
                 if !worker.hangs.swap(true, Ordering::SeqCst) {
-                    let _ = worker.tasks.try_send(Box::new(|_| ()));
+                    worker.send(Box::new(|_| ()));
                 }
             }
         }
@@ -234,11 +238,18 @@ impl Drop for Workers {
             // A thread of the parent may have held a queue's lock when this process was forked.
             std::mem::forget(std::mem::take(&mut self.slots));
         }
-        // A thread keeps its slot's files open until it has ended. It ends when its queue is dropped here.
-        let working = self.slots.drain(..).filter(|worker| !worker.hangs.load(Ordering::SeqCst));
-        let ends: Vec<WorkEnd> = working.map(|worker| worker.end).collect();
+        // A task keeps its slot's files open until it has ended.
+        let mut closing = Vec::new();
+        for Worker { dir, tasks, hangs, .. } in self.slots.drain(..) {
+            let (guard, end) = WorkEnd::new();
+            // Closing a file may hang, too.
+            let is_sent = tasks.push(Box::new(move || guard.run(|| drop(dir))));
+            if is_sent && !hangs.load(Ordering::SeqCst) && !tasks.is_own() {
+                closing.push(end);
+            }
+        }
         let deadline = Instant::now() + FILES_CLOSED_MAX;
-        for end in ends {
+        for end in closing {
             end.wait(deadline);
         }
     }
@@ -305,8 +316,7 @@ impl VolumeAccess for Workers {
 
 /// Starts the workers of a volume that is being opened.
 pub(crate) fn start(azs: &Azs, options: &Options) -> Result<Arc<Workers>, OpenError> {
-    let mut workers = Workers::start(azs.slots(), azs.block() as usize, azs.buffered(), options.io_uring)
-        .map_err(OpenError::no_thread)?;
+    let mut workers = Workers::start(azs, options.io_uring).map_err(OpenError::no_thread)?;
     workers.leave_out(azs.silent);
     for slot in &workers.slots {
         slot.dir.mode.store(azs.file_mode, Ordering::Relaxed);
@@ -326,9 +336,7 @@ mod tests {
 
     #[test]
     fn a_slot_that_was_silent_once_is_left_out_for_the_rest_of_the_open() {
-        let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
-        let directories = Slot::ALL.map(|s| temp.path().join(format!("slot-{s}")));
-        let workers = Workers::start(directories, 4096, false, false).unwrap();
+        let workers = Workers::start(&Azs::none(), false).unwrap();
         let answered = |workers: &Workers| -> SlotSet {
             let begun = Instant::now();
             let answers = workers.each(SlotSet::ALL, |_, _| Ok(()));

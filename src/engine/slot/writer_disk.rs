@@ -33,6 +33,8 @@ pub(crate) trait WriterDisk: Send {
     fn close(&mut self) -> Option<WorkEnd> {
         None
     }
+    /// The volume has nothing to do for a while.
+    fn close_idle_files(&mut self) {}
     /// A successor's claim is known without a fence check.
     fn has_seen_claim(&mut self) -> bool {
         false

@@ -10,6 +10,8 @@ use std::time::Duration;
 
 /// How often a checkpoint that waits is looked at.
 const CHECKPOINT: Duration = Duration::from_millis(2);
+/// A volume is idle if nothing is due for this long.
+const IDLE_MIN: Duration = Duration::from_secs(5);
 
 /// Runs until the volume is closed.
 pub(super) fn run(w: &Writer, surroundings: &Surroundings) {
@@ -18,6 +20,9 @@ pub(super) fn run(w: &Writer, surroundings: &Surroundings) {
             let begun = w.background.begun();
             w.forks.sweep(surroundings.azs.as_ref());
             let most = w.conditions.after_turn(|| w.housekeep(), surroundings);
+            if most.is_none_or(|most| most >= IDLE_MIN) {
+                w.replicator().close_idle_files();
+            }
             if !w.background.sleep(most, begun) {
                 return;
             }

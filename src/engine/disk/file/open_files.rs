@@ -47,6 +47,13 @@ pub(crate) struct DeviceFlush {
     pub file: Arc<OwnedFd>,
 }
 
+impl OpenFile {
+    /// No call uses it, and neither commits nor page reads will.
+    fn is_idle(&self, name: FileName) -> bool {
+        matches!(name, FileName::Epoch(_) | FileName::Reserve) && Arc::strong_count(&self.fd) == 1
+    }
+}
+
 impl OpenFiles {
     pub(super) fn get(&mut self, name: FileName) -> Option<Arc<OwnedFd>> {
         self.clock += 1;
@@ -84,6 +91,17 @@ impl OpenFiles {
 }
 
 impl FileDir {
+    pub fn has_idle_files(&self) -> bool {
+        self.files.lock().open.iter().any(|(name, file)| file.is_idle(*name))
+    }
+
+    /// Closes the files that a volume needs only while it changes.
+    pub fn close_idle_files(&self) {
+        let idle = Vec::from_iter(self.files.lock().open.extract_if(|name, file| file.is_idle(*name)));
+        // Without the lock, because a disk may hang.
+        drop(idle);
+    }
+
     /// Opens a file for direct reads and writes, or returns the descriptor that is open already.
     pub fn open(&self, name: FileName, create: bool) -> io::Result<Arc<OwnedFd>> {
         self.open_within(name, create, self.patience())

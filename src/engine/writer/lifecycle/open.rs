@@ -13,6 +13,7 @@ use crate::base::lsn::{Lsn, Slot};
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::disk::control_socket::{self, ControlServer};
+use crate::engine::disk::watch_thread::Subscription;
 use crate::engine::disk::work_end::WorkEnd;
 use crate::engine::reader::parent::base_of;
 use crate::engine::recovery::choose::explain;
@@ -73,7 +74,7 @@ struct RealParts {
     az_files: Arc<AzFiles>,
     replacing: Mutex<()>,
     /// Dropping this stops the thread that watches the directories.
-    listener: Arc<Mutex<Option<std::io::PipeWriter>>>,
+    listener: Arc<Mutex<Option<Subscription>>>,
     /// The end of the background thread.
     background: WorkEnd,
 }

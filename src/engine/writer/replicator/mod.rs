@@ -261,6 +261,11 @@ impl Replicator {
         self.replicas.disk.close()
     }
 
+    /// See [`WriterDisk::close_idle_files`].
+    pub fn close_idle_files(&mut self) {
+        self.replicas.disk.close_idle_files();
+    }
+
     /// From now on repair asks for groups that no slot has by this channel.
     pub fn fetch_by(&mut self, fetcher: crossbeam_channel::Sender<LogPart>) {
         self.repair.fetcher = Some(fetcher);

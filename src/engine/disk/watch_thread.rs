@@ -1,0 +1,125 @@
+//! The thread that wakes idle volumes when their directories change. One serves all volumes of the process.
+//!
+//! A system without a descriptor to wait for lists the directories instead. That may hang with a disk, so each volume has a
+//! thread of its own there.
+
+use crate::engine::disk::limits::start_thread;
+use crate::engine::disk::opener::Opener;
+use crate::engine::disk::process_wide::ProcessWide;
+use crate::health::panics;
+use crate::os::watch::Watcher;
+use parking_lot::Mutex;
+use rustix::event::{PollFd, PollFlags, poll};
+use std::io::{self, PipeReader, PipeWriter, Read, Write};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The pause after a volume was woken, because many events may come at once.
+const REST: Duration = Duration::from_millis(100);
+
+static THREAD: ProcessWide<(), WatchThread> = ProcessWide::new();
+
+struct Subscriber {
+    events: Arc<Watcher>,
+    wake: Box<dyn Fn() + Send + Sync>,
+}
+
+#[derive(Default)]
+struct Subscribers {
+    all: Vec<Arc<Subscriber>>,
+    /// The pipe holds a byte, which tells the thread that `all` has changed.
+    is_changed: bool,
+}
+
+/// Dropping it ends the thread.
+struct WatchThread {
+    subscribers: Arc<Mutex<Subscribers>>,
+    changed: PipeWriter,
+    opener: Opener,
+}
+
+/// Dropping it ends the calls for one volume.
+pub struct Subscription {
+    thread: Arc<WatchThread>,
+    own: Arc<Subscriber>,
+}
+
+/// Has `wake` called whenever `events` has some.
+pub fn subscribe(events: Arc<Watcher>, wake: impl Fn() + Send + Sync + 'static) -> io::Result<Subscription> {
+    let thread = THREAD.get_or_make(events.descriptor().map(drop), WatchThread::start)?;
+    let own = Arc::new(Subscriber { events, wake: Box::new(wake) });
+    thread.change(|all| all.push(own.clone()));
+    Ok(Subscription { thread, own })
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        // A forked child shares the pipe with the thread of its parent.
+        if self.thread.opener.is_here() {
+            self.thread.change(|all| all.retain(|other| !Arc::ptr_eq(other, &self.own)));
+        }
+    }
+}
+
+impl WatchThread {
+    fn start() -> io::Result<WatchThread> {
+        let (pipe, changed) = io::pipe()?;
+        let subscribers = Arc::<Mutex<Subscribers>>::default();
+        let own = subscribers.clone();
+        start_thread("quorate-watch", 256 << 10, Duration::ZERO, move || run(&own, &pipe))?;
+        Ok(WatchThread { subscribers, changed, opener: Opener::new() })
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Vec<Arc<Subscriber>>)) {
+        let mut subscribers = self.subscribers.lock();
+        change(&mut subscribers.all);
+        if !subscribers.is_changed {
+            // The pipe is empty, and the thread keeps its end open for as long as this one is.
+            subscribers.is_changed = (&self.changed).write_all(b"+").is_ok();
+        }
+    }
+}
+
+fn run(subscribers: &Mutex<Subscribers>, mut pipe: &PipeReader) {
+    loop {
+        let all = subscribers.lock().all.clone();
+        let ready = wait(&all, pipe);
+        let has_events = ready.as_ref().is_ok_and(|ready| !ready.is_empty());
+        let must_rest = has_events || ready.is_err();
+        for subscriber in ready.into_iter().flatten() {
+            // A panic becomes a condition, and the other volumes keep their thread.
+            drop(panics::caught(&subscriber.wake));
+        }
+        drop(all);
+        if must_rest {
+            std::thread::sleep(REST);
+        }
+        if is_readable(pipe) {
+            let mut subscribers = subscribers.lock();
+            if pipe.read_exact(&mut [0]).is_err() {
+                return;
+            }
+            subscribers.is_changed = false;
+        }
+    }
+}
+
+/// Waits until the pipe is readable or subscribers have events, and returns those.
+fn wait<'a>(all: &'a [Arc<Subscriber>], pipe: &PipeReader) -> io::Result<Vec<&'a Subscriber>> {
+    if let [only] = all
+        && only.events.descriptor().is_none()
+    {
+        return Ok(if only.events.wait(pipe) { vec![&**only] } else { Vec::new() });
+    }
+    let descriptors = Vec::from_iter(all.iter().filter_map(|subscriber| subscriber.events.descriptor()));
+    let mut polled = Vec::from_iter(descriptors.iter().map(|descriptor| PollFd::new(descriptor, PollFlags::IN)));
+    polled.push(PollFd::new(pipe, PollFlags::IN));
+    rustix::io::retry_on_intr(|| poll(&mut polled, None))?;
+    let ready = all.iter().zip(&polled).filter(|(_, polled)| !polled.revents().is_empty());
+    Ok(ready.map(|(subscriber, _)| &**subscriber).collect())
+}
+
+/// The pipe has a byte, or its other end is closed.
+fn is_readable(pipe: &PipeReader) -> bool {
+    poll(&mut [PollFd::new(pipe, PollFlags::IN)], Some(&Default::default())).is_ok_and(|ready| ready > 0)
+}
