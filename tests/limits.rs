@@ -124,6 +124,44 @@ fn without_new_threads_an_idle_volume_takes_the_next_commit() {
 }
 
 #[test]
+fn without_new_threads_volumes_take_turns_and_one_can_close() {
+    let Some(at) = alone(without_new_threads_volumes_take_turns_and_one_can_close) else { return };
+    let (options, events) = with_events();
+    let create = |number: u32| {
+        let at = at.join(number.to_string());
+        std::fs::create_dir(&at).unwrap();
+        Volume::create(at, &options).unwrap()
+    };
+    let first = create(0);
+    let others = [1, 2, 3].map(create);
+    // The threads that the first volume has started must outlive it.
+    first.close().unwrap();
+    let start = std::sync::Barrier::new(others.len() + 1);
+    std::thread::scope(|scope| {
+        for volume in &others {
+            scope.spawn(|| {
+                start.wait();
+                for round in 0..10 {
+                    let mut mtr = volume.begin();
+                    for _ in 0..30 {
+                        let page = mtr.alloc().unwrap();
+                        mtr.put(page, vec![round; 16 << 10]);
+                    }
+                    mtr.commit().unwrap().wait().unwrap();
+                }
+            });
+        }
+        limit(Resource::Nproc, 1);
+        start.wait();
+    });
+    assert!(std::thread::Builder::new().spawn(|| ()).is_err());
+    for volume in others {
+        no_slot_left(&volume, &events);
+        volume.close().unwrap();
+    }
+}
+
+#[test]
 fn without_locked_memory_pages_are_read_in_another_way() {
     let Some(at) = alone(without_locked_memory_pages_are_read_in_another_way) else { return };
     limit(Resource::Memlock, 64 << 10);

@@ -62,6 +62,7 @@ mod repair;
 mod rescue;
 mod rewind;
 mod slots;
+mod small_stores;
 mod tables;
 mod takeover;
 mod tasks;
