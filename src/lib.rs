@@ -6,10 +6,21 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 // loom's models include their files by path: see tests/loom/main.rs. A plain `cfg` would show up in every label.
 #![cfg_attr(quorate_loom, cfg(false))]
-// Dead code is found by the build with all features.
+// The default build and the build with all features have no dead code. Those in between have some.
 #![cfg_attr(
-    not(all(feature = "sim", feature = "sqlite", feature = "mount", feature = "backup")),
-    allow(dead_code, reason = "some code is needed only by a feature that is off")
+    all(
+        any(
+            test,
+            quorate_posix,
+            not(target_os = "linux"),
+            not(feature = "io-uring"),
+            feature = "backup",
+            feature = "sqlite",
+            feature = "mount"
+        ),
+        not(all(feature = "sim", feature = "sqlite", feature = "mount", feature = "cli"))
+    ),
+    allow(dead_code, reason = "the code of a feature may serve another one that is off")
 )]
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, reason = "a failing test shows the line"))]
 

@@ -48,6 +48,7 @@ pub(crate) fn utc(wall_us: u64) -> String {
 }
 
 /// Like [`utc`], with microseconds.
+#[cfg(any(test, feature = "backup"))]
 pub(crate) fn utc_exact(wall_us: u64) -> String {
     utc(wall_us).replace('Z', &format!(".{:06}Z", wall_us % 1_000_000))
 }

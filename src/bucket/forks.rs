@@ -1,8 +1,12 @@
 //! The part of a bucket that has the backup of a named fork.
 
+#[cfg(feature = "backup")]
 use crate::bucket::{Bucket, ObjectStore};
+#[cfg(feature = "backup")]
 use std::io;
+#[cfg(feature = "backup")]
 use std::ops::Range;
+#[cfg(feature = "backup")]
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -16,6 +20,7 @@ pub(crate) fn name_of_fork(parent: &str, is_parent_fork: bool, id: Uuid) -> Stri
     format!("{root}/{}", place(id))
 }
 
+#[cfg(feature = "backup")]
 impl Bucket {
     /// The bucket of a fork in this one's family. Forks of forks lie beside their parents.
     pub(crate) fn of_fork(&self, id: Uuid) -> Bucket {
@@ -29,17 +34,20 @@ impl Bucket {
     }
 }
 
+#[cfg(feature = "backup")]
 struct Prefixed {
     store: Arc<dyn ObjectStore>,
     prefix: String,
 }
 
+#[cfg(feature = "backup")]
 impl Prefixed {
     fn full(&self, name: &str) -> String {
         format!("{}{name}", self.prefix)
     }
 }
 
+#[cfg(feature = "backup")]
 impl ObjectStore for Prefixed {
     fn create(&self, name: &str, bytes: &[u8]) -> io::Result<bool> {
         self.store.create(&self.full(name), bytes)

@@ -49,6 +49,7 @@ pub struct Bucket {
     /// [`Bucket::url`] makes the same bucket of the name.
     is_url: bool,
     /// The bucket of the family, if this one is a fork's.
+    #[cfg_attr(not(feature = "backup"), allow(dead_code, reason = "only the backup of a fork has one"))]
     root: Option<Arc<Bucket>>,
 }
 

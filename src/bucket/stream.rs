@@ -2,7 +2,9 @@
 
 use crate::base::printable::printable;
 use crate::bucket::ObjectStore;
-use crate::bucket::trouble::{text_of, trouble};
+#[cfg(feature = "backup")]
+use crate::bucket::trouble::text_of;
+use crate::bucket::trouble::trouble;
 use bytes::{Buf, BufMut};
 use parking_lot::Mutex;
 use std::io::{self, ErrorKind, Read, Write};
@@ -12,10 +14,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The most bytes of a frame: a piece, and its name.
 const FRAME_MAX: usize = 12 << 20;
 /// The same before the other side has shown its token.
+#[cfg(feature = "backup")]
 const HELLO_MAX: usize = 8 << 10;
 /// The same for the answer to the token. Text before that answer, even one byte, reads as a higher length.
 const WELCOME_MAX: usize = 2 << 10;
 /// The most names of a list. Fewer are sent if they do not fit into a frame, which has room for a thousand paths.
+#[cfg(feature = "backup")]
 const LIST_MAX: usize = 128_000;
 const VERSION: u64 = 1;
 
@@ -28,6 +32,7 @@ pub(crate) const REMOVE: u8 = 5;
 /// The kinds of answers. `NO` says that a name exists for `CREATE`, and that it does not for `READ`.
 const YES: u8 = 16;
 const NO: u8 = 17;
+#[cfg(feature = "backup")]
 const FAILED: u8 = 18;
 const REFUSED: u8 = 19;
 
@@ -191,6 +196,7 @@ impl ObjectStore for StreamStore {
 }
 
 /// Answers requests until the stream ends. `allow` gets the token, each request, and the bytes that it moves.
+#[cfg(feature = "backup")]
 pub(crate) fn answer_all(
     store: &dyn ObjectStore,
     stream: &mut (impl Read + Write),
@@ -218,12 +224,14 @@ pub(crate) fn answer_all(
 }
 
 /// The text of another store's error may have a path of this machine, so only its kind is sent.
+#[cfg(feature = "backup")]
 fn failed(error: io::Error) -> Message {
     let why = text_of(&error).map_or_else(|| error.kind().to_string(), String::from);
     let place = FAILURES.iter().position(|kind| *kind == error.kind()).map_or(0, |index| index as u64 + 1);
     Message { numbers: [place, 0], ..Message::new(FAILED, &format!("the remote side's storage failed: {why}")) }
 }
 
+#[cfg(feature = "backup")]
 fn answer(store: &dyn ObjectStore, request: &Message) -> io::Result<Message> {
     let ([a, b], name) = (request.numbers, request.text.as_str());
     Ok(match request.kind {

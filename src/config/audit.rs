@@ -5,7 +5,9 @@ use crate::base::printable::hex;
 use crate::health::event::Action;
 use parking_lot::Mutex;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io::{self, Write};
+#[cfg(feature = "backup")]
+use std::io::{BufRead, BufReader, Read};
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -66,6 +68,7 @@ impl Audit {
     ///
     /// # Errors
     /// `InvalidData` names the first line that does not follow from the one before, or says that lines are missing.
+    #[cfg(feature = "backup")]
     pub fn verify(&self, witnessed: Option<[u8; 32]>) -> io::Result<u64> {
         let wrong = |why: String| io::Error::new(io::ErrorKind::InvalidData, format!("{}: {why}", self.0.0.display()));
         let (mut lines, mut previous, mut count) = (BufReader::new(File::open(&self.0.0)?), [0; 32], 0);
@@ -85,6 +88,7 @@ impl Audit {
     }
 
     /// The hash of the last line; zeros in an empty file.
+    #[cfg(feature = "backup")]
     pub(crate) fn newest(&self) -> io::Result<[u8; 32]> {
         self.locked(|file| Ok(last_line(file)?.1))
     }

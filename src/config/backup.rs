@@ -25,6 +25,7 @@ pub(crate) fn lease_of(millis: u128) -> Duration {
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug)]
+#[cfg_attr(not(feature = "backup"), allow(dead_code, reason = "only a shipper reads most fields"))]
 pub struct Backup {
     pub(crate) bucket: Bucket,
     pub(crate) rpo: Duration,

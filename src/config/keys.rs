@@ -1,14 +1,17 @@
 //! The keys that a user holds.
 
+#[cfg(feature = "encrypt")]
 use crate::base::printable::readable;
 use crate::base::secret::Secret;
 use crate::error::KeyError;
 use crate::health::KeyUse;
 use std::fmt;
 use std::sync::Arc;
+#[cfg(feature = "encrypt")]
 use std::time::Duration;
 
 /// The time in which a provider must answer.
+#[cfg(feature = "encrypt")]
 pub(crate) const ANSWER_MAX: Duration = Duration::from_secs(10);
 
 /// A key that is kept elsewhere, such as in a key management service. It wraps the volume's data key.
@@ -93,8 +96,10 @@ impl fmt::Debug for Keys {
 }
 
 /// A provider with a time limit.
+#[cfg(feature = "encrypt")]
 struct Timed(Arc<dyn KeyProvider>);
 
+#[cfg(feature = "encrypt")]
 fn in_time<R: Send + 'static>(call: impl FnOnce() -> Result<R, KeyFault> + Send + 'static) -> Result<R, KeyFault> {
     let (answer, answered) = crossbeam_channel::bounded(1);
     let run = move || drop(answer.send(crate::base::secret::without_traces(call)));
@@ -105,6 +110,7 @@ fn in_time<R: Send + 'static>(call: impl FnOnce() -> Result<R, KeyFault> + Send 
     answered.recv_timeout(ANSWER_MAX).map_err(silent)?
 }
 
+#[cfg(feature = "encrypt")]
 impl KeyProvider for Timed {
     fn id(&self) -> String {
         self.0.id()

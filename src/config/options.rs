@@ -80,10 +80,12 @@ pub struct Options {
     pub(crate) file_mode: u32,
     pub(crate) backup: Option<Backup>,
     pub(crate) upstream: Option<Bucket>,
+    #[cfg(feature = "backup")]
     pub(crate) poll: (Duration, Duration),
     /// A member of a synchronous volume also sees log that the bucket lacks, because it ships that for a switch.
     pub(crate) sees_unshipped: bool,
     /// A former primary becomes a standby only if the bucket has all commits that it has acknowledged.
+    #[cfg(feature = "backup")]
     pub(crate) keeps_acknowledged: bool,
     pub(crate) audit: Option<Audit>,
 }
@@ -163,7 +165,9 @@ impl Default for Options {
             backup: None,
             upstream: None,
             sees_unshipped: false,
+            #[cfg(feature = "backup")]
             keeps_acknowledged: false,
+            #[cfg(feature = "backup")]
             poll: (Duration::from_secs(1), Duration::from_secs(1)),
             audit: None,
         }
@@ -569,6 +573,7 @@ impl Options {
     }
 
     /// The bucket and the lease, if the options ask for synchronous commit.
+    #[cfg(feature = "backup")]
     pub(crate) fn synchronous_bucket(&self) -> Option<(&Bucket, Duration)> {
         self.backup.as_ref().and_then(|backup| Some((&backup.bucket, backup.mode??)))
     }

@@ -22,14 +22,17 @@ pub(crate) const FIND_SPACE: &str = "find room for";
 /// Begins the trouble in a backup's note if only pruning has failed.
 pub(crate) const NOT_DELETED: &str = "old objects cannot be deleted: ";
 /// A part of the cause of a failed drill, if it has found a difference.
+#[cfg(feature = "backup")]
 pub(crate) const DIFFERS: &str = "differs between the backup and the volume";
 
 /// Whether [`Health::ended`](crate::Health::ended) reports a close.
+#[cfg(feature = "cli")]
 pub fn is_closed(ended: &str) -> bool {
     ended == CLOSED
 }
 
 /// Whether the cause of a failed drill is a difference.
+#[cfg(feature = "cli")]
 pub fn is_difference(cause: &str) -> bool {
     cause.contains(DIFFERS)
 }

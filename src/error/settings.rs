@@ -1,5 +1,6 @@
 //! The errors of reading and changing a volume's settings.
 
+#[cfg(feature = "cli")]
 use std::io;
 
 /// Why the settings were not read or changed.
@@ -13,16 +14,20 @@ pub enum SettingsError {
          delete the file `settings` in each slot's directory, and set them again with `quorate settings`"
     )]
     Damaged,
+    #[cfg(feature = "cli")]
     #[error("the settings were not changed: fewer than four slots can be used; reconnect a missing disk")]
     TooFew,
+    #[cfg(feature = "cli")]
     #[error(
         "the settings cannot be locked, possibly because another change is hung: {0}; `quorate info` shows each slot"
     )]
     Locked(io::Error),
     #[error("the settings were not changed: they could not be decoded again; please report this bug")]
     Undecodable,
+    #[cfg(feature = "cli")]
     #[error("the settings were not changed: {0}; `quorate info` shows each slot")]
     NotChanged(io::Error),
+    #[cfg(feature = "cli")]
     #[error("the settings may or may not have been changed: {0}; `quorate info` shows each slot")]
     InDoubt(io::Error),
 }

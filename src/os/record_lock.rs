@@ -1,5 +1,6 @@
 //! Locks on ranges of a file by `fcntl`. Those of a process work in the same way on all systems.
 
+#[cfg(feature = "sqlite")]
 use std::fs::File;
 use std::io;
 use std::ops::Range;
@@ -15,12 +16,14 @@ pub(crate) enum RangeLock {
 
 /// Sets a lock of this process, which no child inherits. It ends when the process closes any descriptor of the file. False
 /// if another process is in the way. A file system without such locks refuses nobody.
+#[cfg(feature = "sqlite")]
 pub(crate) fn set_for_process(file: &File, kind: RangeLock, range: Range<i64>) -> bool {
     let set = call(file, libc::F_SETLK, kind, range.start, range.end - range.start);
     !set.is_err_and(|e| matches!(e.raw_os_error(), Some(libc::EAGAIN | libc::EACCES)))
 }
 
 /// One lock that another process has within the range.
+#[cfg(feature = "sqlite")]
 pub(crate) fn lock_in(file: &File, range: Range<i64>) -> Option<Range<i64>> {
     call(file, libc::F_GETLK, RangeLock::Sole, range.start, range.end - range.start).ok()?
 }

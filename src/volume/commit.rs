@@ -77,6 +77,7 @@ impl Commit {
     }
 
     /// It promises only that the writes stay, as `fsync` does. So it sends no request to a bucket that has them all.
+    #[cfg(any(feature = "sqlite", feature = "mount"))]
     pub(crate) fn only_durable(mut self) -> Commit {
         self.awaited.is_confirmed = false;
         self

@@ -375,6 +375,7 @@ impl Member {
     }
 
     /// The redo point of the last rewind that the member has followed.
+    #[cfg(feature = "sqlite")]
     pub(crate) fn rewound_at(&self) -> Lsn {
         let own = self.inner().writer().map_or(Lsn::NONE, |volume| volume.writer.timeline.retention().last_rewind());
         self.inner().follower.shown().rewound_at.max(own)

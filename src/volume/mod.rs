@@ -10,6 +10,7 @@ pub(crate) mod feed;
 mod forks;
 pub(crate) mod history;
 pub(crate) mod member;
+#[cfg(feature = "mount")]
 mod mounted;
 pub(crate) mod mtr;
 mod opening;
@@ -174,6 +175,7 @@ impl Volume {
     }
 
     /// The wall clock, which may be a simulated one.
+    #[cfg(feature = "mount")]
     pub(crate) fn now(&self) -> std::time::SystemTime {
         crate::base::time::time_of(self.handle.writer.clock.wall_us())
     }

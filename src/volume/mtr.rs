@@ -348,11 +348,13 @@ impl Mtr {
     }
 
     /// See [`MtrContent::uses_set_aside`].
+    #[cfg(any(feature = "mount", feature = "sqlite"))]
     pub(crate) fn uses_set_aside(&mut self) {
         self.content.uses_set_aside = true;
     }
 
     /// Fails if the volume takes no more commits, or was rewound after the MTR began.
+    #[cfg(any(feature = "mount", feature = "sqlite"))]
     pub(crate) fn check_running(&self) -> Result<(), WriteError> {
         self.writer.check_open()?;
         self.check_timeline()

@@ -17,6 +17,7 @@ use crate::health::event::Action;
 use crate::volume::Volume;
 use crate::volume::reader::Reader;
 use crate::volume::view::View;
+#[cfg(feature = "backup")]
 use std::sync::Arc;
 
 impl Volume {
@@ -51,6 +52,7 @@ impl Volume {
         Volume::from(opened)
     }
 
+    #[cfg(feature = "backup")]
     pub(crate) fn into_handle(self) -> Arc<OpenVolume> {
         self.handle
     }

@@ -8,23 +8,33 @@ use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::dirs::SideDirs;
 use crate::engine::slot::side::left_out_files;
+#[cfg(feature = "cli")]
 use crate::engine::slot::side::secret_files::SecretFile;
-use crate::engine::slot::side::settings_file::{self, SettingsCopy, SettingsFile};
+use crate::engine::slot::side::settings_file::SettingsFile;
+#[cfg(feature = "cli")]
+use crate::engine::slot::side::settings_file::{self, SettingsCopy};
 use crate::engine::slot::side::{SideCopy, SideFile, new_disks};
 use crate::engine::writer::lifecycle::open::OpenVolume;
+#[cfg(feature = "cli")]
 use crate::error::OpenError;
 use crate::health::condition::in_order;
 use crate::health::facts::STANDBY_LAG_MAX;
 use crate::health::side_facts::SideFacts;
 use crate::health::{Away, Health};
+#[cfg(feature = "cli")]
 use crate::volume::reader::Reader;
+#[cfg(feature = "cli")]
 use std::io;
+#[cfg(feature = "cli")]
 use std::path::PathBuf;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
+#[cfg(feature = "cli")]
+use std::time::SystemTime;
 use uuid::Uuid;
 
 #[cfg(feature = "cli")]
 pub use crate::engine::format::file_name::{PASSWORD, SETTINGS, TLS_KEYS, TOKEN_KEY, is_litter};
+#[cfg(feature = "cli")]
 pub use crate::engine::format::settings::SettingValues;
 #[cfg(feature = "cli")]
 pub use crate::engine::slot::side::settings_file::READ_MIN;
@@ -33,8 +43,10 @@ pub use crate::error::SettingsError;
 pub use crate::health::side_facts::{of_missing_forks, of_stale_peers};
 
 /// The files of settings in six slots, as they were at one time. The volume need not be fit to be opened.
+#[cfg(feature = "cli")]
 pub struct SettingsCopies(Vec<SettingsCopy>);
 
+#[cfg(feature = "cli")]
 impl SettingsCopies {
     /// Reads the files in the slots' directories.
     pub fn read(slots: [PathBuf; 6]) -> SettingsCopies {
@@ -75,6 +87,7 @@ fn own_slots(health: &Health) -> SlotSet {
 ///
 /// # Errors
 /// The settings cannot be read, or four slots do not take them.
+#[cfg(feature = "cli")]
 pub fn change_settings<E>(
     slots: [PathBuf; 6],
     health: &Health,
@@ -88,6 +101,7 @@ pub fn change_settings<E>(
 ///
 /// # Errors
 /// A slot does not take them.
+#[cfg(feature = "cli")]
 pub fn fill(reader: &Reader) -> Result<(), OpenError> {
     let health = reader.inner.health();
     let Some(azs) = reader.inner.azs() else { return Ok(()) };
@@ -144,6 +158,7 @@ pub(super) fn missing_forks(azs: &Azs, mut forks: Vec<(Uuid, String)>, is_standb
 
 /// The text of a secret in each directory, or none if it has none. A disk that hangs gives an error soon after another one
 /// has the file.
+#[cfg(feature = "cli")]
 pub fn read_secret(directories: &[PathBuf], name: &'static str) -> Vec<io::Result<Option<String>>> {
     let answers = SideDirs::of_any(directories)
         .each(move |dir| SecretFile(name).try_load(&**dir)?.ok_or(io::ErrorKind::NotFound.into()));
@@ -158,6 +173,7 @@ pub fn read_secret(directories: &[PathBuf], name: &'static str) -> Vec<io::Resul
 ///
 /// # Errors
 /// None does.
+#[cfg(feature = "cli")]
 pub fn write_secret(directories: &[PathBuf], name: &'static str, text: String) -> Result<(), OpenError> {
     Ok(SecretFile(name).write(&SideDirs::of_any(directories), text)?)
 }
@@ -166,6 +182,7 @@ pub fn write_secret(directories: &[PathBuf], name: &'static str, text: String) -
 ///
 /// # Errors
 /// None of them has it afterwards.
+#[cfg(feature = "cli")]
 pub fn copy_secret(from: &[PathBuf], to: &[PathBuf], name: &'static str) -> Result<(), OpenError> {
     Ok(SecretFile(name).fill(&SideDirs::of_any(from), &SideDirs::of_any(to))?)
 }

@@ -299,6 +299,7 @@ impl LogBuffer {
     }
 
     /// Undoes [`AppendGuard::set_aside`].
+    #[cfg(any(test, feature = "mount"))]
     pub fn release_set_aside(&self, bytes: u64) {
         self.state.lock().set_aside -= bytes;
     }
@@ -380,6 +381,7 @@ impl AppendGuard<'_> {
 
     /// Sets more bytes aside, if they lie within the limit and leave `headroom` of the allocated space. The error has
     /// all bytes that would be set aside then.
+    #[cfg(any(test, feature = "mount"))]
     pub fn set_aside(&mut self, bytes: u64, headroom: u64) -> Result<(), u64> {
         let all = self.state.set_aside + bytes;
         let end = self.state.tail + all;

@@ -84,6 +84,7 @@ pub(crate) struct Opener {
     pub publish: fn(OpenVolume) -> Arc<OpenVolume>,
 }
 
+#[cfg(any(test, feature = "backup"))]
 impl Opener {
     pub const PLAIN: Opener = Opener { open: OpenVolume::open_as, publish: Arc::new };
 }
@@ -311,11 +312,13 @@ impl Membership {
     }
 
     /// Reads to the end that the slots have now, whatever writers have come and gone.
+    #[cfg(feature = "backup")]
     pub fn read_to_end(&self) {
         self.note(self.refresh());
     }
 
     /// A standby in this process has written the state at `lsn`, which no later record proves yet.
+    #[cfg(feature = "backup")]
     pub fn reach_applied(&self, epoch: u64, lsn: Lsn) {
         if self.check_open().is_ok() && !self.is_failing() && self.follower.history().last().epoch == epoch {
             self.note(self.follower.reach(lsn, APPLYING));
@@ -570,6 +573,7 @@ impl Membership {
     }
 
     /// This member writes the volume, or has the board of a writer that has not ended.
+    #[cfg(feature = "backup")]
     pub fn knows_living_writer(&self) -> bool {
         matches!(self.role(), Role::Linked(link) if !link.is_writer_gone()) || self.writer().is_ok()
     }
@@ -596,6 +600,7 @@ impl Membership {
 
     /// Takes the volume of a standby that this process has promoted. False if this member is not a failover candidate,
     /// or cannot write it.
+    #[cfg(feature = "backup")]
     pub fn adopt(&self, volume: &Arc<OpenVolume>) -> bool {
         let mut supervisor = self.supervisor.lock();
         self.alarm.ring();

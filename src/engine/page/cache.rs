@@ -108,6 +108,7 @@ pub(crate) const CHAIN_MAX: usize = 64;
 
 /// The writes after a read from the disks that leave one delta above the image. A page that is written more often stays
 /// in its program's memory, and gets shorter deltas in a longer chain.
+#[cfg(feature = "mount")]
 const FOLDS_AFTER_READ: u8 = 3;
 
 /// Summaries take memory from pages in steps of one part in this many.
@@ -211,6 +212,7 @@ impl Pages {
 
     /// Keeps the digest of a version that a program is reading, and may overwrite later. `is_cold` tells that it had to
     /// come from the disks.
+    #[cfg(feature = "mount")]
     pub fn keep_digest(&self, page: PageId, head: PageHead, is_cold: bool) -> Result<Bytes, ReadError> {
         let cached = self.cached(head.lsn).map_or_else(|| self.put_together(page, head, &mut Vec::new()), Ok)?;
         let bytes = cached.contents.clone().into_bytes();

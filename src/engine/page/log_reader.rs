@@ -287,6 +287,7 @@ impl LogReader {
     }
 
     /// Whether an epoch has an address in `[from, to)`.
+    #[cfg(feature = "backup")]
     pub fn has_log(&self, from: Lsn, to: Lsn) -> bool {
         crate::engine::checkpoint::freed::bytes_in(self.history.read().entries(), from, to) > 0
     }
@@ -340,6 +341,7 @@ impl LogReader {
 
     /// Whole groups from `from` on, as they stand in the log: at least one, and none that begins at or above `to` or in
     /// the next frame. No key is needed.
+    #[cfg(feature = "backup")]
     pub fn groups(&self, from: Lsn, to: Lsn) -> Result<Vec<u8>, ReadFaults> {
         self.own_groups(from, to).or_else(|faults| self.in_bucket(from, to, to, faults, &Some))
     }

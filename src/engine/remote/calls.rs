@@ -56,11 +56,13 @@ impl Calls {
     }
 
     /// Creates an object. False if the name has other bytes. Equal bytes are those of an earlier try.
+    #[cfg(feature = "backup")]
     pub fn create(&self, name: &str, bytes: &[u8]) -> Remote<bool> {
         self.create_if_allowed(name, bytes)?
     }
 
     /// The same. The inner error says that the store takes no writes from this process, or is full.
+    #[cfg(feature = "backup")]
     pub fn create_if_allowed(&self, name: &str, bytes: &[u8]) -> Remote<Remote<bool>> {
         let created = self.try_often(|store| {
             if store.create(name, bytes)? {
@@ -78,6 +80,7 @@ impl Calls {
     }
 
     /// Whether the store refuses to create an object that exists with these bytes.
+    #[cfg(feature = "backup")]
     pub fn refuses_again(&self, name: &str, bytes: &[u8]) -> Remote<bool> {
         self.repeat("create", name, |store| store.create(name, bytes).map(|is_new| !is_new))
     }
@@ -116,6 +119,7 @@ impl Calls {
         }
     }
 
+    #[cfg(feature = "backup")]
     pub fn remove(&self, names: &[String]) -> Remote<()> {
         names.chunks(PAGE).try_for_each(|some| self.repeat("remove", &some[0], |store| store.remove(some)))
     }

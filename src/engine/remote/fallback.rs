@@ -33,6 +33,7 @@ impl BucketFallback {
     }
 
     /// The only copy of a reader that has no slots.
+    #[cfg(feature = "backup")]
     pub fn of(log: &Arc<RemoteLog>) -> Arc<BucketFallback> {
         let logs = [Mutex::default(), Mutex::new(Some(log.clone()))];
         Arc::new(BucketFallback { backup: Some(log.calls.0.clone()), logs, ..BucketFallback::default() })

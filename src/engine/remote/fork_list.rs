@@ -1,11 +1,15 @@
 //! The list of a volume's named forks in its line. It shows them without a key, and tells whose backups count. Pure.
 
 use crate::config::placement::is_fork_name;
+#[cfg(feature = "backup")]
 use crate::engine::checkpoint::fork_pin::is_left_out;
-use crate::engine::remote::objects::{put_numbers, take_numbers};
+#[cfg(feature = "backup")]
+use crate::engine::remote::objects::put_numbers;
+use crate::engine::remote::objects::take_numbers;
 use uuid::Uuid;
 
 /// The most removed forks in a list. Beyond it the oldest are forgotten, and their objects stay.
+#[cfg(feature = "backup")]
 const REMOVED_MAX: usize = 16_384;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,6 +33,7 @@ pub struct ListedFork {
     pub state: ForkState,
 }
 
+#[cfg(feature = "backup")]
 impl ListedFork {
     pub fn exists(&self) -> bool {
         !matches!(self.state, ForkState::Removed(_) | ForkState::Expired)
@@ -41,6 +46,7 @@ impl ListedFork {
 }
 
 /// The list for a volume that holds the states of the forks `held`. `age` and `keep` are the backup's, in seconds.
+#[cfg(feature = "backup")]
 pub fn updated(
     list: &[ListedFork],
     held: &[(Uuid, String)],
@@ -70,6 +76,7 @@ pub fn updated(
     next
 }
 
+#[cfg(feature = "backup")]
 pub fn encode(list: &[ListedFork], out: &mut Vec<u8>) {
     put_numbers(out, &[list.len() as u64]);
     for fork in list {
@@ -99,6 +106,7 @@ pub fn decode(bytes: &mut &[u8]) -> Option<Vec<ListedFork>> {
     (0..count).map(one).collect()
 }
 
+#[cfg(feature = "backup")]
 #[cfg(test)]
 mod tests {
     use super::ForkState::*;

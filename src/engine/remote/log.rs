@@ -2,15 +2,21 @@
 //! never a shorter log.
 
 use crate::base::lsn::{Lsn, format};
+#[cfg(feature = "backup")]
 use crate::engine::checkpoint::manifest::Manifest;
+#[cfg(feature = "backup")]
 use crate::engine::checkpoint::preamble;
-use crate::engine::format::record::{self, RecordKind};
-use crate::engine::format::{group, sealed};
+use crate::engine::format::group;
+use crate::engine::format::record;
+#[cfg(feature = "backup")]
+use crate::engine::format::record::RecordKind;
+#[cfg(feature = "backup")]
+use crate::engine::format::sealed;
 use crate::engine::remote::Remote;
 use crate::engine::remote::calls::{Calls, PAGE, next_page};
-use crate::engine::remote::objects::{
-    self, CLAIMS, CLOCK_STEPS, LINES, Line, MARK, OBJECT_MAX, PIECES, PieceName, Span, numbered,
-};
+use crate::engine::remote::objects::{self, LINES, Line, MARK, OBJECT_MAX, PIECES, PieceName, Span, numbered};
+#[cfg(feature = "backup")]
+use crate::engine::remote::objects::{CLAIMS, CLOCK_STEPS};
 use crate::engine::remote::piece::{BYTES_MAX, Piece, PieceHeader};
 use crate::error::RemoteError;
 use crate::health::panics;
@@ -35,6 +41,7 @@ const DAMAGED_MAX: usize = 1024;
 /// The names of the first list in a search for the newest object. Most buckets need no second one.
 const FIRST_LIST: usize = 8;
 /// The most steps of the clock that a search for a time knows. It takes the newest ones.
+#[cfg(feature = "backup")]
 const CLOCK_STEPS_MAX: usize = 64;
 
 type Fetch = Arc<OnceLock<Remote<Arc<Piece>>>>;
@@ -55,6 +62,7 @@ pub struct RemoteLog {
     /// The newest piece.
     pub head: Option<Arc<PieceHeader>>,
     /// The term of a newer line that has not caught up. This log stands in for it.
+    #[cfg_attr(not(feature = "backup"), allow(dead_code, reason = "only a restore reads it"))]
     pub unfinished: Option<u64>,
     listed: Mutex<BTreeMap<Lsn, Listed>>,
     headers: Mutex<HashMap<PieceName, Arc<PieceHeader>>>,
@@ -63,12 +71,14 @@ pub struct RemoteLog {
 }
 
 /// A manifest as it shows without a key.
+#[cfg(feature = "backup")]
 pub struct Outline {
     pub manifest: Manifest,
     pub end: Lsn,
     pub keyring: Option<Vec<u8>>,
 }
 
+#[cfg(feature = "backup")]
 impl Outline {
     /// The outline in a record, if that is a manifest.
     pub fn of(record: &record::Record<'_>) -> Option<Outline> {
@@ -166,6 +176,7 @@ pub fn newest_line(calls: &Calls) -> Remote<Option<Line>> {
 }
 
 /// Whether nobody has claimed the term after this one.
+#[cfg(feature = "backup")]
 pub fn is_newest(calls: &Calls, term: u64) -> Remote<bool> {
     Ok(calls.read(&numbered(CLAIMS, term + 1), 0..OBJECT_MAX)?.is_none())
 }
@@ -194,6 +205,7 @@ impl RemoteLog {
     }
 
     /// The begins of the pieces above `from` whose stamps are lower than those before them, newest first.
+    #[cfg(feature = "backup")]
     pub fn clock_steps(&self, from: Lsn) -> Remote<Vec<Lsn>> {
         let mut steps = Vec::new();
         first_listed(&self.calls, CLOCK_STEPS, "", |name, _| {
@@ -270,6 +282,7 @@ impl RemoteLog {
     }
 
     /// Fails if this is the backup of a fork, which is of no use alone.
+    #[cfg(feature = "backup")]
     pub fn check_is_root(&self) -> Remote<()> {
         let why =
             "is the backup of a fork: specify the backup of its parent volume, without `/forks/` and what follows";
@@ -282,6 +295,7 @@ impl RemoteLog {
     }
 
     /// The piece with the newest state that is whole.
+    #[cfg(feature = "backup")]
     pub fn newest_whole(&self) -> Remote<Arc<PieceHeader>> {
         let head = self.head.as_ref().filter(|head| !head.position.whole.is_none());
         let head = head.ok_or(RemoteError::Seeding { bucket: self.calls.name() })?;
@@ -366,6 +380,7 @@ impl RemoteLog {
     }
 
     /// A position in each of the next pieces from `at` up to `until`, and the length of its object. It reads no piece.
+    #[cfg(feature = "backup")]
     pub fn pieces_from(&self, at: Lsn, until: Lsn, most: usize) -> Remote<Vec<(Lsn, u64)>> {
         let mut listed = self.locate(at, until)?;
         let mut found = vec![(at, listed.len)];
@@ -379,17 +394,20 @@ impl RemoteLog {
     }
 
     /// The header of the piece that has the last byte below `end`.
+    #[cfg(feature = "backup")]
     pub fn header_below(&self, end: Lsn) -> Remote<Arc<PieceHeader>> {
         self.header_at(Lsn(end.0.saturating_sub(1)))
     }
 
     /// The first piece from `from` on for which `is_reached` holds, if it holds for all later ones, too.
+    #[cfg(feature = "backup")]
     pub fn search(&self, from: Lsn, is_reached: impl Fn(&PieceHeader) -> bool) -> Remote<Option<Arc<PieceHeader>>> {
         let Some(head) = &self.head else { return Ok(None) };
         bisect(from, head, |at| self.header_at(at).map(Some), is_reached)
     }
 
     /// The same up to the piece `last`. A lost piece counts as one for which `is_reached` does not hold.
+    #[cfg(feature = "backup")]
     pub fn search_past_losses(
         &self,
         from: Lsn,
@@ -512,6 +530,7 @@ impl RemoteLog {
     }
 
     /// The manifest at `lsn`; none for the address 0.
+    #[cfg(feature = "backup")]
     pub fn outline(&self, lsn: Lsn) -> Remote<Option<Outline>> {
         if lsn.is_none() {
             return Ok(None);
@@ -522,6 +541,7 @@ impl RemoteLog {
     }
 }
 
+#[cfg(feature = "backup")]
 fn bisect(
     mut low: Lsn,
     last: &Arc<PieceHeader>,

@@ -7,18 +7,25 @@ use crate::base::lsn::{Lsn, format};
 use crate::config::backup::lease_of;
 use crate::engine::format::superblock::{Geometry, geometry_is_sane};
 use crate::engine::remote::fork_list::{self, ListedFork};
+#[cfg(feature = "backup")]
 use crate::error::Undecodable;
-use bytes::{Buf, BufMut};
+use bytes::Buf;
+#[cfg(feature = "backup")]
+use bytes::BufMut;
 use std::time::Duration;
 use uuid::Uuid;
 
 /// The seconds for which states are kept if no user has named a time.
+#[cfg(feature = "backup")]
 pub const KEEP: u64 = 7 * 24 * 3600;
 
+#[cfg(feature = "backup")]
 pub const CLAIMS: &str = "claim/";
 pub const LINES: &str = "line/";
 pub const PIECES: &str = "log/";
+#[cfg(feature = "backup")]
 pub const DRILLS: &str = "drill/";
+#[cfg(feature = "backup")]
 pub const CLOCK_STEPS: &str = "clock/";
 /// The age of a branch that stands in for its line, until the line has caught up.
 pub const STANDS_IN: u64 = format::NUMBER_LIMIT - 1;
@@ -57,6 +64,7 @@ impl PieceName {
     }
 
     /// The name of the end marker that the log of the term has reached this position.
+    #[cfg(feature = "backup")]
     pub fn end_marker(&self) -> String {
         format!("{self}.end")
     }
@@ -76,10 +84,12 @@ impl std::fmt::Display for PieceName {
 }
 
 /// Puts magic, checksum and version before the fields.
+#[cfg(feature = "backup")]
 pub fn framed(magic: &[u8; 8], fields: &[u8]) -> Vec<u8> {
     framed_as(VERSION, magic, fields)
 }
 
+#[cfg(feature = "backup")]
 fn framed_as(version: u32, magic: &[u8; 8], fields: &[u8]) -> Vec<u8> {
     let checked = [&version.to_le_bytes(), fields].concat();
     [magic, &crc32fast::hash(&checked).to_le_bytes()[..], &checked].concat()
@@ -106,6 +116,7 @@ pub fn take_numbers<const N: usize>(bytes: &mut &[u8]) -> Option<[u64; N]> {
     Some([(); N].map(|()| all.get_u64_le())).filter(|all| all.iter().all(|number| *number < format::NUMBER_LIMIT))
 }
 
+#[cfg(feature = "backup")]
 pub fn put_numbers(out: &mut Vec<u8>, all: &[u64]) {
     all.iter().for_each(|number| out.put_u64_le(*number));
 }
@@ -115,6 +126,7 @@ pub fn uuid(bytes: &mut &[u8]) -> Option<Uuid> {
 }
 
 /// The reason for a claim.
+#[cfg(feature = "backup")]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Purpose {
     Ship = 0,
@@ -125,6 +137,7 @@ pub enum Purpose {
 }
 
 /// The word of a process that it takes the next term.
+#[cfg(feature = "backup")]
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Claim {
     /// Drawn for this claim, so that no other process writes the same bytes.
@@ -137,6 +150,7 @@ pub struct Claim {
     pub by: String,
 }
 
+#[cfg(feature = "backup")]
 impl Claim {
     const MAGIC: &[u8; 8] = b"QUORCLAM";
 
@@ -216,6 +230,7 @@ impl Line {
         Some((*term, end_of_term(&self.spans, *term)))
     }
 
+    #[cfg(feature = "backup")]
     pub fn encode(&self) -> Result<Vec<u8>, Undecodable> {
         let g = &self.geometry;
         let mut out = [g.volume, g.log].map(Uuid::into_bytes).concat();
@@ -277,6 +292,7 @@ impl Line {
     }
 }
 
+#[cfg(feature = "backup")]
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,11 +4,18 @@
 use crate::base::lsn::{Lsn, format};
 use crate::engine::format::superblock::RawEpoch;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
-use crate::engine::remote::objects::{PieceName, framed, put_numbers, take_numbers, unframed};
+use crate::engine::remote::objects::{PieceName, take_numbers, unframed};
+#[cfg(feature = "backup")]
+use crate::engine::remote::objects::{framed, put_numbers};
+#[cfg(feature = "backup")]
 use crate::error::Undecodable;
-use bytes::{Buf, BufMut};
+use bytes::Buf;
+#[cfg(feature = "backup")]
+use bytes::BufMut;
 use std::ops::Range;
-use zerocopy::{FromBytes, IntoBytes};
+use zerocopy::FromBytes;
+#[cfg(feature = "backup")]
+use zerocopy::IntoBytes;
 
 /// A piece ends once it has this much log.
 pub const LOG_MAX: u64 = 8 << 20;
@@ -68,6 +75,7 @@ pub struct Piece {
 }
 
 /// The groups of a piece that is being made.
+#[cfg(feature = "backup")]
 #[derive(Default)]
 pub struct PieceBody {
     pub groups: Vec<StoredGroup>,
@@ -75,6 +83,7 @@ pub struct PieceBody {
     bytes: Vec<u8>,
 }
 
+#[cfg(feature = "backup")]
 impl PieceBody {
     pub fn add(&mut self, at: Lsn, group: &[u8]) {
         let kept = group.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);

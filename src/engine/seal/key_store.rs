@@ -23,6 +23,7 @@ const RUNS_MAX: usize = 256;
 static HAS_UNLOCKED_VOLUME: AtomicBool = AtomicBool::new(false);
 
 /// Whether this process has ever had the data key of an encrypted volume, and so may hold its contents.
+#[cfg(feature = "sqlite")]
 pub fn has_unlocked_volume() -> bool {
     HAS_UNLOCKED_VOLUME.load(Ordering::Acquire)
 }

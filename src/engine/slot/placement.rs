@@ -117,6 +117,7 @@ impl Azs {
     }
 
     /// Treats one AZ in which no file can be made as missing. A full disk does not count, because files can be deleted there.
+    #[cfg(feature = "backup")]
     pub fn without_unwritable(mut self) -> Azs {
         let is_refused = |az: &Path| {
             os::standard_streams::reserve();
@@ -131,6 +132,7 @@ impl Azs {
     }
 
     /// Makes the directories of the slots in the AZs that are present, for the new copy of a fork.
+    #[cfg(feature = "backup")]
     pub fn with_new_slots(self, file_mode: u32) -> Result<Azs, OpenError> {
         let present: Vec<PathBuf> = self.present().into_iter().flatten().cloned().collect();
         let owner = Owner::of_new_volume(&present).map_err(io_at(&self.paths[0]))?;

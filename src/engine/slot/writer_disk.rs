@@ -87,6 +87,7 @@ pub(crate) enum Completion {
     /// A job.
     Job { slot: Slot, kind: job::JobKind, output: io::Result<job::JobOutput> },
     /// The fence check that was asked for with this `quorum`.
+    #[cfg_attr(not(feature = "sim"), allow(dead_code, reason = "only simulated disks answer later"))]
     FenceChecked { quorum: Lsn, result: FenceCheck },
 }
 

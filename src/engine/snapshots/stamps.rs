@@ -27,6 +27,7 @@ pub fn step_back(earlier: u64, (at, later): Stamped) -> Option<Clock> {
 
 /// The step back that leaves a doubt whether `state` is the right one for a time. `known` is in the order of the log.
 /// Either an earlier commit has a later stamp, or the next commit has a later stamp than one behind it.
+#[cfg(any(test, feature = "backup"))]
 pub fn doubt(known: &[Stamped], state: Stamped) -> Clock {
     let (before, behind) = known.split_at(known.partition_point(|(end, _)| *end <= state.0));
     let highest = before.iter().map(|(_, stamp)| *stamp).max().unwrap_or(0);

@@ -26,6 +26,7 @@ use crate::engine::slot::earlier_writes::EarlierWriters;
 use crate::engine::writer::append::Appender;
 use crate::engine::writer::append::content::MtrContent;
 use crate::engine::writer::append::pacer::Pacer;
+#[cfg(feature = "sim")]
 use crate::engine::writer::append::prepare::{AppendError, PreparedMtr};
 use crate::engine::writer::checkpoint::{Checkpointer, LastManifest};
 use crate::engine::writer::cleaner::state::CleanerState;
@@ -294,10 +295,12 @@ impl Writer {
         self.committer.send()
     }
 
+    #[cfg(feature = "sim")]
     pub fn prepare(&self, content: &MtrContent) -> Result<PreparedMtr, AppendError> {
         self.appender.prepare(content)
     }
 
+    #[cfg(feature = "sim")]
     pub fn finish(&self, prepared: PreparedMtr) -> Lsn {
         self.appender.finish(prepared)
     }
@@ -324,6 +327,7 @@ impl Writer {
         self.appender.appended()
     }
 
+    #[cfg(feature = "sim")]
     pub fn ask_for_space(&self) {
         self.cleaner.request_space();
     }

@@ -16,6 +16,7 @@ use std::path::Path;
 use std::time::Duration;
 
 /// Whether the packets that have arrived can still be read after a shutdown for reading.
+#[cfg(feature = "sqlite")]
 pub const SHUTDOWN_KEEPS_PACKETS: bool = true;
 
 /// An address holds 107 bytes, and paths are longer, so the directory is named by its descriptor.
@@ -78,6 +79,7 @@ pub fn receive(socket: &OwnedFd, most: usize, waits: bool) -> io::Result<Option<
 }
 
 /// As [`receive`], without a descriptor. Returns the packet's length, or that of the buffer if the packet is longer.
+#[cfg(feature = "sqlite")]
 pub fn receive_into(socket: &OwnedFd, buffer: &mut [u8], waits: bool) -> io::Result<usize> {
     retry_until_timeout(socket, Timeout::Recv, || Ok(rustix::net::recv(socket, &mut *buffer, waiting(waits))?.0))
 }

@@ -238,6 +238,7 @@ impl ReadFile {
     }
 
     /// Its state, and its block map if it has one.
+    #[cfg(feature = "sqlite")]
     pub(in crate::store) fn blocks(&self) -> Option<(&TxnSnapshot, Blocks)> {
         if let FileBytes::Blocks(blocks) = self.bytes { Some((&self.pages, blocks)) } else { None }
     }

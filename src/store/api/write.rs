@@ -379,6 +379,7 @@ impl WriteTxn {
     }
 
     /// A later commit frees pages because of this one, so a full volume should take it.
+    #[cfg(feature = "mount")]
     pub(in crate::store) fn frees_space(&self) {
         self.frees_space.store(true, Ordering::Relaxed);
     }

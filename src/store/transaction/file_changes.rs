@@ -2,6 +2,7 @@
 
 use crate::store::error::StoreError;
 use crate::store::transaction::spill::Spill;
+#[cfg(feature = "sqlite")]
 use crate::store::transaction::staged::StagedPages;
 use crate::store::tree::blocks::{Blocks, Detached, LEN_MAX};
 use crate::store::tree::pages::{PagesMut, ReadPages};
@@ -84,6 +85,7 @@ impl FileChanges {
     }
 
     /// Writes the blocks that are in memory ahead of the commit. After an error the changes must be dropped.
+    #[cfg(feature = "sqlite")]
     pub fn spill(&mut self, begin: impl FnOnce() -> Result<StagedPages, StoreError>) -> Result<(), StoreError> {
         let spill = match &mut self.spill {
             Some(spill) => spill,

@@ -4,9 +4,12 @@
 //! They form a sparse block map of their own. The commit swaps them with the file's blocks, and frees that map.
 
 use crate::store::error::StoreError;
-use crate::store::transaction::staged::{PART, StagedPages};
+#[cfg(feature = "sqlite")]
+use crate::store::transaction::staged::PART;
+use crate::store::transaction::staged::StagedPages;
 use crate::store::tree::blocks::{Blocks, Detached};
 use crate::store::tree::pages::PagesMut;
+#[cfg(feature = "sqlite")]
 use std::collections::BTreeMap;
 
 /// The blocks of a file that were written ahead. Dropping it frees them, unless they were committed.
@@ -23,11 +26,13 @@ struct BlockLayer {
 }
 
 impl Spill {
+    #[cfg(feature = "sqlite")]
     pub fn new(staged: StagedPages) -> Spill {
         Spill { staged, layers: Vec::new() }
     }
 
     /// Writes whole blocks of a file that has `len` bytes.
+    #[cfg(feature = "sqlite")]
     pub fn write(&mut self, written: BTreeMap<u64, Vec<u8>>, len: u64) -> Result<(), StoreError> {
         let whole = self.layers.pop_if(|layer| layer.kept == layer.blocks.len);
         let mut blocks = whole.map_or(Blocks::EMPTY, |layer| layer.blocks);

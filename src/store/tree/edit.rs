@@ -41,6 +41,7 @@ enum Changed {
         now: Arc<Vec<u8>>,
     },
     /// A range of the page is overwritten, and the page was not read.
+    #[cfg_attr(not(feature = "mount"), allow(dead_code, reason = "only a mount changes a page without reading it"))]
     Unread {
         offset: usize,
         bytes: Vec<u8>,
@@ -114,6 +115,7 @@ impl Edit {
     }
 
     /// Changes a range of a page without reading it: see [`Mtr::overwrite`]. It is read if the edit has changed another range.
+    #[cfg(any(feature = "mount", feature = "sqlite"))]
     pub fn overwrite(&mut self, page: PageId, at: usize, new: &[u8]) -> Result<(), StoreError> {
         self.check_memory()?;
         match self.changed.entry(page).or_insert(Changed::Unread { offset: at, bytes: Vec::new(), is_last: false }) {
@@ -128,6 +130,7 @@ impl Edit {
     }
 
     /// A redo log has gone on from this page to the next one.
+    #[cfg(any(feature = "mount", feature = "sqlite"))]
     pub fn leave_redo_page(&mut self, page: PageId) {
         let untouched = Changed::Unread { offset: 0, bytes: Vec::new(), is_last: false };
         if let Changed::Unread { is_last, .. } = self.changed.entry(page).or_insert(untouched) {

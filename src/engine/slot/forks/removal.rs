@@ -60,6 +60,7 @@ impl ForkTree<'_> {
     }
 
     /// Marks a fork as removed in the AZs that are in reach, although they never had it.
+    #[cfg(feature = "backup")]
     pub fn mark_removed(self, name: &str) -> Result<(), OpenError> {
         let mark = format!("{REMOVED}{name}");
         for az in self.in_reach() {

@@ -93,6 +93,7 @@ impl<'a> ForkTree<'a> {
     }
 
     /// Makes the directories for a standby's copy of a fork. One AZ may be away, because a promotion needs the copy.
+    #[cfg(feature = "backup")]
     pub fn make_copy(self, name: &str) -> Result<(), OpenError> {
         let present = [0, 1, 2].map(|az| self.present[az] && has_slots(self.files, &self.azs[az]));
         if present.iter().filter(|is_present| **is_present).count() != 2 {
@@ -129,6 +130,7 @@ impl<'a> ForkTree<'a> {
     }
 
     /// Makes the directories that the fork `name` lacks, in the AZs that have their disks.
+    #[cfg(feature = "backup")]
     pub fn make_missing(self, name: &str) -> Result<(), OpenError> {
         for az in self.in_reach().filter(|az| has_slots(self.files, az)) {
             if !self.has(az, name)? {

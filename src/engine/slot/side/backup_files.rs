@@ -8,6 +8,7 @@ use super::dir::{Access, DiskDir, SideDir, WriteMode};
 use super::dirs::SideDirs;
 use super::successor::SuccessorCheck;
 use super::{SideCopy, SideFile, in_half};
+#[cfg(feature = "backup")]
 use crate::base::time::{micros_of, wall_now};
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::format::backup_note::{BackupNote, FILE_BYTES};
@@ -114,6 +115,7 @@ pub(crate) fn read_note(azs: &[PathBuf; 3]) -> Option<Arc<BackupNote>> {
 }
 
 /// Writes a note, or a fence.
+#[cfg(feature = "backup")]
 pub(crate) fn write(azs: &Azs, note: &BackupNote) -> Result<(), OpenError> {
     note.to_file().map_err(OpenError::Undecodable)?;
     Ok(NoteFile { is_fence: note.is_fenced, mode: azs.file_mode }.write(&azs.side_dirs(), Arc::new(note.clone()))?)
@@ -143,6 +145,7 @@ pub(crate) fn renew(
     Ok(())
 }
 
+#[cfg(feature = "backup")]
 pub(crate) fn remove_note(azs: &Azs) -> Result<(), OpenError> {
     let file = NoteFile { is_fence: false, mode: azs.file_mode };
     let dirs = azs.side_dirs();
@@ -157,6 +160,7 @@ pub(crate) fn remove_note(azs: &Azs) -> Result<(), OpenError> {
     Ok(())
 }
 
+#[cfg(feature = "backup")]
 pub(crate) fn remove_fence(azs: &Azs) -> Result<(), OpenError> {
     Ok(azs.side_dirs().change(|dir| dir.remove(FENCE)).map(drop)?)
 }

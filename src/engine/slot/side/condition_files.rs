@@ -3,7 +3,9 @@
 //! A process that should keep running writes its condition ahead, and locks the files. It counts once the locks are
 //! gone, or while the process is stopped.
 
-use super::dir::{Access, DiskDir, SideDir, WriteMode};
+#[cfg(feature = "backup")]
+use super::dir::DiskDir;
+use super::dir::{Access, SideDir, WriteMode};
 use super::dirs::{SideDirs, SideError};
 use super::{SideCopy, SideFile, in_half};
 use crate::base::time::wall_now;
@@ -12,10 +14,13 @@ use crate::engine::format::file_name::CONDITION;
 use crate::engine::slot::placement::Azs;
 use crate::error::OpenError;
 use crate::health::condition::{Condition, ConditionKind, TEXT_CHARS_MAX};
+#[cfg(feature = "backup")]
 use crate::os;
 use crate::os::process::{has_open, is_stopped};
+#[cfg(feature = "backup")]
 use std::fs::{self, File};
 use std::io;
+#[cfg(feature = "backup")]
 use std::os::unix::fs::MetadataExt;
 
 /// The conditions of a backup that are kept in files. They end with it.
@@ -53,6 +58,7 @@ impl ConditionFile {
     }
 
     /// Writes the file, and returns it with this process's lock.
+    #[cfg(feature = "backup")]
     fn arm(self, dir: &dyn SideDir, cause: &str) -> io::Result<File> {
         let dir = DiskDir::open(dir.path())?;
         let (file, _) = dir.open_to_write(&self.name(), Access::Mode(self.mode), WriteMode::InPlace)?;
@@ -162,18 +168,21 @@ pub(crate) fn set(azs: &Azs, kind: ConditionKind, cause: Option<String>) -> Resu
 }
 
 /// Ends all conditions of a backup.
+#[cfg(feature = "backup")]
 pub(crate) fn clear(azs: &Azs) -> Result<(), OpenError> {
     let names = KEPT.map(|kind| ConditionFile { kind, mode: azs.file_mode }.name());
     Ok(azs.side_dirs().change(move |dir| names.iter().try_for_each(|name| dir.remove(name))).map(drop)?)
 }
 
 /// A condition that begins when this is dropped or its process dies, unless another process has one of the same kind.
+#[cfg(feature = "backup")]
 pub(crate) struct Armed {
     kind: ConditionKind,
     cause: String,
     files: Vec<File>,
 }
 
+#[cfg(feature = "backup")]
 impl Armed {
     pub fn new(azs: &Azs, kind: ConditionKind, cause: String) -> Result<Armed, OpenError> {
         let file = ConditionFile { kind, mode: azs.file_mode };

@@ -71,6 +71,7 @@ impl dyn SideDir + '_ {
     }
 
     /// Removes a file, and the staged one that could still take its place.
+    #[cfg(feature = "backup")]
     pub fn remove_with_staged(&self, name: &str) -> io::Result<()> {
         self.remove(&staged(name))?;
         self.remove(name)

@@ -6,6 +6,7 @@ use super::{SideCopy, SideFile};
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::format::file_name::LEFT_OUT;
 use crate::engine::slot::placement::Azs;
+#[cfg(feature = "backup")]
 use crate::error::OpenError;
 use std::collections::BTreeSet;
 use std::io;
@@ -47,6 +48,7 @@ pub(crate) fn read(azs: &Azs) -> BTreeSet<Uuid> {
 }
 
 /// Replaces the record of an earlier promotion.
+#[cfg(feature = "backup")]
 pub(crate) fn write(azs: &Azs, forks: BTreeSet<Uuid>) -> Result<(), OpenError> {
     if read(azs) == forks { Ok(()) } else { Ok(LeftOutFiles { mode: azs.file_mode }.write(&azs.side_dirs(), forks)?) }
 }

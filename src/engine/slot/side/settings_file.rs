@@ -9,9 +9,12 @@ use super::dirs::{SideDirs, SideError};
 use super::{SideCopy, SideFile};
 use crate::base::lsn::SlotSet;
 use crate::engine::format::file_name::SETTINGS;
-use crate::engine::format::settings::{RECORD_BYTES_MAX, SettingValues, SettingsRecord};
+#[cfg(feature = "cli")]
+use crate::engine::format::settings::SettingValues;
+use crate::engine::format::settings::{RECORD_BYTES_MAX, SettingsRecord};
 use crate::error::SettingsError;
 use std::io;
+#[cfg(feature = "cli")]
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
@@ -21,6 +24,7 @@ const WRITTEN_MIN: usize = 4;
 /// Everybody who can enter the directory may read the file.
 const ACCESS: Access = Access::Mode(0o644);
 /// The longest wait for another change.
+#[cfg(feature = "cli")]
 const LOCK_MAX: Duration = Duration::from_secs(10);
 
 pub(crate) type SettingsCopy = SideCopy<SettingsRecord>;
@@ -55,6 +59,7 @@ impl SideFile for SettingsFile {
 }
 
 /// The copy that all slots in reach have, if they are enough. One disk of another volume cannot be so many.
+#[cfg(feature = "cli")]
 pub(crate) fn agreed(copies: &[SettingsCopy]) -> Option<&SettingsCopy> {
     let present: Vec<&SettingsCopy> = copies.iter().filter(|copy| !copy.is_away()).collect();
     let is_agreed = present.len() >= READ_MIN && present.iter().all(|copy| *copy == present[0]);
@@ -85,6 +90,7 @@ impl SettingsFile {
 /// Changes the settings durably in the slots of `own`, and returns the new ones. Slots that have the result already are not
 /// written. The version is at least `least`: a clock puts a change after one that a crash has left only on a disk that is
 /// away now.
+#[cfg(feature = "cli")]
 pub(crate) fn change<E>(
     slots: &SideDirs,
     own: SlotSet,
@@ -116,6 +122,7 @@ pub(crate) fn change<E>(
     Ok(Ok(record.settings))
 }
 
+#[cfg(feature = "cli")]
 fn lock(slots: &SideDirs) -> Result<SideDirs, SettingsError> {
     if slots.count() < WRITTEN_MIN {
         return Err(SettingsError::TooFew);
@@ -132,6 +139,7 @@ fn lock(slots: &SideDirs) -> Result<SideDirs, SettingsError> {
     }
 }
 
+#[cfg(feature = "cli")]
 #[cfg(test)]
 mod tests {
     use super::*;

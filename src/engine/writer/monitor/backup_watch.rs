@@ -25,6 +25,7 @@ use std::time::Duration;
 
 /// The most marks. With one more, every two become one.
 const MARKS_MAX: usize = 1024;
+#[cfg(feature = "backup")]
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(crate) struct BackupWatch {
@@ -55,6 +56,7 @@ struct WatchState {
     /// Set if the shipper runs in this process: its result, once it has ended.
     shipper: Option<Option<Result<(), RemoteError>>>,
     /// The number of that shipper. Earlier ones are to end.
+    #[cfg(feature = "backup")]
     shipper_number: u64,
 }
 
@@ -270,11 +272,13 @@ impl BackupWatch {
 /// The calls of a shipper in this process.
 impl BackupWatch {
     /// Moves with each note, and when the shipper is wanted.
+    #[cfg(feature = "backup")]
     pub fn bell(&self) -> &Progress {
         &self.bell
     }
 
     /// Returns the shipper's number.
+    #[cfg(feature = "backup")]
     pub fn shipper_begins(&self) -> u64 {
         let mut state = self.state.lock();
         state.shipper = Some(None);
@@ -283,6 +287,7 @@ impl BackupWatch {
     }
 
     /// Ends a shipper that has run only for synchronous commit. Another process may go on with the backup.
+    #[cfg(feature = "backup")]
     pub fn dismiss_shipper(&self) {
         if self.core.options.backup.is_some() {
             return;
@@ -299,6 +304,7 @@ impl BackupWatch {
     }
 
     /// Waits while the shipper makes progress.
+    #[cfg(feature = "backup")]
     pub fn wait_for_shipper(&self, is_done: impl Fn() -> bool) -> Result<(), RemoteError> {
         let goal = self.mode.durable();
         let position = || self.note().map(|note| note.position.min(goal));
@@ -324,15 +330,18 @@ impl BackupWatch {
         }
     }
 
+    #[cfg(feature = "backup")]
     pub fn is_shipper(&self, number: u64) -> bool {
         self.state.lock().shipper_number == number
     }
 
     /// None if no shipper has begun here, and `Some(None)` while it runs.
+    #[cfg(feature = "backup")]
     pub fn shipper_result(&self) -> Option<Option<Result<(), RemoteError>>> {
         self.state.lock().shipper.clone()
     }
 
+    #[cfg(feature = "backup")]
     pub fn shipper_ended(&self, result: Result<(), RemoteError>) {
         self.state.lock().shipper = Some(Some(result.clone()));
         if let (Err(e), Some(_)) = (result, self.mode.lease()) {
@@ -350,10 +359,12 @@ impl BackupWatch {
         self.state.lock().note.clone()
     }
 
+    #[cfg(feature = "backup")]
     pub fn wanted(&self) -> Lsn {
         Lsn(self.wanted.load(Ordering::SeqCst))
     }
 
+    #[cfg(feature = "backup")]
     pub fn is_closing(&self) -> bool {
         self.is_closing.load(Ordering::SeqCst)
     }

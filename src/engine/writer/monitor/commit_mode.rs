@@ -1,16 +1,21 @@
 //! The state of synchronous commit that a writer shares with its shipper, and with the thread that renews its lease.
 
+#[cfg(feature = "backup")]
 use crate::base::bugs::seeded_bug;
+#[cfg(feature = "backup")]
 use crate::base::lsn::Lsn;
 use crate::engine::writer::replication::Replication;
 use crate::engine::writer::shared::WriterCore;
+#[cfg(feature = "backup")]
 use crate::engine::writer::tickets::EndReason;
+#[cfg(feature = "backup")]
 use crate::error::{ErrorKind, OpenError, WriteError};
 use crate::os::process::boot_time;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 
+#[cfg_attr(not(feature = "backup"), allow(dead_code, reason = "only a shipper changes the mode"))]
 pub(crate) struct CommitMode {
     core: Arc<WriterCore>,
     replication: Arc<Replication>,
@@ -31,6 +36,7 @@ pub(crate) struct LinePlan {
 }
 
 #[derive(Default)]
+#[cfg_attr(not(feature = "backup"), allow(dead_code, reason = "only a shipper reads most fields"))]
 struct ModeState {
     /// Set while commits wait for the bucket.
     lease: Option<Duration>,
@@ -62,6 +68,7 @@ impl CommitMode {
         }
     }
 
+    #[cfg(feature = "backup")]
     fn change(&self, change: impl FnOnce(&mut ModeState)) {
         change(&mut self.state.lock());
         self.core.progress.moved();
@@ -73,6 +80,7 @@ impl CommitMode {
     }
 
     /// Stores the mode on four slots, and then applies it to commits. After an error the volume has ended.
+    #[cfg(feature = "backup")]
     pub fn store(&self, lease: Option<Duration>, is_forced: bool) -> Result<(), OpenError> {
         if self.lease() == lease {
             return Ok(());
@@ -105,37 +113,44 @@ impl CommitMode {
         Ok(())
     }
 
+    #[cfg(feature = "backup")]
     pub fn plan(&self) -> LinePlan {
         self.state.lock().plan
     }
 
+    #[cfg(feature = "backup")]
     pub fn set_plan(&self, lease: Option<Duration>, keep: Option<Duration>) {
         self.change(|state| state.plan = LinePlan { number: state.plan.number + 1, lease, keep });
     }
 
     /// A line with these settings counts, and the bucket has all that this writer has shown or could show.
+    #[cfg(feature = "backup")]
     pub fn fulfil(&self, plan: LinePlan) {
         if self.state.lock().fulfilled.replace(plan.number) != Some(plan.number) {
             self.core.progress.moved();
         }
     }
 
+    #[cfg(feature = "backup")]
     pub fn is_fulfilled(&self) -> bool {
         let state = self.state.lock();
         state.fulfilled == Some(state.plan.number)
     }
 
     /// The end of the log that four slots have.
+    #[cfg(feature = "backup")]
     pub fn durable(&self) -> Lsn {
         if self.lease().is_some() { self.replication.lock().quorum().vdl() } else { self.core.tickets.vdl() }
     }
 
     /// The end of the acknowledged commits, or the begin of the epoch.
+    #[cfg(feature = "backup")]
     pub fn acknowledged(&self) -> Lsn {
         self.core.tickets.vdl()
     }
 
     /// Call this before a fence check in the bucket, and pass its result to [`CommitMode::counted`].
+    #[cfg(feature = "backup")]
     pub fn begin_check(&self) -> u64 {
         self.state.lock().is_in_doubt = false;
         // Commits without changes that wait by now need no check of their own.
@@ -144,6 +159,7 @@ impl CommitMode {
     }
 
     /// The fence check of `term` was clear, so the state `shipped` counts.
+    #[cfg(feature = "backup")]
     pub fn counted(&self, term: u64, shipped: Lsn, check: u64) {
         let group = (self.core.tickets.waiting(), self.core.clock.now());
         let mut state = self.state.lock();
@@ -155,6 +171,7 @@ impl CommitMode {
     }
 
     /// The shipper is to check the fence, although it has no log.
+    #[cfg(feature = "backup")]
     pub fn wants_check(&self) -> bool {
         let state = self.state.lock();
         state.lease.is_some() && (state.is_in_doubt || self.core.tickets.wants_confirmation_after().is_some())
@@ -162,6 +179,7 @@ impl CommitMode {
 
     /// Waits for the next commits of the callers that the last upload has woken, until `most` after it. Otherwise they would
     /// form two groups that take turns, and each commit would wait for two uploads.
+    #[cfg(feature = "backup")]
     pub fn gather(&self, most: Duration) {
         let (callers, since) = self.state.lock().last_group;
         loop {
@@ -175,6 +193,7 @@ impl CommitMode {
         }
     }
 
+    #[cfg(feature = "backup")]
     fn is_all_written(&self) -> bool {
         let tail = self.core.log_buffer.tail();
         self.replication.lock().quorum().vcl() >= tail
@@ -197,6 +216,7 @@ impl CommitMode {
     }
 
     /// The term in which it is to be renewed. None while no commit gets through, so that a standby takes over.
+    #[cfg(feature = "backup")]
     pub fn term_to_renew(&self, lease: Duration) -> Option<u64> {
         let works = !self.core.tickets.is_over() && self.replication.lock().deserves(lease);
         let state = self.state.lock();
@@ -204,12 +224,14 @@ impl CommitMode {
     }
 
     /// A renewal for `lease` counts. It began at this [`boot_time`].
+    #[cfg(feature = "backup")]
     pub fn renewed(&self, begun: Duration, lease: Duration) {
         self.change(|state| state.expiry = state.lease.map(|now| begun + lease.min(now)));
         // It watches the end of the lease, for the condition.
         self.core.background.wake();
     }
 
+    #[cfg(feature = "backup")]
     pub fn doubt(&self) {
         self.change(|state| state.is_in_doubt = true);
     }

@@ -3,6 +3,7 @@
 //! log that a fail-over would discard.
 
 use super::Replicator;
+#[cfg(feature = "backup")]
 use super::replica::Replica;
 use super::stall::StallWatch;
 use crate::base::bugs::seeded_bug;
@@ -10,7 +11,9 @@ use crate::base::lsn::Lsn;
 use crate::base::printable::readable;
 use crate::base::spans;
 use crate::engine::format::superblock::CommitSetting;
+#[cfg(feature = "backup")]
 use crate::engine::quorum::WRITE_QUORUM;
+#[cfg(feature = "backup")]
 use crate::engine::slot::job::JobKind;
 use crate::engine::writer::tickets::{CommitTickets, EndReason};
 use std::time::Duration;
@@ -50,6 +53,7 @@ impl Replicator {
     }
 
     /// The state `shipped` counts, by a fence check in the bucket that began after the local one with the number `check`.
+    #[cfg(feature = "backup")]
     pub fn counted(&mut self, shipped: Lsn, check: u64) {
         if let Some(bucket) = self.bucket.as_mut().filter(|_| !self.replicas.tickets.is_over()) {
             bucket.shipped = bucket.shipped.max(shipped);
@@ -68,12 +72,14 @@ impl Replicator {
     }
 
     /// Begins to write the mode to the superblocks.
+    #[cfg(feature = "backup")]
     pub fn store_lease(&mut self, lease: Option<Duration>, is_forced: bool) {
         let setting = CommitSetting { lease, is_forced, changes: self.commit_setting().changes.saturating_add(1) };
         self.replicas.slots.iter_mut().for_each(|replica| replica.superblock.commit = setting);
         self.superblocks.update_now();
     }
 
+    #[cfg(feature = "backup")]
     pub fn has_stored_lease(&self) -> bool {
         let has_it = |replica: &Replica| {
             replica.commit_sent == self.commit_setting() && !replica.has_job(JobKind::WriteSuperblock)
@@ -82,6 +88,7 @@ impl Replicator {
     }
 
     /// Lets commits follow the mode that is stored.
+    #[cfg(feature = "backup")]
     pub fn apply_lease(&mut self) {
         let tickets = &self.replicas.tickets;
         if self.lease().is_some() {
@@ -94,6 +101,7 @@ impl Replicator {
     }
 
     /// Whether commits get through well enough for a lease. A large one may take longer than that on its way to the bucket.
+    #[cfg(feature = "backup")]
     pub fn deserves(&self, lease: Duration) -> bool {
         let has_slots = self.replicas.quorum.live().len() >= WRITE_QUORUM && self.stall.lasted() < lease;
         has_slots && self.bucket_wait() < lease.max(self.stall.max() / 2)

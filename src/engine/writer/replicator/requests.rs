@@ -119,6 +119,7 @@ impl Replicator {
     }
 
     /// Space up to `end` would be of use, but nothing waits for it.
+    #[cfg(feature = "mount")]
     pub fn offer_space(&mut self, end: Lsn, now: Duration) {
         self.space.offer(end, &mut self.replicas, now);
         self.replicas.disk.submit();

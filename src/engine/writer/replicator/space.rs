@@ -20,6 +20,7 @@ pub const ALLOCATION_MAX: u64 = format::EXTENT;
 /// The largest step of a writer that has written less than that.
 const YOUNG_STEP: u64 = 4 << 20;
 /// Space that is only of use is not taken from a disk with less free.
+#[cfg(feature = "mount")]
 const SPARED: u64 = 64 << 20;
 /// The step is doubled if the space that it gave is used up within this time.
 const STEP_TIME_MIN: Duration = Duration::from_secs(1);
@@ -167,6 +168,7 @@ impl SpaceAhead {
     /// Space up to `end` would be of use. The slots get it if none of their disks is short of space: after a kill
     /// the next writer could not use it. They get it in small steps, so that no slot takes the last of a quota from the
     /// others.
+    #[cfg(feature = "mount")]
     pub fn offer(&mut self, end: Lsn, replicas: &mut ReplicaSet, now: Duration) {
         let tail = replicas.log.tail();
         let most = (tail + ALLOCATION_MAX).min(replicas.quorum.space() + YOUNG_STEP);
