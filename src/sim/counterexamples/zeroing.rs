@@ -15,11 +15,16 @@ fn zeroing(testbed: &Testbed) -> Passed<(ScriptedWriter, Lsn)> {
     // A log that grows slowly.
     w.tick(1000)?;
     w.pause_workers("F");
-    w.append(&[(1, 1), (2, 1)])?;
-    w.land_on("ABCDEF")?;
-    w.run_jobs()?;
-    let from = w.next_zeroing("F").ok_or("script: no zeroing is due on F")?.0;
-    Ok((w, from))
+    for _ in 0..8 {
+        w.append(&[(1, 1), (2, 1)])?;
+        w.land_on("ABCDEF")?;
+        w.run_jobs()?;
+        if let Some((from, _)) = w.next_zeroing("F") {
+            return Ok((w, from));
+        }
+        w.tick(10)?;
+    }
+    Err("script: no zeroing is due on F".into())
 }
 
 /// Appends groups of one page each, until one lies at or behind `from`.

@@ -119,11 +119,12 @@ impl Target {
         let missing = (tail + lead * 9 / 8).0.saturating_sub(self.address.0);
         let lag = 4.0 * missing as f64 / lead as f64;
         let bytes = match pacer.pace(lag, vdl, now) {
-            Pace::Wait => 0,
+            Pace::FullSpeed if lag >= 1.0 => missing.min(STEP),
             // One slow commit looks like a pause, and a burst of zeros would make the next one slow, too.
-            Pace::FullSpeed => missing.min(STEP),
+            Pace::FullSpeed | Pace::Wait => 0,
             Pace::Step(bytes) => {
-                let bytes = missing.min(bytes as u64);
+                // Zeros ask first after each commit, so they leave half to the other work.
+                let bytes = missing.min(bytes as u64 / 2);
                 pacer.spend(bytes, lag);
                 bytes
             }
@@ -340,7 +341,7 @@ mod tests {
     #[test]
     fn zeros_share_the_budget_and_stay_ahead_in_small_steps() {
         const LEAD: u64 = 8 << 20;
-        for commit in [4096, 12_000, 30_000] {
+        for commit in [1000, 4096, 12_000] {
             let pacer = Pacer::default();
             let mut target = Target::default();
             let mut tail = Lsn(1);
@@ -367,7 +368,7 @@ mod tests {
             }
             let before = target.address;
             target.advance(tail, LEAD, tail, &pacer, now + Duration::from_secs(1));
-            assert_eq!(target.address, before + STEP, "a pause brings no burst");
+            assert_eq!(target.address, before, "a pause zeroes nothing");
         }
     }
 
