@@ -3,6 +3,7 @@
 use crate::os::WriteMode;
 use rustix::fs::{Advice, AtFlags, CWD, FallocateFlags, Gid, Mode, OFlags, RawDir, RenameFlags, SeekFrom, Uid};
 use rustix::io::{Errno, ReadWriteFlags, Result, retry_on_intr};
+use rustix::ioctl::{Opcode, Updater, ioctl, opcode};
 use std::ffi::CStr;
 use std::fs::File;
 use std::io::{self, IoSlice};
@@ -97,7 +98,61 @@ pub fn drain(file: impl AsFd) -> Result<()> {
 /// Allocates a range. A file system that cannot do that allocates when it writes, and may find the disk full then. The file
 /// is not extended by `ftruncate` there, because a late call would cut off what a successor has written.
 pub fn allocate(file: impl AsFd, offset: u64, len: u64) -> Result<()> {
-    fallocate(&file, FallocateFlags::empty(), offset, len).map(drop)
+    match fallocate(&file, FallocateFlags::empty(), offset, len) {
+        // xfs wants free space for the whole range, even for the parts that the file has already.
+        Err(Errno::NOSPC | Errno::DQUOT) if is_allocated_on_xfs(&file, offset, len) => Ok(()),
+        allocated => allocated.map(drop),
+    }
+}
+
+/// Whether the file lies on xfs, and has blocks of its own for the whole range. False if that is not known.
+fn is_allocated_on_xfs(file: impl AsFd, offset: u64, len: u64) -> bool {
+    /// The kernel's `struct fiemap`, without its extents.
+    #[repr(C)]
+    #[derive(Default)]
+    struct Request {
+        start: u64,
+        length: u64,
+        flags: u32,
+        found: u32,
+        room: u32,
+        reserved: u32,
+    }
+    /// The kernel's `struct fiemap_extent`.
+    #[repr(C)]
+    #[derive(Default)]
+    struct Extent {
+        start: u64,
+        on_disk: u64,
+        length: u64,
+        reserved: [u64; 2],
+        flags: u32,
+        more_reserved: [u32; 3],
+    }
+    #[repr(C)]
+    struct Map(Request, Extent);
+    /// `FS_IOC_FIEMAP`.
+    const GET: Opcode = opcode::read_write::<Request>(b'f', 11);
+    /// The flags `FIEMAP_EXTENT_LAST` and `FIEMAP_EXTENT_UNWRITTEN`. Others mark blocks that are shared, or only promised.
+    const PLAIN: u32 = 0x1 | 0x800;
+
+    if super::file_system::name(&file) != Ok("xfs") {
+        return false;
+    }
+    let mut at = offset;
+    while at < offset + len {
+        let mut map =
+            Map(Request { start: at, length: offset + len - at, room: 1, ..Request::default() }, Extent::default());
+        // SAFETY: the call reads the request, and writes it and as many extents behind it as `room` allows.
+        let asked = unsafe { ioctl(&file, Updater::<GET, Map>::new(&mut map)) };
+        let Map(request, extent) = map;
+        let holds_it = (extent.start..extent.start + extent.length).contains(&at);
+        if asked.is_err() || request.found == 0 || !holds_it || extent.flags & !PLAIN != 0 {
+            return false;
+        }
+        at = extent.start + extent.length;
+    }
+    true
 }
 
 /// Frees the space of a range, which then reads as zeros. False if the file system cannot do that.
