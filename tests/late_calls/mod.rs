@@ -17,7 +17,7 @@ use std::time::Duration;
 const LISTED: [(&str, &[&str]); 8] = [
     ("write", &["segment", "superblock", "tail", "fragments", "backup", "condition", "settings", "fork"]),
     ("zero", &["segment"]),
-    ("allocate", &["segment", "tail", "fragments", "reserve", "fork"]),
+    ("allocate", &["segment", "superblock", "tail", "fragments", "reserve", "fork"]),
     ("punch", &["segment", "fragments", "reserve", "fork"]),
     ("truncate", &["reserve", "lock", "condition", "fork"]),
     ("rename", &["slot", "backup", "condition", "settings", "fork"]),
