@@ -9,15 +9,7 @@
 // The default build and the build with all features have no dead code. Those in between have some.
 #![cfg_attr(
     all(
-        any(
-            test,
-            quorate_posix,
-            not(target_os = "linux"),
-            not(feature = "io-uring"),
-            feature = "backup",
-            feature = "sqlite",
-            feature = "mount"
-        ),
+        any(test, feature = "backup", feature = "sqlite", feature = "mount"),
         not(all(feature = "sim", feature = "sqlite", feature = "mount", feature = "cli"))
     ),
     allow(dead_code, reason = "the code of a feature may serve another one that is off")

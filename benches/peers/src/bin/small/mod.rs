@@ -1,6 +1,10 @@
 //! The part that the programs `small-*` share. Each links one engine, so that its size shows what that engine adds.
 //! `benches/measure.py --only small` runs them.
 
+#[allow(dead_code, reason = "the comparison of engines uses the rest")]
+#[path = "../../random.rs"]
+mod random;
+
 use rustix::time::{ClockId, clock_gettime};
 use std::path::Path;
 use std::time::Duration;
@@ -20,12 +24,8 @@ const VALUE_BYTES: usize = 1000;
 
 /// Values that cannot be compressed.
 fn values(count: usize) -> Vec<Vec<u8>> {
-    let mut state = 1_u64;
-    let mut byte = || {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        (state >> 56) as u8
-    };
-    (0..count).map(|_| (0..VALUE_BYTES).map(|_| byte()).collect()).collect()
+    let mut random = random::Random::new(1);
+    (0..count).map(|_| (0..VALUE_BYTES).map(|_| random.below(256) as u8).collect()).collect()
 }
 
 /// Opens the stores, inserts into each, reads one key of each, waits, and closes them. Prints a line of JSON.
