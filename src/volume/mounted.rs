@@ -12,7 +12,7 @@ impl super::Volume {
     pub(crate) fn set_aside(&self, bytes: u64) -> bool {
         let w = &self.handle.writer;
         let mut append = w.log_buffer.lock();
-        let headroom = reserved_space(append.tail());
+        let headroom = reserved_space(&w.log_buffer, append.tail());
         let Err(wanted) = append.set_aside(bytes, headroom) else { return true };
         let end = append.tail() + headroom + 2 * wanted;
         drop(append);

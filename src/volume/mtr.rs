@@ -64,7 +64,7 @@ impl super::Volume {
         let live = engine.quorum().live();
         let has_space = |slot: &Slot| {
             let ahead = engine.quorum().allocated_to(*slot).0.saturating_sub(tail.0);
-            ahead.saturating_add(shares[slot.index()]) >= bytes + reserved_space(tail)
+            ahead.saturating_add(shares[slot.index()]) >= bytes + reserved_space(&w.log_buffer, tail)
         };
         let with_space = live.minus(engine.full()).iter().filter(has_space).count();
         held + bytes <= most && with_space >= WRITE_QUORUM.min(live.len())

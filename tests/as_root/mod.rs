@@ -19,6 +19,7 @@ mod removed_keys;
 #[cfg(feature = "encrypt")]
 mod reseal;
 mod small_blocks;
+mod small_stores;
 #[cfg(feature = "mount")]
 mod unmounting;
 mod zero_ahead;

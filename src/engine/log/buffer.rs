@@ -21,6 +21,8 @@ pub struct LogBuffer {
     seed: u32,
     epoch: u64,
     block: u64,
+    /// The addresses below this epoch that hold no log.
+    pub skipped: u64,
     pub ring: Ring,
     state: Mutex<BufferState>,
     /// Everything below is filled. It is raised only under the append lock.
@@ -138,6 +140,7 @@ impl LogBuffer {
             seed,
             epoch,
             block,
+            skipped: 0,
             ring: Ring::new(),
             state: Mutex::new(BufferState {
                 tail: begin,
@@ -158,6 +161,12 @@ impl LogBuffer {
             vdl: AtomicU64::new(begin.0),
             filled: Condvar::new(),
         }
+    }
+
+    /// The bytes of log that the volume has ever written below `at`. Each open after a crash skips 64 MiB of addresses or more.
+    #[inline]
+    pub fn written_below(&self, at: Lsn) -> u64 {
+        at.0.saturating_sub(self.skipped)
     }
 
     /// Takes the append lock. Its holder decides what comes next in the log. No I/O is done under it.

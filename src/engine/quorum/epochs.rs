@@ -55,6 +55,11 @@ impl EpochHistory {
         &self.0
     }
 
+    /// The number of addresses between the epochs, which hold no log.
+    pub fn skipped(&self) -> u64 {
+        self.entries().windows(2).map(|pair| pair[1].begin.0.saturating_sub(pair[0].end.0)).sum()
+    }
+
     /// The open entry.
     pub fn last(&self) -> EpochEntry {
         match self.0.last() {

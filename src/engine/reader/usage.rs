@@ -62,7 +62,7 @@ impl LogLayout {
     fn space(&self, form: Cold, samples: &[(LogRange, f64)]) -> FormSpace {
         let is_coded = form != Cold::Off;
         let for_fragments = if is_coded { reserve::cold_size(self.bytes()) } else { 0 };
-        let reserve_bytes = SLOTS as u64 * (reserve::full_size(self.end) + for_fragments);
+        let reserve_bytes = SLOTS as u64 * (reserve::full_size(self.bytes()) + for_fragments);
         let codable = if is_coded { bytes_in(&self.codable, Lsn::NONE, self.end) } else { 0 };
         let theirs = samples.iter().filter(|(range, _)| bytes_in(&self.codable, range.from, range.to) > 0);
         // A stripe with less padding is flat.

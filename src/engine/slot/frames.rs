@@ -213,7 +213,7 @@ pub fn write(
     // Space comes first, so that a repair on a disk that is nearly full fails before it writes: the last space is the
     // log's.
     if let Some(last) = pieces.last().filter(|_| !runs.is_empty()) {
-        reserve::refill_if_possible(dir, last.at)?;
+        reserve::refill_if_possible(dir, last.at.0)?;
         if is_coded_later {
             reserve::refill_for_swaps(dir)?;
         }

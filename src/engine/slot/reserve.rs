@@ -26,7 +26,6 @@
 //! Two slots share a disk, and each can take the space that the other gives up. So the reserve is given up in small
 //! steps, and it is allocated again before the log or a repair gets space.
 
-use crate::base::lsn::Lsn;
 use crate::engine::disk::{SPACE_LEAST, SlotDir};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::stripe::STRIPE;
@@ -63,6 +62,8 @@ const RUN_STEPS_SPACE: u64 = 16 << 20;
 /// The sizes that the parts for fragments, for removals and for merges should have.
 #[derive(Clone, Copy)]
 pub struct ReserveParts {
+    /// The bytes of log that the volume has ever written, which give the size of the first parts.
+    pub written: u64,
     pub fragments: u64,
     pub removals: u64,
     pub merges: u64,
@@ -190,9 +191,9 @@ pub fn with_part_for_merges(
     give_up_in_steps(dir, from..from + parts.merges, parts.merges / 64, call)
 }
 
-/// The size of the reserve beside a log that ends at `tail`: a young volume has little to relocate.
-pub fn full_size(tail: Lsn) -> u64 {
-    FIRST + (tail.0 / 8).min(REST_MAX) / SPACE_LEAST * SPACE_LEAST
+/// The size of the reserve of a volume that has written so many bytes of log: a young one has little to relocate.
+pub fn full_size(written: u64) -> u64 {
+    FIRST + (written / 8).min(REST_MAX) / SPACE_LEAST * SPACE_LEAST
 }
 
 /// Makes a call that writes a claim or a decision. On a full disk it may get the whole reserve.
@@ -245,7 +246,7 @@ pub fn give_up(dir: &dyn SlotDir) -> io::Result<()> {
 /// reserve. Other log gets space only beside a whole reserve.
 pub fn allocate_beside(
     dir: &dyn SlotDir,
-    tail: Lsn,
+    written: u64,
     urgent: bool,
     call: impl Fn() -> io::Result<()>,
 ) -> io::Result<()> {
@@ -253,7 +254,7 @@ pub fn allocate_beside(
         // The call needs no space if the last writer has allocated it.
         return with_all_above(dir, FIRST, || unless_full(refill_first(dir)).and_then(|()| call()));
     }
-    refill(dir, tail)?;
+    refill(dir, written)?;
     call()
 }
 
@@ -261,7 +262,7 @@ pub fn allocate_beside(
 /// get are allocated first, so that space which is freed goes to them.
 pub fn allocate_beside_fragments(
     dir: &dyn SlotDir,
-    tail: Lsn,
+    written: u64,
     need: SpaceNeed,
     cold_size: u64,
     call: impl Fn() -> io::Result<()>,
@@ -271,21 +272,21 @@ pub fn allocate_beside_fragments(
         call()
     };
     if need <= SpaceNeed::Merge {
-        return allocate_beside(dir, tail, false, beside_kept);
+        return allocate_beside(dir, written, false, beside_kept);
     }
     match with_cold_parts(dir, need, || unless_full(refill_first(dir)).and_then(|()| beside_kept())) {
-        Err(e) if is_out_of_space(&e) => allocate_beside(dir, tail, true, call),
+        Err(e) if is_out_of_space(&e) => allocate_beside(dir, written, true, call),
         other => other,
     }
 }
 
-/// Allocates as much as the disk allows of the reserve beside a log that ends at `tail`.
-pub fn refill_if_possible(dir: &dyn SlotDir, tail: Lsn) -> io::Result<()> {
-    unless_full(refill(dir, tail))
+/// Allocates as much as the disk allows of the reserve of a volume that has written so many bytes of log.
+pub fn refill_if_possible(dir: &dyn SlotDir, written: u64) -> io::Result<()> {
+    unless_full(refill(dir, written))
 }
 
-fn refill(dir: &dyn SlotDir, tail: Lsn) -> io::Result<()> {
-    allocate_in_steps(dir, FileName::Reserve, 0..full_size(tail))
+fn refill(dir: &dyn SlotDir, written: u64) -> io::Result<()> {
+    allocate_in_steps(dir, FileName::Reserve, 0..full_size(written))
 }
 
 fn allocate_in_steps(dir: &dyn SlotDir, name: FileName, range: Range<u64>) -> io::Result<()> {
@@ -321,7 +322,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     const BLOCK: u64 = 4096;
-    const OLD: Lsn = Lsn(1 << 30);
+    const OLD: u64 = 1 << 30;
     const LOG: FileName = FileName::Segment(0);
 
     /// Free blocks, and those that files have. As on ext4, an allocation that fails keeps the blocks that it got.

@@ -10,7 +10,7 @@ use crate::engine::format::chain_steps::ChainSteps;
 use crate::engine::format::patch::Patch;
 use crate::engine::format::record::{self, Cpl, RecordFields, RecordKind};
 use crate::engine::format::sealed;
-use crate::engine::log::buffer::{AppendGuard, Headroom, Reservation, ReserveError};
+use crate::engine::log::buffer::{AppendGuard, Headroom, LogBuffer, Reservation, ReserveError};
 use crate::engine::page::cache::{PageHead, PageIndex, head_of};
 use crate::engine::page::cached::CachedPage;
 use crate::engine::page::fork_base::INHERITED;
@@ -39,8 +39,8 @@ const FREEING_SPACE: u64 = 512 << 10;
 
 /// The space ahead of the log that an ordinary MTR leaves to all others. It is less in a young volume, which has little
 /// to relocate.
-pub(crate) fn reserved_space(tail: Lsn) -> u64 {
-    TABLE_SPACE + (tail.0 / 4).min(RELOCATION_SPACE + FREEING_SPACE)
+pub(crate) fn reserved_space(log: &LogBuffer, tail: Lsn) -> u64 {
+    TABLE_SPACE + (log.written_below(tail) / 4).min(RELOCATION_SPACE + FREEING_SPACE)
 }
 
 /// A record that is about to be appended.
@@ -285,14 +285,15 @@ impl Appender {
         let frees_space = !content.moved.is_empty() || content.frees_space(self.core.geometry.page_size as usize);
         let tail = append.tail();
         let exhausted = self.exhausted.load(Ordering::Relaxed);
+        let reserved = reserved_space(&self.core.log_buffer, tail);
         let bytes = match content.reserve {
-            ReserveUse::Merge if !frees_space => reserved_space(tail),
-            _ if !frees_space => reserved_space(tail).max(self.lent_to.load(Ordering::Relaxed).saturating_sub(tail.0)),
-            ReserveUse::Removal => reserved_space(tail) - (reserved_space(tail) - TABLE_SPACE).min(FREEING_SPACE) / 2,
+            ReserveUse::Merge if !frees_space => reserved,
+            _ if !frees_space => reserved.max(self.lent_to.load(Ordering::Relaxed).saturating_sub(tail.0)),
+            ReserveUse::Removal => reserved - (reserved - TABLE_SPACE).min(FREEING_SPACE) / 2,
             ReserveUse::Rewrite { for_cleaner } => TABLE_SPACE + u64::from(for_cleaner),
             // If nothing can be relocated any more, frees may use the cleaner's share.
             _ if !content.wide && (!content.moved.is_empty() || exhausted) => TABLE_SPACE,
-            _ => TABLE_SPACE + (reserved_space(tail) - TABLE_SPACE).min(RELOCATION_SPACE),
+            _ => TABLE_SPACE + (reserved - TABLE_SPACE).min(RELOCATION_SPACE),
         };
         let leaves = match content.uses_set_aside {
             // The headroom and the limit were checked when its space was set aside. Others may have used them since.

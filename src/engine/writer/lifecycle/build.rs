@@ -44,7 +44,9 @@ pub(crate) fn build(
     options: &Options,
 ) -> (WriterParts, Replicator) {
     let Opened { geometry, number, history, begin, took_part, superblocks, covering, recovered, sealer } = opened;
-    let log_buffer = Arc::new(LogBuffer::new(geometry.seed(), number, geometry.group_alignment(), begin));
+    let mut log_buffer = LogBuffer::new(geometry.seed(), number, geometry.group_alignment(), begin);
+    log_buffer.skipped = history.skipped();
+    let log_buffer = Arc::new(log_buffer);
     let map = redo_map(&recovered, Lsn::MAX, Lsn::MAX);
     // Page ids that were allocated before a rewind are not allocated again, because the rewind may be undone.
     let used = recovered.changes.iter().map(|c| c.page.0 + 1).max().unwrap_or(0);

@@ -15,6 +15,10 @@ use std::time::Duration;
 
 /// The first step, and the least that a slot is asked for.
 const ALLOCATION_MIN: u64 = SPACE_LEAST;
+/// The step of a slot that is full. The other slot of its disk may need the rest.
+const LAST_STEP: u64 = format::BLOCK_MAX;
+/// A close leaves this much for the first commits of the next writer, so that they need not wait for space.
+const FIRST_COMMITS: u64 = 64 << 10;
 /// The largest step.
 pub const ALLOCATION_MAX: u64 = format::EXTENT;
 /// The largest step of a writer that has written less than that.
@@ -82,12 +86,12 @@ impl SpaceAhead {
             return;
         }
         // Users leave some of the space to appends that free some.
-        let tail = replicas.log.tail() + reserved_space(replicas.log.tail());
+        let tail = replicas.log.tail() + reserved_space(&replicas.log, replicas.log.tail());
         // A clean close gives back only what no successor can write to, so no slot goes further.
         let most = reach(replicas.log.tail());
         if replicas.log.tail() <= replicas.quorum.begin() {
             // The last close has left this much, so a writer that only reads takes no space, and gives none back.
-            self.target = self.target.max(tail.ceil(ALLOCATION_MIN).min(most));
+            self.target = self.target.max((tail + FIRST_COMMITS).ceil(ALLOCATION_MIN).min(most));
         } else if !replicas.closing && tail + self.step / 2 >= self.target && self.target < most {
             if self.target > replicas.quorum.begin() && now < self.moved_at + STEP_TIME_MIN {
                 self.step = (self.step * 2).min(self.step_max);
@@ -105,10 +109,10 @@ impl SpaceAhead {
         for slot in replicas.quorum.live().iter() {
             let (from, replica) = (replicas.quorum.allocated_to(slot), &replicas[slot]);
             let (need, until) = match replica.full {
-                true if from < self.reclaiming => (SpaceNeed::Reclaim, self.reclaiming.ceil(ALLOCATION_MIN)),
-                true if from < self.urgent => (SpaceNeed::Upkeep, self.urgent.ceil(ALLOCATION_MIN)),
-                true if from < self.removing => (SpaceNeed::Removal, self.removing.ceil(ALLOCATION_MIN)),
-                true if from < self.merging => (SpaceNeed::Merge, self.merging.ceil(ALLOCATION_MIN)),
+                true if from < self.reclaiming => (SpaceNeed::Reclaim, self.reclaiming.ceil(LAST_STEP)),
+                true if from < self.urgent => (SpaceNeed::Upkeep, self.urgent.ceil(LAST_STEP)),
+                true if from < self.removing => (SpaceNeed::Removal, self.removing.ceil(LAST_STEP)),
+                true if from < self.merging => (SpaceNeed::Merge, self.merging.ceil(LAST_STEP)),
                 _ => (SpaceNeed::Commit, self.target),
             };
             if !replica.full {
@@ -120,6 +124,7 @@ impl SpaceAhead {
                 self.asked[slot.index()] = need;
                 let log_bytes = if replicas.cold().is_on() { bytes_in(&replicas.kept, Lsn::NONE, to) } else { 0 };
                 let parts = ReserveParts {
+                    written: replicas.log.written_below(from),
                     fragments: reserve::cold_size(log_bytes),
                     removals: self.for_removals.unwrap_or(0),
                     merges: self.for_merges,
@@ -261,7 +266,7 @@ impl ReplicaSet {
     /// writer needs to free space on a full disk. A writer that overtakes this one begins further up.
     pub fn give_back_space(&mut self) {
         let end = self.log.tail();
-        let from = (end + reserved_space(end)).ceil(ALLOCATION_MIN);
+        let from = (end + reserved_space(&self.log, end) + FIRST_COMMITS).ceil(ALLOCATION_MIN);
         let (pg_size, epoch) = (self.geometry.pg_size, self.epoch);
         for slot in self.quorum.live().iter() {
             let to = self.quorum.allocated_to(slot).min(reach(self.quorum.vcl()));

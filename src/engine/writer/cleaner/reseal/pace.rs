@@ -115,11 +115,12 @@ impl Cleaner {
     fn no_room(&self, disk: &Disk, work: &ResealWork, kept: &[EpochEntry], azs: &Azs) -> HistoryError {
         let tail = self.core.log_buffer.tail();
         let for_fragments = if work.has_fragments { reserve::cold_size(bytes_in(kept, Lsn::NONE, tail)) } else { 0 };
+        let full_size = reserve::full_size(self.core.log_buffer.written_below(tail));
         let of_slot = |slot: &Slot| {
             let reserved = cold_health([azs.slot(*slot)], Default::default()).reserve_bytes;
             let gaps = self.replication.lock().quorum().gaps(*slot);
             let missing: u64 = gaps.iter().map(|gap| bytes_in(kept, gap.from, gap.to.min(tail))).sum();
-            work.room_to_ask_for() + missing + (reserve::full_size(tail) + for_fragments).saturating_sub(reserved)
+            work.room_to_ask_for() + missing + (full_size + for_fragments).saturating_sub(reserved)
         };
         let needed = disk.slots.iter().map(of_slot).sum::<u64>().next_multiple_of(1 << 20);
         HistoryError::NoRoom { slot: disk.slots[0], needed, free: disk.free }
