@@ -19,6 +19,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// A Mac drops them.
+#[cfg(feature = "sqlite")]
 pub const SHUTDOWN_KEEPS_PACKETS: bool = false;
 
 const HEADER: usize = 8;
@@ -124,6 +125,7 @@ pub fn receive(socket: &OwnedFd, most: usize, waits: bool) -> io::Result<Option<
     Ok(Some((packet, file)))
 }
 
+#[cfg(feature = "sqlite")]
 pub fn receive_into(socket: &OwnedFd, buffer: &mut [u8], waits: bool) -> io::Result<usize> {
     let Some((packet, _)) = receive(socket, buffer.len(), waits)? else { return Ok(buffer.len()) };
     buffer[..packet.len()].copy_from_slice(&packet);

@@ -48,8 +48,8 @@ const GROUPS_LEAST: u64 = 8;
 const LEAD_TIME: Duration = Duration::from_secs(1);
 /// The fewest and the most chunks that are kept zeroed.
 const LEAD_CHUNKS: (u64, u64) = (2, 32);
-/// A step at full speed. The pacer is also asked after so many bytes of log, which saves most small commits the call.
-const STEP: u64 = 16 << 10;
+/// The pacer is asked after so many bytes of log, which saves most small commits the call.
+const ASK_EVERY: u64 = 16 << 10;
 /// The most chunks of one job.
 const JOB_CHUNKS: u64 = 4;
 /// The pieces of one chunk. Smaller ones slow down the median commit, because more commits meet one. Larger ones raise the p99.
@@ -113,13 +113,13 @@ impl Target {
         if tail < self.ask_at_tail && now < self.ask_at {
             return;
         }
-        self.ask_at_tail = tail + STEP;
+        self.ask_at_tail = tail + ASK_EVERY;
         self.ask_at = now + PAUSE;
         self.address = self.address.max(tail + lead * 7 / 8);
         let missing = (tail + lead * 9 / 8).0.saturating_sub(self.address.0);
-        let lag = 4.0 * missing as f64 / lead as f64;
+        // The lag stays below 1, because the zeros never fall further behind than this.
+        let lag = (4.0 * missing as f64 / lead as f64).min(0.99);
         let bytes = match pacer.pace(lag, vdl, now) {
-            Pace::FullSpeed if lag >= 1.0 => missing.min(STEP),
             // One slow commit looks like a pause, and a burst of zeros would make the next one slow, too.
             Pace::FullSpeed | Pace::Wait => 0,
             Pace::Step(bytes) => {
@@ -348,7 +348,7 @@ mod tests {
             let mut unmerged = 0;
             let mut now = Duration::ZERO;
             target.advance(tail, LEAD, tail, &pacer, now);
-            assert_eq!(target.address, tail + LEAD * 7 / 8 + STEP);
+            assert_eq!(target.address, tail + LEAD * 7 / 8);
             for number in 0..20_000 {
                 now += Duration::from_micros(500);
                 let vdl = tail;
@@ -357,7 +357,7 @@ mod tests {
                 let before = target.address;
                 target.advance(tail, LEAD, vdl, &pacer, now);
                 assert!(target.address - before <= 128 << 10, "{commit}");
-                assert!(number < 1000 || target.address > tail + LEAD * 7 / 8 + STEP, "{commit}: the pace is too low");
+                assert!(number < 1000 || target.address > tail + LEAD * 29 / 32, "{commit}: the pace is too low");
                 unmerged += 2 * commit;
                 let lag = unmerged as f64 / 8e6;
                 assert!(lag < 1.0, "{commit}");
