@@ -14,6 +14,9 @@ const SHORT_OF_ONE_SERVER: [&str; 6] = ["p", "P", "h", "i", "D", "B"];
 const OF_BINARY_LOG: &str = "log-bin log-basename gtid- enforce-gtid- server-id";
 /// The options that MariaDB and MySQL take only when they create their files.
 const OF_CREATION: &str = "innodb-page-size lower-case-table-names";
+/// Beginnings of the options of MariaDB and MySQL that add to a list each time they are given.
+const REPEATABLE: &str = "plugin-load-add replicate-do- replicate-ignore- replicate-wild- replicate-rewrite-db binlog-do-db \
+    binlog-ignore-db ignore-db-dir performance-schema-instrument";
 
 /// One option with its value.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -28,6 +31,10 @@ pub struct ServerOption {
 impl ServerOption {
     fn is_among(&self, beginnings: &str) -> bool {
         beginnings.split(' ').any(|start| self.name.starts_with(start))
+    }
+
+    fn replaces(&self, old: &ServerOption) -> bool {
+        self.name == old.name && (!self.is_among(REPEATABLE) || self.value == old.value || self.value.is_empty())
     }
 
     pub fn is_of_binary_log(&self) -> bool {
@@ -74,10 +81,11 @@ pub fn of_creation(words: &[OsString]) -> impl Iterator<Item = OsString> {
 /// The remembered options that are not given again.
 pub fn left_out(remembered: &[OsString], given: &[impl AsRef<OsStr>]) -> Vec<ServerOption> {
     let given = parse(given);
-    parse(remembered).into_iter().filter(|old| given.iter().all(|new| new.name != old.name)).collect()
+    parse(remembered).into_iter().filter(|old| !given.iter().any(|new| new.replaces(old))).collect()
 }
 
-/// The stored options, with the given ones in the place of those that have their names.
+/// The stored options, with the given ones in the place of those that have their names. An option that adds to a list adds to
+/// the stored ones, unless its value is empty.
 pub fn merged(stored: &[OsString], given: &[OsString]) -> Vec<OsString> {
     left_out(stored, given).into_iter().flat_map(|option| option.words).chain(given.iter().cloned()).collect()
 }
@@ -117,6 +125,25 @@ mod tests {
                 parse(&words(text)),
                 [ServerOption { name: name.into(), value: value.into(), words: words(text) }]
             );
+        }
+    }
+
+    #[test]
+    fn an_option_that_adds_to_a_list_keeps_the_stored_entries() {
+        for (stored, given, result) in [
+            (
+                "--plugin-load-add=a --port=1",
+                "--plugin_load_add=b --port=2",
+                "--plugin-load-add=a --plugin_load_add=b --port=2",
+            ),
+            (
+                "--plugin-load-add=a --plugin-load-add=b",
+                "--plugin-load-add a",
+                "--plugin-load-add=b --plugin-load-add a",
+            ),
+            ("--replicate-do-db=a --binlog-do-db=a", "--replicate-do-db=", "--binlog-do-db=a --replicate-do-db="),
+        ] {
+            assert_eq!(merged(&words(stored), &words(given)), words(result));
         }
     }
 
