@@ -20,15 +20,18 @@ const PAUSE: Duration = Duration::from_millis(500);
 const STALL_MAX: Duration = Duration::from_secs(120);
 const PSQL: [&str; 3] = ["-XAqtw", "-vON_ERROR_STOP=1", "-d"];
 
+/// A primary ignores the target of an earlier recovery. A standby would stop there.
 const SETTINGS: &str = r"SELECT format('%s = ''%s''', name, replace(replace(setting, E'\\', E'\\\\'), '''', '''''')) FROM (
     SELECT name, setting FROM pg_file_settings WHERE applied OR error IS NOT NULL AND name IN (SELECT name FROM pg_settings WHERE pending_restart)
-    UNION ALL SELECT name, reset_val FROM pg_settings WHERE source = 'command line') all_settings";
+    UNION ALL SELECT name, reset_val FROM pg_settings WHERE source = 'command line') all_settings
+    WHERE name !~* '^recovery_target'";
 /// The place of the replay, and one word. Only the checkpoint of a shutdown names no active transaction. Its record is the last if
-/// the replay is no further beyond its beginning than the record and the header of a page take.
+/// the replay is no further beyond its beginning than the record and the header of a page take. A copy that has left recovery
+/// writes checkpoints of its own, so it is never complete.
 const PROGRESS: &str = "SELECT pg_last_wal_replay_lsn() || ' ' || coalesce(
     (SELECT CASE WHEN latest_end_lsn - pg_last_wal_replay_lsn() < 1 << 24 THEN 'current' ELSE 'behind' END
         FROM pg_stat_wal_receiver WHERE status = 'streaming'),
-    (SELECT 'complete' FROM pg_control_checkpoint() WHERE checkpoint_lsn = redo_lsn AND oldest_active_xid = '0'
+    (SELECT 'complete' FROM pg_control_checkpoint() WHERE pg_is_in_recovery() AND checkpoint_lsn = redo_lsn AND oldest_active_xid = '0'
         AND greatest(pg_last_wal_replay_lsn(), pg_last_wal_receive_lsn()) - checkpoint_lsn <= 192), 'cut')";
 
 type QueryRows = Result<String, ClusterError>;
@@ -183,6 +186,11 @@ impl RunningSource<'_> {
             }
             let progress = ask(PROGRESS)?;
             let state = progress.rsplit(' ').next().unwrap_or_default();
+            if ask("SELECT pg_is_in_recovery()")? != "t" {
+                return Err(ClusterError::new(
+                    "the temporary replica has stopped following the old server: see its log above",
+                ));
+            }
             let streams = matches!(state, "current" | "behind");
             if streams || self.answers()? {
                 seen_up = Instant::now();
