@@ -196,6 +196,11 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "A failover candidate would be unable to start the server. Run quorate cluster status to see why."}
+      - alert: QuorateIndexesOutdated
+        expr: quorate_condition{name="indexes_outdated"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "Indexes were built with another sort order, and may miss rows. Run quorate info to see which."}
       - alert: QuoratePeersStale
         expr: quorate_condition{name="peers_stale"} == 1
         for: 1m

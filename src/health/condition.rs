@@ -160,6 +160,8 @@ table! {
         "make the bucket reachable; or stop all standbys, make sure that none has taken over, and run `quorate settings VOLUME backup-sync=off --force`";
     NoPrimary, "no_primary", Critical, "no site is writing to the volume, and this standby has not taken over",
         "start the primary, or run `quorate promote` at one site";
+    IndexesOutdated, "indexes_outdated", Critical, "indexes of the database were built with another version of a collation",
+        "in each such database, run REINDEX on them, then ALTER COLLATION with REFRESH VERSION, or for its default collation ALTER DATABASE with REFRESH COLLATION VERSION";
 }
 
 impl ConditionKind {

@@ -110,6 +110,13 @@ impl Volume {
     pub fn hand_over(&self, most: Duration) -> Result<u64, HandOverError> {
         self.handle.hand_over(None, most)
     }
+
+    /// Has `prepare` called when another process asks for a handover. Its result is dropped after the handover has succeeded or
+    /// failed. Its error refuses the request.
+    #[doc(hidden)]
+    pub fn before_hand_over(&self, prepare: impl Fn() -> Result<Box<dyn Send>, String> + Send + Sync + 'static) {
+        *self.handle.before_hand_over.lock() = Some(Arc::new(prepare));
+    }
 }
 
 impl Member {

@@ -513,6 +513,22 @@ class FailOver(ClusterCase):
         run(QUORATE, "settings", volume, f"port={port}")
         self.assertEqual(self.serve(volume, "postgres", "--port", port, *SMALL).facts["role"], "standby")
 
+    def test_a_hand_over_stops_the_server_cleanly_and_one_that_fails_starts_it_again(self):
+        volume = self.served_volume()
+        first = self.serve(volume, "postgres", *SMALL)
+        first.sql("CREATE UNLOGGED TABLE u AS SELECT 7")
+        run(QUORATE, "hand-over", volume, status=1)
+        self.assertEqual(first.status()["server_pid"], first.facts["pid"])
+        second = self.serve(volume)
+        run(QUORATE, "hand-over", volume)
+        self.assertEqual(second.sql("TABLE u"), "7")
+        self.assertEqual((second.next_role(), first.next_role()), ("writer", "standby"))
+        self.assertEqual(second.status()["crashes"], 0)
+        for _ in rounds(0, 1):
+            first.send_signal(signal.SIGSTOP)
+            run(QUORATE, "hand-over", volume, status=1)
+            self.assertEqual((second.sql("TABLE u"), second.status()["pid"]), ("7", second.pid))
+
     def test_a_standby_that_cannot_start_its_server_gives_the_volume_back(self):
         volume = self.served_volume()
         good = self.serve(volume, "postgres", *SMALL)

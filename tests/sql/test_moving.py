@@ -68,9 +68,34 @@ class Imports(HistoryCase):
         self.assertIn("already", run(QUORATE, "cluster", "import", volume, self.data, status=1))
         self.assertEqual(self.serve_import(volume).sql("TABLE t; TABLE u"), "0\n7")
 
+    def test_an_import_rebuilds_outdated_indexes_and_a_start_names_them(self):
+        outdate = "UPDATE pg_collation SET collversion = '1' WHERE collname = 'en-x-icu'"
+        files = "SELECT pg_relation_filenode('sorted'), pg_relation_filenode('numbers')"
+        cursor = self.old_postgres().cursor()
+        cursor.execute('CREATE TABLE w (s text COLLATE "en-x-icu", n int); CREATE INDEX sorted ON w (s); CREATE INDEX numbers ON w (n)')
+        cursor.execute(f"{outdate}; {files}")
+        old_sorted, old_numbers = cursor.fetchone()
+        self.control("stop")
+        volume = self.volume()
+        run(QUORATE, "cluster", "import", volume, self.data)
+        serve = self.serve_import(volume)
+        new_sorted, new_numbers = map(int, serve.sql(files).split("|"))
+        self.assertEqual((new_sorted == old_sorted, new_numbers == old_numbers), (False, True), serve.log())
+        self.assertNotIn("indexes_outdated", conditions(volume))
+
+        serve.sql(outdate)
+        run(QUORATE, "cluster", "restart", volume)
+        until(lambda: "rows: public.sorted in postgres" in conditions(volume).get("indexes_outdated", ""), serve.log)
+        self.assertEqual(int(serve.sql(files).split("|")[0]), new_sorted)
+        serve.sql('REINDEX INDEX sorted; ALTER COLLATION "en-x-icu" REFRESH VERSION')
+        until(lambda: "indexes_outdated" not in conditions(volume), serve.log)
+
     @pytest.mark.long
     def test_a_running_postgres_loses_no_commit_and_keeps_nothing_of_a_killed_import(self):
         cursor, volume, acknowledged = self.old_postgres().cursor(), self.volume(), [0]
+        # A primary ignores it, and the copy must, too.
+        cursor.execute("ALTER SYSTEM SET recovery_target_time = '2020-01-01 00:00:00+00'")
+        cursor.execute("SELECT pg_reload_conf()")
         self.kill(self.follow(volume))
         until(lambda: cursor.execute("TABLE pg_replication_slots") or not cursor.rowcount)
 
@@ -233,14 +258,20 @@ class Upgrades(HistoryCase):
             self.assertEqual((settings(serve.volume), serve.sql(remedy)), (before, ""))
 
         serve.sql("CREATE DATABASE german TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE de COLLATION_VERSION '1'")
+        # The order of these characters differs between versions of ICU.
+        serve.sql('CREATE TABLE tags (name text COLLATE "en-x-icu" PRIMARY KEY); INSERT INTO tags SELECT chr(generate_series(129000, 130000))')
+        serve.sql("\\connect german\nCREATE TABLE words (word text PRIMARY KEY)")
         serve.replicas(1)
         with closing(serve.connect(reader=True)) as reader:
             done = subprocess.run(self.upgrade(serve), capture_output=True, text=True, timeout=PATIENCE, check=False)
-            self.assertIn("REINDEX DATABASE german", done.stderr)
+            self.assertIn("rebuilding indexes in german", serve.log())
+            self.assertNotIn("sort order", done.stderr)
             self.assertRaises(psycopg2.Error, reader.cursor().execute, "SELECT 1")
         snapshot = json.loads(done.stdout)["snapshot"]
         self.check(serve, "18")
         self.assertEqual(serve.sql("SHOW work_mem; DELETE FROM t"), "7MB")
+        found = "SELECT sum((SELECT count(*) FROM tags WHERE name = chr(n))) FROM generate_series(129000, 130000) n"
+        self.assertEqual(serve.sql(f"SET enable_seqscan = off; {found}"), "1001")
         self.assertIn("slot:far", conditions(serve.volume)["peers_stale"])
         until(lambda: serve.sql("SELECT pg_is_in_recovery(), version()", reader=True).startswith("t|PostgreSQL 18"), serve.log)
         run(QUORATE, "backtrack", serve.volume, "--to", snapshot)

@@ -5,6 +5,7 @@
 //! describes its cluster in a [`config::ClusterConfig`]. Nothing here reads a command line or prints a result.
 
 pub mod candidate;
+mod collations;
 pub mod config;
 pub mod control;
 pub mod decisions;

@@ -17,7 +17,8 @@ use crate::engine::seal::keyring::Keyring;
 use crate::engine::shipping::commit_mode;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::refusal::Refusal;
-use crate::error::{ErrorKind, WriteError};
+use crate::error::{ErrorKind, HandOverError, WriteError};
+use crate::health::members::MemberInfo;
 use crate::health::{ColdHealth, Health};
 use crate::volume::Volume;
 use crate::volume::history::Point;
@@ -55,7 +56,7 @@ fn perform(volume: Volume, request: Request) -> Result<String, Refusal> {
         Request::Rekey { message, walks_family } => rekey(&volume, &message, walks_family)?.encode(),
         Request::Reseal { most } => volume.reseal_own(most.min(TURN))?.encode(),
         Request::LetGo { only_if_idle } => let_go::let_go(volume, only_if_idle).encode(),
-        Request::HandOver { to, most } => volume.handle.hand_over(to, most)?.encode(),
+        Request::HandOver { to, most } => hand_over(&volume, to, most)?.encode(),
         Request::Drill { time, slots } => volume.drill(&slots, time)?.encode(),
         Request::Backup { note } => take_note(&volume, note)?.encode(),
         #[cfg(feature = "backup")]
@@ -95,6 +96,18 @@ fn perform(volume: Volume, request: Request) -> Result<String, Refusal> {
         Request::Status => return Err(WriteError::Closed.into()),
         Request::StopFollowing => return Err(Refusal::new(ErrorKind::Invalid, "the volume is not a standby")),
     })
+}
+
+fn hand_over(volume: &Volume, to: Option<u32>, most: Duration) -> Result<u64, Refusal> {
+    let is_chosen = |member: &MemberInfo| member.can_take_over() && to.is_none_or(|pid| pid == member.pid);
+    let prepare = volume.handle.before_hand_over.lock().clone();
+    let _prepared = match prepare {
+        // A server is not stopped for nothing.
+        Some(_) if !volume.own_health().members.iter().any(is_chosen) => return Err(HandOverError::NoHeir.into()),
+        Some(prepare) => Some(prepare().map_err(|why| Refusal::new(ErrorKind::Retry, why))?),
+        None => None,
+    };
+    Ok(volume.handle.hand_over(to, most)?)
 }
 
 fn point_of(state: StateName) -> Point {

@@ -7,7 +7,7 @@ mod queries;
 pub(super) mod replicas;
 pub mod reporting;
 
-pub use changes::{ChangeReply, ChangeStage, ClusterChange, PendingChange, ResetOrder};
+pub use changes::{ChangeReply, ChangeStage, ClusterChange, HandOverPause, PendingChange, ResetOrder};
 pub use reporting::DriverState;
 
 use super::candidate::REPORT_LIFE;
@@ -81,6 +81,8 @@ struct WriterTerm {
     replica_source: Option<Arc<ReplicaSource>>,
     /// The server has been ready in this epoch.
     has_served: bool,
+    /// New clients stay in the kernel's backlog, for the next writer.
+    is_handing_over: bool,
     /// The server has failed for lack of space, and has not run since.
     lacks_space: bool,
     /// After so many connections the server received no changes from another one.
@@ -364,6 +366,11 @@ impl ClusterDriver {
                 }
                 ClusterEvent::ServerEnded
             }
+            RunnerEvent::NotHandedOver => {
+                self.term.iter_mut().for_each(|term| term.is_handing_over = false);
+                self.route();
+                ClusterEvent::Poll
+            }
             RunnerEvent::Reloaded => {
                 self.replicas.reload();
                 self.read_keepalive();
@@ -414,7 +421,7 @@ impl ClusterDriver {
     fn begin_change(&mut self, change: ClusterChange, reply: ChangeReply) -> ClusterEvent {
         let event = match change {
             ClusterChange::Upgrade(_) => ClusterEvent::Upgrade,
-            ClusterChange::Restart(_) => ClusterEvent::Restart,
+            ClusterChange::Restart(_) | ClusterChange::HandOver(_) => ClusterEvent::Restart,
             ClusterChange::Rewind(_) => ClusterEvent::Rewind,
             ClusterChange::Reset(_) | ClusterChange::Switch => ClusterEvent::Stop,
         };
@@ -424,6 +431,10 @@ impl ClusterDriver {
                 "`quorate serve` is already restarting, rewinding or stopping: try again when it has finished",
             ));
             return ClusterEvent::Poll;
+        }
+        if let (ChangeStage::Asked(ClusterChange::HandOver(_)), Some(term)) = (&pending.stage, &mut self.term) {
+            term.is_handing_over = true;
+            self.route();
         }
         self.change = Some(pending);
         event

@@ -8,6 +8,7 @@ mod mysql_options;
 mod running_postgres;
 mod stopped_postgres;
 
+use super::collations::PENDING;
 use super::error::ClusterError;
 use super::server::account::Account;
 use super::server::child::{output, output_unless};
@@ -123,6 +124,10 @@ impl DatabaseImport<'_> {
             "rm -f quorate.copy quorate.history quorate.logins quorate.options quorate.paths quorate.port",
             "",
         )?;
+        if source.kind().engine == Engine::Postgres {
+            // The source may have sorted text with other libraries.
+            self.in_data(&format!("[ -e {PENDING} ] || cat >{PENDING}"), "{}")?;
+        }
         output(Command::new("rmdir").arg("--ignore-fail-on-non-empty").arg(self.tablespaces()))?;
         Ok(options)
     }

@@ -6,8 +6,9 @@ mod term;
 
 pub use term::RunningServer;
 
+use super::collations::Indexes;
 use super::config::{ClusterConfig, ServerChoice, StartPlan};
-use super::driver::DriverMessage;
+use super::driver::{DriverMessage, HandOverPause};
 use super::endpoint_control::EndpointControl;
 use super::history::review;
 use super::report::StatusSource;
@@ -43,6 +44,8 @@ pub enum RunnerOrder {
     Choose(Option<Vec<OsString>>),
     /// The next start takes the files to a new major version first.
     Upgrade(UpgradeOrder),
+    /// Waits while another thread hands the volume over.
+    Pause(HandOverPause),
     Start,
     /// A child has ended.
     Check,
@@ -61,6 +64,8 @@ pub enum RunnerEvent {
     Ready(Arc<RunningServer>),
     /// An error reports a start or a shutdown that has failed, or an end that nobody has asked for.
     Ended(Result<(), ClusterError>),
+    /// This process is still the writer after a pause.
+    NotHandedOver,
     Reloaded,
     Rewound(Result<Backtrack, ClusterError>),
     Released(Result<(), ClusterError>),
@@ -85,6 +90,7 @@ impl ServerRunner {
                 choice: ServerChoice::default(),
                 trial: None,
                 upgrade: None,
+                is_handed_over: false,
                 driver,
                 is_stopped,
                 term: None,
@@ -144,6 +150,8 @@ struct RunnerThread {
     trial: Option<ChoiceTrial>,
     /// That of the next start, with the choice that runs the old files.
     upgrade: Option<(UpgradeOrder, ServerChoice)>,
+    /// The driver does not know that yet. The start that it has ordered is left out, and ends with the order to stop.
+    is_handed_over: bool,
 }
 
 impl RunnerThread {
@@ -192,6 +200,12 @@ impl RunnerThread {
                 self.trial.iter_mut().for_each(|trial| trial.plan.fallback = Some(former.clone()));
                 self.upgrade = Some((order, former));
             }
+            RunnerOrder::Pause(pause) => self.pause(&pause),
+            RunnerOrder::Start if self.is_handed_over => (),
+            RunnerOrder::Stop | RunnerOrder::Kill if self.is_handed_over => {
+                self.is_handed_over = false;
+                self.tell(RunnerEvent::Ended(Ok(())));
+            }
             RunnerOrder::Start => self.start(),
             RunnerOrder::Check => (),
             RunnerOrder::Stop => self.stop(),
@@ -219,6 +233,17 @@ impl RunnerThread {
                 self.end_services(volume.filter(|volume| released.is_ok() && !volume.may_be_replaced()));
                 self.tell(RunnerEvent::Released(released));
             }
+        }
+    }
+
+    fn pause(&mut self, pause: &HandOverPause) {
+        // The other thread may have given up. Otherwise its hand-over has a time limit.
+        if pause.stopped.send(()).is_ok() {
+            let _ = pause.ended.recv();
+        }
+        self.is_handed_over = self.term.as_ref().is_some_and(|term| term.volume.own_health().ended.is_some());
+        if !self.is_handed_over {
+            self.tell(RunnerEvent::NotHandedOver);
         }
     }
 
@@ -372,6 +397,13 @@ impl RunnerThread {
         let Some(ended) = run.process.ended().transpose() else {
             let Some(server) = run.starting.take_if(|_| !run.is_stopping && run.process.is_ready()) else { return };
             run.log.server_is_ready();
+            // The new files count from here on, because a rebuild writes to the tables that the old ones share.
+            self.term.iter_mut().for_each(RunnerTerm::end_upgrade);
+            if let Some(indexes) = Indexes::of(&self.config, &server) {
+                let is_stopped = || self.is_stopped.load(Ordering::SeqCst);
+                let rebuilt = indexes.rebuild_if_pending(&server.store, &is_stopped);
+                rebuilt.unwrap_or_else(|e| warn(format!("the indexes will be checked again at the next start: {e}")));
+            }
             if self.config.role == ServerRole::Own {
                 run.review = review::watch(self.config.clone(), &server).inspect_err(|e| warn(e)).ok();
             }
@@ -382,7 +414,6 @@ impl RunnerThread {
             self.choice.options.clone_from(&server.launch.options);
             let server = RunningServer { failed_change: self.end_trial(), ..server };
             if let Some(term) = &mut self.term {
-                term.end_upgrade();
                 term.reserve_room_for_wal(true);
                 term.warn_if_open();
                 term.share_settings();

@@ -3,6 +3,7 @@
 //! The new files grow in `postgres.next`, and share the tables with the old ones, which stay good until the new server is ready.
 //! Two renames exchange the directories. After a kill before the second the upgrade is undone, and otherwise it is finished.
 
+use super::collations;
 use super::error::ClusterError;
 use super::login::files::{private_directory, write_as};
 use super::login::served::Logins;
@@ -13,7 +14,7 @@ use super::server::kinds::{Engine, POSTGRES};
 use super::server::process::Prepared;
 use super::server::programs::Programs;
 use super::server::site::Site;
-use super::server::{leftovers, offline};
+use super::server::{leftovers, offline, records};
 use crate::context::note;
 use crate::server_files;
 use quorate::Store;
@@ -35,7 +36,7 @@ const ASK: &str = "SELECT format('initdb\t--username=%s\t--encoding=%s\t--lc-col
 const CARRY_OVER: &str = r#"cd postgres
     for name in * .[!.]*; do case $name in
         pg_*.*) cp -alf -- "$name" "../$NEW" ;;
-        PG_VERSION | base | global | postmaster.* | backup_label.old) ;;
+        PG_VERSION | base | global | postmaster.* | backup_label.old | quorate.collations) ;;
         pg_*) [ -e "../$NEW/$name" ] || cp -al -- "$name" "../$NEW" ;;
         *) [ ! -e "$name" ] || cp -alf -- "$name" "../$NEW" ;;
     esac; done"#;
@@ -143,6 +144,7 @@ impl MajorUpgrade<'_> {
         let options = self.creation_options()?;
         self.create_files(&options)?;
         as_server(CARRY_OVER)?;
+        self.record_collations()?;
         self.convert(options.first()).map_err(|e| {
             let said =
                 e.message.lines().filter(|line| !line.is_empty() && !line.ends_with(" ok") && !line.starts_with("---"));
@@ -162,6 +164,13 @@ impl MajorUpgrade<'_> {
         // Before that version it is the default, and has no option.
         let options = options.filter(|option| *option != "--no-data-checksums" || self.programs.major_version() >= 18);
         Ok(options.map(String::from).collect())
+    }
+
+    fn record_collations(&self) -> Result<(), ClusterError> {
+        let answer = offline::single_user(self.prepared, &[], collations::ASK_VERSIONS, self.is_stopped)?;
+        let versions = answer.split('\t').skip_while(|word| !word.ends_with("versions")).nth(1);
+        let versions = versions.ok_or_else(|| ClusterError::new("PostgreSQL has not listed its collations"))?;
+        records::replace(&self.old.launch.account, &self.site.files().join(NEW).join(collations::PENDING), versions)
     }
 
     fn create_files(&self, options: &[String]) -> Result<(), ClusterError> {
@@ -203,16 +212,13 @@ impl MajorUpgrade<'_> {
 pub fn follow_up(logins: &Logins, server: &RunningServer) -> Vec<String> {
     const ARCHIVE: &str = "SELECT 'the archive gets the log of a new server now: give it a new directory, and take a new base backup' \
         WHERE current_setting('archive_mode') <> 'off';";
-    /// Since PostgreSQL 15.
-    const COLLATIONS: &str = "SELECT format('the new programs may sort text differently: run REINDEX DATABASE %1$I, and then \
-        ALTER DATABASE %1$I REFRESH COLLATION VERSION', datname) FROM pg_database WHERE datcollversion <> pg_database_collation_actual_version(oid);";
-    let queries = [ARCHIVE, if server.launch.programs.major_version() >= 15 { COLLATIONS } else { "" }].concat();
-    let steps = logins
-        .sql(&server.launch, &server.data, &queries)
-        .unwrap_or_else(|e| format!("cannot check the collations: {e}"));
+    let steps = logins.sql(&server.launch, &server.data, ARCHIVE);
+    let steps = steps.unwrap_or_else(|e| format!("cannot check whether the log is archived: {e}"));
+    let outdated = collations::Indexes::new(logins, server).outdated();
+    let outdated = outdated.unwrap_or_else(|e| Some(format!("cannot check the collations: {e}")));
     let statistics = analyze(logins, server)
         .map_err(|e| format!("queries may be slow until you run `vacuumdb --all --analyze-only`: {e}"));
-    steps.lines().map(String::from).chain(statistics.err()).collect()
+    steps.lines().map(String::from).chain(outdated).chain(statistics.err()).collect()
 }
 
 /// Gives the planner the statistics that the upgrade has not kept, rough ones first.

@@ -61,10 +61,13 @@ pub(crate) struct OpenVolume {
     pub relatives: Arc<RelativesSurvey>,
     /// See [`OpenVolume::commit_queued`].
     pub queued: Mutex<Option<Arc<CommitQueued>>>,
+    /// See [`Volume::before_hand_over`](crate::Volume::before_hand_over).
+    pub before_hand_over: Mutex<Option<Arc<BeforeHandOver>>>,
     /// The number of closes, and of hand-overs under way.
     pub leaving: AtomicUsize,
 }
 
+type BeforeHandOver = dyn Fn() -> Result<Box<dyn Send>, String> + Send + Sync;
 type CommitQueued = dyn Fn() -> Result<(), WriteError> + Send + Sync;
 
 /// The parts that only a volume on real disks has.
@@ -224,6 +227,7 @@ impl OpenVolume {
             mounted: Mutex::default(),
             relatives: Arc::default(),
             queued: Mutex::default(),
+            before_hand_over: Mutex::default(),
             leaving: AtomicUsize::new(0),
         }
     }

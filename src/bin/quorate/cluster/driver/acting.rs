@@ -1,6 +1,6 @@
 //! Carries out the actions, or orders them of the runner.
 
-use super::changes::{ChangeStage, ClusterChange};
+use super::changes::{ChangeStage, ClusterChange, stop_for_hand_over};
 use super::{ClusterDriver, WriterTerm};
 use crate::cluster::control::ControlSocket;
 use crate::cluster::decisions::{ClusterAction, ClusterLoad, SILENCE_MAX, SLOW_START};
@@ -70,6 +70,8 @@ impl ClusterDriver {
     fn take(&mut self) {
         let Some((volume, epoch)) = self.offered.take() else { return };
         let control = self.open_control(&volume, epoch);
+        let messages = self.messages.clone();
+        volume.before_hand_over(move || stop_for_hand_over(&messages));
         let shared = self.shared.clone();
         self.runner.order(RunnerOrder::Take(volume.clone(), std::sync::Arc::new(move || shared.status.lock().clone())));
         self.term = Some(WriterTerm {
@@ -79,6 +81,7 @@ impl ClusterDriver {
             server: None,
             replica_source: None,
             has_served: false,
+            is_handing_over: false,
             lacks_space: false,
             received_nothing_at: None,
         });
@@ -106,7 +109,7 @@ impl ClusterDriver {
             endpoints.set_lease(self.status.site.role == SiteState::Primary);
             endpoints.route(&RoutedPorts {
                 awaits_replica: self.decisions.awaits_replica(),
-                accepts: self.routes.accepts,
+                accepts: self.routes.accepts && self.term.as_ref().is_some_and(|term| !term.is_handing_over),
                 writer: server.as_ref().map(|server| server.launch.port),
                 replicas: self.replicas.ports(&self.routes.replicas),
             });

@@ -1,5 +1,7 @@
-//! Watches what a running server is tied to: files outside of its volume, standbys, and peers that have to come back after a rewind.
+//! Watches what a running server is tied to: files outside of its volume, the machine's collations, standbys, and peers that have
+//! to come back after a rewind.
 
+use crate::cluster::collations::Indexes;
 use crate::cluster::config::ClusterConfig;
 use crate::cluster::error::ClusterError;
 use crate::cluster::login::served::Logins;
@@ -9,7 +11,7 @@ use crate::cluster::server::launch::Launch;
 use crate::cluster::server::page_writes;
 use crate::context::warn;
 use crate::server_files::{self, peer};
-use crossbeam_channel::{RecvTimeoutError, Sender};
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
 use quorate::{ConditionKind, ReadTxn};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -35,6 +37,10 @@ pub fn peers(logins: &Logins, launch: &Launch, data: &Path) -> Result<BTreeSet<S
     Ok(rows.lines().filter_map(|row| row.split_once('\t')).map(|(kind, name)| peer(kind, name)).collect())
 }
 
+fn is_over(dropped: &Receiver<()>) -> bool {
+    dropped.try_recv().is_err_and(|e| e.is_disconnected())
+}
+
 /// Watches until the result is dropped.
 pub fn watch(config: Arc<ClusterConfig>, server: &RunningServer) -> Result<Sender<()>, ClusterError> {
     let volume = server.store.volume().clone();
@@ -42,6 +48,8 @@ pub fn watch(config: Arc<ClusterConfig>, server: &RunningServer) -> Result<Sende
     let data = server.data.clone();
     let pid = server.pid;
     let (handle, dropped) = crossbeam_channel::bounded(0);
+    // It is dropped once the indexes are sound, because the collations change only with a start.
+    let mut unchecked = Indexes::of(&config, server);
     let forget_peers_that_are_back = move |launch: &Launch, data: &Path| {
         let Some(access) = config.endpoints() else { return Ok(()) };
         let stale = config.notes.read()?.stale_peers;
@@ -54,6 +62,8 @@ pub fn watch(config: Arc<ClusterConfig>, server: &RunningServer) -> Result<Sende
     };
     crate::cluster::spawn("review", move || {
         let mut told = None;
+        let mut told_of_indexes = None;
+        let mut failures = 0;
         let mut waited = Err(RecvTimeoutError::Timeout);
         while waited == Err(RecvTimeoutError::Timeout) {
             // After a failure a condition stays as it is until the next turn. Others report a volume or server that is down.
@@ -64,6 +74,22 @@ pub fn watch(config: Arc<ClusterConfig>, server: &RunningServer) -> Result<Sende
                     .for_each(|what| warn(format!("{what}, so no copy, rewind or backup covers it")));
                 volume.report(ConditionKind::FilesOutside, outside.clone());
                 told = outside;
+            }
+            if let Some(indexes) = &unchecked {
+                let outdated = match indexes.outdated() {
+                    Ok(outdated) => Some(outdated),
+                    Err(e) => {
+                        // A single failure may have met a stop, or a database that was being dropped.
+                        failures += 1;
+                        (failures > 1).then(|| Some(format!("the sort order of the indexes cannot be checked: {e}")))
+                    }
+                };
+                if let Some(outdated) = outdated.filter(|_| !is_over(&dropped)) {
+                    outdated.iter().filter(|_| outdated != told_of_indexes).for_each(warn);
+                    volume.report(ConditionKind::IndexesOutdated, outdated.clone());
+                    unchecked.take_if(|_| outdated.is_none());
+                    told_of_indexes = outdated;
+                }
             }
             waited = dropped.recv_timeout(PERIOD);
             if waited == Err(RecvTimeoutError::Timeout) {

@@ -134,6 +134,7 @@ impl OpenVolume {
             mounted: Mutex::default(),
             relatives: Arc::default(),
             queued: Mutex::default(),
+            before_hand_over: Mutex::default(),
             leaving: AtomicUsize::new(0),
         })
     }
