@@ -11,10 +11,9 @@ use crate::engine::disk::limits::{PATIENCE, ProcessLimits, start_thread};
 use crate::engine::disk::opener::Opener;
 use crate::engine::disk::process_wide::ProcessWide;
 use crate::health::{Limit, panics};
-use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::ThreadId;
 use std::time::Duration;
 
@@ -43,7 +42,8 @@ struct Pool {
     slot: Slot,
     opener: Opener,
     state: Mutex<PoolState>,
-    /// Not a channel of crossbeam, which yields before it sleeps. Beside a busy process each yield costs milliseconds.
+    /// Not a channel of crossbeam, which yields before it sleeps. Beside a busy process each yield costs milliseconds. And not
+    /// that of `parking_lot`, whose table of sleeping threads would point to freed memory in a forked child.
     has_work: Condvar,
 }
 
@@ -72,7 +72,7 @@ impl TaskQueue {
     /// Without a `file_system` the queue gets a pool of its own.
     pub fn new(slot: Slot, file_system: Option<u64>, limits: Arc<ProcessLimits>) -> io::Result<TaskQueue> {
         let handle = POOLS.get_or_make(file_system.map(|number| (number, slot)), || PoolHandle::start(slot))?;
-        let mut state = handle.0.state.lock();
+        let mut state = handle.0.lock();
         state.last_number += 1;
         let number = state.last_number;
         drop(state);
@@ -82,7 +82,7 @@ impl TaskQueue {
     /// Adds a task. False if the queue is full.
     pub fn push(&self, task: Task) -> bool {
         let pool = &self.handle.0;
-        let mut state = pool.state.lock();
+        let mut state = pool.lock();
         if !state.queues.contains_key(&self.number) {
             state.ready.push_back(self.number);
         }
@@ -112,7 +112,7 @@ impl TaskQueue {
     fn report_shortage(&self) {
         self.limits.met(Limit::Threads);
         let pool = &self.handle.0;
-        let mut state = pool.state.lock();
+        let mut state = pool.lock();
         let waiting = state.queues.get_mut(&self.number).filter(|queue| queue.running_in.is_none());
         let is_waiting = waiting.map(|queue| queue.short_of_threads = Some(self.limits.clone())).is_some();
         drop(state);
@@ -124,13 +124,13 @@ impl TaskQueue {
 
     /// The calling thread is running one of this queue's tasks.
     pub fn is_own(&self) -> bool {
-        let state = self.handle.0.state.lock();
+        let state = self.handle.0.lock();
         state.queues.get(&self.number).is_some_and(|queue| queue.running_in == Some(std::thread::current().id()))
     }
 
     /// No task is waiting or running.
     pub fn is_empty(&self) -> bool {
-        !self.handle.0.state.lock().queues.contains_key(&self.number)
+        !self.handle.0.lock().queues.contains_key(&self.number)
     }
 }
 
@@ -151,7 +151,7 @@ impl Drop for PoolHandle {
     fn drop(&mut self) {
         // In a forked child a thread of the parent may hold the lock.
         if self.0.opener.is_here() {
-            self.0.state.lock().is_closed = true;
+            self.0.lock().is_closed = true;
             self.0.has_work.notify_all();
         }
     }
@@ -164,42 +164,46 @@ impl Pool {
         Ok(())
     }
 
+    /// Tasks run without the lock, so no panic of theirs leaves the state half changed.
+    fn lock(&self) -> MutexGuard<'_, PoolState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn serve(&self) {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
+        let mut is_idle = false;
         loop {
             if let Some(number) = state.ready.pop_front() {
-                self.run_next(&mut state, number);
-            } else if state.is_closed {
-                break;
-            } else if state.threads == 1 {
-                self.has_work.wait(&mut state);
-            } else {
-                let is_idle = self.has_work.wait_for(&mut state, IDLE_MAX).timed_out() && state.ready.is_empty();
+                state = self.run_next(state, number);
+                is_idle = false;
+            } else if state.is_closed || is_idle && state.threads > state.busy + 1 {
                 // One thread stays beside those that are busy, which may hang.
-                if is_idle && state.threads > state.busy + 1 {
-                    break;
-                }
-                if is_idle {
-                    self.has_work.wait(&mut state);
-                }
+                break;
+            } else if is_idle || state.threads == 1 {
+                state = self.has_work.wait(state).unwrap_or_else(PoisonError::into_inner);
+                is_idle = false;
+            } else {
+                let woken = self.has_work.wait_timeout(state, IDLE_MAX).unwrap_or_else(PoisonError::into_inner);
+                state = woken.0;
+                is_idle = woken.1.timed_out();
             }
         }
         state.threads -= 1;
     }
 
-    fn run_next(&self, state: &mut MutexGuard<'_, PoolState>, number: u64) {
+    fn run_next<'a>(&'a self, mut state: MutexGuard<'a, PoolState>, number: u64) -> MutexGuard<'a, PoolState> {
         state.busy += 1;
         let queue = state.queues.entry(number).or_default();
         queue.running_in = Some(std::thread::current().id());
         let task = queue.tasks.pop_front();
         let short_of_threads = queue.short_of_threads.take();
-        MutexGuard::unlocked(state, || {
-            if let Some(limits) = short_of_threads {
-                limits.over(Limit::Threads);
-            }
-            // A panic becomes a condition, and the other volumes keep their thread.
-            drop(task.map(panics::caught));
-        });
+        drop(state);
+        if let Some(limits) = short_of_threads {
+            limits.over(Limit::Threads);
+        }
+        // A panic becomes a condition, and the other volumes keep their thread.
+        drop(task.map(panics::caught));
+        let mut state = self.lock();
         state.busy -= 1;
         let queue = state.queues.entry(number).or_default();
         queue.running_in = None;
@@ -208,6 +212,7 @@ impl Pool {
         } else {
             state.ready.push_back(number);
         }
+        state
     }
 }
 
@@ -226,7 +231,7 @@ mod tests {
     #[test]
     fn idle_queues_share_a_thread_and_one_that_hangs_holds_up_no_other() {
         let [hung, other] = [queue(1), queue(1)];
-        let threads = || hung.handle.0.state.lock().threads;
+        let threads = || hung.handle.0.lock().threads;
         assert!(Arc::ptr_eq(&hung.handle, &other.handle) && !Arc::ptr_eq(&hung.handle, &queue(2).handle));
         assert_eq!(threads(), 1);
         let (release, released) = channel::<()>();
