@@ -1,4 +1,4 @@
-//! What a small store costs: its space, its threads and its file descriptors.
+//! The space, the threads and the file descriptors of a small store.
 
 use crate::common::{self, until_or};
 use quorate::{Options, Store, Table};
