@@ -270,3 +270,42 @@ fn the_lock_of_a_process_that_is_still_exiting_is_not_reported_as_inherited() {
         });
     }
 }
+
+/// The child reuses the stacks of its parent's threads, so nothing that it reaches may point into them.
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn a_forked_child_uses_stores_of_its_own_while_threads_of_its_parent_sleep_and_work() {
+    const TABLE: Table<u64, u64> = Table::new("t");
+    if !in_own_process(a_forked_child_uses_stores_of_its_own_while_threads_of_its_parent_sleep_and_work) {
+        return;
+    }
+    let temp = dir();
+    let create = |name: String| Store::open_or_create(temp.path().join(name), &Options::default()).unwrap();
+    let stores = [0, 1, 2, 3].map(|number| create(format!("parent-{number}")));
+    let stop = AtomicBool::new(false);
+    let of_program = parking_lot::Mutex::new(());
+    std::thread::scope(|scope| {
+        let _stop = crate::common::Raise(&stop);
+        let _held = of_program.lock();
+        for _ in 0..64 {
+            scope.spawn(|| drop(of_program.lock()));
+        }
+        for _ in 0..4 {
+            scope.spawn(|| {
+                while !stop.load(Ordering::Relaxed) {
+                    stores[0].insert(TABLE, 1, 1).unwrap().wait().unwrap();
+                }
+            });
+        }
+        for round in 0..3 {
+            let (_, said) = in_child(|out| {
+                for store in [0, 1, 2].map(|number| create(format!("child-{round}-{number}"))) {
+                    (0..10).for_each(|key| _ = store.insert(TABLE, key, key).unwrap().wait().unwrap());
+                    write!(out, "{}", store.get(TABLE, 7).unwrap().unwrap().value()).unwrap();
+                    store.close().unwrap();
+                }
+            });
+            assert_eq!(said.as_deref(), Some("777"));
+        }
+    });
+}

@@ -3,6 +3,7 @@
 //! A token is a header and restrictions. Its tag is the HMAC-SHA-256 of the header, and then of each restriction under the
 //! tag before. So a holder can add a restriction without the secret, and nobody can remove one.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, PageId};
 use crate::base::printable::hex;
 use crate::base::secret::Secret;
@@ -13,7 +14,6 @@ use crate::error::ErrorKind;
 use crate::health::event::Action;
 use bytes::Buf;
 use hmac::{Hmac, KeyInit, Mac};
-use parking_lot::Mutex;
 use sha2::Sha256;
 use std::collections::HashMap;
 use std::ops::Range;

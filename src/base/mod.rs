@@ -4,6 +4,7 @@ pub mod backoff;
 pub mod bugs;
 pub(crate) mod cold;
 pub(crate) mod difference;
+pub(crate) mod locks;
 pub(crate) mod lsn;
 pub mod memory;
 pub(crate) mod page;

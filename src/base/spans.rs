@@ -37,8 +37,8 @@ pub(crate) use on::*;
 #[cfg(feature = "spans")]
 mod on {
     use super::{At, STEPS};
+    use crate::base::locks::Mutex;
     use crate::base::lsn::Lsn;
-    use parking_lot::Mutex;
     use std::cell::Cell;
     use std::collections::VecDeque;
     use std::time::{Duration, Instant};

@@ -1,12 +1,12 @@
 //! An object store over a byte stream: the frames, and both ends.
 
+use crate::base::locks::Mutex;
 use crate::base::printable::printable;
 use crate::bucket::ObjectStore;
 #[cfg(feature = "backup")]
 use crate::bucket::trouble::text_of;
 use crate::bucket::trouble::trouble;
 use bytes::{Buf, BufMut};
-use parking_lot::Mutex;
 use std::io::{self, ErrorKind, Read, Write};
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,9 +1,9 @@
 //! The audit trail: a file of JSON lines, each with the hash of the line before it.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::base::printable::hex;
 use crate::health::event::Action;
-use parking_lot::Mutex;
 use std::fs::File;
 use std::io::{self, Write};
 #[cfg(feature = "backup")]

@@ -2,6 +2,7 @@
 //! always take the same instructions.
 
 use super::memory::{MemoryDir, Slots};
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, Slot};
 use crate::engine::disk::{Fleet, SlotDir};
 use crate::engine::format::file_name::FileName;
@@ -16,7 +17,6 @@ use crate::engine::writer::clock::{Driver, VolumeClock};
 use crate::engine::writer::lifecycle::build::build;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::{Options, Volume};
-use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;

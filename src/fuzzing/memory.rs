@@ -1,10 +1,10 @@
 //! Six slots in memory, so that opening a volume takes microseconds.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use crate::engine::disk::{Fleet, SlotDir, SlotDirs};
 use crate::engine::format::file_name::FileName;
 use crate::engine::slot::access::VolumeAccess;
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! The conditions that a volume takes over from its parents and its named forks, and the bound on what they cost a writer.
 
+use crate::base::locks::{Condvar, Mutex};
 use crate::base::states::Relation;
 use crate::health::condition::{Condition, ConditionKind, one_line};
 use crate::health::panics;
-use parking_lot::{Condvar, Mutex};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -116,7 +116,8 @@ impl RelativesSurvey {
             }
         }
         if let Some(since) = state.running_since {
-            self.ended.wait_while_until(&mut state, |state| state.running_since == Some(since), since + WAIT_MAX);
+            let timeout = WAIT_MAX.saturating_sub(since.elapsed());
+            self.ended.wait_while_for(&mut state, |state| state.running_since == Some(since), timeout);
         }
         state.found.clone()
     }

@@ -1,10 +1,10 @@
 //! The errors of a mount and of calls on its files, and the notices for its operator.
 
+use crate::base::locks::Mutex;
 use crate::base::printable::PrintablePath;
 use crate::error::ErrorKind;
 use crate::store::error::StoreError;
 use fuser::Errno;
-use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use std::{fmt, io};

@@ -3,6 +3,7 @@
 //! all calls.
 
 use crate::base::bugs::seeded_bug;
+use crate::base::locks::Mutex;
 use crate::mount::error::{CallError, MountError};
 use crate::mount::looked_up::LookedUp;
 use crate::mount::queue::{WriteQueue, Written, len_after};
@@ -15,7 +16,6 @@ use crate::store::error::StoreError;
 use crate::store::raw::inodes::{Attributes, InodeTxn, Inodes, StoredInode, TOP};
 use crate::store::raw::{BlockMap, RawFiles};
 use crate::volume::view::View;
-use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;

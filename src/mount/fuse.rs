@@ -1,5 +1,6 @@
 //! Translates the kernel's requests into calls of the file system.
 
+use crate::base::locks::Mutex;
 use crate::health::panics;
 use crate::mount::error::{CallError, MountNotices, Notice};
 use crate::mount::file_system::{Inode, nanos};
@@ -16,7 +17,6 @@ use fuser::{
     LockOwner, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty,
     ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
 };
-use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::ffi::OsStr;

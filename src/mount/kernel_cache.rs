@@ -4,10 +4,10 @@
 //! the parts. PostgreSQL writes only whole pages to these files. So a request that ends within a page is such a part, and
 //! waits here for the rest. The kernel lets one write at a time into a file.
 
+use crate::base::locks::Mutex;
 use crate::mount::error::CallError;
 use crate::mount::queue::Written;
 use fuser::{Errno, FopenFlags};
-use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 

@@ -3,7 +3,7 @@
 //! A program that reads or writes a file page by page waits for each answer. To wake a thread on a processor that has
 //! gone to sleep takes longer than such a request itself.
 
-use parking_lot::Mutex;
+use crate::base::locks::Mutex;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::os::fd::OwnedFd;
 use std::sync::OnceLock;

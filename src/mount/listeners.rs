@@ -3,7 +3,7 @@
 //! The kernel gives a request to the thread that has waited longest. So with all threads waiting, each request would meet
 //! a stack, a buffer and a heap that have left the processor's cache.
 
-use parking_lot::Mutex;
+use crate::base::locks::Mutex;
 use std::cell::OnceCell;
 use std::sync::Arc;
 use std::thread::Thread;

@@ -1,7 +1,7 @@
 //! Keeps the results of lookups until the log grows. While writes are queued, many calls in a row see the same state.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
-use parking_lot::Mutex;
 
 /// The number of files whose results are kept.
 const FILES: usize = 16;

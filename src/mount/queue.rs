@@ -3,6 +3,7 @@
 //! A write enters the queue only with allocated log that is set aside for it, and leaves it only when it is appended. So after
 //! an error nothing is lost: each later change and each fsync tries the commit again, and fails with it.
 
+use crate::base::locks::{Condvar, Mutex};
 use crate::base::lsn::Lsn;
 use crate::error::WriteError;
 use crate::health::condition::ConditionKind;
@@ -13,7 +14,6 @@ use crate::mount::queue_cost::{QueueCost, TouchedBlocks};
 use crate::store::error::StoreError;
 use crate::volume::Volume;
 use crate::volume::view::View;
-use parking_lot::{Condvar, Mutex};
 use std::ops::Range;
 use std::sync::Arc;
 use std::thread::JoinHandle;

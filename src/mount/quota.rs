@@ -4,6 +4,7 @@
 //! while it has only zeros.
 
 use crate::base::cold::Cold;
+use crate::base::locks::Mutex;
 use crate::engine::disk::limits::start_thread;
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::quorum::WRITE_QUORUM;
@@ -18,7 +19,6 @@ use crate::volume::Volume;
 use crate::volume::reader::Reader;
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
 use fuser::Errno;
-use parking_lot::Mutex;
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -1,7 +1,7 @@
 //! Knows the redo logs of MariaDB and MySQL by their names. They are rings that are overwritten in small parts from front to
 //! back, so their old bytes are not worth a read. A wrong guess costs speed, and changes no byte.
 
-use parking_lot::RwLock;
+use crate::base::locks::RwLock;
 use std::collections::BTreeSet;
 
 /// The numbers of those among the files that the kernel knows.

@@ -1,7 +1,7 @@
 //! Notices that a file is read from front to back, and decides which blocks are read ahead. The kernel reads ahead
 //! only in the files that it caches.
 
-use parking_lot::Mutex;
+use crate::base::locks::Mutex;
 use std::ops::Range;
 
 /// The number of files that are followed at once.

@@ -5,13 +5,13 @@ mod space;
 
 pub use space::TemporarySpace;
 
+use crate::base::locks::Mutex;
 use crate::mount::error::CallError;
 use crate::mount::file_system::Inode;
 use crate::store::error::StoreError;
 use crate::store::raw::inodes::{Attributes, Name, TOP};
 use contents::TemporaryContents;
 use fuser::Errno;
-use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::ops::Bound;

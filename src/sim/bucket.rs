@@ -1,8 +1,8 @@
 //! An object store in memory, with the faults of real ones.
 
+use crate::base::locks::Mutex;
 use crate::bucket::{Bucket, ObjectStore};
 use crate::sim::random::Random;
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;

@@ -1,6 +1,7 @@
 //! Clones by reflink: the segments of one slot after the other are shared while the run goes on. The clone then becomes
 //! a run of its own with faults of its own; its model knows the origin's MTRs.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, PageId, SLOTS, Slot, SlotSet, format};
 use crate::config::options::Window;
 use crate::engine::disk::SlotDir;
@@ -20,7 +21,6 @@ use crate::sim::model::{Model, ModelMtr, PageImages};
 use crate::sim::run::{PG, Passed, Running, Sim};
 use crate::sim::world::{Disks, Files};
 use crate::sim::{Mode, Simulation};
-use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,6 +1,7 @@
 //! Implements the engine's disk interfaces on the simulated disks: a slot's directory, and the writer's disk. Calls may
 //! fail, and each is checked against the invariants.
 
+use crate::base::locks::MutexGuard;
 use crate::base::lsn::{Lsn, Slot, SlotSet};
 use crate::engine::disk::{SlotDir, SlotSite};
 use crate::engine::format::file_name::FileName;
@@ -16,7 +17,6 @@ use crate::sim::faults::Fault;
 use crate::sim::file::{BLOCK, SimFile};
 use crate::sim::memo::GroupKey;
 use crate::sim::world::{Disks, SlotCondition, World, WrittenBytes};
-use parking_lot::MutexGuard;
 use std::borrow::Cow;
 use std::io;
 use std::ops::Range;

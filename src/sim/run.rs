@@ -1,6 +1,7 @@
 //! One simulated run: its state, and the choice of its next step. The steps are in `clients`, `openers`,
 //! `fault_injection`, `past_states` and `repair`; the end of the run, without faults, is in `liveness`.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, PageId, format};
 use crate::config::options::Options;
 use crate::engine::log::ring;
@@ -24,7 +25,6 @@ use crate::sim::world::{Counts, Disks, Files, World};
 use crate::sim::{Failure, Mode, Report, Simulation};
 use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
-use parking_lot::Mutex;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,6 +1,7 @@
 //! Side files on simulated disks. Changes meet power cuts and full disks, and one disk at a time is away, replaced or
 //! damaged. A read must give the last acknowledged value, or a later one whose outcome was unknown.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Slot, SlotSet};
 use crate::base::states::HistoryBreak;
 use crate::engine::format::backup_note::BackupNote;
@@ -14,7 +15,6 @@ use crate::engine::slot::side::dirs::SideDirs;
 use crate::engine::slot::side::settings_file::{self, SettingsFile};
 use crate::error::SettingsError;
 use crate::sim::random::Random;
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;

@@ -4,9 +4,9 @@
 //! and commits all of them by deleting the super-journal. A store keeps no journals. So its databases hold their changes
 //! back at the sync, and the deletion becomes one commit of the store. All this is one call of SQLite, in one thread.
 
+use crate::base::locks::Mutex;
 use crate::sqlite::database::{self, HeldCommit};
 use crate::sqlite::error::SqliteError;
-use parking_lot::Mutex;
 use std::cell::RefCell;
 use std::ffi::OsStr;
 use std::io::Read;

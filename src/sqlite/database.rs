@@ -3,6 +3,7 @@
 //! A shared lock pins the newest durable state. Any higher lock makes the connection the only writer, if that state is
 //! still the database's newest one. Readers are never waited for. These are the rules of SQLite's WAL mode.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::error::WriteError;
 use crate::sqlite::attached;
@@ -14,7 +15,6 @@ use crate::store::error::StoreError;
 use crate::store::raw::transaction::{self, FileTxn, FileVersion, VersionedFile};
 use crate::store::raw::weak::StoreId;
 use libsqlite3_sys as ffi;
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::ffi::c_int;
 use std::ops::Range;

@@ -1,5 +1,6 @@
 //! The handle of a process that has joined a volume.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::base::states::{Snapshot, Unsettled};
 use crate::base::time::NEVER;
@@ -18,7 +19,6 @@ use crate::volume::reader::Reader;
 #[cfg(feature = "backup")]
 use crate::volume::sites::site::{Site, SiteHealth, SiteRole};
 use crate::volume::view::View;
-use parking_lot::Mutex;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -72,3 +72,10 @@ fn both_implementations_export_the_same_names() {
     let differences: Vec<_> = linux.symmetric_difference(&posix).collect();
     assert!(differences.is_empty(), "only one implementation has {differences:#?}");
 }
+
+/// Its table of sleeping threads is not valid in a forked child.
+#[test]
+fn the_library_takes_no_lock_directly_from_parking_lot() {
+    let users = sources("").into_iter().filter(|source| names(&source.code, "parking_lot"));
+    assert_eq!(Vec::from_iter(users.map(|source| source.name)), ["base/locks.rs"]);
+}

@@ -2,6 +2,7 @@
 //!
 //! A connection carries one request and one answer, the messages of a member for as long as it stays, or a transaction.
 
+use crate::base::locks::Mutex;
 use crate::engine::disk::connection::{Kind, receive, send};
 use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::owner::Owner;
@@ -9,7 +10,6 @@ use crate::health::panics;
 use crate::health::status::STATUS;
 use crate::os;
 use crate::os::socket::peer;
-use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags};
 use rustix::fs::{AtFlags, Mode, OFlags, Stat};
 use rustix::io::Errno;

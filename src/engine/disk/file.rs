@@ -10,6 +10,7 @@ mod sectors;
 #[cfg(test)]
 mod tests;
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Slot, format};
 use crate::engine::disk::buffers::{CHUNK, in_huge_pages, with_buffer, zeros};
 use crate::engine::disk::file::directory::Above;
@@ -21,7 +22,6 @@ use crate::engine::disk::{FilePart, SPACE_LEAST, SlotDir, SlotDirs, SlotSite};
 use crate::engine::format::file_name::FileName;
 use crate::os::{self, WriteMode};
 use bytes::Bytes;
-use parking_lot::Mutex;
 use rustix::fs::OFlags;
 use rustix::io::Errno;
 use std::fs::File;

@@ -1,9 +1,9 @@
 //! Limits of the process and the machine that a volume has met. They belong to no slot: the volume waits, does the same
 //! in a plainer way, or tries again, and reports the limit.
 
+use crate::base::locks::Mutex;
 use crate::health::event::Event;
 use crate::health::{Limit, panics};
-use parking_lot::Mutex;
 use rustix::io::Errno;
 use std::io;
 use std::sync::OnceLock;

@@ -1,10 +1,10 @@
 //! A slot's directory in the memory of this process, for temporary volumes.
 
+use crate::base::locks::RwLock;
 use crate::base::lsn::format::BLOCK_MIN;
 use crate::engine::disk::{SlotDir, TemporaryDir};
 use crate::engine::format::file_name::FileName;
 use crate::os::WriteMode;
-use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;

@@ -1,7 +1,7 @@
 //! Values that the volumes of one process share for as long as one of them uses them.
 
+use crate::base::locks::Mutex;
 use crate::engine::disk::opener::Opener;
-use parking_lot::Mutex;
 use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -9,6 +9,7 @@
 //! a thread of the volume's does it.
 #![allow(unsafe_code)]
 
+use crate::base::locks::Mutex;
 use crate::engine::disk::limits::{ProcessLimits, is_out_of_files};
 use crate::engine::disk::own_ring::OwnRing;
 use crate::engine::disk::timed_reads::FileRead;
@@ -17,7 +18,6 @@ use crate::health::Limit;
 use crate::os::RingCall;
 use crate::os::ring::is_refused;
 use memmap2::MmapMut;
-use parking_lot::Mutex;
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::sync::Arc;

@@ -3,11 +3,11 @@
 //! With io_uring the reader waits for its own completion (`read_rings`). A read for which the kernel would need a thread,
 //! or that gets no ring, is done by two threads for each slot, and the reader waits for them.
 
+use crate::base::locks::Mutex;
 use crate::engine::disk::limits::{ProcessLimits, start_thread};
 use crate::engine::disk::read_rings::{IdleRings, ReadRings};
 use crate::health::Limit;
 use crossbeam_channel::{Receiver, Sender, bounded};
-use parking_lot::Mutex;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;

@@ -1,12 +1,12 @@
 //! A slot of a scratch fork. Its segments are files without names, which the kernel deletes when the process ends.
 //! Nothing outlives the process, so nothing is flushed.
 
+use crate::base::locks::RwLock;
 use crate::engine::disk::memory_files::MemoryFiles;
 use crate::engine::disk::{SlotDir, TemporaryDir};
 use crate::engine::format::file_name::FileName;
 use crate::os;
 use crate::os::WriteMode;
-use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;

@@ -8,6 +8,7 @@
 //! watch anew. The new watch knows nothing of older claims, so it is trusted once the workers have read them after it
 //! began.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use crate::engine::disk::file_system;
 use crate::engine::disk::limits::{ProcessLimits, start_thread};
@@ -18,7 +19,6 @@ use crate::engine::quorum::cursors::FenceCheck;
 use crate::health::Limit;
 use crate::os::watch::{IS_IMMEDIATE, Watcher};
 use crate::os::{self, Change, Interest};
-use parking_lot::Mutex;
 use rustix::fs::{Mode, OFlags};
 use std::fs::File;
 use std::io;

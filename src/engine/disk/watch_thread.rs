@@ -3,12 +3,12 @@
 //! A system without a descriptor to wait for lists the directories instead. That may hang with a disk, so each volume has a
 //! thread of its own there.
 
+use crate::base::locks::Mutex;
 use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::opener::Opener;
 use crate::engine::disk::process_wide::ProcessWide;
 use crate::health::panics;
 use crate::os::watch::Watcher;
-use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, poll};
 use std::io::{self, PipeReader, PipeWriter, Read, Write};
 use std::sync::Arc;

@@ -7,6 +7,7 @@ mod groups;
 mod replay;
 
 use crate::base::bugs::seeded_bug;
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, SlotSet};
 use crate::config::options::Options;
 use crate::engine::checkpoint::retention::Retention;
@@ -24,7 +25,6 @@ use crate::engine::recovery::unsettled::LastChanges;
 use crate::engine::slot::access::VolumeAccess;
 use crate::engine::snapshots::find::StateFinder;
 use crate::error::{CommitId, FollowError, HistoryError, ReadError};
-use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

@@ -16,7 +16,7 @@ pub(super) struct Directories {
     /// None where the kernel does not report changes.
     pub events: Option<Arc<Watcher>>,
     /// A check holds one of these while it is in an AZ, so that threads do not pile up on a disk that hangs.
-    turns: Arc<[parking_lot::Mutex<()>; 3]>,
+    turns: Arc<[crate::base::locks::Mutex<()>; 3]>,
 }
 
 /// The process with the highest lock.

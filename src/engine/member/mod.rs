@@ -8,6 +8,7 @@ mod link;
 mod silence;
 mod supervisor;
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::base::states::Unsettled;
 use crate::base::time::NEVER;
@@ -39,7 +40,6 @@ use crate::health::facts::Facts;
 use crate::health::members::{MemberHealth, Via};
 use crate::health::panics;
 use crate::os::shared_memory::was_killed;
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -562,12 +562,12 @@ pub fn head_of(v: PageVersion) -> Option<PageHead> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::locks::Mutex;
     use crate::engine::disk::{FilePart, SlotDir, SlotDirs};
     use crate::engine::format::chain_steps::ChainSteps;
     use crate::engine::format::file_name::FileName;
     use crate::engine::format::superblock::Geometry;
     use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
-    use parking_lot::Mutex;
     use std::io;
 
     const PAGE: usize = 4096;

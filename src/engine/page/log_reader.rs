@@ -2,6 +2,7 @@
 //! bucket if no slot has them.
 
 use crate::base::cold::Cold;
+use crate::base::locks::RwLock;
 use crate::base::lsn::{EpochNumber, Lsn, PageId, Slot, format};
 use crate::base::sort::sort_few_by_key;
 use crate::engine::checkpoint::freed::FreedRanges;
@@ -19,7 +20,6 @@ use crate::engine::seal::key_store::KeyStore;
 use crate::error::kind::ErrorKind;
 use crate::error::{ReadError, SlotFault, SlotFaults};
 use bytes::Bytes;
-use parking_lot::RwLock;
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;

@@ -2,6 +2,7 @@
 //! turns to the next if the caller rejects the bytes, and reports bad copies for repair.
 
 use crate::base::bugs::seeded_bug;
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::base::sort::sort_few_by_key;
 use crate::engine::disk::{self, FilePart, SlotDir, SlotDirs};
@@ -12,7 +13,6 @@ use crate::engine::format::tail_file;
 use crate::engine::page::stripes::{ExpectedForm, FragmentReads, KnownStripes, expanded};
 use crate::engine::slot::read_around;
 use crate::error::SlotFault;
-use parking_lot::Mutex;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};

@@ -2,8 +2,8 @@
 //! versions stay as long as a read at VDL or an open view needs them.
 
 use crate::base::bugs::seeded_bug;
+use crate::base::locks::RwLock;
 use crate::base::lsn::{Lsn, PageId};
-use parking_lot::RwLock;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 

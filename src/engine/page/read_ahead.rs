@@ -1,7 +1,7 @@
 //! Reads that their caller does not wait for. One thread does them in their order, and ends when it has been idle.
 
+use crate::base::locks::{Condvar, Mutex};
 use crate::engine::disk::limits::start_thread;
-use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,6 @@
 //! Reads ranges of the log from fragments, and remembers the headers of stripes.
 
+use crate::base::locks::RwLock;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::base::sort::sort_few_by_key;
 use crate::engine::disk::{self, FilePart, SlotDirs};
@@ -8,7 +9,6 @@ use crate::engine::format::file_name::FileName;
 use crate::engine::format::stripe::{CellRun, PAYLOAD, STRIPE, StripeHeader};
 use crate::engine::format::superblock::Geometry;
 use crate::engine::slot::read_around::read_or_empty;
-use parking_lot::RwLock;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::io;

@@ -2,11 +2,11 @@
 //!
 //! A summary is found by the address of its version's record. No address is used twice, so none is ever out of date.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::engine::page::cached::CachedPage;
 use crate::engine::page::digest::{Digest, DigestKey};
 use bytes::Bytes;
-use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,8 +1,8 @@
 //! Remembers cached page versions that newer versions have replaced, so that they can be dropped from the cache once
 //! the newer one is durable. Otherwise a page that is changed often would fill the cache with its old versions.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
-use parking_lot::Mutex;
 use std::collections::VecDeque;
 
 /// The oldest entries beyond this number are forgotten: the cache drops what is not read.

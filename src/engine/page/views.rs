@@ -3,6 +3,7 @@
 //! The writer's background thread revokes views that are too old, and the oldest ones when views keep too much from
 //! being freed.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, PageId};
 use crate::base::page::Page;
 use crate::engine::checkpoint::page_table;
@@ -14,7 +15,6 @@ use crate::engine::page::read_ahead::ReadAhead;
 use crate::error::{ReadError, Stuck};
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
-use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, Ordering};

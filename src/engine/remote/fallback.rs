@@ -1,6 +1,7 @@
 //! The bucket as a seventh copy: it is asked for log that no slot has. A volume has one while it is being restored, and
 //! if it is backed up.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::bucket::Bucket;
 use crate::config::options::Options;
@@ -10,7 +11,6 @@ use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::remote::objects::LINES;
 use crate::error::{MOVED, RemoteError};
 use crate::health::Upstream;
-use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock};
 use uuid::Uuid;
 

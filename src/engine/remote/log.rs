@@ -1,6 +1,7 @@
 //! Reads the log in a bucket, as it was at one moment. An object that should be there and is not gives an error, and
 //! never a shorter log.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, format};
 #[cfg(feature = "backup")]
 use crate::engine::checkpoint::manifest::Manifest;
@@ -20,7 +21,6 @@ use crate::engine::remote::objects::{CLAIMS, CLOCK_STEPS};
 use crate::engine::remote::piece::{BYTES_MAX, Piece, PieceHeader};
 use crate::error::RemoteError;
 use crate::health::panics;
-use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, OnceLock};
 

@@ -1,6 +1,7 @@
 //! The process that may add to a bucket. It claims a term, then reads, and counts an object only after a fence check
 //! that finds no higher claim (I73 to I76: see the protocol page).
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::engine::remote::Remote;
 use crate::engine::remote::calls::Calls;
@@ -10,7 +11,6 @@ use crate::engine::remote::objects::{
 };
 use crate::engine::remote::piece::{PieceHeader, Position};
 use crate::error::RemoteError;
-use parking_lot::Mutex;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use uuid::Uuid;

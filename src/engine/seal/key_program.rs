@@ -4,6 +4,7 @@
 //! detected whatever the service checks, and a fork shares the answer for its root. The stored bytes are the wrapped data
 //! key, and then the program's output.
 
+use crate::base::locks::Mutex;
 use crate::base::printable::PrintablePath;
 use crate::base::secret::{Secret, without_traces};
 use crate::config::keys::{KeyFault, KeyProvider};
@@ -11,7 +12,6 @@ use crate::engine::seal::keyring::WRAPPED_MAX;
 use crate::engine::seal::program_run::{self, ProgramFault};
 use crate::engine::seal::raw_key::{LoadedProvider, RawKey};
 use crate::health::KeyUse;
-use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,5 +1,6 @@
 //! The keys that one handle of a volume has. All records are read through them.
 
+use crate::base::locks::{Mutex, RwLock};
 use crate::base::lsn::Lsn;
 use crate::config::keys::Keys;
 use crate::config::options::Options;
@@ -11,7 +12,6 @@ use crate::engine::seal::sealer::Sealer;
 use crate::error::KeyError;
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
-use parking_lot::{Mutex, RwLock};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};

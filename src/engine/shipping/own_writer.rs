@@ -1,6 +1,7 @@
 //! The backup of a writer in this process, and its threads: the shipper, and for a synchronous volume one that renews the
 //! lease and one that writes the note.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::base::time::NEVER;
 use crate::bucket::Bucket;
@@ -26,7 +27,6 @@ use crate::health::condition::ConditionKind;
 use crate::health::event::Event;
 use crate::health::panics;
 use crossbeam_channel::{Receiver, Sender};
-use parking_lot::Mutex;
 use std::cell::{Cell, RefCell};
 use std::io::Write;
 use std::sync::Arc;

@@ -1,13 +1,13 @@
 //! The files that a writer has in each AZ's directory beside the slots: its lock, and the control socket by which
 //! others ask it.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Slot, SlotSet};
 use crate::engine::disk::control_socket;
 use crate::engine::disk::control_socket::ControlServer;
 use crate::engine::slot::locks::Locks;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::{backup_files, new_disks};
-use parking_lot::Mutex;
 use std::path::Path;
 use uuid::Uuid;
 

@@ -119,8 +119,8 @@ impl EarlierWriters for EarlierProcesses {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::locks::Mutex;
     use crate::config::placement::Placement;
-    use parking_lot::Mutex;
 
     #[test]
     #[cfg_attr(quorate_posix, ignore = "needs Linux: locks that cover writes")]

@@ -3,6 +3,7 @@
 //! Locks protect against mistakes, such as opening a volume twice, and name the process that has it open. Which writer
 //! may go on is decided by the claims in the slots' directories.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::SlotSet;
 use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::opener::Opener;
@@ -14,7 +15,6 @@ use crate::engine::slot::reserve::is_out_of_space;
 use crate::error::OpenError;
 use crate::health::Holder;
 use crate::os;
-use parking_lot::Mutex;
 use rustix::fs::OFlags;
 use std::fs::{self, File, Metadata, TryLockError};
 use std::io::{self, Read, Write};

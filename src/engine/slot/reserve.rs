@@ -318,7 +318,7 @@ pub fn is_out_of_space(e: &io::Error) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use parking_lot::Mutex;
+    use crate::base::locks::Mutex;
     use std::collections::BTreeSet;
 
     const BLOCK: u64 = 4096;

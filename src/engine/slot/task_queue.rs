@@ -6,6 +6,7 @@
 //! A pool always has one thread, and starts another whenever a queue would have to wait. If the process may have no more
 //! threads, the queues take turns. A task that hangs then holds up one slot of each volume on that file system, and no more.
 
+use crate::base::locks::{Condvar, Mutex, MutexGuard};
 use crate::base::lsn::Slot;
 use crate::engine::disk::limits::{PATIENCE, ProcessLimits, start_thread};
 use crate::engine::disk::opener::Opener;
@@ -13,7 +14,7 @@ use crate::engine::disk::process_wide::ProcessWide;
 use crate::health::{Limit, panics};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::ThreadId;
 use std::time::Duration;
 
@@ -42,8 +43,7 @@ struct Pool {
     slot: Slot,
     opener: Opener,
     state: Mutex<PoolState>,
-    /// Not a channel of crossbeam, which yields before it sleeps. Beside a busy process each yield costs milliseconds. And not
-    /// that of `parking_lot`, whose table of sleeping threads would point to freed memory in a forked child.
+    /// Not a channel of crossbeam, which yields before it sleeps. Beside a busy process each yield costs milliseconds.
     has_work: Condvar,
 }
 
@@ -72,7 +72,7 @@ impl TaskQueue {
     /// Without a `file_system` the queue gets a pool of its own.
     pub fn new(slot: Slot, file_system: Option<u64>, limits: Arc<ProcessLimits>) -> io::Result<TaskQueue> {
         let handle = POOLS.get_or_make(file_system.map(|number| (number, slot)), || PoolHandle::start(slot))?;
-        let mut state = handle.0.lock();
+        let mut state = handle.0.state.lock();
         state.last_number += 1;
         let number = state.last_number;
         drop(state);
@@ -82,7 +82,7 @@ impl TaskQueue {
     /// Adds a task. False if the queue is full.
     pub fn push(&self, task: Task) -> bool {
         let pool = &self.handle.0;
-        let mut state = pool.lock();
+        let mut state = pool.state.lock();
         if !state.queues.contains_key(&self.number) {
             state.ready.push_back(self.number);
         }
@@ -112,7 +112,7 @@ impl TaskQueue {
     fn report_shortage(&self) {
         self.limits.met(Limit::Threads);
         let pool = &self.handle.0;
-        let mut state = pool.lock();
+        let mut state = pool.state.lock();
         let waiting = state.queues.get_mut(&self.number).filter(|queue| queue.running_in.is_none());
         let is_waiting = waiting.map(|queue| queue.short_of_threads = Some(self.limits.clone())).is_some();
         drop(state);
@@ -124,13 +124,13 @@ impl TaskQueue {
 
     /// The calling thread is running one of this queue's tasks.
     pub fn is_own(&self) -> bool {
-        let state = self.handle.0.lock();
+        let state = self.handle.0.state.lock();
         state.queues.get(&self.number).is_some_and(|queue| queue.running_in == Some(std::thread::current().id()))
     }
 
     /// No task is waiting or running.
     pub fn is_empty(&self) -> bool {
-        !self.handle.0.lock().queues.contains_key(&self.number)
+        !self.handle.0.state.lock().queues.contains_key(&self.number)
     }
 }
 
@@ -151,7 +151,7 @@ impl Drop for PoolHandle {
     fn drop(&mut self) {
         // In a forked child a thread of the parent may hold the lock.
         if self.0.opener.is_here() {
-            self.0.lock().is_closed = true;
+            self.0.state.lock().is_closed = true;
             self.0.has_work.notify_all();
         }
     }
@@ -164,46 +164,42 @@ impl Pool {
         Ok(())
     }
 
-    /// Tasks run without the lock, so no panic of theirs leaves the state half changed.
-    fn lock(&self) -> MutexGuard<'_, PoolState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn serve(&self) {
-        let mut state = self.lock();
-        let mut is_idle = false;
+        let mut state = self.state.lock();
         loop {
             if let Some(number) = state.ready.pop_front() {
-                state = self.run_next(state, number);
-                is_idle = false;
-            } else if state.is_closed || is_idle && state.threads > state.busy + 1 {
-                // One thread stays beside those that are busy, which may hang.
+                self.run_next(&mut state, number);
+            } else if state.is_closed {
                 break;
-            } else if is_idle || state.threads == 1 {
-                state = self.has_work.wait(state).unwrap_or_else(PoisonError::into_inner);
-                is_idle = false;
+            } else if state.threads == 1 {
+                self.has_work.wait(&mut state);
             } else {
-                let woken = self.has_work.wait_timeout(state, IDLE_MAX).unwrap_or_else(PoisonError::into_inner);
-                state = woken.0;
-                is_idle = woken.1.timed_out();
+                let is_idle = self.has_work.wait_for(&mut state, IDLE_MAX).timed_out() && state.ready.is_empty();
+                // One thread stays beside those that are busy, which may hang.
+                if is_idle && state.threads > state.busy + 1 {
+                    break;
+                }
+                if is_idle {
+                    self.has_work.wait(&mut state);
+                }
             }
         }
         state.threads -= 1;
     }
 
-    fn run_next<'a>(&'a self, mut state: MutexGuard<'a, PoolState>, number: u64) -> MutexGuard<'a, PoolState> {
+    fn run_next(&self, state: &mut MutexGuard<'_, PoolState>, number: u64) {
         state.busy += 1;
         let queue = state.queues.entry(number).or_default();
         queue.running_in = Some(std::thread::current().id());
         let task = queue.tasks.pop_front();
         let short_of_threads = queue.short_of_threads.take();
-        drop(state);
-        if let Some(limits) = short_of_threads {
-            limits.over(Limit::Threads);
-        }
-        // A panic becomes a condition, and the other volumes keep their thread.
-        drop(task.map(panics::caught));
-        let mut state = self.lock();
+        MutexGuard::unlocked(state, || {
+            if let Some(limits) = short_of_threads {
+                limits.over(Limit::Threads);
+            }
+            // A panic becomes a condition, and the other volumes keep their thread.
+            drop(task.map(panics::caught));
+        });
         state.busy -= 1;
         let queue = state.queues.entry(number).or_default();
         queue.running_in = None;
@@ -212,7 +208,6 @@ impl Pool {
         } else {
             state.ready.push_back(number);
         }
-        state
     }
 }
 
@@ -231,7 +226,7 @@ mod tests {
     #[test]
     fn idle_queues_share_a_thread_and_one_that_hangs_holds_up_no_other() {
         let [hung, other] = [queue(1), queue(1)];
-        let threads = || hung.handle.0.lock().threads;
+        let threads = || hung.handle.0.state.lock().threads;
         assert!(Arc::ptr_eq(&hung.handle, &other.handle) && !Arc::ptr_eq(&hung.handle, &queue(2).handle));
         assert_eq!(threads(), 1);
         let (release, released) = channel::<()>();

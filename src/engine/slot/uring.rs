@@ -21,6 +21,7 @@
 //!   io_uring since the volume was opened.
 #![allow(unsafe_code)]
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::disk::file::open_files::DeviceFlush;
 use crate::engine::disk::limits::start_thread;
@@ -36,7 +37,6 @@ use crate::health::Limit;
 use crate::os::ring::is_refused;
 use crate::os::{self, RingCall};
 use libc::{EAGAIN, ECANCELED, EINTR};
-use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, poll};
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};

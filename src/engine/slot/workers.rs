@@ -4,6 +4,7 @@
 //! An open asks several slots at once and waits for the answers ([`Fleet`]); a writer hands over jobs and gets
 //! completions.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::{EpochNumber, SLOTS, Slot, SlotSet};
 use crate::config::options::Options;
 use crate::engine::disk::file::FileDir;
@@ -25,7 +26,6 @@ use crate::engine::slot::placement::Azs;
 use crate::engine::slot::task_queue::TaskQueue;
 use crate::engine::slot::writer_disk::{Completion, Completions, LogWrite};
 use crate::error::{OpenError, ReadError};
-use parking_lot::Mutex;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};

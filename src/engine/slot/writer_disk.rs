@@ -2,6 +2,7 @@
 //!
 //! `real` implements it on files, and the simulator in memory.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, Slot, SlotSet};
 use crate::base::sync::Arc;
 use crate::engine::disk::limits::ProcessLimits;
@@ -10,7 +11,6 @@ use crate::engine::format::file_name::FileName;
 use crate::engine::log::ring::Frame;
 use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::slot::job;
-use parking_lot::Mutex;
 use std::io;
 use std::sync::OnceLock;
 

@@ -15,6 +15,7 @@
 //! before it in [`Writer::new`], so calls go only down this table. No part can reach the [`Writer`]: only opening,
 //! closing and the background thread, which drive all parts, take it.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::config::options::Options;
 use crate::engine::checkpoint::retention::Retention;
@@ -54,7 +55,6 @@ use crate::engine::writer::tickets::CommitTickets;
 use crate::error::{HistoryError, WriteError};
 use crate::health::Space;
 use crate::health::event::Action;
-use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! Threads for work that may block, and that a task therefore must not do itself.
 
+use crate::base::locks::{Condvar, Mutex};
 use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::opener::Opener;
-use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -80,7 +80,7 @@ impl Pool {
         loop {
             if let Some((_, job)) = state.queue.pop_first() {
                 state.busy += 1;
-                parking_lot::MutexGuard::unlocked(&mut state, job);
+                crate::base::locks::MutexGuard::unlocked(&mut state, job);
                 state.busy -= 1;
             } else if self.arrived.wait_for(&mut state, IDLE_MAX).timed_out() && state.queue.is_empty() {
                 state.threads -= 1;

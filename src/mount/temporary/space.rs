@@ -1,8 +1,8 @@
 //! The space of temporary files: extents of one unnamed file in each of some directories. A kill leaves nothing behind.
 
+use crate::base::locks::Mutex;
 use crate::base::secret::Secret;
 use crate::engine::seal::cipher::{self, Nonce, Tag};
-use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, fallocate, fstatvfs};
 use std::fs::File;
 use std::io;

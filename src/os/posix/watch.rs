@@ -2,12 +2,12 @@
 //! listings is missed.
 
 use crate::os::{Change, Interest};
-use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, Timespec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{DirEntryExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::{fs, io};
 
 pub const IS_IMMEDIATE: bool = false;
@@ -47,13 +47,17 @@ enum Found {
 }
 
 impl Watcher {
+    fn lock(&self) -> MutexGuard<'_, Watches> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub fn new() -> io::Result<Watcher> {
         Ok(Watcher::default())
     }
 
     pub fn add(&self, directory: &Path, interest: Interest) -> io::Result<Option<i32>> {
         let Ok(listing) = Listing::of(directory) else { return Ok(None) };
-        let mut watches = self.0.lock();
+        let mut watches = self.lock();
         let same = watches.by_number.iter().find(|(_, watch)| watch.listing.identity == listing.identity);
         if let Some((number, _)) = same.filter(|(_, watch)| watch.path == directory) {
             return Ok(Some(*number));
@@ -65,7 +69,7 @@ impl Watcher {
     }
 
     pub fn read(&self, mut f: impl FnMut(Change<'_>)) {
-        let found = std::mem::take(&mut self.0.lock().found);
+        let found = std::mem::take(&mut self.lock().found);
         for found in &found {
             f(match found {
                 Found::Added(number, name) => Change::Added(*number, name),
@@ -79,12 +83,12 @@ impl Watcher {
         let mut stop = [PollFd::new(&stop, PollFlags::IN)];
         // A signal ends the pause. If it began anew, frequent signals would prevent every comparison.
         while matches!(rustix::event::poll(&mut stop, Some(&PAUSE)), Ok(0) | Err(rustix::io::Errno::INTR)) {
-            let paths: Vec<_> = self.0.lock().by_number.iter().map(|(n, watch)| (*n, watch.path.clone())).collect();
+            let paths: Vec<_> = self.lock().by_number.iter().map(|(n, watch)| (*n, watch.path.clone())).collect();
             for (number, path) in paths {
                 let listing = Listing::of(&path);
-                self.0.lock().compare(number, listing);
+                self.lock().compare(number, listing);
             }
-            if !self.0.lock().found.is_empty() {
+            if !self.lock().found.is_empty() {
                 return true;
             }
         }

@@ -1,6 +1,6 @@
 //! The power supply of the machine on which a family of volumes runs.
 
-use parking_lot::Mutex;
+use crate::base::locks::Mutex;
 
 /// The calls that change something durable, and so are the moments at which a crash can come.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

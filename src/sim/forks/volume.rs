@@ -1,5 +1,6 @@
 //! One volume of a family on simulated slots, and the pages that it must show.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::{PageId, Slot, SlotSet};
 use crate::base::page::Page;
 use crate::config::options::Options;
@@ -22,7 +23,6 @@ use crate::sim::random::Random;
 use crate::sim::run::{PAGE, PG, Passed, Sim, SimClock, SimEarlier};
 use crate::sim::world::{Files, SlotCondition, World};
 use crate::volume::Volume;
-use parking_lot::Mutex;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;

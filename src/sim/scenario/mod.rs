@@ -12,6 +12,7 @@ mod writer;
 
 pub use writer::ScriptedWriter;
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, PageId, SLOTS, Slot, SlotSet, format};
 use crate::config::options::Options;
 use crate::engine::disk::{Fleet, SlotDir};
@@ -46,7 +47,6 @@ use crate::sim::run::EPOCHS_TOLD;
 pub use crate::sim::run::Passed;
 use crate::sim::scenario::disk::{TestbedClock, TestbedDir, TestbedDisk, TestbedFleet};
 use crate::sim::world::newest_superblock;
-use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
 use std::sync::{Arc, Weak};

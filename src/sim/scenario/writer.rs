@@ -1,5 +1,6 @@
 //! A writer on the testbed. Its writes, jobs and fence checks go on only when the script says so.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, PageId, SlotSet};
 use crate::engine::format::patch::Patch;
 use crate::engine::page::views::ReadPoint;
@@ -16,7 +17,6 @@ use crate::engine::writer::tickets::EndReason;
 use crate::sim::model::{Effect, ModelMtr, PageImages};
 use crate::sim::scenario::{Appended, Call, Fate, PAGE, Passed, Testbed, WriteInFlight, ensure, slot, slots};
 use crate::volume::history::{Point, find_state};
-use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,9 +1,9 @@
 //! One machine's way to the store. Any request on it can be held, delayed or failed, before or after its effect.
 
+use crate::base::locks::{Condvar, Mutex, MutexGuard};
 use crate::bucket::{Bucket, ObjectStore};
 use crate::sim::SimulatedStore;
 use crate::waits::until;
-use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -140,7 +140,7 @@ impl Network {
             state.rules[index].hits += 1;
             let lasts = |state: &mut State| state.rules[index].is_on && !state.is_closed;
             match state.rules[index].effect {
-                Effect::Hold => self.changed.wait_while(state, lasts),
+                Effect::Hold => _ = self.changed.wait_while_for(state, lasts, Duration::MAX),
                 Effect::Delay(time) => _ = self.changed.wait_while_for(state, lasts, time),
                 Effect::Fail => return failure(),
             }

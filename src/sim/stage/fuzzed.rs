@@ -3,10 +3,10 @@
 
 use super::{Done, Others, Scene, Stage, Stagehand};
 use crate::Volume;
+use crate::base::locks::Mutex;
 use crate::sim::invariants::Invariants;
 use crate::sim::world::Files;
 use crate::sim::{Failure, Report};
-use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -2,6 +2,7 @@
 
 use super::{Done, Others, Scene, Stage};
 use crate::Volume;
+use crate::base::locks::Mutex;
 use crate::base::lsn::SlotSet;
 use crate::engine::disk::Fleet;
 use crate::engine::format::superblock::Durability;
@@ -15,7 +16,6 @@ use crate::sim::dir::SimDisk;
 use crate::sim::model::PageImages;
 use crate::sim::openers::SimFleet;
 use crate::sim::run::{Running, SimClock, SimEarlier};
-use parking_lot::Mutex;
 use std::sync::Arc;
 
 /// A new process tries to open the volume this often, with steps of the simulation between the attempts.

@@ -14,11 +14,11 @@ mod scene;
 mod tests;
 
 use crate::Volume;
+use crate::base::locks::Mutex;
 use crate::config::options::Options;
 use crate::sim::run::Sim;
 use crate::sim::{Failure, Life, Report};
 use hand::Stagehand;
-use parking_lot::Mutex;
 use scene::Scene;
 use std::error::Error;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};

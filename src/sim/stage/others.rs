@@ -2,6 +2,7 @@
 
 use super::hand::Stagehand;
 use super::scene::Scene;
+use crate::base::locks::MutexGuard;
 use crate::base::lsn::SlotSet;
 use crate::engine::reader::ReadOnlyVolume;
 use crate::engine::recovery::open;
@@ -9,7 +10,6 @@ use crate::error::OpenError;
 use crate::sim::openers::{SimFleet, killed};
 use crate::sim::run::{Attempt, RacingOpener};
 use crate::{Reader, Volume};
-use parking_lot::MutexGuard;
 use std::sync::Arc;
 
 /// Opens the volume from other processes, alongside the one that [`Stage::play_beside`](super::Stage::play_beside) runs. They

@@ -1,6 +1,7 @@
 //! The simulated disks and processes: six slots with their files, the calls of each process, and the slots' conditions.
 //! `in_flight` has the writes on their way and power cuts.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::config::options::EPOCHS_LISTED;
 use crate::engine::format::file_name::FileName;
@@ -19,7 +20,6 @@ use crate::sim::memo::GroupMemo;
 use crate::sim::random::Random;
 use crate::sim::repair::VerifiedGroup;
 use crate::sim::run::EPOCHS_TOLD;
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 use std::io;

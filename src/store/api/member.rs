@@ -1,5 +1,6 @@
 //! Tables and files for a process that has joined a volume.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
@@ -10,7 +11,6 @@ use crate::store::api::{Store, run};
 use crate::store::error::StoreError;
 use crate::volume::Volume;
 use crate::volume::member::Member;
-use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -45,7 +45,7 @@ pub(crate) struct OpenStore {
     pub(super) pool: Arc<Pool>,
     /// The files that redb has open, by number.
     #[cfg(feature = "redb")]
-    pub(super) databases: parking_lot::Mutex<std::collections::BTreeMap<u64, Weak<()>>>,
+    pub(super) databases: crate::base::locks::Mutex<std::collections::BTreeMap<u64, Weak<()>>>,
 }
 
 impl OpenStore {

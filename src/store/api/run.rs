@@ -1,5 +1,6 @@
 //! Calls that may block, as futures: a pool of threads runs them.
 
+use crate::base::locks::Mutex;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::writer::pool::{Pool, PoolJob};
@@ -7,7 +8,6 @@ use crate::error::WriteError;
 use crate::store::api::Store;
 use crate::store::api::member::StoreMember;
 use crate::store::error::StoreError;
-use parking_lot::Mutex;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
 use std::sync::Arc;

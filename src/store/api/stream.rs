@@ -1,5 +1,6 @@
 //! Values of text and bytes as streams, for those that should not be in memory as a whole.
 
+use crate::base::locks::Mutex;
 use crate::config::options::{OnEvent, Options};
 use crate::health::event::Event;
 use crate::store::api::file::ReadFile;
@@ -12,7 +13,6 @@ use crate::store::tree::edit::Edit;
 use crate::store::tree::staged_value::{PageOwner, StagedPagesView};
 use crate::store::types::{AsValue, Key, Value, decode_value, key_bytes};
 use bytes::Bytes;
-use parking_lot::Mutex;
 use std::io::{self, Write};
 use std::sync::{Arc, Weak};
 

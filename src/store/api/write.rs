@@ -10,6 +10,7 @@ mod table;
 pub use extract::Extract;
 pub use table::WriteTable;
 
+use crate::base::locks::{Mutex, ReentrantMutex};
 use crate::base::lsn::PageId;
 use crate::store::api::Store;
 use crate::store::api::read::{ReadTable, ReadTxn, TableInfo};
@@ -29,7 +30,6 @@ use crate::store::tree::edit::{Edit, of_commit, unless_rewound};
 use crate::store::types::{Key, Table, Value};
 use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
-use parking_lot::{Mutex, ReentrantMutex};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicUsize, Ordering};

@@ -3,6 +3,7 @@
 //! The first commit of a process starts the background threads for the debt that it finds, so a process that only reads does
 //! none of this work. That commit, and then one for every few allocated pages, also pays what [the rules](debt_rules) demand.
 
+use crate::base::locks::Mutex;
 use crate::store::background::debt_rules::{self, DebtFacts, PageTurnover};
 use crate::store::background::free::Freeing;
 use crate::store::background::merger::Merger;
@@ -13,7 +14,6 @@ use crate::store::catalogue::{Catalogue, Part};
 use crate::store::error::StoreError;
 use crate::store::locks::Locks;
 use crate::volume::Volume;
-use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -1,6 +1,7 @@
 //! Frees the parts of trees and block maps that nothing leads to any more, step by step in the background.
 
 use crate::base::bugs::seeded_bug;
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, PageId};
 use crate::engine::disk::limits::start_thread;
 use crate::engine::writer::append::pacer::{self, LAG_WITHOUT_DEADLINE, PAUSE, Pace};
@@ -19,7 +20,6 @@ use crate::store::tree::pages::{PagesMut, ReadPages};
 use crate::volume::Volume;
 use crate::volume::mtr::Mtr;
 use crossbeam_channel::Receiver;
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -3,7 +3,7 @@
 //! A volume has one store at a time, because two with locks of their own would damage the tables. So a thread that works on one
 //! part keeps the whole store alive, and a store that is opened meanwhile is the same one.
 
-use parking_lot::Mutex;
+use crate::base::locks::Mutex;
 use std::any::Any;
 use std::ops::Deref;
 use std::sync::{Arc, Weak};

@@ -1,6 +1,7 @@
 //! When journals and sorted runs are merged, and by which thread. A store has a thread for that as long as it has any.
 
 use crate::base::backoff::Backoff;
+use crate::base::locks::{Condvar, Mutex, MutexGuard};
 use crate::base::lsn::Lsn;
 use crate::engine::disk::limits::start_thread;
 use crate::engine::writer::append::pacer::{self, PAUSE, Pace};
@@ -19,7 +20,6 @@ use crate::store::locks::Locks;
 use crate::store::locks::state::CommitState;
 use crate::volume::Volume;
 use crossbeam_channel::Receiver;
-use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};

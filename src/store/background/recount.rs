@@ -3,6 +3,7 @@
 //! The catalogue's count of such a table begins at an arbitrary number, and changes like any other. So the error that one state
 //! shows is that of all later states, and one commit corrects it. No lock is held while the leaves are read.
 
+use crate::base::locks::Mutex;
 use crate::engine::disk::limits::start_thread;
 use crate::store::background::lifetime::Lifetime;
 use crate::store::buffer::snapshot::TxnSnapshot;
@@ -14,7 +15,6 @@ use crate::store::tree::edit::{Edit, of_commit};
 use crate::volume::Volume;
 use crate::volume::mtr::Mtr;
 use crossbeam_channel::{Receiver, TryRecvError};
-use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;

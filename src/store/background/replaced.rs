@@ -2,6 +2,7 @@
 //!
 //! The merge of the runs would detach them, too. But it goes in the order of the keys, and needs space before it gets to them.
 
+use crate::base::locks::Mutex;
 use crate::store::background::free::Freeing;
 use crate::store::buffer::runs;
 use crate::store::buffer::snapshot::TxnSnapshot;
@@ -15,7 +16,6 @@ use crate::store::tree::edit::{Edit, of_commit};
 use crate::store::tree::merge::TreeEffects;
 use crate::volume::Volume;
 use crate::volume::mtr::Mtr;
-use parking_lot::Mutex;
 use std::sync::Arc;
 
 /// A call looks up at most so many keys, and detaches at most so many values. The next one goes on from there.

@@ -5,6 +5,7 @@
 //! without the keys that journals and sorted runs remove, and has that unit freed before it takes the next. The removals stay
 //! where they are.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, PageId};
 use crate::engine::checkpoint::freed::LogRange;
 use crate::engine::writer::append::content::ReserveUse;
@@ -25,7 +26,6 @@ use crate::store::tree::node::{self, Node};
 use crate::store::tree::pages::ReadPages;
 use crate::volume::Volume;
 use crate::volume::mtr::Mtr;
-use parking_lot::Mutex;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

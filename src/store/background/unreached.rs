@@ -1,6 +1,7 @@
 //! Finds the pages of removed data of which a page is lost. Nothing names the pages below that one, so they are found by
 //! exclusion: no table, file or journal leads to them.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::PageId;
 use crate::store::background::reached::Reached;
 use crate::store::buffer::snapshot::TxnSnapshot;
@@ -12,7 +13,6 @@ use crate::store::tree::edit::{Edit, of_commit};
 use crate::store::tree::pages::{PagesMut, ReadPages};
 use crate::volume::Volume;
 use crate::volume::mtr::Mtr;
-use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -1,10 +1,10 @@
 //! The states that keep buffers in memory, and the bound on what they keep. A state that has to give up its buffers reads its
 //! journals again when it needs them.
 
+use crate::base::locks::Mutex;
 use crate::store::buffer::index::WriteBuffer;
 use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::registry::KeptBuffers;
-use parking_lot::Mutex;
 use std::sync::{Arc, Weak};
 
 /// The most buffers that only older states keep. Each has mappings of its own, however few entries it has.

@@ -1,12 +1,12 @@
 //! The entries of one journal in memory: in the order of their commits, with a hash index to the newest one of each key.
 //! Readers take no lock.
 
+use crate::base::locks::{Mutex, MutexGuard, RwLock};
 use crate::store::buffer::journal::{JournalEntry, JournalKind};
 use crate::store::buffer::memory::{AtomicWords, ByteArena};
 use crate::store::buffer::sorted::SortedKeys;
 use crate::store::catalogue::journals::Journal;
 use crate::store::error::StoreError;
-use parking_lot::{Mutex, MutexGuard, RwLock};
 use std::hash::BuildHasher;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use zerocopy::little_endian::U32;

@@ -1,9 +1,9 @@
 //! Memory that one thread fills while others read it without a lock. The system provides each page at its first use, and gets
 //! all of them back at the drop.
 
+use crate::base::locks::Mutex;
 use crate::os;
 use memmap2::{MmapMut, MmapRaw};
-use parking_lot::Mutex;
 use std::io;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};

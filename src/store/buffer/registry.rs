@@ -1,6 +1,7 @@
 //! Finds the buffered entries of any view. All views of an open volume share the buffers, and each journal page is read once.
 
 use crate::base::bugs::seeded_bug;
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, PageId};
 use crate::engine::page::views::{ReadPoint, SharedStructure};
 use crate::health::Debt;
@@ -17,7 +18,6 @@ use crate::store::error::StoreError;
 use crate::store::tree::node::Damage;
 use crate::store::tree::pages::ReadPages;
 use crate::volume::view::View;
-use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock, Weak};
 
 /// Buffers that stay in memory as long as this does.

@@ -3,6 +3,7 @@
 //! A copy belongs to one version of the last leaf of the filters. Each append to the run changes that leaf, so no later change
 //! and no rewind can make a copy wrong: it just stops being found.
 
+use crate::base::locks::RwLock;
 use crate::base::lsn::{Lsn, PageId};
 use crate::store::buffer::runs;
 use crate::store::buffer::snapshot::TxnSnapshot;
@@ -12,7 +13,6 @@ use crate::store::collections::ranges::first_word;
 use crate::store::error::StoreError;
 use crate::store::tree::node::CellValue;
 use crate::store::tree::range::Entries;
-use parking_lot::RwLock;
 use std::collections::HashMap;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,5 +1,6 @@
 //! An unchanging state, as trees read it.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, PageId};
 use crate::error::WriteError;
 use crate::health::Debt;
@@ -17,7 +18,6 @@ use crate::store::tree::pages::ReadPages;
 use crate::store::tree::staged_value::StagedPagesView;
 use crate::volume::view::View;
 use bytes::Bytes;
-use parking_lot::Mutex;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Deref;

@@ -1,6 +1,7 @@
 //! Commits that go to a journal.
 
 use crate::base::bugs::seeded_bug;
+use crate::base::locks::MutexGuard;
 use crate::base::lsn::{Lsn, PageId};
 use crate::store::buffer::journal::{JournalBatch, JournalEntry, JournalKind};
 use crate::store::buffer::pace;
@@ -17,7 +18,6 @@ use crate::store::tree::edit::{of_commit, unless_rewound};
 use crate::store::types::{Key, Table, Value};
 use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
-use parking_lot::MutexGuard;
 use std::collections::BTreeMap;
 
 /// The entries of a commit, and what else it depends on.

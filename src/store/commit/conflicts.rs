@@ -1,12 +1,12 @@
 //! The keys that commits have written since the oldest open transaction began.
 
 use crate::base::bugs::seeded_bug;
+use crate::base::locks::{Mutex, MutexGuard};
 use crate::base::lsn::Lsn;
 use crate::engine::disk::opener::Opener;
 use crate::store::collections::written_keys::WrittenKeys;
 use crate::store::commit::recent::Recent;
 use crate::store::transaction::reads::KeysRead;
-use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 

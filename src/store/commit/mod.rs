@@ -46,7 +46,7 @@ pub(crate) struct Committer {
     pub conflicts: Arc<Conflicts>,
     /// The number of times that each [`Admission`](crate::store::locks::journals::Admission) was decided.
     #[cfg(test)]
-    pub admitted: parking_lot::Mutex<[u64; 4]>,
+    pub admitted: crate::base::locks::Mutex<[u64; 4]>,
 }
 
 /// The result of one try to commit.
@@ -101,7 +101,7 @@ impl Committer {
             payer,
             conflicts: Arc::default(),
             #[cfg(test)]
-            admitted: parking_lot::Mutex::default(),
+            admitted: crate::base::locks::Mutex::default(),
         }
     }
 

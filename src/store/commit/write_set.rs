@@ -1,6 +1,7 @@
 //! The commit of a transaction as data: all that it has read, and all that it changes.
 
 use crate::base::bugs::seeded_bug;
+use crate::base::locks::MutexGuard;
 use crate::base::lsn::{Lsn, PageId};
 use crate::store::buffer::cursor::BufferCursor;
 use crate::store::buffer::journal::{JournalBatch, JournalEntry, JournalKind};
@@ -24,7 +25,6 @@ use crate::store::transaction::staged::StagedPages;
 use crate::store::tree::Stored;
 use crate::store::tree::edit::Edit;
 use crate::volume::mtr::Mtr;
-use parking_lot::MutexGuard;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -8,13 +8,13 @@ pub(crate) mod journals;
 pub(crate) mod state;
 pub(crate) mod turns;
 
+use crate::base::locks::{Mutex, MutexGuard};
 use crate::error::WriteError;
 use crate::store::error::StoreError;
 use crate::store::locks::state::CommitState;
 use crate::store::locks::turns::{HeldTurn, TableScope, TurnKind, Turns};
 use crate::volume::Volume;
 use crate::volume::mtr::Mtr;
-use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
 
 pub(crate) struct Locks {

@@ -1,8 +1,8 @@
 //! The queue of transactions that must not conflict, and of the commits that wait for them. It is empty nearly always.
 
+use crate::base::locks::{Condvar, Mutex};
 use crate::engine::disk::opener::Opener;
 use crate::store::error::StoreError;
-use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,5 +1,6 @@
 //! The changes that a transaction makes to a table, before they are stored.
 
+use crate::base::locks::Mutex;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::collections::ranges::{self, ByteRange, RangeEnd, RangeSet};
 use crate::store::collections::shared_map::{MapEntries, SharedMap};
@@ -7,7 +8,6 @@ use crate::store::transaction::addition::Addition;
 use crate::store::transaction::reads::TableReads;
 use crate::store::transaction::staged::Stager;
 use crate::store::tree::Stored;
-use parking_lot::Mutex;
 use std::sync::{Arc, Weak};
 
 /// Bytes that an entry takes in memory beside its key and value.

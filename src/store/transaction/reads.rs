@@ -1,9 +1,9 @@
 //! The keys and ranges that a transaction has read of a table. A commit that writes one of them is a conflict.
 
 use crate::base::bugs::seeded_bug;
+use crate::base::locks::{Mutex, MutexGuard};
 use crate::store::collections::ranges;
 use crate::store::collections::ranges::{ALL_KEYS, ByteRange, RangeSet};
-use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -3,6 +3,7 @@
 //! The pages are new, so nobody reads them before the commit, which is small: it changes the roots that lead to them.
 //! Until then they belong to an entry of the catalogue, so that they are freed if the process dies or the commit fails.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::PageId;
 use crate::store::background::debt::DebtPayer;
 use crate::store::background::free::Freeing;
@@ -19,7 +20,6 @@ use crate::store::tree::pages::{PagesMut, ReadPages};
 use crate::store::tree::staged_value::{PageOwner, StagedPagesView};
 use crate::volume::Volume;
 use crate::volume::mtr::Mtr;
-use parking_lot::Mutex;
 use std::io::Read;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -7,6 +7,7 @@
 //! A fork's superblocks record when its present scrub began and how far it is, so an interrupted scrub goes on there.
 
 use crate::base::backoff::Backoff;
+use crate::base::locks::{Condvar, Mutex};
 use crate::base::lsn::SlotSet;
 use crate::base::time::{micros_of, wall_now};
 use crate::config::options::Options;
@@ -24,7 +25,6 @@ use crate::health::{Health, RepairHealth, panics};
 use crate::volume::reader::Reader;
 use crate::volume::requests::let_go::FORK_REPAIR;
 use crate::volume::{Volume, family};
-use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -191,7 +191,7 @@ impl ForkRepair {
             match state.next_check {
                 Some(time) if time <= Instant::now() => state.next_check = None,
                 Some(time) => {
-                    self.changed.wait_until(&mut state, time);
+                    self.changed.wait_for(&mut state, time.saturating_duration_since(Instant::now()));
                     continue;
                 }
                 None => {

@@ -3,6 +3,7 @@
 use super::first::is_blank;
 use super::keeper::SiteKeeper;
 use super::standby::{LocalMembers, Signal, StandbyHealth};
+use crate::base::locks::{Condvar, Mutex};
 use crate::base::time::NEVER;
 use crate::bucket::Bucket;
 use crate::config::options::{Options, TIER_MAX};
@@ -17,7 +18,6 @@ use crate::health::members::MemberHealth;
 use crate::health::panics;
 use crate::volume::Volume;
 use crate::volume::member::Member;
-use parking_lot::{Condvar, Mutex};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};

@@ -2,6 +2,7 @@
 
 use super::promotion;
 use crate::base::backoff::Backoff;
+use crate::base::locks::{Condvar, Mutex};
 use crate::base::lsn::Lsn;
 use crate::base::states::HistoryBreak;
 use crate::base::time::{NEVER, time_of};
@@ -31,7 +32,6 @@ use crate::health::facts::Facts;
 use crate::health::status::ProcessStatus;
 use crate::health::{Upstream, panics};
 use crate::volume::Volume;
-use parking_lot::{Condvar, Mutex};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime};

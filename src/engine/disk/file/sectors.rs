@@ -1,5 +1,6 @@
 //! Reads and writes blocks of 512 bytes, also on disks with larger sectors.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::format::SMALL_BLOCK;
 use crate::engine::disk::block_size::StorageStack;
 use crate::engine::disk::buffers::{CHUNK, with_buffer};
@@ -7,7 +8,6 @@ use crate::engine::disk::file::{FileDir, write_whole};
 use crate::engine::disk::timed_reads::{FileRead, READ_MAX};
 use crate::engine::format::file_name::FileName;
 use crate::os::{self, DirectIo, WriteMode};
-use parking_lot::Mutex;
 use rustix::io::Errno;
 use std::io;
 use std::os::fd::OwnedFd;

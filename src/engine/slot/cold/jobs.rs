@@ -2,6 +2,7 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::cold::Cold;
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, Slot, SlotSet, format};
 use crate::engine::disk::buffers::with_buffer;
 use crate::engine::disk::file::epoch_lock::EpochLock;
@@ -20,7 +21,6 @@ use crate::engine::slot::read_around::read_or_empty;
 use crate::engine::slot::reserve::{self, SpaceNeed};
 use crate::engine::slot::{frames, superblock_io};
 use bytes::Bytes;
-use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
 

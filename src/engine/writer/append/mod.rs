@@ -9,6 +9,7 @@ pub(crate) mod packer;
 pub(crate) mod prepare;
 mod recently_dead;
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, PageId};
 use crate::engine::disk::SPACE_LEAST;
 use crate::engine::format::pack;
@@ -26,7 +27,6 @@ use crate::engine::writer::shared::WriterCore;
 use crate::error::WriteError;
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
-use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;

@@ -8,8 +8,8 @@
 //! higher the lag, the more bytes it gets for each byte that is committed. So it settles at the pace that keeps up, and need not
 //! know that pace. With a lag of 1, or without commits, it runs at full speed.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, format};
-use parking_lot::Mutex;
 use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

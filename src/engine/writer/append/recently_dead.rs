@@ -1,10 +1,10 @@
 //! Notes the page images that commits replace or free, for the estimates of the cleaner.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, PageId};
 use crate::engine::page::cache::PageHead;
 use crate::engine::writer::append::content::{ChangeKind, MtrChange, MtrContent};
 use crate::engine::writer::append::prepare::ByPage;
-use parking_lot::Mutex;
 
 /// The most dead images that wait to be counted; more are dropped.
 const DIED_MAX: usize = 16 << 10;

@@ -6,6 +6,7 @@ pub(crate) mod rewind;
 pub(crate) mod steps;
 
 use crate::base::bugs::seeded_bug;
+use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::engine::page::cache::PageIndex;
 use crate::engine::page::overlay::Layer;
@@ -22,7 +23,6 @@ use crate::engine::writer::past::timeline::Timeline;
 use crate::engine::writer::replication::Replication;
 use crate::engine::writer::shared::WriterCore;
 use crate::error::{HistoryError, WriteError};
-use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;

@@ -6,6 +6,7 @@
 
 use self::throttle::UNLIMITED;
 use crate::base::bugs::seeded_bug;
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, format};
 use crate::engine::checkpoint::freed::{self};
 use crate::engine::checkpoint::retention;
@@ -30,7 +31,6 @@ use crate::engine::writer::replication::Replication;
 use crate::engine::writer::shared::WriterCore;
 use crate::error::WriteError;
 use crate::health::Space;
-use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;

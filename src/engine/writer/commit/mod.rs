@@ -1,6 +1,7 @@
 //! Appends the MTRs of commits. If an MTR cannot be appended at once this waits for the reason to pass: a full ring,
 //! missing space, a checkpoint, a rewind.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::engine::slot::reserve::SpaceNeed;
 use crate::engine::writer::append::Appender;
@@ -12,7 +13,6 @@ use crate::engine::writer::monitor::commit_timer::CommitTimer;
 use crate::engine::writer::replication::Replication;
 use crate::engine::writer::shared::WriterCore;
 use crate::error::WriteError;
-use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 

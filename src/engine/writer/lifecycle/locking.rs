@@ -1,5 +1,6 @@
 //! The locks of an open for writing: which processes it gives way to, and when an heir must not go on.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::SlotSet;
 use crate::config::options::Options;
 use crate::engine::disk::short_timeout;
@@ -14,7 +15,6 @@ use crate::engine::slot::workers::Workers;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{ErrorKind, OpenError, RemoteError};
 use crate::health::Holder;
-use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::SystemTime;
 

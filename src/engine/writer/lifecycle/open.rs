@@ -9,6 +9,7 @@ mod shutdown;
 mod temporary;
 
 use crate::base::cold::Cold;
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, Slot};
 use crate::config::options::Options;
 use crate::config::placement::Placement;
@@ -34,7 +35,6 @@ use crate::error::{ColdError, ErrorKind, NO_BACKUP_OF_FORK, OpenError, ReplaceEr
 use crate::health::condition::Condition;
 use crate::health::relatives::RelativesSurvey;
 use crate::health::status::{ProcessStatus, STATUS};
-use parking_lot::Mutex;
 use std::any::Any;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};

@@ -5,6 +5,7 @@
 //! 3. The new data key is used from the log's end on.
 //! 4. Another manifest records that address. After it the old key no longer counts.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::config::keys::Keys;
 use crate::engine::format::sealed::Run;
@@ -19,7 +20,6 @@ use crate::engine::writer::replication::Replication;
 use crate::engine::writer::shared::WriterCore;
 use crate::error::{HistoryError, KeyError};
 use crate::health::event::Action;
-use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 

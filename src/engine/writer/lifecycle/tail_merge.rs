@@ -2,12 +2,12 @@
 
 use crate::base::backoff::Backoff;
 use crate::base::bugs::seeded_bug;
+use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::engine::slot::earlier_writes::EarlierWriters;
 use crate::engine::writer::cleaner::state::CleanerState;
 use crate::engine::writer::replication::Replication;
 use crate::engine::writer::shared::WriterCore;
-use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 

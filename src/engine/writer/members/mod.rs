@@ -3,12 +3,12 @@
 pub(crate) mod hand_over;
 pub(crate) mod server;
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::engine::cleaner::holds::{HeldCheckpoints, Hold};
 use crate::engine::log::board::Board;
 use crate::engine::writer::shared::WriterCore;
 use crate::os::shared_memory::{mark_stopped, wake_all};
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};

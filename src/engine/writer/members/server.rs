@@ -1,6 +1,7 @@
 //! The connections of a writer's members, and the thread that answers them. It runs from the first member on. It
 //! touches no file, so a kill ends it at once, and that stops the board's liveness futex.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::engine::cleaner::holds::Hold;
 use crate::engine::disk::alarm::Alarm;
@@ -17,7 +18,6 @@ use crate::health::members::MemberInfo;
 use crate::os::process::is_stopped;
 use crate::os::shared_memory::{SharedMemory, while_alive};
 use crate::os::socket::peer;
-use parking_lot::Mutex;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::{Arc, OnceLock};

@@ -1,6 +1,7 @@
 //! The writer's side of a backup: the lag, the commits that wait for it, and the log that is kept for it. The shipper
 //! runs in this process or in another one, and reports its progress by notes.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::config::backup::Late;
 use crate::config::options::Options;
@@ -17,7 +18,6 @@ use crate::engine::writer::wake::Progress;
 use crate::error::RemoteError;
 use crate::health::BackupHealth;
 use crate::health::event::Event;
-use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

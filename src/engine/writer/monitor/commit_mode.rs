@@ -2,6 +2,7 @@
 
 #[cfg(feature = "backup")]
 use crate::base::bugs::seeded_bug;
+use crate::base::locks::Mutex;
 #[cfg(feature = "backup")]
 use crate::base::lsn::Lsn;
 use crate::engine::writer::replication::Replication;
@@ -11,7 +12,6 @@ use crate::engine::writer::tickets::EndReason;
 #[cfg(feature = "backup")]
 use crate::error::{ErrorKind, OpenError, WriteError};
 use crate::os::process::boot_time;
-use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
 //! Counts commits, and times one at a time from its call to its acknowledgement.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::engine::writer::shared::WriterCore;
 use crate::health::commit_times::CommitTimes;
-use parking_lot::Mutex;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

@@ -1,6 +1,7 @@
 //! The conditions of a writer: it gathers the facts of its parts, takes their reports, and tells each change as an
 //! event.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, Slot};
 use crate::engine::disk::limits::ProcessLimits;
 use crate::engine::slot::placement::Azs;
@@ -19,7 +20,6 @@ use crate::health::condition_list::ConditionList;
 use crate::health::facts::Facts;
 use crate::health::members::MemberInfo;
 use crate::health::panics;
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

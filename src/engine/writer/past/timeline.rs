@@ -1,11 +1,11 @@
 //! The volume's timeline: which past states are kept, and whether the volume is being rewound.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::engine::checkpoint::retention::Retention;
 use crate::engine::writer::append::prepare::AppendError;
 use crate::engine::writer::shared::WriterCore;
 use crate::error::WriteError;
-use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// The retention, and the state of rewinds.

@@ -1,6 +1,7 @@
 //! Makes views of the present state and of past ones. Revokes views that are too old, and the oldest ones while views
 //! keep too much memory or space.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::base::states::Moment;
 use crate::base::time::NEVER;
@@ -13,7 +14,6 @@ use crate::engine::writer::past::timeline::Timeline;
 use crate::engine::writer::shared::WriterCore;
 use crate::error::HistoryError;
 use arc_swap::ArcSwapOption;
-use parking_lot::Mutex;
 use std::any::Any;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -8,6 +8,7 @@ pub(crate) mod slow_slots;
 
 use crate::base::backoff::Backoff;
 use crate::base::bugs::seeded_bug;
+use crate::base::locks::{Mutex, RwLock};
 use crate::base::lsn::{Lsn, Slot, format};
 use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::log::board::Board;
@@ -24,7 +25,6 @@ use crate::engine::writer::tickets::{Awaited, EndReason, Parked, Waiter};
 use crate::error::WriteError;
 use crate::health::event::Event;
 use crate::health::panics;
-use parking_lot::{Mutex, RwLock};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -90,7 +90,7 @@ pub(crate) struct Replication {
 /// The replicator, locked. A request that came meanwhile is served when this is dropped.
 pub(crate) struct ReplicatorGuard<'a> {
     replication: &'a Replication,
-    replicator: Option<parking_lot::MutexGuard<'a, Replicator>>,
+    replicator: Option<crate::base::locks::MutexGuard<'a, Replicator>>,
 }
 
 impl std::ops::Deref for ReplicatorGuard<'_> {

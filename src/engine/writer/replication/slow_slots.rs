@@ -1,9 +1,9 @@
 //! Appends wait a little for slots that are slow and get on. Otherwise the ring would drop what they lack, and a large
 //! import would leave stretches to be repaired on healthy disks.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, format};
 use crate::engine::log::ring;
-use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 

@@ -6,6 +6,7 @@
 //!
 //! The order of locks: the group, a position, an inbox, and then the group's state or the hub's.
 
+use crate::base::locks::{Mutex, MutexGuard};
 use crate::base::lsn::Lsn;
 use crate::base::time::NEVER;
 use crate::engine::disk::limits::{PATIENCE, start_thread};
@@ -17,7 +18,6 @@ use crate::store::api::watch::position::{WatchPosition, WatchRound, Watched};
 use crate::store::api::watch::unread::{EncodedBatch, Unread};
 use crate::store::error::StoreError;
 use crate::volume::feed::Feed;
-use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Weak};

@@ -1,5 +1,6 @@
 //! Connects an opened volume to real disks, and starts its threads.
 
+use crate::base::locks::Mutex;
 use crate::config::options::Options;
 use crate::engine::disk::Fleet;
 use crate::engine::disk::limits::{PATIENCE, start_thread};
@@ -23,7 +24,6 @@ use crate::engine::writer::members::server::MemberServer;
 use crate::engine::writer::monitor::conditions::Surroundings;
 use crate::engine::writer::{Writer, background};
 use crate::error::OpenError;
-use parking_lot::Mutex;
 use std::os::fd::RawFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};

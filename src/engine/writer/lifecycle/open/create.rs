@@ -1,5 +1,6 @@
 //! Creates a volume on real disks, and gives a new volume its first contents.
 
+use crate::base::locks::Mutex;
 use crate::base::time::NEVER;
 use crate::config::backup::Backup;
 use crate::config::options::Options;
@@ -18,7 +19,6 @@ use crate::engine::writer::append::content::{ChangeKind, MtrChange, MtrContent};
 use crate::engine::writer::lifecycle::open::{OpenVolume, existing_backup, new_directories, new_id, refused_cold};
 use crate::engine::writer::tickets::CommitStatus;
 use crate::error::{KeyError, OpenError, WriteError};
-use parking_lot::Mutex;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum NewVolume {
