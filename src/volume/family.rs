@@ -149,7 +149,7 @@ impl Reader {
     #[doc(hidden)]
     pub fn condition_of_missing_forks(&self) -> Option<Condition> {
         let azs = self.inner.azs()?;
-        let forks = Vec::from_iter(self.inner.past().named_forks());
+        let forks = side_files::named_forks(azs, self.inner.key_store(), self.inner.past().named_forks().collect());
         let is_standby = !forks.is_empty() && self.health_of_log().upstream.is_some_and(|upstream| upstream.follows);
         let names = side_files::missing_forks(azs, forks, is_standby);
         let describe = if is_standby { side_facts::of_unfetched_forks } else { side_facts::of_missing_forks };

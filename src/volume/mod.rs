@@ -28,6 +28,7 @@ mod undecodable_tests;
 pub(crate) mod view;
 
 use crate::base::bugs::seeded_bug;
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, PageId, Slot};
 use crate::base::page::Page;
 use crate::base::states::Branch;
@@ -45,7 +46,6 @@ use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
 use crate::volume::reader::Reader;
 use crate::volume::view::View;
-use parking_lot::Mutex;
 use std::any::Any;
 use std::sync::{Arc, Weak};
 
@@ -384,6 +384,7 @@ impl Volume {
         let mut health = self.handle.health();
         if let Some(azs) = self.handle.azs().filter(|_| self.is_here()) {
             let forks = self.handle.writer.timeline.retention().named_forks().collect();
+            let forks = side_files::named_forks(azs, self.handle.writer.key_store(), forks);
             side_files::add_conditions(&mut health, azs, forks);
         }
         health

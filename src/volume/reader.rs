@@ -159,7 +159,9 @@ impl Reader {
         let mut health = self.health_of_log();
         // A child of the process that has opened the volume knows no slots.
         if let Some(azs) = self.inner.azs().filter(|_| !health.slots.is_empty()) {
-            super::side_files::add_conditions(&mut health, azs, self.inner.past().named_forks().collect());
+            let forks =
+                super::side_files::named_forks(azs, self.inner.key_store(), self.inner.past().named_forks().collect());
+            super::side_files::add_conditions(&mut health, azs, forks);
         }
         health
     }

@@ -4,16 +4,17 @@
 use crate::base::lsn::{Slot, SlotSet};
 use crate::base::time::{micros_of, wall_now};
 use crate::engine::checkpoint::fork_pin::{created_us, is_left_out};
+use crate::engine::seal::key_store::KeyStore;
 use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::dirs::SideDirs;
-use crate::engine::slot::side::left_out_files;
 #[cfg(feature = "cli")]
 use crate::engine::slot::side::secret_files::SecretFile;
 use crate::engine::slot::side::settings_file::SettingsFile;
 #[cfg(feature = "cli")]
 use crate::engine::slot::side::settings_file::{self, SettingsCopy};
 use crate::engine::slot::side::{SideCopy, SideFile, new_disks};
+use crate::engine::slot::side::{fork_list_files, left_out_files};
 use crate::engine::writer::lifecycle::open::OpenVolume;
 #[cfg(feature = "cli")]
 use crate::error::OpenError;
@@ -115,6 +116,15 @@ pub(super) fn fill_live_slots(volume: &OpenVolume) {
     let live = volume.writer.replicator().quorum().live();
     // After a failure a condition reports the settings that are lacking, and a scrub or the next open tries again.
     drop(new_disks::fill(&azs.slots(), live, live, volume.writer.geometry.volume, azs.file_mode));
+    let has_forks = volume.writer.timeline.retention().named_forks().next().is_some();
+    if has_forks || volume.writer.key_store().list().is_some() {
+        volume.copy_fork_list();
+    }
+}
+
+/// The named forks of a volume. `pinned` are those in its manifest, which shows none without the key.
+pub(super) fn named_forks(azs: &Azs, key_store: &KeyStore, pinned: Vec<(Uuid, String)>) -> Vec<(Uuid, String)> {
+    if key_store.is_locked() { Vec::from_iter(fork_list_files::read(azs)) } else { pinned }
 }
 
 /// Adds the conditions of the settings and the named forks.

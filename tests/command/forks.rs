@@ -109,9 +109,10 @@ fn a_missing_fork_of_an_encrypted_fork_is_reported_with_its_parent() {
     assert!(check.code == 1 && check.out.matches(advice).count() == 1, "{}", check.out);
     let verified = run(&["verify", db, "--key", key]);
     assert!(verified.code == 1 && verified.err.contains(advice), "{}", verified.err);
-    assert!(ok(&["verify", db]).contains("neither was the list of forks"));
-    assert!(run(&["scrub", db]).err.contains("the list of forks was not read"));
-    assert!(run(&["info", db, "--check"]).out.contains("the list of forks cannot be checked"));
+    for without_key in [&["verify", db][..], &["scrub", db], &["info", db, "--check"]] {
+        let ran = run(without_key);
+        assert!(ran.code == 1 && (ran.out.contains(advice) || ran.err.contains(advice)), "{} {}", ran.out, ran.err);
+    }
     let options = quorate::Options::default().keys(quorate::Keys::file(key));
     let volume = quorate::Volume::open(db.as_str(), &options).unwrap();
     let is_reported = || volume.health().conditions.iter().any(|condition| condition.action.contains(advice));
@@ -119,6 +120,31 @@ fn a_missing_fork_of_an_encrypted_fork_is_reported_with_its_parent() {
     volume.close().unwrap();
     ok(&["fork", db, "inner", "--remove", "--fork", "outer", "--key", key]);
     ok(&["info", db, "--check", "--key", key]);
+    ok(&["info", db, "--check"]);
+}
+
+#[cfg(all(feature = "backup", feature = "encrypt"))]
+#[test]
+fn a_standby_without_the_key_misses_a_fork_until_it_is_fetched_or_removed() {
+    let dir = common::dir();
+    let [db, key, standby] = &["db", "key", "standby"].map(|name| text(&dir.path().join(name)).to_string());
+    let url = &format!("file://{}/bucket", dir.path().display());
+    let ship_and_follow = || {
+        ok(&["backup", "run", db, url, "--once", "--key", key]);
+        ok(&["follow", standby, "--from", url, "--once"]);
+        ok(&["verify", standby]);
+    };
+    ok(&["key", "new", key]);
+    ok(&["create", db, "--key", key]);
+    ok(&["fork", db, "trial", "--key", key]);
+    ok(&["fork", db, "local", "--no-backup", "--key", key]);
+    ship_and_follow();
+    (0..3).for_each(|az| fs::remove_dir_all(format!("{standby}/az-{az}/forks")).unwrap());
+    let verified = run(&["verify", standby]);
+    assert!(verified.code == 1 && verified.err.contains("no files of the fork trial"), "{}", verified.err);
+    ship_and_follow();
+    ok(&["fork", db, "trial", "--remove", "--key", key]);
+    ship_and_follow();
 }
 
 #[cfg(feature = "backup")]

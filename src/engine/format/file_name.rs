@@ -18,6 +18,8 @@ pub const NOTE_ENDED: &str = "backup-ended";
 pub const BREAK: &str = "break-";
 /// The beginning of the name of a fork that a promoted volume never got.
 pub const LEFT_OUT: &str = "left-out-";
+/// The beginning of the name of a file that lists a named fork.
+pub const HAS_FORK: &str = "has-fork-";
 /// The secrets that the command `serve` keeps there. They end in `.new` while they are written.
 const SECRETS: [&str; 3] = [PASSWORD, TOKEN_KEY, TLS_KEYS];
 /// The password that `serve` has made.
@@ -36,6 +38,7 @@ pub fn is_beside_slots(name: &str) -> bool {
         || name.starts_with(CONDITION)
         || name.starts_with(BREAK)
         || name.starts_with(LEFT_OUT)
+        || name.starts_with(HAS_FORK)
         || SECRETS.contains(&name.trim_end_matches(".new"))
 }
 

@@ -12,7 +12,7 @@ use crate::cli_error::{CliError, SecondTry};
 use crate::commands::info::check;
 use crate::commands::{family, forks, info, settings};
 use crate::context::AnyWriter;
-use crate::context::{CHANGE_MAX, Context, close, note, warn};
+use crate::context::{CHANGE_MAX, Context, close, warn};
 use crate::help::examples;
 use crate::input::shared::{DAY, VOLUME};
 use crate::input::volume_path::VolumePath;
@@ -130,13 +130,7 @@ fn with_settings_and_family(
         if matches!(relation, Relation::Parent(_)) {
             return Ok(());
         }
-        let reader = ctx.open_reader(path)?;
-        if *relation == Relation::Itself && reader.own_health().sealing.is_some_and(|sealing| !sealing.unlocked) {
-            note(
-                "the list of forks was not read because no key was given, so a fork without files would not be noticed",
-            );
-        }
-        forks::check_none_missing(ctx, path, &reader)
+        forks::check_none_missing(ctx, path, &ctx.open_reader(path)?)
     })
 }
 

@@ -12,6 +12,8 @@ use crate::engine::remote::objects::PieceName;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::standby::{Following, Promotion};
+use crate::engine::slot::placement::Azs;
+use crate::engine::slot::side::fork_list_files;
 use crate::error::{OpenError, RemoteError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -30,6 +32,7 @@ const QUIET_POLLS: u32 = 60;
 #[derive(Clone)]
 struct Parent {
     place: FamilyPlace,
+    azs: Azs,
     volume: Uuid,
     list: Vec<ListedFork>,
     bucket: Bucket,
@@ -40,6 +43,7 @@ impl Parent {
     fn of(place: FamilyPlace, following: &Following) -> Parent {
         Parent {
             place,
+            azs: following.mirror.azs.clone(),
             volume: following.mirror.shown.geometry.volume,
             list: following.log.line.forks.clone(),
             bucket: following.log.calls.0.clone(),
@@ -53,6 +57,12 @@ impl Parent {
 
     fn calls(&self, fork: &ListedFork) -> Calls {
         Calls(self.bucket.of_fork(fork.id))
+    }
+
+    /// Copies the list of forks to the disks, for checks without a key.
+    fn record_list(&self) -> Outcome<()> {
+        let existing = self.list.iter().filter(|fork| fork.exists()).map(|fork| (fork.id, fork.name.clone()));
+        Ok(fork_list_files::write(&self.azs, existing.collect())?)
     }
 
     /// Deletes the copies of forks that were removed. False if one stays because it is in use.
@@ -198,9 +208,9 @@ impl FollowedFork {
 #[derive(Default)]
 pub struct ForkFollowers {
     forks: BTreeMap<Uuid, FollowedFork>,
-    /// The list by which each volume's removed forks were last deleted.
+    /// The list of forks that was last applied to each volume.
     applied: BTreeMap<Uuid, Vec<ListedFork>>,
-    not_deleted: Option<String>,
+    not_applied: Option<String>,
 }
 
 impl ForkFollowers {
@@ -210,9 +220,9 @@ impl ForkFollowers {
         let mut seen = BTreeSet::new();
         let mut applied = std::mem::take(&mut self.applied);
         let mut waiting = vec![Parent::root(root)];
-        self.not_deleted = None;
+        self.not_applied = None;
         while let Some(parent) = waiting.pop() {
-            if applied.remove(&parent.volume).as_ref() == Some(&parent.list) || self.delete_removed(&parent) {
+            if applied.remove(&parent.volume).as_ref() == Some(&parent.list) || self.apply_list(&parent) {
                 self.applied.insert(parent.volume, parent.list.clone());
             }
             for listed in parent.list.iter().filter(|fork| fork.state == ForkState::Stored && seen.insert(fork.id)) {
@@ -224,9 +234,10 @@ impl ForkFollowers {
         has_new_log
     }
 
-    fn delete_removed(&mut self, parent: &Parent) -> bool {
+    fn apply_list(&mut self, parent: &Parent) -> bool {
         parent.list.iter().filter(|fork| !fork.exists()).for_each(|fork| drop(self.forks.remove(&fork.id)));
-        parent.delete_removed().map_err(|e| self.not_deleted = Some(e.to_string())).unwrap_or(false)
+        let recorded = parent.record_list();
+        recorded.and(parent.delete_removed()).map_err(|e| self.not_applied = Some(e.to_string())).unwrap_or(false)
     }
 
     fn step_one(&mut self, parent: &Parent, listed: &ListedFork, polls: bool) -> bool {
@@ -269,6 +280,6 @@ impl ForkFollowers {
     }
 
     pub fn trouble(&self) -> Option<String> {
-        self.not_deleted.clone().or_else(|| self.forks.values().find_map(|fork| Some(fork.trouble.clone()?.0)))
+        self.not_applied.clone().or_else(|| self.forks.values().find_map(|fork| Some(fork.trouble.clone()?.0)))
     }
 }

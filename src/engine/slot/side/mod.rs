@@ -7,7 +7,7 @@
 //! |---|---|---|---|
 //! | settings | each slot | four | has the highest version |
 //! | backup note | each AZ | two | is the newest |
-//! | fence, conditions | each AZ | two | is in half of the AZs that answer |
+//! | fence, conditions, named forks | each AZ | two | is in half of the AZs that answer |
 //! | breaks | each AZ | two | has the highest number of its kind |
 //! | forks left out | each AZ | two | is any |
 //! | secrets | the directories that the user names | one | is the first |
@@ -17,6 +17,7 @@ pub(crate) mod break_files;
 pub(crate) mod condition_files;
 pub(crate) mod dir;
 pub(crate) mod dirs;
+pub(crate) mod fork_list_files;
 pub(crate) mod left_out_files;
 pub(crate) mod new_disks;
 pub(crate) mod secret_files;

@@ -6,6 +6,7 @@ use super::break_files::BreakFiles;
 use super::condition_files::{self, ConditionFile};
 use super::dir::DiskDir;
 use super::dirs::{SideDirs, SideError};
+use super::fork_list_files::ForkListFiles;
 use super::left_out_files::LeftOutFiles;
 use super::secret_files::SecretFile;
 use super::settings_file::SettingsFile;
@@ -36,6 +37,7 @@ pub(crate) fn fill(
     let copies = with_short_timeout(|| settings.copies(&slots));
     let breaks = with_short_timeout(|| BreakFiles { volume, mode }.fill(&from, &to));
     let left_out = with_short_timeout(|| LeftOutFiles { mode }.fill(&from, &to));
+    let forks = with_short_timeout(|| ForkListFiles { mode }.fill(&from, &to));
     let conditions = with_short_timeout(|| condition_files::fill(&from, &to, mode));
     let lacks = |newest| own.iter().any(|slot| settings.is_lacking(&copies[slot.index()], &newest));
     if settings.choose(&copies).is_some_and(lacks) {
@@ -44,7 +46,7 @@ pub(crate) fn fill(
         settings.fill_slots(&slots, own)?;
         keys?;
     }
-    breaks.and(left_out).and(conditions)
+    breaks.and(left_out).and(forks).and(conditions)
 }
 
 /// Copies the side files of an AZ to the directory that takes its place. A lock cannot go along: see
@@ -56,5 +58,6 @@ pub(crate) fn carry_over(old: &Path, new: &Path, volume: Uuid, mode: u32) -> io:
     NoteFile::both(mode).iter().try_for_each(|file| file.carry_over(&old, &new))?;
     BreakFiles { volume, mode }.carry_over(&old, &new)?;
     LeftOutFiles { mode }.carry_over(&old, &new)?;
+    ForkListFiles { mode }.carry_over(&old, &new)?;
     ConditionFile::all(mode).iter().try_for_each(|file| file.carry_over(&old, &new))
 }

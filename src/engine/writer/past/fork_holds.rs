@@ -2,10 +2,12 @@
 //! ended.
 
 use crate::base::bugs::seeded_bug;
+use crate::base::locks::Mutex;
 use crate::engine::checkpoint::fork_pin::ForkPin;
 use crate::engine::page::fork_base::ForkBase;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
 use crate::engine::slot::placement::Azs;
+use crate::engine::slot::side::fork_list_files;
 use crate::engine::snapshots::find::FoundState;
 use crate::engine::writer::checkpoint::Checkpointer;
 use crate::engine::writer::checkpoint::steps::Checkpoint;
@@ -15,7 +17,6 @@ use crate::engine::writer::past::timeline::Timeline;
 use crate::engine::writer::shared::WriterCore;
 use crate::error::{ForkError, HistoryError};
 use crate::health::event::Action;
-use parking_lot::Mutex;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -31,6 +32,8 @@ pub(crate) struct ForkHolds {
     checkpointer: Arc<Checkpointer>,
     /// No other lock is taken under this one.
     state: Mutex<HoldsState>,
+    /// Held while the list of named forks is copied, so that an older list does not replace a newer one.
+    listing: Mutex<()>,
 }
 
 #[derive(Default)]
@@ -65,7 +68,7 @@ impl Drop for OwnFork {
 
 impl ForkHolds {
     pub fn new(core: Arc<WriterCore>, timeline: Arc<Timeline>, checkpointer: Arc<Checkpointer>) -> ForkHolds {
-        ForkHolds { core, timeline, checkpointer, state: Mutex::default() }
+        ForkHolds { core, timeline, checkpointer, state: Mutex::default(), listing: Mutex::default() }
     }
 
     /// The scratch forks that have a pin, and are no longer in use.
@@ -134,6 +137,7 @@ impl OpenVolume {
         if let Some(name) = &fork.name {
             let action = if replaces { Action::ForkReset } else { Action::ForkCreated };
             w.record(action, name, held.as_ref().err().map(ToString::to_string));
+            self.copy_fork_list();
         }
         held
     }
@@ -155,8 +159,19 @@ impl OpenVolume {
         let released = w.checkpoint_with(RetentionChange::ReleaseForks(vec![id]), w.history_deadline());
         if let Some((_, name)) = named {
             w.record(Action::ForkRemoved, &name, released.as_ref().err().map(ToString::to_string));
+            self.copy_fork_list();
         }
         released
+    }
+
+    /// Updates the copy of the list of named forks that checks without a key use.
+    pub fn copy_fork_list(&self) {
+        let w = &*self.writer;
+        let Some(azs) = self.azs().filter(|_| !w.key_store().is_locked() && w.check_open().is_ok()) else { return };
+        let _turn = w.forks.listing.lock();
+        let forks = w.timeline.retention().named_forks().collect();
+        // This fails only if two disks do, which other conditions report. The next open or scrub tries again.
+        drop(fork_list_files::write(azs, forks));
     }
 
     /// Releases the states of scratch forks that have ended, within `most`.

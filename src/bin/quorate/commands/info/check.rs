@@ -40,9 +40,6 @@ pub fn caveats(health: &Health) -> Vec<String> {
     let is_locked = health.sealing.as_ref().is_some_and(|sealing| !sealing.unlocked);
     if health.upstream.as_ref().is_some_and(|upstream| upstream.follows) {
         caveats.push("this is a standby, so check its primary separately".into());
-        if is_locked {
-            caveats.push("the list of forks cannot be checked without the key".into());
-        }
         return caveats;
     }
     if let Some(lsn) = health.backup.as_ref().and_then(|backup| backup.gap_below) {
@@ -51,9 +48,8 @@ pub fn caveats(health: &Health) -> Vec<String> {
     if health.backup.as_ref().is_some_and(|backup| backup.is_role_unknown) {
         caveats.push("no writer is running, and the bucket was not checked for a promoted standby".into());
     }
-    if is_locked {
-        let server = if health.holder.is_none() { "a stopped database server and " } else { "" };
-        caveats.push(format!("{server}the list of forks cannot be checked without the key"));
+    if is_locked && health.holder.is_none() {
+        caveats.push("a stopped database server cannot be checked without the key".into());
     }
     caveats
 }

@@ -76,8 +76,7 @@ fn verify(ctx: &Context, path: &VolumePath, relation: &Relation) -> Result<(), C
     } else {
         match &error {
             None if is_locked => ctx.print_text(
-                "OK: the six copies are complete and identical; pages were not read because no key was given, and \
-                 neither was the list of forks",
+                "OK: the six copies are complete and identical; pages were not read because no key was given",
             )?,
             None => ctx.print_text("OK: the six copies are complete and identical, and every page can be read")?,
             Some(e) => ctx.print_text(format_args!("NOT OK: {}", e.message))?,

@@ -1,0 +1,68 @@
+//! A copy of the list of named forks that needs no key: an empty file `has-fork-<identity>-<name>` in each AZ.
+//!
+//! The list itself is in the manifest, which may be encrypted. This copy lets a check without the key find a fork whose files
+//! are gone. Nothing is deleted or kept because of it.
+
+use super::dir::{Access, SideDir, WriteMode};
+use super::{SideCopy, SideFile};
+use crate::engine::disk::short_timeout::with_short_timeout;
+use crate::engine::format::file_name::HAS_FORK;
+use crate::engine::slot::placement::Azs;
+use crate::error::OpenError;
+use std::collections::BTreeSet;
+use std::io;
+use uuid::Uuid;
+use uuid::fmt::Hyphenated;
+
+type ForkSet = BTreeSet<(Uuid, String)>;
+
+#[derive(Clone, Copy)]
+pub(crate) struct ForkListFiles {
+    pub mode: u32,
+}
+
+fn parse(file: &str) -> Option<(Uuid, String)> {
+    let (id, name) = file.strip_prefix(HAS_FORK)?.split_at_checked(Hyphenated::LENGTH)?;
+    Some((id.parse().ok()?, name.strip_prefix('-')?.into()))
+}
+
+fn list(dir: &dyn SideDir) -> io::Result<ForkSet> {
+    Ok(dir.names()?.iter().filter_map(|file| parse(file)).collect())
+}
+
+impl SideFile for ForkListFiles {
+    type Value = ForkSet;
+
+    fn load(&self, dir: &dyn SideDir) -> SideCopy<ForkSet> {
+        match list(dir) {
+            Ok(forks) if !forks.is_empty() => SideCopy::Good(forks),
+            Ok(_) if dir.has_slots() => SideCopy::Absent,
+            _ => SideCopy::Away,
+        }
+    }
+
+    fn store(&self, dir: &dyn SideDir, forks: &ForkSet) -> io::Result<()> {
+        let old = list(dir)?;
+        let file = |(id, name): &(Uuid, String)| format!("{HAS_FORK}{id}-{name}");
+        old.difference(forks).try_for_each(|fork| dir.remove(&file(fork)))?;
+        let access = Access::Mode(self.mode);
+        forks.difference(&old).try_for_each(|fork| dir.write(&file(fork), &[], access, WriteMode::InPlace))
+    }
+
+    /// An AZ that was away may still list a fork that was removed.
+    fn choose(&self, copies: &[SideCopy<ForkSet>]) -> Option<ForkSet> {
+        let answers = copies.iter().filter(|copy| !copy.is_away()).count();
+        let listed = || copies.iter().filter_map(SideCopy::good).flatten();
+        let in_half = listed().filter(|fork| 2 * listed().filter(|other| other == fork).count() >= answers);
+        Some(in_half.cloned().collect()).filter(|forks: &ForkSet| !forks.is_empty())
+    }
+}
+
+pub(crate) fn read(azs: &Azs) -> ForkSet {
+    with_short_timeout(|| ForkListFiles { mode: azs.file_mode }.read(&azs.side_dirs())).unwrap_or_default()
+}
+
+/// Replaces the list. It writes nothing to an AZ that has the same one.
+pub(crate) fn write(azs: &Azs, forks: ForkSet) -> Result<(), OpenError> {
+    Ok(with_short_timeout(|| ForkListFiles { mode: azs.file_mode }.write(&azs.side_dirs(), forks))?)
+}
