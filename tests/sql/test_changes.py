@@ -36,7 +36,7 @@ class Changes(ClusterCase):
         good = settings(volume)
 
         run(QUORATE, "settings", volume, "bindir=/nonexistent")
-        self.assertIn("was undone", run(QUORATE, "cluster", "restart", volume, status=1))
+        self.assertIn("was undone", run(QUORATE, "cluster", "restart", volume, "--no-rehearsal", status=1))
         self.assertEqual(settings(volume), good)
         run(QUORATE, "settings", volume, "server-options=-c shared_buffers=x")
         self.kill(first)

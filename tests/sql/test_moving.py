@@ -18,7 +18,7 @@ from test_history import HistoryCase
 from test_server_life import BINDIR
 
 
-class Imports(HistoryCase):
+class ImportCase(HistoryCase):
     def old_postgres(self):
         """A server in Debian's layout, with its log and a tablespace elsewhere. Returns a session."""
         self.data, self.etc, log, space = map(self.open_directory, ["data", "etc", "log", "space"])
@@ -58,6 +58,24 @@ class Imports(HistoryCase):
         importer.logged("Shut down the old server")
         return importer
 
+    def old_mysql(self, engine, *options):
+        """Creates the files of a server. Returns a function that starts it, its client, and the arguments of an import."""
+        data, is_mariadb = self.dir / "data", engine == "mariadb"
+        server = "/usr/sbin/mariadbd" if is_mariadb else MYSQL / "mysqld"
+        (self.dir / "my.cnf").write_text("\n".join(["[mysqld]", *(option.removeprefix("--") for option in options), ""]))
+        common = [f"--defaults-file={self.dir}/my.cnf", "--user=mysql", f"--datadir={data}"]
+        run(*(["mariadb-install-db", *common] if is_mariadb else [server, *common, "--initialize-insecure"]))
+
+        def start():
+            old = self.spawn("", engine, [server, *common, "--skip-networking", "--loose-mysqlx=0", "--socket=s", f"--log-bin={data}/bin"])
+            old.logged("ready for connections")
+            return old
+
+        client = ["mariadb" if is_mariadb else MYSQL / "mysql", "--no-defaults", f"--socket={data}/s", "-e"]
+        return start, client, [data] if is_mariadb else [data, "--bindir", MYSQL]
+
+
+class Imports(ImportCase):
     def test_a_stopped_postgres(self):
         self.old_postgres()
         volume = self.volume()
@@ -95,7 +113,7 @@ class Imports(HistoryCase):
         cursor, volume, acknowledged = self.old_postgres().cursor(), self.volume(), [0]
         # A primary ignores it, and the copy must, too.
         cursor.execute("ALTER SYSTEM SET recovery_target_time = '2020-01-01 00:00:00+00'")
-        cursor.execute("SELECT pg_reload_conf()")
+        cursor.execute("SELECT pg_reload_conf(); TRUNCATE u")
         self.kill(self.follow(volume))
         until(lambda: cursor.execute("TABLE pg_replication_slots") or not cursor.rowcount)
 
@@ -119,28 +137,13 @@ class Imports(HistoryCase):
     @pytest.mark.long
     def test_a_crash_of_the_old_server_is_not_taken_for_its_end(self):
         session = self.old_postgres()
+        session.cursor().execute("TRUNCATE u")
         importer = self.follow(self.volume())
         session.cursor().execute("CHECKPOINT")
         self.control("stop", "-mimmediate")
         self.assertEqual(importer.wait(120 + PATIENCE), 1)
         self.assertIn("commits may be missing", importer.log())
         self.assertIn("FATAL", importer.log())
-
-    def old_mysql(self, engine, *options):
-        """Creates the files of a server. Returns a function that starts it, its client, and the arguments of an import."""
-        data, is_mariadb = self.dir / "data", engine == "mariadb"
-        server = "/usr/sbin/mariadbd" if is_mariadb else MYSQL / "mysqld"
-        (self.dir / "my.cnf").write_text("\n".join(["[mysqld]", *(option.removeprefix("--") for option in options), ""]))
-        common = [f"--defaults-file={self.dir}/my.cnf", "--user=mysql", f"--datadir={data}"]
-        run(*(["mariadb-install-db", *common] if is_mariadb else [server, *common, "--initialize-insecure"]))
-
-        def start():
-            old = self.spawn("", engine, [server, *common, "--skip-networking", "--loose-mysqlx=0", "--socket=s", f"--log-bin={data}/bin"])
-            old.logged("ready for connections")
-            return old
-
-        client = ["mariadb" if is_mariadb else MYSQL / "mysql", "--no-defaults", f"--socket={data}/s", "-e"]
-        return start, client, [data] if is_mariadb else [data, "--bindir", MYSQL]
 
     def check_stopped(self, engine):
         start, client, source = self.old_mysql(engine)
@@ -230,7 +233,7 @@ class Upgrades(HistoryCase):
     def check(self, serve, version):
         self.assertEqual(serve.sql("SELECT left(current_setting('server_version'), 2); TABLE t"), f"{version}\n7")
         data = Path(serve.facts["data"])
-        self.assertEqual(sorted(os.listdir(data.parent)), ["postgres", "serve-ca.crt"])
+        self.assertEqual(sorted(os.listdir(data.parent)), ["postgres", "serve-ca.crt", "serve-server"])
         self.assertEqual([name[:5] for name in os.listdir(data / "space")], [f"PG_{version}"])
 
     def test_one_without_a_newer_version_is_refused_and_the_locale_can_be_chosen(self):
@@ -253,7 +256,10 @@ class Upgrades(HistoryCase):
                 serve.sql(cause)
             else:
                 run(QUORATE, "settings", serve.volume, "server-options=--nonsense=1")
+            server = serve.status()["server_pid"]
             self.assertIn(message, run(*self.upgrade(serve), status=1))
+            self.assertEqual(serve.status()["server_pid"], server)
+            self.assertIn(message, run(*self.upgrade(serve, "--no-rehearsal"), status=1))
             self.check(serve, old)
             self.assertEqual((settings(serve.volume), serve.sql(remedy)), (before, ""))
 

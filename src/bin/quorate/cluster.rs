@@ -19,6 +19,7 @@ pub mod import;
 pub mod isolation;
 mod local_socket;
 pub mod login;
+pub mod rehearsal;
 mod replica;
 pub mod report;
 pub mod requests;

@@ -11,6 +11,7 @@ use crate::output::{copies, progress};
 use quorate::printable::printable;
 use quorate::{CloseError, Cold, Options, Reader, RunningWriter, Volume};
 use serde_json::Value;
+use std::cell::Cell;
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -285,6 +286,23 @@ fn warn_of_rescue(reader: &Reader) {
     warn(text);
 }
 
+thread_local! {
+    static IS_QUIET: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Drops the notes and warnings of this thread during `work`. Those of a rehearsal would seem to be about production.
+#[cfg(feature = "mount")]
+pub fn quietly<T>(work: impl FnOnce() -> T) -> T {
+    let before = IS_QUIET.replace(true);
+    let result = work();
+    IS_QUIET.set(before);
+    result
+}
+
+pub fn is_quiet() -> bool {
+    IS_QUIET.get()
+}
+
 /// Prints a warning to stderr.
 pub fn warn(text: impl Display) {
     print_to_stderr("warning", anstyle::AnsiColor::Yellow, &text.to_string(), None);
@@ -323,6 +341,9 @@ fn without_passwords(text: &str) -> String {
 /// Prints one line to stderr after `label`, which is coloured on a terminal. With `--json` it is an object whose key is
 /// the label.
 fn print_to_stderr(label: &str, color: anstyle::AnsiColor, text: &str, kind: Option<quorate::ErrorKind>) {
+    if is_quiet() {
+        return;
+    }
     let text = without_passwords(text);
     if JSON_ON_STDERR.load(Ordering::Relaxed) {
         let mut stderr = output::DataOutput::new(io::stderr().is_terminal(), io::stderr().lock());

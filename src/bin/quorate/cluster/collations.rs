@@ -6,16 +6,17 @@
 
 use super::config::ClusterConfig;
 use super::error::ClusterError;
-use super::login::files::with_input;
+use super::login::postgres::literal;
 use super::login::served::Logins;
 use super::runner::RunningServer;
-use super::server::child::{output, output_unless};
+use super::server::child::output;
 use super::server::kinds::Engine;
 use super::server::launch::Launch;
-use super::server::records;
+use super::server::process::Prepared;
+use super::server::{mariadb_versions, offline, records};
 use crate::context::{note, warn};
-use quorate::Store;
-use std::path::{Path, PathBuf};
+use quorate::ConditionKind;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// This file in the server's directory asks the next start to rebuild the indexes before it takes clients. An upgrade and an
@@ -31,8 +32,10 @@ const CHECK_MAX: Duration = Duration::from_secs(30);
 /// The most indexes that a condition names.
 const NAMED_MAX: usize = 5;
 
-const SESSION: &str = "SET statement_timeout = 0; SET default_transaction_read_only = off; SET synchronous_commit = local; \
-    SET client_min_messages = error; SET client_encoding = 'UTF8';";
+/// This file names the libraries under which [`check_offline`] last found no outdated index.
+pub const CHECKED: &str = "quorate.libraries";
+/// The limit -2 marks a database whose removal was interrupted.
+pub const DATABASES: &str = "SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2";
 /// The collations on which each index depends. Values without a collation of their own are compared by the default, number 100.
 const USES: &str = "WITH uses AS MATERIALIZED (
     SELECT indexrelid AS index, used FROM pg_index JOIN pg_class ON oid = indexrelid, LATERAL (
@@ -55,13 +58,71 @@ const CHANGED_DEFAULT: &str = "UNION SELECT 100 FROM pg_database
     WHERE CASE WHEN datname = current_database() THEN datcollversion <> pg_database_collation_actual_version(oid) END";
 const OUTDATED: &str = "FROM uses WHERE used IN (TABLE changed)";
 
-/// Those of the writer's running server.
+/// Rebuilds what an upgrade or an import has outdated, on a server behind endpoints that has no client yet.
+pub fn rebuild_if_due(
+    config: &ClusterConfig,
+    server: &RunningServer,
+    is_stopped: &dyn Fn() -> bool,
+) -> Result<(), ClusterError> {
+    let Some(access) = config.endpoints() else { return Ok(()) };
+    let RunningServer { launch, store, data, .. } = server;
+    if mariadb_versions::outdated(launch, store)?.is_some() {
+        note("running mariadb-upgrade, because the files are those of an earlier version");
+        mariadb_versions::upgrade(launch, &access.logins.client(launch, data)?, is_stopped)?;
+        return server.flush();
+    }
+    Indexes::of(config, server).map_or(Ok(()), |indexes| indexes.rebuild_if_pending(server, is_stopped))
+}
+
+/// Rebuilds and reports outdated indexes before the start of a PostgreSQL without endpoints, to which this process has no login.
+/// Single-user mode takes a start for each database, so it is left out while the machine has the same libraries.
+pub fn check_offline(
+    prepared: &Prepared,
+    server: &RunningServer,
+    is_stopped: &dyn Fn() -> bool,
+) -> Result<(), ClusterError> {
+    const LIBRARIES: &str = r#"getconf GNU_LIBC_VERSION; ldd "$0" | grep -o 'libicuuc[.so0-9]*' | sort -u"#;
+    let RunningServer { launch, store, data, .. } = server;
+    let stored = |name| records::stored(store, launch.kind, name);
+    // A recovery that the user has asked for needs the real server.
+    if launch.kind.engine != Engine::Postgres || stored("standby.signal")?.or(stored("recovery.signal")?).is_some() {
+        return Ok(());
+    }
+    let libraries =
+        output(launch.account.command(Path::new("sh")).args(["-c", LIBRARIES]).arg(launch.programs.server()))?;
+    if stored(PENDING)?.is_none() && stored(CHECKED)?.as_deref() == Some(libraries.as_bytes()) {
+        return Ok(());
+    }
+    let indexes = Indexes::with_session(Session::SingleUser(prepared.clone()), server);
+    indexes.rebuild_if_pending(server, is_stopped).unwrap_or_else(warn);
+    let outdated = match indexes.databases(is_stopped).and_then(|databases| indexes.outdated_in(&databases)) {
+        Err(e) if is_stopped() => return Err(e),
+        Err(e) => Some(format!("the sort order of the indexes cannot be checked: {e}")),
+        Ok(outdated) => outdated,
+    };
+    match &outdated {
+        Some(what) => warn(what),
+        None => records::replace(&launch.account, &data.join(CHECKED), &libraries).unwrap_or_else(warn),
+    }
+    store
+        .volume()
+        .report(ConditionKind::IndexesOutdated, outdated.map(|what| format!("{what} (as of the server's start)")));
+    Ok(())
+}
+
+enum Session {
+    Client(Logins),
+    SingleUser(Prepared),
+}
+
+/// The indexes of one server.
 pub struct Indexes {
-    logins: Logins,
+    session: Session,
     launch: Launch,
-    data: PathBuf,
     /// The beginning of a query that has the tables `uses` and `changed`.
     with: String,
+    /// The contents of [`PENDING`]. As long as that file exists, the catalog may lack the former versions.
+    pending: Option<String>,
 }
 
 impl Indexes {
@@ -72,79 +133,109 @@ impl Indexes {
     }
 
     pub fn new(logins: &Logins, server: &RunningServer) -> Indexes {
-        // If the version cannot be read, the query fails on an old server, and that is reported.
-        let version = records::version(&server.store, server.launch.kind).ok().flatten().unwrap_or_default();
-        let of_default = if version.parse().is_ok_and(|major: u32| major < 15) { "" } else { CHANGED_DEFAULT };
-        Indexes {
-            logins: logins.clone(),
-            launch: server.launch.clone(),
-            data: server.data.clone(),
-            with: format!("{USES}, {CHANGED} {of_default})"),
-        }
+        Indexes::with_session(Session::Client(logins.clone()), server)
+    }
+
+    fn with_session(session: Session, server: &RunningServer) -> Indexes {
+        // A server whose files cannot be read fails all queries, and that is reported.
+        let stored = |name| String::from_utf8(records::stored(&server.store, server.launch.kind, name).ok()??).ok();
+        let is_before_15 = stored("PG_VERSION").unwrap_or_default().trim().parse().is_ok_and(|major: u32| major < 15);
+        let of_default = if is_before_15 { "" } else { CHANGED_DEFAULT };
+        let with = format!("{USES}, {CHANGED} {of_default})");
+        Indexes { session, launch: server.launch.clone(), with, pending: stored(PENDING) }
     }
 
     /// Names the indexes that must be rebuilt, if there are any.
     pub fn outdated(&self) -> Result<Option<String>, ClusterError> {
-        let with = &self.with;
-        let query = format!("{with} SELECT coalesce(json_agg(DISTINCT index::regclass::text), '[]') {OUTDATED}");
+        if self.pending.is_some() {
+            return Err(ClusterError::new("their rebuild has failed: see the log, and restart the server"));
+        }
+        let end = Instant::now() + CHECK_MAX;
+        self.outdated_in(&self.databases(&|| Instant::now() >= end)?)
+    }
+
+    fn outdated_in(&self, databases: &[String]) -> Result<Option<String>, ClusterError> {
         let mut names = Vec::new();
-        for database in self.databases()? {
+        for database in databases {
             let end = Instant::now() + CHECK_MAX;
-            let found = names_in(&self.run(&database, &query, &|| Instant::now() >= end)?)?;
+            let found = self.list(database, &self.outdated_query(), &|| Instant::now() >= end)?;
             names.extend(found.iter().map(|index| format!("{index} in {database}")));
         }
         Ok(describe(&names))
     }
 
-    /// Rebuilds them if [`PENDING`] asks for that. An index that cannot be rebuilt stays outdated.
-    pub fn rebuild_if_pending(&self, store: &Store, is_stopped: &dyn Fn() -> bool) -> Result<(), ClusterError> {
-        let Some(versions) = records::stored(store, self.launch.kind, PENDING)? else { return Ok(()) };
-        let versions = String::from_utf8_lossy(&versions).replace('\'', "''");
-        let with = &self.with;
+    fn outdated_query(&self) -> String {
+        format!("{} SELECT DISTINCT index::regclass::text {OUTDATED}", self.with)
+    }
+
+    /// Rebuilds them if [`PENDING`] asks for that. An index that cannot be rebuilt stays outdated, and the error names it.
+    fn rebuild_if_pending(&self, server: &RunningServer, is_stopped: &dyn Fn() -> bool) -> Result<(), ClusterError> {
+        let Some(versions) = &self.pending else { return Ok(()) };
         let carry_over = format!(
-            "{USES} UPDATE pg_collation SET collversion = value FROM json_each_text('{versions}')
-            WHERE collname = key AND collnamespace = 'pg_catalog'::regnamespace AND oid IN (SELECT used FROM uses);
-            {with} SELECT count(DISTINCT index) {OUTDATED}"
+            "{USES} UPDATE pg_collation SET collversion = value FROM json_each_text({}::json)
+            WHERE collname = key AND collnamespace = 'pg_catalog'::regnamespace AND oid IN (SELECT used FROM uses)",
+            literal(versions)
         );
         // The versions are refreshed last, so a rebuild that fails or is killed is not forgotten.
         let rebuild = format!(
-            r"{with} SELECT DISTINCT format('REINDEX INDEX %s', index::regclass) {OUTDATED} \gexec
-            {with} SELECT CASE oid WHEN 100 THEN format('ALTER DATABASE %I REFRESH COLLATION VERSION', current_database())
-                ELSE format('ALTER COLLATION %s REFRESH VERSION', oid::regcollation) END FROM changed \gexec"
+            "DO $$ DECLARE item text; failures text; BEGIN
+                FOREACH item IN ARRAY ARRAY({}) LOOP
+                    BEGIN EXECUTE 'REINDEX INDEX ' || item;
+                    EXCEPTION WHEN OTHERS THEN failures = concat_ws('; ', failures, item || ': ' || SQLERRM); END;
+                    COMMIT;
+                END LOOP;
+                IF failures IS NOT NULL THEN RAISE '%', failures; END IF;
+                FOREACH item IN ARRAY ARRAY({} SELECT CASE oid
+                    WHEN 100 THEN format('ALTER DATABASE %I REFRESH COLLATION VERSION', current_database())
+                    ELSE format('ALTER COLLATION %s REFRESH VERSION', oid::regcollation) END FROM changed) LOOP
+                    EXECUTE item;
+                END LOOP;
+            END $$",
+            self.outdated_query(),
+            self.with
         );
-        for database in self.databases()? {
-            let count = self.run(&database, &carry_over, is_stopped)?;
-            if count != "0" {
+        let mut failures = Vec::new();
+        for database in self.databases(is_stopped)? {
+            self.run(&database, &carry_over, is_stopped)?;
+            let count = self.list(&database, &self.outdated_query(), is_stopped)?.len();
+            if count > 0 {
                 note(format!(
                     "rebuilding indexes in {database} because the sort order may have changed: {count} in all"
                 ));
             }
             match self.run(&database, &rebuild, is_stopped) {
-                Err(e) if !is_stopped() => warn(format!("cannot rebuild the indexes in {database}: {e}")),
+                Err(e) if !is_stopped() => failures.push(format!("cannot rebuild the indexes in {database}: {e}")),
                 rebuilt => drop(rebuilt?),
             }
         }
-        output(self.launch.account.command(Path::new("rm")).arg("-f").arg(self.data.join(PENDING))).map(drop)
+        output(self.launch.account.command(Path::new("rm")).arg("-f").arg(server.data.join(PENDING)))?;
+        server.flush()?;
+        if failures.is_empty() { Ok(()) } else { Err(ClusterError::new(failures.join(". Also, "))) }
     }
 
-    fn databases(&self) -> Result<Vec<String>, ClusterError> {
-        // The limit -2 marks a database whose removal was interrupted.
-        let query = "SELECT json_agg(datname) FROM pg_database WHERE datallowconn AND datconnlimit <> -2";
-        names_in(&self.logins.sql(&self.launch, &self.data, query)?)
+    fn databases(&self, is_stopped: &dyn Fn() -> bool) -> Result<Vec<String>, ClusterError> {
+        let first = if matches!(self.session, Session::Client(_)) { "postgres" } else { "template1" };
+        self.list(first, DATABASES, is_stopped)
     }
 
-    fn run(&self, database: &str, sql: &str, is_stopped: &dyn Fn() -> bool) -> Result<String, ClusterError> {
-        let Indexes { launch, data, .. } = self;
-        let quoted = database.replace('\\', r"\\").replace('\'', r"\'");
-        let mut psql = self.logins.client(launch, data)?;
-        psql.args(["-Aqt", "-v", "ON_ERROR_STOP=1", "-d"]);
-        psql.arg(format!("{} dbname='{quoted}'", self.logins.conninfo(launch.port)?));
-        output_unless(with_input(&mut psql, format!("{SESSION}\n{sql}\n").as_bytes())?, is_stopped)
+    /// The rows of a query with one column.
+    fn list(&self, database: &str, query: &str, is_stopped: &dyn Fn() -> bool) -> Result<Vec<String>, ClusterError> {
+        // Single-user mode prints more around a value. JSON has no tab.
+        let answer =
+            self.run(database, &format!("SELECT format('list\t%s\t', to_json(ARRAY({query})))"), is_stopped)?;
+        let list = answer.split('\t').skip_while(|word| !word.ends_with("list")).nth(1).unwrap_or_default();
+        serde_json::from_str(list).map_err(|e| ClusterError::new(format!("PostgreSQL has given no list of names: {e}")))
     }
-}
 
-fn names_in(json: &str) -> Result<Vec<String>, ClusterError> {
-    serde_json::from_str(json).map_err(|e| ClusterError::new(format!("PostgreSQL has given no list of names: {e}")))
+    fn run(&self, database: &str, statement: &str, is_stopped: &dyn Fn() -> bool) -> Result<String, ClusterError> {
+        match &self.session {
+            Session::Client(logins) => logins.sql_in(&self.launch, database, statement, is_stopped),
+            Session::SingleUser(prepared) => {
+                let options = ["--statement_timeout=0".into()];
+                offline::single_user_in(prepared, &options, database, &statement.replace('\n', " "), is_stopped)
+            }
+        }
+    }
 }
 
 fn describe(indexes: &[String]) -> Option<String> {

@@ -91,6 +91,27 @@ pub struct StartPlan {
     pub fallback: Option<ServerChoice>,
     /// The choice in the volume's settings. If they say something else later, the user has changed them meanwhile.
     pub stored: ServerChoice,
+    /// The choice with which the server last became ready on this volume.
+    pub proven: Option<ServerChoice>,
+    /// The flags of a process that has just started. They outrank what a state has recorded.
+    pub given: ServerChoice,
+}
+
+impl StartPlan {
+    /// The choice on which a start ends up if a change does not work.
+    pub fn last_resort(&self) -> ServerChoice {
+        let is_installed = |choice: &&ServerChoice| choice.bindir.as_ref().is_none_or(|directory| directory.exists());
+        self.proven.as_ref().filter(is_installed).unwrap_or(&self.wanted).clone()
+    }
+}
+
+/// An owner whose plan never changes, and that prints nothing.
+impl ClusterOwner for StartPlan {
+    fn on_ready(&self, _: &ClusterStatus) {}
+
+    fn plan_start(&self) -> StartPlan {
+        self.clone()
+    }
 }
 
 impl ClusterConfig {

@@ -6,7 +6,7 @@
 use super::local_socket::{self, ACCEPT_PAUSE};
 use crate::cluster::error::ClusterError;
 use quorate::Reader;
-use rustix::net::Shutdown;
+use rustix::net::{RecvFlags, Shutdown};
 use serde_json::{Value, json};
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -42,11 +42,11 @@ pub struct ControlSocket {
 }
 
 impl ControlSocket {
-    /// `answer` may block.
+    /// `answer` may block. Its second argument tells whether the command that asks has ended.
     pub fn open(
         volume: &str,
         epoch: u64,
-        answer: impl Fn(&Value) -> Result<Value, ClusterError> + Send + Sync + 'static,
+        answer: impl Fn(&Value, &dyn Fn() -> bool) -> Result<Value, ClusterError> + Send + Sync + 'static,
     ) -> io::Result<ControlSocket> {
         let listener = Arc::new(local_socket::bind(&name(volume, epoch))?);
         let is_closed = Arc::<AtomicBool>::default();
@@ -74,7 +74,10 @@ impl Drop for ControlSocket {
 }
 
 /// An error of the connection is left to the other side, which sees it as well.
-fn admit(stream: UnixStream, answer: &Arc<impl Fn(&Value) -> Result<Value, ClusterError> + Send + Sync + 'static>) {
+fn admit(
+    stream: UnixStream,
+    answer: &Arc<impl Fn(&Value, &dyn Fn() -> bool) -> Result<Value, ClusterError> + Send + Sync + 'static>,
+) {
     let refusal = match Arc::strong_count(answer) {
         _ if !local_socket::is_trusted(&stream) => {
             "`quorate serve` accepts requests only from root and the user who runs it"
@@ -89,11 +92,15 @@ fn admit(stream: UnixStream, answer: &Arc<impl Fn(&Value) -> Result<Value, Clust
     let _ = write_line(&stream, &json!({ "error": refusal }));
 }
 
-fn converse(stream: &UnixStream, answer: &impl Fn(&Value) -> Result<Value, ClusterError>) -> io::Result<()> {
+fn converse(
+    stream: &UnixStream,
+    answer: &impl Fn(&Value, &dyn Fn() -> bool) -> Result<Value, ClusterError>,
+) -> io::Result<()> {
     local_socket::limit(stream, PATIENCE)?;
     write_line(stream, &json!({ "answer": null }))?;
     let request = read_line(stream).map_err(|e| ClusterError::new(format!("the request cannot be read: {e}")));
-    match request.and_then(|request| answer(&request)) {
+    let is_gone = || rustix::net::recv(stream, &mut [0], RecvFlags::DONTWAIT).is_ok_and(|(len, _)| len == 0);
+    match request.and_then(|request| answer(&request, &is_gone)) {
         Ok(answer) => write_line(stream, &json!({ "answer": answer })),
         Err(e) => write_line(stream, &json!({ "error": e.message })),
     }
@@ -187,12 +194,16 @@ impl Served {
     }
 
     pub fn ask(self, request: Value) -> Result<Value, ClusterError> {
+        self.ask_within(request, ANSWER_MAX)
+    }
+
+    pub fn ask_within(self, request: Value, timeout: Duration) -> Result<Value, ClusterError> {
         if request.to_string().len() as u64 >= LINE_MAX {
             return Err(ClusterError::usage(
                 "a request to `quorate serve` is limited to 64 KiB: shorten the arguments",
             ));
         }
-        let sent = write_line(&self.stream, &request).and_then(|()| local_socket::limit(&self.stream, ANSWER_MAX));
+        let sent = write_line(&self.stream, &request).and_then(|()| local_socket::limit(&self.stream, timeout));
         sent.map_err(|e| failed(self.pid, &e))?;
         self.read_answer()
     }
@@ -213,7 +224,7 @@ mod tests {
             let (mut client, server) = UnixStream::pair().unwrap();
             client.write_all(&request).unwrap();
             client.shutdown(std::net::Shutdown::Write).unwrap();
-            converse(&server, &|request| Ok(request.clone())).unwrap();
+            converse(&server, &|request, _| Ok(request.clone())).unwrap();
             server.shutdown(std::net::Shutdown::Write).unwrap();
             let answers = io::read_to_string(client).unwrap();
             let [_greeting, answer] = answers.lines().collect::<Vec<_>>()[..] else { panic!("{answers}") };

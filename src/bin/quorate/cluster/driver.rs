@@ -433,6 +433,10 @@ impl ClusterDriver {
             return ClusterEvent::Poll;
         }
         if let (ChangeStage::Asked(ClusterChange::HandOver(_)), Some(term)) = (&pending.stage, &mut self.term) {
+            if let Some((why, _)) = &self.candidate_trouble {
+                pending.finish(Some(&format!("{why}; fix that, or stop that process")));
+                return ClusterEvent::Poll;
+            }
             term.is_handing_over = true;
             self.route();
         }

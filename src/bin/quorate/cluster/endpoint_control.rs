@@ -1,8 +1,11 @@
 //! The endpoints as the loop sees them. They need TLS and a runtime, which a build without the feature `serve` lacks.
 
 use super::error::ClusterError;
+use super::isolation::Isolation;
+use super::login::served::Logins;
 use quorate::{ReadTxn, Store};
 use std::collections::BTreeMap;
+use std::net::TcpListener;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,6 +16,9 @@ pub type EndpointObserver = Box<dyn Fn(EndpointEvent) + Send + Sync>;
 pub trait EndpointStarter: Send + Sync {
     /// Starts the endpoints for one term of the writer. It may commit, so the store must not be mounted.
     fn start(&self, store: &Store, on_event: EndpointObserver) -> Result<Arc<dyn EndpointControl>, ClusterError>;
+
+    /// The same endpoints for another server, with only this socket.
+    fn for_rehearsal(&self, listener: TcpListener, logins: Logins, isolation: Isolation) -> Box<dyn EndpointStarter>;
 
     /// Starts them at a standby site, whose newest state is `state`.
     fn start_at_standby(

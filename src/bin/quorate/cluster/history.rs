@@ -6,6 +6,7 @@ pub mod review;
 mod timeline;
 
 pub use decision::ServerHistory;
+pub use timeline::drop_slots;
 
 use super::error::ClusterError;
 use super::server::copies::{self, FileOrigin};
@@ -40,6 +41,18 @@ pub struct HistoryNotes {
 pub trait NoteStore: Send + Sync {
     fn read(&self) -> Result<HistoryNotes, ClusterError>;
     fn change(&self, edit: &dyn Fn(&mut HistoryNotes)) -> Result<(), ClusterError>;
+}
+
+/// The notes of a volume that does not last.
+impl NoteStore for parking_lot::Mutex<HistoryNotes> {
+    fn read(&self) -> Result<HistoryNotes, ClusterError> {
+        Ok(self.lock().clone())
+    }
+
+    fn change(&self, edit: &dyn Fn(&mut HistoryNotes)) -> Result<(), ClusterError> {
+        edit(&mut self.lock());
+        Ok(())
+    }
 }
 
 /// A new history, as an engine has begun it.

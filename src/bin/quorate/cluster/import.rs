@@ -10,6 +10,8 @@ mod stopped_postgres;
 
 use super::collations::PENDING;
 use super::error::ClusterError;
+use super::login::hba;
+use super::rehearsal::ImportedFiles;
 use super::server::account::Account;
 use super::server::child::{output, output_unless};
 use super::server::kinds::{Engine, MARIADB, MYSQL, POSTGRES, ServerKind};
@@ -71,6 +73,19 @@ impl ImportSource {
     }
 }
 
+/// How the copied files relate to their source at a rehearsal.
+#[derive(Clone, Copy)]
+enum SourceState<'a> {
+    Stopped,
+    /// They have the log of a running PostgreSQL up to this position.
+    Replayed(&'a str),
+    /// A MariaDB or MySQL has written while they were copied.
+    Writing,
+}
+
+/// Tries the start of `serve` on a scratch fork of the volume.
+pub type ImportRehearsal<'a> = &'a dyn Fn(ImportedFiles<'_>) -> Result<(), ClusterError>;
+
 pub struct DatabaseImport<'a> {
     pub store: &'a Store,
     pub site: &'a Site,
@@ -79,6 +94,11 @@ pub struct DatabaseImport<'a> {
     pub is_stopped: &'a dyn Fn() -> bool,
     /// It is called before the files get their name, so that no server starts on them without its options.
     pub store_options: &'a dyn Fn(Vec<OsString>) -> Result<(), ClusterError>,
+    pub kind: &'static ServerKind,
+    /// None if the user has skipped it.
+    pub rehearsal: Option<ImportRehearsal<'a>>,
+    /// The import ends after its rehearsal, and keeps nothing.
+    pub is_dry_run: bool,
 }
 
 impl DatabaseImport<'_> {
@@ -99,8 +119,12 @@ impl DatabaseImport<'_> {
             let why = if (self.is_stopped)() { "the command was stopped" } else { &e.message };
             ClusterError::new(format!("nothing was imported, and the source is unchanged: {why}"))
         })?;
+        if self.is_dry_run {
+            super::server::leftovers::end_servers(&self.data())?;
+            return clear();
+        }
         (self.store_options)(options)?;
-        output(Command::new("mv").arg("-T").arg(self.data()).arg(self.site.data(source.kind()))).map(drop)
+        self.finish()
     }
 
     /// Returns the options that the server needs. PostgreSQL has them in its files.
@@ -114,22 +138,41 @@ impl DatabaseImport<'_> {
         let mut options = Vec::new();
         match source {
             ImportSource::Directory(path, kind) if kind.engine == Engine::Postgres => {
-                stopped_postgres::copy(self, path)?
+                stopped_postgres::copy(self, path)?;
+                self.rehearse(&[], SourceState::Stopped)?;
             }
             ImportSource::Directory(path, kind) => options = mysql::copy(self, path, kind)?,
             ImportSource::Running(address) => running_postgres::copy_and_follow(self, address)?,
         }
+        Ok(options)
+    }
+
+    /// Unties the copied files from their source, and gives them their name.
+    fn finish(&self) -> Result<(), ClusterError> {
         // The source may come from another volume.
         self.in_data(
             "rm -f quorate.copy quorate.history quorate.logins quorate.options quorate.paths quorate.port",
             "",
         )?;
-        if source.kind().engine == Engine::Postgres {
+        if self.kind.engine == Engine::Postgres {
             // The source may have sorted text with other libraries.
             self.in_data(&format!("[ -e {PENDING} ] || cat >{PENDING}"), "{}")?;
+            self.in_data("rm -f standby.signal; cat >>pg_hba.conf", &format!("\n{}\n", hba::IMPORTED))?;
+        } else {
+            mysql::untie(self)?;
         }
         output(Command::new("rmdir").arg("--ignore-fail-on-non-empty").arg(self.tablespaces()))?;
-        Ok(options)
+        output(Command::new("mv").arg("-T").arg(self.data()).arg(self.site.data(self.kind))).map(drop)
+    }
+
+    /// Finishes the import on a scratch fork, and starts the server there.
+    fn rehearse(&self, options: &[OsString], source: SourceState<'_>) -> Result<(), ClusterError> {
+        let Some(rehearse) = self.rehearsal else { return Ok(()) };
+        output(Command::new("sync").arg(self.data()))?;
+        let may_be_torn = matches!(source, SourceState::Writing);
+        let finish = &|site: &Site| DatabaseImport { site, ..*self }.finish();
+        let source_position = if let SourceState::Replayed(position) = source { Some(position) } else { None };
+        rehearse(ImportedFiles { options, finish, source_position, may_be_torn })
     }
 
     fn data(&self) -> PathBuf {

@@ -1,22 +1,25 @@
 //! The requests to a running `serve`. Each is answered on a thread of its own, and may wait for the driver.
 
+use super::config::ClusterConfig;
 use super::control::ANSWER_MAX;
 use super::driver::{ClusterChange, DriverMessage, DriverState, ResetOrder};
 use super::error::ClusterError;
 use super::history::review;
 use super::login::accounts::{AccountSession, StoredToken};
 use super::login::served::Logins;
+use super::rehearsal::{PlannedStep, Rehearsal};
 use super::report::StatusSource;
 use super::runner::RunningServer;
-use super::server::kinds::Engine;
 use super::server::programs::Programs;
 use super::server::{private, records};
 use super::upgrade::{self, UpgradeOrder};
 use crate::context::warn;
+use crate::server_files;
 use crossbeam_channel::Sender;
 use jiff::Timestamp;
-use quorate::{Lsn, Options, Placement, Point, Volume};
+use quorate::{Lsn, Options, Placement, Point, ReadTxn, Reader, Volume};
 use serde_json::{Value, json};
+use std::ffi::OsString;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -27,7 +30,7 @@ const TOKEN_SECONDS_MAX: u64 = 15 * 60;
 
 /// The parts of the cluster that requests can reach.
 pub struct ClusterAccess {
-    pub engine: Engine,
+    pub config: Arc<ClusterConfig>,
     pub logins: Logins,
     pub volume: Volume,
     /// Those with which the volume is opened.
@@ -46,15 +49,12 @@ impl Drop for KeptAwake<'_> {
     }
 }
 
-pub fn answer(cluster: &ClusterAccess, request: &Value) -> Result<Value, ClusterError> {
+pub fn answer(cluster: &ClusterAccess, request: &Value, is_gone: &dyn Fn() -> bool) -> Result<Value, ClusterError> {
     match request["request"].as_str().unwrap_or_default() {
+        "rehearse" => cluster.rehearse(&request["step"], request["dry_run"] == true, is_gone),
         "status" => Ok(cluster.status()),
         "restart" => {
-            let options = request["options"].as_array().into_iter().flatten().filter_map(Value::as_str);
-            let options: Vec<_> = options.map(Into::into).collect();
-            private::check_options(cluster.engine, &options)?;
-            let replaces = !options.is_empty() || request["removes_options"] == true;
-            cluster.change(ClusterChange::Restart(replaces.then_some(options)))?;
+            cluster.change(ClusterChange::Restart(cluster.new_options(request)?))?;
             Ok(cluster.status())
         }
         "rewind" => {
@@ -124,6 +124,60 @@ impl ClusterAccess {
         facts
     }
 
+    /// The options of a restart. None if it keeps the stored ones.
+    fn new_options(&self, request: &Value) -> Result<Option<Vec<OsString>>, ClusterError> {
+        let options = request["options"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        let options: Vec<_> = options.map(Into::into).collect();
+        private::check_options(self.config.kind.engine, &options)?;
+        Ok((!options.is_empty() || request["removes_options"] == true).then_some(options))
+    }
+
+    /// Rehearses the step that `request` asks for. The answer has its `faults`, or why it was `skipped`.
+    fn rehearse(&self, request: &Value, is_dry_run: bool, is_gone: &dyn Fn() -> bool) -> Result<Value, ClusterError> {
+        let is_down = self.shared.status.lock().trouble.is_some();
+        let mut parent = None;
+        let step = match request["request"].as_str().unwrap_or_default() {
+            "restart" if is_down && !is_dry_run => return Ok(json!({ "skipped": "the server is down anyway" })),
+            "restart" => PlannedStep::Restart(self.new_options(request)?),
+            "upgrade" => PlannedStep::Upgrade(self.upgrade_target(request)?),
+            "rewind" => PlannedStep::Rewind,
+            "reset" if self.volume.is_fork() => {
+                let place = Placement::new(self.logins.directories().iter().filter_map(|az| az.ancestors().nth(2)));
+                parent = Some(self.open_again(place)?);
+                PlannedStep::Reset
+            }
+            other => return Err(ClusterError::new(format!("`quorate serve` cannot rehearse the step {other:?}"))),
+        };
+        if let Some(what) = server_files::outside(&ReadTxn::of(self.volume.view())?)?
+            && self.config.notes.read()?.ignores_outside_files
+        {
+            return Ok(json!({ "skipped": what }));
+        }
+        let awake = if is_down { None } else { self.awake().ok() };
+        let present = awake.as_ref().map(|(server, _)| &**server);
+        let rehearsal = Rehearsal {
+            config: &self.config,
+            volume: &self.volume.own_health().volume.to_string(),
+            step,
+            fork: &|options| match &parent {
+                Some(parent) => parent.scratch_fork(named_state(request), options),
+                None => self.volume.scratch_fork(named_state(request), options),
+            },
+            present,
+            is_stopped: is_gone,
+        };
+        // After the flush the fork has the newest commit, and the last edit of a configuration file.
+        let result = present.map_or(Ok(()), RunningServer::flush).and_then(|()| rehearsal.run());
+        Ok(json!({ "faults": result.err().map(|e| e.message) }))
+    }
+
+    /// Opens the fork or its parent. The keys may have changed since the start.
+    fn open_again(&self, place: Placement) -> Result<Reader, ClusterError> {
+        Volume::open_read_only(place, &self.options).map_err(|e| {
+            ClusterError::new(format!("`quorate serve` could not reopen the fork, so restart it first: {e}"))
+        })
+    }
+
     /// Answers with what a candidate needs for its check. A server that sleeps is not woken for it.
     fn hear_candidate(&self, request: &Value) -> Result<Value, ClusterError> {
         if let Some(why) = request["trouble"].as_str() {
@@ -146,10 +200,7 @@ impl ClusterAccess {
                 member.pid
             )));
         }
-        // The keys may have changed since the start.
-        Volume::open_read_only(Placement::new(self.logins.directories()), &self.options).map_err(|e| {
-            ClusterError::new(format!("`quorate serve` could not reopen the fork, so restart it first: {e}"))
-        })?;
+        self.open_again(Placement::new(self.logins.directories()))?;
         let tokens =
             self.stored_tokens().inspect_err(|e| warn(format!("existing tokens will not survive the reset: {e}")));
         let order = ResetOrder { name: name.into(), at: named_state(request), tokens: tokens.unwrap_or_default() };

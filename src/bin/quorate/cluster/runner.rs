@@ -4,9 +4,9 @@
 mod preparation;
 mod term;
 
-pub use term::RunningServer;
+pub use term::{RunnerTerm, RunningServer};
 
-use super::collations::Indexes;
+use super::collations;
 use super::config::{ClusterConfig, ServerChoice, StartPlan};
 use super::driver::{DriverMessage, HandOverPause};
 use super::endpoint_control::EndpointControl;
@@ -26,7 +26,6 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use term::RunnerTerm;
 
 /// The pause between two questions whether the server is ready is a twentieth of its start so far, within these bounds.
 const READY_PAUSE_MIN: Duration = Duration::from_millis(5);
@@ -213,12 +212,8 @@ impl RunnerThread {
             RunnerOrder::Reload => self.reload(),
             RunnerOrder::Rewind(view) => {
                 let rewound = self.term().and_then(|term| term.rewind(view));
-                let choice = self.choice.clone();
-                // A state before an upgrade needs other programs.
-                if self.term().is_ok_and(|term| term.only_usual_programs_fit(&choice)) {
-                    self.choose(Some(choice.options));
-                    self.choice.bindir = None;
-                }
+                // The past state may need other programs and options.
+                self.choose(None);
                 self.tell(RunnerEvent::Rewound(rewound));
             }
             RunnerOrder::HandOver => {
@@ -301,7 +296,11 @@ impl RunnerThread {
     fn choose(&mut self, options: Option<Vec<OsString>>) {
         self.term.iter_mut().for_each(RunnerTerm::forget_preparation);
         let plan = self.config.owner.plan_start();
-        let wanted = plan.wanted.clone();
+        let recorded = self.term().and_then(|term| term.choice_for(&plan));
+        let wanted = recorded.inspect_err(|e| warn(e)).unwrap_or_else(|_| plan.wanted.clone());
+        if wanted != plan.wanted {
+            note("the server uses the binaries and options that this state was written with");
+        }
         self.choice = ServerChoice { options: options.unwrap_or(wanted.options), ..wanted };
         self.trial = Some(ChoiceTrial { plan, failure: None });
     }
@@ -309,7 +308,9 @@ impl RunnerThread {
     /// Stores the choice of a server that is ready. Returns why the change that was asked for has not been made whole.
     fn end_trial(&mut self) -> Option<String> {
         let trial = self.trial.take()?;
-        let Err(why) = self.config.owner.keep_choice(&trial.plan, &self.choice) else { return trial.failure };
+        let recorded = self.term.as_ref()?.record_choice(&self.choice).map_err(|e| e.message);
+        let kept = recorded.and_then(|()| self.config.owner.keep_choice(&trial.plan, &self.choice));
+        let Err(why) = kept else { return trial.failure };
         let why = format!(
             "the server is running, but a failover would lose its options: {why}; once that is fixed, run `quorate \
              cluster restart`"
@@ -399,11 +400,9 @@ impl RunnerThread {
             run.log.server_is_ready();
             // The new files count from here on, because a rebuild writes to the tables that the old ones share.
             self.term.iter_mut().for_each(RunnerTerm::end_upgrade);
-            if let Some(indexes) = Indexes::of(&self.config, &server) {
-                let is_stopped = || self.is_stopped.load(Ordering::SeqCst);
-                let rebuilt = indexes.rebuild_if_pending(&server.store, &is_stopped);
-                rebuilt.unwrap_or_else(|e| warn(format!("the indexes will be checked again at the next start: {e}")));
-            }
+            let is_stopped = || self.is_stopped.load(Ordering::SeqCst);
+            // The review reports what is left.
+            collations::rebuild_if_due(&self.config, &server, &is_stopped).unwrap_or_else(warn);
             if self.config.role == ServerRole::Own {
                 run.review = review::watch(self.config.clone(), &server).inspect_err(|e| warn(e)).ok();
             }

@@ -45,12 +45,16 @@ pub struct ForkArguments {
     /// Remove the fork and everything written to it
     #[arg(long, conflicts_with = "at")]
     remove: bool,
+    #[command(flatten)]
+    rehearsal: super::cluster::RehearsalArguments,
 }
 
 pub fn fork(ctx: &Context, arguments: &ForkArguments) -> Result<(), CliError> {
-    let ForkArguments { volume: path, name, at, no_backup, reset, remove } = arguments;
+    let ForkArguments { volume: path, name, at, no_backup, reset, remove, rehearsal } = arguments;
     if *reset {
-        return reset::run(ctx, path, name, at.as_deref());
+        return reset::run(ctx, path, name, at.as_deref(), *rehearsal);
+    } else if rehearsal.dry_run || rehearsal.no_rehearsal {
+        return Err(CliError::usage("--dry-run and --no-rehearsal apply only to --reset"));
     }
     let own = VolumePath(path.0.fork(name).map_err(CliError::usage)?);
     let reader = ctx.open_reader(path)?;

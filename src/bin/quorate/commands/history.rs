@@ -196,7 +196,7 @@ impl RestoreOutcome {
 /// Rewind the volume to a past state
 ///
 /// The time needed does not depend on the volume's size. The output shows how to undo the rewind. A running `serve`
-/// restarts its servers.
+/// restarts its servers, after a rehearsal on a temporary fork. `--dry-run` also prints the target state.
 #[derive(clap::Args)]
 #[command(visible_alias = "rewind")]
 #[command(after_help = examples(&[
@@ -210,24 +210,25 @@ pub struct BacktrackArguments {
     /// "yesterday 16:00"
     #[arg(long, value_name = "RESTORE_POINT")]
     to: String,
-    /// Print the target state without changing anything
-    #[arg(long)]
-    dry_run: bool,
+    #[command(flatten)]
+    rehearsal: super::cluster::RehearsalArguments,
 }
 
 /// `quorate backtrack`: goes back to a restore point, or with `dry_run` only prints where it would go.
 pub fn backtrack(ctx: &Context, arguments: &BacktrackArguments) -> Result<(), CliError> {
-    let BacktrackArguments { volume: ref path, ref to, dry_run } = *arguments;
+    let BacktrackArguments { volume: ref path, ref to, rehearsal } = *arguments;
     super::ties::check_outside(ctx, path, Some(to), "a rewind")?;
     super::ties::warn_of_unlogged(ctx, path, to);
     let peers = super::ties::peers(ctx, path);
-    if dry_run {
+    let rehearse = |found: &Found| super::cluster::rehearse_state(ctx, path, None, Some(found), rehearsal);
+    if rehearsal.dry_run {
         if !peers.is_empty() {
             crate::context::note(format!("these would have to be rebuilt: {}", peers.join(", ")));
         }
-        let Found { moment, description, .. } = past_state::find(&ctx.open_state(path)?, to)?;
-        return RestoreOutcome { lsn: moment.lsn.0, time: moment.time, clock: moment.clock, undo: None }
-            .print(ctx, &description);
+        let found = past_state::find(&ctx.open_state(path)?, to)?;
+        let quorate::Moment { lsn, time, clock, .. } = found.moment;
+        RestoreOutcome { lsn: lsn.0, time, clock, undo: None }.print(ctx, &found.description)?;
+        return rehearse(&found);
     }
     Protection::read(ctx, path)?.check("discard the changes since that state")?;
     let outcome = |done: Backtrack| RestoreOutcome {
@@ -236,22 +237,23 @@ pub fn backtrack(ctx: &Context, arguments: &BacktrackArguments) -> Result<(), Cl
         clock: done.clock,
         undo: Some(done.undo.0),
     };
-    let (outcome, description) = ctx.change(path, |writer| {
+    let (outcome, description, server) = ctx.change(path, |writer| {
         let found = match writer.here() {
             Some(volume) => past_state::find(volume, to)?,
             None => past_state::find(&ctx.open_state(path)?, to)?,
         };
+        rehearse(&found)?;
         #[cfg(feature = "serve")]
         if writer.here().is_none()
-            && let undo @ Some(_) = super::cluster::rewind(ctx, path, &found.point, found.moment.lsn)?
+            && let Some((undo, server)) = super::cluster::rewind(ctx, path, &found)?
         {
             let quorate::Moment { lsn, time, clock, .. } = found.moment;
-            return Ok((RestoreOutcome { lsn: lsn.0, time, clock, undo }, found.description));
+            return Ok((RestoreOutcome { lsn: lsn.0, time, clock, undo: Some(undo) }, found.description, server));
         }
-        Ok((outcome(writer.backtrack(found.point)?), found.description))
+        Ok((outcome(writer.backtrack(found.point)?), found.description, Ok(())))
     })?;
     super::ties::record_stale(ctx, path, peers);
-    outcome.print(ctx, &description)
+    outcome.print(ctx, &description).and(server)
 }
 
 /// List the pages that differ between two states

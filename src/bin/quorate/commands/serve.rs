@@ -77,7 +77,7 @@ pub struct ServeArguments {
 }
 
 #[cfg(feature = "serve")]
-pub use start::{plan::check_new_database, run};
+pub use start::{plan::check_new_database, plan::engine, run, unserved::config_without_serve};
 
 #[cfg(not(feature = "serve"))]
 pub fn run(_: crate::context::Context, _: &ServeArguments) -> Result<(), crate::cli_error::CliError> {

@@ -91,14 +91,14 @@ impl ClusterDriver {
 
     fn open_control(&self, volume: &Volume, epoch: u64) -> Option<ControlSocket> {
         let access = ClusterAccess {
-            engine: self.config.kind.engine,
+            config: self.config.clone(),
             logins: self.config.endpoints()?.logins.clone(),
             volume: volume.clone(),
             options: self.config.endpoints()?.fork_options.clone(),
             shared: self.shared.clone(),
             driver: self.messages.clone(),
         };
-        let answer = move |request: &_| requests::answer(&access, request);
+        let answer = move |request: &_, is_gone: &dyn Fn() -> bool| requests::answer(&access, request, is_gone);
         let control = ControlSocket::open(&volume.own_health().volume.to_string(), epoch, answer);
         control.inspect_err(|e| warn(format!("commands cannot reach this process: {e}"))).ok()
     }

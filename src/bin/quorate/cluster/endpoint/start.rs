@@ -9,6 +9,7 @@ use crate::cluster::endpoint_control::{
     ConnectionCounts, EndpointControl, EndpointObserver, EndpointStarter, Keepalive, RoutedPorts,
 };
 use crate::cluster::error::ClusterError;
+use crate::cluster::isolation::Isolation;
 use crate::cluster::login::served::Logins;
 use crate::cluster::server::account::Account;
 use crate::cluster::server::copies::FileOrigin;
@@ -19,7 +20,7 @@ use parking_lot::Mutex;
 use quorate::side_files::TLS_KEYS;
 use quorate::{ReadTxn, Store};
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, TcpListener};
 use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::sync::Arc;
@@ -56,6 +57,13 @@ impl EndpointStarter for BoundEndpoints {
         let volume = store.volume().clone();
         started.endpoints.accept_only_if(move || !volume.may_be_replaced());
         Ok(Arc::new(started))
+    }
+
+    fn for_rehearsal(&self, listener: TcpListener, logins: Logins, isolation: Isolation) -> Box<dyn EndpointStarter> {
+        let mut config = self.config.clone();
+        config.isolation = isolation;
+        let listeners = Arc::new(Mutex::new(EndpointListeners { writer: vec![listener.into()], reader: Vec::new() }));
+        Box::new(BoundEndpoints { config, listeners, addresses: Vec::new(), account: self.account.clone(), logins })
     }
 
     fn start_at_standby(

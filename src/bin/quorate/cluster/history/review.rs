@@ -8,7 +8,7 @@ use crate::cluster::login::served::Logins;
 use crate::cluster::runner::RunningServer;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::Launch;
-use crate::cluster::server::page_writes;
+use crate::cluster::server::{mariadb_versions, page_writes};
 use crate::context::warn;
 use crate::server_files::{self, peer};
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
@@ -50,6 +50,10 @@ pub fn watch(config: Arc<ClusterConfig>, server: &RunningServer) -> Result<Sende
     let (handle, dropped) = crossbeam_channel::bounded(0);
     // It is dropped once the indexes are sound, because the collations change only with a start.
     let mut unchecked = Indexes::of(&config, server);
+    if launch.kind.engine == Engine::Mariadb {
+        let outdated = mariadb_versions::outdated(&launch, &server.store)?;
+        volume.report(ConditionKind::IndexesOutdated, outdated.inspect(|what| warn(what)));
+    }
     let forget_peers_that_are_back = move |launch: &Launch, data: &Path| {
         let Some(access) = config.endpoints() else { return Ok(()) };
         let stale = config.notes.read()?.stale_peers;

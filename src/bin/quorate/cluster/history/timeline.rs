@@ -2,6 +2,7 @@
 
 use super::{FoundHistory, NewHistory, NoteStore, ServerHistory};
 use crate::cluster::error::ClusterError;
+use crate::cluster::server::account::Account;
 use crate::cluster::server::child::output;
 use crate::cluster::server::control_data::ControlFile;
 use crate::cluster::server::launch::Launch;
@@ -45,11 +46,7 @@ pub fn begin(
         false => notes.change(&|notes| notes.stale_peers.extend(peers.clone())),
     };
     note_stale(server_files::slots(&store.read()?)?)?;
-    output(launch.account.command(Path::new("find")).arg(data.join("pg_replslot")).args([
-        "-mindepth",
-        "1",
-        "-delete",
-    ]))?;
+    drop_slots(&launch.account, &data)?;
 
     let before = ControlData::read(launch, &data)?;
     let mut options: Vec<String> = TO_THE_END.split(' ').map(String::from).collect();
@@ -86,6 +83,12 @@ pub fn begin(
         number,
         stale_peers: values("synchronous=").flat_map(standby_names).map(|name| peer("standby", name)).collect(),
     })
+}
+
+/// Deletes the replication slots of a stopped server.
+pub fn drop_slots(account: &Account, data: &Path) -> Result<(), ClusterError> {
+    output(account.command(Path::new("find")).arg(data.join("pg_replslot")).args(["-mindepth", "1", "-delete"]))
+        .map(drop)
 }
 
 /// The timelines that a restored volume leaves out. Its origin, or an earlier restore, may have archived the next ones. A promoted

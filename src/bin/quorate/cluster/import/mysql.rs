@@ -4,8 +4,8 @@
 use super::copier::Copier;
 use super::copy::CopyPass;
 use super::mysql_files::check_complete;
-use super::mysql_options::take_over;
-use super::{DOWN_MIN, DatabaseImport};
+use super::mysql_options::{take_over, without_old_settings};
+use super::{DOWN_MIN, DatabaseImport, SourceState};
 use crate::cluster::error::{ClusterError, at_path};
 use crate::cluster::server::kinds::ServerKind;
 use crate::cluster::server::programs::Programs;
@@ -72,20 +72,50 @@ pub fn copy(
     let options = take_over(import.account, &programs, kind.engine, data, server.and_then(|lock| lock.pid));
     let mut copier = Copier::start(import.account, data, &import.data())?;
     if server.is_some() {
+        rehearse_while_running(import, &mut copier, &options)?;
+        if import.is_dry_run {
+            return Ok(options);
+        }
         follow(&mut copier, &locks, import.is_stopped)?;
         // A table may have been made meanwhile.
         check_complete(data, kind.engine)?;
     }
     locks.keep_server_out()?;
     copier.pass(CopyPass::Last, import.is_stopped)?;
+    import.rehearse(&options, SourceState::Stopped)?;
+    Ok(options)
+}
+
+/// A server may fail on files that were copied at a bad moment. A fault counts if it comes twice in a row, or three tries fail.
+fn rehearse_while_running(
+    import: &DatabaseImport<'_>,
+    copier: &mut Copier,
+    options: &[OsString],
+) -> Result<(), ClusterError> {
+    copier.pass(CopyPass::Live, import.is_stopped)?;
+    let mut failures = Vec::new();
+    loop {
+        copier.pass(CopyPass::Live, import.is_stopped)?;
+        match import.rehearse(options, SourceState::Writing) {
+            Err(e) if failures.len() < 2 && failures.last() != Some(&e.message) => failures.push(e.message),
+            result => return result,
+        }
+    }
+}
+
+/// Removes from the copied files what belongs to the old server's place.
+pub fn untie(import: &DatabaseImport<'_>) -> Result<(), ClusterError> {
     // The list of binary logs may name the old directory, from which the server would delete them.
     import.in_data(r"find . -maxdepth 1 -type f -name '*.index' -exec sed -i 's|^.*/|./|' {} +", "")?;
-    Ok(options)
+    let persisted = import.in_data("[ ! -e mysqld-auto.cnf ] || cat mysqld-auto.cnf", "")?;
+    if let Some(kept) = without_old_settings(&persisted) {
+        import.in_data("cat >mysqld-auto.cnf", &kept)?;
+    }
+    Ok(())
 }
 
 /// Returns once the server has stopped cleanly, and has stayed down.
 fn follow(copier: &mut Copier, locks: &ServerLocks<'_>, is_stopped: &dyn Fn() -> bool) -> Result<(), ClusterError> {
-    copier.pass(CopyPass::Live, is_stopped)?;
     let mut next_pass = Instant::now();
     let mut seen_up = Instant::now();
     let mut has_invited = false;

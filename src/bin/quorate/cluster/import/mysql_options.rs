@@ -9,6 +9,7 @@ use crate::cluster::server::private;
 use crate::cluster::server::programs::Programs;
 use crate::context::{note, warn};
 use rustix::process::Pid;
+use serde_json::Value;
 use std::ffi::OsString;
 use std::path::Path;
 
@@ -87,10 +88,39 @@ fn in_option_files(
     output(account.command(&programs.path("my_print_defaults")?).args(files).args(groups))
 }
 
+fn is_of_old_place(name: &str) -> bool {
+    OF_OLD_PLACE.iter().any(|other| name == *other || other.len() > 5 && name.starts_with(other))
+}
+
+/// MySQL's file of `SET PERSIST` without the settings for the old place and disks, which would outrank all options. None if it has
+/// no such setting. The server itself reports a file that is not JSON.
+pub fn without_old_settings(file: &str) -> Option<String> {
+    fn remove_from(group: &mut Value, removed: &mut Vec<String>) {
+        let Some(entries) = group.as_object_mut() else { return };
+        entries.retain(|key, entry| {
+            let name = key.replace('_', "-");
+            let is_old = is_of_old_place(&name) || OF_OLD_DISKS.iter().any(|begin| name.starts_with(begin));
+            if entry.get("Value").is_none() {
+                remove_from(entry, removed);
+            } else if is_old {
+                removed.push(key.clone());
+                return false;
+            }
+            true
+        });
+    }
+    let mut settings = serde_json::from_str(file).ok()?;
+    let mut removed = Vec::new();
+    remove_from(&mut settings, &mut removed);
+    if removed.is_empty() {
+        return None;
+    }
+    warn(format!("these persisted settings were not imported: {}", removed.join(", ")));
+    Some(settings.to_string())
+}
+
 /// The options that are kept, and those that the user may miss.
 fn choose(engine: Engine, mut old: Vec<ServerOption>) -> (Vec<ServerOption>, Vec<ServerOption>) {
-    let is_of_old_place =
-        |name: &str| OF_OLD_PLACE.iter().any(|other| name == *other || other.len() > 5 && name.starts_with(other));
     old.retain(|option| !is_of_old_place(&option.name));
     // It is on under `serve`, and events that have been dormant would run.
     if engine == Engine::Mariadb && old.iter().all(|option| option.name != "event-scheduler") {

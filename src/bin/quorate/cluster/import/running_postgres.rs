@@ -1,7 +1,7 @@
 //! Copies a running PostgreSQL, and follows it as a standby until its user stops it. All slots on it are temporary, so a kill here
 //! does not make its log grow.
 
-use super::{DOWN_MIN, DatabaseImport, OwnedChild};
+use super::{DOWN_MIN, DatabaseImport, OwnedChild, SourceState};
 use crate::cluster::error::{ClusterError, at_path};
 use crate::cluster::login::files::{private_directory, write_as};
 use crate::cluster::server::child::output_unless;
@@ -34,6 +34,20 @@ const PROGRESS: &str = "SELECT pg_last_wal_replay_lsn() || ' ' || coalesce(
     (SELECT 'complete' FROM pg_control_checkpoint() WHERE pg_is_in_recovery() AND checkpoint_lsn = redo_lsn AND oldest_active_xid = '0'
         AND greatest(pg_last_wal_replay_lsn(), pg_last_wal_receive_lsn()) - checkpoint_lsn <= 192), 'cut')";
 
+const SETTINGS_FILES: [&str; 3] = ["postgresql.conf", "pg_hba.conf", "pg_ident.conf"];
+const ROLES: &str = "SELECT rolname, left(rolpassword, 3) FROM pg_authid WHERE rolcanlogin ORDER BY 1";
+/// The most unlogged tables that are checked for rows. Their files must fit into one argument.
+const UNLOGGED_MAX: usize = 2000;
+/// The source is asked this often whether its settings or roles have changed.
+const CHANGES_EVERY: Duration = Duration::from_secs(2);
+
+/// The facts that decide who gets into the source.
+#[derive(PartialEq)]
+struct SourceAccess {
+    settings: [String; 3],
+    roles: String,
+}
+
 type QueryRows = Result<String, ClusterError>;
 
 struct RunningSource<'a> {
@@ -55,9 +69,8 @@ pub fn copy_and_follow(import: &DatabaseImport<'_>, address: &str) -> Result<(),
     source.programs = Programs::for_version(&POSTGRES, import.bindir, Some(&version))?;
     let slot = source.keep_log()?;
     source.copy()?;
-    source.warn_of_losses()?;
-    source.follow(slot)?;
-    import.in_data("rm standby.signal", "").map(drop)
+    source.check_losses()?;
+    source.follow(slot)
 }
 
 impl RunningSource<'_> {
@@ -102,23 +115,72 @@ impl RunningSource<'_> {
             backup.arg(format!("-T{}={}", place.replace('=', r"\="), import.tablespaces().join(oid).display()));
         }
         output_unless(&mut backup, import.is_stopped)?;
-        // These files may lie outside of the data directory, and on another machine.
-        let contents = |setting| format!("SELECT pg_read_file(current_setting('{setting}'))");
-        for (name, query) in [
-            ("postgresql.conf", SETTINGS.into()),
-            ("pg_hba.conf", contents("hba_file")),
-            ("pg_ident.conf", contents("ident_file")),
-        ] {
-            import.in_data(&format!("cat >{name}"), &(self.ask(&query)? + "\n"))?;
-        }
         import.in_data(": >postgresql.auto.conf; : >standby.signal", "")?;
-        import.untie_settings()
+        self.store_settings(&self.settings()?)
     }
 
-    fn warn_of_losses(&self) -> Result<(), ClusterError> {
-        let remedy = "to keep them, cancel this command, stop the server, and import its directory";
-        if !self.import.in_data("find -L base pg_tblspc -name '*_init' -print -quit", "")?.is_empty() {
-            warn(format!("the rows of unlogged tables are not copied from a running server: {remedy}"));
+    /// The text of each of [`SETTINGS_FILES`]. They may lie outside of the data directory, and on another machine.
+    fn settings(&self) -> Result<[String; 3], ClusterError> {
+        let contents = |setting| self.ask(&format!("SELECT pg_read_file(current_setting('{setting}'))"));
+        Ok([self.ask(SETTINGS)?, contents("hba_file")?, contents("ident_file")?])
+    }
+
+    fn store_settings(&self, texts: &[String; 3]) -> Result<(), ClusterError> {
+        for (name, text) in SETTINGS_FILES.iter().zip(texts) {
+            self.import.in_data(&format!("cat >{name}"), &format!("{text}\n"))?;
+        }
+        self.import.untie_settings()
+    }
+
+    /// Rehearses unless the source's settings and roles are as they were at the last rehearsal. Returns whether it did.
+    fn rehearse_changes(
+        &self,
+        replica: &dyn Fn(&str) -> QueryRows,
+        last: &mut Option<SourceAccess>,
+    ) -> Result<bool, ClusterError> {
+        let read = || {
+            Ok::<_, ClusterError>((
+                SourceAccess { settings: self.settings()?, roles: self.ask(ROLES)? },
+                self.ask("SELECT pg_current_wal_flush_lsn()")?,
+            ))
+        };
+        let (now, position) = match read() {
+            // The source is shutting down, or its end will be noticed.
+            Err(_) if last.is_some() => return Ok(false),
+            read => read?,
+        };
+        if last.as_ref() == Some(&now) {
+            return Ok(false);
+        }
+        self.store_settings(&now.settings)?;
+        let begun = Instant::now();
+        while begun.elapsed() < STALL_MAX && replica(&format!("SELECT pg_last_wal_replay_lsn() < '{position}'"))? == "t"
+        {
+            std::thread::sleep(PAUSE);
+        }
+        self.import.rehearse(&[], SourceState::Replayed(&position))?;
+        *last = Some(now);
+        Ok(true)
+    }
+
+    fn check_losses(&self) -> Result<(), ClusterError> {
+        /// The copy has only an empty file of this name for each unlogged table.
+        const FIND: &str = "find -L base pg_tblspc -name '*_init' -empty";
+        let remedy = "to keep them, stop the server, and import its directory";
+        let unlogged = self.import.in_data(FIND, "")?.replace("_init", "");
+        let files = Vec::from_iter(unlogged.lines().take(UNLOGGED_MAX)).join(",");
+        let filled = self.ask(&format!(
+            "SELECT string_agg(DISTINCT datname, ', ') FROM unnest('{{{files}}}'::text[]) file
+            JOIN pg_database ON file ~ ('/' || oid || '/[0-9]+$') WHERE (pg_stat_file(file, true)).size > 0"
+        ))?;
+        let loss = "the rows of unlogged tables are not copied from a running server";
+        if !filled.is_empty() && self.import.rehearsal.is_some() {
+            return Err(ClusterError::new(format!(
+                "{loss}, and these databases have some: {filled}. Run ALTER TABLE with SET LOGGED, or import the directory \
+                 of the stopped server; to lose those rows, truncate the tables or pass --no-rehearsal"
+            )));
+        } else if !unlogged.is_empty() {
+            warn(format!("{loss}: {remedy}"));
         }
         let slots = self.ask("SELECT string_agg(slot_name, ', ') FROM pg_replication_slots WHERE NOT temporary")?;
         if !slots.is_empty() {
@@ -173,6 +235,8 @@ impl RunningSource<'_> {
         let (mut server, ask) = self.start_standby(log)?;
         let mut slot = Some(slot);
         let mut last = (String::new(), Instant::now());
+        let mut rehearsed = None;
+        let mut compared = Instant::now();
         let mut seen_up = Instant::now();
         loop {
             if self.pause(&mut server)?.is_some() {
@@ -196,8 +260,15 @@ impl RunningSource<'_> {
                 seen_up = Instant::now();
             }
             match state {
-                "current" if slot.take().is_some() => {
-                    note("the copy is current. Shut down the old server cleanly now to finish the import")
+                "current" if rehearsed.is_none() || compared.elapsed() >= CHANGES_EVERY => {
+                    drop(slot.take());
+                    if self.rehearse_changes(&ask, &mut rehearsed)? {
+                        if self.import.is_dry_run {
+                            break;
+                        }
+                        note("the copy is current. Shut down the old server cleanly now to finish the import");
+                    }
+                    compared = Instant::now();
                 }
                 "complete" if seen_up.elapsed() >= DOWN_MIN => break,
                 // Only then does the standby show the last checkpoint that it has replayed.
@@ -212,6 +283,9 @@ impl RunningSource<'_> {
                      and try again",
                 ));
             }
+        }
+        if rehearsed.is_none() {
+            self.import.rehearse(&[], SourceState::Stopped)?;
         }
         kill_process(Pid::from_child(&server.0), POSTGRES.stop)
             .map_err(|e| ClusterError::new(format!("cannot stop the temporary replica: {e}")))?;

@@ -37,12 +37,14 @@ pub fn copy(import: &DatabaseImport<'_>, named: &Path) -> Result<(), ClusterErro
         shlex::split(&String::from_utf8_lossy(&read("postmaster.opts").unwrap_or_default())).unwrap_or_default();
     let last_start = last_start.get(1..).unwrap_or_default();
     let of_debian = Path::new("/etc/postgresql").join(&version).join(data.file_name().unwrap_or_default());
-    let usual = [named, &of_debian].map(|directory| directory.join("postgresql.conf"));
-    let config = options::value_of(last_start, "config-file")
-        .map(PathBuf::from)
-        .into_iter()
-        .chain(usual)
-        .find(|file| file.is_file());
+    let mut files = Vec::from([named, &of_debian].map(|directory| directory.join("postgresql.conf")));
+    // The last start of a directory that was copied here names the files of the original.
+    let ran_here = options::value_of(last_start, "D")
+        .is_none_or(|path| Path::new(&path).canonicalize().is_ok_and(|it| it == data));
+    if let Some(file) = options::value_of(last_start, "config-file") {
+        files.insert(if named == data && ran_here { 0 } else { 1 }, file.into());
+    }
+    let config = files.into_iter().find(|file| file.is_file());
     let config = config.ok_or_else(|| {
         ClusterError::new(format!(
             "{}: has no postgresql.conf; specify the directory that contains it",

@@ -6,6 +6,8 @@ use std::net::IpAddr;
 use std::ops::Range;
 
 pub const SCRAM: &str = "scram-sha-256";
+/// An import ends the file with this line. Such a file never gets another rule.
+pub const IMPORTED: &str = "# quorate has imported these rules.";
 /// The rules of a new cluster, without their methods.
 const OF_INITDB: [&str; 6] = [
     "local all all",
@@ -107,7 +109,8 @@ pub fn closed(file: &str) -> Option<String> {
     let rules = lines.iter().filter(|line| !line.fields.is_empty());
     let without_method =
         |line: &HbaLine| line.fields().split_last().map(|(_, rest)| rest.join(" ")).unwrap_or_default();
-    let is_new = rules.clone().map(without_method).eq(OF_INITDB)
+    let is_new = !file.contains(IMPORTED)
+        && rules.clone().map(without_method).eq(OF_INITDB)
         && rules.clone().all(|line| line.word(line.method_index()) != "reject");
     let mut is_changed = false;
     for line in lines.iter_mut().filter(|line| line.is_trust()) {
@@ -162,5 +165,6 @@ mod tests {
         assert!(once.ends_with("\nhost all all all scram-sha-256\n") && !once.contains("trust"));
         assert!(to_bytes(&once).starts_with(b"# caf\xe9\n"));
         assert_eq!(closed(&once), None);
+        assert!(!closed(&(file + IMPORTED)).unwrap().contains("all all all"));
     }
 }

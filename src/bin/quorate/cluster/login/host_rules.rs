@@ -15,11 +15,13 @@ pub const OTHER_SOURCE: Ipv4Addr = Ipv4Addr::new(127, 64, 0, 1);
 pub const ADMIN: &str = "quorate_admin";
 const TOKEN_MEMBERS: &str = "+quorate_token";
 const RANGES_MAX: usize = 1000;
+/// The most wrong lines that an error names.
+const FAULTS_MAX: usize = 50;
 const OTHER_METHODS: [&str; 8] = ["reject", "cert", "gss", "ldap", "oauth", "pam", "radius", "bsd"];
 
 /// The addresses that share their first bits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct AddressRange {
+pub(super) struct AddressRange {
     is_v4: bool,
     /// The address, at the high end.
     bits: u128,
@@ -27,7 +29,7 @@ struct AddressRange {
 }
 
 impl AddressRange {
-    fn of(address: IpAddr) -> AddressRange {
+    pub(super) fn of(address: IpAddr) -> AddressRange {
         match address {
             IpAddr::V4(address) => AddressRange { is_v4: true, bits: u128::from(address.to_bits()) << 96, length: 32 },
             IpAddr::V6(address) => AddressRange { is_v4: false, bits: address.to_bits(), length: 128 },
@@ -35,7 +37,7 @@ impl AddressRange {
     }
 
     /// Reads `ADDRESS/LENGTH`, or `ADDRESS` and its `mask`.
-    fn parse(text: &str, mask: &str) -> Option<AddressRange> {
+    pub(super) fn parse(text: &str, mask: &str) -> Option<AddressRange> {
         let (address, length) = match text.split_once('/') {
             Some((address, length)) => (address, length.parse().ok()?),
             None => {
@@ -51,7 +53,7 @@ impl AddressRange {
         self.bits & !u128::MAX.unbounded_shr(length)
     }
 
-    fn contains(self, other: AddressRange) -> bool {
+    pub(super) fn contains(self, other: AddressRange) -> bool {
         self.is_v4 == other.is_v4 && self.length <= other.length && other.first(self.length) == self.bits
     }
 }
@@ -102,9 +104,17 @@ impl Sources {
     /// An error begins with the number of its line.
     pub fn translate(&mut self, file: &str, token_port: Option<u16>) -> Result<HostRules, String> {
         let mut rules = Vec::new();
+        let mut faults = Vec::new();
         for line in hba::lines(file) {
             let number = line.number;
-            rules.extend(HostRule::parse(line).map_err(|why| format!("line {number}: {why}"))?);
+            match HostRule::parse(line) {
+                Ok(rule) => rules.extend(rule),
+                Err(why) => faults.push(format!("line {number}: {why}")),
+            }
+        }
+        if !faults.is_empty() {
+            faults.truncate(FAULTS_MAX);
+            return Err(faults.join(". Also, "));
         }
         for (rule, range) in rules.iter().filter_map(|rule| Some((rule, rule.range?))) {
             if !self.ranges.contains(&range) {

@@ -107,7 +107,8 @@ pub fn client(launch: &Launch, options_file: &Path) -> Result<Command, ClusterEr
     Ok(client)
 }
 
-pub fn set_up(setup: &LoginSetup<'_>, launch: &Launch) -> Result<(), ClusterError> {
+/// Returns the accounts without a password, one on each line. The next start locks them.
+pub fn set_up(setup: &LoginSetup<'_>, launch: &Launch) -> Result<String, ClusterError> {
     let engine = launch.kind.engine;
     let server = OfflineMysql::start(launch, setup.store, setup.site, setup.is_stopped)?;
     let run = |sql: &str| server.run(sql);
@@ -152,7 +153,8 @@ pub fn set_up(setup: &LoginSetup<'_>, launch: &Launch) -> Result<(), ClusterErro
     if !open.is_empty() {
         note(format!("these accounts have no password, so they are locked: {}", open.replace('\n', ", ")));
     }
-    server.stop()
+    server.stop()?;
+    Ok(open)
 }
 
 /// A MariaDB that starts deletes the temporary files of all others in /tmp, and the procedure of a start would then fail.

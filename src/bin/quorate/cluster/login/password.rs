@@ -28,7 +28,11 @@ impl Password {
             return Password::read(&file);
         }
         let text = random_secret()?;
-        let mut failure = String::from("the volume has no directory");
+        if directories.is_empty() {
+            // The server of a rehearsal needs a password that nobody has to know.
+            return Ok(Password { text, file: PathBuf::new() });
+        }
+        let mut failure = String::new();
         for directory in directories {
             match side_files::write_secret(std::slice::from_ref(directory), PASSWORD, format!("{text}\n")) {
                 Ok(()) => return Ok(Password { text, file: directory.join(PASSWORD) }),

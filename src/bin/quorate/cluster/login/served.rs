@@ -15,7 +15,7 @@ use crate::cluster::error::ClusterError;
 use crate::cluster::server::account::Account;
 use crate::cluster::server::child::{output, output_unless};
 use crate::cluster::server::kinds::Engine;
-use crate::cluster::server::launch::Launch;
+use crate::cluster::server::launch::{Launch, ServerRole};
 use crate::cluster::server::site::Site;
 use crate::cluster::server::{options, records};
 use crate::context::warn;
@@ -31,6 +31,8 @@ use std::time::{Duration, Instant};
 const SQL_TIME_MAX: Duration = Duration::from_secs(30);
 /// This file in the server's directory tells that a token was ever made.
 const HAS_TOKENS: &str = "quorate.tokens";
+const POSTGRES_SESSION: &str = "SET ROLE NONE; SET statement_timeout = 0; SET default_transaction_read_only = off; \
+    SET synchronous_commit = local; SET client_min_messages = error; SET client_encoding = 'UTF8';";
 const SCHEDULER: &str = "--event-scheduler=ON";
 
 /// One for a process.
@@ -47,6 +49,8 @@ struct SharedLogins {
     sources: Mutex<Sources>,
     /// The rules that the server was last given.
     rules: Mutex<Vec<u8>>,
+    /// The file from which they were translated.
+    user_rules: Mutex<String>,
     /// Where PostgreSQL has tokens checked. It is not set for a server that was built without LDAP.
     token_port: OnceLock<u16>,
     guard: AccountGuard,
@@ -65,6 +69,7 @@ impl Logins {
             private: Mutex::default(),
             sources: Mutex::default(),
             rules: Mutex::default(),
+            user_rules: Mutex::default(),
             token_port: OnceLock::new(),
             guard: AccountGuard::default(),
             carried: Mutex::default(),
@@ -183,15 +188,34 @@ impl Logins {
             client.arg("--protocol=socket").arg(format!("--socket={}", socket.display()));
             return Ok(client);
         }
-        let mut psql = launch.account.command(&launch.programs.path("psql")?);
-        // Variables such as PGHOSTADDR and PGOPTIONS are meant for the user's own sessions.
-        for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"PG")) {
-            psql.env_remove(name);
-        }
+        self.psql(launch, "postgres")
+    }
+
+    fn psql(&self, launch: &Launch, database: &str) -> Result<Command, ClusterError> {
+        let mut psql = launch.psql()?;
         // Otherwise a user's function could stand in for one of the server's, and run as a superuser.
         psql.env("PGOPTIONS", "--search_path=pg_catalog");
-        psql.args(["-X", "-w", "-d"]).arg(self.conninfo(launch.port)? + " dbname=postgres");
+        let quoted = database.replace('\\', r"\\").replace('\'', r"\'");
+        psql.arg("-d").arg(format!("{} dbname='{quoted}'", self.conninfo(launch.port)?));
         Ok(psql)
+    }
+
+    /// Runs statements in a database of PostgreSQL until `is_stopped` holds. The user's defaults for sessions do not hinder them.
+    pub fn sql_in(
+        &self,
+        launch: &Launch,
+        database: &str,
+        sql: &str,
+        is_stopped: &dyn Fn() -> bool,
+    ) -> Result<String, ClusterError> {
+        let mut psql = self.psql(launch, database)?;
+        psql.args(["-Aqt", "-v", "ON_ERROR_STOP=1"]);
+        output_unless(with_input(&mut psql, format!("{POSTGRES_SESSION}\n{sql}\n").as_bytes())?, is_stopped)
+    }
+
+    /// The user's `pg_hba.conf` as it was when the server was last given its rules.
+    pub fn user_rules(&self) -> String {
+        self.0.user_rules.lock().clone()
     }
 
     /// Call it when the writer's server is ready. `on_trouble` hears why no login can begin, and when that is over.
@@ -281,7 +305,8 @@ impl Logins {
     fn listen_for_tokens(&self, launch: &Launch) -> Result<(), ClusterError> {
         // A server without LDAP would not start with a rule that names it.
         let has_ldap = || output(Command::new("grep").args(["-qF", "ldap_simple_bind"]).arg(launch.programs.server()));
-        if self.0.token_port.get().is_none() && has_ldap().is_ok() {
+        // The listener lasts as long as the process, so a rehearsal does without it.
+        if launch.role != ServerRole::Rehearsal && self.0.token_port.get().is_none() && has_ldap().is_ok() {
             let directories = self.0.directories.clone();
             let port = ldap::listen(&launch.isolation, move |user, token| {
                 signed::is_valid(&directories, user, token, Timestamp::now().as_second())
@@ -306,7 +331,7 @@ impl Logins {
 
         // The server starts without this file, too.
         let mut maps = read_as(account, &postgres::rules_file(launch, site, "ident_file")?).unwrap_or_default();
-        let name = output(account.command(Path::new("id")).arg("-un"))?;
+        let name = account.name()?;
         maps.extend(format!("\n\nquorate \"{name}\" {ADMIN}\n").bytes());
         write_as(account, &private.join("pg_ident.conf"), "277", &maps)?;
         let head =
@@ -314,6 +339,7 @@ impl Logins {
         let bytes = [head.into_bytes(), hba::to_bytes(&rules.text)].concat();
         write_as(account, &private.join("pg_hba.conf"), "277", &bytes)?;
         *self.0.rules.lock() = bytes;
+        *self.0.user_rules.lock() = text;
         *self.0.sources.lock() = sources;
         Ok(())
     }

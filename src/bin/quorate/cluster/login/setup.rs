@@ -7,7 +7,7 @@ use super::password::Password;
 use super::{mysql, postgres};
 use crate::cluster::error::ClusterError;
 use crate::cluster::server::copies::FileOrigin;
-use crate::cluster::server::kinds::Engine;
+use crate::cluster::server::kinds::{Engine, ServerKind};
 use crate::cluster::server::launch::Launch;
 use crate::cluster::server::records;
 use crate::cluster::server::site::Site;
@@ -16,6 +16,12 @@ use quorate::Store;
 use std::path::PathBuf;
 
 pub const DONE: &str = "quorate.logins";
+
+/// The accounts of MariaDB or MySQL that the set-up found without a password. They follow the first line of [`DONE`].
+pub fn locked_accounts(store: &Store, kind: &ServerKind) -> Result<Vec<String>, ClusterError> {
+    let record = records::stored(store, kind, DONE)?.unwrap_or_default();
+    Ok(String::from_utf8_lossy(&record).lines().skip(1).map(String::from).collect())
+}
 
 /// The set-up of the logins on one mount.
 pub struct LoginSetup<'a> {
@@ -53,12 +59,12 @@ impl LoginSetup<'_> {
 
     fn set_up(&self, launch: &Launch) -> Result<(), ClusterError> {
         let failed = |e: ClusterError| ClusterError::new(format!("cannot set up the logins: {}", e.message));
-        match launch.kind.engine {
-            Engine::Postgres => postgres::set_up(self, launch),
+        let locked = match launch.kind.engine {
+            Engine::Postgres => postgres::set_up(self, launch).map(|()| String::new()),
             Engine::Mariadb | Engine::Mysql => mysql::set_up(self, launch),
         }
         .map_err(failed)?;
-        records::replace(&launch.account, &self.site.data(launch.kind).join(DONE), "1\n")
+        records::replace(&launch.account, &self.site.data(launch.kind).join(DONE), &format!("1\n{locked}"))
     }
 
     fn is_done(&self, launch: &Launch) -> Result<bool, ClusterError> {

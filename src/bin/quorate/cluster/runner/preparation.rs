@@ -10,7 +10,7 @@ use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::{Launch, ServerRole};
 use crate::cluster::server::port::ReservedPort;
 use crate::cluster::server::site::Site;
-use crate::cluster::server::{copies, options, outside, private, records};
+use crate::cluster::server::{copies, mariadb_versions, options, outside, private, records};
 use crate::context::{note, warn};
 use quorate::Store;
 
@@ -53,6 +53,7 @@ impl Preparation<'_> {
             );
         }
         launch.own_files(site)?;
+        mariadb_versions::outdated(launch, store)?;
         let find = || FoundHistory::read(store, config.kind, config.notes.read()?);
         let found = (config.role == ServerRole::Own).then(find).transpose()?;
         let history = found.as_ref().map_or(ServerHistory::Copy { is_new: false }, |found| found.history);
@@ -67,7 +68,9 @@ impl Preparation<'_> {
                 "MySQL keeps its binary log for 30 days, in all six copies: lower binlog_expire_logs_seconds to save space",
             );
         }
-        self.choose_network(launch, history);
+        if config.role != ServerRole::Rehearsal {
+            self.choose_network(launch, history);
+        }
         let port = self.choose_port(launch, history)?;
         if let Some(access) = config.endpoints() {
             add_cluster_options(launch, access, store)?;

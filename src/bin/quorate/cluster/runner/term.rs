@@ -3,7 +3,8 @@
 
 use super::RunnerEvent;
 use super::preparation::{HeldPort, Preparation};
-use crate::cluster::config::{ClusterConfig, ServerChoice};
+use crate::cluster::collations;
+use crate::cluster::config::{ClusterConfig, ServerChoice, StartPlan};
 use crate::cluster::driver::DriverMessage;
 use crate::cluster::endpoint_control::EndpointControl;
 use crate::cluster::error::ClusterError;
@@ -15,6 +16,7 @@ use crate::cluster::server::launch::{Launch, ServerRole};
 use crate::cluster::server::leftovers::fuse_mounts;
 use crate::cluster::server::process::Prepared;
 use crate::cluster::server::programs::Programs;
+use crate::cluster::server::recorded::{self, ServerRecord};
 use crate::cluster::server::records;
 use crate::cluster::server::site::Site;
 use crate::cluster::upgrade::{self, MajorUpgrade, UpgradeOrder};
@@ -39,11 +41,18 @@ pub struct RunningServer {
     pub failed_change: Option<String>,
 }
 
+impl RunningServer {
+    /// Makes all that was written to its mount durable.
+    pub fn flush(&self) -> Result<(), ClusterError> {
+        output(Command::new("sync").arg(&self.data)).map(drop)
+    }
+}
+
 /// The fields are dropped in this order.
 pub struct RunnerTerm {
     prepared: Option<(Prepared, RunningServer)>,
     site: Option<Site>,
-    endpoints: Option<Arc<dyn EndpointControl>>,
+    pub endpoints: Option<Arc<dyn EndpointControl>>,
     port: Option<HeldPort>,
     store: Option<Store>,
     /// The snapshot before an upgrade whose server is not ready yet.
@@ -69,7 +78,7 @@ impl RunnerTerm {
         }
     }
 
-    fn store(&mut self) -> Result<Store, ClusterError> {
+    pub fn store(&mut self) -> Result<Store, ClusterError> {
         let store = self.store.take().map_or_else(|| Store::over(self.volume.clone()), Ok)?;
         Ok(self.store.insert(store).clone())
     }
@@ -122,6 +131,9 @@ impl RunnerTerm {
             pid: 0,
             failed_change: None,
         };
+        if config.role == ServerRole::Own && config.endpoints().is_none() {
+            collations::check_offline(&prepared, &server, is_stopped)?;
+        }
         self.port = port;
         self.share_settings();
         Ok(self.prepared.insert((prepared, server)).clone())
@@ -162,14 +174,28 @@ impl RunnerTerm {
         true
     }
 
-    pub fn only_usual_programs_fit(&mut self, choice: &ServerChoice) -> bool {
-        let kind = self.config.kind;
-        let mut fit = |bindir| self.store().and_then(|store| Programs::choose(kind, bindir, &store)).is_ok();
-        choice.bindir.is_some() && !fit(choice.bindir.as_deref()) && fit(None)
+    /// The programs and options for the present state.
+    pub fn choice_for(&mut self, plan: &StartPlan) -> Result<ServerChoice, ClusterError> {
+        recorded::choice(self.config.kind, &self.store()?, &self.volume.own_health().volume.to_string(), plan)
+    }
+
+    /// Records in the state how its server runs. A single run without `serve` leaves the record of `serve` as it is.
+    pub fn record_choice(&self, choice: &ServerChoice) -> Result<(), ClusterError> {
+        let Some((_, server)) = self.prepared.as_ref().filter(|_| self.config.role == ServerRole::Own) else {
+            return Ok(());
+        };
+        let is_stored = self.config.endpoints().is_some();
+        if !is_stored && ServerRecord::read(&server.store.read()?, self.config.kind)?.is_some_and(|old| old.is_stored) {
+            return Ok(());
+        }
+        let volume = self.volume.own_health().volume.to_string();
+        self.write_beside_server(recorded::FILE, &ServerRecord::encode(&server.launch, &volume, choice, is_stored))?;
+        // The settings must not get ahead of the record, or the next start would take that for a rewind.
+        server.flush()
     }
 
     /// Mounts the store, unless it is mounted. Somebody may have ended the last mount by force.
-    fn mount(&mut self, store: &Store) -> Result<&Site, ClusterError> {
+    pub fn mount(&mut self, store: &Store) -> Result<&Site, ClusterError> {
         let mounts = fuse_mounts()?;
         // The kernel never answers this from its cache.
         let answers = |site: &Site| output(Command::new("stat").arg("-f").arg(site.files())).is_ok();
@@ -207,26 +233,25 @@ impl RunnerTerm {
         free.filter(|free| *free < START_BYTES)
     }
 
-    /// Writes the settings for other sites into the volume. The file is not the server's, which must not change them.
+    /// Writes the settings for other sites into the volume.
     pub fn share_settings(&self) {
-        let (Some(site), Some(store), Some(text)) = (&self.site, &self.store, self.config.owner.shared_settings())
-        else {
-            return;
-        };
-        let write = || {
-            if records::in_state(&store.read()?, SHARED_SETTINGS)?.as_deref() == Some(text.as_bytes()) {
-                return Ok(());
-            }
-            let mut shell = Command::new("sh");
-            // The server's account could have put a link there.
-            let script =
-                r#"umask 077 && rm -f "$0.new" && dd of="$0.new" conv=excl status=none && mv -fT "$0.new" "$0""#;
-            shell.args(["-c", script]);
-            output(with_input(shell.arg(site.files().join(SHARED_SETTINGS)), text.as_bytes())?).map(drop)
-        };
-        write().unwrap_or_else(|e| {
+        let Some(text) = self.config.owner.shared_settings() else { return };
+        self.write_beside_server(SHARED_SETTINGS, &text).unwrap_or_else(|e| {
             warn(format!("other sites will not receive the settings until the server's next start: {e}"))
         });
+    }
+
+    /// Writes a file that the server must not change, unless it has this text.
+    fn write_beside_server(&self, name: &str, text: &str) -> Result<(), ClusterError> {
+        let (Some(site), Some(store)) = (&self.site, &self.store) else { return Ok(()) };
+        if records::in_state(&store.read()?, name)?.as_deref() == Some(text.as_bytes()) {
+            return Ok(());
+        }
+        let mut shell = Command::new("sh");
+        // The server's account could have put a link there.
+        let script = r#"umask 077 && rm -f "$0.new" && dd of="$0.new" conv=excl status=none && mv -fT "$0.new" "$0""#;
+        shell.args(["-c", script]);
+        output(with_input(shell.arg(site.files().join(name)), text.as_bytes())?).map(drop)
     }
 
     pub fn reload_logins(&self) {

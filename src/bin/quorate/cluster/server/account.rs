@@ -85,6 +85,10 @@ impl Account {
         Account { confinement: Some(confinement), gid: UNUSED_GROUP, ..self.clone() }
     }
 
+    pub fn name(&self) -> Result<String, ClusterError> {
+        output(self.command(Path::new("id")).arg("-un"))
+    }
+
     /// As `chown` takes it.
     pub fn owner(&self) -> String {
         format!("{}:{}", self.uid, self.gid)

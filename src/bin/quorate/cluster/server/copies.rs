@@ -1,5 +1,6 @@
 //! Keeps the server of a copy apart from that of its origin.
 
+use super::account::Account;
 use super::kinds::ServerKind;
 use super::launch::{Launch, ServerRole};
 use super::outside::{PathRecord, check_files, dropped_with_data, named_paths, stored_paths};
@@ -8,6 +9,7 @@ use super::site::Site;
 use crate::cluster::error::ClusterError;
 use quorate::Store;
 use std::ffi::OsString;
+use std::path::Path;
 
 /// Where a server's files come from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -61,6 +63,16 @@ fn path_record(store: &Store, kind: &ServerKind) -> Result<PathRecord, ClusterEr
 /// The identities of the volumes on which a server has run with these files.
 pub fn volumes(store: &Store, kind: &ServerKind) -> Result<Vec<String>, ClusterError> {
     Ok(crate::server_files::volumes(&path_record(store, kind)?.0))
+}
+
+/// Whether a server on the volume with this identity takes over the options of another one, as a copy or a successor does.
+pub fn are_from_elsewhere(store: &Store, kind: &ServerKind, volume: &str) -> Result<bool, ClusterError> {
+    Ok(!path_record(store, kind)?.names(volume) || stored(store, kind, COPY)?.as_deref() == Some(volume.as_bytes()))
+}
+
+/// Records that files on which no server has run come from this volume. Their links lead into its mount.
+pub fn record_origin(account: &Account, data: &Path, volume: &str) -> Result<(), ClusterError> {
+    records::replace(account, &data.join(PathRecord::FILE), &PathRecord(String::new()).with(volume, &[]))
 }
 
 /// Makes the files this volume's own. The earlier volumes keep no path to themselves.

@@ -26,6 +26,8 @@ pub enum ServerRole {
     Temporary,
     /// The same, with transactions that are read-only.
     ReadOnly,
+    /// A temporary copy on which a planned step is tried. Its server gets all of its options from the rehearsal.
+    Rehearsal,
 }
 
 /// All that decides how a server runs.
@@ -82,6 +84,17 @@ impl Launch {
         let mut ask = self.account.command(self.programs.server());
         ask.arg("-D").arg(&data).arg(format!("--data_directory={}", data.display()));
         output(ask.args(&self.options).args(["-C", name]))
+    }
+
+    /// PostgreSQL's client. It reads no settings of the user's, and never asks for a password.
+    pub fn psql(&self) -> Result<Command, ClusterError> {
+        let mut psql = self.account.command(&self.programs.path("psql")?);
+        // Variables such as PGHOSTADDR and PGOPTIONS are meant for the user's own sessions.
+        for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"PG")) {
+            psql.env_remove(name);
+        }
+        psql.args(["-X", "-w"]);
+        Ok(psql)
     }
 
     /// Creates the server's files unless they are there, and returns whether it did. They get their name last, so a kill
@@ -141,7 +154,7 @@ impl Launch {
         let origin = FileOrigin::of(store, kind, self.role)?;
         // The log of a copy may create a tablespace again, by its origin's path. Only isolation makes that path its own. A replica
         // starts from a checkpoint after that.
-        let is_replica = self.is_private && self.role != ServerRole::Own;
+        let is_replica = self.is_private && self.role == ServerRole::Temporary;
         let takes_links = origin == FileOrigin::Itself
             || self.isolation.network().is_some()
             || is_replica && kind.engine == Engine::Postgres;
@@ -151,6 +164,7 @@ impl Launch {
         let remembered = records::remembered_options(store, kind)?;
         let of_user = match origin {
             FileOrigin::Itself => self.options.clone(),
+            _ if self.role == ServerRole::Rehearsal => self.options.clone(),
             _ => options::inherited(&remembered, &self.options),
         };
         if self.is_private {
@@ -203,7 +217,9 @@ impl Launch {
         if self.is_private {
             arguments.extend(private::address_options(kind, self.port).into_iter().map(OsString::from));
         }
-        arguments.extend(origin.options_after(kind).map(OsString::from));
+        if self.role != ServerRole::Rehearsal {
+            arguments.extend(origin.options_after(kind).map(OsString::from));
+        }
         let hides_sorts = kind.engine != Engine::Postgres
             && store.volume().own_health().sealing.is_some()
             && options::value_of(&of_user, "tmpdir").is_none();

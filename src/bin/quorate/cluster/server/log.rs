@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 const LINE_MAX: u64 = 64 << 10;
 /// The most characters that are kept of a line.
 const CAUSE_MAX: usize = 400;
+/// The most errors that are kept of a start.
+const COMPLAINTS_MAX: usize = 20;
 /// The longest wait for the last lines of a server that has ended.
 const END_MAX: Duration = Duration::from_millis(200);
 /// A crash follows its cause within this time, a dump of its memory included.
@@ -26,11 +28,16 @@ pub struct ServerLog {
 struct LogNotes {
     is_ready: bool,
     cause: Option<(Instant, String)>,
+    /// The errors of the start, with their hints.
+    complaints: Vec<String>,
 }
 
 impl LogNotes {
     /// The first such line has the cause, and later ones its effects.
     fn note(&mut self, line: &str) {
+        if !self.is_ready && self.complaints.len() < COMPLAINTS_MAX {
+            self.complaints.extend(complaint_in(line).map(|message| message.chars().take(CAUSE_MAX).collect()));
+        }
         if self.cause().is_none() {
             self.cause =
                 cause_in(line, self.is_ready).map(|cause| (Instant::now(), cause.chars().take(CAUSE_MAX).collect()));
@@ -65,6 +72,21 @@ fn cause_in(line: &str, is_ready: bool) -> Option<&str> {
     }
 }
 
+/// An error of a server that starts. PostgreSQL reports those in its configuration files as ordinary lines.
+fn complaint_in(line: &str) -> Option<&str> {
+    let Some((severity, message)) = severity_and_message(line) else {
+        return Some(line.trim()).filter(|line| line.contains(": "));
+    };
+    let is_of_recovery =
+        ["record", "magic", "the database system is", "Aborting"].iter().any(|word| message.contains(word));
+    let is_complaint = match severity {
+        "FATAL" | "PANIC" | "DETAIL" | "HINT" | "CONTEXT" | "[ERROR]" => true,
+        "LOG" => ["invalid", "unrecognized", "could not", "requires", "only"].iter().any(|word| message.contains(word)),
+        _ => false,
+    };
+    (is_complaint && !is_of_recovery).then_some(message)
+}
+
 /// PostgreSQL writes a prefix and `LOG:  `, and indents the further lines of a message. The others write a time and `[Note] `.
 fn severity_and_message(line: &str) -> Option<(&str, &str)> {
     let of_postgres = line
@@ -85,6 +107,7 @@ impl ServerLog {
         let (open, ended) = crossbeam_channel::bounded(0);
         let notes = Arc::<Mutex<LogNotes>>::default();
         let log = ServerLog { notes: notes.clone(), ended };
+        let is_quiet = crate::context::is_quiet();
         let mut lines = BufReader::new(pipe.0);
         crate::cluster::spawn("server log", move || {
             let _open = open;
@@ -92,7 +115,9 @@ impl ServerLog {
             let mut is_beginning = true;
             while lines.by_ref().take(LINE_MAX).read_until(b'\n', &mut line).is_ok_and(|len| len > 0) {
                 // The server goes on without a log, as it would with a stderr of its own.
-                let _ = std::io::stderr().write_all(&line);
+                if !is_quiet {
+                    let _ = std::io::stderr().write_all(&line);
+                }
                 if std::mem::replace(&mut is_beginning, line.ends_with(b"\n")) {
                     notes.lock().note(&String::from_utf8_lossy(&line));
                 }
@@ -103,7 +128,27 @@ impl ServerLog {
     }
 
     pub fn server_is_ready(&self) {
-        *self.notes.lock() = LogNotes { is_ready: true, cause: None };
+        *self.notes.lock() = LogNotes { is_ready: true, ..LogNotes::default() };
+    }
+
+    /// All that a server has complained of, after it has failed to start.
+    pub fn complaints(&self) -> String {
+        let cause = self.cause();
+        let all = &self.notes.lock().complaints;
+        if all.is_empty() { cause.unwrap_or_else(|| "it has logged no error".into()) } else { all.join("; ") }
+    }
+
+    /// The errors of plugins and components. MariaDB and MySQL start without them.
+    pub fn missing_plugins(&self) -> Vec<String> {
+        let is_of_plugin =
+            |line: &&String| ["open shared library", "init function returned"].iter().any(|words| line.contains(words));
+        self.notes
+            .lock()
+            .complaints
+            .iter()
+            .filter(is_of_plugin)
+            .map(|line| format!("a plugin does not load: {line}"))
+            .collect()
     }
 
     /// Call it after the server's end.

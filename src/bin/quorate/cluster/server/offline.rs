@@ -2,6 +2,7 @@
 
 use super::child::output_unless;
 use super::launch::Launch;
+use super::log::ServerLog;
 use super::process::{Prepared, ServerProcess};
 use super::site::Site;
 use crate::cluster::error::ClusterError;
@@ -27,9 +28,20 @@ pub fn single_user(
     line: &str,
     is_stopped: &dyn Fn() -> bool,
 ) -> Result<String, ClusterError> {
+    single_user_in(prepared, options, "template1", line, is_stopped)
+}
+
+/// The same in this database.
+pub fn single_user_in(
+    prepared: &Prepared,
+    options: &[String],
+    database: &str,
+    line: &str,
+    is_stopped: &dyn Fn() -> bool,
+) -> Result<String, ClusterError> {
     prepared.clear()?;
     let mut single = prepared.command(&["--single"]);
-    single.args(SINGLE_USER.split(' ')).args(options).arg("template1");
+    single.args(SINGLE_USER.split(' ')).args(options).args(["--", database]);
     output_unless(with_input(&mut single, format!("{line}\n").as_bytes())?, is_stopped)
 }
 
@@ -37,7 +49,9 @@ pub fn single_user(
 pub struct OfflineMysql<'a> {
     launch: Launch,
     process: ServerProcess,
-    socket: String,
+    log: ServerLog,
+    /// The option by which a client reaches it.
+    pub socket: String,
     is_stopped: &'a dyn Fn() -> bool,
 }
 
@@ -53,8 +67,9 @@ impl<'a> OfflineMysql<'a> {
         use_own_tmpdir(&mut launch, site)?;
         let closed = ["--skip-networking", "--skip-grant-tables", "--init-file=/dev/null", &socket];
         launch.required.extend(closed.iter().chain(launch.kind.in_copy).map(|&option| option.into()));
-        let process = launch.prepare(store, site)?.start()?;
-        let mut server = OfflineMysql { launch, process, socket, is_stopped };
+        let (log, stderr) = ServerLog::new()?;
+        let process = launch.prepare(store, site)?.start_with(stderr.into())?;
+        let mut server = OfflineMysql { launch, process, log, socket, is_stopped };
         while !server.process.is_ready() {
             server.pause()?.map_or(Ok(()), |status| Err(server.ended(status)))?;
         }
@@ -89,6 +104,6 @@ impl<'a> OfflineMysql<'a> {
     }
 
     fn ended(&self, status: ExitStatus) -> ClusterError {
-        ClusterError::new(format!("{} exited with {status}: see its log above", self.launch.kind.name))
+        ClusterError::new(format!("{} exited with {status}: {}", self.launch.kind.name, self.log.complaints()))
     }
 }

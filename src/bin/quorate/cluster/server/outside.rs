@@ -32,6 +32,11 @@ impl NamedPath {
         SHARED_OPTIONS.split(' ').any(|start| self.option.starts_with(start))
     }
 
+    /// Whether the server is known to create a file there.
+    pub fn is_written(&self) -> bool {
+        self.holds_no_data() || ["log-bin", "relay-log"].iter().any(|start| self.option.starts_with(start))
+    }
+
     fn holds_no_data(&self) -> bool {
         OWN_OPTIONS.split(' ').any(|name| self.option == name)
     }

@@ -75,6 +75,11 @@ impl Programs {
             .unwrap_or(0)
     }
 
+    /// The first two numbers of the server's version.
+    pub fn series(&self) -> Option<(u32, u32)> {
+        series_of(&output(Command::new(&self.server).arg("--version")).ok()?)
+    }
+
     /// Where the server really lies. PATH may have links to only some programs.
     pub fn directory(&self) -> Result<PathBuf, ClusterError> {
         Ok(self.server.canonicalize().map_err(at_path(&self.server))?.with_file_name(""))
@@ -126,6 +131,14 @@ fn not_found(kind: &ServerKind, program: &str, named: Option<&Path>) -> ClusterE
             "{program} was not found: install the package {}, add it to PATH, or specify its directory with --bindir",
             kind.package
         ),
+    })
+}
+
+/// The first two numbers of the first word that is a version.
+pub fn series_of(text: &str) -> Option<(u32, u32)> {
+    text.split_whitespace().find_map(|word| {
+        let mut numbers = word.split('.').map(|number| number.parse().ok());
+        numbers.next()?.zip(numbers.next()?)
     })
 }
 

@@ -1,8 +1,11 @@
 //! Sends the requests of the command `cluster` to a running `serve`, and prints its answers.
 
 mod moving;
+mod rehearsing;
 
-use super::ClusterCommand;
+pub use rehearsing::rehearse_state;
+
+use super::{ClusterCommand, RehearsalArguments, ServerResult, print_unchanged};
 use crate::cli_error::CliError;
 use crate::cluster::config::ServerChoice;
 use crate::cluster::control;
@@ -12,22 +15,29 @@ use crate::context::{Context, warn};
 use crate::input::past_state::Found;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
+use quorate::Lsn;
 use quorate::backup::{Archive, Backup, Bucket, ship_most};
-use quorate::{Lsn, Point};
 use serde_json::{Value, json};
 use std::time::Duration;
 
 pub fn run(ctx: &Context, command: ClusterCommand) -> Result<(), CliError> {
     let (volume, request) = match command {
         ClusterCommand::Import(arguments) => return moving::import(ctx, &arguments),
-        ClusterCommand::Upgrade { volume, bindir } => return moving::upgrade(ctx, &volume, bindir.as_deref()),
+        ClusterCommand::Upgrade { volume, bindir, rehearsal } => {
+            return moving::upgrade(ctx, &volume, bindir.as_deref(), rehearsal);
+        }
         ClusterCommand::Status { volume } => (volume, json!({ "request": "status" })),
-        ClusterCommand::Restart { volume, options } => {
+        ClusterCommand::Restart { volume, rehearsal, options } => {
             // They will be stored, so what cannot be is refused before the server stops.
             let choice = ServerChoice { bindir: None, options: options.iter().map(Into::into).collect() };
             Settings::default().set_server_choice(&choice)?;
             let removes_options = options.is_empty() && std::env::args_os().any(|word| word == "--");
-            (volume, json!({ "request": "restart", "options": options, "removes_options": removes_options }))
+            let request = json!({ "request": "restart", "options": options, "removes_options": removes_options });
+            rehearse(ctx, &volume, &request, rehearsal)?;
+            if rehearsal.dry_run {
+                return print_unchanged(ctx);
+            }
+            (volume, request)
         }
     };
     let status = ask(ctx, &volume, request)?;
@@ -36,43 +46,51 @@ pub fn run(ctx: &Context, command: ClusterCommand) -> Result<(), CliError> {
 }
 
 fn ask(ctx: &Context, volume: &VolumePath, request: Value) -> Result<Value, CliError> {
-    let served = control::find_at_any_site(|| ctx.open_reader(volume))?.ok_or_else(|| {
+    Ok(served(ctx, volume)?.ask(request)?)
+}
+
+fn rehearse(ctx: &Context, volume: &VolumePath, request: &Value, flags: RehearsalArguments) -> Result<(), CliError> {
+    if flags.no_rehearsal { Ok(()) } else { rehearsing::by_serve(served(ctx, volume)?, request, flags) }
+}
+
+fn served(ctx: &Context, volume: &VolumePath) -> Result<control::Served, CliError> {
+    control::find_at_any_site(|| ctx.open_reader(volume))?.ok_or_else(|| {
         let name = volume.to_argument();
         CliError::new(format!(
             "{}: no `quorate serve` is the writer of this volume; start one, or check its log",
             name.display()
         ))
-    })?;
-    Ok(served.ask(request)?)
+    })
 }
 
 /// Has the `serve` that writes the volume stop its servers, go back, and start them again. Returns the LSN that undoes it,
-/// or none if no `serve` writes the volume. `lsn` is that of `point`.
-pub fn rewind(ctx: &Context, path: &VolumePath, point: &Point, lsn: Lsn) -> Result<Option<u64>, CliError> {
+/// or none if no `serve` writes the volume.
+pub fn rewind(ctx: &Context, path: &VolumePath, to: &Found) -> Result<Option<(u64, ServerResult)>, CliError> {
     let Some(served) = control::find(|| ctx.open_reader(path))? else { return Ok(None) };
-    let answer = served.ask(match point {
-        Point::Snapshot(name) => json!({ "request": "rewind", "snapshot": name }),
-        _ => json!({ "request": "rewind", "lsn": lsn.0 }),
-    })?;
-    if let Some(why) = answer["trouble"].as_str() {
-        warn(format!("the volume was rewound, but its server is not running: {why}"));
-    }
-    let undo =
-        answer["undo"].as_u64().ok_or_else(|| CliError::new("`quorate serve` did not report how to undo the rewind"));
-    undo.map(Some)
+    let answer = served.ask(rehearsing::request_for("rewind", Some(to)))?;
+    let undo = answer["undo"]
+        .as_u64()
+        .ok_or_else(|| CliError::new("`quorate serve` did not report how to undo the rewind"))?;
+    Ok(Some((undo, server_after("the volume was rewound", &answer))))
 }
 
-/// Has the `serve` that writes the fork `name` at `path` reset it. Returns false if there is none.
-pub fn reset(ctx: &Context, path: &VolumePath, name: &str, at: Option<&Found>) -> Result<bool, CliError> {
-    let Some(served) = control::find(|| ctx.open_reader(path))? else { return Ok(false) };
-    let answer = served.ask(match at.map(|found| &found.point) {
-        Some(Point::Snapshot(snapshot)) => json!({ "request": "reset", "fork": name, "snapshot": snapshot }),
-        _ => json!({ "request": "reset", "fork": name, "lsn": at.map(|found| found.moment.lsn.0) }),
-    })?;
-    if let Some(why) = answer["trouble"].as_str() {
-        warn(format!("the fork was reset, but its server is not running: {why}"));
-    }
-    Ok(true)
+/// Has the `serve` that writes the fork `name` at `path` reset it. Returns none if there is no such process.
+pub fn reset(
+    ctx: &Context,
+    path: &VolumePath,
+    name: &str,
+    at: Option<&Found>,
+) -> Result<Option<ServerResult>, CliError> {
+    let Some(served) = control::find(|| ctx.open_reader(path))? else { return Ok(None) };
+    let mut request = rehearsing::request_for("reset", at);
+    request["fork"] = name.into();
+    Ok(Some(server_after("the fork was reset", &served.ask(request)?)))
+}
+
+fn server_after(step: &str, answer: &Value) -> ServerResult {
+    answer["trouble"]
+        .as_str()
+        .map_or(Ok(()), |why| Err(CliError::new(format!("{step}, but its server is not running as it should: {why}"))))
 }
 
 /// Has the `serve` that writes the volume stop its servers, and give the volume up. Returns the last state, or none if no

@@ -9,6 +9,7 @@ mod site;
 mod sockets;
 mod standby;
 mod status;
+pub mod unserved;
 
 use super::ServeArguments;
 use crate::cli_error::CliError;
@@ -52,14 +53,21 @@ pub fn run(mut ctx: Context, arguments: &ServeArguments) -> Result<(), CliError>
     let stored = settings::read(&ctx, path)?;
     let mut chosen = stored.clone();
     plan::enter_flags(arguments, &mut chosen)?;
+    let kind = plan::engine(&chosen, &ctx.open_reader(path)?.view())?.kind();
+    let inherited =
+        if chosen.get(Setting::User).is_none() { settings::inherited_user(&ctx, path, kind)? } else { None };
+    let enter = |settings: &mut Settings| {
+        inherited.iter().try_for_each(|user| settings.set(Setting::User, user))?;
+        plan::enter_flags(arguments, settings)
+    };
+    enter(&mut chosen)?;
     let has_new_settings = chosen != stored;
     plan::enter_server_flags(arguments, &mut chosen)?;
     ctx.options = ctx.options.cache_bytes(plan::cache(&chosen));
     let mut process = configure(&ctx, arguments, (&stored, &chosen), passed, &messages, inbox)?;
     // Wrong flags, such as a port that is taken, are not stored.
     let mut member = process.join_at_once()?;
-    if has_new_settings && let Err(e) = settings::change(&ctx, path, |settings| plan::enter_flags(arguments, settings))
-    {
+    if has_new_settings && let Err(e) = settings::change(&ctx, path, enter) {
         warn(format!("the options apply to this process only: {}", e.message));
     }
     while let Some(member) = member.take().map_or_else(|| process.stand_by(site.take()), |member| Ok(Some(member)))? {
@@ -170,6 +178,7 @@ impl ServeProcess {
             Ok(driver.run(DriverMessage::Poll, &self.inbox)?)
         };
         let result = drive();
+        crate::cluster::rehearsal::cancel();
         let steps_down = matches!(result, Ok(DriverEnd::NotPrimary | DriverEnd::Switch(_)));
         if steps_down {
             self.ports.close();
@@ -272,7 +281,8 @@ fn configure(
         fork_options: ctx.options.clone(),
     };
     let settings = Arc::new(KnownSettings { stored: stored.clone(), chosen: settings.clone(), is_new: true }.into());
-    let owner = ServeOwner { ctx: ctx.clone(), path, kind, writer, reader, settings, driver: driver.clone() };
+    let given = ServerChoice { bindir: arguments.bindir.clone().map(Into::into), options: arguments.options.clone() };
+    let owner = ServeOwner { ctx: ctx.clone(), path, kind, writer, reader, settings, given, driver: driver.clone() };
     let config = ClusterConfig {
         kind,
         account,

@@ -63,7 +63,11 @@ fn configure(ctx: &Context, kind: &'static ServerKind, arguments: &ServerArgumen
     let stored = settings_of_serve(ctx, kind, arguments);
     // Only root can switch users. A past state needs the same separation from other databases as the current one.
     let stored_user = stored.get(Setting::User).filter(|_| geteuid().is_root());
-    let account = Account::choose(arguments.user.as_deref().or(stored_user), kind.user)?;
+    let user = match arguments.user.as_deref().or(stored_user) {
+        Some(user) => Some(user.into()),
+        None => settings::inherited_user(ctx, &arguments.volume, kind)?,
+    };
+    let account = Account::choose(user.as_deref(), kind.user)?;
     let password = arguments.access.password_file.as_deref().map(Password::read).transpose()?;
     let port = arguments.port.unwrap_or(kind.port);
     // The server of a killed command may still have the port.

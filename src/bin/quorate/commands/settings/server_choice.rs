@@ -4,10 +4,35 @@ use super::words::{join, split};
 use super::{Setting, Settings};
 use crate::cli_error::CliError;
 use crate::cluster::config::ServerChoice;
+use crate::cluster::server::kinds::ServerKind;
+use crate::cluster::server::recorded::ServerRecord;
+use crate::context::{Context, note};
 use crate::input::engine::Engine;
+use crate::input::volume_path::VolumePath;
+use quorate::{Placement, ReadTxn};
 
 /// The choice with which the server last became ready: the directory or an empty word, and then the options. Users cannot set it.
 const PROVEN: &str = "server-started-with";
+
+/// The OS user of the server on the volume that this state comes from, unless that is the usual one. Only root can switch users.
+pub fn inherited_user(ctx: &Context, path: &VolumePath, kind: &ServerKind) -> Result<Option<String>, CliError> {
+    if !rustix::process::geteuid().is_root() {
+        return Ok(None);
+    }
+    let reader = ctx.open_state(path)?;
+    let user = match ServerRecord::read(&ReadTxn::of(reader.view())?, kind)? {
+        // The user has removed the setting.
+        Some(record) if record.is_stored && record.volume == reader.own_health().volume.to_string() => None,
+        Some(record) => record.user,
+        // An earlier release has recorded nothing.
+        None if reader.is_fork() => {
+            let parent = VolumePath(Placement::new(path.0.paths().iter().filter_map(|az| az.ancestors().nth(2))));
+            super::read(ctx, &parent)?.get(Setting::User).map(String::from)
+        }
+        None => None,
+    };
+    Ok(user.inspect(|user| note(format!("the server runs as the OS user {user}, as it did on these files before"))))
+}
 
 impl Settings {
     pub fn engine(&self) -> Option<Engine> {

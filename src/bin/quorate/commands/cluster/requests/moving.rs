@@ -1,14 +1,15 @@
 //! The commands `cluster import` and `cluster upgrade`.
 
-use super::ask;
+use super::{ask, rehearse};
 use crate::cli_error::CliError;
 use crate::cluster::config::ServerChoice;
 use crate::cluster::error::ClusterError;
 use crate::cluster::import::{DatabaseImport, ImportSource};
-use crate::cluster::server::account::Account;
+use crate::cluster::rehearsal::{ImportedFiles, PlannedStep, Rehearsal};
 use crate::cluster::server::options::merged;
 use crate::cluster::server::site::Site;
-use crate::commands::cluster::ImportDatabaseArguments;
+use crate::commands::cluster::{ImportDatabaseArguments, RehearsalArguments, print_unchanged};
+use crate::commands::serve::config_without_serve;
 use crate::commands::settings::{self, Setting};
 use crate::commands::ties;
 use crate::context::{self, Context, warn};
@@ -19,16 +20,19 @@ use std::ffi::OsString;
 use std::path::Path;
 
 pub fn import(ctx: &Context, arguments: &ImportDatabaseArguments) -> Result<(), CliError> {
-    let ImportDatabaseArguments { volume, source, user, bindir } = arguments;
+    let ImportDatabaseArguments { volume, source, user, bindir, rehearsal: flags } = arguments;
     let source = ImportSource::parse(source)?;
     let kind = source.kind();
-    let stored = settings::read(ctx, volume)?;
-    let account = Account::choose(user.as_deref().or(stored.get(Setting::User)), kind.user)?;
-    let bindir = bindir.clone().or(stored.server_choice().bindir);
+    let mut planned = settings::read(ctx, volume)?;
+    let bindir = bindir.clone().or(planned.server_choice().bindir);
+    planned.set_server_choice(&ServerChoice { bindir: bindir.clone(), ..planned.server_choice() })?;
+    user.iter().try_for_each(|user| planned.set(Setting::User, user))?;
+    let config = &config_without_serve(ctx, volume, kind.engine, &planned)?;
+    let account = &config.account;
     let is_stopped = &crate::signals::stop_flag()?;
     let writer = ctx.open_writer(volume)?;
     let store = Store::over(writer.clone())?;
-    let site = Site::mount(&store, &account)?;
+    let site = Site::mount(&store, account)?;
     let store_options = &|options: Vec<OsString>| {
         let changed = settings::change(ctx, volume, |settings| {
             let options = merged(&options, &settings.server_choice().options);
@@ -38,13 +42,36 @@ pub fn import(ctx: &Context, arguments: &ImportDatabaseArguments) -> Result<(), 
         });
         changed.map(drop).map_err(|e| ClusterError::new(e.message))
     };
-    let bindir = bindir.as_deref();
-    let imported = DatabaseImport { store: &store, site: &site, account: &account, bindir, is_stopped, store_options }
-        .run(&source);
-    let imported = imported.and(site.unmount());
+    let identity = writer.own_health().volume.to_string();
+    let rehearsal = |files: ImportedFiles<'_>| {
+        let fork = &|options: &_| writer.scratch_fork(None, options);
+        let rehearsal =
+            Rehearsal { config, volume: &identity, step: PlannedStep::Import(files), fork, present: None, is_stopped };
+        rehearsal
+            .run()
+            .map_err(|e| ClusterError::new(format!("the rehearsal failed: {e}. To import anyway, pass --no-rehearsal")))
+    };
+    let import = DatabaseImport {
+        store: &store,
+        site: &site,
+        account,
+        bindir: bindir.as_deref(),
+        is_stopped,
+        store_options,
+        kind,
+        rehearsal: if flags.no_rehearsal { None } else { Some(&rehearsal) },
+        is_dry_run: flags.dry_run,
+    };
+    let imported = import.run(&source).and(site.unmount());
     drop(store);
     context::close(writer);
     imported?;
+    if flags.dry_run {
+        if !flags.no_rehearsal {
+            super::rehearsing::report(None, *flags);
+        }
+        return print_unchanged(ctx);
+    }
     let text = format!(
         "{} was imported. Keep the old server stopped, and run `quorate serve {}`",
         kind.name,
@@ -53,10 +80,19 @@ pub fn import(ctx: &Context, arguments: &ImportDatabaseArguments) -> Result<(), 
     ctx.print(json!({ "imported": kind.directory }), text)
 }
 
-pub fn upgrade(ctx: &Context, volume: &VolumePath, bindir: Option<&Path>) -> Result<(), CliError> {
+pub fn upgrade(
+    ctx: &Context,
+    volume: &VolumePath,
+    bindir: Option<&Path>,
+    flags: RehearsalArguments,
+) -> Result<(), CliError> {
     let bindir = bindir.map(std::path::absolute).transpose().map_err(|e| CliError::usage(format!("--bindir: {e}")))?;
     let request = |name| json!({ "request": name, "bindir": bindir.as_ref().map(|path| path.to_string_lossy()) });
     let version = ask(ctx, volume, request("check_upgrade"))?["version"].clone();
+    rehearse(ctx, volume, &request("upgrade"), flags)?;
+    if flags.dry_run {
+        return print_unchanged(ctx);
+    }
     let peers = ties::peers(ctx, volume);
     // It is stored first. After a kill the next writer tries these programs and then the former ones, and one of them fits.
     settings::change(ctx, volume, |settings| {

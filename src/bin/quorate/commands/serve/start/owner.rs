@@ -28,6 +28,8 @@ pub struct ServeOwner {
     pub writer: SocketAddr,
     pub reader: Option<SocketAddr>,
     pub settings: Arc<Mutex<KnownSettings>>,
+    /// The programs and options among the flags.
+    pub given: ServerChoice,
     pub driver: Sender<DriverMessage>,
 }
 
@@ -135,7 +137,8 @@ impl ClusterOwner for ServeOwner {
         let wanted = known.chosen.server_choice();
         let stored = known.stored.server_choice();
         let fallback = known.stored.proven_choice().filter(|_| !known.is_new || wanted == stored);
-        StartPlan { wanted, fallback, stored }
+        let given = if known.is_new { self.given.clone() } else { ServerChoice::default() };
+        StartPlan { wanted, fallback, stored, proven: known.stored.proven_choice(), given }
     }
 
     fn keep_choice(&self, plan: &StartPlan, running: &ServerChoice) -> Result<(), String> {

@@ -47,7 +47,7 @@ impl<'a> StandbySite<'a> {
         let source: StatusSource = Arc::new(move || read.lock().clone());
         let services = Services::start(&owner.ctx, &owner.path, None, source.clone())?;
         let logins = process.logins.clone();
-        let answer = move |request: &_| requests::answer_at_standby(&source, &logins, request);
+        let answer = move |request: &_, _: &dyn Fn() -> bool| requests::answer_at_standby(&source, &logins, request);
         let control = ControlSocket::open(&process.volume, NO_EPOCH, answer);
         let control = control.inspect_err(|e| warn(format!("commands cannot reach this process: {e}"))).ok();
         Ok(StandbySite {

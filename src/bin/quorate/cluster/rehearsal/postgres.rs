@@ -1,0 +1,144 @@
+//! Surveys the roles, databases and libraries of a PostgreSQL.
+
+use super::SurveyedServer;
+use super::survey::{LOGINS_MAX, Survey, SurveyedAccount};
+use crate::cluster::collations::DATABASES;
+use crate::cluster::error::ClusterError;
+use crate::cluster::login::admission::{Role, Rules};
+use crate::cluster::login::hba;
+use crate::cluster::login::password::random_secret;
+use crate::cluster::server::child::{output, output_unless};
+use serde_json::Value;
+use std::process::Command;
+
+/// A line of JSON for each role that may log in.
+const ROLES: &str = "SET statement_timeout = 0; SET client_encoding = 'UTF8';
+    SELECT to_jsonb(role) FROM (SELECT rolname AS name, rolreplication AS replicates, left(rolpassword, 3) AS password,
+        sha256(convert_to(rolpassword, 'UTF8')) AS secret, NOT rolcanlogin OR rolvaliduntil < now() OR rolconnlimit = 0 AND NOT rolsuper AS is_locked,
+        oid <> 10 AND oid IN (SELECT usesysid FROM pg_stat_activity) AS is_in_use,
+        ARRAY(SELECT datname FROM pg_database d WHERE datallowconn AND datconnlimit NOT IN (0, -2)
+            AND has_database_privilege(r.oid, d.oid, 'CONNECT') ORDER BY datdba <> r.oid, d.oid DESC) AS databases,
+        ARRAY(WITH RECURSIVE granted (id) AS (SELECT r.oid UNION SELECT roleid FROM pg_auth_members JOIN granted ON member = id)
+            SELECT pg_get_userbyid(id) FROM granted) AS groups
+    FROM pg_authid r WHERE rolname !~ '^(pg|quorate)_' AND (rolcanlogin OR rolpassword IS NOT NULL) ORDER BY oid) role";
+/// Prints a JSON object with the error of each library that cannot be loaded. Some refuse to be loaded late, which is no fault.
+const LIBRARIES: &str = "DO $$ DECLARE library text; failed jsonb = '{}'; BEGIN
+        FOR library IN SELECT DISTINCT probin FROM pg_proc WHERE probin IS NOT NULL AND oid >= 16384 LOOP
+            BEGIN EXECUTE format('LOAD %L', library);
+            EXCEPTION WHEN OTHERS THEN
+                IF SQLERRM !~ 'preload' THEN failed = failed || jsonb_build_object(library, SQLERRM); END IF;
+            END;
+        END LOOP;
+        PERFORM set_config('quorate.failed', failed::text, false);
+    END $$; SHOW quorate.failed";
+
+fn parse(json: &str) -> Result<Value, ClusterError> {
+    serde_json::from_str(json).map_err(|e| ClusterError::new(format!("PostgreSQL's answer cannot be read: {e}")))
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_default().into()
+}
+
+fn texts(list: &Value) -> Vec<String> {
+    list.as_array().into_iter().flatten().map(text).collect()
+}
+
+fn roles(server: &SurveyedServer<'_>) -> Result<Vec<(Role, SurveyedAccount)>, ClusterError> {
+    let read = |line| {
+        let row = parse(line)?;
+        let role = Role {
+            name: text(&row["name"]),
+            groups: texts(&row["groups"]),
+            databases: texts(&row["databases"]),
+            replicates: row["replicates"] == true,
+            has_password: !row["password"].is_null(),
+            has_md5_password: row["password"] == "md5",
+        };
+        let refusal = (row["is_locked"] == true).then(|| "is locked or has expired".into());
+        Ok((role, SurveyedAccount { secret: text(&row["secret"]), is_in_use: row["is_in_use"] == true, refusal }))
+    };
+    server.sql(ROLES)?.lines().map(read).collect()
+}
+
+pub fn survey(server: &SurveyedServer<'_>, endpoint: Option<u16>) -> Result<Survey, ClusterError> {
+    let mut survey = Survey::default();
+    let rules = Rules::parse(&server.logins.user_rules());
+    let mut logins = Vec::new();
+    for (role, mut account) in roles(server)? {
+        account.refusal = account.refusal.or_else(|| rules.refusal_at_endpoints(&role));
+        if let Some(database) = rules.database_for_password(&role).filter(|_| account.refusal.is_none()) {
+            logins.push((role.name.clone(), database.to_owned()));
+        }
+        survey.accounts.insert(role.name, account);
+    }
+    for database in texts(&parse(&server.sql(&format!("SELECT json_agg(datname) FROM ({DATABASES}) d"))?)?) {
+        match server.logins.sql_in(&server.server.launch, &database, LIBRARIES, server.is_stopped) {
+            Ok(failed) => {
+                for (library, why) in parse(&failed)?.as_object().into_iter().flatten() {
+                    let why = format!("is needed by the database {database}, so install it ({})", text(why));
+                    survey.failures.insert(format!("the library {library}"), why);
+                }
+            }
+            Err(e) => _ = survey.failures.insert(format!("the database {database}"), format!("cannot be opened: {e}")),
+        }
+    }
+    if server.sql("SELECT pg_is_in_recovery()")? == "t" {
+        survey.failures.insert("the server".into(), "takes no writes because of the file standby.signal".into());
+    } else if let Some(port) = endpoint {
+        let password = replace_passwords(server)?;
+        for (role, database) in logins.iter().take(LOGINS_MAX) {
+            if let Err(e) = log_in(server, port, role, &password, database) {
+                survey.failures.insert(format!("the account {role}"), format!("cannot log in: {e}"));
+            }
+        }
+    }
+    Ok(survey)
+}
+
+/// The roles that got into an imported server under its own `pg_hba.conf`.
+pub fn survey_of_source(server: &SurveyedServer<'_>, rules: &[u8]) -> Result<Survey, ClusterError> {
+    let rules = Rules::parse(&hba::from_bytes(rules));
+    let mut roles = roles(server)?;
+    roles.retain(|(role, _)| {
+        rules.admits_directly(role, || output(Command::new("id").args(["--", &role.name])).is_ok())
+    });
+    Ok(Survey {
+        accounts: roles.into_iter().map(|(role, account)| (role.name, account)).collect(),
+        ..Survey::default()
+    })
+}
+
+/// Fails unless the server's log reaches this position of its source.
+pub fn check_position(server: &SurveyedServer<'_>, position: &str) -> Result<(), ClusterError> {
+    match &*server.sql(&format!("SELECT pg_current_wal_insert_lsn() >= '{position}'"))? {
+        "t" => Ok(()),
+        _ => Err(ClusterError::new(format!("the copy lacks the old server's commits up to {position}"))),
+    }
+}
+
+/// Gives all roles that have a password the same new one. A SCRAM hash does not depend on the role's name.
+fn replace_passwords(server: &SurveyedServer<'_>) -> Result<String, ClusterError> {
+    let password = random_secret()?;
+    let sql = format!(
+        "SET password_encryption = 'scram-sha-256'; ALTER ROLE CURRENT_USER PASSWORD '{password}';
+        UPDATE pg_authid SET rolpassword = (SELECT rolpassword FROM pg_authid WHERE rolname = current_user)
+        WHERE rolpassword IS NOT NULL"
+    );
+    server.logins.sql_in(&server.server.launch, "postgres", &sql, server.is_stopped)?;
+    Ok(password)
+}
+
+fn log_in(
+    server: &SurveyedServer<'_>,
+    port: u16,
+    role: &str,
+    password: &str,
+    database: &str,
+) -> Result<(), ClusterError> {
+    let mut psql = server.server.launch.psql()?;
+    psql.envs([("PGUSER", role), ("PGPASSWORD", password), ("PGDATABASE", database), ("PGCONNECT_TIMEOUT", "60")]);
+    psql.args(["-h", "127.0.0.1", "-p", &port.to_string(), "-c", "SELECT"]);
+    let without_address = |e: ClusterError| ClusterError::new(e.message.rsplit("failed: ").next().unwrap_or_default());
+    output_unless(&mut psql, server.is_stopped).map(drop).map_err(without_address)
+}

@@ -1,0 +1,206 @@
+"""Each planned step is tried on a fork before the server stops, and a state brings its programs, OS user and options along."""
+
+import os
+import shutil
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from cluster import PASSWORD
+from common import PATIENCE, POSTGRES_18, QUORATE, free_port, run, until
+from test_changes import settings
+from test_cluster import SMALL, conditions
+from test_history import warnings
+from test_moving import ImportCase
+from test_server_life import BINDIR
+
+
+class RehearsalCase(ImportCase):
+    def refusal(self, serve, *command):
+        """Returns the error of a step that must leave the server and the settings alone."""
+        before = serve.status()["server_pid"], settings(serve.volume)
+        error = run(QUORATE, *command, status=1)
+        self.assertIn("--no-rehearsal", error)
+        self.assertEqual((serve.status()["server_pid"], settings(serve.volume)), before)
+        return error
+
+    def own_library(self):
+        library = self.dir / "own.so"
+        shutil.copy(BINDIR.parent / "lib/autoinc.so", library)
+        return library
+
+
+class Steps(RehearsalCase):
+    def test_a_restart_that_would_fail_or_lock_out_is_refused(self):
+        logs = self.open_directory("logs")
+        outside = ["--archive_mode=on", f"--archive_command=pwd -P >>{logs}/archivers; false", f"--external_pid_file={logs}/pid"]
+        serve = self.serve(self.served_volume(), "postgres", *SMALL, *outside)
+        restart = "cluster", "restart", serve.volume
+        serve.sql("CREATE ROLE app LOGIN PASSWORD 'x'; CREATE ROLE unused LOGIN; SELECT pg_switch_wal()")
+        self.assertIn("no_such_library", self.refusal(serve, *restart, *SMALL, "--shared_preload_libraries=no_such_library"))
+        rules = Path(serve.facts["data"]) / "pg_hba.conf"
+        good = rules.read_text()
+        rules.write_text("host all postgres all scram-sha-256\n")
+        error = self.refusal(serve, *restart)
+        self.assertTrue("account app has no rule" in error and "unused" not in error, error)
+        rules.write_text(good)
+        self.assertIn("rehearsal succeeded", warnings(*restart, "--dry-run"))
+        self.assertEqual([serve.status()["server_pid"], int((logs / "pid").read_text())], [serve.facts["pid"]] * 2)
+        self.assertEqual(set((logs / "archivers").read_text().split()), {str(rules.parent.resolve())})
+        serve.connect(user="app", password="x", dbname="postgres").close()
+
+    @pytest.mark.long
+    def test_a_rewind_names_the_accounts_and_libraries_that_it_would_break_and_brings_the_options_back(self):
+        library = self.own_library()
+        serve = self.serve(self.served_volume(), "postgres", *SMALL, "--max_prepared_transactions=5")
+        rewind = "backtrack", serve.volume, "--to", "then"
+        serve.sql(f"CREATE ROLE rotated LOGIN PASSWORD 'x'; CREATE FUNCTION autoinc() RETURNS trigger LANGUAGE c AS '{library}'")
+        serve.sql("CREATE ROLE broken LOGIN PASSWORD 'x'; ALTER ROLE broken SET session_preload_libraries = gone")
+        serve.sql("BEGIN; CREATE TABLE t AS SELECT 7; PREPARE TRANSACTION 'p'")
+        run(QUORATE, "snapshot", serve.volume, "then")
+        serve.sql("ROLLBACK PREPARED 'p'; ALTER ROLE rotated PASSWORD 'y'; CREATE ROLE newer LOGIN PASSWORD 'x'")
+        serve.sql("DROP FUNCTION autoinc; ALTER ROLE broken RESET ALL")
+        library.unlink()
+        run(QUORATE, "cluster", "restart", serve.volume, "--", "--shared_buffers=40MB")
+        error = self.refusal(serve, *rewind)
+        for fault in "rotated has an earlier password", "newer does not exist", "broken cannot log in", f"library {library}":
+            self.assertIn(fault, error)
+        self.stop(serve)
+        self.assertIn(f"library {library}", run(QUORATE, *rewind, "--dry-run", status=1))
+        run(QUORATE, *rewind, "--no-rehearsal")
+        self.assertEqual(self.serve(serve.volume).sql("COMMIT PREPARED 'p'; TABLE t; SHOW shared_buffers"), "7\n40MB")
+
+    def check_options(self, engine, plugin, use, fault):
+        serve = self.serve(self.served_volume(engine), engine, "--", plugin)
+        restart = "cluster", "restart", serve.volume, "--"
+        serve.sql(f"CREATE USER app@localhost IDENTIFIED BY '{PASSWORD}'; CREATE DATABASE d; {use}")
+        error = self.refusal(serve, *restart, "--skip-name-resolve", "--plugin-load-add=nothing.so")
+        for part in "'app'@'localhost'", "nothing.so", fault:
+            self.assertIn(part, error)
+        self.assertIn("'app' cannot log in", self.refusal(serve, *restart, plugin, "--init-connect=nonsense"))
+        self.assertIn("no-such", self.refusal(serve, *restart, "--no-such=1"))
+        run(QUORATE, *restart, plugin, "--max-connections=77")
+        self.assertEqual(run(*serve.client(), "-uapp", "-eSELECT @@max_connections", env=serve.environment), "77")
+
+    @pytest.mark.long
+    def test_options_of_mariadb(self):
+        self.check_options("mariadb", "--plugin-load-add=ha_archive", "CREATE TABLE d.t (n INT) ENGINE ARCHIVE", "table d.t")
+
+    @pytest.mark.long
+    def test_options_of_mysql(self):
+        use = "CREATE USER other IDENTIFIED WITH mysql_no_login"
+        self.check_options("mysql", "--plugin-load-add=mysql_no_login.so", use, "plugin mysql_no_login")
+
+    @pytest.mark.long
+    def test_a_candidate_finds_a_missing_library_and_gets_no_hand_over(self):
+        library = self.own_library()
+        first = self.serve(self.served_volume(), "postgres", *SMALL, f"--shared_preload_libraries={library}")
+        library.unlink()
+        self.serve(first.volume)
+        until(lambda: str(library) in conditions(first.volume).get("fail_over_blocked", ""), first.log)
+        self.assertIn(str(library), run(QUORATE, "hand-over", first.volume, status=1))
+        self.assertEqual(first.status()["server_pid"], first.facts["pid"])
+
+
+class States(RehearsalCase):
+    @pytest.mark.long
+    def test_a_fork_takes_the_os_user_and_the_programs_of_its_state(self):
+        volume, port = self.served_volume(), free_port()
+        parent = self.serve(volume, "postgres", "--user", "nobody", *SMALL)
+        old = parent.sql("SHOW server_version")
+        run(QUORATE, "fork", volume, "trial")
+        fork = self.serve(volume, "postgres", "--fork", "trial", "--port", port)
+        self.assertEqual(Path(f"/proc/{fork.facts['pid']}").owner(), "nobody")
+        run(QUORATE, "cluster", "upgrade", volume, "--fork", "trial", "--bindir", POSTGRES_18)
+        run(QUORATE, "clone", volume, self.dir / "clone", "--fork", "trial")
+        clone = self.serve(str(self.dir / "clone"))
+        self.assertEqual((clone.sql("SHOW server_version")[:2], Path(f"/proc/{clone.facts['pid']}").owner()), ("18", "nobody"))
+        fork.sql("CREATE ROLE app LOGIN PASSWORD 'x'")
+        with closing(fork.connect(user="app", password="x", dbname="postgres")):
+            self.assertIn("app does not exist", run(QUORATE, "fork", volume, "trial", "--reset", status=1))
+        run(QUORATE, "fork", volume, "trial", "--reset")
+        self.assertEqual(fork.sql("SHOW server_version"), old)
+
+    @pytest.mark.long
+    def test_mariadb_upgrades_older_files_and_refuses_newer_ones(self):
+        serve = self.serve(self.served_volume("mariadb"), "mariadb")
+        record = next(Path(serve.facts["data"]).glob("*_upgrade_info"))
+        present = record.read_text()
+        record.write_text("99.1.2-MariaDB")
+        self.assertIn("MariaDB 99.1", self.refusal(serve, "cluster", "restart", serve.volume))
+        record.write_text("10.5.2-MariaDB")
+        run(QUORATE, "cluster", "restart", serve.volume)
+        self.assertEqual(record.read_text()[:7], present[:7], serve.log())
+        self.assertEqual((serve.sql("SELECT 1"), "indexes_outdated" in conditions(serve.volume)), ("1", False))
+
+    @pytest.mark.long
+    def test_a_server_without_endpoints_rebuilds_and_reports_indexes(self):
+        outdate = "UPDATE pg_collation SET collversion = '1' WHERE collname = 'en-x-icu'"
+        self.old_postgres().cursor().execute(f'CREATE TABLE w (s text COLLATE "en-x-icu" PRIMARY KEY); {outdate}')
+        self.control("stop")
+        volume, port = self.volume(), free_port()
+        run(QUORATE, "cluster", "import", volume, self.data)
+        server = self.start("postgres", volume, "--port", port)
+        self.assertIn("rebuilding indexes in postgres", server.log())
+        self.assertNotIn("indexes_outdated", conditions(volume))
+        run("psql", "-h127.0.0.1", f"-p{port}", "-Upostgres", "-c", outdate, env=os.environ | {"PGPASSWORD": PASSWORD})
+        Path(server.facts["data"], "quorate.libraries").write_text("libicuuc.so.1")
+        self.stop(server)
+        self.start("postgres", volume, "--port", port)
+        self.assertIn("public.w_pkey", conditions(volume)["indexes_outdated"])
+
+
+class Imports(RehearsalCase):
+    @pytest.mark.long
+    def test_a_running_postgres_is_not_asked_to_stop_before_all_is_well(self):
+        cursor, volume, rules = self.old_postgres().cursor(), self.volume(), self.etc / "pg_hba.conf"
+        command = QUORATE, "cluster", "import", volume, f"postgresql://postgres@127.0.0.1:{self.port}"
+        environment, good = os.environ | {"PGPASSWORD": PASSWORD}, rules.read_text()
+
+        def check(*faults):
+            error = run(*command, env=environment, status=1)
+            self.assertTrue(all(fault in error for fault in faults) and "Shut down" not in error, error)
+
+        check("unlogged tables")
+        cursor.execute("ALTER TABLE u SET LOGGED; CREATE ROLE nobody LOGIN; CREATE ROLE unused LOGIN")
+        rules.write_text(f"{good}host all all samenet md5\nhost all all .example.org md5\n")
+        check("samenet", ".example.org")
+        rules.write_text(f"local all all peer\n{good}")
+        check("failed: the account nobody has no password", "give it one. To import")
+        cursor.execute("ALTER ROLE nobody PASSWORD 'x'")
+        run(*command, "--dry-run", env=environment)
+        self.assertEqual(run(QUORATE, "--json", "ls", volume), "")
+        importer = self.follow(volume)
+        rules.write_text(good)
+        until(lambda: importer.log().count("Shut down") == 2, importer.log)
+        self.control("stop")
+        self.assertEqual(importer.wait(PATIENCE), 0, importer.log())
+        served = Path(self.serve_import(volume).facts["data"], "pg_hba.conf").read_text()
+        self.assertEqual(*([line for line in text.splitlines() if line[:1].isalpha()] for text in (served, good)))
+
+    def check_accounts(self, engine, first):
+        start, client, source = self.old_mysql(engine, "--skip-name-resolve")
+        old, volume = start(), self.volume()
+        run(*client, f"{first}; CREATE USER app@localhost IDENTIFIED BY '{PASSWORD}'; CREATE USER open@'%'; CREATE DATABASE sbtest")
+        load = ["sysbench", "oltp_write_only", f"--mysql-socket={source[0]}/s", "--mysql-user=root", "--time=0"]
+        run(*load, "prepare")
+        self.spawn(volume, engine, [*load, "run"])
+        command = QUORATE, "cluster", "import", volume, *source
+        error = run(*command, status=1)
+        self.assertTrue("'app'@'localhost'" in error and "'open'@'%' has no password" in error and "Shut down" not in error, error)
+        run(*client, "RENAME USER app@localhost TO app@'127.0.0.1'; DROP USER open")
+        importer = self.spawn(volume, engine, command)
+        until(lambda: "Shut down" in importer.log() or importer.poll() is not None)
+        self.stop(old)
+        self.assertEqual(importer.wait(PATIENCE), 0, importer.log())
+        serve = self.serve(volume, engine)
+        self.assertEqual(run(*serve.client(), "-uapp", "-eSELECT @@innodb_flush_log_at_trx_commit", env=serve.environment), "1")
+        self.assertEqual(serve.sql("SELECT COUNT(*) FROM sbtest.sbtest1"), "10000")
+
+    @pytest.mark.long
+    def test_a_busy_mariadb_with_accounts_that_would_be_locked_out(self):
+        self.check_accounts("mariadb", "DO 1")
+
+    @pytest.mark.long
+    def test_a_busy_mysql_with_accounts_that_would_be_locked_out(self):
+        self.check_accounts("mysql", "SET PERSIST innodb_flush_log_at_trx_commit = 0")
