@@ -92,7 +92,7 @@ impl TortureRound<'_> {
     pub fn lists_of_copy(&mut self, volume: &OsStr) -> Result<Lists, Halt> {
         self.persist("a read of a copy", |round| {
             if let Some(cluster) = round.cluster() {
-                return round.lists_of_served_copy(&cluster, volume);
+                return round.lists_of_served_copy(&cluster, volume, true);
             }
             let mut command = round.processes.launch.command();
             command.args(["torture-node", "--open"]).arg(volume);

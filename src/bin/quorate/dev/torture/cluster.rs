@@ -3,6 +3,7 @@
 //! `sessions` has the clients, `steps` the faults and operations that only a cluster has, and `checks` its part of the laws.
 
 mod checks;
+pub mod moving;
 #[cfg(feature = "serve")]
 mod peers;
 mod sessions;

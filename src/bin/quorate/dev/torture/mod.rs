@@ -215,6 +215,10 @@ fn repertoire(arguments: &TortureArguments) -> Result<(Repertoire, Vec<String>),
     untried.extend((!can_encrypt).then(|| "keys, which need the feature `encrypt`".into()));
     untried.extend((!can_sql && cluster.is_none()).then(|| "SQLite, which needs the feature `sqlite`".into()));
     operations.retain(|operation| can_encrypt || !matches!(operation, Operation::AddKey | Operation::ReplaceKey));
+    if operations.contains(&Operation::MajorUpgrade) && !cluster::moving::has_newer_version() {
+        untried.push("major upgrades, which need a newer PostgreSQL later in PATH".into());
+        operations.retain(|operation| *operation != Operation::MajorUpgrade);
+    }
     let can_mount = can_mount.is_ok();
     Ok((Repertoire { faults, operations, cluster, can_encrypt, can_sql, can_mount, can_fuse: fuse.is_ok() }, untried))
 }

@@ -48,7 +48,9 @@ impl TortureRound<'_> {
         let done = match operation {
             Operation::HandOver => self.insist(&["hand-over".into(), self.volume()]).map(drop),
             Operation::Compact => self.insist(&["compact".into(), self.volume()]).map(drop),
-            Operation::Rewind => self.rewind(),
+            Operation::Rewind => self.rewind(false),
+            Operation::MajorUpgrade => self.rewind(true),
+            Operation::Import => self.import(),
             Operation::AddKey => self.change_keys(true),
             Operation::ReplaceKey => self.change_keys(false),
             Operation::Clone => self.copy("clone", self.volume(), self.now()),
@@ -90,10 +92,11 @@ impl TortureRound<'_> {
     }
 
     /// Goes back to a snapshot or a commit while ballast is written. The lists must be exactly as they were.
-    fn rewind(&mut self) -> Result<(), Halt> {
-        let jolt = self.jolt.take();
+    /// With `upgrades` the server gets a new major version in between.
+    fn rewind(&mut self, upgrades: bool) -> Result<(), Halt> {
+        let mut jolt = self.jolt.take();
         let (before, lsn) = self.audit()?;
-        let by_snapshot = !self.features().window || self.random.index(2) == 0;
+        let by_snapshot = upgrades || !self.features().window || self.random.index(2) == 0;
         let point = match by_snapshot {
             true => self.persist("`quorate snapshot`", |round| {
                 // A command that has failed may have taken its name all the same.
@@ -103,6 +106,10 @@ impl TortureRound<'_> {
             false => lsn.to_string().into(),
         };
         self.resume_clients();
+        if upgrades {
+            self.jolt = jolt.take();
+            self.upgrade_major_version()?;
+        }
         self.work(200..1200)?;
         self.audit()?;
         self.jolt = jolt;

@@ -58,6 +58,8 @@ pub enum Operation {
     Recode,
     Reset,
     ShortRuns,
+    Import,
+    MajorUpgrade,
 }
 
 /// A kill in the middle of an operation's command.
@@ -172,7 +174,8 @@ impl Operation {
         match self {
             Compact | Rewind | Clone | Fork => true,
             AddKey | ReplaceKey | ThreeSlots | ShortRuns => features.cluster.is_none(),
-            Restart | Upgrade | Readers => features.cluster.is_some(),
+            Restart | Upgrade | Readers | Import => features.cluster.is_some(),
+            MajorUpgrade => features.cluster == Some(Engine::Postgres),
             Recode => features.cold != Cold::Off,
             Reset => features.forks,
             Sleep => features.sleeps,

@@ -323,7 +323,14 @@ impl<'t> TortureRound<'t> {
         let text = arguments.join(" ".as_ref()).display().to_string();
         let mut child = TiedChild(command.spawn().map_err(|e| CliError::new(format!("cannot start a command: {e}")))?);
         if let Some(jolt) = jolt {
-            self.work(0..150)?;
+            // A planned step of a cluster begins with a rehearsal, and the kill should also meet the step itself.
+            let has_rehearsal = self.cluster().is_some() && (arguments[0] == "cluster" || arguments[0] == "backtrack");
+            let millis = match arguments.get(1).and_then(|word| word.to_str()).filter(|_| has_rehearsal) {
+                Some("upgrade") => 20_000,
+                None | Some("status") => 150,
+                Some(_) => 3000,
+            };
+            self.work(0..millis)?;
             match jolt {
                 Jolt::Command => child.0.kill().map_err(CliError::new)?,
                 Jolt::Writer => {

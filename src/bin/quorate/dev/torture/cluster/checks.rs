@@ -87,7 +87,12 @@ impl TortureRound<'_> {
     }
 
     /// Runs a `serve` on a volume that no other process writes, reads the list, and stops it.
-    pub fn lists_of_served_copy(&mut self, cluster: &Arc<TortureCluster>, volume: &OsStr) -> TortureAttempt<Lists> {
+    pub fn lists_of_served_copy(
+        &mut self,
+        cluster: &Arc<TortureCluster>,
+        volume: &OsStr,
+        runs_job: bool,
+    ) -> TortureAttempt<Lists> {
         let mut command = self.processes.launch.command();
         cluster.serve(&mut command, volume, Some(cluster.copy_port));
         let mut serve = self.processes.launch.start(AUDITOR, command, None)?.child;
@@ -96,7 +101,9 @@ impl TortureRound<'_> {
             None => Ok(round.lists_at(cluster, cluster.copy_port)?.map(Ok)),
         })?;
         if lists.is_ok() {
-            self.run_job_of_copy(cluster, AUDITOR)?;
+            if runs_job {
+                self.run_job_of_copy(cluster, AUDITOR)?;
+            }
             rustix::process::kill_process(Pid::from_child(&serve.0), Signal::TERM).map_err(CliError::new)?;
         }
         self.persist("the end of a copy's `serve`", |_| {
