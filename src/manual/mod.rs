@@ -40,6 +40,7 @@ modules! {
     mount
     cluster
     moving
+    rehearsals
     server_history
     endpoints
     replicas

@@ -72,11 +72,11 @@ pub fn copy(
     let options = take_over(import.account, &programs, kind.engine, data, server.and_then(|lock| lock.pid));
     let mut copier = Copier::start(import.account, data, &import.data())?;
     if server.is_some() {
-        rehearse_while_running(import, &mut copier, &options)?;
+        let rehearsal = rehearse_while_running(import, &mut copier, &options)?;
         if import.is_dry_run {
             return Ok(options);
         }
-        follow(&mut copier, &locks, import.is_stopped)?;
+        follow(&mut copier, &locks, rehearsal, import.is_stopped)?;
         // A table may have been made meanwhile.
         check_complete(data, kind.engine)?;
     }
@@ -87,18 +87,20 @@ pub fn copy(
 }
 
 /// A server may fail on files that were copied at a bad moment. A fault counts if it comes twice in a row, or three tries fail.
+/// Returns the time of the last one.
 fn rehearse_while_running(
     import: &DatabaseImport<'_>,
     copier: &mut Copier,
     options: &[OsString],
-) -> Result<(), ClusterError> {
+) -> Result<Duration, ClusterError> {
     copier.pass(CopyPass::Live, import.is_stopped)?;
     let mut failures = Vec::new();
     loop {
         copier.pass(CopyPass::Live, import.is_stopped)?;
+        let begun = Instant::now();
         match import.rehearse(options, SourceState::Writing) {
             Err(e) if failures.len() < 2 && failures.last() != Some(&e.message) => failures.push(e.message),
-            result => return result,
+            result => return result.map(|()| begun.elapsed()),
         }
     }
 }
@@ -114,8 +116,13 @@ pub fn untie(import: &DatabaseImport<'_>) -> Result<(), ClusterError> {
     Ok(())
 }
 
-/// Returns once the server has stopped cleanly, and has stayed down.
-fn follow(copier: &mut Copier, locks: &ServerLocks<'_>, is_stopped: &dyn Fn() -> bool) -> Result<(), ClusterError> {
+/// Returns once the server has stopped cleanly, and has stayed down. `rehearsal` is the time that one takes.
+fn follow(
+    copier: &mut Copier,
+    locks: &ServerLocks<'_>,
+    rehearsal: Duration,
+    is_stopped: &dyn Fn() -> bool,
+) -> Result<(), ClusterError> {
     let mut next_pass = Instant::now();
     let mut seen_up = Instant::now();
     let mut has_invited = false;
@@ -127,7 +134,7 @@ fn follow(copier: &mut Copier, locks: &ServerLocks<'_>, is_stopped: &dyn Fn() ->
                 copier.pass(CopyPass::Live, is_stopped)?;
                 next_pass = Instant::now() + begun.elapsed().max(PAUSE_MIN);
                 if !std::mem::replace(&mut has_invited, true) {
-                    let seconds = (DOWN_MIN + begun.elapsed()).as_secs() + 1;
+                    let seconds = (DOWN_MIN + rehearsal + begun.elapsed()).as_secs() + 1;
                     note(format!(
                         "the copy is current. Shut down the old server cleanly now; the import will finish about \
                          {seconds} s later"
