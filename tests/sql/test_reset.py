@@ -51,7 +51,7 @@ class Reset(ClusterCase):
             self.assertEqual(reset.wait(PATIENCE), 0)
         self.assertEqual(ask("postgres", fork.port(), token, user="app"), "1")
         self.assertEqual(keys.read_text(), authority)
-        self.assertEqual(fork.log().count("certificate authority"), 1)
+        self.assertNotIn("certificate authority", fork.log())
         self.assertEqual(self.rows(parent), ["1", "3"])
         self.assertEqual(json.loads(run(QUORATE, "--json", "info", volume, "--check"))["conditions"], [])
         self.stop(fork)

@@ -25,14 +25,19 @@ impl Isolation {
             Confinement::new(network.clone(), &Default::default()).apply(&mut trial);
             trial.status().map(|_| network)
         };
-        let begun =
-            self.0.get_or_init(|| create().map_err(|e| format!("no namespaces are available to this process ({e})")));
+        let explain = |e| {
+            format!(
+                "no namespaces are available to this process ({e}): run it as root, or allow them in its container or \
+                 AppArmor profile"
+            )
+        };
+        let begun = self.0.get_or_init(|| create().map_err(explain));
         begun.clone().map(drop)
     }
 
     /// The servers of this process stay in the machine's network, unless they have left it. Its sockets cannot move later.
     pub fn forgo(&self) {
-        self.0.get_or_init(|| Err("this process has already run a server without isolation".into()));
+        self.0.get_or_init(|| Err("this process has already run a server in the machine's network: restart it".into()));
     }
 
     pub fn network(&self) -> Option<&Arc<OwnNetwork>> {

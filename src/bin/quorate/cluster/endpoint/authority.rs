@@ -91,10 +91,9 @@ impl AuthorityPlace<'_> {
                     .map_err(ClusterError::new)?;
             }
             if published.as_ref() != Some(&issued.authority) {
-                // After a reset a fork has the file of its parent, and its clients know its own authority.
-                let is_kept = known.is_some() && self.store.volume().is_fork();
                 self.store.replace_file(AUTHORITY_FILE, issued.authority.as_bytes())?.1.wait()?;
-                if published.is_some() && !is_kept {
+                // A new or reset fork has the file of its parent, but its clients have never known that authority.
+                if published.is_some() && !self.store.volume().is_fork() {
                     warn_of_changed_authority(known.is_none());
                 }
             }

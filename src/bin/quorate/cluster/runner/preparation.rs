@@ -69,7 +69,7 @@ impl Preparation<'_> {
             );
         }
         if config.role != ServerRole::Rehearsal {
-            self.choose_network(launch, history);
+            self.choose_network(launch, history)?;
         }
         let port = self.choose_port(launch, history)?;
         if let Some(access) = config.endpoints() {
@@ -96,24 +96,22 @@ impl Preparation<'_> {
         Ok(port)
     }
 
-    fn choose_network(&self, launch: &Launch, history: ServerHistory) {
+    fn choose_network(&self, launch: &Launch, history: ServerHistory) -> Result<(), ClusterError> {
         let isolation = &self.config.isolation;
         if !history.is_copy() {
             if isolation.network().is_some() {
                 warn("the server has no network access until this command is restarted");
             }
-            return isolation.forgo();
+            isolation.forgo();
+            return Ok(());
         }
-        let begun = match private::address_option(&launch.options) {
-            _ if self.config.allows_network => Err("allow-network is on".into()),
-            Some(name) if self.config.endpoints().is_none() => Err(format!("it has the option {name}")),
-            _ => isolation.begin(),
-        };
-        isolation.forgo();
-        let remedy = if self.config.role == ServerRole::Own {
-            format!(". {}", copies::remedy(self.store))
-        } else {
-            String::new()
+        // A clone or a restored volume may be meant to take the place of its original. A fork runs beside it.
+        let may_replace = self.config.role == ServerRole::Own && !self.store.volume().is_fork();
+        let remedy = if may_replace { format!(". {}", copies::remedy(self.store)) } else { String::new() };
+        let exemption = match private::address_option(&launch.options) {
+            _ if self.config.allows_network => Some("allow-network is on".into()),
+            Some(name) if self.config.endpoints().is_none() => Some(format!("it has the option {name}")),
+            _ => None,
         };
         let off = match launch.kind.engine {
             Engine::Postgres => {
@@ -122,18 +120,29 @@ impl Preparation<'_> {
             }
             Engine::Mariadb | Engine::Mysql => "Its replication is off",
         };
-        let isolated = format!(
-            "the server runs on a copy, so it cannot reach other servers unless you pass --allow-network. \
-             {off}{remedy}"
-        );
-        match begun {
-            Ok(()) if self.config.role == ServerRole::Own => warn(isolated),
-            Ok(()) => note(isolated),
-            Err(why) => warn(format!(
+        if let Some(why) = exemption {
+            isolation.forgo();
+            warn(format!(
                 "the server runs on a copy but is not isolated, because {why}: its jobs, foreign tables and DROP \
                  SUBSCRIPTION can affect other servers. {off}{remedy}"
-            )),
+            ));
+            return Ok(());
         }
+        isolation.begin().map_err(|why| {
+            ClusterError::new(format!(
+                "the server would run on a copy without isolation, because {why}; to accept that its jobs, foreign \
+                 tables and DROP SUBSCRIPTION can affect other servers, pass --allow-network{remedy}"
+            ))
+        })?;
+        if may_replace {
+            warn(format!(
+                "the server runs on a copy, so it cannot reach other servers unless you pass --allow-network. \
+                 {off}{remedy}"
+            ));
+        } else {
+            note(format!("the server runs on a fork, so it cannot reach other servers. {off}"));
+        }
+        Ok(())
     }
 
     fn choose_port(&self, launch: &mut Launch, history: ServerHistory) -> Result<Option<HeldPort>, ClusterError> {
