@@ -44,7 +44,12 @@ const CHARTS: [Chart; 5] = [
         if_empty: None,
         lines: &[("backup", |g| g.backup_lag), ("standby", |g| g.standby_lag), ("slowest replica", |g| g.replica_lag)],
     },
-    Chart { title: "Member lag", unit: Unit::Bytes, if_empty: None, lines: &[("slowest", |g| g.member_lag_bytes)] },
+    Chart {
+        title: "Changes not yet read by other processes",
+        unit: Unit::Bytes,
+        if_empty: None,
+        lines: &[("slowest", |g| g.member_lag_bytes)],
+    },
     Chart {
         title: "Space",
         unit: Unit::Bytes,

@@ -6,7 +6,7 @@ use crate::commands::info::{check, render_slot_state};
 use crate::commands::{family, history};
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
-use quorate::{Condition, ConditionKind, Fork, Health, Severity, SlotHealth};
+use quorate::{Away, Condition, ConditionKind, Fork, Health, Severity, SlotHealth};
 use std::time::{Duration, SystemTime};
 
 const REFRESH_SECONDS: u32 = 5;
@@ -118,9 +118,18 @@ fn copies(reading: &Reading, health: &Health) -> Html {
             _ => (Tone::Good, "in use", String::new()),
         };
         let state = [badge(tone, word)].into_iter().chain((!why.is_empty()).then(|| remark(&why)));
-        [text(slot.slot), state.collect(), element("code", "", [text(slot.path.display())])]
+        let free = text(free_bytes(slot).map_or("unknown".into(), render::bytes));
+        [text(slot.slot), state.collect(), free, element("code", "", [text(slot.path.display())])]
     };
-    section("Copies", [table(["Slot", "State", "Directory"], health.slots.iter().map(row))])
+    section("Copies", [table(["Slot", "State", "Free on disk", "Directory"], health.slots.iter().map(row))])
+}
+
+/// The free space on a slot's disk. A slot that is away is not asked, because its disk may hang.
+fn free_bytes(slot: &SlotHealth) -> Option<u64> {
+    if slot.fault.is_some() || slot.away.is_some_and(|away| away != Away::Full) {
+        return None;
+    }
+    rustix::fs::statvfs(&slot.path).ok().map(|disk| disk.f_bavail * disk.f_frsize)
 }
 
 fn backup(reading: &Reading, health: &Health) -> Html {
@@ -165,7 +174,7 @@ fn forks(path: &VolumePath, reading: &Reading, health: &Health) -> Html {
     } else if reading.forks.is_empty() {
         remark("The volume has no forks.")
     } else {
-        table(["Fork", "State as of", "Space used", "Log retained"], reading.forks.iter().map(row))
+        table(["Fork", "State as of", "Space used", "Space held in the parent"], reading.forks.iter().map(row))
     };
     section("Forks", [all])
 }
@@ -173,10 +182,12 @@ fn forks(path: &VolumePath, reading: &Reading, health: &Health) -> Html {
 fn volume(health: &Health) -> Html {
     let history = history::info_line(&health.history);
     let [live, all] = [health.space.live, health.device_bytes].map(render::bytes);
+    let free = health.slots.iter().filter_map(free_bytes).min().map(render::bytes);
     let mut facts = vec![
         ("ID", element("code", "", [text(health.volume)])),
         ("Writer", health.holder.map_or_else(|| text("none"), text)),
         ("Space", text(format_args!("{live} of live data, {all} on all disks"))),
+        ("Free space", text(free.map_or("unknown".into(), |free| format!("{free} on the fullest disk")))),
         ("History", text(history.unwrap_or("no history window or snapshots".into()))),
         ("Encryption", text(if health.sealing.is_some() { "on" } else { "off" })),
     ];

@@ -72,7 +72,9 @@ pub fn sections(status: &ClusterStatus) -> Html {
     };
     let counts = [render::count(status.crashes, "failure"), render::count(status.wakes, "wake-up")];
     let mut facts = vec![(status.engine, badge(tone, status.server.name())), ("Since start", text(counts.join(", ")))];
-    facts.extend((status.site.role != SiteState::Primary).then(|| ("Site", text(status.site.role.name()))));
+    facts.extend(
+        (status.site.role != SiteState::Primary).then(|| ("Site", text(status.site.role.name().replace('_', " ")))),
+    );
     facts.extend(status.trouble.iter().map(|trouble| ("Cause", message(trouble))));
     let row =
         |(name, e): (&str, EndpointStatus)| [text(name), element("code", "", [text(e.address)]), text(e.connections)];
