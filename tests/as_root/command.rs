@@ -123,7 +123,7 @@ fn a_clone_that_fills_one_of_its_disks_warns() {
     volume.close().unwrap();
     let disks = [("a", 200), ("b", 200), ("c", 48)].map(|(name, mib)| Mount::new(dir.path(), name, mib));
     let ran = run(&["clone", text(origin.path()), &directories(&disks, "db")]);
-    assert!(ran.code == 0 && ran.err.contains("of the clone's 6 copies are complete"), "{}", ran.err);
+    assert!(ran.code == 3 && ran.err.contains("of the clone's 6 copies are complete"), "{}", ran.err);
     let ran = run(&["clone", text(origin.path()), text(roomy.path())]);
     assert!(ran.code == 0 && !ran.err.contains("copies are complete"), "{}", ran.err);
 }

@@ -71,7 +71,7 @@ fn compact_frees_what_a_program_has_left_or_says_who_keeps_it() {
     drop(store);
     volume.backtrack(removal.lsn()).unwrap();
     let beside = run(&["compact", v]);
-    assert!(beside.code == 0 && beside.err.contains("has not freed its pages"), "{}", beside.err);
+    assert!(beside.code == 3 && beside.err.contains("has not freed its pages"), "{}", beside.err);
     volume.close().unwrap();
     ok(&["compact", v]);
     assert!(pages(at, "without a writer") < 10);

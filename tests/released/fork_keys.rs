@@ -36,7 +36,8 @@ fn forks_of_release_0_3_0_get_all_keys_and_no_change_locks_them_out() {
     stored.ok(&["fork", "db", "more", "--fork", "outer", "--key", "daily"]);
     assert_eq!(stored.ok(&["get", "db", "notes", "new", "--fork", "outer/more", "--key", "spare"]), "outer");
     stored.ok(&["key", "set", "db", "next", "--key", "daily"]);
-    stored.ok(&["reseal", "db", "--key", "next"]);
+    let reseal = command(&["reseal", "db", "--key", "next"]).current_dir(stored.0.path()).output().unwrap();
+    assert_eq!(reseal.status.code(), Some(3), "the forks keep old log: {reseal:?}");
     check_forks(&stored, "next");
     stored.ok(&["info", "db", "--check"]);
 }

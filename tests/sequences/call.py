@@ -9,6 +9,8 @@ from model import Family, require
 from shell import eventually
 
 RULES = {}
+# The exit statuses of work that was done wholly or in part. The model checks the result of both.
+DONE = (0, 3)
 # Two snapshots, and the placeholders of `Volume.points`.
 POINT = "s1|s2|LSN|OLD_LSN|TIME|UNDO"
 TARGET = "a|b|c|d|a0,a1,a2|b0,b1,b2|c0,c1,c2"
@@ -185,14 +187,14 @@ class Call:
             ran = self.world.shell.run(f"timeout --foreground -s KILL {self.step.kill} {self.line(words)}")
             if ran.returncode not in (124, 137):
                 self.printed = ran.stdout
-                self.judge(ran.returncode == 0, ran.stderr)
+                self.judge(ran.returncode in DONE, ran.stderr)
                 return ran.stdout
             self.was_killed = True
             if RULES[self.step.rule].after_kill == "atomic":
                 return ""
         ran = self.world.shell.run(self.line(words))
         self.printed = ran.stdout
-        self.judge(ran.returncode == 0, ran.stderr or ran.stdout)
+        self.judge(ran.returncode in DONE, ran.stderr or ran.stdout)
         return ran.stdout
 
     def run_json(self, *words):

@@ -12,11 +12,13 @@ use std::time::SystemTime;
 
 /// The exit status after the reader of the data has closed the pipe, as `head` does. A shell reports the same for SIGPIPE.
 pub const PIPE_CLOSED: u8 = 141;
+/// The exit status of a command that has done only a part of its work.
+pub const PARTLY_DONE: u8 = 3;
 
 /// Why a command failed.
 #[derive(Debug)]
 pub struct CliError {
-    /// 2 for bad usage, 1 for everything else.
+    /// 2 for bad usage, [`PARTLY_DONE`], or 1 for everything else.
     pub exit_status: u8,
     /// One line that names the thing, the place, and what to do next.
     pub message: String,
@@ -42,6 +44,11 @@ impl CliError {
     /// The command line is wrong.
     pub fn usage(message: impl Display) -> CliError {
         CliError { exit_status: 2, kind: Some(ErrorKind::Invalid), ..CliError::new(message) }
+    }
+
+    /// The command has done only a part of its work. That part stays done.
+    pub fn partial(message: impl Display) -> CliError {
+        CliError { exit_status: PARTLY_DONE, ..CliError::new(message) }
     }
 
     /// An error of the library, in its own words.

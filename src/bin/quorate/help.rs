@@ -24,8 +24,9 @@ const WIDTH: usize = 80;
 const FIRST_STEPS: &[&str] =
     &["quorate demo", "quorate create db", "quorate import db report.pdf", "quorate info db", "quorate help create"];
 const VOLUME: &str = "VOLUME is one directory, or three separated by commas, ideally on three disks.";
-const EXIT_STATUS: &str = "0 on success, 2 if the command line is invalid, 141 if a pipe was closed while data was being \
-     written, 1 on any other failure. `info --check` and `run` have their own statuses.";
+const EXIT_STATUS: &str = "0 on success, 2 if the command line is invalid, 3 if only part of the work was done, 141 if a \
+     pipe was closed while data was being written, 1 on any other failure. \
+     `info --check` and `run` have their own statuses.";
 
 /// The examples of a command, for its `after_help`.
 pub fn examples(lines: &[&str]) -> String {

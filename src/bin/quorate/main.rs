@@ -1,7 +1,7 @@
 //! The `quorate` command: stores files in a volume, and lets an operator inspect, repair, rewind and measure it.
 //!
-//! The exit status is 0 on success, 2 if the command line is wrong, and 1 if anything else fails; `info --check` has its
-//! own. An error is one line on stderr that says what to do next.
+//! The exit status is 0 on success, 2 if the command line is wrong, 3 if only a part of the work was done, and 1 if anything
+//! else fails; `info --check` has its own. An error is one line on stderr that says what to do next.
 
 #[cfg(target_env = "gnu")]
 mod allocator;

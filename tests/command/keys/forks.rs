@@ -35,8 +35,9 @@ fn reseal_names_the_forks_that_keep_old_log_and_its_advice_ends_that() {
     assert!(open.volume().own_health().sealing.is_some());
     let reseal = |flags: &[&str]| {
         let ran = run(&[&["reseal", db, "--key", key, "--json"], flags].concat());
-        assert!(ran.code == 0 && !ran.err.contains("snapshot"), "{}", ran.err);
-        (json(ran.out.lines().last().unwrap())["forks_not_resealed"].to_string(), ran.err)
+        let forks = json(ran.out.lines().last().unwrap())["forks_not_resealed"].to_string();
+        assert!(ran.code == if forks == "[]" { 0 } else { 3 } && !ran.err.contains("snapshot"), "{}", ran.err);
+        (forks, ran.err)
     };
     for (flags, advice) in [(&["--fork", "outer"][..], "without --fork"), (&[], "VOLUME inner --fork outer --reset")] {
         let (forks, warnings) = reseal(flags);
@@ -44,7 +45,7 @@ fn reseal_names_the_forks_that_keep_old_log_and_its_advice_ends_that() {
         assert!(warnings.contains(advice), "{warnings}");
     }
     open.close().unwrap();
-    assert!(!ok(&["reseal", db, "--key", key]).contains("is encrypted"));
+    assert!(run(&["reseal", db, "--key", key]).out.contains("some old log remains"));
     let is_plain = || common::run("grep", &["-rqF", "-D", "skip", "inherited", db]);
     assert!(is_plain());
     ok(&["fork", db, "inner", "--fork", "outer", "--remove", "--key", key]);

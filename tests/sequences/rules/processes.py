@@ -1,6 +1,6 @@
 """Commands that keep a volume open beside the later steps."""
 
-from call import POINT, rule, skip_if
+from call import DONE, POINT, rule, skip_if
 from checks import state_behind
 from model import require
 
@@ -55,7 +55,7 @@ def end_processes(call, how):
     call.world.end(processes, how)
     call.world.has_killed |= how == "KILL"
     for process in processes if how == "TERM" and call.family.role != "replaced" else []:
-        require(process.popen.returncode == 0 or process.job == "exporter", "a stop fails", process.output("err")[-800:])
+        require(process.popen.returncode in DONE or process.job == "exporter", "a stop fails", process.output("err")[-800:])
 
 
 @rule("metrics", flags={"--listen": "127.0.0.1:0"}, weight=0.5)

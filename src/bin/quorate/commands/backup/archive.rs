@@ -278,7 +278,13 @@ pub fn restore(ctx: &Context, arguments: &RestoreArguments) -> Result<(), CliErr
     ctx.print(
         facts,
         format_args!("restored the state as of {} (LSN {lsn}) to volume {}", render::local(time), health.volume),
-    )
+    )?;
+    // Forks that were created without a backup are not expected here.
+    let is_expected = |name| !archive.forks_left_out().is_ok_and(|without_backup| without_backup.contains(name));
+    if forks_left_out.iter().any(|(name, _)| is_expected(name)) {
+        return Err(CliError::partial("the volume was restored without some of its forks"));
+    }
+    Ok(())
 }
 
 pub fn status(ctx: &Context, named: &Named) -> Result<(), CliError> {

@@ -98,7 +98,11 @@ pub fn follow(ctx: &Context, arguments: &FollowArguments) -> Result<(), CliError
         told = health;
     }
     let why = if told.stopped { ", for a promotion" } else { "" };
-    ctx.print(json!({ "stopped": told.lsn.0 }), format_args!("stopped at LSN {}{why}", told.lsn))
+    ctx.print(json!({ "stopped": told.lsn.0 }), format_args!("stopped at LSN {}{why}", told.lsn))?;
+    if *once && !is_done(&told) {
+        return Err(CliError::partial("the standby was stopped before it had caught up: run this again"));
+    }
+    Ok(())
 }
 
 /// Warns before `follow` discards commits or demotes a working primary. In a terminal it then pauses. A question would
@@ -170,13 +174,7 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     let names = |no_backup: bool| -> Vec<String> {
         forks.iter().filter(|fork| fork.no_backup == no_backup).map(|fork| fork.path.clone()).collect()
     };
-    if !names(false).is_empty() {
-        warn(format!(
-            "the forks {} had not arrived and were not promoted: when the bucket is back, `quorate restore URL NEW` \
-             gets those that were backed up",
-            names(false).join(", ")
-        ));
-    }
+    let missing = names(false);
     let what = "here, because the backup does not include them: if the old volume no longer needs one, `quorate fork VOLUME \
          NAME --remove --destroy` releases its state";
     crate::commands::forks::note_names(&names(true), what);
@@ -199,7 +197,15 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     ctx.print(
         json!({ "promoted": epoch, "forks_left_out": forks }),
         format_args!("the volume is now writable (epoch {})", EpochNumber(epoch)),
-    )
+    )?;
+    if !missing.is_empty() {
+        return Err(CliError::partial(format!(
+            "the forks {} had not arrived and were not promoted: when the bucket is back, `quorate restore URL NEW` \
+             gets those that were backed up",
+            missing.join(", ")
+        )));
+    }
+    Ok(())
 }
 
 /// A fork whose state its parent holds, although its files are not there.

@@ -6,7 +6,7 @@
 
 use crate::cli_error::CliError;
 use crate::commands::repair::cold::finish_coding;
-use crate::context::{Context, close, note, warn};
+use crate::context::{Context, close, note};
 use crate::help::examples;
 use crate::input::past_state;
 use crate::input::shared::{PARENT, VOLUME};
@@ -41,16 +41,17 @@ pub fn run(ctx: &Context, arguments: &CloneArguments) -> Result<(), CliError> {
     crate::commands::ties::check_outside(ctx, origin, at.as_deref(), "a clone")?;
     let lsn = Volume::in_new_directory(&target.0, || make_clone(ctx, origin, target, at.as_deref()))?.0;
     let health = Volume::open_read_only(target.0.clone(), &ctx.options)?.own_health();
+    let id = health.volume.to_string();
+    crate::commands::forks::note_left_out(ctx, origin, "cloned");
+    ctx.print(json!({ "cloned": id, "lsn": lsn }), format_args!("cloned the state at LSN {lsn} to volume {id}"))?;
     if health.whole() < health.slots.len() {
-        warn(format!(
+        return Err(CliError::partial(format!(
             "only {} of the clone's 6 copies are complete: check that its disks have space, and run `quorate repair` \
              on it",
             health.whole()
-        ));
+        )));
     }
-    let id = health.volume.to_string();
-    crate::commands::forks::note_left_out(ctx, origin, "cloned");
-    ctx.print(json!({ "cloned": id, "lsn": lsn }), format_args!("cloned the state at LSN {lsn} to volume {id}"))
+    Ok(())
 }
 
 /// Makes a clone in empty directories, and returns the address of its state.

@@ -36,17 +36,23 @@ pub fn reseal(ctx: Context, arguments: &ResealArguments) -> Result<(), CliError>
     let ResealArguments { volume: path } = arguments;
     reseal_one(&ctx, path)?;
     family::on_forks(&ctx.without_results(), path, &|ctx, fork, _| reseal_one(ctx, fork))?;
-    let forks = report_old_log(&ctx, path)?;
+    let (forks, is_in_history) = report_old_log(&ctx, path)?;
     let mut json = facts(&sealing(ctx.open_reader(path)?.own_health())?);
     json["forks_not_resealed"] = json!(forks);
     if forks.is_empty() {
-        return ctx.print(json, "the newest state is encrypted with the newest key");
+        ctx.print(json, "the newest state is encrypted with the newest key")?;
+    } else {
+        ctx.print(json, format!("some old log remains because forks depend on it: {}", forks.join(", ")))?;
     }
-    ctx.print(json, format!("some old log remains because forks depend on it: {}", forks.join(", ")))
+    if is_in_history || !forks.is_empty() {
+        return Err(CliError::partial("some data on the disks is still unencrypted or under previous keys"));
+    }
+    Ok(())
 }
 
-/// Reports who keeps old log in the family. Returns the forks among them.
-fn report_old_log(ctx: &Context, path: &VolumePath) -> Result<Vec<String>, CliError> {
+/// Reports who keeps old log in the family. Returns the forks among them, and whether past states keep any.
+fn report_old_log(ctx: &Context, path: &VolumePath) -> Result<(Vec<String>, bool), CliError> {
+    let mut is_in_history = false;
     let mut forks = Vec::new();
     let family = Volume::family(path.0.clone(), &ctx.options);
     // The names of the forks from the root down to the volume.
@@ -70,6 +76,7 @@ fn report_old_log(ctx: &Context, path: &VolumePath) -> Result<Vec<String>, CliEr
             (None, left) => {
                 let left = left.ok_or_else(not_encrypted)?;
                 note_history(&left, &own);
+                is_in_history |= left.held_by_history;
                 left.held_by_forks
             }
             (Some(fork), Some(left)) if left.old_bytes == left.held_bytes => {
@@ -85,7 +92,7 @@ fn report_old_log(ctx: &Context, path: &VolumePath) -> Result<Vec<String>, CliEr
         };
         forks.extend(holders.into_iter().map(|name| warn_of_fork(&own, name)));
     }
-    Ok(forks)
+    Ok((forks, is_in_history))
 }
 
 /// `fork` is empty for the root.

@@ -1,8 +1,8 @@
 //! The command `compact`: reclaims all dead space of the log now, without waiting until it is a fifth.
 
-use crate::cli_error::{CliError, SecondTry};
+use crate::cli_error::{CliError, PARTLY_DONE, SecondTry};
 use crate::context::AnyWriter;
-use crate::context::{Context, warn};
+use crate::context::Context;
 use crate::help::examples;
 use crate::input::parse;
 use crate::input::shared::{DAY, VOLUME};
@@ -48,9 +48,12 @@ fn with_present_writer(ctx: &Context, path: &VolumePath, timeout: Duration) -> R
             Some(store) => {
                 #[cfg(feature = "mount")]
                 store.remove_unlinked_files()?;
-                compact(ctx, &AnyWriter::Here(volume), timeout)?;
-                store::free_unused(&store)?;
-                Ok(store.count_tables()?)
+                let compacted = compact(ctx, &AnyWriter::Here(volume), timeout);
+                if compacted.as_ref().is_err_and(|e| e.exit_status != PARTLY_DONE) {
+                    return compacted;
+                }
+                let tidied = store::free_unused(&store).and_then(|()| Ok(store.count_tables()?));
+                compacted.and(tidied)
             }
             None => compact(ctx, &AnyWriter::Here(volume), timeout),
         });
@@ -66,10 +69,10 @@ fn with_present_writer(ctx: &Context, path: &VolumePath, timeout: Duration) -> R
     let (has_parts, journal) = unfreed();
     // A writer that goes on has a newer journal.
     if had_parts && has_parts || journal.is_some() && journal == journal_before {
-        warn(format!(
+        return Err(CliError::partial(format!(
             "removed data still takes up space because {holder} has not freed its pages: run this again after that \
              process exits"
-        ));
+        )));
     }
     Ok(())
 }
@@ -106,12 +109,6 @@ pub fn compact(ctx: &Context, volume: &AnyWriter, timeout: Duration) -> Result<(
             "stopped after {timeout} before everything was reclaimed: disk usage went from {was} to {is}; run it again"
         )));
     }
-    if is_damaged(&found) && is_damaged(&volume.health()?) {
-        warn(
-            "log without a good copy cannot be freed while it is needed by a file, table, snapshot, fork, the history \
-             window, or a rewind that can still be undone: `quorate verify` lists the pages that cannot be read",
-        );
-    }
     let no_holes: Vec<String> =
         health.slots.iter().filter(|slot| slot.punches_refused > 0).map(|slot| slot.slot.to_string()).collect();
     let facts = json!({ "before": before, "after": after, "space": facts(&health.space), "punches_refused": no_holes });
@@ -122,6 +119,12 @@ pub fn compact(ctx: &Context, volume: &AnyWriter, timeout: Duration) -> Result<(
              file is unused",
             no_holes.join(" ")
         ))?;
+    }
+    if is_damaged(&found) && is_damaged(&volume.health()?) {
+        return Err(CliError::partial(
+            "log without a good copy cannot be freed while it is needed by a file, table, snapshot, fork, the history \
+             window, or a rewind that can still be undone: `quorate verify` lists the pages that cannot be read",
+        ));
     }
     Ok(())
 }

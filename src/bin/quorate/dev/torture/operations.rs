@@ -143,7 +143,7 @@ impl TortureRound<'_> {
         self.insist(&["key".into(), "set".into(), self.volume()].into_iter().chain(keys).collect::<Vec<_>>())?;
         self.check_keys_of_forks()?;
         let reseal = ["reseal".into(), self.volume()];
-        if self.random.index(2) == 0 && self.command(&reseal)?.status != Some(0) {
+        if self.random.index(2) == 0 && self.command(&reseal)?.succeeded().is_err() {
             // A backup that is locked out holds the old log, until it is started with the new key.
             self.settle()?;
             self.insist(&reseal)?;

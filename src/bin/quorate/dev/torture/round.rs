@@ -52,7 +52,9 @@ impl CommandOutput {
     }
 
     pub fn succeeded(self) -> Result<CommandOutput, String> {
-        if self.status == Some(0) { Ok(self) } else { Err(self.stderr.trim().into()) }
+        // Snapshots and forks keep a reseal from finishing, for example. The ledger checks the part that was done.
+        let is_partial = self.status == Some(crate::cli_error::PARTLY_DONE.into());
+        if self.status == Some(0) || is_partial { Ok(self) } else { Err(self.stderr.trim().into()) }
     }
 }
 
