@@ -185,7 +185,7 @@ groups:
         expr: quorate_condition{name="server_down"} == 1
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "quorate serve cannot keep the database server running. Check the server's log."}
+        annotations: {summary: "The database is not being served. Check that quorate serve is running, and read its log."}
       - alert: QuorateReplicaFailing
         expr: quorate_condition{name="replica_failing"} == 1
         for: 10m

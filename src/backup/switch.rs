@@ -17,6 +17,7 @@ use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::backup_files;
 use crate::error::{ErrorKind, OpenError, RemoteError};
 use crate::volume::Volume;
+use crate::volume::requests::stop_server;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use uuid::Uuid;
@@ -25,6 +26,8 @@ use uuid::Uuid;
 const SHIPS_MAX: usize = 4;
 /// It leaves the work to that backup until this has made no progress for so long.
 const PROGRESS_MAX: Duration = Duration::from_secs(10);
+/// A writer gives up on the stop of its database server before this time.
+const SERVER_STOP_MAX: Duration = Duration::from_secs(90);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Demotes a primary in favor of a standby without losing any commits. A running writer turns read-only, later opens for
@@ -72,6 +75,11 @@ impl Switch<'_> {
         for (_, fork) in root.carried_forks()? {
             fork.named(|| check_answers(&fork.azs(self.options)?))?;
         }
+        // The volume's own server comes last, so that no fork keeps it stopped.
+        for (_, fork) in root.carried_forks()? {
+            fork.named(|| stop_server_of(&fork.azs(self.options)?))?;
+        }
+        stop_server_of(&azs)?;
         let fence = BackupNote { shipped, ..fence_of(&azs, self.backup) };
         let calls = Calls(self.backup.bucket.clone());
         let volume = root.superblock().map_or(Uuid::nil(), |own| own.geometry.volume);
@@ -196,6 +204,11 @@ fn fence_of(azs: &Azs, backup: &Backup) -> BackupNote {
 fn check_answers(azs: &Azs) -> Outcome<()> {
     let advice = "resume or terminate it, then run the switchover again: this one has not started";
     check_writer(azs).map_err(|why| OpenError::of_kind(ErrorKind::Unavailable, format!("{why}; {advice}")).into())
+}
+
+fn stop_server_of(azs: &Azs) -> Outcome<()> {
+    let refused = |why| OpenError::of_kind(ErrorKind::Retry, format!("the switchover has not started: {why}")).into();
+    stop_server::ask(azs, SERVER_STOP_MAX).map_err(refused)
 }
 
 fn finish(azs: &Azs, fence: BackupNote) -> Outcome<()> {

@@ -101,7 +101,7 @@ table! {
         "restart the candidate; if you no longer need it, restart it and shut it down cleanly";
     MountFull, "mount_full", Critical, "the mount is refusing writes because it is out of space",
         "remove files or snapshots, free up space on the disks, or raise `max_bytes`";
-    MountNearlyFull, "mount_nearly_full", Warning, "less than a tenth of the mount is free",
+    MountNearlyFull, "mount_nearly_full", Warning, "less than a tenth of the mount is free, or too little to restart its server",
         "remove files or snapshots, free up space on the disks, or raise `max_bytes`";
     VolumeFenced, "volume_fenced", Critical, "the volume was demoted in favor of a standby",
         "write to the site that is now the primary; this volume is still readable (for a server: `quorate postgres \
@@ -144,7 +144,7 @@ table! {
          cold`";
     MountStuck, "mount_stuck", Critical, "the mount cannot commit writes that it has already acknowledged",
         "fix the cause, and the mount will retry; if the writer has shut down, stop the programs and mount again";
-    ServerDown, "server_down", Critical, "`quorate serve` cannot keep its database server running",
+    ServerDown, "server_down", Critical, "the database should be served, but `quorate serve` or its server is not working",
         "fix the cause shown in the server's log; `quorate serve` retries automatically";
     ReplicaFailing, "replica_failing", Warning, "`quorate serve` cannot keep a replica running",
         "fix the cause, or set `readers` to 0; `quorate serve` retries automatically";

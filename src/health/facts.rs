@@ -100,6 +100,8 @@ impl Facts {
     pub fn with_fitting_action(&self, mut condition: Condition) -> Condition {
         if let Some(action) = condition.kind().and_then(|kind| self.action_without_writer(kind)) {
             condition.action = action;
+        } else if self.is_held && !self.repair.paused && condition.kind() == Some(ConditionKind::CopiesIncomplete) {
+            condition.action = "no action is needed".into();
         } else if self.is_synchronous && condition.kind() == Some(ConditionKind::BackupFailing) {
             condition.action = "fix the cause; the writer retries automatically".into();
         } else if matches!(condition.kind(), Some(ConditionKind::NoWriteQuorum | ConditionKind::SlotUnavailable)) {

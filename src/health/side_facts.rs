@@ -3,7 +3,15 @@
 use crate::health::Health;
 use crate::health::condition::{Condition, ConditionKind};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+/// The end of the address with which `quorate serve` joins a volume.
+#[doc(hidden)]
+pub const SERVE_MARK: &str = " (quorate serve)";
+/// The time that `quorate serve` gets to start its backup.
+const BACKUP_START_MAX: Duration = Duration::from_secs(10);
+/// The setting that is on from the start of `quorate serve` until it is stopped on purpose.
+const SERVED: &str = "served";
 /// The setting with the URL of the backup that `quorate serve` keeps.
 const BACKUP: &str = "backup";
 /// The setting with the names of those that have not followed a rewind of the database.
@@ -19,6 +27,8 @@ pub(crate) struct SideFacts {
     pub settings_lacking: usize,
     /// The named forks whose states the volume holds, although they have no files here.
     pub forks_missing: Vec<String>,
+    /// If the writer is a `quorate serve`, the time for which it has had the volume with these settings.
+    pub served_for: Option<Duration>,
 }
 
 fn with_action(kind: ConditionKind, cause: String, action: impl Into<String>) -> Condition {
@@ -63,6 +73,42 @@ pub fn of_stale_peers(peers: &BTreeSet<String>) -> Option<Condition> {
 }
 
 impl SideFacts {
+    /// Whether any condition depends on [`SideFacts::served_for`].
+    pub fn expects_serve(&self) -> bool {
+        self.should_be_served() || self.settings.contains_key(BACKUP)
+    }
+
+    fn should_be_served(&self) -> bool {
+        self.settings.get(SERVED).is_some_and(|value| value == "on")
+    }
+
+    /// Adds the condition of a missing `quorate serve`, and leaves to that command what it clears by itself.
+    /// `is_followed` means that the volume is a standby with a running process.
+    pub fn account_for_serve(&self, conditions: &mut Vec<Condition>, is_followed: bool) {
+        use ConditionKind::*;
+        let is_own_backup = |it: &Condition| it.kind() == Some(BackupStopped) && self.settings.contains_key(BACKUP);
+        if let Some(time) = self.served_for {
+            return conditions.retain(|it| time >= BACKUP_START_MAX || !is_own_backup(it));
+        }
+        // These are critical too, and even a running `serve` is not the writer while they hold.
+        let prevents_writer =
+            |it: &Condition| matches!(it.kind(), Some(NoWriteQuorum | BucketAway | VolumeFenced | SwitchUnfinished));
+        if !self.should_be_served() || is_followed || conditions.iter().any(prevents_writer) {
+            return;
+        }
+        for condition in conditions.iter_mut() {
+            if matches!(condition.kind(), Some(WriterDied | CopiesIncomplete | StandbyStopped))
+                || is_own_backup(condition)
+            {
+                condition.action = "this clears once `quorate serve` is running".into();
+            }
+        }
+        let cause = "no `quorate serve` is running the database, and the last one was not stopped on purpose";
+        let action =
+            "start `quorate serve`; if the database is meant to stay down, run `quorate settings VOLUME served=off`";
+        conditions.push(with_action(ServerDown, cause.into(), action));
+    }
+
     pub fn conditions(&self, health: &Health) -> Vec<Condition> {
         let mut found = Vec::new();
         if let Some(cause) = self.settings_lost.clone() {
@@ -90,5 +136,35 @@ impl SideFacts {
         }
         found.extend(of_missing_forks(&self.forks_missing));
         found
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ConditionKind::*;
+
+    #[test]
+    fn a_missing_serve_is_a_fault_and_a_starting_one_is_not() {
+        // The setting; the seconds for which `serve` has run; whether a standby is followed; the conditions before and after.
+        let table: [(_, _, _, &[_], &[_]); 10] = [
+            ((SERVED, "on"), None, false, &[], &[ServerDown]),
+            ((SERVED, "on"), None, false, &[WriterDied], &[WriterDied, ServerDown]),
+            ((SERVED, "off"), None, false, &[], &[]),
+            ((SERVED, "on"), Some(0), false, &[], &[]),
+            ((SERVED, "on"), None, true, &[], &[]),
+            ((SERVED, "on"), None, false, &[VolumeFenced], &[VolumeFenced]),
+            ((SERVED, "on"), Some(0), false, &[BackupStopped], &[BackupStopped]),
+            ((BACKUP, "url"), None, false, &[BackupStopped], &[BackupStopped]),
+            ((BACKUP, "url"), Some(9), false, &[BackupStopped, BackupFailing], &[BackupFailing]),
+            ((BACKUP, "url"), Some(10), false, &[BackupStopped], &[BackupStopped]),
+        ];
+        for (row, ((name, value), seconds, is_followed, before, after)) in table.into_iter().enumerate() {
+            let settings = [(name.into(), value.into())].into();
+            let facts = SideFacts { settings, served_for: seconds.map(Duration::from_secs), ..SideFacts::default() };
+            let mut conditions = Vec::from_iter(before.iter().map(|kind| Condition::new(*kind, "")));
+            facts.account_for_serve(&mut conditions, is_followed);
+            assert_eq!(Vec::from_iter(conditions.iter().filter_map(Condition::kind)), after, "row {row}");
+        }
     }
 }

@@ -174,6 +174,13 @@ impl Mount {
         self.files.stored.quota.keeps_reserve.store(is_on, std::sync::atomic::Ordering::Relaxed);
     }
 
+    /// From now on measures the disks even while nothing is written, because other programs may take the space that a database
+    /// server needs for its next start.
+    #[doc(hidden)]
+    pub fn watch_space_for_server(&self) {
+        self.files.stored.quota.watch_for_server(self.files.stored.store.volume());
+    }
+
     /// Unmounts, and waits until everything that was written is durable.
     ///
     /// # Errors

@@ -32,7 +32,9 @@ const MEASURED_EVERY: u64 = 1024;
 const FULL_BELOW: u64 = 2 << 20;
 /// After a refused call it is full until there is space for that call, or for this many bytes.
 const WANTED_MAX: u64 = 64 << 20;
-/// The time between two measurements while the mount is full, and while it is nearly full.
+/// The space that a database server may need for the files that it creates at startup.
+const START_BYTES: u64 = 32 << 20;
+/// The time between two measurements while the mount is full, and while it is nearly full or has a server.
 const MEASURE_AGAIN: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
 /// The longest wait for a measurement when the mount ends. A disk may hang.
 const END_MAX: Duration = Duration::from_secs(5);
@@ -57,6 +59,8 @@ struct SpaceWatch {
     at_open: i64,
     /// The bytes of the last call that was refused, until there is space for them.
     wanted: Mutex<u64>,
+    /// See [`super::Mount::watch_space_for_server`].
+    has_server: AtomicBool,
 }
 
 /// The pages that a volume may have, and how many of them are not in use.
@@ -76,11 +80,11 @@ pub(super) fn free_space(slots: &[(u64, u64)]) -> u64 {
 }
 
 /// The condition of a mount with these bytes, whose last refused call has `wanted` some.
-pub(super) fn lack(bytes: u64, free: u64, wanted: u64) -> Option<ConditionKind> {
+pub(super) fn lack(bytes: u64, free: u64, wanted: u64, has_server: bool) -> Option<ConditionKind> {
     if free < wanted.clamp(FULL_BELOW, WANTED_MAX) {
         Some(ConditionKind::MountFull)
     } else {
-        (free < bytes / 10).then_some(ConditionKind::MountNearlyFull)
+        (free < bytes / 10 || has_server && free < START_BYTES).then_some(ConditionKind::MountNearlyFull)
     }
 }
 
@@ -95,7 +99,7 @@ pub fn lack_of_space(reader: &Reader, health: &Health) -> Result<Option<Conditio
     }
     let capacity = Capacity::of(health, reader.view().state().own_page_count()?, false);
     let [bytes, free] = [capacity.pages, capacity.free].map(|pages| pages * u64::from(health.page_size));
-    Ok(lack(bytes, free, 0).map(|kind| Condition::new(kind, capacity.cause(bytes, free))))
+    Ok(lack(bytes, free, 0, false).map(|kind| Condition::new(kind, capacity.cause(bytes, free))))
 }
 
 impl Capacity {
@@ -143,7 +147,8 @@ impl SpaceWatch {
     fn report(&self, volume: &Volume, capacity: &Capacity) -> Option<Duration> {
         let [bytes, free] = [capacity.pages, capacity.free].map(|pages| pages * volume.page_size() as u64);
         let mut wanted = self.wanted.lock();
-        let lack = lack(bytes, free, *wanted);
+        let has_server = self.has_server.load(Ordering::Relaxed);
+        let lack = lack(bytes, free, *wanted, has_server);
         let cause = capacity.cause(bytes, free);
         for kind in [ConditionKind::MountFull, ConditionKind::MountNearlyFull] {
             volume.report(kind, (lack == Some(kind)).then(|| cause.clone()));
@@ -155,14 +160,15 @@ impl SpaceWatch {
         lack.map(|_| MEASURE_AGAIN.1)
     }
 
-    /// Measures while space is short, and sleeps otherwise. It ends with the sender of `woken`.
+    /// Measures while space is short or a server needs it, and sleeps otherwise. It ends with the sender of `woken`.
     fn run(&self, volume: &Volume, woken: &Receiver<()>) {
         let mut pause = MEASURE_AGAIN.0;
         loop {
             pause = match woken.recv_timeout(pause) {
                 Ok(()) => MEASURE_AGAIN.0,
                 Err(RecvTimeoutError::Timeout) => {
-                    self.report(volume, &self.capacity(volume)).unwrap_or(crate::base::time::NEVER)
+                    let usual = self.has_server.load(Ordering::Relaxed).then_some(MEASURE_AGAIN.1);
+                    self.report(volume, &self.capacity(volume)).or(usual).unwrap_or(crate::base::time::NEVER)
                 }
                 Err(RecvTimeoutError::Disconnected) => return,
             };
@@ -173,8 +179,11 @@ impl SpaceWatch {
 impl Quota {
     pub fn new(volume: &Volume) -> Result<Quota, StoreError> {
         let (state, gained) = (volume.newest(), volume.pages_gained());
-        let watch =
-            Arc::new(SpaceWatch { at_open: state.state().own_page_count()? as i64 - gained, wanted: Mutex::new(0) });
+        let watch = Arc::new(SpaceWatch {
+            at_open: state.state().own_page_count()? as i64 - gained,
+            wanted: Mutex::new(0),
+            has_server: false.into(),
+        });
         // Simulated disks cannot be measured.
         let granted = AtomicU64::new(if volume.is_driven() { u64::MAX } else { 0 });
         Ok(Quota { watch, granted, keeps_reserve: false.into(), granted_to_tables: 0.into(), thread: Mutex::new(None) })
@@ -187,6 +196,11 @@ impl Quota {
             self.measure_again(volume);
         }
         capacity
+    }
+
+    pub fn watch_for_server(&self, volume: &Volume) {
+        self.watch.has_server.store(true, Ordering::Relaxed);
+        self.measure_again(volume);
     }
 
     fn measure_again(&self, volume: &Volume) {

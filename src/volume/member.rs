@@ -111,8 +111,8 @@ impl Volume {
         self.handle.hand_over(None, most)
     }
 
-    /// Has `prepare` called when another process asks for a handover. Its result is dropped after the handover has succeeded or
-    /// failed. Its error refuses the request.
+    /// Has `prepare` called when another process asks for a handover, or is about to fence this one. Its result is dropped after
+    /// that has succeeded or failed. Its error refuses the request.
     #[doc(hidden)]
     pub fn before_hand_over(&self, prepare: impl Fn() -> Result<Box<dyn Send>, String> + Send + Sync + 'static) {
         *self.handle.before_hand_over.lock() = Some(Arc::new(prepare));

@@ -99,13 +99,14 @@ impl Volume {
     }
 
     /// Opens the volume for writing even if another process, running or stopped, still has it open. From then on that other
-    /// process acknowledges no commits.
+    /// process acknowledges no commits. A running `quorate serve` first gets ten seconds to stop its server.
     ///
     /// # Errors
     /// The same errors as [`Volume::open`], except that the lock is ignored.
     pub fn take_over(at: impl Into<Placement>, options: &Options) -> Result<Volume, OpenError> {
         let at = at.into();
         Volume::settle_reset(&at, options)?;
+        requests::stop_server::before_take_over(&at, options);
         Volume::opened_by(Action::TakenOver, options, || {
             shipping::open(&at, options, OpenMode { overrules: BY_FORCE, ..OpenMode::default() })
         })

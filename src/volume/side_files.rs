@@ -4,8 +4,10 @@
 use crate::base::lsn::{Slot, SlotSet};
 use crate::base::time::{micros_of, wall_now};
 use crate::engine::checkpoint::fork_pin::{created_us, is_left_out};
+use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::slot::fork_places;
+use crate::engine::slot::locks;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::dirs::SideDirs;
 #[cfg(feature = "cli")]
@@ -41,7 +43,7 @@ pub use crate::engine::format::settings::SettingValues;
 pub use crate::engine::slot::side::settings_file::READ_MIN;
 pub use crate::error::SettingsError;
 #[cfg(feature = "cli")]
-pub use crate::health::side_facts::{of_missing_forks, of_stale_peers};
+pub use crate::health::side_facts::{SERVE_MARK, of_missing_forks, of_stale_peers};
 
 /// The files of settings in six slots, as they were at one time. The volume need not be fit to be opened.
 #[cfg(feature = "cli")]
@@ -139,6 +141,12 @@ pub(super) fn add_conditions(health: &mut Health, azs: &Azs, mut forks: Vec<(Uui
             let lacks = |slot: &Slot| matches!(copies[slot.index()], SideCopy::Absent | SideCopy::Damaged);
             facts.settings_lacking = own.iter().filter(lacks).count();
             facts.settings = newest.settings;
+            if facts.expects_serve() {
+                // The version of the settings is the time of their last change, unless a clock was ahead.
+                let age = |micros: u64| Duration::from_micros(micros_of(wall_now()).abs_diff(micros));
+                let since = with_short_timeout(|| locks::served_since(&azs.only(own)));
+                facts.served_for = since.map(|since| age(micros_of(since)).min(age(newest.version)));
+            }
         }
         // Another condition reports slots that are away.
         Ok(None) | Err(SettingsError::Away) => (),
@@ -152,7 +160,9 @@ pub(super) fn add_conditions(health: &mut Health, azs: &Azs, mut forks: Vec<(Uui
     }
     facts.forks_missing = missing_forks(azs, forks, is_standby);
     let found = facts.conditions(health);
-    health.conditions = in_order(std::mem::take(&mut health.conditions).into_iter().chain(found));
+    health.conditions.extend(found);
+    facts.account_for_serve(&mut health.conditions, is_standby && health.holder.is_some());
+    health.conditions = in_order(std::mem::take(&mut health.conditions));
 }
 
 /// The names of those forks that should have files here, and have none.

@@ -75,6 +75,9 @@ def end_well(world):
             continue
         for fork in list(family.volumes):
             take(world, Step("put", name, fork, ("notes", "last", "end")))
+            if any(condition["name"] == "server_down" for condition in checks.conditions(world, family, fork)):
+                # A `serve` may have been killed, or may have failed to start.
+                world.shell.must(f"quorate settings {family.argument} served=off" + (f" --fork {fork}" if fork else ""))
         if any(condition["name"] not in LASTING for condition in checks.conditions(world, family)):
             take(world, Step("repair", name))
             left = [condition for condition in checks.conditions(world, family) if condition["name"] not in LASTING]

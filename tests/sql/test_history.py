@@ -157,9 +157,10 @@ class Rewinds(HistoryCase):
         run(QUORATE, "settings", volume, "outside-files=")
         serve = self.serve(volume)
         serve.logged("so a backup would leave a damaged database")
-        self.assertIn("backup_stopped", conditions(volume))
+        until(lambda: "backup_stopped" in conditions(volume))
         # Otherwise the server could retry its own backup before it notices that there is none any more.
-        self.stop(serve)
+        serve.terminate()
+        self.assertEqual(serve.wait(PATIENCE), 3, "nothing was backed up")
         run(QUORATE, "settings", volume, "outside-files=ignore", "backup=")
         serve = self.serve(volume)
         run(QUORATE, "backup", "run", volume, bucket, "--once")

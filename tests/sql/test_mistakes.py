@@ -64,11 +64,6 @@ class Mistakes(ClusterCase):
             run(QUORATE, "cluster", "restart", serve.volume)
             self.assertEqual(serve.sql("SHOW full_page_writes"), expected)
 
-    def test_a_deleted_socket_is_reported(self) -> None:
-        serve = self.serve(self.served_volume(), "postgres", "--socket-dir", self.sockets, *SMALL)
-        os.unlink(serve.facts["socket"])
-        serve.logged("the socket was deleted")
-
     def test_the_binary_log_index_is_removed_only_after_a_clean_shutdown(self) -> None:
         volume = self.served_volume("mariadb")
         serve = self.serve(volume, "mariadb", "--reader-port", free_port(), "--readers", 0)

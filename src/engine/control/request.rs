@@ -29,6 +29,10 @@ pub(crate) enum Request {
         name: String,
     },
     ForgetRewinds,
+    /// Stops the writer's server cleanly. It starts again if the volume still takes writes after `hold`.
+    StopServer {
+        hold: Duration,
+    },
     SetWindow {
         time: Duration,
         bytes: u64,
@@ -204,6 +208,7 @@ impl Request {
             }
             Self::ForceAsynchronous => ("force_asynchronous", vec![]),
             Self::Confirm { most } => ("confirm", vec![time(most)]),
+            Self::StopServer { hold } => ("stop_server", vec![time(hold)]),
             Self::StopFollowing => ("stop_following", vec![]),
         }
     }
@@ -270,6 +275,7 @@ impl Request {
             }
             ["force_asynchronous"] => Self::ForceAsynchronous,
             ["confirm", most] => Self::Confirm { most: time(most)? },
+            ["stop_server", hold] => Self::StopServer { hold: time(hold)? },
             ["stop_following"] => Self::StopFollowing,
             _ => return None,
         })
@@ -335,6 +341,7 @@ mod tests {
             ),
             (Request::ForceAsynchronous, "force_asynchronous"),
             (Request::Confirm { most }, "confirm\n2000"),
+            (Request::StopServer { hold: most }, "stop_server\n2000"),
             (Request::StopFollowing, "stop_following"),
         ];
         rows.map(|(request, text)| (request, text.into())).into()

@@ -214,6 +214,17 @@ pub(crate) fn highest_in(az: &Path) -> Option<(u64, Option<LockText>)> {
     lock_files(az).into_iter().filter_map(held).max_by_key(|(epoch, _)| *epoch)
 }
 
+/// When the highest lock was taken, if its process is a `quorate serve`.
+pub(crate) fn served_since(azs: &Azs) -> Option<std::time::SystemTime> {
+    let (found, _) = each_az(azs.present(), |az| {
+        let (epoch, text) = highest_in(az)?;
+        let (_, path) = lock_files(az).into_iter().find(|(number, _)| *number == epoch)?;
+        let taken = path.metadata().and_then(|file| file.modified()).ok()?;
+        Some((epoch, text?.address.ends_with(crate::health::side_facts::SERVE_MARK).then_some(taken)))
+    });
+    found.into_iter().flatten().flatten().max()?.1
+}
+
 /// [`holder`], of the epochs above `overruled`.
 pub(crate) fn holder_above(azs: &Azs, overruled: u64) -> (Option<Holder>, SlotSet) {
     let (held, silent) = each_az(azs.present(), move |az| holder_in(az, |epoch| epoch > overruled));

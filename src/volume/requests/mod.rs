@@ -3,6 +3,7 @@
 
 pub(crate) mod let_go;
 pub(crate) mod running_writer;
+pub(crate) mod stop_server;
 
 use crate::base::lsn::Lsn;
 use crate::base::states::Snapshot;
@@ -57,6 +58,7 @@ fn perform(volume: Volume, request: Request) -> Result<String, Refusal> {
         Request::Reseal { most } => volume.reseal_own(most.min(TURN))?.encode(),
         Request::LetGo { only_if_idle } => let_go::let_go(volume, only_if_idle).encode(),
         Request::HandOver { to, most } => hand_over(&volume, to, most)?.encode(),
+        Request::StopServer { hold } => stop_server::perform(&volume, hold)?.encode(),
         Request::Drill { time, slots } => volume.drill(&slots, time)?.encode(),
         Request::Backup { note } => take_note(&volume, note)?.encode(),
         #[cfg(feature = "backup")]

@@ -26,7 +26,7 @@ pub const ANSWER_MAX: Duration = Duration::from_secs(600);
 const OPENING_MAX: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The end of the address with which a `serve` joins the volume.
-pub const MARK: &str = " (quorate serve)";
+pub const MARK: &str = quorate::side_files::SERVE_MARK;
 /// It stands for the epoch at a site that is not the primary.
 pub const NO_EPOCH: u64 = 0;
 

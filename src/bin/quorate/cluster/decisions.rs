@@ -19,7 +19,7 @@ const SETTLE: Duration = Duration::from_millis(200);
 const STOP_MAX: Duration = Duration::from_secs(60);
 /// Without restarts no client waits, so a slow stop is only reported. Large buffers can take any time to write.
 const SLOW_STOP: Duration = Duration::from_secs(10);
-/// A start that takes longer counts as trouble. It goes on, because a recovery may take any time.
+/// A start that takes longer counts as trouble, unless it is an upgrade. It goes on, because a recovery may take any time.
 pub const SLOW_START: Duration = Duration::from_secs(60);
 /// A server that answers no new connection for this time counts as trouble. It goes on, because it may only be slow, and its
 /// sessions may still work.
@@ -101,6 +101,8 @@ pub enum ClusterEvent {
     /// The server's settings have changed, which replicas do not get.
     Reloaded,
     Policy(ClusterPolicy),
+    /// The rest of the start is planned work, which may take any time.
+    ServerAnswers,
     ServerReady,
     /// Each start is followed by one, also a start that has failed.
     ServerEnded,
@@ -346,6 +348,11 @@ impl Decisions {
             ClusterEvent::Rewind => self.reasons.rewind = true,
             ClusterEvent::Reloaded => self.replicas.renew_all(),
             ClusterEvent::Policy(policy) => self.policy = policy,
+            ClusterEvent::ServerAnswers => {
+                if let ClusterPhase::Starting { slow_at } = &mut self.phase {
+                    *slow_at = None;
+                }
+            }
             ClusterEvent::ServerReady if matches!(self.phase, ClusterPhase::Starting { .. }) => {
                 self.phase = ClusterPhase::Running { since: now, stops_at: None };
                 self.is_new = false;
@@ -460,7 +467,7 @@ impl Decisions {
             Down { .. } if reasons.sleep && !reasons.restart => (ClusterAction::FreeMemory, Asleep),
             Down { until } if reasons.restart || now >= until => {
                 self.reasons = StopReasons::default();
-                (ClusterAction::StartServer, Starting { slow_at: Some(now + SLOW_START) })
+                (ClusterAction::StartServer, Starting { slow_at: (!reasons.upgrade).then_some(now + SLOW_START) })
             }
             _ => return None,
         };

@@ -6,6 +6,7 @@ mod changes;
 mod queries;
 pub(super) mod replicas;
 pub mod reporting;
+mod runtime_files;
 
 pub use changes::{ChangeReply, ChangeStage, ClusterChange, HandOverPause, PendingChange, ResetOrder};
 pub use reporting::DriverState;
@@ -54,6 +55,12 @@ pub enum DriverMessage {
     QueryFailed(u32, String),
     /// Why no login can begin on the running server, or that this is over.
     LoginTrouble(Option<String>),
+    /// Why clients cannot reach an endpoint's Unix socket, or that this is over.
+    SocketTrouble(Option<String>),
+    /// The runtime file that the server with this process number has lost, if any.
+    FilesChecked(u32, Result<Option<String>, ClusterError>),
+    /// The starting server answers. It may rebuild indexes before it gets clients.
+    ServerAnswers,
     Replica(u32, ReplicaEvent),
     Change(ClusterChange, ChangeReply),
 }
@@ -111,6 +118,10 @@ pub struct ClusterDriver {
     is_primary: bool,
     /// It counts until that time.
     candidate_trouble: Option<(String, Instant)>,
+    socket_trouble: Option<String>,
+    file_trouble: Option<String>,
+    /// When the server's runtime files were last checked. None during a check.
+    files_checked: Option<Instant>,
     status: ClusterStatus,
     shared: Arc<DriverState>,
 }
@@ -140,6 +151,9 @@ impl ClusterDriver {
             is_stopping: false,
             is_primary: true,
             candidate_trouble: None,
+            socket_trouble: None,
+            file_trouble: None,
+            files_checked: Some(Instant::now()),
             shared: Arc::new(DriverState::new(status.clone())),
             status,
         })
@@ -166,6 +180,7 @@ impl ClusterDriver {
             if awaited_replica != self.decisions.awaits_replica() {
                 self.route();
             }
+            self.check_files_if_due();
             self.publish(&counts, &load);
             // The answer has the new status.
             if event == ClusterEvent::ServerReady && self.status.server == ServerState::Running {
@@ -173,6 +188,7 @@ impl ClusterDriver {
             }
             let deadline = self.decisions.deadline().and_then(|deadline| self.begun.checked_add(deadline));
             let deadline = deadline.into_iter().chain(self.candidate_trouble.as_ref().map(|(_, end)| *end)).min();
+            let deadline = deadline.into_iter().chain(self.next_file_check()).min();
             // The channel stays open, because the driver has a sender.
             let next = deadline.map_or_else(|| inbox.recv().ok(), |deadline| inbox.recv_deadline(deadline).ok());
             message = next.unwrap_or(DriverMessage::Poll);
@@ -225,6 +241,12 @@ impl ClusterDriver {
             DriverMessage::Reload => self.runner.order(RunnerOrder::Reload),
             DriverMessage::Role(news) => return Ok(self.hear_role(news)),
             DriverMessage::LoginTrouble(why) => self.status.trouble = why.inspect(|why| warn(why)),
+            DriverMessage::SocketTrouble(why) => self.socket_trouble = why,
+            DriverMessage::FilesChecked(pid, missing) => return Ok(self.hear_file_check(pid, missing)),
+            DriverMessage::ServerAnswers => {
+                self.status.trouble = None;
+                return Ok(ClusterEvent::ServerAnswers);
+            }
             DriverMessage::Keepalive(keepalive) => {
                 self.endpoints().into_iter().for_each(|endpoints| endpoints.set_keepalive(keepalive))
             }
@@ -350,6 +372,7 @@ impl ClusterDriver {
             }
             RunnerEvent::Ended(result) => {
                 self.status.server_pid = None;
+                self.file_trouble = None;
                 self.config.endpoints().inspect(|access| access.logins.guard().stop());
                 // It may have a session on that server.
                 self.term.iter_mut().for_each(|term| term.replica_source = None);
@@ -397,7 +420,10 @@ impl ClusterDriver {
                 if let Some(e) = result.err().filter(|_| !self.decisions.is_fenced()) {
                     self.error.get_or_insert(e);
                 }
-                self.term = None;
+                if let Some(term) = self.term.take() {
+                    // No server is left to stop, and no driver may be left to answer.
+                    term.volume.before_hand_over(|| Ok(Box::new(())));
+                }
                 let ended =
                     "`quorate serve` stopped or lost the volume during the request: check its log and try again";
                 let cut_off = self.change.take_if(|change| self.is_stopping || !change.ends_driver());

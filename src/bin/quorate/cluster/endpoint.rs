@@ -25,7 +25,7 @@ mod transport;
 mod visit;
 
 pub use config::{EndpointConfig, EndpointOptions};
-pub use start::BoundEndpoints;
+pub use start::{BoundEndpoints, CurrentListeners};
 
 use super::endpoint_control::{ConnectionCounts, EndpointEvent, Keepalive};
 use super::login::guard::AccountGuard;
@@ -40,7 +40,7 @@ use std::os::fd::OwnedFd;
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use transport::TransportListener;
 
 /// The shortest time between two warnings.
@@ -53,11 +53,21 @@ pub struct EndpointListeners {
     pub reader: Vec<OwnedFd>,
 }
 
+impl EndpointListeners {
+    /// Gives them to the current runtime.
+    fn adopt(self) -> std::io::Result<Vec<(EndpointKind, TransportListener)>> {
+        let writers = self.writer.into_iter().map(|listener| (EndpointKind::Writer, listener));
+        let readers = self.reader.into_iter().map(|listener| (EndpointKind::Reader, listener));
+        writers.chain(readers).map(|(kind, listener)| Ok((kind, TransportListener::adopt(listener)?))).collect()
+    }
+}
+
 /// The running endpoints. Servers are named by their ports on 127.0.0.1.
 ///
 /// Dropping it ends all sessions, and tells the clients that are held to connect again.
 pub struct Endpoints {
     proxy: Arc<Proxy>,
+    new_listeners: mpsc::Sender<EndpointListeners>,
     /// Dropping the sender stops the thread.
     running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
 }
@@ -114,18 +124,16 @@ impl Endpoints {
             changes: watch::Sender::new(()),
         });
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
-        let writers = listeners.writer.into_iter().map(|listener| (EndpointKind::Writer, listener));
-        let readers = listeners.reader.into_iter().map(|listener| (EndpointKind::Reader, listener));
         let listeners = {
             let _inside = runtime.enter();
-            let adopt = |(kind, listener)| Ok((kind, TransportListener::adopt(listener)?));
-            writers.chain(readers).map(adopt).collect::<Result<Vec<_>, _>>().map_err(failed)?
+            listeners.adopt().map_err(failed)?
         };
         let (stop, stopped) = oneshot::channel();
-        let work = accept::run(proxy.clone(), listeners, stopped);
+        let (new_listeners, replacements) = mpsc::channel(1);
+        let work = accept::run(proxy.clone(), listeners, replacements, stopped);
         let thread = std::thread::Builder::new().name("endpoints".into());
         let thread = thread.spawn(move || runtime.block_on(work)).map_err(failed)?;
-        Ok(Endpoints { proxy, running: Some((stop, thread)) })
+        Ok(Endpoints { proxy, new_listeners, running: Some((stop, thread)) })
     }
 
     /// Without a writer new connections are held. Sessions on the former one go on.

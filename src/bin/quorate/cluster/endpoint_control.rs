@@ -36,6 +36,9 @@ pub trait EndpointControl: Send + Sync {
     /// Reads the user's certificate again, and returns whether there is one. The servers take it at their next reload.
     fn reload_certificate(&self) -> Result<bool, ClusterError>;
 
+    /// Writes the certificate's files for the servers again if they were deleted.
+    fn restore_files(&self) -> Result<(), ClusterError>;
+
     /// A directory that the servers can enter. It goes with the endpoints.
     fn runtime_directory(&self) -> &Path;
 

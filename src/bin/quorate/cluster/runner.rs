@@ -54,6 +54,8 @@ pub enum RunnerOrder {
     Rewind(View),
     HandOver,
     FreeMemory,
+    /// The next start writes the server's runtime files again.
+    ForgetPreparation,
     ShareSettings,
     Release,
 }
@@ -220,6 +222,7 @@ impl RunnerThread {
                 self.term.iter().for_each(|t| hand_over(&t.volume, "the server keeps failing in this process"))
             }
             RunnerOrder::FreeMemory => self.term.iter().for_each(RunnerTerm::free_memory),
+            RunnerOrder::ForgetPreparation => self.term.iter_mut().for_each(RunnerTerm::forget_preparation),
             RunnerOrder::ShareSettings => self.term.iter().for_each(RunnerTerm::share_settings),
             RunnerOrder::Release => {
                 let volume = self.term.as_ref().map(|term| term.volume.clone());
@@ -239,6 +242,9 @@ impl RunnerThread {
         self.is_handed_over = self.term.as_ref().is_some_and(|term| term.volume.own_health().ended.is_some());
         if !self.is_handed_over {
             self.tell(RunnerEvent::NotHandedOver);
+        } else if self.config.endpoints().is_none() {
+            // Only `serve` watches its role. The driver is gone only while the process ends.
+            let _ = self.driver.send(DriverMessage::Role(super::role::RoleNews::NotPrimary));
         }
     }
 
@@ -398,6 +404,8 @@ impl RunnerThread {
         let Some(ended) = run.process.ended().transpose() else {
             let Some(server) = run.starting.take_if(|_| !run.is_stopping && run.process.is_ready()) else { return };
             run.log.server_is_ready();
+            // The driver is gone only while the process ends.
+            let _ = self.driver.send(DriverMessage::ServerAnswers);
             // The new files count from here on, because a rebuild writes to the tables that the old ones share.
             self.term.iter_mut().for_each(RunnerTerm::end_upgrade);
             let is_stopped = || self.is_stopped.load(Ordering::SeqCst);

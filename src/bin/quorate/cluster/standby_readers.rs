@@ -82,7 +82,7 @@ impl StandbyReaders {
             self.renewed = Instant::now();
             self.events.push_back(ClusterEvent::Reloaded);
         }
-        Ok(())
+        self.endpoints.restore_files()
     }
 
     /// Takes in a message, and brings `status` up to date. Call it at least once a second.

@@ -2,7 +2,7 @@
 
 use crate::context::{note, warn};
 use parking_lot::Mutex;
-use quorate::{Event, Severity, Slot};
+use quorate::{ConditionKind, Event, Severity, Slot};
 use std::time::{Duration, Instant};
 
 /// A restore or a new disk causes a repair event for every MiB. Each slot gets at most one line in this time.
@@ -15,6 +15,16 @@ pub fn log(event: &Event) {
             note(format_args!("slot {slot}: repairing missing or damaged data"));
         }
         Event::Mended { .. } => (),
+        Event::ConditionBegan { kind: kind @ ConditionKind::CopiesIncomplete } => {
+            note(format_args!("checking the copies, and completing them where needed [{}]", kind.name()));
+        }
+        // The writer rebuilds a copy by itself if it can. Only the check knows whether that has failed.
+        Event::ConditionBegan { kind: kind @ ConditionKind::SlotUnavailable } => {
+            warn(format_args!(
+                "a copy is unavailable, and will be rebuilt once its disk can be written [{}]",
+                kind.name()
+            ));
+        }
         Event::ConditionBegan { kind } if kind.severity() > Severity::Notice => warn(event),
         _ => note(event),
     }

@@ -282,6 +282,15 @@ fn a_replica_that_drains_and_is_cut_off_does_not_keep_its_sessions() {
 }
 
 #[test]
+fn an_upgrade_and_a_rebuild_of_indexes_may_take_any_time() {
+    let mut table = Table::new(policy(0, 0, None));
+    table.rows(&[(0, Promoted, &[hold(), Take, StartServer]), (1, ServerAnswers, &[])]).waits_until(None);
+    let mut table = Table::running(policy(0, 0, None));
+    table.rows(&[(0, Upgrade, &[hold()]), (200, Poll, &[StopServer]), (300, ServerEnded, &[StartServer])]);
+    table.waits_until(None).rows(&[(999_000, Poll, &[])]);
+}
+
+#[test]
 fn a_slow_start_is_reported_once_and_goes_on() {
     let mut table = Table::new(policy(0, 0, None));
     table.rows(&[(0, Promoted, &[hold(), Take, StartServer])]).waits_until(Some(60_000));

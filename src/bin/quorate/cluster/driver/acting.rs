@@ -86,7 +86,7 @@ impl ClusterDriver {
             received_nothing_at: None,
         });
         self.size_cache();
-        self.report_conditions(&self.status);
+        self.report_conditions(&self.shown_status());
     }
 
     fn open_control(&self, volume: &Volume, epoch: u64) -> Option<ControlSocket> {
@@ -119,6 +119,7 @@ impl ClusterDriver {
     }
 
     fn start_server(&mut self) {
+        self.restore_files().unwrap_or_else(warn);
         self.status.wakes += u64::from(self.status.server == ServerState::Asleep);
         if let Some(change) = &mut self.change
             && let Some(order) = change.restart_order()

@@ -97,8 +97,8 @@ impl ClusterDriver {
         enter(status, &self.decisions, &self.replicas, counts, load);
         self.candidate_trouble.take_if(|(_, end)| std::time::Instant::now() >= *end);
         status.fail_over_trouble = self.candidate_trouble.as_ref().map(|(why, _)| why.clone());
+        let status = &self.shown_status();
         let before = std::mem::replace(&mut *self.shared.status.lock(), status.clone());
-        let status = &self.status;
         let has_new_trouble = conditions(&before) != conditions(status);
         if has_new_trouble {
             self.report_conditions(status);
@@ -107,6 +107,12 @@ impl ClusterDriver {
             let why = status.trouble.as_ref().map(|why| format!(": {}", why.replace('\n', " "))).unwrap_or_default();
             systemd::notify(&format!("STATUS={} is {}{why}", status.engine, status.server.name()));
         }
+    }
+
+    /// The status with the most urgent reason why clients may fail.
+    pub(super) fn shown_status(&self) -> ClusterStatus {
+        let troubles = [&self.status.trouble, &self.socket_trouble, &self.file_trouble];
+        ClusterStatus { trouble: troubles.into_iter().find_map(Option::clone), ..self.status.clone() }
     }
 
     pub(super) fn report_conditions(&self, status: &ClusterStatus) {

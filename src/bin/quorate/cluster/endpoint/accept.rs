@@ -4,13 +4,13 @@ use super::config::SPARE_CONNECTIONS;
 use super::routes::EndpointKind;
 use super::transport::{Transport, TransportListener};
 use super::visit::ClientVisit;
-use super::{Proxy, mysql, postgres};
+use super::{EndpointListeners, Proxy, mysql, postgres};
 use crate::cluster::server::kinds::Engine;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
-use tokio::sync::{Semaphore, oneshot, watch};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
 /// The pause after `accept` has failed. The kernel has no event for a descriptor that becomes free.
@@ -19,16 +19,33 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const CLOSE_TIME: Duration = Duration::from_secs(1);
 
 /// Serves the listeners until the sender of `stopped` is dropped.
-pub async fn run(proxy: Arc<Proxy>, listeners: Vec<(EndpointKind, TransportListener)>, stopped: oneshot::Receiver<()>) {
+pub async fn run(
+    proxy: Arc<Proxy>,
+    mut listeners: Vec<(EndpointKind, TransportListener)>,
+    mut replacements: mpsc::Receiver<EndpointListeners>,
+    mut stopped: oneshot::Receiver<()>,
+) {
     let permits = Arc::new(Semaphore::new((proxy.config.max_connections + SPARE_CONNECTIONS) as usize));
     // Each connection has a receiver until it has a session or is over.
     let logins = watch::Sender::new(());
     let mut acceptors = JoinSet::new();
-    for (endpoint, listener) in listeners {
-        acceptors.spawn(listen(proxy.clone(), endpoint, listener, permits.clone(), logins.clone()));
+    loop {
+        for (endpoint, listener) in listeners.drain(..) {
+            acceptors.spawn(listen(proxy.clone(), endpoint, listener, permits.clone(), logins.clone()));
+        }
+        let new = tokio::select! {
+            // Nothing is ever sent.
+            _ = &mut stopped => break,
+            Some(new) = replacements.recv() => new,
+        };
+        match new.adopt() {
+            Ok(new) => {
+                acceptors.shutdown().await;
+                listeners = new;
+            }
+            Err(e) => proxy.warn(format!("cannot accept connections on a recreated socket: {e}")),
+        }
     }
-    // Nothing is ever sent.
-    let _ = stopped.await;
     acceptors.shutdown().await;
     proxy.steer(|state| {
         state.routes.close();

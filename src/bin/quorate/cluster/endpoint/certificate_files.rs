@@ -5,6 +5,7 @@ use crate::cluster::error::{ClusterError, at_path};
 use crate::cluster::server::account::Account;
 use crate::cluster::server::runtime;
 use crate::context::warn;
+use parking_lot::Mutex;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
@@ -17,8 +18,8 @@ const KEY: &str = "server.key";
 /// A directory whose files only the server's account can read. It is removed when this is dropped.
 pub struct CertificateFiles {
     pub(super) directory: PathBuf,
-    owner: u32,
-    _lock: File,
+    owner: Account,
+    lock: Mutex<File>,
 }
 
 impl ServerCertificate {
@@ -27,7 +28,7 @@ impl ServerCertificate {
         remove_abandoned();
         let (directory, lock) = runtime::create_locked(&runtime::parent(), PREFIX)?;
         runtime::admit(&lock, account).map_err(at_path(&directory))?;
-        let files = CertificateFiles { directory, owner: account.uid, _lock: lock };
+        let files = CertificateFiles { directory, owner: account.clone(), lock: lock.into() };
         files.write(self).map(|()| files)
     }
 }
@@ -37,9 +38,19 @@ impl CertificateFiles {
     pub(super) fn write(&self, certificate: &ServerCertificate) -> Result<(), ClusterError> {
         let files = [(self.chain(), &certificate.chain_pem), (self.key(), &certificate.key_pem)];
         for (path, bytes) in &files {
-            write_private(&path.with_added_extension("new"), bytes, self.owner).map_err(at_path(path))?;
+            write_private(&path.with_added_extension("new"), bytes, self.owner.uid).map_err(at_path(path))?;
         }
         files.iter().try_for_each(|(path, _)| fs::rename(path.with_added_extension("new"), path).map_err(at_path(path)))
+    }
+
+    /// Recreates the directory and its files if they are missing.
+    pub(super) fn restore(&self, certificate: &ServerCertificate) -> Result<(), ClusterError> {
+        if !runtime::is_own(&self.directory) {
+            let lock = runtime::create_locked_at(&self.directory)?;
+            runtime::admit(&lock, &self.owner).map_err(at_path(&self.directory))?;
+            *self.lock.lock() = lock;
+        }
+        if self.chain().exists() && self.key().exists() { Ok(()) } else { self.write(certificate) }
     }
 
     pub(super) fn chain(&self) -> PathBuf {

@@ -3,13 +3,16 @@
 //!
 //! Each address has an abstract socket beside it. The process that binds that one binds the address, too. Later ones
 //! connect, and get both sockets. So any process can pass them on, also after the first has died.
+//!
+//! For a Unix socket the abstract name comes from the file's identity. If the file is deleted, the first process to notice binds
+//! a new one, and the others fetch that.
 
 use super::socket_files;
 use super::transport::BACKLOG;
 use crate::cluster::error::ClusterError;
 use crate::cluster::local_socket::{self, ACCEPT_PAUSE};
-use crate::context::warn;
-use rustix::event::{PollFd, PollFlags, Timespec};
+use crate::context::{note, warn};
+use rustix::event::{PollFd, PollFlags};
 use std::fmt;
 use std::fs::DirBuilder;
 use std::io::{self, ErrorKind, PipeReader, PipeWriter};
@@ -25,8 +28,6 @@ const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// Other processes may start or end at the same moment, so a failure is tried again for this time.
 const TRYING_MAX: Duration = Duration::from_millis(500);
 const TRY_AGAIN: Duration = Duration::from_millis(20);
-/// The time between two checks that a Unix socket's file still exists.
-const FILE_CHECK_PERIOD: Timespec = Timespec { tv_sec: 10, tv_nsec: 0 };
 
 #[derive(Clone)]
 pub enum ListenAddress {
@@ -63,13 +64,33 @@ impl fmt::Display for ListenAddress {
 pub struct SharedListener {
     pub socket: OwnedFd,
     address: ListenAddress,
+    volume: String,
+    /// The identity of a Unix socket's file.
+    file: Option<(u64, u64)>,
     _stop: PipeWriter,
 }
 
 impl SharedListener {
     /// The same socket for a fork that has got a new identity.
     pub fn for_volume(&self, volume: &str) -> Result<SharedListener, ClusterError> {
-        listen(volume, &self.address, Some(self.socket.as_fd()))
+        listen(volume, &self.address, Some(self.socket.as_fd()).filter(|_| self.is_reachable()))
+    }
+
+    fn is_reachable(&self) -> bool {
+        match &self.address {
+            ListenAddress::Tcp { .. } => true,
+            ListenAddress::Unix { path, .. } => socket_files::identity(path).is_ok_and(|file| file == self.file),
+        }
+    }
+
+    /// Listens again if the socket's file was deleted or replaced. Returns whether there is a new socket.
+    pub fn restore(&mut self) -> Result<bool, ClusterError> {
+        if self.is_reachable() {
+            return Ok(false);
+        }
+        *self = listen(&self.volume, &self.address, None)?;
+        note(format!("{}: the socket was deleted, and has been recreated", self.address));
+        Ok(true)
     }
 }
 
@@ -86,15 +107,11 @@ pub fn listen(
             found => break found,
         }
     };
-    let shared = found.and_then(|(source, listener)| {
+    let shared = found.and_then(|((source, listener), file)| {
         let own = listener.try_clone()?;
         let (stopped, stop) = io::pipe()?;
-        let file = match address {
-            ListenAddress::Tcp { .. } => None,
-            ListenAddress::Unix { path, .. } => Some(path.clone()),
-        };
-        std::thread::Builder::new().name("listeners".into()).spawn(move || pass_on(&source, &own, &stopped, file))?;
-        Ok(SharedListener { socket: listener, address: address.clone(), _stop: stop })
+        std::thread::Builder::new().name("listeners".into()).spawn(move || pass_on(&source, &own, &stopped))?;
+        Ok(SharedListener { socket: listener, address: address.clone(), volume: volume.into(), file, _stop: stop })
     });
     shared.map_err(|e| {
         ClusterError::new(match e.kind() {
@@ -111,30 +128,60 @@ pub fn listen(
     })
 }
 
+/// An abstract socket, and the listening socket that it passes on.
+type SocketPair = (UnixListener, OwnedFd);
+
+/// Also returns the identity of a Unix socket's file.
 fn bind_or_fetch(
     volume: &str,
     address: &ListenAddress,
     passed: Option<BorrowedFd<'_>>,
-) -> io::Result<(UnixListener, OwnedFd)> {
+) -> io::Result<(SocketPair, Option<(u64, u64)>)> {
     let name = &format!("quorate-{volume}-{}", address.prepare()?);
+    let passed = passed.map(|socket| socket.try_clone_to_owned()).transpose()?;
+    let path = match address {
+        ListenAddress::Unix { path, .. } => path,
+        ListenAddress::Tcp { address, .. } => {
+            let bind = || with_backlog(TcpListener::bind(address)?.into());
+            return Ok((share_or_fetch(name, || passed.map_or_else(bind, Ok))?, None));
+        }
+    };
+    // Only one process at a time may replace the file.
+    let lock = local_socket::bind(&format!("{name}-lock"))?;
+    let own = match socket_files::identity(path)? {
+        Some(_) => passed,
+        None => Some(with_backlog(socket_files::bind(path)?.into())?),
+    };
+    let (device, inode) = socket_files::identity(path)?.ok_or(ErrorKind::NotFound)?;
+    let of_file = &format!("quorate-{volume}-{device:x}.{inode:x}");
+    let pair = if let Some(own) = own {
+        share_or_fetch(of_file, || Ok(own))?
+    } else {
+        drop(lock);
+        let is_unknown = |e: &io::Error| e.kind() == ErrorKind::ConnectionRefused;
+        // Release 0.4.0 names the abstract socket after the directory.
+        let fetched = fetch(of_file).or_else(|e| if is_unknown(&e) { fetch(name) } else { Err(e) });
+        fetched.map_err(|e| if is_unknown(&e) { rustix::io::Errno::ADDRINUSE.into() } else { e })?
+    };
+    Ok((pair, Some((device, inode))))
+}
+
+fn with_backlog(listener: OwnedFd) -> io::Result<OwnedFd> {
+    rustix::net::listen(&listener, BACKLOG)?;
+    Ok(listener)
+}
+
+fn share_or_fetch(name: &str, bind: impl FnOnce() -> io::Result<OwnedFd>) -> io::Result<SocketPair> {
     let source = match local_socket::bind(name) {
         Err(e) if e.kind() == ErrorKind::AddrInUse => return fetch(name),
         source => source?,
     };
     // All processes wait for it, and only one gets each connection.
     source.set_nonblocking(true)?;
-    if let Some(passed) = passed {
-        return Ok((source, passed.try_clone_to_owned()?));
-    }
-    let listener = match address {
-        ListenAddress::Tcp { address, .. } => OwnedFd::from(TcpListener::bind(address)?),
-        ListenAddress::Unix { path, .. } => socket_files::bind(path)?.into(),
-    };
-    rustix::net::listen(&listener, BACKLOG)?;
-    Ok((source, listener))
+    Ok((source, bind()?))
 }
 
-fn fetch(name: &str) -> io::Result<(UnixListener, OwnedFd)> {
+fn fetch(name: &str) -> io::Result<SocketPair> {
     let other_user = || io::Error::other("another user's process is using this address");
     let stream = local_socket::connect(name, ANSWER_MAX)?;
     if !local_socket::is_trusted(&stream) {
@@ -145,21 +192,12 @@ fn fetch(name: &str) -> io::Result<(UnixListener, OwnedFd)> {
     Ok((source.into(), listener))
 }
 
-/// Also warns once if `file` is deleted.
-fn pass_on(source: &UnixListener, listener: &OwnedFd, stopped: &PipeReader, mut file: Option<PathBuf>) {
+fn pass_on(source: &UnixListener, listener: &OwnedFd, stopped: &PipeReader) {
     loop {
         let mut both = [PollFd::new(stopped, PollFlags::IN), PollFd::new(source, PollFlags::IN)];
-        let waited =
-            rustix::event::poll(&mut both, file.is_some().then_some(&FILE_CHECK_PERIOD)).map_err(io::Error::from);
+        let waited = rustix::event::poll(&mut both, None).map_err(io::Error::from);
         if !both[0].revents().is_empty() {
             return;
-        }
-        if let Some(path) = file.take_if(|path| matches!(path.try_exists(), Ok(false))) {
-            warn(format!(
-                "{}: the socket was deleted, so clients can connect only over TCP; to recreate it, stop every `serve` \
-                 of this volume, then start them again",
-                path.display()
-            ));
         }
         match waited.and_then(|_| source.accept()) {
             Ok((stream, _)) if local_socket::is_trusted(&stream) => {

@@ -8,7 +8,7 @@ use rustix::fs::{Mode, OFlags};
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::{FileTypeExt, PermissionsExt};
+use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::os::unix::net::{UnixDatagram, UnixListener};
 use std::path::{Path, PathBuf};
 use tokio::net::UnixStream;
@@ -52,6 +52,16 @@ pub fn bind(path: &Path) -> io::Result<UnixListener> {
     };
     fs::set_permissions(SocketFile::open(path)?.path(), Permissions::from_mode(0o777))?;
     Ok(listener)
+}
+
+/// The device and inode of the socket at `path`, if a process listens there. No other file gets them while it does.
+pub fn identity(path: &Path) -> io::Result<Option<(u64, u64)>> {
+    let file = match SocketFile::open(path) {
+        Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
+        file => file?,
+    };
+    let found = file.0.metadata()?;
+    Ok((!file.is_stale()?).then(|| (found.dev(), found.ino())))
 }
 
 /// The Unix sockets of the PostgreSQL servers.

@@ -24,12 +24,33 @@ use std::net::{IpAddr, TcpListener};
 use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::sync::Arc;
+use tokio::sync::mpsc::{self, error::TrySendError};
+
+/// The sockets that endpoints take when they start.
+#[derive(Default)]
+pub struct CurrentListeners {
+    sockets: EndpointListeners,
+    /// It leads to the endpoints that have started last.
+    running: Option<mpsc::Sender<EndpointListeners>>,
+}
+
+impl CurrentListeners {
+    /// Running endpoints change to the new sockets, and keep their sessions.
+    pub fn replace(&mut self, sockets: EndpointListeners) -> io::Result<()> {
+        self.sockets = sockets;
+        let Some(running) = &self.running else { return Ok(()) };
+        match running.try_send(self.sockets.try_clone()?) {
+            Ok(()) | Err(TrySendError::Closed(_)) => Ok(()),
+            Err(TrySendError::Full(_)) => Err(io::Error::other("the endpoints are not responding")),
+        }
+    }
+}
 
 /// Endpoints that have their sockets, and accept nothing yet.
 pub struct BoundEndpoints {
     pub config: EndpointConfig,
     /// They change with the role of the site.
-    pub listeners: Arc<Mutex<EndpointListeners>>,
+    pub listeners: Arc<Mutex<CurrentListeners>>,
     /// The addresses on which they listen for TCP.
     pub addresses: Vec<IpAddr>,
     pub account: Account,
@@ -62,7 +83,8 @@ impl EndpointStarter for BoundEndpoints {
     fn for_rehearsal(&self, listener: TcpListener, logins: Logins, isolation: Isolation) -> Box<dyn EndpointStarter> {
         let mut config = self.config.clone();
         config.isolation = isolation;
-        let listeners = Arc::new(Mutex::new(EndpointListeners { writer: vec![listener.into()], reader: Vec::new() }));
+        let sockets = EndpointListeners { writer: vec![listener.into()], reader: Vec::new() };
+        let listeners = Arc::new(Mutex::new(CurrentListeners { sockets, running: None }));
         Box::new(BoundEndpoints { config, listeners, addresses: Vec::new(), account: self.account.clone(), logins })
     }
 
@@ -94,7 +116,8 @@ impl BoundEndpoints {
     ) -> Result<StartedEndpoints, ClusterError> {
         let failed = |e| ClusterError::new(format!("the endpoints cannot start: {e}; raise `ulimit -n`"));
         let files = certificate.install(&self.account)?;
-        let listeners = self.listeners.lock().try_clone().map_err(failed)?;
+        let mut current = self.listeners.lock();
+        let listeners = current.sockets.try_clone().map_err(failed)?;
         let logins = self.logins.clone();
         let server_sockets = {
             let logins = logins.clone();
@@ -110,6 +133,7 @@ impl BoundEndpoints {
             self.logins.guard().clone(),
             on_event,
         )?;
+        current.running = Some(endpoints.new_listeners.clone());
         Ok(StartedEndpoints { endpoints, files })
     }
 }
@@ -124,6 +148,10 @@ impl EndpointControl for StartedEndpoints {
         self.files.write(&certificate)?;
         self.endpoints.proxy.certificate.store(certificate.into());
         Ok(true)
+    }
+
+    fn restore_files(&self) -> Result<(), ClusterError> {
+        self.files.restore(&self.endpoints.proxy.certificate.load())
     }
 
     fn runtime_directory(&self) -> &Path {

@@ -58,6 +58,11 @@ struct SharedLogins {
     carried: Mutex<Vec<StoredToken>>,
 }
 
+fn mysql_socket(launch: &Launch, data: &Path) -> PathBuf {
+    let named = options::value_of(&launch.required, "socket").or(options::value_of(&launch.options, "socket"));
+    data.join(named.unwrap_or_else(|| format!("{}.sock", launch.kind.directory)))
+}
+
 impl Logins {
     /// `given` is the superuser's first password, and `directories` are the volume's.
     pub fn new(given: Option<Password>, directories: Vec<PathBuf>, engine: Engine) -> Result<Logins, ClusterError> {
@@ -179,11 +184,19 @@ impl Logins {
         self.private().ok().filter(|_| is_closed && !self.0.sources.lock().needs_tcp())
     }
 
+    /// The socket and the file without which this process cannot log in to a running server.
+    pub fn needed_files(&self, launch: &Launch, data: &Path) -> Result<[PathBuf; 2], ClusterError> {
+        let private = self.private()?;
+        Ok(match self.0.engine {
+            Engine::Postgres => [private.join(format!(".s.PGSQL.{}", launch.port)), private.join("pg_hba.conf")],
+            Engine::Mariadb | Engine::Mysql => [mysql_socket(launch, data), private.join("client.cnf")],
+        })
+    }
+
     /// The client of a server of the cluster, with the options that log it in as a superuser.
     pub fn client(&self, launch: &Launch, data: &Path) -> Result<Command, ClusterError> {
         if self.0.engine != Engine::Postgres {
-            let named = options::value_of(&launch.required, "socket").or(options::value_of(&launch.options, "socket"));
-            let socket = data.join(named.unwrap_or_else(|| format!("{}.sock", launch.kind.directory)));
+            let socket = mysql_socket(launch, data);
             let mut client = mysql::client(launch, &self.private()?.join("client.cnf"))?;
             client.arg("--protocol=socket").arg(format!("--socket={}", socket.display()));
             return Ok(client);

@@ -131,6 +131,9 @@ impl RunnerTerm {
             pid: 0,
             failed_change: None,
         };
+        if config.role == ServerRole::Own {
+            site.watch_space();
+        }
         if config.role == ServerRole::Own && config.endpoints().is_none() {
             collations::check_offline(&prepared, &server, is_stopped)?;
         }

@@ -44,9 +44,14 @@ pub fn create_locked(parent: &Path, prefix: &str) -> Result<(PathBuf, File), Clu
     let number =
         getrandom::u64().map_err(|e| ClusterError::new(format!("cannot get random numbers from the system: {e}")))?;
     let path = parent.join(format!("{prefix}{number:016x}"));
-    let lock = DirBuilder::new().mode(0o700).create(&path).and_then(|()| File::open(&path)).map_err(at_path(&path))?;
-    lock.lock().map_err(at_path(&path))?;
-    Ok((path, lock))
+    create_locked_at(&path).map(|lock| (path, lock))
+}
+
+/// The same at a given path. It fails if anything is there.
+pub fn create_locked_at(path: &Path) -> Result<File, ClusterError> {
+    let lock = DirBuilder::new().mode(0o700).create(path).and_then(|()| File::open(path)).map_err(at_path(path))?;
+    lock.lock().map_err(at_path(path))?;
+    Ok(lock)
 }
 
 /// Lets only this user and the server's account into a directory. That account must not own it: it could then replace the paths

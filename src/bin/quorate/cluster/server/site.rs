@@ -106,6 +106,11 @@ impl Site {
         self.mount.reserve_room_for_wal(is_on);
     }
 
+    /// See [`Mount::watch_space_for_server`].
+    pub fn watch_space(&self) {
+        self.mount.watch_space_for_server();
+    }
+
     /// Unmounts, and waits until all that was written is durable.
     pub fn unmount(self) -> Result<(), ClusterError> {
         // A shell in the server's directory must not hold up a rewind or a standby. Answered writes stay queued.

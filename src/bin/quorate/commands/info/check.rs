@@ -11,10 +11,17 @@ use std::time::Duration;
 
 /// A condition that is younger is shown without its time, which is then that of the check itself.
 const OLD_AFTER: Duration = Duration::from_secs(1);
+/// A handover or a reset leaves a volume without `serve` for a moment. The check then looks again after this time.
+const RECHECK_AFTER: Duration = Duration::from_secs(1);
 
 /// `quorate info --check`.
 pub fn run(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
-    let health = ctx.open_reader(path).map(|reader| super::health(ctx, path, &reader));
+    let read = || ctx.open_reader(path).map(|reader| super::health(ctx, path, &reader));
+    let mut health = read();
+    if health.iter().flat_map(|health| &health.conditions).any(|it| it.kind() == Some(ConditionKind::ServerDown)) {
+        std::thread::sleep(RECHECK_AFTER);
+        health = read();
+    }
     let conditions = match &health {
         Ok(health) => conditions_of(health),
         Err(e) => vec![unreadable(&e.message, e.is_of_key)],

@@ -7,6 +7,7 @@ use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::input::{misnamed, parse};
 use crate::signals::{guard_group, stop_signals, tie};
+use crossbeam_channel::{Receiver, Sender};
 use quorate::{EpochNumber, Member, Volume};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid};
 use serde_json::json;
@@ -89,12 +90,13 @@ fn take_turns(ctx: &Context, arguments: &RunArguments, member: &Member, signals:
         #[cfg(feature = "mount")]
         let mount = arguments.mount.as_deref().map(|at| mount(&volume, at)).transpose()?;
         let epoch = volume.sync().id().epoch;
+        let stops = if arguments.command.is_empty() { crossbeam_channel::never() } else { stop_requests(&volume) };
         ctx.print(
             json!({ "role": "writer", "epoch": epoch }),
             format_args!("writing in epoch {}", EpochNumber(epoch)),
         )?;
         let is_writer = || member.writer().is_ok() && member.health().epoch == epoch;
-        let goes_on = supervise(&arguments.command, epoch, is_writer, signals);
+        let goes_on = supervise(&arguments.command, epoch, is_writer, &stops, signals);
         #[cfg(feature = "mount")]
         let goes_on = match mount.map_or(Ok(()), |mount| mount.unmount()) {
             // Writes that the mount has answered may be lost.
@@ -104,6 +106,13 @@ fn take_turns(ctx: &Context, arguments: &RunArguments, member: &Member, signals:
                 goes_on
             }
         };
+        if let Ok(StopRequest { stopped, ended }) = stops.try_recv()
+            && stopped.send(()).is_ok()
+        {
+            // It fails when the change of the writer is over, and that has a time limit.
+            let _ = ended.recv();
+        }
+        drop(stops);
         let is_last = !matches!(goes_on, Ok(true)) && is_writer();
         // A mount may have made the first files.
         let store = store.or_else(|| quorate::Store::existing(volume.clone()).ok().flatten());
@@ -115,6 +124,26 @@ fn take_turns(ctx: &Context, arguments: &RunArguments, member: &Member, signals:
             return Ok(());
         }
     }
+}
+
+/// Asks for a clean stop of the program before a handover or a switchover.
+struct StopRequest {
+    stopped: Sender<()>,
+    /// It is disconnected once the change has succeeded or failed.
+    ended: Receiver<()>,
+}
+
+fn stop_requests(volume: &Volume) -> Receiver<StopRequest> {
+    let (ask, requests) = crossbeam_channel::bounded(1);
+    volume.before_hand_over(move || {
+        let (stopped, has_stopped) = crossbeam_channel::bounded(1);
+        let (pause, ended) = crossbeam_channel::bounded(0);
+        if ask.try_send(StopRequest { stopped, ended }).is_err() || has_stopped.recv_timeout(2 * GRACE).is_err() {
+            return Err("the writer's program is already starting or stopping: try again".into());
+        }
+        Ok(Box::new(pause))
+    });
+    requests
 }
 
 /// Mounts the files, after it has ended the mounts of earlier writers and the database servers on them.
@@ -133,17 +162,18 @@ fn mount(volume: &Volume, at: &Path) -> Result<quorate::mount::Mount, CliError> 
     Ok(mount)
 }
 
-/// Runs the command. Returns true if it has ended only because another process writes now.
+/// Runs the command. Returns true if it has ended only because another process writes now, or is about to.
 fn supervise(
     command: &[OsString],
     epoch: u64,
     is_writer: impl Fn() -> bool,
+    stops: &Receiver<StopRequest>,
     signals: &mut Signals,
 ) -> Result<bool, CliError> {
     let mut is_stopped = false;
     let mut goes_on = || {
         is_stopped |= signals.pending().next().is_some();
-        !is_stopped && is_writer()
+        !is_stopped && is_writer() && stops.is_empty()
     };
     let Some((program, arguments)) = command.split_first() else {
         while goes_on() {
@@ -172,7 +202,7 @@ fn supervise(
         guard.wait().map_err(&failed)?;
     }
     match child.wait().map_err(&failed)? {
-        _ if is_stopped || !is_writer() => Ok(!is_stopped),
+        _ if is_stopped || !is_writer() || !stops.is_empty() => Ok(!is_stopped),
         status if status.success() => Ok(false),
         status => {
             let message = format!("{} exited with {status}", program.display());

@@ -4,6 +4,7 @@
 mod owner;
 pub mod plan;
 mod reset;
+mod served;
 mod services;
 mod site;
 mod sockets;
@@ -34,22 +35,38 @@ use crate::signals::stop_signals;
 use crossbeam_channel::{Receiver, Sender};
 use owner::{KnownSettings, ServeOwner};
 use quorate::backup::Site;
-use quorate::{Member, MemberInfo, Volume};
+use quorate::{ConditionKind, Event, Member, MemberInfo, Volume};
+use served::ServeProgress;
 use signal_hook::consts::{SIGCHLD, SIGHUP};
 use sockets::{EndpointPlace, ProcessSockets};
 use standby::StandbySite;
 use std::net::TcpListener;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-pub fn run(mut ctx: Context, arguments: &ServeArguments) -> Result<(), CliError> {
+pub fn run(ctx: Context, arguments: &ServeArguments) -> Result<(), CliError> {
     let passed = systemd::passed_listeners()?;
+    // A new site has no settings yet. The start reports any other failure.
+    let before = served::read(&ctx, &arguments.volume).unwrap_or_default();
+    let progress = Arc::<ServeProgress>::default();
+    let result = start(ctx.clone(), arguments, passed, &progress);
+    progress.finish(&ctx, &arguments.volume, before, result.as_ref().err());
+    result
+}
+
+fn start(
+    mut ctx: Context,
+    arguments: &ServeArguments,
+    passed: Vec<TcpListener>,
+    progress: &Arc<ServeProgress>,
+) -> Result<(), CliError> {
     let (messages, inbox) = crossbeam_channel::unbounded();
-    forward_signals(messages.clone())?;
+    forward_signals(messages.clone(), progress.clone())?;
 
     let path = &arguments.volume;
     plan::enter_flags(arguments, &mut Settings::default())?;
-    let mut site = site::create(&ctx, path, arguments.from.as_deref())?;
+    let site = site::create(&ctx, path, arguments.from.as_deref())?;
     let stored = settings::read(&ctx, path)?;
     let mut chosen = stored.clone();
     plan::enter_flags(arguments, &mut chosen)?;
@@ -64,18 +81,16 @@ pub fn run(mut ctx: Context, arguments: &ServeArguments) -> Result<(), CliError>
     let has_new_settings = chosen != stored;
     plan::enter_server_flags(arguments, &mut chosen)?;
     ctx.options = ctx.options.cache_bytes(plan::cache(&chosen));
-    let mut process = configure(&ctx, arguments, (&stored, &chosen), passed, &messages, inbox)?;
+    let mut process = configure(&ctx, arguments, (&stored, &chosen), passed, &messages, inbox, progress.clone())?;
+    let _socket_watch = process.ports.watch(messages.clone())?;
     // Wrong flags, such as a port that is taken, are not stored.
-    let mut member = process.join_at_once()?;
+    let member = process.join_at_once()?;
     if has_new_settings && let Err(e) = settings::change(&ctx, path, enter) {
         warn(format!("the options apply to this process only: {}", e.message));
     }
-    while let Some(member) = member.take().map_or_else(|| process.stand_by(site.take()), |member| Ok(Some(member)))? {
-        if !process.run_as_primary(member)? || is_stopped(&process.inbox) {
-            break;
-        }
-    }
-    Ok(())
+    let result = process.take_roles(member, site);
+    progress.has_started.store(!process.owner.settings.lock().is_new, Ordering::SeqCst);
+    result
 }
 
 /// Drops the messages to the driver that has ended. Returns whether the process was told to stop meanwhile.
@@ -90,18 +105,34 @@ struct ServeProcess {
     logins: Logins,
     /// The volume's identity.
     volume: String,
-    ports: ProcessSockets,
+    ports: Arc<ProcessSockets>,
+    progress: Arc<ServeProgress>,
     inbox: Receiver<DriverMessage>,
     from: Option<String>,
     silent_after: Duration,
 }
 
 impl ServeProcess {
+    fn take_roles(&mut self, mut member: Option<Member>, mut site: Option<Site>) -> Result<(), CliError> {
+        while let Some(member) = member.take().map_or_else(|| self.stand_by(site.take()), |member| Ok(Some(member)))? {
+            if !self.run_as_primary(member)? || is_stopped(&self.inbox) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
     fn join(&self) -> Result<Member, CliError> {
         let ServeOwner { ctx, path, settings, .. } = &self.owner;
         let cache = plan::cache(&settings.lock().chosen);
         let options = ctx.options.clone().cache_bytes(cache).heir(0).silent_after(self.silent_after);
-        let options = options.address(self.owner.url() + MARK).on_event(crate::output::events::log);
+        let runs_backup = settings.lock().chosen.get(Setting::Backup).is_some();
+        let options = options.address(self.owner.url() + MARK).on_event(move |event| match event {
+            // This process restarts its backup, and logs the failures of that itself.
+            Event::ConditionBegan { kind } | Event::ConditionEnded { kind }
+                if runs_backup && *kind == ConditionKind::BackupStopped => {}
+            _ => crate::output::events::log(event),
+        });
         Volume::join(path.0.clone(), &options).map_err(|e| misnamed::explain(path, e))
     }
 
@@ -190,11 +221,14 @@ impl ServeProcess {
             // The command may have given up.
             let _ = reply.send(end.map(|end| end.0.into()).map_err(|e| ClusterError::new(e.message)));
         }
+        if self.progress.is_stopped.load(Ordering::SeqCst) && member.writer().is_ok() {
+            served::write(ctx, path, Some(false));
+        }
         let is_last =
             member.writer().is_ok_and(|volume| !volume.own_health().members.iter().any(MemberInfo::can_take_over));
         member.leave().unwrap_or_else(warn);
         if is_last && result.is_ok() && !steps_down {
-            services::ship_rest(ctx, path);
+            services::ship_rest(ctx, path)?;
         }
         result
     }
@@ -208,6 +242,7 @@ fn configure(
     passed: Vec<TcpListener>,
     driver: &Sender<DriverMessage>,
     inbox: Receiver<DriverMessage>,
+    progress: Arc<ServeProgress>,
 ) -> Result<ServeProcess, CliError> {
     let path = arguments.volume.clone();
     let reader = ctx.open_reader(&path)?;
@@ -300,7 +335,8 @@ fn configure(
         owner,
         logins,
         volume,
-        ports,
+        ports: Arc::new(ports),
+        progress,
         inbox,
         from,
         silent_after: arguments.silent_after,
@@ -308,16 +344,15 @@ fn configure(
 }
 
 /// A second signal to stop ends the process at once, whatever it waits for. Its servers die with it.
-fn forward_signals(driver: Sender<DriverMessage>) -> Result<(), CliError> {
+fn forward_signals(driver: Sender<DriverMessage>, progress: Arc<ServeProgress>) -> Result<(), CliError> {
     let mut signals = stop_signals(&[SIGCHLD, SIGHUP])?;
     let forward = move || {
-        let mut is_stopped = false;
         // A receiver is gone only while the process ends.
         for signal in signals.forever() {
             match signal {
                 SIGCHLD => _ = driver.send(DriverMessage::ChildEnded),
                 SIGHUP => _ = driver.send(DriverMessage::Reload),
-                _ if std::mem::replace(&mut is_stopped, true) => std::process::exit(128 + signal),
+                _ if progress.is_stopped.swap(true, Ordering::SeqCst) => std::process::exit(128 + signal),
                 _ => _ = driver.send(DriverMessage::Stop),
             }
         }

@@ -40,6 +40,7 @@ macro_rules! table {
 table! {
     Protection, "protection", switch, "on: commands that destroy data or history need --destroy";
     Engine, "engine", |text| one_of(text, &["postgres", "mariadb", "mysql"]), "the server that `serve` runs";
+    Served, "served", switch, "on: the check is critical unless `serve` is running; `serve` sets this itself";
     Listen, "listen", ip_address, "the IP address of the endpoints";
     Port, "port", port, "the port of the writer endpoint";
     ReaderPort, "reader-port", port, "the port of the reader endpoint";

@@ -1,7 +1,7 @@
 //! The backup and the metrics that the volume's settings name. They run in the process that is the writer, and the metrics also at
 //! a standby site.
 
-use super::status;
+use super::{served, status};
 use crate::cli_error::CliError;
 use crate::cluster::report::StatusSource;
 use crate::commands::backup;
@@ -41,6 +41,7 @@ impl Services {
         written: Option<Volume>,
         status: StatusSource,
     ) -> Result<Services, CliError> {
+        served::write(ctx, path, Some(true));
         let mut running = RunningServices {
             ctx: ctx.clone(),
             path: path.clone(),
@@ -110,13 +111,19 @@ impl RunningServices {
 }
 
 /// Ships what the close of the volume has written. Otherwise the backup of a stopped cluster would count as late.
-pub fn ship_rest(ctx: &Context, path: &VolumePath) {
-    match settings::read(ctx, path) {
-        Ok(settings) if settings.get(Setting::Backup).is_none() => (),
-        Ok(_) if settings::health(ctx, path).is_ok_and(|health| health.synchronous.is_some()) => (),
-        Ok(settings) => drop(start_backup(ctx, path, &settings, || false)),
-        Err(e) => warn(format!("backup: {}", e.message)),
+pub fn ship_rest(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
+    let settings = settings::read(ctx, path)?;
+    let Some(url) = settings.get(Setting::Backup) else { return Ok(()) };
+    if settings::health(ctx, path).is_ok_and(|health| health.synchronous.is_some())
+        || start_backup(ctx, path, &settings, || false).is_some_and(|mut backup| backup.finish())
+    {
+        return Ok(());
     }
+    Err(CliError::partial(format!(
+        "the server has stopped, but its last commits may be missing from the backup: fix the cause, then run `quorate \
+         backup run VOLUME {url} {}`",
+        if settings.is_on(Setting::BackupPlain) { "--once --plain" } else { "--once" }
+    )))
 }
 
 fn start_backup(
@@ -174,8 +181,8 @@ fn is_stopped(stopped: &PipeReader, most: Duration) -> bool {
 struct ServiceThread {
     name: &'static str,
     stop: Option<std::io::PipeWriter>,
-    /// The thread has the sender, and sends nothing.
-    ended: Receiver<()>,
+    /// At its end the thread sends whether its last run has succeeded.
+    ended: Receiver<bool>,
 }
 
 impl ServiceThread {
@@ -187,21 +194,31 @@ impl ServiceThread {
         let (alive, ended) = mpsc::channel();
         let started = std::io::pipe().and_then(|(stopped, stop)| {
             std::thread::Builder::new().name(name.into()).spawn(move || {
-                repeat(name, &stopped, work);
-                drop(alive);
+                // The owner may have stopped waiting.
+                let _ = alive.send(repeat(name, &stopped, work));
             })?;
             Ok(ServiceThread { name, stop: Some(stop), ended })
         });
         started.inspect_err(|e| warn(format!("{name}: cannot start: {e}; raise the resource limits and restart"))).ok()
     }
+
+    /// Stops the service. Returns whether it has finished its work in time.
+    fn finish(&mut self) -> bool {
+        self.stop = None;
+        let ended = self.ended.recv_timeout(STOP_MAX);
+        if ended == Err(RecvTimeoutError::Timeout) {
+            warn(format!("{}: did not stop within {} s; no longer waiting for it", self.name, STOP_MAX.as_secs()));
+        }
+        ended == Ok(true)
+    }
 }
 
-fn repeat(name: &str, stopped: &PipeReader, work: impl Fn(&PipeReader) -> Result<(), CliError>) {
+fn repeat(name: &str, stopped: &PipeReader, work: impl Fn(&PipeReader) -> Result<(), CliError>) -> bool {
     let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
     let mut told = None;
     loop {
         let begun = Instant::now();
-        let Err(e) = work(stopped) else { return };
+        let Err(e) = work(stopped) else { return true };
         if begun.elapsed() > 2 * RETRY_MAX {
             backoff.reset();
             told = None;
@@ -212,16 +229,15 @@ fn repeat(name: &str, stopped: &PipeReader, work: impl Fn(&PipeReader) -> Result
             told = Some(e.message);
         }
         if is_stopped(stopped, backoff.advance()) {
-            return;
+            return false;
         }
     }
 }
 
 impl Drop for ServiceThread {
     fn drop(&mut self) {
-        self.stop = None;
-        if self.ended.recv_timeout(STOP_MAX) == Err(RecvTimeoutError::Timeout) {
-            warn(format!("{}: did not stop within {} s; no longer waiting for it", self.name, STOP_MAX.as_secs()));
+        if self.stop.is_some() {
+            self.finish();
         }
     }
 }

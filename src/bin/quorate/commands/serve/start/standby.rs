@@ -125,6 +125,7 @@ impl<'a> StandbySite<'a> {
         let mut readers = None;
         let mut trouble = self.review(&member, url, &mut readers).err();
         let mut unfit = self.check_programs(&member).err();
+        let mut socket_trouble = None;
         let mut reviewed = Instant::now();
         let mut checked = Instant::now();
         self.status.site.role = SiteState::Standby;
@@ -153,13 +154,16 @@ impl<'a> StandbySite<'a> {
             let own = trouble.as_ref().or(unfit.as_ref()).map(|e| e.message.clone());
             self.status.site = SiteStatus { role: SiteState::Standby, primary, lag, last_commit: standby.committed };
             self.status.trouble = health.trouble.or(standby.trouble).or(own);
+            if let DriverMessage::SocketTrouble(why) = &message {
+                socket_trouble.clone_from(why);
+            }
             if let Some(readers) = &mut readers {
                 readers.step(message, &mut self.status);
             }
             let of_readers = trouble.as_ref().map(|e| &e.message).or(self.status.replica_trouble.as_ref());
             site.report(&[
                 (ConditionKind::FailOverBlocked, unfit.as_ref().map(|e| &e.message)),
-                (ConditionKind::ReplicaFailing, of_readers),
+                (ConditionKind::ReplicaFailing, of_readers.or(socket_trouble.as_ref())),
             ]);
         }
         Ok(())

@@ -1,0 +1,75 @@
+//! Lets a writer stop its database server cleanly before it is fenced. A fence alone is a crash for that server.
+
+use crate::config::options::Options;
+use crate::config::placement::Placement;
+use crate::engine::control;
+use crate::engine::control::request::Request;
+use crate::engine::disk::short_timeout::with_short_timeout;
+use crate::engine::slot::locks;
+use crate::engine::slot::placement::Azs;
+use crate::error::ErrorKind;
+use crate::error::refusal::Refusal;
+use crate::health::panics;
+use crate::os::process::is_stopped;
+use crate::volume::Volume;
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// A server starts again if no fence has come within this time.
+const HOLD: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The longest time for which a server holds up a takeover by force.
+const FORCED_STOP_MAX: Duration = Duration::from_secs(10);
+
+/// The writer's side. Returns once the server has stopped.
+pub(super) fn perform(volume: &Volume, hold: Duration) -> Result<(), Refusal> {
+    let stop = volume.handle.before_hand_over.lock().clone();
+    let Some(stop) = stop.filter(|_| volume.takes_writes()) else { return Ok(()) };
+    let stopped = stop().map_err(|why| Refusal::new(ErrorKind::Retry, why))?;
+    let weak = Arc::downgrade(&volume.handle);
+    let wait_for_fence = move || {
+        let begun = Instant::now();
+        let is_writer = |handle| {
+            let volume = Volume { handle };
+            volume.notice_successor();
+            volume.takes_writes()
+        };
+        while begun.elapsed() < hold.min(HOLD) && weak.upgrade().is_some_and(is_writer) {
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        drop(stopped);
+    };
+    panics::spawn("quorate-stopped", None, wait_for_fence).map(drop).map_err(|e| Refusal::new(ErrorKind::Retry, e))
+}
+
+/// Asks the writer, if there is one that knows the request. Fails if its server may still be running after `timeout`.
+pub(crate) fn ask(azs: &Azs, timeout: Duration) -> Result<(), String> {
+    let (holder, silent) = with_short_timeout(|| locks::holder(azs));
+    let Some(holder) = holder.filter(|holder| !is_stopped(holder.pid)) else { return Ok(()) };
+    let answering = azs.present().into_iter().enumerate().filter(|(az, _)| silent.iter().all(|slot| slot.az() != *az));
+    for az in answering.filter_map(|(_, path)| path) {
+        match control::ask::<()>(az, holder.epoch, &Request::StopServer { hold: HOLD }, timeout) {
+            Ok(Err(refusal)) if refusal.kind == ErrorKind::Retry => return Err(refusal.message),
+            // An older release does not know the request.
+            Ok(_) => break,
+            Err(e) if matches!(e.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {
+                return Err(format!("{holder} has not stopped its database server in time"));
+            }
+            // Another AZ may have the control socket.
+            Err(_) => (),
+        }
+    }
+    Ok(())
+}
+
+/// Gives a `quorate serve` that still responds a short time to stop its server.
+pub(crate) fn before_take_over(at: &Placement, options: &Options) {
+    let served = with_short_timeout(|| {
+        // The takeover itself reports directories that cannot be opened.
+        let azs = Azs::open(at, options.allow_volatile, options.allow_remote).ok()?;
+        locks::served_since(&azs).map(|_| azs)
+    });
+    // A writer that fails to stop is what a takeover is for.
+    drop(served.map(|azs| ask(&azs, FORCED_STOP_MAX)));
+}
