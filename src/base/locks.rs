@@ -4,6 +4,7 @@
 //! table and reuses the stacks, so even a new lock can crash there. The standard mutex has no such table, but it has no timeout
 //! either, and a thread that locks it in a loop can starve the others.
 
+use crate::os::latch::Latch;
 use parking_lot::lock_api::{self, GuardNoSend, RawMutex as _};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -39,7 +40,7 @@ enum Wake {
 struct Sleeper {
     /// Set under the queue's lock, when the sleeper is taken from the queue.
     wake: OnceLock<Wake>,
-    woken: sync::Condvar,
+    woken: Latch,
 }
 
 #[derive(Default, Debug)]
@@ -55,7 +56,7 @@ impl Queue {
         sleeper
     }
 
-    /// The caller notifies the sleeper after it has unlocked the queue.
+    /// The caller opens the sleeper's latch after it has unlocked the queue.
     fn pop(&mut self, wake: Wake) -> Option<Arc<Sleeper>> {
         let sleeper = self.sleepers.pop_front()?;
         sleeper.wake.get_or_init(|| wake);
@@ -65,16 +66,14 @@ impl Queue {
 
 impl Sleeper {
     /// Returns none if the deadline comes first. The sleeper has left the queue in either case.
-    fn sleep(&self, mut queue: sync::MutexGuard<'_, Queue>, deadline: Option<Instant>) -> Option<Wake> {
+    fn sleep(&self, queue: &sync::Mutex<Queue>, deadline: Option<Instant>) -> Option<Wake> {
         while self.wake.get().is_none() {
-            queue = match deadline.map(|deadline| deadline.saturating_duration_since(Instant::now())) {
-                None => self.woken.wait(queue).unwrap_or_else(PoisonError::into_inner),
-                Some(Duration::ZERO) => {
-                    queue.sleepers.retain(|other| !std::ptr::eq(&**other, self));
-                    break;
-                }
-                Some(left) => self.woken.wait_timeout(queue, left).unwrap_or_else(PoisonError::into_inner).0,
-            };
+            let left = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+            if left == Some(Duration::ZERO) {
+                lock(queue).sleepers.retain(|other| !std::ptr::eq(&**other, self));
+                break;
+            }
+            self.woken.wait(left);
         }
         self.wake.get().copied()
     }
@@ -87,8 +86,8 @@ pub struct RawMutex {
 }
 
 impl RawMutex {
-    fn queue(&self) -> sync::MutexGuard<'_, Queue> {
-        lock(self.queue.get_or_init(Box::default))
+    fn queue(&self) -> &sync::Mutex<Queue> {
+        self.queue.get_or_init(Box::default)
     }
 
     #[cold]
@@ -106,10 +105,12 @@ impl RawMutex {
                 std::thread::yield_now();
             } else {
                 tries = 0;
-                let mut queue = self.queue();
+                let mut queue = lock(self.queue());
                 // If the mutex is still locked, its holder sees the bit, and waits for the queue's lock.
                 if self.state.fetch_or(QUEUED, Ordering::Relaxed) & LOCKED != 0 {
-                    match queue.push().sleep(queue, deadline) {
+                    let sleeper = queue.push();
+                    drop(queue);
+                    match sleeper.sleep(self.queue(), deadline) {
                         Some(Wake::Notified) => (),
                         Some(Wake::WithLock) => return true,
                         None => return false,
@@ -129,25 +130,26 @@ impl RawMutex {
     #[cold]
     fn release_contended(&self, is_fair: bool) {
         let now = Instant::now();
-        let mut queue = self.queue();
+        let mut queue = lock(self.queue());
         let is_due = is_fair || queue.last_fair_unlock.is_none_or(|at| now >= at + FAIR_EVERY);
         let mut state = if queue.sleepers.len() > 1 { QUEUED } else { 0 };
-        let next = queue.pop(if is_due { Wake::WithLock } else { Wake::Notified });
-        if is_due && next.is_some() {
+        if is_due && !queue.sleepers.is_empty() {
             queue.last_fair_unlock = Some(now);
             state |= LOCKED;
         }
+        // This comes first, because the sleeper may run as soon as it has left the queue.
         self.state.store(state, Ordering::Release);
+        let next = queue.pop(if is_due { Wake::WithLock } else { Wake::Notified });
         drop(queue);
         if let Some(next) = next {
-            next.woken.notify_one();
+            next.woken.open();
         }
     }
 }
 
 #[allow(unsafe_code, reason = "the trait's promise is mutual exclusion")]
 // SAFETY: a thread gets the mutex either by setting `LOCKED`, with `Acquire`, or from the holder, which then leaves the bit set
-// and wakes one sleeper under the queue's lock. Only the holder clears the bit, with `Release`.
+// and tells one sleeper through its `OnceLock`. Only the holder clears the bit, with `Release`.
 unsafe impl lock_api::RawMutex for RawMutex {
     const INIT: RawMutex = RawMutex { state: AtomicU32::new(0), queue: OnceLock::new() };
     type GuardMarker = GuardNoSend;
@@ -238,7 +240,7 @@ impl Condvar {
         let others = Vec::from_iter((1..count).map_while(|_| queue.pop(Wake::Notified)));
         self.may_have_sleepers.store(!queue.sleepers.is_empty(), Ordering::Relaxed);
         drop(queue);
-        first.iter().chain(&others).for_each(|sleeper| sleeper.woken.notify_one());
+        first.iter().chain(&others).for_each(|sleeper| sleeper.woken.open());
     }
 
     fn sleep<T>(&self, guard: &mut MutexGuard<'_, T>, deadline: Option<Instant>) -> WaitTimeoutResult {
@@ -247,7 +249,7 @@ impl Condvar {
         let sleeper = queue.push();
         self.may_have_sleepers.store(true, Ordering::Relaxed);
         drop(queue);
-        WaitTimeoutResult(MutexGuard::unlocked(guard, || sleeper.sleep(lock(&self.queue), deadline)).is_none())
+        WaitTimeoutResult(MutexGuard::unlocked(guard, || sleeper.sleep(&self.queue, deadline)).is_none())
     }
 
     pub fn wait<T>(&self, guard: &mut MutexGuard<'_, T>) {

@@ -18,11 +18,11 @@ pub(crate) mod standard_streams;
 #[cfg(all(target_os = "linux", not(quorate_posix), feature = "io-uring"))]
 pub(crate) use linux::ring;
 #[cfg(all(target_os = "linux", not(quorate_posix)))]
-pub(crate) use linux::{file, file_system, lock, memory, process, shared_memory, socket, wake, watch};
+pub(crate) use linux::{file, file_system, latch, lock, memory, process, shared_memory, socket, wake, watch};
 #[cfg(not(all(target_os = "linux", not(quorate_posix), feature = "io-uring")))]
 pub(crate) use posix::ring;
 #[cfg(not(all(target_os = "linux", not(quorate_posix))))]
-pub(crate) use posix::{file, file_system, lock, memory, process, shared_memory, socket, wake, watch};
+pub(crate) use posix::{file, file_system, latch, lock, memory, process, shared_memory, socket, wake, watch};
 
 use rustix::fs::Mode;
 use std::os::fd::RawFd;

@@ -3,6 +3,7 @@
 mod block_devices;
 pub(crate) mod file;
 pub(crate) mod file_system;
+pub(crate) mod latch;
 pub(crate) mod lock;
 pub(crate) mod memory;
 pub(crate) mod process;
