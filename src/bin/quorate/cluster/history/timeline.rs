@@ -16,6 +16,10 @@ use std::path::Path;
 const SIGNAL: &str = "recovery.signal";
 /// The text of that file if it is not the user's.
 const OWN_SIGNAL: &str = "quorate\n";
+/// Every recovery empties the tables that have a file with this ending. After a clean stop their rows are good, so these files
+/// get the other ending until the recovery is over.
+const UNLOGGED: &str = "_init";
+const HIDDEN_UNLOGGED: &str = "_init.hidden";
 /// The recovery replays all log, whatever an earlier one has left in the settings.
 const TO_THE_END: &str = "--recovery_target= --recovery_target_lsn= --recovery_target_name= --recovery_target_time= \
     --recovery_target_xid= --recovery_target_timeline=current --recovery_min_apply_delay=0 --recovery_end_command= \
@@ -54,9 +58,14 @@ pub fn begin(
         // The server takes the first timeline of which the archive has no history.
         let taken = (before.timeline + gap(found)).max(found.notes.highest_beginning);
         options.push(format!("--restore_command=f=%f; case $f in *.history) [ $((0x${{f%%.*}})) -gt {} ] && [ $((0x${{f%%.*}})) -le {taken} ] && : >%p;; *) false;; esac", before.timeline));
+        if stored("global/pg_control")?.is_some_and(|control| server_files::is_shut_down(&control)) {
+            rename_endings(launch, &data, UNLOGGED, HIDDEN_UNLOGGED)?;
+        }
         records::replace(&launch.account, &data.join(SIGNAL), OWN_SIGNAL)?;
     }
     let answer = offline::single_user(&prepared, &options, ASK, is_stopped)?;
+    // This also covers the files that a killed start has hidden.
+    rename_endings(launch, &data, HIDDEN_UNLOGGED, UNLOGGED)?;
     let values = |name| answer.split(name).skip(1).filter_map(|rest| rest.split('\t').next());
     let subscriptions: Vec<String> = values("subscription=").map(|name| peer("subscription", name)).collect();
     let history = match found.history {
@@ -83,6 +92,12 @@ pub fn begin(
         number,
         stale_peers: values("synchronous=").flat_map(standby_names).map(|name| peer("standby", name)).collect(),
     })
+}
+
+fn rename_endings(launch: &Launch, data: &Path, from: &str, to: &str) -> Result<(), ClusterError> {
+    const SCRIPT: &str = r#"cd "$0"; read -r version <PG_VERSION
+        for file in base/*/*"$1" pg_tblspc/*/PG_"$version"_*/*/*"$1"; do [ ! -e "$file" ] || mv "$file" "${file%"$1"}$2"; done"#;
+    output(launch.account.command(Path::new("sh")).args(["-ec", SCRIPT]).arg(data).args([from, to])).map(drop)
 }
 
 /// Deletes the replication slots of a stopped server.
