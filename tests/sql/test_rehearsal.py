@@ -104,6 +104,18 @@ class Steps(RehearsalCase):
 
 class States(RehearsalCase):
     @pytest.mark.long
+    def test_a_new_history_after_a_clean_stop_keeps_unlogged_rows(self):
+        serve = self.serve(self.served_volume(), "postgres", *SMALL)
+        serve.sql("CREATE UNLOGGED TABLE u AS SELECT 7")
+        self.stop(serve)
+        run(QUORATE, "clone", serve.volume, self.dir / "clone")
+        clone = self.serve(str(self.dir / "clone"))
+        self.assertIn("timeline 2", clone.log())
+        self.assertEqual(clone.sql("TABLE u"), "7")
+        self.kill(clone)
+        self.assertEqual(self.serve(clone.volume).sql("TABLE u"), "")
+
+    @pytest.mark.long
     def test_a_fork_takes_the_os_user_and_the_programs_of_its_state(self):
         volume, port = self.served_volume(), free_port()
         parent = self.serve(volume, "postgres", "--user", "nobody", *SMALL)
@@ -139,7 +151,10 @@ class States(RehearsalCase):
         self.old_postgres().cursor().execute(f'CREATE TABLE w (s text COLLATE "en-x-icu" PRIMARY KEY); {outdate}')
         self.control("stop")
         volume, port = self.volume(), free_port()
-        run(QUORATE, "cluster", "import", volume, self.data)
+        with open(self.etc / "pg_hba.conf", "a") as rules:
+            rules.write("host all all samenet md5\n")
+        self.assertIn("samenet", run(QUORATE, "cluster", "import", volume, self.data, status=1))
+        run(QUORATE, "cluster", "import", volume, self.data, "--no-rehearsal")
         server = self.start("postgres", volume, "--port", port)
         self.assertIn("rebuilding indexes in postgres", server.log())
         self.assertNotIn("indexes_outdated", conditions(volume))

@@ -3,9 +3,10 @@
 use super::sources;
 
 /// Files that read the messages of other programs, which give nothing else.
-const OF_OTHER_PROGRAMS: [&str; 7] = [
+const OF_OTHER_PROGRAMS: [&str; 8] = [
     "bin/quorate/cluster/driver.rs",
     "bin/quorate/cluster/login/served.rs",
+    "bin/quorate/cluster/rehearsal/mysql.rs",
     "bin/quorate/cluster/server/log.rs",
     "bin/quorate/commands/tables/text/json.rs",
     "bin/quorate/main.rs",

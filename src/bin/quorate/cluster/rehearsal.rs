@@ -41,6 +41,8 @@ use survey::Survey;
 
 /// A rehearsal may have to rebuild large indexes.
 pub const TIME_MAX: Duration = Duration::from_secs(12 * 3600);
+/// The longest wait for another rehearsal of this process.
+const TURN_MAX: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(20);
 const CACHE_BYTES: u64 = 32 << 20;
 
@@ -119,7 +121,8 @@ impl Rehearsal<'_> {
     /// The error names all faults that were found.
     pub fn run(&self) -> Result<(), ClusterError> {
         let cancels = CANCELS.load(Ordering::SeqCst);
-        let _alone = RUNNING.lock();
+        let busy = || ClusterError::new("another rehearsal is running, so try again later");
+        let _alone = RUNNING.try_lock_for(TURN_MAX).ok_or_else(busy)?;
         let access = access_of(self.config)?;
         // A directory that cannot be measured takes no writes either.
         let free_blocks = || {

@@ -134,7 +134,8 @@ impl ClusterAccess {
 
     /// Rehearses the step that `request` asks for. The answer has its `faults`, or why it was `skipped`.
     fn rehearse(&self, request: &Value, is_dry_run: bool, is_gone: &dyn Fn() -> bool) -> Result<Value, ClusterError> {
-        let is_down = self.shared.status.lock().trouble.is_some();
+        let has_trouble = self.shared.status.lock().trouble.is_some();
+        let is_down = has_trouble && self.shared.server.lock().is_none();
         let mut parent = None;
         let step = match request["request"].as_str().unwrap_or_default() {
             "restart" if is_down && !is_dry_run => return Ok(json!({ "skipped": "the server is down anyway" })),
@@ -153,7 +154,7 @@ impl ClusterAccess {
         {
             return Ok(json!({ "skipped": what }));
         }
-        let awake = if is_down { None } else { self.awake().ok() };
+        let awake = if has_trouble { None } else { self.awake().ok() };
         let present = awake.as_ref().map(|(server, _)| &**server);
         let rehearsal = Rehearsal {
             config: &self.config,

@@ -27,7 +27,7 @@ pub fn outdated(launch: &Launch, store: &Store) -> Result<Option<String>, Cluste
     let fact =
         format!("the files are those of MariaDB {}.{}, but the server is {}.{}", files.0, files.1, server.0, server.1);
     if files > server {
-        return Err(ClusterError::new(format!("{fact}; install that version, or specify its directory with --bindir")));
+        return Err(ClusterError::new(format!("{fact}; install and use the version of the files")));
     }
     Ok((files < server).then(|| format!("{fact}, and mariadb-upgrade has not checked their tables and indexes")))
 }

@@ -88,9 +88,9 @@ pub fn reset(
 }
 
 fn server_after(step: &str, answer: &Value) -> ServerResult {
-    answer["trouble"]
-        .as_str()
-        .map_or(Ok(()), |why| Err(CliError::new(format!("{step}, but its server is not running as it should: {why}"))))
+    answer["trouble"].as_str().map_or(Ok(()), |why| {
+        Err(CliError::partial(format!("{step}, but its server is not running as it should: {why}")))
+    })
 }
 
 /// Has the `serve` that writes the volume stop its servers, and give the volume up. Returns the last state, or none if no
