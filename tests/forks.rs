@@ -300,7 +300,7 @@ fn a_forked_child_uses_stores_of_its_own_while_threads_of_its_parent_sleep_and_w
         for round in 0..3 {
             let (_, said) = in_child(|out| {
                 for store in [0, 1, 2].map(|number| create(format!("child-{round}-{number}"))) {
-                    (0..10).for_each(|key| _ = store.insert(TABLE, key, key).unwrap().wait().unwrap());
+                    (0..10).for_each(|key| store.insert(TABLE, key, key).unwrap().wait().unwrap());
                     write!(out, "{}", store.get(TABLE, 7).unwrap().unwrap().value()).unwrap();
                     store.close().unwrap();
                 }

@@ -92,6 +92,24 @@ class Steps(RehearsalCase):
         self.check_options("mysql", "--plugin-load-add=mysql_no_login.so", use, "plugin mysql_no_login")
 
     @pytest.mark.long
+    def test_new_binaries_that_convert_the_files_and_fail_never_reach_them(self):
+        programs = self.open_directory("bin")
+        for name in "mariadb", "mariadb-admin":
+            (programs / name).symlink_to(shutil.which(name))
+        (programs / "mariadbd").write_text('#!/bin/sh\ncase $2 in --datadir=*) : >"${2#*=}/converted"; esac; exit 1')
+        (programs / "mariadbd").chmod(0o755)
+        serve = self.serve(self.served_volume("mariadb"), "mariadb")
+        good = settings(serve.volume)
+        run(QUORATE, "settings", serve.volume, f"bindir={programs}")
+        self.assertIn("back at the values that work", run(QUORATE, "cluster", "restart", serve.volume, status=1))
+        self.assertEqual(settings(serve.volume), good)
+        run(QUORATE, "settings", serve.volume, f"bindir={programs}")
+        self.stop(serve)
+        serve = self.serve(serve.volume, "mariadb")
+        self.assertIn("the new binaries failed", serve.log())
+        self.assertFalse(Path(serve.facts["data"], "converted").exists())
+
+    @pytest.mark.long
     def test_a_candidate_finds_a_missing_library_and_gets_no_hand_over(self):
         library = self.own_library()
         first = self.serve(self.served_volume(), "postgres", *SMALL, f"--shared_preload_libraries={library}")
@@ -132,6 +150,15 @@ class States(RehearsalCase):
             self.assertIn("app does not exist", run(QUORATE, "fork", volume, "trial", "--reset", status=1))
         run(QUORATE, "fork", volume, "trial", "--reset")
         self.assertEqual(fork.sql("SHOW server_version"), old)
+
+    @pytest.mark.long
+    def test_a_standby_takes_the_programs_of_its_primary(self):
+        volume, url = self.volume(), f"file://{self.dir}/bucket"
+        run(QUORATE, "settings", volume, f"backup={url}", "backup-plain=on")
+        self.stop(self.serve(volume, "postgres", "--bindir", POSTGRES_18, *SMALL))
+        standby = self.serve(str(self.dir / "standby"), "postgres", "--from", url, "--reader-port", free_port())
+        self.assertEqual(standby.sql("SHOW server_version", reader=True)[:2], "18")
+        self.assertNotIn("will not promote", standby.log())
 
     @pytest.mark.long
     def test_mariadb_upgrades_older_files_and_refuses_newer_ones(self):
@@ -178,6 +205,10 @@ class Imports(RehearsalCase):
 
         check("unlogged tables")
         cursor.execute("ALTER TABLE u SET LOGGED; CREATE ROLE nobody LOGIN; CREATE ROLE unused LOGIN")
+        for setting in "default_transaction_isolation = serializable", "synchronous_standby_names = far", "lock_timeout = 77777":
+            cursor.execute(f"ALTER SYSTEM SET {setting}")
+        check("synchronous standby (far)")
+        run(QUORATE, "settings", volume, "server-options=-c synchronous_standby_names=")
         rules.write_text(f"{good}host all all samenet md5\nhost all all .example.org md5\n")
         check("samenet", ".example.org")
         rules.write_text(f"local all all peer\n{good}")
@@ -190,7 +221,9 @@ class Imports(RehearsalCase):
         until(lambda: importer.log().count("Shut down") == 2, importer.log)
         self.control("stop")
         self.assertEqual(importer.wait(PATIENCE), 0, importer.log())
-        served = Path(self.serve_import(volume).facts["data"], "pg_hba.conf").read_text()
+        serve = self.serve_import(volume)
+        self.assertIn("auto.conf", serve.sql("INSERT INTO t VALUES (1); SELECT sourcefile FROM pg_settings WHERE name = 'lock_timeout'"))
+        served = Path(serve.facts["data"], "pg_hba.conf").read_text()
         self.assertEqual(*([line for line in text.splitlines() if line[:1].isalpha()] for text in (served, good)))
 
     def check_accounts(self, engine, first):

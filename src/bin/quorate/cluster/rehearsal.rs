@@ -20,7 +20,7 @@ use super::login::served::Logins;
 use super::report::SocketPaths;
 use super::runner::{RunnerTerm, RunningServer};
 use super::server::kinds::Engine;
-use super::server::launch::{Launch, ServerRole};
+use super::server::launch::ServerRole;
 use super::server::log::ServerLog;
 use super::server::offline::{OfflineMysql, single_user};
 use super::server::process::ServerProcess;
@@ -135,7 +135,7 @@ impl Rehearsal<'_> {
         let is_stopped = || {
             let mut free = free_blocks().zip(&free_at_first).filter_map(|(now, first)| now.zip(*first));
             if (self.is_stopped)() || CANCELS.load(Ordering::SeqCst) != cancels {
-                why_stopped.get_or_init(|| "it was interrupted");
+                why_stopped.get_or_init(|| "it was interrupted, so try again");
             } else if begun.elapsed() > TIME_MAX {
                 why_stopped.get_or_init(|| "it took more than 12 hours");
             } else if free.any(|(now, first)| now < first / 2) {
@@ -227,13 +227,17 @@ impl Rehearsal<'_> {
         let mut former_tables = String::new();
         let kind = self.config.kind;
         let plan = self.config.owner.plan_start();
-        let mut wanted = recorded::choice(kind, store, self.volume, &plan)?;
+        let mut wanted = recorded::choice(kind, &store.read()?, self.volume, &plan)?;
         let former = plan.last_resort();
         match &self.step {
             PlannedStep::Restart(Some(options)) => wanted.options.clone_from(options),
             PlannedStep::Import(files) => wanted.options = server::options::merged(files.options, &wanted.options),
             PlannedStep::TakeOver => wanted = former.clone(),
             _ => (),
+        }
+        if kind.engine == Engine::Postgres {
+            let programs = if matches!(self.step, PlannedStep::Upgrade(_)) { &former } else { &wanted };
+            self.check_standbys(term, store, &ServerChoice { options: wanted.options.clone(), ..programs.clone() })?;
         }
         let harmless = |term: &mut RunnerTerm, choice: &ServerChoice| {
             options::harmless(self.config, store, term.mount(store)?, self.volume, choice)
@@ -254,14 +258,38 @@ impl Rehearsal<'_> {
                 former_tables = stopped.unwrap_or_default();
             }
             PlannedStep::Import(files) if files.may_be_torn => {
-                let programs = Programs::choose(kind, wanted.bindir.as_deref(), store)?;
-                let mut launch = Launch::new(kind, self.config.account.clone(), programs, 0, ServerRole::Rehearsal);
-                launch.options = harmless(term, &wanted)?.options;
+                let choice = harmless(term, &wanted)?;
+                let launch = options::launch(self.config, store, term.mount(store)?, &choice)?;
                 torn_files::keep_only_accounts(&launch, store, term.mount(store)?, is_stopped)?;
             }
             _ => (),
         }
         Ok((harmless(term, &wanted)?, former_tables))
+    }
+
+    /// Fails if PostgreSQL's commits would wait for a synchronous standby that is not there. The fork's server waits for none.
+    fn check_standbys(&self, term: &mut RunnerTerm, store: &Store, choice: &ServerChoice) -> Result<(), ClusterError> {
+        const HAS_STANDBYS: &str = "SELECT current_setting('synchronous_standby_names') <> '' \
+            OR EXISTS (SELECT FROM pg_stat_replication WHERE usename <> 'quorate_admin')";
+        let is_copy = copies::are_from_elsewhere(store, self.config.kind, self.volume)?;
+        if is_copy || matches!(self.step, PlannedStep::TakeOver) {
+            return Ok(());
+        }
+        let site = term.mount(store)?;
+        let launch = options::launch(self.config, store, site, choice)?;
+        let names = launch.postgres_setting(site, "synchronous_standby_names")?;
+        if names.is_empty() || ["off", "local"].contains(&&*launch.postgres_setting(site, "synchronous_commit")?) {
+            return Ok(());
+        }
+        let logins = &access_of(self.config)?.logins;
+        match (&self.step, self.present) {
+            (PlannedStep::Restart(_), None) => Ok(()),
+            (PlannedStep::Restart(_), Some(it)) if logins.sql(&it.launch, &it.data, HAS_STANDBYS)? == "t" => Ok(()),
+            _ => Err(ClusterError::new(format!(
+                "commits would wait for a synchronous standby ({names}), and none would follow the server: add \
+                 `-c synchronous_standby_names=` to server-options until one does"
+            ))),
+        }
     }
 
     /// `source_rules` is the `pg_hba.conf` with which the files came.
@@ -333,7 +361,7 @@ fn wait_until_ready(
         if let Some(status) = process.ended()? {
             return Err(ClusterError::new(format!("the server does not start ({status}): {}", log.complaints())));
         } else if is_stopped() {
-            return Err(ClusterError::new("it was interrupted"));
+            return Err(ClusterError::new("it was interrupted, so try again"));
         }
         std::thread::sleep(PAUSE);
     }

@@ -169,7 +169,19 @@ impl ClusterAccess {
         };
         // After the flush the fork has the newest commit, and the last edit of a configuration file.
         let result = present.map_or(Ok(()), RunningServer::flush).and_then(|()| rehearsal.run());
-        Ok(json!({ "faults": result.err().map(|e| e.message) }))
+        let mut faults = result.err().map(|e| e.message);
+        // Otherwise the next start would make the change that is refused now.
+        let plan = self.config.owner.plan_start();
+        let working = plan.last_resort();
+        if let Some(faults) =
+            faults.as_mut().filter(|_| request["request"] == "restart" && !is_dry_run && plan.wanted != working)
+        {
+            *faults += &match self.config.owner.keep_choice(&plan, &working) {
+                Ok(()) => ". The settings bindir and server-options are back at the values that work".into(),
+                Err(e) => format!(". The next start will still use the new bindir and server-options: {e}"),
+            };
+        }
+        Ok(json!({ "faults": faults }))
     }
 
     /// Opens the fork or its parent. The keys may have changed since the start.

@@ -11,7 +11,9 @@ use super::config::{ClusterConfig, ServerChoice, StartPlan};
 use super::driver::{DriverMessage, HandOverPause};
 use super::endpoint_control::EndpointControl;
 use super::history::review;
+use super::rehearsal::{PlannedStep, Rehearsal};
 use super::report::StatusSource;
+use super::server::kinds::Engine;
 use super::server::launch::ServerRole;
 use super::server::log::ServerLog;
 use super::spawn;
@@ -137,6 +139,8 @@ struct ChoiceTrial {
     plan: StartPlan,
     /// Why the wanted choice was given up.
     failure: Option<String>,
+    /// A command has asked for this start, and has rehearsed it unless the user objected.
+    is_requested: bool,
 }
 
 struct RunnerThread {
@@ -193,6 +197,7 @@ impl RunnerThread {
             }
             RunnerOrder::Choose(options) => {
                 self.choose(options);
+                self.trial.iter_mut().for_each(|trial| trial.is_requested = true);
                 self.reload();
             }
             RunnerOrder::Upgrade(order) => {
@@ -304,11 +309,14 @@ impl RunnerThread {
         let plan = self.config.owner.plan_start();
         let recorded = self.term().and_then(|term| term.choice_for(&plan));
         let wanted = recorded.inspect_err(|e| warn(e)).unwrap_or_else(|_| plan.wanted.clone());
-        if wanted != plan.wanted {
-            note("the server uses the binaries and options that this state was written with");
+        if wanted.bindir != plan.wanted.bindir {
+            note("the server uses the binaries that this state was written with");
+        }
+        if wanted.options != plan.wanted.options {
+            note("server-options is back at the options that this state was written with");
         }
         self.choice = ServerChoice { options: options.unwrap_or(wanted.options), ..wanted };
-        self.trial = Some(ChoiceTrial { plan, failure: None });
+        self.trial = Some(ChoiceTrial { plan, failure: None, is_requested: false });
     }
 
     /// Stores the choice of a server that is ready. Returns why the change that was asked for has not been made whole.
@@ -339,6 +347,7 @@ impl RunnerThread {
         let flag = self.is_stopped.clone();
         let is_stopped = &|| flag.load(Ordering::SeqCst);
         let upgrade = self.upgrade.take();
+        self.rehearse_new_programs(is_stopped)?;
         let term = self.term()?;
         term.reserve_room_for_wal(false);
         term.listen(&driver)?;
@@ -360,6 +369,25 @@ impl RunnerThread {
             owes_reload: false,
             review: None,
         })
+    }
+
+    /// A new version of MariaDB or MySQL converts the files even if it then fails, and the old one cannot run them any more.
+    fn rehearse_new_programs(&self, is_stopped: &dyn Fn() -> bool) -> Result<(), ClusterError> {
+        let (Some(trial), Some(term)) = (&self.trial, &self.term) else { return Ok(()) };
+        let are_new =
+            self.choice.bindir == trial.plan.wanted.bindir && self.choice.bindir != trial.plan.last_resort().bindir;
+        if !are_new || trial.is_requested || self.config.kind.engine == Engine::Postgres {
+            return Ok(());
+        }
+        let rehearsal = Rehearsal {
+            config: &self.config,
+            volume: &term.volume.own_health().volume.to_string(),
+            step: PlannedStep::Restart(None),
+            fork: &|options| term.volume.scratch_fork(None, options),
+            present: None,
+            is_stopped,
+        };
+        rehearsal.run().map_err(|e| ClusterError::new(format!("the new binaries failed on a temporary fork: {e}")))
     }
 
     /// The cause may lie in what was prepared, and the user may mend it meanwhile.

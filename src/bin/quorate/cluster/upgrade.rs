@@ -225,6 +225,7 @@ pub fn follow_up(logins: &Logins, server: &RunningServer) -> Vec<String> {
 fn analyze(logins: &Logins, server: &RunningServer) -> Result<(), ClusterError> {
     let launch = &server.launch;
     let mut vacuumdb = launch.account.command(&launch.programs.path("vacuumdb")?);
+    vacuumdb.env("PGOPTIONS", "--synchronous_commit=local --statement_timeout=0");
     vacuumdb
         .args(["--all", "--analyze-in-stages", "--maintenance-db"])
         .arg(logins.conninfo(launch.port)? + " dbname=postgres");

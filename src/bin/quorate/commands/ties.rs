@@ -87,7 +87,10 @@ pub fn add_lack_of_space(reader: &Reader, health: &mut Health) {
 pub fn peers(ctx: &Context, path: &VolumePath) -> Vec<String> {
     let slots =
         ctx.open_reader(path).ok().and_then(|reader| server_files::slots(&ReadTxn::of(reader.view()).ok()?).ok());
-    [slots.unwrap_or_default(), super::cluster::peers(ctx, path)].concat()
+    let mut all = [slots.unwrap_or_default(), super::cluster::peers(ctx, path)].concat();
+    all.sort();
+    all.dedup();
+    all
 }
 
 /// Call it after a rewind. The condition `peers_stale` then holds until they are back.

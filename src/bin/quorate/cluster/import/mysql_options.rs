@@ -56,7 +56,7 @@ pub fn take_over(
         words.clear();
     }
     if !are_its_own || in_files.is_err() {
-        warn("the old server's options are unknown: pass any that it needs to `quorate serve` after `--`");
+        warn("the old server's options are unknown: add any that it needs to the setting server-options");
     }
     let (kept, missed) = choose(engine, options::parse(&words));
     let names = |all: &[ServerOption]| Vec::from_iter(all.iter().map(|option| option.name.as_str())).join(", ");
@@ -65,7 +65,7 @@ pub fn take_over(
     }
     if !missed.is_empty() {
         warn(format!(
-            "these options were not imported: {}. Pass any that the server needs to `quorate serve` after `--`, \
+            "these options were not imported: {}. Add any that the server needs to the setting server-options, \
              unless they refer to the old server's files",
             names(&missed)
         ));

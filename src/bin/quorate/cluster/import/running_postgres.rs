@@ -22,9 +22,12 @@ const PSQL: [&str; 3] = ["-XAqtw", "-vON_ERROR_STOP=1", "-d"];
 
 /// A primary ignores the target of an earlier recovery. A standby would stop there.
 const SETTINGS: &str = r"SELECT format('%s = ''%s''', name, replace(replace(setting, E'\\', E'\\\\'), '''', '''''')) FROM (
-    SELECT name, setting FROM pg_file_settings WHERE applied OR error IS NOT NULL AND name IN (SELECT name FROM pg_settings WHERE pending_restart)
-    UNION ALL SELECT name, reset_val FROM pg_settings WHERE source = 'command line') all_settings
+    SELECT name, setting, seqno, sourcefile LIKE '%/postgresql.auto.conf' AS is_altered FROM pg_file_settings
+        WHERE error IS NULL OR name IN (SELECT name FROM pg_settings WHERE pending_restart)
+    UNION ALL SELECT name, reset_val, NULL, true FROM pg_settings WHERE source = 'command line') all_settings
     WHERE name !~* '^recovery_target'";
+/// The source's defaults for sessions must not hinder those of the import. A standby refuses serializable transactions.
+const SESSION: &str = r"--default_transaction_isolation=read\ committed --statement_timeout=0 --search_path=pg_catalog";
 /// The place of the replay, and one word. Only the checkpoint of a shutdown names no active transaction. Its record is the last if
 /// the replay is no further beyond its beginning than the record and the header of a page take. A copy that has left recovery
 /// writes checkpoints of its own, so it is never complete.
@@ -34,7 +37,7 @@ const PROGRESS: &str = "SELECT pg_last_wal_replay_lsn() || ' ' || coalesce(
     (SELECT 'complete' FROM pg_control_checkpoint() WHERE pg_is_in_recovery() AND checkpoint_lsn = redo_lsn AND oldest_active_xid = '0'
         AND greatest(pg_last_wal_replay_lsn(), pg_last_wal_receive_lsn()) - checkpoint_lsn <= 192), 'cut')";
 
-const SETTINGS_FILES: [&str; 3] = ["postgresql.conf", "pg_hba.conf", "pg_ident.conf"];
+const SETTINGS_FILES: [&str; 4] = ["postgresql.conf", "postgresql.auto.conf", "pg_hba.conf", "pg_ident.conf"];
 const ROLES: &str = "SELECT rolname, left(rolpassword, 3) FROM pg_authid WHERE rolcanlogin ORDER BY 1";
 /// The most unlogged tables that are checked for rows. Their files must fit into one argument.
 const UNLOGGED_MAX: usize = 2000;
@@ -44,7 +47,7 @@ const CHANGES_EVERY: Duration = Duration::from_secs(2);
 /// The facts that decide who gets into the source.
 #[derive(PartialEq)]
 struct SourceAccess {
-    settings: [String; 3],
+    settings: [String; 4],
     roles: String,
 }
 
@@ -115,17 +118,18 @@ impl RunningSource<'_> {
             backup.arg(format!("-T{}={}", place.replace('=', r"\="), import.tablespaces().join(oid).display()));
         }
         output_unless(&mut backup, import.is_stopped)?;
-        import.in_data(": >postgresql.auto.conf; : >standby.signal", "")?;
+        import.in_data(": >standby.signal", "")?;
         self.store_settings(&self.settings()?)
     }
 
     /// The text of each of [`SETTINGS_FILES`]. They may lie outside of the data directory, and on another machine.
-    fn settings(&self) -> Result<[String; 3], ClusterError> {
+    fn settings(&self) -> Result<[String; 4], ClusterError> {
         let contents = |setting| self.ask(&format!("SELECT pg_read_file(current_setting('{setting}'))"));
-        Ok([self.ask(SETTINGS)?, contents("hba_file")?, contents("ident_file")?])
+        let lines = |is_altered: bool| self.ask(&format!("{SETTINGS} AND is_altered = {is_altered} ORDER BY seqno"));
+        Ok([lines(false)?, lines(true)?, contents("hba_file")?, contents("ident_file")?])
     }
 
-    fn store_settings(&self, texts: &[String; 3]) -> Result<(), ClusterError> {
+    fn store_settings(&self, texts: &[String; 4]) -> Result<(), ClusterError> {
         for (name, text) in SETTINGS_FILES.iter().zip(texts) {
             self.import.in_data(&format!("cat >{name}"), &format!("{text}\n"))?;
         }
@@ -194,7 +198,7 @@ impl RunningSource<'_> {
         const OPTIONS: &str = "--listen_addresses= --port=5432 --ssl=off --hot_standby=on --archive_mode=off --logging_collector=off \
             --primary_slot_name= --wal_receiver_create_temp_slot=on --wal_retrieve_retry_interval=2s --recovery_min_apply_delay=0 \
             --restore_command= --archive_cleanup_command= --shared_buffers=128MB --huge_pages=off --log_min_messages=fatal \
-            --cluster_name=quorate_import";
+            --cluster_name=quorate_import --synchronous_standby_names=";
         let DatabaseImport { site, account, is_stopped, .. } = *self.import;
         let user = self.ask("SELECT session_user")?;
         let private = private_directory(site, account)?;
@@ -209,6 +213,7 @@ impl RunningSource<'_> {
             output_unless(
                 account
                     .command(&psql)
+                    .env("PGOPTIONS", SESSION)
                     .args(PSQL)
                     .args(["template1", "-p5432", "-U", &user, "-c", query, "-h"])
                     .arg(&private),

@@ -23,6 +23,19 @@ const OF_MYSQL: &str = "--event-scheduler=OFF --innodb-buffer-pool-load-at-start
 /// Production has these addresses and files open.
 const LEFT_OUT: [&str; 6] = ["socket", "extra-port", "admin-port", "mysqlx", "log-error", "memlock"];
 
+/// A server on the fork with only this choice. The files are given to its OS user.
+pub fn launch(
+    config: &ClusterConfig,
+    store: &Store,
+    site: &Site,
+    choice: &ServerChoice,
+) -> Result<Launch, ClusterError> {
+    let programs = Programs::choose(config.kind, choice.bindir.as_deref(), store)?;
+    let launch = Launch::new(config.kind, config.account.clone(), programs, 0, ServerRole::Rehearsal);
+    launch.own_files(site)?;
+    Ok(Launch { options: choice.options.clone(), ..launch })
+}
+
 /// The choice for the fork, in place of `choice` for the volume with the identity `volume`.
 pub fn harmless(
     config: &ClusterConfig,
@@ -32,15 +45,11 @@ pub fn harmless(
     choice: &ServerChoice,
 ) -> Result<ServerChoice, ClusterError> {
     let kind = config.kind;
-    let programs = Programs::choose(kind, choice.bindir.as_deref(), store)?;
-    let mut launch = Launch::new(kind, config.account.clone(), programs, 0, ServerRole::Rehearsal);
-    launch.options = if copies::are_from_elsewhere(store, kind, volume)? {
-        options::inherited(&records::remembered_options(store, kind)?, &choice.options)
-    } else {
-        choice.options.clone()
-    };
+    let mut launch = launch(config, store, site, choice)?;
+    if copies::are_from_elsewhere(store, kind, volume)? {
+        launch.options = options::inherited(&records::remembered_options(store, kind)?, &choice.options);
+    }
     private::check_options(kind.engine, &launch.options)?;
-    launch.own_files(site)?;
 
     let mut words = without_outside_writes(&launch.options);
     if kind.engine == Engine::Postgres {

@@ -13,7 +13,7 @@ use crate::cluster::login::served::Logins;
 use crate::cluster::login::setup::DONE;
 use crate::cluster::server::control_data::ControlFile;
 use crate::cluster::server::launch::{Launch, ServerRole};
-use crate::cluster::server::programs::Programs;
+use crate::cluster::server::recorded::programs_at_standby;
 use crate::cluster::server::session::WaitLimit;
 use crate::cluster::server::site::Site;
 use crate::cluster::server::{options, records};
@@ -38,9 +38,9 @@ impl FollowedVolume {
         if records::stored(fork, kind, DONE)?.is_none() {
             return Err(ClusterError::new("the primary has not set up its server and logins yet"));
         }
-        let choice = self.config.owner.plan_start().wanted;
-        let programs = Programs::choose(kind, choice.bindir.as_deref(), fork)?;
-        let given = options::merged(&records::remembered_options(fork, kind)?, &choice.options);
+        let plan = self.config.owner.plan_start();
+        let programs = programs_at_standby(kind, &fork.read()?, &plan)?;
+        let given = options::merged(&records::remembered_options(fork, kind)?, &plan.wanted.options);
         Ok(Launch {
             is_private: true,
             isolation: self.config.isolation.clone(),

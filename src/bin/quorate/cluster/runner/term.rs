@@ -179,7 +179,7 @@ impl RunnerTerm {
 
     /// The programs and options for the present state.
     pub fn choice_for(&mut self, plan: &StartPlan) -> Result<ServerChoice, ClusterError> {
-        recorded::choice(self.config.kind, &self.store()?, &self.volume.own_health().volume.to_string(), plan)
+        recorded::choice(self.config.kind, &self.store()?.read()?, &self.volume.own_health().volume.to_string(), plan)
     }
 
     /// Records in the state how its server runs. A single run without `serve` leaves the record of `serve` as it is.

@@ -179,7 +179,7 @@ mod tests {
             ),
             (true, &[login, unknown], None),
         ] {
-            let mut notes = LogNotes { is_ready, cause: None };
+            let mut notes = LogNotes { is_ready, ..LogNotes::default() };
             lines.iter().for_each(|line| notes.note(line));
             assert_eq!(notes.cause(), cause);
         }

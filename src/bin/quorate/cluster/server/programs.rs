@@ -4,7 +4,7 @@ use super::child::output;
 use super::kinds::{Engine, ServerKind};
 use super::records;
 use crate::cluster::error::{ClusterError, at_path};
-use quorate::Store;
+use quorate::{ReadTxn, Store};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -24,7 +24,17 @@ impl Programs {
     /// Takes `bindir`. Without it, takes the first server that can run the stored files: from PATH, or from where
     /// distributions keep it, the newest first.
     pub fn choose(kind: &'static ServerKind, bindir: Option<&Path>, store: &Store) -> Result<Programs, ClusterError> {
-        Programs::for_version(kind, bindir, records::version(store, kind)?.as_deref())
+        Programs::for_state(kind, bindir, &store.read()?)
+    }
+
+    /// The same for the files of any state.
+    pub fn for_state(
+        kind: &'static ServerKind,
+        bindir: Option<&Path>,
+        state: &ReadTxn,
+    ) -> Result<Programs, ClusterError> {
+        let version = records::in_state(state, &format!("{}/PG_VERSION", kind.directory))?;
+        Programs::for_version(kind, bindir, version.as_deref().map(String::from_utf8_lossy).as_deref().map(str::trim))
     }
 
     /// The same for files of the major version `needed`.
@@ -120,6 +130,9 @@ fn usual_directories() -> impl Iterator<Item = PathBuf> {
 
 fn not_found(kind: &ServerKind, program: &str, named: Option<&Path>) -> ClusterError {
     ClusterError::new(match named {
+        Some(named) if program != kind.server => {
+            format!("{}: has no {program}; install the client programs there, too", named.display())
+        }
         Some(named) => {
             format!(
                 "{}: has no {program}; --bindir must be the directory that contains {}",

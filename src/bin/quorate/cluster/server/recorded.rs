@@ -9,7 +9,7 @@ use super::programs::Programs;
 use super::{options, records};
 use crate::cluster::config::{ServerChoice, StartPlan};
 use crate::cluster::error::ClusterError;
-use quorate::{ReadTxn, Store};
+use quorate::ReadTxn;
 use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::os::unix::fs::MetadataExt;
@@ -70,11 +70,11 @@ impl ServerRecord {
 /// last choice that worked only if the state has come from another time or volume. What the user has asked for since outranks it.
 pub fn choice(
     kind: &'static ServerKind,
-    store: &Store,
+    state: &ReadTxn,
     volume: &str,
     plan: &StartPlan,
 ) -> Result<ServerChoice, ClusterError> {
-    let record = ServerRecord::read(&store.read()?, kind)?;
+    let record = ServerRecord::read(state, kind)?;
     let proven = plan.proven.clone().unwrap_or_default();
     let own = record.as_ref().filter(|record| record.volume == volume && record.is_stored && plan.proven.is_some());
     let mut choice = plan.wanted.clone();
@@ -97,10 +97,20 @@ pub fn choice(
     // PostgreSQL's files name their own major version.
     let series = record.and_then(|record| record.series).filter(|_| kind.engine != Engine::Postgres);
     let fits = |place: &Option<PathBuf>| {
-        Programs::choose(kind, place.as_deref(), store).is_ok_and(|found| series.is_none() || found.series() == series)
+        Programs::for_state(kind, place.as_deref(), state)
+            .is_ok_and(|found| series.is_none() || found.series() == series)
     };
     choice.bindir = places.into_iter().find(fits).unwrap_or(choice.bindir);
     Ok(choice)
+}
+
+/// The programs with which a standby site runs its primary's state.
+pub fn programs_at_standby(
+    kind: &'static ServerKind,
+    state: &ReadTxn,
+    plan: &StartPlan,
+) -> Result<Programs, ClusterError> {
+    Programs::for_state(kind, choice(kind, state, "", plan)?.bindir.as_deref(), state)
 }
 
 /// The options of a past state. Sizes, paths and peers stay as they are now, and so do changes that no start has tried yet.

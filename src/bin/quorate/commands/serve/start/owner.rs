@@ -158,7 +158,11 @@ impl ClusterOwner for ServeOwner {
         if is_stored {
             return Ok(());
         }
-        if running.options.iter().any(|word| word.to_string_lossy().contains("password=")) {
+        if running
+            .options
+            .iter()
+            .any(|word| word.to_string_lossy().replace("native-password", "").contains("password="))
+        {
             warn(
                 "the server options contain a password, but settings are not encrypted: move it to one of the \
                  server's configuration files",

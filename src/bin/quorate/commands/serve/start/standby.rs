@@ -8,8 +8,7 @@ use crate::cluster::config::ClusterOwner;
 use crate::cluster::control::{ControlSocket, NO_EPOCH};
 use crate::cluster::driver::{DriverMessage, reporting};
 use crate::cluster::report::{ClusterStatus, SiteState, SiteStatus, StatusSource};
-use crate::cluster::server::programs::Programs;
-use crate::cluster::server::records;
+use crate::cluster::server::recorded::programs_at_standby;
 use crate::cluster::standby_readers::StandbyReaders;
 use crate::cluster::{requests, systemd};
 use crate::commands::settings::{self, SettingsWatch, shared};
@@ -208,10 +207,7 @@ impl<'a> StandbySite<'a> {
     /// A site that could not start the server must leave the promotion to others.
     fn check_programs(&self, member: &Member) -> Result<(), CliError> {
         let owner = &self.process.owner;
-        let version = records::in_state(&ReadTxn::of(member.view())?, &format!("{}/PG_VERSION", owner.kind.directory))?;
-        let version = version.as_deref().map(String::from_utf8_lossy);
-        let bindir = owner.plan_start().wanted.bindir;
-        let found = Programs::for_version(owner.kind, bindir.as_deref(), version.as_deref().map(str::trim));
+        let found = programs_at_standby(owner.kind, &ReadTxn::of(member.view())?, &owner.plan_start());
         found.map(drop).map_err(|e| CliError::new(format!("this site will not promote itself: {e}")))
     }
 
