@@ -87,6 +87,15 @@ class Steps(RehearsalCase):
         self.check_options("mariadb", "--plugin-load-add=ha_archive", "CREATE TABLE d.t (n INT) ENGINE ARCHIVE", "table d.t")
 
     @pytest.mark.long
+    def test_a_table_that_would_be_unreadable_is_named(self):
+        (self.dir / "keys").write_text(f"1;{'ab' * 16}\n")
+        keys = "--plugin-load-add=file_key_management", f"--file-key-management-filename={self.dir}/keys"
+        serve = self.serve(self.served_volume("mariadb"), "mariadb", "--", *keys)
+        serve.sql("CREATE DATABASE d; CREATE TABLE d.`a;'b` ENCRYPTED=YES SELECT 7; CREATE TABLE d.plain SELECT 7")
+        error = self.refusal(serve, "cluster", "restart", serve.volume, "--")
+        self.assertTrue("`d`.`a;'b` cannot be read" in error and "plain" not in error, error)
+
+    @pytest.mark.long
     def test_options_of_mysql(self):
         use = "CREATE USER other IDENTIFIED WITH mysql_no_login"
         self.check_options("mysql", "--plugin-load-add=mysql_no_login.so", use, "plugin mysql_no_login")
@@ -150,6 +159,13 @@ class States(RehearsalCase):
             self.assertIn("app does not exist", run(QUORATE, "fork", volume, "trial", "--reset", status=1))
         run(QUORATE, "fork", volume, "trial", "--reset")
         self.assertEqual(fork.sql("SHOW server_version"), old)
+
+    @pytest.mark.long
+    def test_a_fork_of_mysql_has_a_uuid_of_its_own(self):
+        parent = self.serve(self.served_volume("mysql"), "mysql")
+        run(QUORATE, "fork", parent.volume, "trial")
+        fork = self.serve(parent.volume, "mysql", "--fork", "trial", "--port", free_port())
+        self.assertNotEqual(*(serve.sql("SELECT @@server_uuid") for serve in (parent, fork)))
 
     @pytest.mark.long
     def test_a_standby_takes_the_programs_of_its_primary(self):

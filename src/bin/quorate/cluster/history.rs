@@ -159,7 +159,9 @@ impl FoundHistory {
         let new = match launch.kind.engine {
             _ if self.history == (ServerHistory::Successor { is_complete: true }) => NewHistory::default(),
             Engine::Postgres => timeline::begin(launch, (store, site), self, notes, is_stopped)?,
-            Engine::Mariadb | Engine::Mysql => binary_log::begin(launch, store, site, highest, is_stopped)?,
+            Engine::Mariadb | Engine::Mysql => {
+                binary_log::begin(launch, store, site, highest, self.history.is_copy(), is_stopped)?
+            }
         };
         // The peers of a copy's origin are not its own.
         let stale_peers = if self.history.is_copy() { Vec::new() } else { new.stale_peers };

@@ -16,6 +16,7 @@ use super::endpoint_control::RoutedPorts;
 use super::error::{ClusterError, at_path};
 use super::history::HistoryNotes;
 use super::isolation::Isolation;
+use super::login::mysql::password_check;
 use super::login::served::Logins;
 use super::report::SocketPaths;
 use super::runner::{RunnerTerm, RunningServer};
@@ -176,7 +177,10 @@ impl Rehearsal<'_> {
             endpoints.route(&RoutedPorts { accepts: true, writer, replicas: Vec::new(), awaits_replica: false });
             let after = SurveyedServer { logins: &logins, server: &server, is_stopped };
             let mut faults = log.missing_plugins();
-            faults.retain(|_| !matches!(self.step, PlannedStep::TakeOver));
+            // `serve` does without its own plugin if it must.
+            faults.retain(|fault| {
+                !matches!(self.step, PlannedStep::TakeOver) && !fault.contains(password_check(kind.engine).0)
+            });
             faults.extend(self.faults(&config, &after, &source_rules)?);
             faults.extend(mysql::lost_tables(&after, &former_tables)?);
             survey::verdict(&faults).map_err(ClusterError::new)

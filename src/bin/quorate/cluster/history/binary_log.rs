@@ -2,6 +2,7 @@
 
 use super::NewHistory;
 use crate::cluster::error::ClusterError;
+use crate::cluster::server::child::output;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::Launch;
 use crate::cluster::server::offline::OfflineMysql;
@@ -9,6 +10,7 @@ use crate::cluster::server::options;
 use crate::cluster::server::site::Site;
 use crate::context::note;
 use quorate::Store;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// The numbers that are left out. The history that was discarded has fewer files.
@@ -22,11 +24,16 @@ pub fn begin(
     store: &Store,
     site: &Site,
     highest: u64,
+    is_copy: bool,
     is_stopped: &dyn Fn() -> bool,
 ) -> Result<NewHistory, ClusterError> {
     let is_mysql = launch.kind.engine == Engine::Mysql;
     if !is_mysql && options::value_of(launch.prepare(store, site)?.arguments(), "log-bin").is_none() {
         return Ok(NewHistory::default());
+    }
+    if is_mysql && is_copy {
+        // The server then takes a new UUID. With its origin's, both would give the same GTIDs to different transactions.
+        output(launch.account.command(Path::new("rm")).arg("-f").arg(site.data(launch.kind).join("auto.cnf")))?;
     }
     let mut server = OfflineMysql::start(launch, store, site, is_stopped)?;
     if server.run("SELECT @@log_bin")? == "0" {
@@ -52,10 +59,12 @@ pub fn begin(
         keep_only_last_file(&mut server)?;
     }
     server.stop()?;
-    note(format!(
-        "{} is starting a new binary log, so its external replicas will stop: rebuild them",
-        launch.kind.name
-    ));
+    if !is_copy {
+        note(format!(
+            "{} is starting a new binary log, so its external replicas will stop: rebuild them",
+            launch.kind.name
+        ));
+    }
     Ok(NewHistory { number, stale_peers: Vec::new() })
 }
 

@@ -14,11 +14,10 @@ use std::ffi::OsString;
 use std::path::Path;
 
 /// Options that `serve` replaces, and that are left out without a warning. A name of over five letters is also a prefix.
-const OF_OLD_PLACE: [&str; 17] = [
+const OF_OLD_PLACE: [&str; 16] = [
     "user",
     "u",
     "basedir",
-    "plugin-dir",
     "datadir",
     "socket",
     "pid-file",
@@ -132,6 +131,7 @@ fn choose(engine: Engine, mut old: Vec<ServerOption>) -> (Vec<ServerOption>, Vec
         !is_secret
             && !OF_OLD_DISKS.iter().any(|begin| option.name.starts_with(begin))
             && !option.name.starts_with("ssl")
+            && option.name != "plugin-dir"
             && !options::inherited(&option.words, &[]).is_empty()
             && private::check_options(engine, &option.words).is_ok()
     })

@@ -64,7 +64,7 @@ pub fn password_check_option(engine: Engine) -> String {
 }
 
 /// The plugin, and the settings with which it refuses only an empty password. Tokens are set by their hashes.
-fn password_check(engine: Engine) -> (&'static str, &'static str) {
+pub fn password_check(engine: Engine) -> (&'static str, &'static str) {
     match engine {
         Engine::Mysql => (
             "validate_password",

@@ -3,6 +3,7 @@
 use super::SurveyedServer;
 use super::survey::{LOGINS_MAX, Survey, SurveyedAccount};
 use crate::cluster::error::ClusterError;
+use crate::cluster::login::files::with_input;
 use crate::cluster::login::host_rules::OTHER_SOURCE;
 use crate::cluster::login::mysql::{self, SESSION, literal};
 use crate::cluster::login::password::random_secret;
@@ -10,7 +11,7 @@ use crate::cluster::login::setup;
 use crate::cluster::server::child::output_unless;
 use crate::cluster::server::kinds::Engine;
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 const OF_MARIADB: &str = "SELECT User, Host, COALESCE(NULLIF(JSON_VALUE(Priv, '$.plugin'), ''), 'mysql_native_password') AS plugin,
@@ -22,10 +23,12 @@ const OF_MYSQL: &str = "SELECT User, Host, plugin, COALESCE(authentication_strin
         account_locked = 'Y' AS is_locked, ssl_type IN ('X509', 'SPECIFIED') AS needs_certificate,
         (User, Host) IN (SELECT TO_USER, TO_HOST FROM mysql.role_edges WHERE FROM_USER = 'quorate_token' AND WITH_ADMIN_OPTION = 'N') AS has_tokens
     FROM mysql.user";
-/// The tables that the server cannot open because it lacks their engine, type or key, or spells their names in another way.
-const BROKEN_TABLES: &str = "SELECT CONCAT(table_schema, '.', table_name), table_comment FROM information_schema.tables
-    WHERE table_type = 'BASE TABLE' AND table_schema NOT IN ('mysql', 'performance_schema') AND (engine IS NULL
-        OR engine NOT IN (SELECT engine FROM information_schema.engines WHERE support IN ('YES', 'DEFAULT')))";
+/// The quoted names of the tables that have their rows on this server, or whose engine is unknown.
+const LOCAL_TABLES: &str = "SELECT CONCAT('`', REPLACE(table_schema, '`', '``'), '`.`', REPLACE(table_name, '`', '``'), '`')
+    FROM information_schema.tables WHERE table_type IN ('BASE TABLE', 'SYSTEM VERSIONED')
+        AND table_schema NOT IN ('mysql', 'performance_schema') AND COALESCE(engine, '') NOT IN ('FEDERATED', 'CONNECT', 'SPIDER', 'S3', 'SPHINX');";
+/// The most unreadable tables for which the server is asked why.
+const CAUSES_MAX: usize = 50;
 pub const TABLES: &str = "SELECT LOWER(CONCAT(table_schema, '.', table_name)) FROM information_schema.tables
     WHERE table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')";
 /// Packages create these accounts for their own scripts.
@@ -112,18 +115,38 @@ fn accounts(server: &SurveyedServer<'_>) -> Result<Vec<Account>, ClusterError> {
     all.map_err(|e| ClusterError::new(format!("the server's list of accounts cannot be read: {e}")))
 }
 
+/// Reads a row of each table. That needs its engine, its types, its key and its compression.
+fn unreadable_tables(server: &SurveyedServer<'_>) -> Result<BTreeMap<String, String>, ClusterError> {
+    // Many tables take minutes, so there is no time limit.
+    let run = |mode: &str, sql: &str| {
+        let mut client = server.logins.client(&server.server.launch, &server.server.data)?;
+        let input = format!("{SESSION}SET lock_wait_timeout = 1, sql_big_selects = 1;\n{sql}\nDO 1;");
+        output_unless(with_input(client.args(["-BN", "--raw", mode]), input.as_bytes())?, server.is_stopped)
+    };
+    let tables = run("--skip-force", LOCAL_TABLES)?;
+    let reads = tables
+        .lines()
+        .enumerate()
+        .map(|(number, table)| format!("SELECT {number}, COUNT(*) FROM (SELECT * FROM {table} LIMIT 1) first;\n"));
+    let reads = Vec::from_iter(reads);
+    let answers = run("--force", &reads.concat())?;
+    let readable: BTreeSet<usize> = answers.lines().filter_map(|row| row.split('\t').next()?.parse().ok()).collect();
+    let mut failures = BTreeMap::new();
+    for (number, table) in tables.lines().enumerate().filter(|(number, _)| !readable.contains(number)) {
+        let error = if failures.len() < CAUSES_MAX { run("--skip-force", &reads[number]).err() } else { None };
+        let cause =
+            error.map(|e| format!(" (the fork says: {})", e.message.splitn(3, ": ").last().unwrap_or_default()));
+        let why = format!("cannot be read, so check the options for its plugins{}", cause.unwrap_or_default());
+        failures.insert(format!("the table {table}"), why);
+    }
+    Ok(failures)
+}
+
 pub fn survey(server: &SurveyedServer<'_>, endpoint: Option<u16>) -> Result<Survey, ClusterError> {
     let launch = &server.server.launch;
     let all = accounts(server)?;
     let accounts = all.iter().map(|account| account.surveyed(account.refusal(launch.kind.engine, &all))).collect();
-    let mut survey = Survey { accounts, ..Survey::default() };
-    // MariaDB opens each table for this, which can take minutes.
-    let mut client = server.logins.client(launch, &server.server.data)?;
-    let broken = output_unless(client.args(["-BN", "-e", BROKEN_TABLES]), server.is_stopped)?;
-    for (table, why) in broken.lines().map(|row| row.split_once('\t').unwrap_or((row, "its engine is missing"))) {
-        survey.failures.insert(format!("the table {table}"), format!("cannot be opened: {why}"));
-    }
-
+    let mut survey = Survey { accounts, failures: unreadable_tables(server)? };
     let Some(port) = endpoint else { return Ok(survey) };
     let password = random_secret()?;
     let local = || all.iter().filter(|account| account.flag("is_for_loopback"));

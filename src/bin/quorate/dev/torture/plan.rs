@@ -394,7 +394,7 @@ mod tests {
         let pairs =
             episodes.flat_map(|one| one.faults.into_iter().filter_map(move |fault| Some((fault, one.operation?))));
         assert_eq!(pairs.collect::<BTreeSet<_>>().len(), pairs_that_fit(repertoire.cluster));
-        assert_eq!([None, repertoire.cluster].map(pairs_that_fit), [17 * 17, 14 * 11]);
+        assert_eq!([None, repertoire.cluster].map(pairs_that_fit), [17 * 17, 14 * 13]);
     }
 
     #[test]

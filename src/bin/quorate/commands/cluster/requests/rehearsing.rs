@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 fn refusal(e: ClusterError) -> ClusterError {
     ClusterError::new(format!(
-        "the rehearsal on a temporary fork failed, so nothing has changed: {e}. To go ahead anyway, pass --no-rehearsal"
+        "the rehearsal on a temporary fork failed, so nothing has changed: {e}. Fix that and try again, or accept the outcome with --no-rehearsal"
     ))
 }
 
