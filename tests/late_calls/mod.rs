@@ -21,7 +21,10 @@ const LISTED: [(&str, &[&str]); 8] = [
     ("punch", &["segment", "fragments", "reserve", "fork"]),
     ("truncate", &["reserve", "lock", "condition", "fork"]),
     ("rename", &["slot", "backup", "condition", "settings", "fork"]),
-    ("unlink", &["segment", "superblock", "claim", "tail", "fragments", "lock", "backup", "condition", "fork"]),
+    (
+        "unlink",
+        &["segment", "superblock", "claim", "tail", "fragments", "lock", "backup", "condition", "fork", "fork-list"],
+    ),
     (
         "create",
         &[
@@ -36,6 +39,7 @@ const LISTED: [(&str, &[&str]); 8] = [
             "condition",
             "slot",
             "fork",
+            "fork-list",
         ],
     ),
 ];

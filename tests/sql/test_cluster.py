@@ -200,7 +200,8 @@ class Life(ClusterCase):
         run(QUORATE, "settings", volume, f"bindir={programs}", "readers=0")
         self.while_a_client_connects(serve, "cluster", "restart", volume, "--", "-c", "shared_buffers=48MB")
         self.assertEqual(serve.sql("SHOW client_encoding"), "LATIN1")
-        self.assertIn("previous binaries and options", run(QUORATE, "cluster", "restart", volume, "--", "-c", "shared_buffers=x", status=1))
+        unchecked = "cluster", "restart", volume, "--no-rehearsal", "--", "-c", "shared_buffers=x"
+        self.assertIn("previous binaries and options", run(QUORATE, *unchecked, status=1))
         self.assertEqual(serve.sql("SHOW shared_buffers"), "48MB")
 
     def while_a_client_connects(self, serve, *command):

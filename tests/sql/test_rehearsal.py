@@ -268,3 +268,23 @@ class Imports(RehearsalCase):
     @pytest.mark.long
     def test_a_busy_mysql_with_accounts_that_would_be_locked_out(self):
         self.check_accounts("mysql", "SET PERSIST innodb_flush_log_at_trx_commit = 0")
+
+    @pytest.mark.long
+    def test_the_dump_of_a_packaged_mariadb_leaves_root_its_password(self):
+        start, client, _ = self.old_mysql("mariadb")
+        start()
+        serve = self.serve(self.served_volume("mariadb"), "mariadb")
+        serve.sql(run("mariadb-dump", *client[1:3], "--all-databases", "--flush-privileges") + "\nDO SLEEP(1.1);")
+        self.assertEqual(serve.sql("SELECT 1"), "1")
+        run(QUORATE, "cluster", "restart", serve.volume)
+        self.assertEqual(serve.sql("SELECT 1"), "1")
+
+    @pytest.mark.long
+    def test_jobs_that_log_in_without_a_password_are_named(self):
+        self.old_postgres().cursor().execute("ALTER SYSTEM SET shared_preload_libraries = pg_cron")
+        self.control("stop")
+        (self.etc / "pg_hba.conf").write_text("host all all 127.0.0.1/32 trust\n")
+        volume = self.volume()
+        self.assertIn("the jobs of pg_cron", run(QUORATE, "cluster", "import", volume, self.data, status=1))
+        run(QUORATE, "settings", volume, "server-options=-c cron.use_background_workers=on")
+        run(QUORATE, "cluster", "import", volume, self.data)

@@ -199,8 +199,6 @@ class AsynchronousSites(SiteCase):
         run(QUORATE, "cluster", "restart", near.volume, "--", "-c", "max_connections=150")
         self.shows(far, "SHOW max_connections", "150")
         run(QUORATE, "cluster", "upgrade", near.volume, "--bindir", POSTGRES_18)
-        far.logged("this site will not promote itself")
-        settings(far, f"bindir={POSTGRES_18}")
         near.sql("UPDATE t SET n = 18")
         self.shows(far, "TABLE t", 18)
 

@@ -10,6 +10,7 @@ mod stopped_postgres;
 
 use super::collations::PENDING;
 use super::error::ClusterError;
+use super::login::admission::Rules;
 use super::login::hba;
 use super::rehearsal::ImportedFiles;
 use super::server::account::Account;
@@ -169,6 +170,11 @@ impl DatabaseImport<'_> {
     fn rehearse(&self, options: &[OsString], source: SourceState<'_>) -> Result<(), ClusterError> {
         let Some(rehearse) = self.rehearsal else { return Ok(()) };
         output(Command::new("sync").arg(self.data()))?;
+        if self.kind.engine == Engine::Postgres
+            && Rules::parse(&self.in_data("cat pg_hba.conf", "")?).need_no_password()
+        {
+            note("clients that get in by a `trust`, `peer` or `ident` rule will have to give their passwords");
+        }
         let may_be_torn = matches!(source, SourceState::Writing);
         let finish = &|site: &Site| DatabaseImport { site, ..*self }.finish();
         let source_position = if let SourceState::Replayed(position) = source { Some(position) } else { None };

@@ -18,6 +18,7 @@ use super::history::HistoryNotes;
 use super::isolation::Isolation;
 use super::login::mysql::password_check;
 use super::login::served::Logins;
+use super::login::setup;
 use super::report::SocketPaths;
 use super::runner::{RunnerTerm, RunningServer};
 use super::server::kinds::Engine;
@@ -32,7 +33,7 @@ use super::upgrade::UpgradeOrder;
 use super::{collations, server};
 use crate::context::quietly;
 use parking_lot::Mutex;
-use quorate::{ForkError, Options, Store, Volume};
+use quorate::{ForkError, Options, ReadTxn, Store, Volume};
 use std::ffi::OsString;
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::Arc;
@@ -165,7 +166,7 @@ impl Rehearsal<'_> {
         if store.read()?.file_names(kind.directory)?.is_empty() {
             return Err(ClusterError::new(format!("that state has no {} database", kind.name)));
         }
-        let source_rules = records::stored(&store, kind, "pg_hba.conf")?.unwrap_or_default();
+        let original = store.read()?;
         let (choice, former_tables) = self.change_files(&mut term, &store, is_stopped)?;
 
         let (prepared, server) = term.prepare(&choice, is_stopped)?;
@@ -181,7 +182,7 @@ impl Rehearsal<'_> {
             faults.retain(|fault| {
                 !matches!(self.step, PlannedStep::TakeOver) && !fault.contains(password_check(kind.engine).0)
             });
-            faults.extend(self.faults(&config, &after, &source_rules)?);
+            faults.extend(self.faults(&config, &after, &original)?);
             faults.extend(mysql::lost_tables(&after, &former_tables)?);
             survey::verdict(&faults).map_err(ClusterError::new)
         });
@@ -296,19 +297,20 @@ impl Rehearsal<'_> {
         }
     }
 
-    /// `source_rules` is the `pg_hba.conf` with which the files came.
+    /// `original` is the fork's state before any server has run on it.
     fn faults(
         &self,
         config: &ClusterConfig,
         after: &SurveyedServer<'_>,
-        source_rules: &[u8],
+        original: &ReadTxn,
     ) -> Result<Vec<String>, ClusterError> {
+        let original = |name| records::in_state(original, &format!("{}/{name}", config.kind.directory));
         let mut before = None;
         match &self.step {
             PlannedStep::TakeOver => return after.sql("SELECT 1").map(|_| Vec::new()),
             PlannedStep::Import(files) if config.kind.engine == Engine::Postgres => {
                 files.source_position.map_or(Ok(()), |position| postgres::check_position(after, position))?;
-                before = Some(postgres::survey_of_source(after, source_rules)?);
+                before = Some(postgres::survey_of_source(after, &original("pg_hba.conf")?.unwrap_or_default())?);
             }
             PlannedStep::Import(_) => before = Some(mysql::survey_of_source(after)?),
             _ => (),
@@ -321,8 +323,16 @@ impl Rehearsal<'_> {
         let has_other_accounts = matches!(self.step, PlannedStep::Rewind | PlannedStep::Reset);
         if let Some(server) = self.present.filter(|_| has_other_accounts || !survey.is_flawless()) {
             let present = SurveyedServer { logins: &access_of(self.config)?.logins, server, ..*after };
-            let unknown = |e| ClusterError::new(format!("the running server does not list its accounts: {e}"));
-            let mut found = present.survey(None).map_err(unknown)?;
+            let mut found = match present.survey(None) {
+                Ok(found) => found,
+                // A restart is the remedy for a server that does not answer.
+                Err(_) if matches!(self.step, PlannedStep::Restart(_)) => Survey::default(),
+                Err(e) => return Err(ClusterError::new(format!("the running server does not list its accounts: {e}"))),
+            };
+            // The set-up of the logins gives the superuser the volume's first password, and here has made one up.
+            if original(setup::DONE)?.is_none() {
+                found.accounts.retain(|_, account| !account.is_superuser);
+            }
             match self.step {
                 PlannedStep::Rewind => (),
                 // A reset is meant to discard the accounts that were made on the fork.

@@ -25,7 +25,7 @@ pub fn copy(import: &DatabaseImport<'_>, named: &Path) -> Result<(), ClusterErro
     {
         true => Ok(()),
         false => Err(ClusterError::new(format!(
-            "{}: its server is running or was not stopped cleanly; stop it, or specify a running server as \
+            "{}: its server is running, is a replica, or was not stopped cleanly; stop it, or specify a running server as \
              postgresql://USER@HOST:PORT. A replica must be promoted first",
             data.display()
         ))),

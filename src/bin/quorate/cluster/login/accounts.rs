@@ -3,6 +3,7 @@
 //! These servers cannot ask `serve` about a password. So the hash of a token is a password of its account until the token ends.
 //! All of it goes through one lasting session and needs no prepared statement, event or free connection, which users can take away.
 
+use super::host_rules::ADMIN;
 use super::issuing::no_member;
 use super::mysql::{self, PASSWORD_CHECKS, SESSION};
 use super::password::random_secret;
@@ -24,6 +25,8 @@ pub struct AccountSession {
     session: Option<ClientSession>,
     /// Tokens from before a reset, which the next check gives back to their accounts.
     carried: Vec<StoredToken>,
+    /// The hash of the password of MariaDB's root at the last check.
+    root_hash: Option<String>,
 }
 
 /// A token as the server has it. The user and the hash are in hex.
@@ -44,7 +47,7 @@ pub struct AccountFacts {
 impl AccountSession {
     pub fn new(engine: Engine, mut client: Command, carried: Vec<StoredToken>) -> AccountSession {
         client.args(["--batch", "--unbuffered", "--skip-reconnect", "--force"]);
-        AccountSession { engine, client, session: None, carried }
+        AccountSession { engine, client, session: None, carried, root_hash: None }
     }
 
     /// Runs statements. The session outlasts their errors: after the load of a dump its password may be gone.
@@ -99,6 +102,9 @@ impl AccountSession {
             "SELECT MAX(IF(expires <= UNIX_TIMESTAMP(), expires, NULL)) AS ended, MIN(IF(expires > UNIX_TIMESTAMP(), expires, NULL)) \
              AS next_end, (SELECT COUNT(*) {PASSWORD_CHECKS}) AS checks FROM mysql.quorate_tokens;"
         ))?;
+        if self.engine == Engine::Mariadb {
+            self.keep_root_reachable()?;
+        }
         let with = mysql::with_changes(self.engine);
         let changes = self.run(&format!("{with}SELECT step, account, statement FROM changes ORDER BY step;"))?;
         // One that fails does not hold up the others.
@@ -111,6 +117,35 @@ impl AccountSession {
             has_changed: !changes.is_empty(),
             refuses_empty_passwords: before.text("checks")? != "0",
         })
+    }
+
+    /// The dump of a packaged MariaDB replaces all accounts, and its root logs in only on the server's own socket, which no client
+    /// reaches. Root then keeps the password that this session saw last.
+    fn keep_root_reachable(&mut self) -> Result<(), ClusterError> {
+        let found = self.row(&format!(
+            "SELECT MAX(IF(User = 'root' AND Host = 'localhost', COALESCE(JSON_VALUE(Priv, '$.authentication_string'), ''), NULL)) \
+             AS hash, SUM(User = '{ADMIN}') AS own FROM mysql.global_priv;"
+        ))?;
+        let hash = found.text("hash")?;
+        if hash.starts_with('*') {
+            self.root_hash = Some(hash.into());
+        } else if hash != "NULL"
+            && let Some(former) = self.root_hash.take()
+            && ["", "invalid"].contains(&hash)
+            && found.text("own")? == "0"
+        {
+            let restored =
+                self.run(&format!("ALTER USER root@localhost IDENTIFIED BY PASSWORD {};", mysql::literal(&former)));
+            match restored {
+                Ok(_) => {
+                    warn("the accounts were replaced, and the new root has no password, so it keeps the former one")
+                }
+                Err(e) => {
+                    warn(format!("the accounts were replaced, and root cannot log in until its password is reset: {e}"))
+                }
+            }
+        }
+        Ok(())
     }
 
     fn apply(&mut self, change: &ResultRow) -> Result<(), ClusterError> {

@@ -113,6 +113,11 @@ impl Rules {
         Rules(hba::lines(file).into_iter().map(rule).filter(|rule| !rule.method.is_empty()).collect())
     }
 
+    /// Whether a rule lets some clients in without a secret.
+    pub fn need_no_password(&self) -> bool {
+        self.0.iter().any(|rule| ["trust", "peer", "ident"].contains(&&*rule.method))
+    }
+
     /// The rules that decide some connection of this role, and do not reject it.
     fn for_role<'a>(&'a self, role: &'a Role) -> impl Iterator<Item = &'a Rule> {
         let databases = role.databases.iter().map(|name| Some(name.as_str())).chain(role.replicates.then_some(None));

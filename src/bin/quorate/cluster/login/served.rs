@@ -259,7 +259,7 @@ impl Logins {
     /// Runs something that logs in to the writer. If the load of a dump has replaced the account, that is created again first.
     pub fn with_login<T>(&self, attempt: impl Fn() -> Result<T, ClusterError>) -> Result<T, ClusterError> {
         match attempt() {
-            Err(e) if e.message.contains("ERROR 1045") => {
+            Err(e) if e.message.contains("ERROR 1045") || e.message.contains("ERROR 1698") => {
                 let create = mysql::create_admin(self.0.engine, &self.0.secret);
                 self.0.guard.with_session(move |session| session.run(&create))?;
                 attempt()

@@ -84,7 +84,12 @@ impl Account {
     fn surveyed(&self, refusal: Option<String>) -> (String, SurveyedAccount) {
         (
             self.name(),
-            SurveyedAccount { secret: self.text("secret").into(), is_in_use: self.flag("is_in_use"), refusal },
+            SurveyedAccount {
+                secret: self.text("secret").into(),
+                is_superuser: self.text("user") == "root",
+                is_in_use: self.flag("is_in_use"),
+                refusal,
+            },
         )
     }
 
@@ -104,7 +109,7 @@ fn accounts(server: &SurveyedServer<'_>) -> Result<Vec<Account>, ClusterError> {
             'has_authority', CONCAT_WS('', @@ssl_ca, @@ssl_capath) <> '',
             'lacks_password', plugin LIKE '%socket' OR plugin LIKE '%password' AND hash IN ('', 'invalid'),
             'has_plugin', HEX(plugin) IN (SELECT HEX(plugin_name) FROM information_schema.plugins WHERE plugin_status = 'ACTIVE'),
-            'is_in_use', User <> 'root' AND HEX(User) IN (SELECT HEX(p.user) FROM information_schema.processlist p),
+            'is_in_use', HEX(User) IN (SELECT HEX(p.user) FROM information_schema.processlist p),
             'is_for_loopback', '127.0.0.1' LIKE Host OR Host LIKE '127.0.0.%/%' OR Host = 'localhost' AND NOT @@skip_name_resolve,
             'is_for_remote', '{OTHER_SOURCE}' LIKE Host)
         FROM ({table}) accounts WHERE User NOT LIKE 'quorate\\_%' AND User NOT LIKE 'm%.sys' AND User NOT LIKE 'mysql.%' LIMIT 1000000"

@@ -15,7 +15,7 @@ use std::process::Command;
 const ROLES: &str = "SET statement_timeout = 0; SET client_encoding = 'UTF8';
     SELECT to_jsonb(role) FROM (SELECT rolname AS name, rolreplication AS replicates, left(rolpassword, 3) AS password,
         sha256(convert_to(rolpassword, 'UTF8')) AS secret, NOT rolcanlogin OR rolvaliduntil < now() OR rolconnlimit = 0 AND NOT rolsuper AS is_locked,
-        oid <> 10 AND oid IN (SELECT usesysid FROM pg_stat_activity) AS is_in_use,
+        oid = 10 AS is_superuser, oid IN (SELECT usesysid FROM pg_stat_activity) AS is_in_use,
         ARRAY(SELECT datname FROM pg_database d WHERE datallowconn AND datconnlimit NOT IN (0, -2)
             AND has_database_privilege(r.oid, d.oid, 'CONNECT') ORDER BY datdba <> r.oid, d.oid DESC) AS databases,
         ARRAY(WITH RECURSIVE granted (id) AS (SELECT r.oid UNION SELECT roleid FROM pg_auth_members JOIN granted ON member = id)
@@ -31,6 +31,8 @@ const LIBRARIES: &str = "DO $$ DECLARE library text; failed jsonb = '{}'; BEGIN
         END LOOP;
         PERFORM set_config('quorate.failed', failed::text, false);
     END $$; SHOW quorate.failed";
+
+const CRON_LOGS_IN: &str = "SELECT setting = 'off' FROM pg_settings WHERE name = 'cron.use_background_workers'";
 
 fn parse(json: &str) -> Result<Value, ClusterError> {
     serde_json::from_str(json).map_err(|e| ClusterError::new(format!("PostgreSQL's answer cannot be read: {e}")))
@@ -56,7 +58,15 @@ fn roles(server: &SurveyedServer<'_>) -> Result<Vec<(Role, SurveyedAccount)>, Cl
             has_md5_password: row["password"] == "md5",
         };
         let refusal = (row["is_locked"] == true).then(|| "is locked or has expired".into());
-        Ok((role, SurveyedAccount { secret: text(&row["secret"]), is_in_use: row["is_in_use"] == true, refusal }))
+        Ok((
+            role,
+            SurveyedAccount {
+                secret: text(&row["secret"]),
+                is_superuser: row["is_superuser"] == true,
+                is_in_use: row["is_in_use"] == true,
+                refusal,
+            },
+        ))
     };
     server.sql(ROLES)?.lines().map(read).collect()
 }
@@ -87,6 +97,7 @@ pub fn survey(server: &SurveyedServer<'_>, endpoint: Option<u16>) -> Result<Surv
         survey.failures.insert("the server".into(), "takes no writes because of the file standby.signal".into());
     } else if let Some(port) = endpoint {
         let password = replace_passwords(server)?;
+        logins.retain(|(_, database)| !survey.failures.contains_key(&format!("the database {database}")));
         for (role, database) in logins.iter().take(LOGINS_MAX) {
             if let Err(e) = log_in(server, port, role, &password, database) {
                 survey.failures.insert(format!("the account {role}"), format!("cannot log in: {e}"));
@@ -99,6 +110,12 @@ pub fn survey(server: &SurveyedServer<'_>, endpoint: Option<u16>) -> Result<Surv
 /// The roles that got into an imported server under its own `pg_hba.conf`.
 pub fn survey_of_source(server: &SurveyedServer<'_>, rules: &[u8]) -> Result<Survey, ClusterError> {
     let rules = Rules::parse(&hba::from_bytes(rules));
+    if rules.need_no_password() && server.sql(CRON_LOGS_IN)? == "t" {
+        return Err(ClusterError::new(
+            "the jobs of pg_cron could not log in any more, because `trust` and `peer` rules do not apply: add \
+             `-c cron.use_background_workers=on` to server-options",
+        ));
+    }
     let mut roles = roles(server)?;
     roles.retain(|(role, _)| {
         rules.admits_directly(role, || output(Command::new("id").args(["--", &role.name])).is_ok())

@@ -11,7 +11,9 @@ const VERDICT_MAX: usize = 20_000;
 pub struct SurveyedAccount {
     /// A digest of its password's hash.
     pub secret: String,
-    /// It has a session, and is not the superuser.
+    /// It is the account that `serve` gives a password.
+    pub is_superuser: bool,
+    /// It has a session.
     pub is_in_use: bool,
     /// Why it cannot log in. It follows the account's name in a sentence.
     pub refusal: Option<String>,
@@ -30,7 +32,7 @@ impl Survey {
     }
 
     pub fn keep_accounts_in_use(&mut self) {
-        self.accounts.retain(|_, account| account.is_in_use);
+        self.accounts.retain(|_, account| account.is_in_use && !account.is_superuser);
     }
 
     /// Keeps the accounts that `other` has with the same password.
@@ -77,7 +79,10 @@ mod tests {
 
     fn survey(account: Option<(&str, Option<&str>)>) -> Survey {
         let entry = |(secret, refusal): (&str, Option<&str>)| {
-            ("a".into(), SurveyedAccount { secret: secret.into(), is_in_use: false, refusal: refusal.map(Into::into) })
+            (
+                "a".into(),
+                SurveyedAccount { secret: secret.into(), refusal: refusal.map(Into::into), ..Default::default() },
+            )
         };
         Survey { accounts: account.map(entry).into_iter().collect(), ..Survey::default() }
     }

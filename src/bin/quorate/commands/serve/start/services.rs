@@ -10,8 +10,8 @@ use crate::commands::settings::{self, Setting, Settings, SettingsWatch};
 use crate::commands::ties;
 use crate::context::{Context, note, warn};
 use crate::input::volume_path::VolumePath;
-use quorate::Volume;
 use quorate::backoff::Backoff;
+use quorate::{ConditionKind, Volume};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::io::PipeReader;
 use std::os::fd::AsFd;
@@ -78,8 +78,8 @@ impl RunningServices {
             && let Some(volume) = self.written.clone()
         {
             self.backup = None;
-            let is_synchronous = move || volume.own_health().synchronous.is_some();
-            self.backup = start_backup(&self.ctx, &self.path, &self.settings, is_synchronous);
+            volume.report(ConditionKind::BackupFailing, None);
+            self.backup = start_backup(&self.ctx, &self.path, &self.settings, Some(volume));
         }
     }
 
@@ -115,7 +115,7 @@ pub fn ship_rest(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
     let settings = settings::read(ctx, path)?;
     let Some(url) = settings.get(Setting::Backup) else { return Ok(()) };
     if settings::health(ctx, path).is_ok_and(|health| health.synchronous.is_some())
-        || start_backup(ctx, path, &settings, || false).is_some_and(|mut backup| backup.finish())
+        || start_backup(ctx, path, &settings, None).is_some_and(|mut backup| backup.finish())
     {
         return Ok(());
     }
@@ -130,13 +130,17 @@ fn start_backup(
     ctx: &Context,
     path: &VolumePath,
     settings: &Settings,
-    is_synchronous: impl Fn() -> bool + Send + 'static,
+    written: Option<Volume>,
 ) -> Option<ServiceThread> {
     let url = settings.get(Setting::Backup)?.to_string();
     let ctx = ctx.clone();
     let path = path.clone();
     let settings = settings.clone();
     ServiceThread::start("backup", move |stopped| {
+        let is_synchronous = || written.as_ref().is_some_and(|volume| volume.own_health().synchronous.is_some());
+        // The check gives a backup time to start, so it must be told of one that cannot.
+        let report = |cause| _ = written.as_ref().map(|volume| volume.report(ConditionKind::BackupFailing, cause));
+        report(None);
         loop {
             // The writer ships by itself then.
             while is_synchronous() {
@@ -146,7 +150,9 @@ fn start_backup(
             }
             match ship(&ctx, &path, &settings, &url, stopped) {
                 Err(_) if is_synchronous() => (),
-                shipped => return shipped,
+                shipped => {
+                    return shipped.inspect_err(|e| report(Some(format!("the backup has failed: {}", e.message))));
+                }
             }
         }
     })
