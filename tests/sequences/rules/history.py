@@ -72,9 +72,15 @@ def diff(call, first, second):
     require(pages or states[0] == states[1], "`diff` finds no difference")
 
 
-@rule("backtrack", POINT, {"--to": POINT, "--dry-run": ""}, weight=5, after_kill="atomic")
+def may_fail_rehearsal(call, present, wanted):
+    """The model knows neither a state's accounts nor whether `serve` has run its server."""
+    call.may_fail_if("--no-rehearsal" not in call.flags and (present.servers or wanted.servers))
+
+
+@rule("backtrack", POINT, {"--to": POINT, "--dry-run": "", "--no-rehearsal": ""}, weight=5, after_kill="atomic")
 def backtrack(call, point):
     call.flags["--to"], state = call.point(call.flags.get("--to", point))
+    may_fail_rehearsal(call, call.state, state)
     if "--dry-run" in call.flags:
         call.needs_key()
         call.run(call.path)
@@ -87,12 +93,16 @@ def backtrack(call, point):
     call.volume.state = state
 
 
-@rule("fork", "f|g", {"--at": POINT, "--remove": "", "--reset": "", "--no-backup": ""}, weight=12, after_kill="atomic")
+@rule("fork", "f|g", {"--at": POINT, "--remove": "", "--reset": "", "--no-backup": "", "--dry-run": "", "--no-rehearsal": ""},
+      weight=12, after_kill="atomic")
 def fork(call, last_name):
     name = fork_name(call.fork, last_name)
     volumes = call.family.volumes
     modes = call.flags.keys() & {"--remove", "--reset", "--no-backup"}
     skip_if(len(modes) > 1 or {"--remove", "--at"} <= call.flags.keys())
+    if "--reset" not in modes:
+        call.flags.pop("--dry-run", None)
+        call.flags.pop("--no-rehearsal", None)
     state = call.reads()
     if not modes & {"--remove", "--reset"}:
         skip_if(len(volumes) > FORKS_MAX)
@@ -105,6 +115,12 @@ def fork(call, last_name):
     skip_if(name not in volumes)
     users = [process for process in call.world.running(family=call.step.family) if is_within(process.fork, name)]
     call.destroys(volume=volumes[name])
+    if "--reset" in modes:
+        may_fail_rehearsal(call, volumes[name].state, state)
+    if "--dry-run" in call.flags:
+        call.may_fail_if(users or len(call.family.below(name)) > 1 or name in call.family.forks_elsewhere)
+        call.run(call.path, last_name)
+        return
     call.must_fail_if(len(call.family.below(name)) > 1, "the fork has forks")
     call.must_fail_if(any(user.job == "writer" and not user.server for user in users), "the fork is in use")
     call.may_fail_if(users)

@@ -71,8 +71,8 @@ def insert_row(call, value):
 
 
 @rule("cluster status", weight=3, suits=is_served)
-@rule("cluster restart", weight=3, suits=is_served)
-@rule("cluster upgrade", flags={"--bindir": "DIR"}, weight=2, suits=is_served)
+@rule("cluster restart", flags={"--dry-run": "", "--no-rehearsal": ""}, weight=3, suits=is_served)
+@rule("cluster upgrade", flags={"--bindir": "DIR", "--dry-run": "", "--no-rehearsal": ""}, weight=2, suits=is_served)
 @rule("token", flags={"--user": "app", "--valid-for": "1m"}, weight=3, suits=is_served)
 def request(call):
     if call.step.rule == "token":
@@ -88,7 +88,8 @@ def request(call):
     call.run(call.path)
 
 
-@rule("cluster import", flags={"--user": "USER", "--bindir": "DIR"}, weight=2, suits=with_files_of("postgres"))
+@rule("cluster import", flags={"--user": "USER", "--bindir": "DIR", "--dry-run": "", "--no-rehearsal": ""},
+      weight=2, suits=with_files_of("postgres"))
 def cluster_import(call):
     create = "echo \"CREATE TABLE t AS SELECT 'imported'::text AS x\""
     call.make_once("source", f"install -d -o postgres source && runuser -u postgres -- {BINDIR}/initdb -N source >/dev/null && "
@@ -98,4 +99,6 @@ def cluster_import(call):
     call.must_fail_if("postgres" in call.state.servers, "the volume has a database")
     call.may_fail_if(call.state.servers)
     call.run(call.path, "source")
+    if "--dry-run" in call.flags:
+        return
     call.state.servers["postgres"] = ["imported"]

@@ -13,9 +13,9 @@ pub mod values;
 mod watcher;
 mod words;
 
+#[cfg(feature = "serve")]
 pub use commit_mode::backup_failure;
 pub use copies::{change, health, may_exist, mend, read};
-#[cfg(feature = "serve")]
 #[cfg(feature = "mount")]
 pub use server_choice::inherited_user;
 pub use values::{Setting, Settings};

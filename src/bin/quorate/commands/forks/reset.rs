@@ -26,6 +26,9 @@ pub fn run(
         if reader.forks().iter().all(|fork| fork.name.as_deref() != Some(name)) {
             return Err(ForkError::Missing(name.into()).into());
         }
+        if !crate::commands::family::fork_names(&ctx.options, &own)?.is_empty() {
+            return Err(ForkError::HasForks(name.into()).into());
+        }
         return cluster::print_unchanged(ctx);
     }
     let mut server = Ok(());

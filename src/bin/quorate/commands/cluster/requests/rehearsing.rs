@@ -74,6 +74,10 @@ pub fn rehearse_state(
         report(Some(&what), flags);
         return Ok(());
     }
+    // An earlier rewind may have taken the database away.
+    if !server_files::has_server(&ReadTxn::of(reader.view())?) {
+        return Ok(());
+    }
     let engine = crate::commands::serve::engine(&settings, &reader.view())?;
     // Root may be rehearsing for a user who runs `serve`.
     if rustix::process::geteuid().is_root()
