@@ -20,7 +20,7 @@ const LISTED: [(&str, &[&str]); 8] = [
     ("allocate", &["segment", "superblock", "tail", "fragments", "reserve", "fork"]),
     ("punch", &["segment", "fragments", "reserve", "fork"]),
     ("truncate", &["reserve", "lock", "condition", "fork"]),
-    ("rename", &["slot", "backup", "condition", "settings", "fork"]),
+    ("rename", &["slot", "backup", "condition", "settings", "fork", "fork-list"]),
     (
         "unlink",
         &["segment", "superblock", "claim", "tail", "fragments", "lock", "backup", "condition", "fork", "fork-list"],

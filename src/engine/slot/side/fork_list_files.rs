@@ -1,4 +1,4 @@
-//! A copy of the list of named forks that needs no key: an empty file `has-fork-<identity>-<name>` in each AZ.
+//! A copy of the list of named forks that needs no key: an empty file `has-fork-<name>-<identity>` in each AZ.
 //!
 //! The list itself is in the manifest, which may be encrypted. This copy lets a check without the key find a fork whose files
 //! are gone. Nothing is deleted or kept because of it.
@@ -21,9 +21,10 @@ pub(crate) struct ForkListFiles {
     pub mode: u32,
 }
 
+/// The identity comes last, so that a file that is renamed for its removal lists no fork.
 fn parse(file: &str) -> Option<(Uuid, String)> {
-    let (id, name) = file.strip_prefix(HAS_FORK)?.split_at_checked(Hyphenated::LENGTH)?;
-    Some((id.parse().ok()?, name.strip_prefix('-')?.into()))
+    let (name, id) = file.split_at_checked(file.len().checked_sub(Hyphenated::LENGTH)?)?;
+    Some((id.parse().ok()?, name.strip_prefix(HAS_FORK)?.strip_suffix('-')?.into()))
 }
 
 fn list(dir: &dyn SideDir) -> io::Result<ForkSet> {
@@ -43,7 +44,7 @@ impl SideFile for ForkListFiles {
 
     fn store(&self, dir: &dyn SideDir, forks: &ForkSet) -> io::Result<()> {
         let old = list(dir)?;
-        let file = |(id, name): &(Uuid, String)| format!("{HAS_FORK}{id}-{name}");
+        let file = |(id, name): &(Uuid, String)| format!("{HAS_FORK}{name}-{id}");
         old.difference(forks).try_for_each(|fork| dir.remove(&file(fork)))?;
         let access = Access::Mode(self.mode);
         forks.difference(&old).try_for_each(|fork| dir.write(&file(fork), &[], access, WriteMode::InPlace))
