@@ -113,7 +113,7 @@ class Imports(ImportCase):
         cursor, volume, acknowledged = self.old_postgres().cursor(), self.volume(), [0]
         # A primary ignores it, and the copy must, too.
         cursor.execute("ALTER SYSTEM SET recovery_target_time = '2020-01-01 00:00:00+00'")
-        cursor.execute("SELECT pg_reload_conf(); TRUNCATE u")
+        cursor.execute("SELECT pg_reload_conf(); DROP TABLE u")
         self.kill(self.follow(volume))
         until(lambda: cursor.execute("TABLE pg_replication_slots") or not cursor.rowcount)
 
@@ -126,7 +126,6 @@ class Imports(ImportCase):
         writer = threading.Thread(target=write, daemon=True)
         writer.start()
         importer = self.follow(volume)
-        self.assertIn("unlogged tables", importer.log())
         self.control("stop")
         writer.join(PATIENCE)
         self.assertEqual(importer.wait(PATIENCE), 0, importer.log())
@@ -137,7 +136,7 @@ class Imports(ImportCase):
     @pytest.mark.long
     def test_a_crash_of_the_old_server_is_not_taken_for_its_end(self):
         session = self.old_postgres()
-        session.cursor().execute("TRUNCATE u")
+        session.cursor().execute("DROP TABLE u")
         importer = self.follow(self.volume())
         session.cursor().execute("CHECKPOINT")
         self.control("stop", "-mimmediate")

@@ -73,8 +73,9 @@ def diff(call, first, second):
 
 
 def may_fail_rehearsal(call, present, wanted):
-    """The model knows neither a state's accounts nor whether `serve` has run its server."""
-    call.may_fail_if("--no-rehearsal" not in call.flags and (present.servers or wanted.servers))
+    """The wanted state may lack the database, or an account of the running server."""
+    is_running = any(writer.server for writer in call.writers)
+    call.may_fail_if("--no-rehearsal" not in call.flags and (is_running or present.servers.keys() - wanted.servers.keys()))
 
 
 @rule("backtrack", POINT, {"--to": POINT, "--dry-run": "", "--no-rehearsal": ""}, weight=5, after_kill="atomic")

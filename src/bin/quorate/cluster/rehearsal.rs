@@ -77,7 +77,7 @@ pub struct ImportedFiles<'a> {
     pub finish: &'a dyn Fn(&Site) -> Result<(), ClusterError>,
     /// The position of a running PostgreSQL's newest commit, which the fork must have.
     pub source_position: Option<&'a str>,
-    /// The files were copied while their server wrote them, so a damaged table is no fault.
+    /// The files were copied while their server wrote them, so a damaged table is not a fault.
     pub may_be_torn: bool,
 }
 

@@ -39,8 +39,6 @@ const PROGRESS: &str = "SELECT pg_last_wal_replay_lsn() || ' ' || coalesce(
 
 const SETTINGS_FILES: [&str; 4] = ["postgresql.conf", "postgresql.auto.conf", "pg_hba.conf", "pg_ident.conf"];
 const ROLES: &str = "SELECT rolname, left(rolpassword, 3) FROM pg_authid WHERE rolcanlogin ORDER BY 1";
-/// The most unlogged tables that are checked for rows. Their files must fit into one argument.
-const UNLOGGED_MAX: usize = 2000;
 /// The source is asked this often whether its settings or roles have changed.
 const CHANGES_EVERY: Duration = Duration::from_secs(2);
 
@@ -72,7 +70,7 @@ pub fn copy_and_follow(import: &DatabaseImport<'_>, address: &str) -> Result<(),
     source.programs = Programs::for_version(&POSTGRES, import.bindir, Some(&version))?;
     let slot = source.keep_log()?;
     source.copy()?;
-    source.check_losses()?;
+    source.warn_of_slots()?;
     source.follow(slot)
 }
 
@@ -163,29 +161,30 @@ impl RunningSource<'_> {
             std::thread::sleep(PAUSE);
         }
         self.import.rehearse(&[], SourceState::Replayed(&position))?;
+        self.check_unlogged()?;
         *last = Some(now);
         Ok(true)
     }
 
-    fn check_losses(&self) -> Result<(), ClusterError> {
-        /// The copy has only an empty file of this name for each unlogged table.
-        const FIND: &str = "find -L base pg_tblspc -name '*_init' -empty";
-        let remedy = "to keep them, stop the server, and import its directory";
-        let unlogged = self.import.in_data(FIND, "")?.replace("_init", "");
-        let files = Vec::from_iter(unlogged.lines().take(UNLOGGED_MAX)).join(",");
-        let filled = self.ask(&format!(
-            "SELECT string_agg(DISTINCT datname, ', ') FROM unnest('{{{files}}}'::text[]) file
-            JOIN pg_database ON file ~ ('/' || oid || '/[0-9]+$') WHERE (pg_stat_file(file, true)).size > 0"
-        ))?;
-        let loss = "the rows of unlogged tables are not copied from a running server";
-        if !filled.is_empty() && self.import.rehearsal.is_some() {
-            return Err(ClusterError::new(format!(
-                "{loss}, and these databases have some: {filled}. Run ALTER TABLE with SET LOGGED, or import the directory \
-                 of the stopped server; to lose those rows, truncate the tables or pass --no-rehearsal"
-            )));
-        } else if !unlogged.is_empty() {
-            warn(format!("{loss}: {remedy}"));
+    /// The copy has only an empty file for each unlogged table. A table that has no rows now may have some at the shutdown.
+    fn check_unlogged(&self) -> Result<(), ClusterError> {
+        let files = self.import.in_data("find -L base pg_tblspc -name '*_init' -empty", "")?;
+        if files.is_empty() {
+            return Ok(());
         }
+        let loss = "the rows of unlogged tables are not copied from a running server";
+        if self.import.rehearsal.is_none() {
+            warn(loss);
+            return Ok(());
+        }
+        Err(ClusterError::new(format!(
+            "{loss}, and this one has such tables (relpersistence is 'u' in pg_class). Run ALTER TABLE with SET LOGGED, or \
+             import the directory of the stopped server; to lose those rows, pass --no-rehearsal"
+        )))
+    }
+
+    fn warn_of_slots(&self) -> Result<(), ClusterError> {
+        let remedy = "to keep them, cancel this command, stop the server, and import its directory";
         let slots = self.ask("SELECT string_agg(slot_name, ', ') FROM pg_replication_slots WHERE NOT temporary")?;
         if !slots.is_empty() {
             warn(format!("the replication slots {slots} are not copied from a running server: {remedy}"));
@@ -291,6 +290,7 @@ impl RunningSource<'_> {
         }
         if rehearsed.is_none() {
             self.import.rehearse(&[], SourceState::Stopped)?;
+            self.check_unlogged()?;
         }
         kill_process(Pid::from_child(&server.0), POSTGRES.stop)
             .map_err(|e| ClusterError::new(format!("cannot stop the temporary replica: {e}")))?;

@@ -21,7 +21,7 @@ const ROLES: &str = "SET statement_timeout = 0; SET client_encoding = 'UTF8';
         ARRAY(WITH RECURSIVE granted (id) AS (SELECT r.oid UNION SELECT roleid FROM pg_auth_members JOIN granted ON member = id)
             SELECT pg_get_userbyid(id) FROM granted) AS groups
     FROM pg_authid r WHERE rolname !~ '^(pg|quorate)_' AND (rolcanlogin OR rolpassword IS NOT NULL) ORDER BY oid) role";
-/// Prints a JSON object with the error of each library that cannot be loaded. Some refuse to be loaded late, which is no fault.
+/// Prints a JSON object with the error of each library that cannot be loaded. Some refuse to be loaded late, which is not a fault.
 const LIBRARIES: &str = "DO $$ DECLARE library text; failed jsonb = '{}'; BEGIN
         FOR library IN SELECT DISTINCT probin FROM pg_proc WHERE probin IS NOT NULL AND oid >= 16384 LOOP
             BEGIN EXECUTE format('LOAD %L', library);
