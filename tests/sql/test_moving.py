@@ -144,6 +144,21 @@ class Imports(ImportCase):
         self.assertIn("commits may be missing", importer.log())
         self.assertIn("FATAL", importer.log())
 
+    @pytest.mark.long
+    def test_an_unlogged_table_that_is_created_late_is_refused(self):
+        cursor = self.old_postgres().cursor()
+        volume = self.volume()
+        for stops_at_once in False, True:
+            cursor.execute("DROP TABLE u")
+            importer = self.follow(volume)
+            cursor.execute("CREATE UNLOGGED TABLE u TABLESPACE space AS SELECT 7")
+            if stops_at_once:
+                self.control("stop")
+            self.assertEqual(importer.wait(PATIENCE), 1, importer.log())
+            self.assertIn("unlogged tables", importer.log())
+        run(QUORATE, "cluster", "import", volume, self.data)
+        self.assertEqual(self.serve_import(volume).sql("TABLE u"), "7")
+
     def check_stopped(self, engine):
         start, client, source = self.old_mysql(engine)
         old, volume = start(), self.volume()

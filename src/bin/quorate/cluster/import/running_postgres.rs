@@ -10,6 +10,7 @@ use crate::cluster::server::programs::Programs;
 use crate::context::{note, warn};
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::{Pid, kill_process};
+use std::cell::Cell;
 use std::fs::File;
 use std::io::{self, Seek, Write};
 use std::process::{Command, Stdio};
@@ -55,11 +56,16 @@ struct RunningSource<'a> {
     import: &'a DatabaseImport<'a>,
     programs: Programs,
     address: &'a str,
+    has_warned_of_unlogged: Cell<bool>,
 }
 
 pub fn copy_and_follow(import: &DatabaseImport<'_>, address: &str) -> Result<(), ClusterError> {
-    let mut source =
-        RunningSource { import, programs: Programs::for_version(&POSTGRES, import.bindir, None)?, address };
+    let mut source = RunningSource {
+        import,
+        programs: Programs::for_version(&POSTGRES, import.bindir, None)?,
+        address,
+        has_warned_of_unlogged: Cell::new(false),
+    };
     let version = source.ask("SELECT current_setting('server_version_num')::int / 10000 WHERE current_setting('is_superuser')::bool AND NOT pg_is_in_recovery()")?;
     if version.parse::<u32>().unwrap_or(0) < 13 {
         return Err(ClusterError::new(
@@ -168,13 +174,15 @@ impl RunningSource<'_> {
 
     /// The copy has only an empty file for each unlogged table. A table that has no rows now may have some at the shutdown.
     fn check_unlogged(&self) -> Result<(), ClusterError> {
-        let files = self.import.in_data("find -L base pg_tblspc -name '*_init' -empty", "")?;
-        if files.is_empty() {
+        let find = || self.import.in_data("find -L base pg_tblspc -name '*_init' -empty -print -quit", "");
+        // A search fails if the replay removes a file or a database under it.
+        if self.has_warned_of_unlogged.get() || find().or_else(|_| find()).or_else(|_| find())?.is_empty() {
             return Ok(());
         }
         let loss = "the rows of unlogged tables are not copied from a running server";
         if self.import.rehearsal.is_none() {
             warn(loss);
+            self.has_warned_of_unlogged.set(true);
             return Ok(());
         }
         Err(ClusterError::new(format!(
@@ -263,6 +271,9 @@ impl RunningSource<'_> {
             if streams || self.answers()? {
                 seen_up = Instant::now();
             }
+            if rehearsed.is_some() {
+                self.check_unlogged()?;
+            }
             match state {
                 "current" if rehearsed.is_none() || compared.elapsed() >= CHANGES_EVERY => {
                     drop(slot.take());
@@ -290,8 +301,8 @@ impl RunningSource<'_> {
         }
         if rehearsed.is_none() {
             self.import.rehearse(&[], SourceState::Stopped)?;
-            self.check_unlogged()?;
         }
+        self.check_unlogged()?;
         kill_process(Pid::from_child(&server.0), POSTGRES.stop)
             .map_err(|e| ClusterError::new(format!("cannot stop the temporary replica: {e}")))?;
         loop {
