@@ -242,6 +242,25 @@ class Imports(RehearsalCase):
         served = Path(serve.facts["data"], "pg_hba.conf").read_text()
         self.assertEqual(*([line for line in text.splitlines() if line[:1].isalpha()] for text in (served, good)))
 
+    @pytest.mark.long
+    def test_a_trust_rule_is_refused_unless_it_admits_only_a_superuser_without_a_password(self):
+        cursor = self.old_postgres().cursor()
+        cursor.execute("DROP TABLE u; CREATE ROLE app LOGIN PASSWORD 'x'; CREATE ROLE asked LOGIN PASSWORD 'x'")
+        rules = self.etc / "pg_hba.conf"
+        rules.write_text("host all asked all md5\nhost all all 127.0.0.1/32 trust\nhost replication all all trust\n")
+        self.control("reload")
+        command = QUORATE, "cluster", "import", self.volume(), f"postgresql://postgres@127.0.0.1:{self.port}"
+        environment = os.environ | {"PGPASSWORD": PASSWORD}
+        error = run(*command, env=environment, status=1)
+        self.assertRegex(error, r"line 2 of pg_hba.conf \(host all all 127.0.0.1/32 trust\).* of postgres, app send.*line 3")
+        self.assertNotIn("Shut down", error)
+        trusting = rules.read_text()
+        rules.write_text(trusting.replace("trust", "scram-sha-256"))
+        run(*command, "--dry-run", env=environment)
+        rules.write_text(trusting)
+        cursor.execute("ALTER ROLE app NOLOGIN; ALTER ROLE postgres PASSWORD NULL")
+        run(*command, "--dry-run")
+
     def check_accounts(self, engine, first):
         start, client, source = self.old_mysql(engine, "--skip-name-resolve")
         old, volume = start(), self.volume()
@@ -283,7 +302,7 @@ class Imports(RehearsalCase):
     def test_jobs_that_log_in_without_a_password_are_named(self):
         self.old_postgres().cursor().execute("ALTER SYSTEM SET shared_preload_libraries = pg_cron")
         self.control("stop")
-        (self.etc / "pg_hba.conf").write_text("host all all 127.0.0.1/32 trust\n")
+        (self.etc / "pg_hba.conf").write_text("local all postgres peer\nhost all all 127.0.0.1/32 md5\n")
         volume = self.volume()
         self.assertIn("the jobs of pg_cron", run(QUORATE, "cluster", "import", volume, self.data, status=1))
         run(QUORATE, "settings", volume, "server-options=-c cron.use_background_workers=on")

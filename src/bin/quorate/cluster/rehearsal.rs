@@ -306,11 +306,15 @@ impl Rehearsal<'_> {
     ) -> Result<Vec<String>, ClusterError> {
         let original = |name| records::in_state(original, &format!("{}/{name}", config.kind.directory));
         let mut before = None;
+        let mut faults = Vec::new();
         match &self.step {
             PlannedStep::TakeOver => return after.sql("SELECT 1").map(|_| Vec::new()),
             PlannedStep::Import(files) if config.kind.engine == Engine::Postgres => {
                 files.source_position.map_or(Ok(()), |position| postgres::check_position(after, position))?;
-                before = Some(postgres::survey_of_source(after, &original("pg_hba.conf")?.unwrap_or_default())?);
+                let (source, of_rules) =
+                    postgres::survey_of_source(after, &original("pg_hba.conf")?.unwrap_or_default())?;
+                before = Some(source);
+                faults.extend(of_rules);
             }
             PlannedStep::Import(_) => before = Some(mysql::survey_of_source(after)?),
             _ => (),
@@ -342,7 +346,7 @@ impl Rehearsal<'_> {
             }
             before = Some(found);
         }
-        let mut faults = survey.faults_since(&before.unwrap_or_default());
+        faults.extend(survey.faults_since(&before.unwrap_or_default()));
         faults.extend(rebuilt.err().map(|e| e.message));
         Ok(faults)
     }

@@ -143,6 +143,26 @@ impl Rules {
         })
     }
 
+    /// A sentence for each `trust` rule that lets one of these roles in. Its clients may not know their passwords.
+    pub fn trust_faults(&self, roles: &[&Role]) -> Vec<String> {
+        let fault = |rule: &Rule| {
+            let number = rule.line.number;
+            let is_trusted = |role: &&&Role| self.for_role(role).any(|own| own.line.number == number);
+            let trusted = Vec::from_iter(roles.iter().filter(is_trusted));
+            let method = if trusted.iter().any(|role| role.has_md5_password) { "md5" } else { SCRAM };
+            let names = Vec::from_iter(trusted.iter().map(|role| role.name.as_str())).join(", ");
+            let text = rule.line.fields().join(" ");
+            (!trusted.is_empty()).then(|| {
+                format!(
+                    "line {number} of pg_hba.conf ({text}) lets clients in without a password, and the endpoints would \
+                     lock them out: change `trust` to `{method}` on the old server, reload it if it runs, and make sure \
+                     that the clients of {names} send their passwords"
+                )
+            })
+        };
+        self.0.iter().filter(|rule| rule.line.is_trust()).filter_map(fault).collect()
+    }
+
     /// Why the role cannot log in through the endpoints from anywhere. It follows the role's name in a sentence.
     pub fn refusal_at_endpoints(&self, role: &Role) -> Option<String> {
         let mut found = None;

@@ -19,7 +19,8 @@ const ROLES: &str = "DO $$ BEGIN \
     ALTER ROLE quorate_admin SUPERUSER LOGIN REPLICATION PASSWORD NULL; \
     IF to_regrole('quorate_token') IS NULL THEN CREATE ROLE quorate_token; END IF; END $$";
 
-pub fn set_up(setup: &LoginSetup<'_>, launch: &Launch) -> Result<(), ClusterError> {
+/// Returns the superuser's name if it had no password.
+pub fn set_up(setup: &LoginSetup<'_>, launch: &Launch) -> Result<String, ClusterError> {
     if records::stored(setup.store, launch.kind, "standby.signal")?.is_some() {
         return Err(ClusterError::new(
             "the data files belong to a read-only replica: run them with `quorate postgres` without --password-file, \
@@ -50,7 +51,7 @@ pub fn set_up(setup: &LoginSetup<'_>, launch: &Launch) -> Result<(), ClusterErro
         };
         note(format!("{} now {change}", shown(&file, setup.site)));
     }
-    Ok(())
+    Ok(if has_one == "true" { String::new() } else { superuser.into() })
 }
 
 /// Gives the server of a copy rules without `trust`. Behind `serve` such a rule was not open, so nobody expects it to be.

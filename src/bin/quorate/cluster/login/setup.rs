@@ -17,8 +17,8 @@ use std::path::PathBuf;
 
 pub const DONE: &str = "quorate.logins";
 
-/// The accounts of MariaDB or MySQL that the set-up found without a password. They follow the first line of [`DONE`].
-pub fn locked_accounts(store: &Store, kind: &ServerKind) -> Result<Vec<String>, ClusterError> {
+/// The accounts that the set-up found without a password; of PostgreSQL only the superuser. They follow the first line of [`DONE`].
+pub fn open_accounts(store: &Store, kind: &ServerKind) -> Result<Vec<String>, ClusterError> {
     let record = records::stored(store, kind, DONE)?.unwrap_or_default();
     Ok(String::from_utf8_lossy(&record).lines().skip(1).map(String::from).collect())
 }
@@ -59,12 +59,12 @@ impl LoginSetup<'_> {
 
     fn set_up(&self, launch: &Launch) -> Result<(), ClusterError> {
         let failed = |e: ClusterError| ClusterError::new(format!("cannot set up the logins: {}", e.message));
-        let locked = match launch.kind.engine {
-            Engine::Postgres => postgres::set_up(self, launch).map(|()| String::new()),
+        let open = match launch.kind.engine {
+            Engine::Postgres => postgres::set_up(self, launch),
             Engine::Mariadb | Engine::Mysql => mysql::set_up(self, launch),
         }
         .map_err(failed)?;
-        records::replace(&launch.account, &self.site.data(launch.kind).join(DONE), &format!("1\n{locked}"))
+        records::replace(&launch.account, &self.site.data(launch.kind).join(DONE), &format!("1\n{open}"))
     }
 
     fn is_done(&self, launch: &Launch) -> Result<bool, ClusterError> {

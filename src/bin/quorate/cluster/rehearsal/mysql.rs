@@ -176,7 +176,7 @@ pub fn survey(server: &SurveyedServer<'_>, endpoint: Option<u16>) -> Result<Surv
 
 /// The accounts that got into an imported server. Root is given a password if it has none.
 pub fn survey_of_source(server: &SurveyedServer<'_>) -> Result<Survey, ClusterError> {
-    let were_open = setup::locked_accounts(&server.server.store, server.server.launch.kind)?;
+    let were_open = setup::open_accounts(&server.server.store, server.server.launch.kind)?;
     let got_in = |account: &&Account| match account.text("user") {
         "" => false,
         user if OF_PACKAGES.contains(&user) => false,

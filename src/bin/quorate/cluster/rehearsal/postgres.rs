@@ -5,8 +5,8 @@ use super::survey::{LOGINS_MAX, Survey, SurveyedAccount};
 use crate::cluster::collations::DATABASES;
 use crate::cluster::error::ClusterError;
 use crate::cluster::login::admission::{Role, Rules};
-use crate::cluster::login::hba;
 use crate::cluster::login::password::random_secret;
+use crate::cluster::login::{hba, setup};
 use crate::cluster::server::child::{output, output_unless};
 use serde_json::Value;
 use std::process::Command;
@@ -107,8 +107,8 @@ pub fn survey(server: &SurveyedServer<'_>, endpoint: Option<u16>) -> Result<Surv
     Ok(survey)
 }
 
-/// The roles that got into an imported server under its own `pg_hba.conf`.
-pub fn survey_of_source(server: &SurveyedServer<'_>, rules: &[u8]) -> Result<Survey, ClusterError> {
+/// The roles that got into an imported server under its own `pg_hba.conf`, and the faults of those rules.
+pub fn survey_of_source(server: &SurveyedServer<'_>, rules: &[u8]) -> Result<(Survey, Vec<String>), ClusterError> {
     let rules = Rules::parse(&hba::from_bytes(rules));
     if rules.need_no_password() && server.sql(CRON_LOGS_IN)? == "t" {
         return Err(ClusterError::new(
@@ -120,10 +120,13 @@ pub fn survey_of_source(server: &SurveyedServer<'_>, rules: &[u8]) -> Result<Sur
     roles.retain(|(role, _)| {
         rules.admits_directly(role, || output(Command::new("id").args(["--", &role.name])).is_ok())
     });
-    Ok(Survey {
-        accounts: roles.into_iter().map(|(role, account)| (role.name, account)).collect(),
-        ..Survey::default()
-    })
+    // A superuser without a password gets one from `serve`, as in a new database.
+    let gets_password = !setup::open_accounts(&server.server.store, server.server.launch.kind)?.is_empty();
+    let affected =
+        roles.iter().filter(|(_, account)| account.refusal.is_none() && !(account.is_superuser && gets_password));
+    let faults = rules.trust_faults(&Vec::from_iter(affected.map(|(role, _)| role)));
+    let accounts = roles.into_iter().map(|(role, account)| (role.name, account)).collect();
+    Ok((Survey { accounts, ..Survey::default() }, faults))
 }
 
 /// Fails unless the server's log reaches this position of its source.
