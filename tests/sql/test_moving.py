@@ -83,6 +83,7 @@ class Imports(ImportCase):
         self.assertIn("specify a data directory", run(QUORATE, "cluster", "import", volume, self.dir, status=2))
         self.control("stop")
         run(QUORATE, "cluster", "import", volume, self.data)
+        self.assertNotIn("server_down", conditions(volume))
         self.assertIn("already", run(QUORATE, "cluster", "import", volume, self.data, status=1))
         self.assertEqual(self.serve_import(volume).sql("TABLE t; TABLE u"), "0\n7")
 
@@ -159,6 +160,23 @@ class Imports(ImportCase):
         run(QUORATE, "cluster", "import", volume, self.data)
         self.assertEqual(self.serve_import(volume).sql("TABLE u"), "7")
 
+    @pytest.mark.long
+    def test_the_check_is_critical_from_a_live_import_until_a_server_runs(self):
+        self.old_postgres().cursor().execute("DROP TABLE u")
+        volume = self.volume()
+        importer = self.follow(volume)
+        self.assertNotIn("server_down", conditions(volume))
+        self.control("stop")
+        self.assertEqual(importer.wait(PATIENCE), 0, importer.log())
+        run(QUORATE, "info", volume, "--check", status=2)
+        self.assertIn("server_down", conditions(volume))
+        self.stop(self.start("postgres", volume, "--port", free_port()))
+        self.assertNotIn("server_down", conditions(volume))
+        # That command does not stand in for a `serve` that has run.
+        self.kill(self.serve_import(volume))
+        self.start("postgres", volume, "--port", free_port())
+        self.assertIn("server_down", conditions(volume))
+
     def check_stopped(self, engine):
         start, client, source = self.old_mysql(engine)
         old, volume = start(), self.volume()
@@ -191,7 +209,9 @@ class Imports(ImportCase):
         run(*client, "INSERT INTO d.t VALUES (4); CREATE TABLE d.last (n INT) ENGINE MyISAM; INSERT INTO d.last VALUES (8)")
         self.stop(old)
         self.assertEqual(importer.wait(PATIENCE), 0, importer.log())
+        self.assertIn("server_down", conditions(volume))
         serve = self.serve(volume, engine)
+        self.assertNotIn("server_down", conditions(volume))
         rows = serve.sql("SELECT SUM(n) FROM d.T; SELECT * FROM d.b, d.last; SHOW TABLES IN d")
         self.assertEqual(rows.split(), ["7", "7", "8", "b", "last", "t"])
         self.assertEqual(serve.sql("SELECT @@event_scheduler"), "OFF" if engine == "mariadb" else "ON")

@@ -84,6 +84,15 @@ enum SourceState<'a> {
     Writing,
 }
 
+/// The facts about the source that the volume's settings keep.
+#[derive(Default)]
+pub struct SourceFacts {
+    /// The options that the server needs. PostgreSQL has them in its files.
+    pub options: Vec<OsString>,
+    /// It was shut down for this import, so its clients wait for the new server.
+    pub was_running: bool,
+}
+
 /// Tries the start of `serve` on a scratch fork of the volume.
 pub type ImportRehearsal<'a> = &'a dyn Fn(ImportedFiles<'_>) -> Result<(), ClusterError>;
 
@@ -94,7 +103,7 @@ pub struct DatabaseImport<'a> {
     pub bindir: Option<&'a Path>,
     pub is_stopped: &'a dyn Fn() -> bool,
     /// It is called before the files get their name, so that no server starts on them without its options.
-    pub store_options: &'a dyn Fn(Vec<OsString>) -> Result<(), ClusterError>,
+    pub store_settings: &'a dyn Fn(SourceFacts) -> Result<(), ClusterError>,
     pub kind: &'static ServerKind,
     /// None if the user has skipped it.
     pub rehearsal: Option<ImportRehearsal<'a>>,
@@ -115,7 +124,7 @@ impl DatabaseImport<'_> {
         }
         let clear = || output(Command::new("rm").arg("-rf").args([self.data(), self.tablespaces()])).map(drop);
         clear()?;
-        let options = self.copy(source).map_err(|e| {
+        let facts = self.copy(source).map_err(|e| {
             super::server::leftovers::end_servers(&self.data()).and_then(|()| clear()).unwrap_or_else(warn);
             let why = if (self.is_stopped)() { "the command was stopped" } else { &e.message };
             ClusterError::new(format!("nothing was imported, and the source is unchanged: {why}"))
@@ -124,28 +133,29 @@ impl DatabaseImport<'_> {
             super::server::leftovers::end_servers(&self.data())?;
             return clear();
         }
-        (self.store_options)(options)?;
+        (self.store_settings)(facts)?;
         self.finish()
     }
 
-    /// Returns the options that the server needs. PostgreSQL has them in its files.
-    fn copy(&self, source: &ImportSource) -> Result<Vec<OsString>, ClusterError> {
+    fn copy(&self, source: &ImportSource) -> Result<SourceFacts, ClusterError> {
         output(
             Command::new("install")
                 .args(["-d", "-m700", "-o", &self.account.uid.to_string()])
                 .args([self.data(), self.tablespaces()]),
         )?;
         note(format!("copying the {} data files", source.kind().name));
-        let mut options = Vec::new();
         match source {
             ImportSource::Directory(path, kind) if kind.engine == Engine::Postgres => {
                 stopped_postgres::copy(self, path)?;
                 self.rehearse(&[], SourceState::Stopped)?;
+                Ok(SourceFacts::default())
             }
-            ImportSource::Directory(path, kind) => options = mysql::copy(self, path, kind)?,
-            ImportSource::Running(address) => running_postgres::copy_and_follow(self, address)?,
+            ImportSource::Directory(path, kind) => mysql::copy(self, path, kind),
+            ImportSource::Running(address) => {
+                running_postgres::copy_and_follow(self, address)?;
+                Ok(SourceFacts { options: Vec::new(), was_running: true })
+            }
         }
-        Ok(options)
     }
 
     /// Unties the copied files from their source, and gives them their name.

@@ -5,7 +5,7 @@ use super::copier::Copier;
 use super::copy::CopyPass;
 use super::mysql_files::check_complete;
 use super::mysql_options::{take_over, without_old_settings};
-use super::{DOWN_MIN, DatabaseImport, SourceState};
+use super::{DOWN_MIN, DatabaseImport, SourceFacts, SourceState};
 use crate::cluster::error::{ClusterError, at_path};
 use crate::cluster::server::kinds::ServerKind;
 use crate::cluster::server::programs::Programs;
@@ -59,12 +59,7 @@ impl<'a> ServerLocks<'a> {
     }
 }
 
-/// Returns the options for the new server.
-pub fn copy(
-    import: &DatabaseImport<'_>,
-    data: &Path,
-    kind: &'static ServerKind,
-) -> Result<Vec<OsString>, ClusterError> {
+pub fn copy(import: &DatabaseImport<'_>, data: &Path, kind: &'static ServerKind) -> Result<SourceFacts, ClusterError> {
     let programs = Programs::for_version(kind, import.bindir, None)?;
     let locks = ServerLocks::open(data)?;
     let server = locks.holder()?;
@@ -74,7 +69,7 @@ pub fn copy(
     if server.is_some() {
         let rehearsal = rehearse_while_running(import, &mut copier, &options)?;
         if import.is_dry_run {
-            return Ok(options);
+            return Ok(SourceFacts { options, was_running: true });
         }
         follow(&mut copier, &locks, rehearsal, import.is_stopped)?;
         // A table may have been made meanwhile.
@@ -83,7 +78,7 @@ pub fn copy(
     locks.keep_server_out()?;
     copier.pass(CopyPass::Last, import.is_stopped)?;
     import.rehearse(&options, SourceState::Stopped)?;
-    Ok(options)
+    Ok(SourceFacts { options, was_running: server.is_some() })
 }
 
 /// A server may fail on files that were copied at a bad moment. A fault counts if it comes twice in a row, or three tries fail.

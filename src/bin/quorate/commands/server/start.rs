@@ -9,19 +9,23 @@ use crate::cluster::login::password::Password;
 use crate::cluster::report::ClusterStatus;
 use crate::cluster::role::RoleNews;
 use crate::cluster::server::account::Account;
+use crate::cluster::server::child::output;
 use crate::cluster::server::kinds::{MARIADB, POSTGRES, ServerKind};
 use crate::cluster::server::launch::ServerRole;
 use crate::cluster::server::programs::Programs;
-use crate::cluster::server::{buffers, options, site};
+use crate::cluster::server::{buffers, options, records, site};
 use crate::commands::settings::history_notes::NotesInSettings;
 use crate::commands::settings::{self, Setting, Settings};
 use crate::context::{self, Context, note, warn};
+use crate::input::volume_path::VolumePath;
 use crate::signals::stop_signals;
 use crossbeam_channel::Sender;
 use quorate::Volume;
 use rustix::process::geteuid;
 use serde_json::json;
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGUSR1};
+use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -88,7 +92,9 @@ fn configure(ctx: &Context, kind: &'static ServerKind, arguments: &ServerArgumen
     let account = account.with_variables([stored.variables(), arguments.access.env.clone()].concat());
     let options = options::merged(&stored.server_choice().options, &arguments.options);
     let choice = ServerChoice { bindir: arguments.bindir.clone(), options };
-    let owner = Box::new(SingleServer { ctx: ctx.clone(), kind, choice });
+    let expects_serve = stored.is_on(Setting::Served);
+    let owner =
+        Box::new(SingleServer { ctx: ctx.clone(), volume: arguments.volume.clone(), kind, choice, expects_serve });
     let access = ClientAccess::Direct { port, password };
     let allows_network = arguments.access.allow_network || stored.is_on(Setting::AllowNetwork);
     let notes = Box::new(NotesInSettings { ctx: ctx.clone(), path: arguments.volume.clone() });
@@ -150,12 +156,28 @@ fn forward_signals(driver: Sender<DriverMessage>, is_replica: bool) -> Result<Ar
 
 struct SingleServer {
     ctx: Context,
+    volume: VolumePath,
     kind: &'static ServerKind,
     choice: ServerChoice,
+    /// The server runs on the volume itself, whose setting `served` is on.
+    expects_serve: bool,
+}
+
+impl SingleServer {
+    /// An import turns `served` on. If `serve` has never run these files, this server ends the outage in its place.
+    fn end_outage_of_import(&self, data: &Path) -> Result<(), CliError> {
+        if self.expects_serve && output(Command::new("test").args(["!", "-e"]).arg(data.join(records::PORT))).is_ok() {
+            settings::change(&self.ctx, &self.volume, |settings| settings.enter(Setting::Served, ""))?;
+        }
+        Ok(())
+    }
 }
 
 impl ClusterOwner for SingleServer {
     fn on_ready(&self, status: &ClusterStatus) {
+        if let Some(data) = &status.data {
+            self.end_outage_of_import(data).unwrap_or_else(|e| warn(e.message));
+        }
         let address = status.writer.address;
         let url = format!("{}@{address}", self.kind.url);
         let data = status.data.clone().unwrap_or_default().display().to_string();

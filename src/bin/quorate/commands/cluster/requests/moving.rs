@@ -4,7 +4,7 @@ use super::{ask, rehearse};
 use crate::cli_error::CliError;
 use crate::cluster::config::ServerChoice;
 use crate::cluster::error::ClusterError;
-use crate::cluster::import::{DatabaseImport, ImportSource};
+use crate::cluster::import::{DatabaseImport, ImportSource, SourceFacts};
 use crate::cluster::rehearsal::{ImportedFiles, PlannedStep, Rehearsal};
 use crate::cluster::server::options::merged;
 use crate::cluster::server::site::Site;
@@ -16,7 +16,6 @@ use crate::context::{self, Context, warn};
 use crate::input::volume_path::VolumePath;
 use quorate::Store;
 use serde_json::json;
-use std::ffi::OsString;
 use std::path::Path;
 
 pub fn import(ctx: &Context, arguments: &ImportDatabaseArguments) -> Result<(), CliError> {
@@ -33,11 +32,14 @@ pub fn import(ctx: &Context, arguments: &ImportDatabaseArguments) -> Result<(), 
     let writer = ctx.open_writer(volume)?;
     let store = Store::over(writer.clone())?;
     let site = Site::mount(&store, account)?;
-    let store_options = &|options: Vec<OsString>| {
+    let store_settings = &|facts: SourceFacts| {
         let changed = settings::change(ctx, volume, |settings| {
-            let options = merged(&options, &settings.server_choice().options);
+            let options = merged(&facts.options, &settings.server_choice().options);
             settings.set_server_choice(&ServerChoice { bindir: bindir.clone(), options })?;
             user.iter().try_for_each(|user| settings.set(Setting::User, user))?;
+            if facts.was_running {
+                settings.set(Setting::Served, "on")?;
+            }
             settings.set(Setting::Engine, kind.directory)
         });
         changed.map(drop).map_err(|e| ClusterError::new(e.message))
@@ -57,7 +59,7 @@ pub fn import(ctx: &Context, arguments: &ImportDatabaseArguments) -> Result<(), 
         account,
         bindir: bindir.as_deref(),
         is_stopped,
-        store_options,
+        store_settings,
         kind,
         rehearsal: if flags.no_rehearsal { None } else { Some(&rehearsal) },
         is_dry_run: flags.dry_run,
