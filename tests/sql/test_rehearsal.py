@@ -101,6 +101,22 @@ class Steps(RehearsalCase):
         self.check_options("mysql", "--plugin-load-add=mysql_no_login.so", use, "plugin mysql_no_login")
 
     @pytest.mark.long
+    def test_persisted_settings_of_mysql_are_tried_but_write_nothing_outside(self):
+        logs = self.open_directory("logs")
+        shutil.chown(logs, "mysql")
+        serve = self.serve(self.served_volume("mysql"), "mysql")
+        restart = "cluster", "restart", serve.volume
+        serve.sql("SET PERSIST_ONLY gtid_mode = ON, enforce_gtid_consistency = OFF")
+        self.assertIn("ENFORCE_GTID_CONSISTENCY", self.refusal(serve, *restart))
+        serve.sql(f"RESET PERSIST; SET PERSIST_ONLY general_log = ON, general_log_file = '{logs}/all', admin_address = '127.0.0.1'")
+        self.assertIn("RESET PERSIST admin_address", self.refusal(serve, *restart))
+        serve.sql("RESET PERSIST admin_address; SET PERSIST event_scheduler = ON")
+        run(QUORATE, *restart, "--dry-run")
+        self.assertEqual(os.listdir(logs), [])
+        run(QUORATE, *restart)
+        self.assertEqual(serve.sql("SELECT @@general_log_file"), f"{logs}/all")
+
+    @pytest.mark.long
     def test_new_binaries_that_convert_the_files_and_fail_never_reach_them(self):
         programs = self.open_directory("bin")
         for name in "mariadb", "mariadb-admin":
@@ -287,6 +303,13 @@ class Imports(RehearsalCase):
     @pytest.mark.long
     def test_a_busy_mysql_with_accounts_that_would_be_locked_out(self):
         self.check_accounts("mysql", "SET PERSIST innodb_flush_log_at_trx_commit = 0")
+
+    @pytest.mark.long
+    def test_a_running_mysql_with_a_bad_persisted_setting_is_not_asked_to_stop(self):
+        start, client, source = self.old_mysql("mysql")
+        start()
+        run(*client, "SET PERSIST_ONLY gtid_mode = ON, enforce_gtid_consistency = OFF")
+        self.assertIn("ENFORCE_GTID_CONSISTENCY", run(QUORATE, "cluster", "import", self.volume(), *source, status=1))
 
     @pytest.mark.long
     def test_the_dump_of_a_packaged_mariadb_leaves_root_its_password(self):

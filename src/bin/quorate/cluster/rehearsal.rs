@@ -243,6 +243,9 @@ impl Rehearsal<'_> {
         if kind.engine == Engine::Postgres {
             let programs = if matches!(self.step, PlannedStep::Upgrade(_)) { &former } else { &wanted };
             self.check_standbys(term, store, &ServerChoice { options: wanted.options.clone(), ..programs.clone() })?;
+        } else if kind.engine == Engine::Mysql {
+            let site = term.mount(store)?;
+            options::make_persisted_harmless(&options::launch(self.config, store, site, &wanted)?, store, site)?;
         }
         let harmless = |term: &mut RunnerTerm, choice: &ServerChoice| {
             options::harmless(self.config, store, term.mount(store)?, self.volume, choice)

@@ -16,6 +16,7 @@ pub mod offline;
 pub mod options;
 pub mod outside;
 pub mod page_writes;
+pub mod persisted;
 pub mod port;
 pub mod private;
 pub mod process;

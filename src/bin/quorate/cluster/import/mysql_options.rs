@@ -5,11 +5,10 @@ use crate::cluster::server::account::Account;
 use crate::cluster::server::child::output;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::options::{self, ServerOption};
-use crate::cluster::server::private;
 use crate::cluster::server::programs::Programs;
+use crate::cluster::server::{persisted, private};
 use crate::context::{note, warn};
 use rustix::process::Pid;
-use serde_json::Value;
 use std::ffi::OsString;
 use std::path::Path;
 
@@ -94,23 +93,12 @@ fn is_of_old_place(name: &str) -> bool {
 /// MySQL's file of `SET PERSIST` without the settings for the old place and disks, which would outrank all options. None if it has
 /// no such setting. The server itself reports a file that is not JSON.
 pub fn without_old_settings(file: &str) -> Option<String> {
-    fn remove_from(group: &mut Value, removed: &mut Vec<String>) {
-        let Some(entries) = group.as_object_mut() else { return };
-        entries.retain(|key, entry| {
-            let name = key.replace('_', "-");
-            let is_old = is_of_old_place(&name) || OF_OLD_DISKS.iter().any(|begin| name.starts_with(begin));
-            if entry.get("Value").is_none() {
-                remove_from(entry, removed);
-            } else if is_old {
-                removed.push(key.clone());
-                return false;
-            }
-            true
-        });
-    }
+    let is_old = |ServerOption { name, .. }: &ServerOption| {
+        is_of_old_place(name) || OF_OLD_DISKS.iter().any(|begin| name.starts_with(begin))
+    };
     let mut settings = serde_json::from_str(file).ok()?;
-    let mut removed = Vec::new();
-    remove_from(&mut settings, &mut removed);
+    let removed =
+        Vec::from_iter(persisted::remove(&mut settings, &is_old).iter().map(|old| old.name.replace('-', "_")));
     if removed.is_empty() {
         return None;
     }

@@ -3,6 +3,7 @@
 
 use crate::cluster::config::{ClusterConfig, ServerChoice};
 use crate::cluster::error::ClusterError;
+use crate::cluster::login::files::write_as;
 use crate::cluster::server::account::Account;
 use crate::cluster::server::child::output;
 use crate::cluster::server::kinds::Engine;
@@ -11,7 +12,7 @@ use crate::cluster::server::options::{self, ServerOption};
 use crate::cluster::server::outside::{NamedPath, named_paths};
 use crate::cluster::server::programs::Programs;
 use crate::cluster::server::site::Site;
-use crate::cluster::server::{copies, private, records};
+use crate::cluster::server::{copies, persisted, private, records};
 use quorate::Store;
 use std::ffi::OsString;
 use std::path::Path;
@@ -22,6 +23,9 @@ const OF_POSTGRES: &str = "--archive_command= --max_worker_processes=0 --autovac
 const OF_MYSQL: &str = "--event-scheduler=OFF --innodb-buffer-pool-load-at-startup=OFF";
 /// Production has these addresses and files open.
 const LEFT_OUT: [&str; 6] = ["socket", "extra-port", "admin-port", "mysqlx", "log-error", "memlock"];
+/// If these were persisted, they would outrank the options that keep the server from jobs, peers and production's files.
+const NOT_PERSISTED: &str = "event-scheduler innodb-buffer-pool-load-at-startup innodb-buffer-pool-load-now skip-replica-start \
+    skip-slave-start group-replication-start-on-boot rpl-semi-sync-source-enabled rpl-semi-sync-master-enabled pid-file tmpdir";
 
 /// A server on the fork with only this choice. The files are given to its OS user.
 pub fn launch(
@@ -68,15 +72,47 @@ pub fn harmless(
     } else {
         let written = named_paths(&launch.options).into_iter().filter(NamedPath::is_written);
         written.into_iter().try_for_each(|named| check_writable(&config.account, &named))?;
-        words.extend(OF_MYSQL.split(' ').chain([kind.in_copy, kind.in_temporary].concat()).map(OsString::from));
+        words.extend(OF_MYSQL.split(' ').chain(kind.in_copy.iter().copied()).map(OsString::from));
+        // MySQL loads the settings that `make_persisted_harmless` has left.
+        if kind.engine == Engine::Mariadb {
+            words.extend(kind.in_temporary.iter().map(OsString::from));
+        }
     }
     Ok(ServerChoice { bindir: choice.bindir.clone(), options: words })
 }
 
-fn without_outside_writes(words: &[OsString]) -> Vec<OsString> {
-    let is_harmless = |option: &ServerOption| {
-        !LEFT_OUT.contains(&option.name.as_str()) && named_paths(&option.words).iter().all(NamedPath::is_read_only)
+/// Treats the settings of MySQL's `SET PERSIST` like options, in the fork's file. Call it before any server starts there.
+pub fn make_persisted_harmless(launch: &Launch, store: &Store, site: &Site) -> Result<(), ClusterError> {
+    let Some(bytes) = records::stored(store, launch.kind, persisted::FILE)? else { return Ok(()) };
+    let file = site.data(launch.kind).join(persisted::FILE);
+    let loads = options::value_of(&launch.options, "persisted-globals-load");
+    if loads.is_some_and(|value| ["off", "false", "0"].contains(&&*value.to_lowercase())) {
+        return output(launch.account.command(Path::new("rm")).arg("-f").arg(file)).map(drop);
+    }
+    let damaged = |e| ClusterError::new(format!("the file {} is damaged ({e}): delete it", persisted::FILE));
+    let mut settings = serde_json::from_slice(&bytes).map_err(damaged)?;
+    let check_private = |option: &ServerOption| private::check_options(launch.kind.engine, &option.words);
+    let is_unwanted = |option: &ServerOption| {
+        !is_harmless(option)
+            || NOT_PERSISTED.split(' ').any(|name| name == option.name)
+            || check_private(option).is_err()
     };
+    for option in persisted::remove(&mut settings, &is_unwanted) {
+        let name = option.name.replace('-', "_");
+        let with_remedy = |e| ClusterError::new(format!("{e}. That setting is persisted, so run RESET PERSIST {name}"));
+        check_private(&option).map_err(with_remedy)?;
+        for named in named_paths(&option.words).iter().filter(|named| named.is_written() || name == "tmpdir") {
+            check_writable(&launch.account, named).map_err(with_remedy)?;
+        }
+    }
+    write_as(&launch.account, &file, "077", settings.to_string().as_bytes())
+}
+
+fn is_harmless(option: &ServerOption) -> bool {
+    !LEFT_OUT.contains(&option.name.as_str()) && named_paths(&option.words).iter().all(NamedPath::is_read_only)
+}
+
+fn without_outside_writes(words: &[OsString]) -> Vec<OsString> {
     options::parse(words).into_iter().filter(is_harmless).flat_map(|option| option.words).collect()
 }
 
