@@ -316,10 +316,21 @@ class Imports(RehearsalCase):
         start, client, _ = self.old_mysql("mariadb")
         start()
         serve = self.serve(self.served_volume("mariadb"), "mariadb")
-        serve.sql(run("mariadb-dump", *client[1:3], "--all-databases", "--flush-privileges") + "\nDO SLEEP(1.1);")
-        self.assertEqual(serve.sql("SELECT 1"), "1")
-        run(QUORATE, "cluster", "restart", serve.volume)
-        self.assertEqual(serve.sql("SELECT 1"), "1")
+        dump = run("mariadb-dump", *client[1:3], "--all-databases")
+        restart = QUORATE, "cluster", "restart", serve.volume
+        # Each load logs in as root, and so checks the step before it.
+        serve.sql(f"{dump}\nFLUSH PRIVILEGES; DO SLEEP(1.1);")
+        serve.sql(dump)
+        run(*restart)
+        serve.sql(f"{dump}\nFLUSH PRIVILEGES;")
+        run(*restart)
+        serve.sql(dump)
+        self.kill(serve)
+        serve = self.serve(serve.volume, "mariadb")
+        # A change on purpose stays.
+        serve.sql("ALTER USER root@localhost IDENTIFIED VIA unix_socket")
+        run(*restart)
+        self.assertIn("Access denied", serve.sql("SELECT 1", status=1))
 
     @pytest.mark.long
     def test_jobs_that_log_in_without_a_password_are_named(self):

@@ -162,7 +162,7 @@ impl DatabaseImport<'_> {
     fn finish(&self) -> Result<(), ClusterError> {
         // The source may come from another volume.
         self.in_data(
-            "rm -f quorate.copy quorate.history quorate.logins quorate.options quorate.paths quorate.port",
+            "rm -f quorate.copy quorate.history quorate.logins quorate.options quorate.paths quorate.port quorate.root",
             "",
         )?;
         if self.kind.engine == Engine::Postgres {

@@ -11,6 +11,7 @@ mod ldap;
 pub mod mysql;
 pub mod password;
 pub mod postgres;
+mod root_password;
 pub mod served;
 pub mod setup;
 mod signed;

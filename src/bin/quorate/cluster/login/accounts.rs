@@ -3,10 +3,10 @@
 //! These servers cannot ask `serve` about a password. So the hash of a token is a password of its account until the token ends.
 //! All of it goes through one lasting session and needs no prepared statement, event or free connection, which users can take away.
 
-use super::host_rules::ADMIN;
 use super::issuing::no_member;
 use super::mysql::{self, PASSWORD_CHECKS, SESSION};
 use super::password::random_secret;
+use super::root_password::{self, RootPassword};
 use crate::cluster::error::ClusterError;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::session::{ClientSession, ResultRow, WaitLimit};
@@ -25,8 +25,7 @@ pub struct AccountSession {
     session: Option<ClientSession>,
     /// Tokens from before a reset, which the next check gives back to their accounts.
     carried: Vec<StoredToken>,
-    /// The hash of the password of MariaDB's root at the last check.
-    root_hash: Option<String>,
+    root: Option<RootPassword>,
 }
 
 /// A token as the server has it. The user and the hash are in hex.
@@ -45,9 +44,14 @@ pub struct AccountFacts {
 }
 
 impl AccountSession {
-    pub fn new(engine: Engine, mut client: Command, carried: Vec<StoredToken>) -> AccountSession {
+    pub fn new(
+        engine: Engine,
+        mut client: Command,
+        carried: Vec<StoredToken>,
+        root: Option<RootPassword>,
+    ) -> AccountSession {
         client.args(["--batch", "--unbuffered", "--skip-reconnect", "--force"]);
-        AccountSession { engine, client, session: None, carried, root_hash: None }
+        AccountSession { engine, client, session: None, carried, root }
     }
 
     /// Runs statements. The session outlasts their errors: after the load of a dump its password may be gone.
@@ -102,9 +106,7 @@ impl AccountSession {
             "SELECT MAX(IF(expires <= UNIX_TIMESTAMP(), expires, NULL)) AS ended, MIN(IF(expires > UNIX_TIMESTAMP(), expires, NULL)) \
              AS next_end, (SELECT COUNT(*) {PASSWORD_CHECKS}) AS checks FROM mysql.quorate_tokens;"
         ))?;
-        if self.engine == Engine::Mariadb {
-            self.keep_root_reachable()?;
-        }
+        self.keep_root_reachable()?;
         let with = mysql::with_changes(self.engine);
         let changes = self.run(&format!("{with}SELECT step, account, statement FROM changes ORDER BY step;"))?;
         // One that fails does not hold up the others.
@@ -119,30 +121,21 @@ impl AccountSession {
         })
     }
 
-    /// The dump of a packaged MariaDB replaces all accounts, and its root logs in only on the server's own socket, which no client
-    /// reaches. Root then keeps the password that this session saw last.
-    fn keep_root_reachable(&mut self) -> Result<(), ClusterError> {
-        let found = self.row(&format!(
-            "SELECT MAX(IF(User = 'root' AND Host = 'localhost', COALESCE(JSON_VALUE(Priv, '$.authentication_string'), ''), NULL)) \
-             AS hash, SUM(User = '{ADMIN}') AS own FROM mysql.global_priv;"
-        ))?;
-        let hash = found.text("hash")?;
-        if hash.starts_with('*') {
-            self.root_hash = Some(hash.into());
-        } else if hash != "NULL"
-            && let Some(former) = self.root_hash.take()
-            && ["", "invalid"].contains(&hash)
-            && found.text("own")? == "0"
-        {
-            let restored =
-                self.run(&format!("ALTER USER root@localhost IDENTIFIED BY PASSWORD {};", mysql::literal(&former)));
-            match restored {
+    /// Stores the password of MariaDB's root, or gives it back after the load of a dump.
+    pub fn keep_root_reachable(&mut self) -> Result<(), ClusterError> {
+        let Some(restore) = self.root.as_ref().map(RootPassword::restore) else { return Ok(()) };
+        let Some(found) = self.run(&format!("{};", root_password::query()))?.pop() else { return Ok(()) };
+        if found.text("is_lost")? == "0" {
+            let hash = found.text("hash")?;
+            if let Some(Err(e)) = self.root.as_mut().map(|root| root.remember(hash)) {
+                warn(format!("cannot record root's password, so the load of a dump may lock root out: {e}"));
+            }
+        } else if let Some(restore) = restore {
+            match self.run(&restore) {
                 Ok(_) => {
                     warn("the accounts were replaced, and the new root has no password, so it keeps the former one")
                 }
-                Err(e) => {
-                    warn(format!("the accounts were replaced, and root cannot log in until its password is reset: {e}"))
-                }
+                Err(e) => warn(format!("the accounts were replaced, and root cannot get its former password yet: {e}")),
             }
         }
         Ok(())

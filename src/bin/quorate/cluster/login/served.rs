@@ -9,6 +9,7 @@ use super::guard::AccountGuard;
 use super::host_rules::{ADMIN, OTHER_SOURCE, Sources};
 use super::issuing::TokenOrder;
 use super::password::{Password, random_secret};
+use super::root_password::RootPassword;
 use super::setup::LoginSetup;
 use super::{hba, ldap, mysql, postgres, signed};
 use crate::cluster::error::ClusterError;
@@ -106,8 +107,11 @@ impl Logins {
         }
         let options = format!("[client]\nuser={ADMIN}\npassword={secret}\n");
         write_as(&launch.account, &private.join("client.cnf"), "277", options.as_bytes())?;
-        let rules = mysql::refuse_empty_passwords(launch);
-        let init_file = mysql::init_file(launch, site, [&rules, &mysql::create_admin(*engine, secret)])?;
+        let mut before = mysql::refuse_empty_passwords(launch);
+        before.extend(
+            RootPassword::read(launch, store, &site.data(launch.kind))?.and_then(|root| root.restore_if_lost()),
+        );
+        let init_file = mysql::init_file(launch, site, [&before, &mysql::create_admin(*engine, secret)])?;
         launch.required.push(init_file);
         launch.defaults.push(SCHEDULER.into());
         mysql::use_own_tmpdir(launch, site)
@@ -243,7 +247,8 @@ impl Logins {
             return Ok(());
         }
         let carried = std::mem::take(&mut *self.0.carried.lock());
-        let session = AccountSession::new(self.0.engine, self.client(launch, data)?, carried);
+        let root = RootPassword::read(launch, store, data)?;
+        let session = AccountSession::new(self.0.engine, self.client(launch, data)?, carried, root);
         self.0.guard.start(session, records::stored(store, launch.kind, HAS_TOKENS)?.is_some(), on_trouble)
     }
 
@@ -261,7 +266,9 @@ impl Logins {
         match attempt() {
             Err(e) if e.message.contains("ERROR 1045") || e.message.contains("ERROR 1698") => {
                 let create = mysql::create_admin(self.0.engine, &self.0.secret);
-                self.0.guard.with_session(move |session| session.run(&create))?;
+                self.0
+                    .guard
+                    .with_session(move |session| session.keep_root_reachable().and_then(|()| session.run(&create)))?;
                 attempt()
             }
             result => result,
