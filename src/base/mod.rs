@@ -2,6 +2,7 @@
 
 pub mod backoff;
 pub mod bugs;
+pub(crate) mod clock;
 pub(crate) mod cold;
 pub(crate) mod difference;
 pub(crate) mod locks;

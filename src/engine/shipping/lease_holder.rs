@@ -1,6 +1,7 @@
 //! The thread that renews a writer's lease. A long upload or a new term does not hold it up.
 
 use crate::base::bugs::seeded_bug;
+use crate::base::clock::lease_time;
 use crate::engine::remote::lease::{Renewal, Renewer};
 use crate::engine::remote::{Remote, owner};
 use crate::engine::writer::monitor::backup_watch::BackupWatch;
@@ -25,9 +26,9 @@ impl LeaseHolder {
     /// Renews the lease after each third of it, and at each wake-up, until the channel is closed.
     pub fn run(mut self, woken: &Receiver<()>) {
         loop {
-            let begun = self.watch.mode().now();
+            let begun = lease_time();
             let counts = self.watch.mode().term_to_renew(self.lease).map(|term| self.renew(term));
-            seeded_bug!(LeaseFromAnswer: begun = self.watch.mode().now());
+            seeded_bug!(LeaseFromAnswer: begun = lease_time());
             match counts {
                 Some(Ok(true)) => self.watch.mode().renewed(begun, self.lease),
                 // The shipper finds the cause, and reports it.
@@ -35,7 +36,7 @@ impl LeaseHolder {
                 None => (),
             }
             let next = begun + self.lease / if counts == Some(Ok(true)) { 3 } else { 12 };
-            if woken.recv_timeout(next.saturating_sub(self.watch.mode().now())).is_err_and(|e| e.is_disconnected()) {
+            if woken.recv_timeout(next.saturating_sub(lease_time())).is_err_and(|e| e.is_disconnected()) {
                 return;
             }
         }

@@ -1,7 +1,10 @@
 //! Tells a standby when the primary's place is free: its lease has run out, or a switch has given it up. A standby counts on
 //! its own clock from the moment at which it saw the last sign of life, so clocks need not agree.
+//!
+//! [`LeaseWatch`] is pure, and [`poll`] makes its requests.
 
 use crate::base::bugs::seeded_bug;
+use crate::base::clock;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::lease::{RENEWALS, Renewal};
 use crate::engine::remote::objects::{CLAIMS, Line};
@@ -44,9 +47,32 @@ fn silence_needed(own: Uuid, line: &Line, claim: u64, renewal: Option<&Renewal>)
     (line.lease.is_some() || was_cut_short).then_some(expiry)
 }
 
-#[derive(Clone)]
+enum WatchEvent {
+    Turn,
+    /// The next renewal does not exist. The request took this long.
+    NoRenewal(Duration),
+    /// It exists. None if it is damaged, which is still a sign of life.
+    Renewed(Option<Renewal>),
+    Listed(Box<Listing>),
+}
+
+/// The newest objects in the bucket.
+struct Listing {
+    number: u64,
+    renewal: Option<Renewal>,
+    claim: u64,
+    line: Option<Line>,
+}
+
+#[derive(PartialEq, Eq, Debug)]
+enum WatchAction {
+    ReadRenewal(u64),
+    List,
+    EndTurn,
+    TakeOver(Vacancy),
+}
+
 pub struct LeaseWatch {
-    calls: Calls,
     /// The identity of the standby.
     own: Uuid,
     seen: Vacancy,
@@ -58,54 +84,116 @@ pub struct LeaseWatch {
     quiet_since: Instant,
     /// The time of the last lists. None after an error.
     listed: Option<Instant>,
+    /// The wait was over when the lists were requested.
+    was_due: bool,
+}
+
+/// Asks the bucket. A standby without a tier never takes over.
+pub fn poll(watch: &mut LeaseWatch, calls: &Calls, tier: Option<u8>) -> Remote<Option<Vacancy>> {
+    let mut event = WatchEvent::Turn;
+    loop {
+        let begun = clock::now();
+        let answer = match watch.step(begun, tier, event) {
+            WatchAction::ReadRenewal(number) => Renewal::read(calls, number)
+                .map(|found| found.map_or(WatchEvent::NoRenewal(clock::since(begun)), WatchEvent::Renewed)),
+            WatchAction::List => list(watch, calls),
+            WatchAction::EndTurn => return Ok(None),
+            WatchAction::TakeOver(vacancy) => return Ok(Some(vacancy)),
+        };
+        event = answer.inspect_err(|_| watch.listed = None)?;
+    }
+}
+
+/// Reads only the objects that the watch does not know yet.
+fn list(known: &LeaseWatch, calls: &Calls) -> Remote<WatchEvent> {
+    let number = log::highest(calls, RENEWALS)?;
+    let claim = log::highest(calls, CLAIMS)?;
+    let line = match &known.line {
+        Some(line) if line.term == claim => Some(line.clone()),
+        _ => log::newest_line(calls)?,
+    };
+    let renewal =
+        if number == known.seen.renewal { known.renewal.clone() } else { Renewal::read(calls, number)?.flatten() };
+    Ok(WatchEvent::Listed(Box::new(Listing { number, renewal, claim, line })))
 }
 
 impl LeaseWatch {
-    pub fn new(calls: Calls, own: Uuid) -> LeaseWatch {
-        LeaseWatch {
-            calls,
-            own,
-            seen: Vacancy::default(),
-            line: None,
-            renewal: None,
-            holder: None,
-            quiet_since: Instant::now(),
-            listed: None,
+    pub fn new(now: Instant, own: Uuid) -> LeaseWatch {
+        let (seen, line, renewal, holder) = Default::default();
+        LeaseWatch { own, seen, line, renewal, holder, quiet_since: now, listed: None, was_due: false }
+    }
+
+    fn step(&mut self, now: Instant, tier: Option<u8>, event: WatchEvent) -> WatchAction {
+        let lease = self.lease().unwrap_or(USUAL_LEASE);
+        let mut must_list = self.listed.is_none_or(|listed| now - listed >= LIST_EVERY);
+        match event {
+            WatchEvent::Turn if self.listed.is_some() => return WatchAction::ReadRenewal(self.seen.renewal + 1),
+            // The primary may have waited for the bucket as well (F7).
+            WatchEvent::NoRenewal(took) if took > lease / 3 => self.quiet_since = now,
+            WatchEvent::Turn | WatchEvent::NoRenewal(_) => (),
+            WatchEvent::Renewed(renewal) => {
+                let is_usual =
+                    |it: &Renewal| it.term <= self.seen.line && it.lease.is_some() && it.lease == self.lease();
+                // After a pause more renewals may wait, and each would pass for a new sign of life.
+                must_list |= now - self.quiet_since > lease || !renewal.as_ref().is_some_and(is_usual);
+                self.seen.renewal += 1;
+                self.set_renewal(now, renewal);
+                self.quiet_since = now;
+            }
+            WatchEvent::Listed(listing) => {
+                self.take_listing(now, *listing);
+                if !self.was_due || !self.is_due(now, tier) {
+                    return WatchAction::EndTurn;
+                }
+                assert!(self.seen.claim >= self.seen.line, "F7: a standby would claim a term that is taken");
+                return WatchAction::TakeOver(self.seen);
+            }
         }
+        self.was_due = self.is_due(now, tier);
+        if self.was_due || must_list { WatchAction::List } else { WatchAction::EndTurn }
     }
 
-    /// Lets time pass at once.
-    #[cfg(all(test, feature = "sim"))]
-    pub fn skip(&mut self, time: Duration) {
-        self.quiet_since -= time;
+    fn take_listing(&mut self, now: Instant, listing: Listing) {
+        if listing.number != self.seen.renewal {
+            self.set_renewal(now, listing.renewal);
+        }
+        self.line = listing.line;
+        let line = self.line.as_ref().map_or(0, |line| line.term);
+        let has_all_commits = self.lease().is_some() || self.renewal.as_ref().is_some_and(|renewal| renewal.ends(line));
+        let found = Vacancy { renewal: listing.number, claim: listing.claim.max(line), line, has_all_commits };
+        if self.seen != found || self.listed.is_none() {
+            self.quiet_since = now;
+        }
+        self.seen = found;
+        self.listed = Some(now);
     }
 
-    /// The address of the primary, if it has a lease.
-    pub fn primary(&self) -> Option<String> {
-        let (renewal, read_at) = self.holder.as_ref()?;
-        let is_replaced = self.line.as_ref().is_some_and(|line| line.promoted > renewal.term);
-        (!is_replaced && read_at.elapsed() < renewal.lease?).then(|| renewal.address.clone())
-    }
-
-    fn set_renewal(&mut self, renewal: Option<Renewal>) {
+    fn set_renewal(&mut self, now: Instant, renewal: Option<Renewal>) {
         let term = self.holder.as_ref().map_or(0, |(holder, _)| holder.term);
         if let Some(renewal) = renewal.as_ref().filter(|renewal| renewal.term >= term) {
-            self.holder = Some((renewal.clone(), Instant::now()));
+            self.holder = Some((renewal.clone(), now));
         }
         self.renewal = renewal;
     }
 
+    /// The address of the primary, if it has a lease.
+    pub fn primary(&self, now: Instant) -> Option<String> {
+        let (renewal, read_at) = self.holder.as_ref()?;
+        let is_replaced = self.line.as_ref().is_some_and(|line| line.promoted > renewal.term);
+        (!is_replaced && now - *read_at < renewal.lease?).then(|| renewal.address.clone())
+    }
+
     /// Another volume has claimed last, and has not been silent for its lease or given the bucket up.
-    pub fn is_held_by_other(&self) -> bool {
+    pub fn is_held_by_other(&self, now: Instant) -> bool {
         let is_other =
             self.line.as_ref().is_some_and(|line| line.term == self.seen.claim && line.geometry.volume != self.own);
-        is_other && self.left(Some(0)) != Some(Duration::ZERO)
+        is_other && !self.is_due(now, Some(0))
     }
 
     /// Why there is no primary, once a standby has had the time to take over.
-    pub fn why_vacant(&self) -> Option<&'static str> {
+    pub fn why_vacant(&self, now: Instant) -> Option<&'static str> {
         let line = self.line.as_ref().filter(|_| self.listed.is_some())?;
-        let overdue = self.quiet_since.elapsed().checked_sub(VACANCY_MAX)?;
+        let overdue = (now - self.quiet_since).checked_sub(VACANCY_MAX)?;
         if self.renewal.as_ref().is_some_and(|renewal| renewal.ends(line.term)) {
             Some("the primary has switched over")
         } else {
@@ -118,106 +206,70 @@ impl LeaseWatch {
     }
 
     /// The time until the next poll.
-    pub fn pause(&self, tier: Option<u8>) -> Duration {
+    pub fn pause(&self, now: Instant, tier: Option<u8>) -> Duration {
         let usual = self.lease().map_or(TIER_WAIT / 2, |lease| (lease / 12).min(TIER_WAIT / 2));
-        self.left(tier).filter(|left| !left.is_zero()).map_or(usual, |left| left.min(usual))
+        self.left(now, tier).filter(|left| !left.is_zero()).map_or(usual, |left| left.min(usual))
     }
 
-    fn left(&self, tier: Option<u8>) -> Option<Duration> {
+    fn left(&self, now: Instant, tier: Option<u8>) -> Option<Duration> {
         let needed = silence_needed(self.own, self.line.as_ref()?, self.seen.claim, self.renewal.as_ref())?;
-        Some((needed + TIER_WAIT * tier?.into()).saturating_sub(self.quiet_since.elapsed()))
+        Some((needed + TIER_WAIT * tier?.into()).saturating_sub(now - self.quiet_since))
     }
 
-    /// Asks the bucket. A standby without a tier never takes over.
-    pub fn poll(&mut self, tier: Option<u8>) -> Remote<Option<Vacancy>> {
-        let Some(listed) = self.listed.take() else {
-            self.list()?;
-            self.quiet_since = Instant::now();
-            return Ok(None);
-        };
-        let begun = Instant::now();
-        if let Some(renewal) = Renewal::read(&self.calls, self.seen.renewal + 1)? {
-            // After a pause more renewals may wait, and each would pass for a new sign of life.
-            let is_behind = self.quiet_since.elapsed() > self.lease().unwrap_or(USUAL_LEASE);
-            self.seen.renewal += 1;
-            self.set_renewal(renewal);
-            self.quiet_since = Instant::now();
-            let is_unknown = |renewal: &Renewal| {
-                renewal.term > self.seen.line || renewal.lease != self.lease() || renewal.lease.is_none()
-            };
-            if is_behind || self.renewal.as_ref().is_none_or(is_unknown) {
-                self.list()?;
-            }
-        } else if begun.elapsed() > self.lease().unwrap_or(USUAL_LEASE) / 3 {
-            // The primary may have waited for the bucket as well.
-            self.quiet_since = Instant::now();
-        }
-        let is_due = self.left(tier) == Some(Duration::ZERO);
-        if is_due || listed.elapsed() >= LIST_EVERY {
-            self.list()?;
-        }
-        self.listed.get_or_insert(listed);
-        Ok((is_due && self.left(tier) == Some(Duration::ZERO)).then_some(self.seen))
-    }
-
-    fn list(&mut self) -> Remote<()> {
-        self.listed = None;
-        let renewal = log::highest(&self.calls, RENEWALS)?;
-        let claim = log::highest(&self.calls, CLAIMS)?;
-        if self.line.as_ref().is_none_or(|line| line.term != claim) {
-            self.line = log::newest_line(&self.calls)?;
-        }
-        if renewal != self.seen.renewal {
-            self.set_renewal(Renewal::read(&self.calls, renewal)?.flatten());
-        }
-        let line = self.line.as_ref().map_or(0, |line| line.term);
-        let has_switched = self.renewal.as_ref().is_some_and(|renewal| renewal.ends(line));
-        let found =
-            Vacancy { renewal, claim: claim.max(line), line, has_all_commits: has_switched || self.lease().is_some() };
-        if std::mem::replace(&mut self.seen, found) != found {
-            self.quiet_since = Instant::now();
-        }
-        self.listed = Some(Instant::now());
-        Ok(())
+    fn is_due(&self, now: Instant, tier: Option<u8>) -> bool {
+        self.left(now, tier) == Some(Duration::ZERO)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bucket::Bucket;
     use crate::engine::format::superblock::Geometry;
     use crate::engine::shipping::shipper::first_line;
 
-    fn renewal_of(term: u64, address: &str) -> Renewal {
-        Renewal { volume: Uuid::nil(), term, lease: Some(Duration::from_secs(3600)), address: address.into() }
+    fn renewal_of(term: u64, address: &str) -> Option<Renewal> {
+        Some(Renewal { volume: Uuid::nil(), term, lease: Some(USUAL_LEASE), address: address.into() })
+    }
+
+    fn listed(number: u64) -> WatchEvent {
+        let volume = Uuid::nil();
+        let geometry = Geometry { volume, log: volume, page_size: 0, block_size: 0, pg_size: 0, is_fork: false };
+        let line = Some(Line { term: 1, lease: Some(USUAL_LEASE), ..first_line(geometry) });
+        WatchEvent::Listed(Box::new(Listing { number, renewal: renewal_of(1, "a"), claim: 1, line }))
     }
 
     #[test]
-    fn after_a_pause_one_poll_finds_the_newest_renewal() {
-        let dir = tempfile::tempdir().unwrap();
-        let calls = Calls(Bucket::directory(dir.path()).unwrap());
-        let mut watch = LeaseWatch::new(calls.clone(), Uuid::nil());
-        watch.poll(None).unwrap();
-        let renewal = Renewal { lease: Some(USUAL_LEASE), ..renewal_of(0, "a") };
-        let volume = renewal.volume;
-        let geometry = Geometry { volume, log: volume, page_size: 0, block_size: 0, pg_size: 0, is_fork: false };
-        watch.line = Some(Line { lease: renewal.lease, ..first_line(geometry) });
-        (1..=6).for_each(|number| assert!(renewal.create(&calls, number).unwrap()));
-        watch.quiet_since -= 2 * USUAL_LEASE;
-        watch.poll(None).unwrap();
-        assert_eq!(watch.seen.renewal, 6);
+    fn a_standby_takes_over_after_a_silence_that_a_list_confirms() {
+        use {WatchAction::*, WatchEvent::*};
+        let start = clock::now();
+        let mut watch = LeaseWatch::new(start, Uuid::max());
+        let nothing = || NoRenewal(Duration::ZERO);
+        let table = [
+            ("the start", 0, Turn, List),
+            ("the start", 0, listed(1), EndTurn),
+            ("a renewal", 2, Turn, ReadRenewal(2)),
+            ("a renewal", 2, Renewed(renewal_of(1, "a")), EndTurn),
+            ("the standby was paused", 20, Renewed(renewal_of(1, "a")), List),
+            ("the standby was paused", 20, listed(9), EndTurn),
+            ("a slow bucket", 27, NoRenewal(USUAL_LEASE / 2), EndTurn),
+            ("too early", 33, nothing(), EndTurn),
+            ("a stale read", 34, nothing(), List),
+            ("a stale read", 34, listed(10), EndTurn),
+            ("silence", 41, nothing(), List),
+            ("silence", 41, listed(10), TakeOver(Vacancy { renewal: 10, claim: 1, line: 1, has_all_commits: true })),
+        ];
+        for (case, second, event, action) in table {
+            assert_eq!(watch.step(start + Duration::from_secs(second), Some(0), event), action, "{case}");
+        }
     }
 
     #[test]
     fn a_late_renewal_of_a_replaced_primary_does_not_change_the_address() {
-        let dir = tempfile::tempdir().unwrap();
-        let calls = Calls(Bucket::directory(dir.path()).unwrap());
-        let mut watch = LeaseWatch::new(calls.clone(), Uuid::nil());
-        for (number, term, address, named) in [(1, 1, "a", "a"), (2, 2, "b", "b"), (3, 1, "a", "b"), (4, 3, "a", "a")] {
-            renewal_of(term, address).create(&calls, number).unwrap();
-            watch.poll(None).unwrap();
-            assert_eq!(watch.primary().as_deref(), Some(named));
+        let now = clock::now();
+        let mut watch = LeaseWatch::new(now, Uuid::nil());
+        for (term, address, named) in [(1, "a", "a"), (2, "b", "b"), (1, "a", "b"), (3, "a", "a")] {
+            watch.step(now, None, WatchEvent::Renewed(renewal_of(term, address)));
+            assert_eq!(watch.primary(now).as_deref(), Some(named));
         }
     }
 

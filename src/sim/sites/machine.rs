@@ -24,7 +24,6 @@ pub struct Machine {
     pub members: Vec<Member>,
     pub standby: Option<Standby>,
     pub site: Option<Site>,
-    directory: tempfile::TempDir,
 }
 
 pub fn writer_of(volume: &Volume) -> Arc<Writer> {
@@ -40,22 +39,22 @@ pub fn end_writer(volume: &Volume) {
 
 impl Machine {
     pub fn three(store: &SimulatedStore, common: &Options) -> [Machine; 3] {
-        let parent = std::env::var_os("QUORATE_TEST_DIR").unwrap_or(env!("CARGO_MANIFEST_DIR").into());
-        ["a", "b", "c"].map(|name| Machine {
+        let names = ["a", "b", "c"];
+        names.iter().for_each(|name| std::fs::create_dir(name).unwrap());
+        names.map(|name| Machine {
             name,
-            network: Network::to(store),
+            network: Network::to(store, name),
             common: common.clone().page_size(4096).zero_ahead(false).silent_after(HOUR),
             store: None,
             volume: None,
             members: Vec::new(),
             standby: None,
             site: None,
-            directory: tempfile::tempdir_in(&parent).unwrap(),
         })
     }
 
     pub fn path(&self) -> PathBuf {
-        self.directory.path().into()
+        std::path::absolute(self.name).unwrap()
     }
 
     /// It names no mode. Local commits stay out of the bucket until somebody asks for them.

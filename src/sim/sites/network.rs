@@ -1,15 +1,16 @@
 //! One machine's way to the store. Any request on it can be held, delayed or failed, before or after its effect.
 
+use super::process::record;
 use crate::base::locks::{Condvar, Mutex, MutexGuard};
 use crate::bucket::{Bucket, ObjectStore};
 use crate::sim::SimulatedStore;
-use crate::waits::until;
+use crate::waits::{let_time_pass, until};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Verb {
     Any,
     Create,
@@ -19,7 +20,7 @@ pub enum Verb {
 }
 
 /// The way on which a fault strikes: before the store has done the work, or after it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Leg {
     Request,
     Answer,
@@ -54,6 +55,7 @@ struct State {
 
 #[derive(Clone)]
 pub struct Network {
+    machine: &'static str,
     store: SimulatedStore,
     /// It is locked during each effect, so no request slips past a fault that has begun.
     state: Arc<Mutex<State>>,
@@ -83,8 +85,8 @@ impl NetworkFault {
 }
 
 impl Network {
-    pub fn to(store: &SimulatedStore) -> Network {
-        Network { store: store.clone(), state: Arc::default(), changed: Arc::default() }
+    pub fn to(store: &SimulatedStore, machine: &'static str) -> Network {
+        Network { machine, store: store.clone(), state: Arc::default(), changed: Arc::default() }
     }
 
     pub fn bucket(&self) -> Bucket {
@@ -119,7 +121,7 @@ impl Network {
     pub fn close(&self) -> Network {
         self.state.lock().is_closed = true;
         self.changed.notify_all();
-        Network::to(&self.store)
+        Network::to(&self.store, self.machine)
     }
 
     /// The creations that were under way at the close reach the store.
@@ -130,6 +132,9 @@ impl Network {
     }
 
     fn travel(&self, state: &mut MutexGuard<'_, State>, leg: Leg, verb: Verb, name: &str) -> io::Result<()> {
+        let latency = Duration::from_micros(200 + getrandom::u64().unwrap() % 2000);
+        MutexGuard::unlocked(state, || let_time_pass(latency));
+        record((self.machine, leg, verb, name));
         // An end marker comes at any time, and must not be taken for the upload that a schedule waits for.
         let name = if name.ends_with(".end") { "" } else { name };
         let matches = |rule: &Rule| {

@@ -1,10 +1,10 @@
-//! Three sites that change their roles by themselves, under random faults. A seed fixes the faults and their order. The
-//! threads and the clock are real, so it does not fix the moment at which each one strikes.
+//! Three sites that change their roles by themselves, under random faults.
 
 use super::Task;
 use super::checker::{Checker, Commits};
 use super::machine::{HOUR, Machine, end_writer, writer_of};
 use super::network::{Effect, Leg, Network, NetworkFault, Verb};
+use super::process::{record, seeds, simulate};
 use crate::backup::{Site, set_commit_mode, switch_over};
 use crate::engine::remote::lease::RENEWALS;
 use crate::engine::remote::objects::{CLAIMS, LINES, PIECES};
@@ -65,6 +65,7 @@ impl Run {
     fn trace(&self, event: impl Display) {
         let primary = self.primary().map(|(index, volume)| (self.machines[index].name, writer_of(&volume).epoch));
         let commits = self.checker.acknowledged().len();
+        record((primary, commits));
         println!("{:.1?}, primary {primary:?}, {commits} commits: {event}", self.begun.elapsed());
     }
 
@@ -130,8 +131,6 @@ impl Run {
     /// Returns what it has done.
     fn strike(&mut self, random: &mut Random) -> String {
         let any = random.below(self.machines.len());
-        // On a busy machine its lease often runs out for a moment.
-        _ = holds_within(LEASE / 2, || self.primary().is_some());
         let primary = self.primary();
         let aims_at_primary = !random.one_in(3);
         let index = primary.as_ref().filter(|_| aims_at_primary).map_or(any, |(index, _)| *index);
@@ -250,17 +249,15 @@ fn has_unfinished_switch(machine: &Machine) -> bool {
 }
 
 fn run(seed: u64, rounds: usize) {
-    println!("SIM_FROM={seed} SIM_TO={}", seed + 1);
     let mut random = Random::new(seed);
     let mut run = Run::new(seed);
     run.recover();
     for _ in 0..rounds {
         for _ in 0..2 + random.below(3) {
-            // Each step has a stream of its own, because the numbers that it takes depend on the clock.
-            let event = run.strike(&mut Random::new(random.next()));
+            let event = run.strike(&mut random);
             run.trace(event);
             let time = random.pick(&[Duration::ZERO, PAUSE, LEASE, 2 * LEASE]).unwrap();
-            run.run_clients(time, &mut Random::new(random.next()));
+            run.run_clients(time, &mut random);
         }
         run.recover();
     }
@@ -270,7 +267,16 @@ fn run(seed: u64, rounds: usize) {
 #[test]
 #[ignore = "slow: .ci/tests runs it"]
 fn no_promise_breaks_under_random_faults() {
-    let variable = |name| std::env::var(name).ok().map(|number| number.parse::<u64>().unwrap());
-    let from = variable("SIM_FROM").unwrap_or_else(|| crate::random::seed() % (1 << 32));
-    (from..variable("SIM_TO").unwrap_or(from + runs(8))).for_each(|seed| run(seed, 4));
+    let failed = Vec::from_iter(seeds(runs(32)).filter(|seed| simulate(*seed, 4, run).is_err()));
+    assert_eq!(failed, [0; 0]);
+}
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn a_seed_gives_the_same_hash_twice() {
+    let hashes = || Vec::from_iter(seeds(runs(8)).map(|seed| simulate(seed, 2, run).unwrap()));
+    let first = hashes();
+    println!("{first:x?}");
+    assert_eq!(first, hashes());
+    assert!(first.windows(2).all(|pair| pair[0] != pair[1]));
 }

@@ -1,28 +1,28 @@
 //! For each rule of synchronous commit, an order of requests that breaks a promise if the rule is missing.
 //!
-//! The lease is an hour, and time passes for it only where a schedule says so. The schedule also takes the place of the
-//! standby's site thread. So no result depends on the speed of the machine.
+//! The schedule takes the place of the standby's site thread. The seed decides the order of all other threads.
 
 use super::Task;
 use super::checker::Checker;
 use super::machine::{HOUR, Machine, writer_of};
 use super::network::{Effect, Leg, NetworkFault, Verb};
 use crate::backup::{BackupError, Site};
+use crate::base::clock;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::lease::RENEWALS;
 use crate::engine::remote::log;
 use crate::engine::remote::objects::{CLAIMS, LINES, PIECES};
 use crate::engine::shipping::commit_mode;
-use crate::engine::shipping::vacancy::{LeaseWatch, Vacancy};
+use crate::engine::shipping::vacancy::{self, LeaseWatch, Vacancy};
 use crate::engine::writer::Writer;
 use crate::sim::SimulatedStore;
-use crate::waits::{PATIENCE, holds_within, until};
+use crate::waits::{PATIENCE, holds_within, let_time_pass, until};
 use crate::{OpenError, Options, RemoteError, Volume};
 use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-const LEASE: Duration = HOUR;
+const LEASE: Duration = Duration::from_secs(6);
 const MOMENT: Duration = Duration::from_millis(30);
 
 type TakeOver = Task<Result<Volume, BackupError>>;
@@ -32,16 +32,14 @@ struct Pair {
     checker: Checker,
     machines: [Machine; 2],
     store: SimulatedStore,
-    /// The wait for a step that the rules forbid. It is long if a bug is to take that step.
-    chance: Duration,
 }
 
 impl Pair {
-    fn new(chance: Duration) -> Pair {
+    fn new() -> Pair {
         let store = SimulatedStore::new(0);
         let options = Options::default().stall_max(2 * PATIENCE).idle_after(HOUR).poll(HOUR, HOUR);
         let [a, b, _] = Machine::three(&store, &options);
-        Pair { checker: Checker::default(), machines: [a, b], store, chance }
+        Pair { checker: Checker::default(), machines: [a, b], store }
     }
 
     fn a(&mut self) -> &mut Machine {
@@ -58,6 +56,7 @@ impl Pair {
         a.volume = Some(volume.clone());
         self.commit();
         volume.sync().wait_shipped(PATIENCE).unwrap();
+        until(|| self.is_line_synchronous() == lease.is_some());
         let b = self.b();
         b.standby = Some(Volume::follow(b.path(), b.network.bucket(), &b.options()).unwrap());
     }
@@ -86,7 +85,7 @@ impl Pair {
 
     /// Gives a step that the rules forbid the time to happen, while the checker watches.
     fn give_chance(&mut self, mut has_happened: impl FnMut(&mut Pair) -> bool) {
-        _ = holds_within(self.chance, || {
+        _ = holds_within(LEASE / 6, || {
             let is_over = has_happened(self);
             self.check();
             is_over
@@ -119,15 +118,13 @@ impl Pair {
 
     /// Lets time pass on both machines, while `b` watches the lease. No renewal may get through meanwhile.
     fn watch_for(&mut self, time: Duration) -> Option<Vacancy> {
-        let mut watch = LeaseWatch::new(Calls(self.b().network.bucket()), Uuid::max());
-        assert_eq!(watch.poll(Some(0)), Ok(None));
-        self.a().last_writer().inspect(|volume| writer_of(volume).backup.mode().skip(time));
-        // Where the line has no lease, an answer that takes seconds begins the wait again.
-        (0..10).find_map(|_| {
-            let mut watch = watch.clone();
-            watch.skip(time);
-            watch.poll(Some(0)).unwrap()
-        })
+        let calls = Calls(self.b().network.bucket());
+        // Requests that are under way arrive first.
+        let_time_pass(MOMENT);
+        let mut watch = LeaseWatch::new(clock::now(), Uuid::max());
+        assert_eq!(vacancy::poll(&mut watch, &calls, Some(0)), Ok(None));
+        let_time_pass(time);
+        vacancy::poll(&mut watch, &calls, Some(0)).unwrap()
     }
 
     fn begin_take_over(&mut self, vacancy: Vacancy) -> TakeOver {
@@ -271,8 +268,6 @@ fn s6_the_answer_to_a_renewal_comes_after_the_take_over(pair: &mut Pair) {
     pair.start_with_heir();
     let network = pair.a().network.clone();
     let renewal = network.fault(Effect::Hold, Leg::Answer, Verb::Create, RENEWALS);
-    pair.writer().backup.mode().skip(LEASE);
-    pair.commit();
     renewal.wait_for_hit();
     // While the shipper hangs, only that thread checks the fence.
     let upload = network.hold_creations(PIECES);
@@ -281,7 +276,7 @@ fn s6_the_answer_to_a_renewal_comes_after_the_take_over(pair: &mut Pair) {
     let fence_check = network.fault(Effect::Hold, Leg::Answer, Verb::Read, CLAIMS);
     renewal.end();
     fence_check.wait_for_hit();
-    network.cut();
+    network.fault(Effect::Hold, Leg::Request, Verb::Any, "");
     assert!(pair.takes_over_after(2 * LEASE));
     fence_check.end();
     pair.give_chance(|pair| pair.a().primary().is_some());
@@ -381,38 +376,13 @@ fn s12_the_primary_dies_while_the_mode_is_switched_on(pair: &mut Pair) {
     assert!(!pair.takes_over_after(2 * LEASE));
 }
 
-fn play(schedule: fn(&mut Pair), chance: Duration) {
-    let mut pair = Pair::new(chance);
+fn play(schedule: fn(&mut Pair)) {
+    let mut pair = Pair::new();
     schedule(&mut pair);
     pair.check();
 }
 
-/// Makes two tests of each schedule: the checker finds nothing, and with each bug it has the finding that is named.
-macro_rules! schedules {
-    ($($schedule:ident: $($bug:ident)|+ => $finding:ident,)*) => {$(
-        mod $schedule {
-            #[test]
-            fn no_promise_breaks() {
-                super::play(super::$schedule, super::MOMENT);
-            }
-
-            #[cfg(quorate_bugs)]
-            #[test]
-            fn seeded_bugs_are_found() {
-                use crate::base::bugs::{Bug, with_in_new_threads};
-                use crate::sim::sites::checker::Finding;
-                $(
-                    let play = || super::play(super::$schedule, super::PATIENCE);
-                    let result = with_in_new_threads(Bug::$bug, || std::panic::catch_unwind(play));
-                    let panic = result.expect_err(stringify!($bug));
-                    assert_eq!(panic.downcast_ref(), Some(&Finding::$finding), stringify!($bug));
-                )+
-            }
-        }
-    )*};
-}
-
-schedules! {
+super::test_schedules! {
     s1_two_machines_claim_one_term_in_a_store_with_races: RacesUntested => TwoPrimaries,
     s2_an_upload_lands_after_the_standby_has_read_the_log: UploadUnfenced => Lost,
     s3_readers_come_while_only_the_slots_have_a_commit: ReaderAheadOfBucket | AckBeforeUpload => Lost,

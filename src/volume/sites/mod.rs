@@ -4,5 +4,6 @@ pub(super) mod first;
 mod keeper;
 mod promotion;
 mod replaced;
+mod role;
 pub(crate) mod site;
 pub(crate) mod standby;

@@ -119,7 +119,7 @@ impl Site {
         let mut keeper = SiteKeeper::new(shared.clone(), bucket, options.clone());
         let begun = Instant::now();
         while is_blank(&shared.at)? {
-            match new_place::in_new_directory(&shared.at, || keeper.follow()) {
+            match new_place::in_new_directory(&shared.at, || keeper.create_standby()) {
                 // Another process of this machine has begun at the same time, and may give way, too.
                 Err(BackupError::Open(OpenError::Outbid { .. } | OpenError::Locked { .. }))
                     if begun.elapsed() < options.stall_max =>

@@ -160,7 +160,7 @@ impl<F: VolumeAccess> Following<F> {
             if !has_rival || begun.elapsed() >= promotion.claim_wait {
                 return Ok(highest);
             }
-            std::thread::sleep(backoff.advance());
+            crate::base::clock::sleep(backoff.advance());
         }
     }
 

@@ -2,6 +2,7 @@
 
 #[cfg(feature = "backup")]
 use crate::base::bugs::seeded_bug;
+use crate::base::clock::lease_time;
 use crate::base::locks::Mutex;
 #[cfg(feature = "backup")]
 use crate::base::lsn::Lsn;
@@ -11,7 +12,6 @@ use crate::engine::writer::shared::WriterCore;
 use crate::engine::writer::tickets::EndReason;
 #[cfg(feature = "backup")]
 use crate::error::{ErrorKind, OpenError, WriteError};
-use crate::os::process::boot_time;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,9 +21,6 @@ pub(crate) struct CommitMode {
     replication: Arc<Replication>,
     /// No other lock is taken under this one.
     state: Mutex<ModeState>,
-    /// The time that a simulation has let pass at once.
-    #[cfg(test)]
-    skipped: arc_swap::ArcSwap<Duration>,
 }
 
 /// The settings that the bucket's line is to have.
@@ -45,7 +42,7 @@ struct ModeState {
     fulfilled: Option<u64>,
     /// The last term that this writer has owned.
     term: Option<u64>,
-    /// The end of the lease by [`boot_time`]. None before the first renewal.
+    /// The end of the lease by [`lease_time`]. None before the first renewal.
     expiry: Option<Duration>,
     /// It stands in until then, if this writer has switched the mode on. Standbys count from the line, which comes later.
     first_expiry: Option<Duration>,
@@ -59,13 +56,7 @@ impl CommitMode {
     pub fn new(core: Arc<WriterCore>, replication: Arc<Replication>) -> CommitMode {
         let lease = replication.lock().lease();
         let state = ModeState { lease, plan: LinePlan { lease, ..LinePlan::default() }, ..ModeState::default() };
-        CommitMode {
-            core,
-            replication,
-            state: Mutex::new(state),
-            #[cfg(test)]
-            skipped: Default::default(),
-        }
+        CommitMode { core, replication, state: Mutex::new(state) }
     }
 
     #[cfg(feature = "backup")]
@@ -104,8 +95,9 @@ impl CommitMode {
         self.change(|state| {
             state.lease = lease;
             // Standbys go by the newest renewal, also if that is the shorter one.
-            state.expiry = state.expiry.zip(lease).map(|(expiry, lease)| expiry.min(self.now() + lease));
-            state.first_expiry = lease.map(|lease| state.first_expiry.unwrap_or(Duration::MAX).min(self.now() + lease));
+            state.expiry = state.expiry.zip(lease).map(|(expiry, lease)| expiry.min(lease_time() + lease));
+            state.first_expiry =
+                lease.map(|lease| state.first_expiry.unwrap_or(Duration::MAX).min(lease_time() + lease));
             seeded_bug!(FirstLeaseEndless: state.first_expiry = None;);
         });
         self.replication.lock().apply_lease();
@@ -202,19 +194,6 @@ impl CommitMode {
 
 /// The lease.
 impl CommitMode {
-    /// The time on its clock.
-    pub fn now(&self) -> Duration {
-        let now = boot_time;
-        #[cfg(test)]
-        let now = || now() + **self.skipped.load();
-        now()
-    }
-
-    #[cfg(all(test, feature = "sim", feature = "backup"))]
-    pub fn skip(&self, time: Duration) {
-        self.skipped.rcu(|skipped| **skipped + time);
-    }
-
     /// The term in which it is to be renewed. None while no commit gets through, so that a standby takes over.
     #[cfg(feature = "backup")]
     pub fn term_to_renew(&self, lease: Duration) -> Option<u64> {
@@ -223,7 +202,7 @@ impl CommitMode {
         state.term.filter(|_| works && state.fulfilled.is_some())
     }
 
-    /// A renewal for `lease` counts. It began at this [`boot_time`].
+    /// A renewal for `lease` counts. It began at this [`lease_time`].
     #[cfg(feature = "backup")]
     pub fn renewed(&self, begun: Duration, lease: Duration) {
         self.change(|state| state.expiry = state.lease.map(|now| begun + lease.min(now)));
@@ -238,7 +217,7 @@ impl CommitMode {
 
     /// The time for which no standby takes over. None without a lease, and before its first renewal.
     pub fn lease_left(&self) -> Option<Duration> {
-        self.state.lock().expiry.map(|expiry| expiry.saturating_sub(self.now()))
+        self.state.lock().expiry.map(|expiry| expiry.saturating_sub(lease_time()))
     }
 
     pub fn uses_lease(&self) -> bool {
@@ -248,6 +227,6 @@ impl CommitMode {
 
     pub fn has_lost_lease(&self) -> bool {
         let state = self.state.lock();
-        state.expiry.or(state.first_expiry).is_some_and(|expiry| expiry <= self.now())
+        state.expiry.or(state.first_expiry).is_some_and(|expiry| expiry <= lease_time())
     }
 }

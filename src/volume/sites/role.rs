@@ -1,0 +1,204 @@
+//! Decides what a site does next. It is pure: the site's thread performs each action, and reports its result as an event.
+//!
+//! The disks say which role a site has, because any process of the machine can promote or fence the volume. A standby follows
+//! the bucket and watches the lease. A primary without a writer asks the bucket whether it was replaced. A replaced primary
+//! tries to become a standby.
+
+use super::site::SiteRole;
+use crate::config::options::TIER_MAX;
+use crate::engine::shipping::vacancy::{USUAL_LEASE, Vacancy};
+use std::time::{Duration, Instant};
+
+/// The time that another process of this machine gets: to promote a standby that it has left, to open the promoted
+/// volume, or to close a replaced one.
+const GRACE: Duration = Duration::from_secs(5);
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum RoleEvent {
+    /// A turn begins. `has_writer` means that a member of this process knows a living writer.
+    Turn {
+        has_writer: bool,
+    },
+    /// Another process has stopped this one from following.
+    Displaced,
+    /// The role on the disks, and whether a process has the volume locked.
+    Read {
+        role: SiteRole,
+        is_held: bool,
+    },
+    Following,
+    Asked {
+        is_replaced: bool,
+    },
+    Watched {
+        vacancy: Option<Vacancy>,
+        has_primary: bool,
+    },
+    Promoted,
+    /// Without an error, another site was faster or the primary is back.
+    NotPromoted {
+        error: Option<String>,
+    },
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum RoleAction {
+    ReadRole,
+    Follow,
+    /// Follow in place of another process of this machine, which has no tier.
+    Displace,
+    AskIfReplaced,
+    WatchLease,
+    TakeOver(Vacancy),
+    EndTurn,
+}
+
+pub(super) struct RoleState {
+    pub role: SiteRole,
+    /// Why the site could not take over. It lasts until there is a primary again.
+    pub failure: Option<String>,
+    since: Instant,
+    is_following: bool,
+    follows_from: Instant,
+    asks_from: Instant,
+    /// The lease is watched once in a turn, so that a failing promotion is not repeated without a pause.
+    has_watched: bool,
+}
+
+impl RoleState {
+    pub fn new(now: Instant) -> RoleState {
+        RoleState {
+            role: SiteRole::Standby,
+            failure: None,
+            since: now,
+            is_following: false,
+            follows_from: now,
+            asks_from: now,
+            has_watched: false,
+        }
+    }
+
+    pub fn step(&mut self, now: Instant, event: RoleEvent) -> RoleAction {
+        match event {
+            RoleEvent::Turn { has_writer } => {
+                self.has_watched = false;
+                match self.role {
+                    SiteRole::Primary if has_writer => RoleAction::EndTurn,
+                    SiteRole::Standby if self.is_following => self.watch(),
+                    _ => RoleAction::ReadRole,
+                }
+            }
+            RoleEvent::Displaced => {
+                self.is_following = false;
+                self.follows_from = now + GRACE;
+                RoleAction::ReadRole
+            }
+            RoleEvent::Read { role, is_held } => self.take_role(now, role, is_held),
+            RoleEvent::Following => {
+                self.set_role(now, SiteRole::Standby);
+                self.is_following = true;
+                self.watch()
+            }
+            RoleEvent::Asked { is_replaced: false } => {
+                self.asks_from = now + USUAL_LEASE;
+                RoleAction::EndTurn
+            }
+            RoleEvent::Asked { is_replaced: true } | RoleEvent::Promoted => {
+                self.asks_from = now + USUAL_LEASE;
+                RoleAction::ReadRole
+            }
+            RoleEvent::Watched { vacancy, has_primary } => {
+                if has_primary {
+                    self.failure = None;
+                }
+                match vacancy {
+                    None => RoleAction::EndTurn,
+                    Some(vacancy) if std::mem::take(&mut self.is_following) => RoleAction::TakeOver(vacancy),
+                    Some(_) => RoleAction::Displace,
+                }
+            }
+            RoleEvent::NotPromoted { error } => {
+                if let Some(error) = error {
+                    self.failure = Some(format!("this site could not take over: {error}"));
+                }
+                RoleAction::ReadRole
+            }
+        }
+    }
+
+    fn take_role(&mut self, now: Instant, role: SiteRole, is_held: bool) -> RoleAction {
+        self.set_role(now, role);
+        match role {
+            SiteRole::Standby if is_held => {
+                self.follows_from = now + GRACE;
+                self.watch()
+            }
+            SiteRole::Standby if now < self.follows_from => self.watch(),
+            SiteRole::Standby | SiteRole::Replaced => RoleAction::Follow,
+            // The backup of a running writer notices a promotion by itself.
+            SiteRole::Primary if is_held || now < self.asks_from => RoleAction::EndTurn,
+            SiteRole::Primary => RoleAction::AskIfReplaced,
+        }
+    }
+
+    fn set_role(&mut self, now: Instant, role: SiteRole) {
+        if std::mem::replace(&mut self.role, role) != role {
+            self.since = now;
+            self.failure = None;
+        }
+    }
+
+    fn watch(&mut self) -> RoleAction {
+        if std::mem::replace(&mut self.has_watched, true) { RoleAction::EndTurn } else { RoleAction::WatchLease }
+    }
+
+    /// Whether another process may still be busy with the last change of the role.
+    pub fn is_new(&self, now: Instant) -> bool {
+        now < self.since + GRACE
+    }
+
+    /// After a failure all other sites come first. On one machine, the process that follows comes first.
+    pub fn tier(&self, configured: u8) -> u8 {
+        if self.failure.is_some() { TIER_MAX + 2 } else { configured + u8::from(!self.is_following) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{RoleAction::*, RoleEvent::*, *};
+
+    #[test]
+    fn a_site_goes_through_all_roles() {
+        let start = crate::base::clock::now();
+        let mut state = RoleState::new(start);
+        let turn = || Turn { has_writer: false };
+        let read = |role, is_held| Read { role, is_held };
+        let vacant = || Watched { vacancy: Some(Vacancy::default()), has_primary: false };
+        // The second, the event, the action, and the tier afterwards.
+        let table = [
+            (0, turn(), ReadRole, 1),
+            (0, read(SiteRole::Standby, true), WatchLease, 1),
+            (0, vacant(), Displace, 1),
+            (0, Following, EndTurn, 0),
+            (1, turn(), WatchLease, 0),
+            (1, vacant(), TakeOver(Vacancy::default()), 1),
+            (1, NotPromoted { error: Some("no key".into()) }, ReadRole, 17),
+            (1, read(SiteRole::Standby, false), EndTurn, 17),
+            (5, turn(), ReadRole, 17),
+            (5, read(SiteRole::Standby, false), Follow, 17),
+            (5, Following, WatchLease, 17),
+            (5, vacant(), TakeOver(Vacancy::default()), 17),
+            (5, Promoted, ReadRole, 17),
+            (5, read(SiteRole::Primary, false), EndTurn, 1),
+            (6, Turn { has_writer: true }, EndTurn, 1),
+            (11, turn(), ReadRole, 1),
+            (11, read(SiteRole::Primary, false), AskIfReplaced, 1),
+            (11, Asked { is_replaced: true }, ReadRole, 1),
+            (11, read(SiteRole::Replaced, false), Follow, 1),
+        ];
+        for (row, (second, event, action, tier)) in table.into_iter().enumerate() {
+            assert_eq!(state.step(start + Duration::from_secs(second), event), action, "row {row}");
+            assert_eq!(state.tier(0), tier, "row {row}");
+        }
+    }
+}
