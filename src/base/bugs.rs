@@ -615,8 +615,18 @@ bugs! {
     StoredUndecoded,
     /// Synchronous commit is switched on without a test of concurrent creations.
     RacesUntested,
-    /// An upload counts whatever its fence check finds.
-    UploadUnfenced,
+    /// A new owner does not take the name of the last owner's next log object.
+    TermLeftOpen,
+    /// A new owner does not take the start object of a term without a lineage.
+    PendingTermOpen,
+    /// Pruning deletes the mark that stops a synchronous owner.
+    ClosingMarkDeleted,
+    /// A primary renews its lease behind the renewal of its successor.
+    RenewalPassesSuccessor,
+    /// A fresh read trusts a fence check alone.
+    FreshReadByFenceCheck,
+    /// A standby that is behind still asks for one log object at a time.
+    FetchedOneByOne,
     /// A synchronous writer acknowledges and shows all that four slots have.
     AckBeforeUpload,
     /// A reader of a synchronous volume shows all that four slots have.
@@ -631,8 +641,8 @@ bugs! {
     FirstLeaseEndless,
     /// A standby takes over when one renewal is missing.
     SilenceTooShort,
-    /// A standby goes on from the log that it has read before its claim.
-    LogBeforeClaim,
+    /// A new owner leaves out a log object that has won the name of its mark.
+    LateObjectLeftOut,
     /// A standby takes over although the lease was renewed just before its claim.
     LateRenewalIgnored,
     /// A replaced primary becomes a standby although only it has some acknowledged commits.

@@ -49,7 +49,7 @@ impl Calls {
         }
     }
 
-    fn unavailable(&self, verb: &str, name: &str, error: &io::Error) -> RemoteError {
+    pub fn unavailable(&self, verb: &str, name: &str, error: &io::Error) -> RemoteError {
         let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
         let verb = if is_full && verb == "create" { FIND_SPACE } else { verb };
         RemoteError::Unavailable { bucket: self.name(), call: format!("{verb} {name}"), why: error.to_string() }

@@ -2,19 +2,19 @@
 //! are not part of the log, so they need no space on the slots, and a restore never reads them.
 
 use crate::base::bugs::seeded_bug;
+use crate::base::clock::lease_time;
 use crate::config::backup::lease_of;
-use crate::engine::remote::calls::{Calls, PAGE};
+use crate::engine::remote::calls::Calls;
 use crate::engine::remote::objects::{self, OBJECT_MAX, framed, numbered, put_numbers, take_numbers, unframed};
-use crate::engine::remote::{Remote, log, owner};
+use crate::engine::remote::{Remote, log, owner, series};
 use crate::health::panics;
 use std::time::Duration;
 use uuid::Uuid;
 
-pub const RENEWALS: &str = "lease/";
+pub use series::RENEWALS;
+
 /// The objects of [`test_races`].
 const RACES: &str = "race/";
-/// So many renewals stay, and the older ones are deleted each time that as many have been added.
-const KEPT: u64 = 32;
 /// A renewal tries so many numbers, because a process that has been replaced may still add one.
 const TRIES: usize = 4;
 
@@ -59,15 +59,15 @@ impl Renewal {
 
     /// False if another process has taken the number.
     pub fn create(&self, calls: &Calls, number: u64) -> Remote<bool> {
-        calls.create(&numbered(RENEWALS, number), &self.encode(owner::token(calls)?))
+        series::add(calls, RENEWALS, number, &self.encode(owner::token(calls)?))
     }
 }
 
 /// Adds renewals behind the newest one.
 pub struct Renewer {
     pub calls: Calls,
-    /// The term and the number of the last one, unless a call has failed since.
-    last: Option<(u64, u64)>,
+    /// The number of the last one, and the [`lease_time`] until which no later one can have been deleted.
+    last: Option<(u64, Duration)>,
 }
 
 impl Renewer {
@@ -75,30 +75,29 @@ impl Renewer {
         Renewer { calls, last: None }
     }
 
-    pub fn renew(&mut self, renewal: &Renewal) -> Remote<()> {
+    /// False if a later owner has taken the next number (F6).
+    pub fn renew(&mut self, renewal: &Renewal) -> Remote<bool> {
+        let begun = lease_time();
+        let mut own = self.last.take().filter(|(_, until)| begun < *until).map(|(number, _)| number);
+        let mut newest = own.unwrap_or(0);
         for _ in 0..TRIES {
-            let known = self.last.take().filter(|(term, _)| *term == renewal.term);
-            let number = known.map_or_else(|| log::highest(&self.calls, RENEWALS), |(_, number)| Ok(number))? + 1;
-            if renewal.create(&self.calls, number)? {
-                self.last = Some((renewal.term, number));
-                self.delete_below(number);
-                return Ok(());
+            if own.take().is_none() {
+                newest = newest.max(log::highest(&self.calls, RENEWALS)?);
+                let other =
+                    if newest > 0 { self.calls.need(&numbered(RENEWALS, newest), 0..OBJECT_MAX)? } else { Vec::new() };
+                let is_replaced = Renewal::decode(&other).is_some_and(|other| other.term > renewal.term);
+                seeded_bug!(RenewalPassesSuccessor: is_replaced = false);
+                if is_replaced {
+                    return Ok(false);
+                }
+            }
+            newest += 1;
+            if renewal.create(&self.calls, newest)? {
+                self.last = renewal.lease.map(|lease| (newest, begun + 2 * lease));
+                return Ok(true);
             }
         }
         Err(self.calls.unfit("it does not list the newest renewal of the lease"))
-    }
-
-    fn delete_below(&self, number: u64) {
-        if number.is_multiple_of(KEPT) && number > KEPT {
-            let calls = self.calls.clone();
-            let delete = move || {
-                let old =
-                    calls.list(RENEWALS, &numbered(RENEWALS, number - KEPT), PAGE)?.into_iter().map(|(name, _)| name);
-                calls.remove(&Vec::from_iter(old.filter(|name| objects::number_of(RENEWALS, name).is_some())))
-            };
-            // The next time finds what is left. The shipper reports a store that lets nothing be deleted.
-            drop(panics::spawn("quorate-prune", None, delete));
-        }
     }
 }
 

@@ -27,7 +27,7 @@ use std::sync::{Arc, OnceLock};
 /// The first read of a piece. It has all of a small one, and the header of nearly every other.
 const FIRST_READ: u64 = 48 << 10;
 /// The most pieces, and the most of their bytes, that are read ahead. Twice as many are kept.
-const AHEAD: (usize, u64) = (16, 24 << 20);
+const AHEAD: (usize, u64) = (64, 24 << 20);
 /// The log that is listed ahead of a reader that goes on.
 const LISTED_AHEAD: u64 = 64 << 20;
 /// The most names and headers that are kept.
@@ -344,7 +344,7 @@ impl RemoteLog {
         own.ok_or_else(|| self.calls.lost(&PieceName { term: span.term, from: span.from }.to_string()))
     }
 
-    fn header(&self, name: PieceName) -> Remote<Arc<PieceHeader>> {
+    pub fn header(&self, name: PieceName) -> Remote<Arc<PieceHeader>> {
         if let Some(header) = self.headers.lock().get(&name) {
             return Ok(header.clone());
         }
@@ -441,6 +441,24 @@ impl RemoteLog {
         let piece = fetch.get_or_init(|| read_piece(&self.calls, own.name)).clone();
         let piece = piece.inspect_err(|_| self.forget_pieces())?;
         self.check_reaches(&piece.header, at).map(|()| piece)
+    }
+
+    /// The piece that has the position `at`, and those that are read ahead with it.
+    #[cfg(feature = "backup")]
+    pub fn pieces_at(&self, mut at: Lsn) -> Remote<Vec<Arc<Piece>>> {
+        let mut pieces = Vec::new();
+        let mut bytes = 0;
+        while at < self.end() && pieces.len() < AHEAD.0 && bytes < AHEAD.1 / 4 {
+            let piece = match self.piece_at(at, Lsn::MAX) {
+                // The error shows when that piece is the first.
+                Err(_) if !pieces.is_empty() => break,
+                piece => piece?,
+            };
+            at = piece.header.position.end;
+            bytes += piece.bytes.len() as u64;
+            pieces.push(piece);
+        }
+        Ok(pieces)
     }
 
     /// The place of a piece in memory, and whether it is a new one.

@@ -13,6 +13,8 @@ pub(crate) mod owner;
 pub(crate) mod piece;
 #[cfg(feature = "backup")]
 pub(crate) mod prune;
+#[cfg(feature = "backup")]
+pub(crate) mod series;
 
 /// The result of work with a bucket.
 pub(crate) type Remote<T> = Result<T, crate::error::RemoteError>;

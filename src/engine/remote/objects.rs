@@ -21,6 +21,9 @@ pub const KEEP: u64 = 7 * 24 * 3600;
 
 #[cfg(feature = "backup")]
 pub const CLAIMS: &str = "claim/";
+/// One object for each term says whether its owner may add to the log.
+#[cfg(feature = "backup")]
+pub const STARTS: &str = "start/";
 pub const LINES: &str = "line/";
 pub const PIECES: &str = "log/";
 #[cfg(feature = "backup")]
@@ -39,6 +42,8 @@ const VERSION: u32 = 1;
 const WITH_FORKS: u32 = 2;
 /// The version of a synchronous line.
 const WITH_LEASE: u32 = 3;
+/// The version of a line with [`Line::must_be_closed`]. Release 0.4.0 refuses it, and would not close the term.
+const WITH_CLOSING: u32 = 4;
 
 /// The name of a claim, a line, a drill or a step of the clock.
 pub fn numbered(prefix: &str, number: u64) -> String {
@@ -154,6 +159,12 @@ pub struct Claim {
 impl Claim {
     const MAGIC: &[u8; 8] = b"QUORCLAM";
 
+    /// Stands in for a claim that cannot be read.
+    pub fn unknown() -> Claim {
+        let nobody = Uuid::nil();
+        Claim { token: nobody, volume: nobody, epoch: u64::MAX, purpose: Purpose::Ship, by: "another process".into() }
+    }
+
     pub fn promotes(&self) -> bool {
         self.purpose == Purpose::Promote
     }
@@ -214,6 +225,9 @@ pub struct Line {
     pub forks: Vec<ListedFork>,
     /// Set if the bucket has all acknowledged commits, and its owner acknowledges no others.
     pub lease: Option<Duration>,
+    /// Its owner, or an earlier one, confirms log objects without a fence check. Only the mark that closes a term stops
+    /// such an owner, so these marks are never deleted (F13).
+    pub must_be_closed: bool,
 }
 
 impl Line {
@@ -241,24 +255,22 @@ impl Line {
         self.branches.iter().for_each(|(term, age)| put_numbers(&mut out, &[*term, *age]));
         let version = if g.is_fork || g.has_small_blocks() || !self.forks.is_empty() { WITH_FORKS } else { VERSION };
         let version = if self.lease.is_some() { WITH_LEASE } else { version };
+        let version = if self.must_be_closed { WITH_CLOSING } else { version };
         if version >= WITH_FORKS {
             put_numbers(&mut out, &[g.is_fork.into()]);
             fork_list::encode(&self.forks, &mut out);
         }
-        put_numbers(&mut out, self.lease.map(|lease| lease.as_millis() as u64).as_slice());
+        if version >= WITH_LEASE {
+            put_numbers(&mut out, &[self.lease.map_or(0, |lease| lease.as_millis() as u64)]);
+        }
         put_numbers(&mut out, self.keep.as_slice());
         let bytes = framed_as(version, Line::MAGIC, &out);
         Undecodable::unless(Line::decode(&bytes).is_ok(), "the lineage of a backup").map(|()| bytes)
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Line, &'static str> {
-        let (version, fields) = unframed_up_to(WITH_LEASE, Line::MAGIC, bytes)?;
+        let (version, fields) = unframed_up_to(WITH_CLOSING, Line::MAGIC, bytes)?;
         Line::of(version, fields).ok_or("it is not a lineage object")
-    }
-
-    fn take_lease(rest: &mut &[u8]) -> Option<Duration> {
-        let [millis] = take_numbers(rest)?;
-        Some(lease_of(millis.into())).filter(|lease| lease.as_millis() == millis.into())
     }
 
     fn of(version: u32, mut rest: &[u8]) -> Option<Line> {
@@ -271,7 +283,11 @@ impl Line {
         let is_fork = version >= WITH_FORKS && take_numbers(&mut rest)? == [1];
         let forks = if version >= WITH_FORKS { fork_list::decode(&mut rest)? } else { Vec::new() };
         let geometry = Geometry { volume, log, page_size, block_size, pg_size, is_fork };
-        let lease = if version == WITH_LEASE { Some(Line::take_lease(&mut rest)?) } else { None };
+        let [millis] = if version >= WITH_LEASE { take_numbers(&mut rest)? } else { [0] };
+        let lease = (millis > 0 || version == WITH_LEASE).then(|| lease_of(millis.into()));
+        if lease.is_some_and(|lease| lease.as_millis() != millis.into()) {
+            return None;
+        }
         let keep = if rest.is_empty() { None } else { Some(take_numbers::<1>(&mut rest)?[0]) };
         let is_ordered = spans.is_sorted_by(|a, b| a.term < b.term && a.to <= b.from)
             && spans.iter().all(|span| span.from < span.to && span.term < term);
@@ -287,6 +303,7 @@ impl Line {
             keep,
             forks,
             lease,
+            must_be_closed: version == WITH_CLOSING,
         };
         (is_ordered && rest.is_empty() && geometry_is_sane(&geometry)).then_some(line)
     }
@@ -311,6 +328,7 @@ mod tests {
             let spans = vec![Span { term, from: Lsn(0), to: Lsn(4096) }];
             Line {
                 lease: None,
+                must_be_closed: false,
                 term: 2,
                 geometry,
                 promoted: 0,

@@ -1,13 +1,18 @@
-//! The process that may add to a bucket. It claims a term, then reads, and counts an object only after a fence check
-//! that finds no higher claim (I73 to I76: see the protocol page).
+//! The process that may add to a bucket (I73 to I76, and F13: see the protocol page).
+//!
+//! A new owner claims the next term, and then stops all earlier owners by taking the names that they need next: that of the
+//! next log object, and the start object of each term without a lineage. Where an earlier owner was faster, the new one reads
+//! what it wrote, and tries the next name. Then it writes its own lineage and start object. So each race is decided by one
+//! create-if-absent, and a read that wrongly finds nothing, as behind the cache of an NFS client, loses no commit.
 
+use crate::base::bugs::seeded_bug;
 use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::engine::remote::Remote;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::remote::objects::{
-    self, CLAIMS, Claim, LINES, Line, MARK, OBJECT_MAX, PieceName, Purpose, STANDS_IN, Span, numbered,
+    self, CLAIMS, Claim, LINES, Line, MARK, OBJECT_MAX, PieceName, Purpose, STANDS_IN, STARTS, Span, numbered,
 };
 use crate::engine::remote::piece::{PieceHeader, Position};
 use crate::error::RemoteError;
@@ -26,12 +31,21 @@ const OLD_LINES_MAX: usize = 16;
 const HEAD_BYTES: usize = 12;
 const HEADS_MAX: usize = 4;
 
+/// The contents of a start object that the term's owner has created. A later owner writes [`MARK`] instead.
+const STARTED: &[u8] = b"QUORTERM";
+/// A new owner gives up after losing this many names to an earlier one, or after reading the log this often.
+const LOST_NAMES_MAX: usize = 10_000;
+const READS_MAX: usize = 8;
+
 /// A term that is claimed, and has no line yet.
 pub struct Claimed {
     calls: Calls,
     term: u64,
     purpose: Purpose,
     claim: Vec<u8>,
+    /// The earlier owners are stopped.
+    has_closed: bool,
+    reads: usize,
 }
 
 pub struct Owner {
@@ -43,9 +57,9 @@ pub struct Owner {
 
 /// The claim of a term. A damaged one counts as a claim of somebody unknown.
 pub fn read_claim(calls: &Calls, term: u64) -> Remote<Option<Claim>> {
-    let (token, volume, by) = (Uuid::nil(), Uuid::nil(), "another process".into());
-    let unknown = Claim { token, volume, epoch: u64::MAX, purpose: Purpose::Ship, by };
-    Ok(calls.read(&numbered(CLAIMS, term), 0..OBJECT_MAX)?.map(|bytes| Claim::decode(&bytes).unwrap_or(unknown)))
+    Ok(calls
+        .read(&numbered(CLAIMS, term), 0..OBJECT_MAX)?
+        .map(|bytes| Claim::decode(&bytes).unwrap_or(Claim::unknown())))
 }
 
 /// Whether the line's last promotion took the backup from this volume. Some claims in between may have died.
@@ -70,7 +84,7 @@ pub fn replace_lost_claims(calls: &Calls, last: u64) -> Remote<()> {
 }
 
 fn outbid(calls: &Calls, term: u64, claim: Option<Claim>) -> RemoteError {
-    let by = claim.map_or("another process with the same claim".into(), |claim| claim.by);
+    let by = claim.map_or("another process".into(), |claim| claim.by);
     RemoteError::Outbid { bucket: calls.name(), term, by }
 }
 
@@ -113,12 +127,63 @@ impl Claimed {
         if !calls.create(&name, &claim)? {
             return Err(outbid(calls, term, read_claim(calls, term)?));
         }
-        Ok(Claimed { calls: calls.clone(), term, purpose, claim })
+        Ok(Claimed { calls: calls.clone(), term, purpose, claim, has_closed: false, reads: 0 })
     }
 
     /// See [`test_store`].
     pub fn test_store(&self) -> Remote<()> {
         test_store(&self.calls, self.term, &self.claim)
+    }
+
+    /// Stops all earlier owners. False if they have written more than `log` has: then read it again, and repeat this.
+    pub fn close_earlier_terms(&mut self, log: Option<&RemoteLog>) -> Remote<bool> {
+        let calls = &self.calls;
+        let unfinished = log.and_then(|log| log.unfinished);
+        let unfinished = unfinished.map(|term| RemoteLog::of(calls, log::line_with_term(calls, term)?)).transpose()?;
+        let newest = unfinished.as_ref().or(log);
+        let known = newest.map_or(0, |log| log.line.term);
+        if known >= self.term {
+            return Err(outbid(calls, known, read_claim(calls, known)?));
+        }
+        self.reads += 1;
+        let pending = known + 1..self.term;
+        seeded_bug!(PendingTermOpen: pending = 0..0);
+        for term in pending {
+            if !calls.create(&numbered(STARTS, term), MARK)? {
+                return if self.reads < READS_MAX { Ok(false) } else { Err(calls.lost(&numbered(LINES, term))) };
+            }
+        }
+        let is_complete = newest.map_or(Ok(true), |log| self.close_term(log))?;
+        seeded_bug!(LateObjectLeftOut: is_complete = true);
+        self.has_closed = is_complete && unfinished.is_none_or(|log| log.stand_in().is_some());
+        if !self.has_closed && self.reads >= READS_MAX {
+            return Err(calls.unavailable("list", "the log", &std::io::Error::other("the newest objects are missing")));
+        }
+        Ok(self.has_closed)
+    }
+
+    /// The same for an owner that ships its volume anew. It builds on no object, and the log may be damaged.
+    pub fn close_what_is_left(&mut self, log: Option<&RemoteLog>) -> Remote<()> {
+        match self.close_earlier_terms(log) {
+            Err(e) if !e.is_damage() => return Err(e),
+            _ => self.has_closed = true,
+        }
+        Ok(())
+    }
+
+    /// Puts a mark behind the last log object of a term. Returns whether that is at the end of `log`.
+    fn close_term(&self, log: &RemoteLog) -> Remote<bool> {
+        seeded_bug!(TermLeftOpen: return Ok(true));
+        let mut next = PieceName { term: log.line.term, from: log.end() };
+        for _ in 0..LOST_NAMES_MAX {
+            if self.calls.create(&next.to_string(), MARK)? {
+                return Ok(next.from == log.end());
+            }
+            // The owner may be far ahead by now.
+            let listed = RemoteLog::of(&self.calls, log.line.clone())?.end();
+            next.from = if listed > next.from { listed } else { log.header(next)?.position.end };
+        }
+        Err(outbid(&self.calls, log.line.term, read_claim(&self.calls, log.line.term)?))
     }
 
     /// The line that goes on behind the piece `last` of a log that was read after the claim. Without such a piece the
@@ -148,18 +213,16 @@ impl Claimed {
         }
     }
 
-    /// Writes the line, and checks the fence. Then it closes the term before, so that its standbys find this one.
-    pub fn own(self, line: Line, before: Option<&RemoteLog>) -> Remote<Owner> {
-        // Since the claim another process may have written a whole term, and `line` then lists that one's log.
-        if before.is_some_and(|log| log.line.term > self.term) {
-            return Err(outbid(&self.calls, self.term + 1, read_claim(&self.calls, self.term + 1)?));
-        }
+    /// Writes the line, and starts the term unless a later owner has closed it.
+    pub fn own(self, mut line: Line) -> Remote<Owner> {
+        assert!(self.has_closed, "I73: a lineage would be written while an earlier owner can add to the log");
+        assert_eq!(line.term, self.term, "I73: a lineage would be written for a term that another process has claimed");
+        line.must_be_closed |= line.lease.is_some();
         let owner = Owner::new(self.calls, line);
-        owner.add(&numbered(LINES, self.term), &owner.line.encode()?)?;
-        if let Some(before) = before {
-            // A late piece may have the name. A standby's fence check after reading it finds this term as well.
-            owner.calls.create(&PieceName { term: before.line.term, from: before.end() }.to_string(), MARK)?;
-        }
+        owner.create(&numbered(LINES, self.term), &owner.line.encode()?)?;
+        owner.create(&numbered(STARTS, self.term), STARTED)?;
+        // A successor of an earlier release closes no term. One that claims after this check finds the line.
+        owner.check_fence()?;
         Ok(owner)
     }
 }
@@ -169,13 +232,7 @@ impl Owner {
         Owner { calls, line, created: Mutex::default() }
     }
 
-    /// Creates an object. It counts if this succeeds.
-    fn add(&self, name: &str, bytes: &[u8]) -> Remote<()> {
-        self.create(name, bytes)?;
-        self.check_fence()
-    }
-
-    /// Creates an object that does not count yet.
+    /// Creates an object. Fails if another owner has taken its name.
     pub fn create(&self, name: &str, bytes: &[u8]) -> Remote<()> {
         if self.calls.create(name, bytes)? {
             if self.line.lease.is_some() {
@@ -188,7 +245,8 @@ impl Owner {
         }
         // A higher claim tells more than the name that is taken.
         self.check_fence()?;
-        Err(outbid(&self.calls, self.line.term, None))
+        let is_closed = self.calls.read(name, 0..HEAD_BYTES as u64)?.is_some_and(|found| found == MARK);
+        Err(outbid(&self.calls, self.line.term + u64::from(is_closed), None))
     }
 
     /// Looks for a higher claim. All objects that were created before count if this succeeds.

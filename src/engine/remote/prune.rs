@@ -1,6 +1,7 @@
 //! Retention: moves a line's horizon, and deletes the objects that no state from there on needs (I77: see the protocol
 //! page).
 
+use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
@@ -8,8 +9,11 @@ use crate::engine::remote::Remote;
 use crate::engine::remote::calls::{Calls, PAGE};
 use crate::engine::remote::fork_list::{ForkState, ListedFork};
 use crate::engine::remote::log::{self, RemoteLog};
-use crate::engine::remote::objects::{CLAIMS, CLOCK_STEPS, DRILLS, LINES, Line, PIECES, PieceName, number_of};
+use crate::engine::remote::objects::{
+    CLAIMS, CLOCK_STEPS, DRILLS, LINES, Line, MARK, PIECES, PieceName, STARTS, number_of,
+};
 use crate::engine::remote::piece::PieceHeader;
+use crate::engine::remote::series;
 use std::collections::BTreeSet;
 use uuid::Uuid;
 
@@ -60,12 +64,15 @@ pub fn move_horizon(log: &RemoteLog, line: &mut Line, cutoff: u64) -> Remote<Opt
 pub fn delete(calls: &Calls, line: &Line, needed: &Needed, spared: PieceName) -> Remote<u64> {
     // The list goes down the log, so each piece ends where the one before it in the list begins, or lower.
     let (mut above, mut unneeded, mut count) = (None::<PieceName>, Vec::new(), 0);
-    calls.list_on(PIECES, "", |text, _| {
+    calls.list_on(PIECES, "", |text, len| {
         let Some((name, is_end_marker)) = PieceName::parse(text).filter(|(name, _)| name.term < line.term) else {
             return Ok(true);
         };
         let span = line.spans.iter().find(|span| span.term == name.term && (span.from..span.to).contains(&name.from));
+        let stops_owner = line.must_be_closed && !is_end_marker && len == MARK.len() as u64;
+        seeded_bug!(ClosingMarkDeleted: stops_owner = false);
         let is_needed = match span {
+            None if stops_owner => true,
             Some(span) if !is_end_marker => {
                 let next = above.replace(name).filter(|above| above.term == name.term);
                 needed.touches(name.from, next.map_or(span.to, |next| next.from))
@@ -82,7 +89,9 @@ pub fn delete(calls: &Calls, line: &Line, needed: &Needed, spared: PieceName) ->
         }
         Ok(true)
     })?;
-    calls.remove(&unneeded).map(|()| count)
+    calls.remove(&unneeded)?;
+    series::delete_leftovers(calls)?;
+    Ok(count)
 }
 
 fn is_close(line: &Line, name: PieceName) -> bool {
@@ -116,7 +125,7 @@ pub fn delete_forks(calls: &Calls, list: &[ListedFork]) -> Remote<u64> {
 
 fn delete_all(calls: &Calls) -> Remote<u64> {
     let mut count = 0;
-    for prefix in [LINES, PIECES, DRILLS, CLOCK_STEPS, CLAIMS] {
+    for prefix in [LINES, PIECES, DRILLS, CLOCK_STEPS, STARTS, CLAIMS] {
         let mut names = Vec::new();
         calls.list_on(prefix, "", |name, _| {
             if number_of(prefix, name).is_some() || PieceName::parse(name).is_some() {

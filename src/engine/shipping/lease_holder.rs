@@ -48,12 +48,10 @@ impl LeaseHolder {
         if owner::read_claim(&self.renewer.calls, term)?.is_none_or(|claim| claim.volume != self.writer.0) {
             return Ok(false);
         }
-        self.renewer.renew(&Renewal {
-            volume: self.writer.0,
-            term,
-            lease: Some(self.lease),
-            address: self.address.clone(),
-        })?;
+        let renewal = Renewal { volume: self.writer.0, term, lease: Some(self.lease), address: self.address.clone() };
+        if !self.renewer.renew(&renewal)? {
+            return Ok(false);
+        }
         for next in term + 1..=term + OWN_CLAIMS_MAX {
             match owner::read_claim(&self.renewer.calls, next)? {
                 None => return Ok(true),

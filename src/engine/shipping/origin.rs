@@ -69,6 +69,10 @@ pub trait Origin {
     fn report(&self, event: Event);
     /// The caller waits, so it hears of an error and is not left with a backup that tries for ever.
     fn is_awaited(&self) -> bool;
+    /// Makes sure that there will be log to ship. False if nothing can be appended.
+    fn append_filler(&self) -> bool {
+        false
+    }
     /// Only a writer in this process has it.
     fn commit_mode(&self) -> Option<&CommitMode> {
         None

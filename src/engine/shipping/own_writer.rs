@@ -35,6 +35,8 @@ use uuid::Uuid;
 
 /// The least time between two writes of the note while commits wait for the shipper.
 const NOTE_PAUSE: Duration = Duration::from_millis(50);
+/// The longest wait for the space of a filler.
+const SPACE_MAX: Duration = Duration::from_millis(200);
 
 /// Starts the shipper. It reports its result to the writer.
 pub fn start(volume: &OpenVolume, backup: Backup) {
@@ -212,7 +214,11 @@ impl Origin for OwnWriter {
         let turn = self.writer.progress.turn();
         let mode = self.writer.backup.mode();
         let plan = mode.plan().number;
-        let has_work = self.plan_seen.replace(plan) != plan || mode.wants_check() || mode.durable() > above;
+        // Without a lease only new log can answer a fresh read, so the shipper has tried all that it can.
+        let must_confirm =
+            mode.wants_confirmation() && self.writer.appender.appended() <= above && !mode.has_lost_lease();
+        let has_work =
+            self.plan_seen.replace(plan) != plan || must_confirm || mode.is_in_doubt() || mode.durable() > above;
         if !has_work && self.order() == Order::GoOn {
             self.writer.progress.wait(turn, most.min(NEVER));
         }
@@ -247,6 +253,17 @@ impl Origin for OwnWriter {
             _ = (lacks_lease && note.trouble.is_none()).then(|| threads.renewal.try_send(()));
         }
         Ok(started.and(written)?)
+    }
+
+    fn append_filler(&self) -> bool {
+        let w = &self.writer;
+        if w.appender.appended() > w.tickets.vdl() {
+            return true;
+        }
+        let append = || Ok(w.appender.append_padding(0));
+        w.check_open().is_ok()
+            && !w.key_store().is_locked()
+            && w.checkpointer.wait(w.clock.now() + SPACE_MAX, append).is_ok()
     }
 
     fn commit_mode(&self) -> Option<&CommitMode> {

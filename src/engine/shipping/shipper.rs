@@ -11,7 +11,6 @@ mod term;
 pub use term::first_line;
 
 use crate::base::backoff::Backoff;
-use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::base::time::{NEVER, micros_of};
 use crate::config::backup::Backup;
@@ -28,7 +27,7 @@ use crate::engine::shipping::origin::{Order, Origin};
 use crate::engine::shipping::{Outcome, drill, wall_seconds};
 use crate::engine::slot::side::condition_files;
 use crate::engine::snapshots::unshipped::next_stretch;
-use crate::engine::writer::monitor::commit_mode::{CommitMode, LinePlan};
+use crate::engine::writer::monitor::commit_mode::LinePlan;
 use crate::error::RemoteError;
 use crate::error::older_releases::NOT_DELETED;
 use crate::health::condition::ConditionKind;
@@ -70,9 +69,12 @@ pub struct Shipper<'a> {
     /// The end of the pieces behind `position`, which wait for a fence check, and the time when the first of them
     /// arrived.
     uncounted: Option<(Position, Instant)>,
-    /// The newest piece of this term that has arrived, and the newest that counts.
+    /// The newest piece of this term that has arrived, and the one that the next check for an older copy of the bucket reads.
     sent_piece: Option<PieceName>,
     counted_piece: Option<PieceName>,
+    presence_checked: Instant,
+    /// The result of `begin_check` before the first try to upload the newest piece.
+    check: u64,
     owner: Option<Owner>,
     term: term::Rivals,
     promotions: promotions::PromotionWatch,
@@ -120,6 +122,8 @@ impl<'a> Shipper<'a> {
             uncounted: None,
             sent_piece: None,
             counted_piece: None,
+            presence_checked: Instant::now(),
+            check: 0,
             owner: None,
             term: term::Rivals::default(),
             promotions: promotions::PromotionWatch::new(),
@@ -313,6 +317,10 @@ impl<'a> Shipper<'a> {
         if !checks_beside {
             self.check_before_upload()?;
         }
+        if self.pending.is_none() {
+            self.check = self.begin_check();
+        }
+        let earlier = if checks_beside { self.pieces_to_check() } else { Vec::new() };
         let (Some(owner), begun) = (&self.owner, Instant::now()) else { return Ok(false) };
         // An audit file that cannot be read has been reported when it could not be written.
         let audit = self.origin.options().audit.as_ref().and_then(|audit| audit.newest().ok()).unwrap_or_default();
@@ -328,15 +336,24 @@ impl<'a> Shipper<'a> {
             owner.create(&numbered(CLOCK_STEPS, before.end.0), MARK)?;
         }
         let create = || owner.create(&piece.header.name.to_string(), &piece.bytes);
-        if !checks_beside {
+        let name = piece.header.name;
+        if earlier.is_empty() {
             create()?;
-        } else if !presence::is_there_during(owner, self.sent_piece, create)? {
+        } else if presence::are_there_during(owner, &earlier, create)? {
+            self.counted_piece = Some(name);
+            self.presence_checked = begun;
+        } else {
             // This fails with the cause, or the next turn sends the piece again.
-            return self.check_piece(self.sent_piece).map(|()| false);
+            return earlier.into_iter().try_for_each(|piece| self.check_piece(piece)).map(|()| false);
+        }
+        let position = piece.header.position;
+        // The store may have been replaced while the upload was being repeated.
+        if checks_beside && begun.elapsed() > 2 * self.upload + presence::PAUSE {
+            self.check_piece(self.sent_piece)?;
         }
         self.pieces_in_term += 1;
-        self.sent_piece = Some(piece.header.name);
-        let (position, first_at) = (piece.header.position, self.uncounted.map_or_else(Instant::now, |(_, at)| at));
+        self.sent_piece = Some(name);
+        let first_at = self.uncounted.map_or_else(Instant::now, |(_, at)| at);
         (self.pending, self.uncounted, self.unmarked) = (None, Some((position, first_at)), Some(Instant::now()));
         self.upload = begun.elapsed().max((self.upload * 7 + begun.elapsed()) / 8);
         if self.line_checked.elapsed() > LINE_CHECK {
@@ -365,20 +382,19 @@ impl<'a> Shipper<'a> {
         }
     }
 
-    /// Checks the fence, so that the pieces that have arrived count, and tells the writer.
+    /// Confirms the pieces that have arrived, and tells the writer.
     fn count(&mut self) -> Outcome<()> {
         let (Some(owner), Some((position, _))) = (&self.owner, self.uncounted) else { return Ok(()) };
-        let check = self.synchronous().map(CommitMode::begin_check);
-        let checked = owner.check_fence();
-        seeded_bug!(UploadUnfenced: checked = Ok(()));
-        checked?;
-        self.promotions.checked = Instant::now();
+        if self.needs_fence_check(&owner.line) {
+            owner.check_fence()?;
+            self.promotions.checked = Instant::now();
+        }
         if !self.checks_beside_upload() {
             self.check_piece(self.counted_piece)?;
+            self.counted_piece = self.sent_piece;
         }
-        self.counted_piece = self.sent_piece;
         (self.position, self.uncounted) = (Some(position), None);
-        self.acknowledge(check);
+        self.acknowledge(if self.pending.is_none() { self.check } else { 0 });
         self.is_failing = false;
         self.note.trouble = self.chore_trouble();
         self.tell();

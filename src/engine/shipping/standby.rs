@@ -40,6 +40,9 @@ use uuid::Uuid;
 const FENCE_CHECK_EVERY: u64 = 60;
 /// So does a poll that comes this much too late. The next piece may have come and been lost meanwhile.
 const LATE: Duration = Duration::from_secs(1);
+/// A standby that has spent this long on requests, and found at least three pieces in a row, is behind. It then lists the
+/// pieces and fetches many at once.
+const ONE_BY_ONE_MAX: Duration = Duration::from_millis(250);
 
 pub struct Following<F = Workers> {
     pub mirror: Mirror<F>,
@@ -49,6 +52,8 @@ pub struct Following<F = Workers> {
     /// The name under which the next piece will come; none if the line must be read again.
     pub next: Option<PieceName>,
     misses: u64,
+    /// The pieces that were found in a row, and the time that their requests took.
+    hits: (u64, Duration),
     /// The begin of the last request for the next piece.
     asked: Instant,
     /// The term of a claim that has no line yet, and the time since which it is known.
@@ -200,6 +205,7 @@ impl<F: VolumeAccess> Following<F> {
             last: None,
             next: None,
             misses: 0,
+            hits: Default::default(),
             asked,
             claimed: None,
             dropped: None,
@@ -310,21 +316,27 @@ impl<F: VolumeAccess> Following<F> {
     /// Asks the bucket once. Returns whether more may be there at once.
     pub fn poll(&mut self) -> Outcome<bool> {
         let calls = self.log.calls.clone();
-        if let Some(name) = self.next.take() {
+        let (hits, waited) = std::mem::take(&mut self.hits);
+        let is_behind = hits >= 3 && waited >= ONE_BY_ONE_MAX;
+        seeded_bug!(FetchedOneByOne: is_behind = false);
+        if let Some(name) = self.next.take().filter(|_| !is_behind) {
             let text = name.to_string();
             let asked_before = std::mem::replace(&mut self.asked, Instant::now());
             let found = calls.read(&text, 0..BYTES_MAX)?;
             let is_late = asked_before.elapsed() > self.mirror.options.poll.1.saturating_add(LATE);
             self.misses = if found.is_none() { self.misses + 1 } else { 0 };
-            // A piece is believed only after a fence check that began when it was read.
+            // A piece is believed only after a fence check that began when it was read, unless a successor must take
+            // it over (I76).
             let is_due = is_late || self.misses.is_multiple_of(FENCE_CHECK_EVERY);
-            let needs_fence_check = found.as_ref().map_or(is_due, |bytes| bytes != MARK);
+            let needs_fence_check =
+                found.as_ref().map_or(is_due, |bytes| bytes != MARK && (is_late || !self.log.line.must_be_closed));
             match (found, !needs_fence_check || log::is_newest(&calls, name.term)?) {
                 (None, true) if self.ends_at(name, needs_fence_check)? => {
                     self.next = Some(name);
                     return Ok(false);
                 }
                 (Some(bytes), true) if bytes != MARK => {
+                    self.hits = (hits + 1, waited + self.asked.elapsed());
                     let piece = Piece::decode(name, bytes).map_err(|why| calls.damaged(&text, why))?;
                     if self.apply(&piece)? {
                         self.next = Some(PieceName { from: piece.header.position.end, ..name });
@@ -423,16 +435,21 @@ impl<F: VolumeAccess> Following<F> {
         }
         // The piece that has the end is read again, because it may be only half written.
         let mut at = self.last.as_ref().map_or(Lsn(self.mirror.end.0 - 1), |last| last.position.end);
+        let mut fetched = Vec::new().into_iter();
         while at < self.log.end() {
-            let piece = (at > self.log.line.horizon || self.log.line.horizon.is_none())
-                .then(|| self.log.piece_at(at, Lsn::MAX));
-            match piece.transpose()? {
-                // An owner that was overtaken may have made the piece after the first one of its name was deleted.
-                Some(_) if !log::is_newest(&self.log.calls, claimed)? => return Ok(false),
+            if fetched.len() == 0 && (at > self.log.line.horizon || self.log.line.horizon.is_none()) {
+                fetched = self.log.pieces_at(at)?.into_iter();
+                // An owner that was overtaken may have made a piece after the first one of its name was deleted.
+                if !log::is_newest(&self.log.calls, claimed)? {
+                    return Ok(false);
+                }
+            }
+            match fetched.next() {
                 Some(piece) if self.apply(&piece)? => at = piece.header.position.end,
                 _ if self.log.newest_whole().is_ok_and(|whole| whole.position.state > self.mirror.end) => {
                     self.jump(self.mirror.end)?;
                     at = Lsn(self.mirror.end.0 - 1);
+                    fetched = Vec::new().into_iter();
                 }
                 _ => return Ok(false),
             }

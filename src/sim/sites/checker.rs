@@ -24,9 +24,13 @@ pub enum Finding {
     TwoPrimaries,
     /// A primary has a commit that an acknowledged rewind has undone.
     Revived,
+    /// The name of a replaced primary's next log object is free.
+    Unfenced,
+    /// A site has not done its work in time.
+    Late,
 }
 
-fn report(finding: Finding, details: String) -> ! {
+pub fn report(finding: Finding, details: String) -> ! {
     println!("{finding:?}: {details}");
     // A backtrace would take longer than most schedules.
     std::panic::resume_unwind(Box::new(finding))

@@ -3,12 +3,16 @@
 use super::process::record;
 use crate::base::locks::{Condvar, Mutex, MutexGuard};
 use crate::bucket::{Bucket, ObjectStore};
+use crate::engine::remote::objects::{MARK, PieceName};
 use crate::sim::SimulatedStore;
 use crate::waits::{let_time_pass, until};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// Faults know the mark that closes a term by this name, so that they can tell it from an upload.
+pub const CLOSING_MARK: &str = "mark";
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Verb {
@@ -49,6 +53,10 @@ struct State {
     rules: Vec<Rule>,
     is_closed: bool,
     has_races: bool,
+    /// Reads with this prefix remember the names that they did not find.
+    cached_prefix: Option<&'static str>,
+    not_found: std::collections::BTreeSet<String>,
+    requests: usize,
     /// Creations that had not reached the store at the close.
     under_way: Vec<(String, Vec<u8>)>,
 }
@@ -117,6 +125,17 @@ impl Network {
         self.state.lock().has_races = true;
     }
 
+    /// From now on a name with this prefix that was not found stays hidden, as behind an NFS client. None ends that.
+    pub fn cache_misses(&self, prefix: Option<&'static str>) {
+        let mut state = self.state.lock();
+        state.cached_prefix = prefix;
+        state.not_found.clear();
+    }
+
+    pub fn requests(&self) -> usize {
+        self.state.lock().requests
+    }
+
     /// Fails all requests for ever. Returns the network for the machine's next processes.
     pub fn close(&self) -> Network {
         self.state.lock().is_closed = true;
@@ -134,6 +153,7 @@ impl Network {
     fn travel(&self, state: &mut MutexGuard<'_, State>, leg: Leg, verb: Verb, name: &str) -> io::Result<()> {
         let latency = Duration::from_micros(200 + getrandom::u64().unwrap() % 2000);
         MutexGuard::unlocked(state, || let_time_pass(latency));
+        state.requests += usize::from(leg == Leg::Request);
         record((self.machine, leg, verb, name));
         // An end marker comes at any time, and must not be taken for the upload that a schedule waits for.
         let name = if name.ends_with(".end") { "" } else { name };
@@ -166,7 +186,9 @@ impl ObjectStore for Network {
         let mut state = self.state.lock();
         let was_sent = !state.is_closed;
         let wins_race = state.has_races && self.store.with_objects(|objects| !objects.contains_key(name));
-        let arrived = self.travel(&mut state, Leg::Request, Verb::Create, name);
+        let closes_term = bytes == MARK && matches!(PieceName::parse(name), Some((_, false)));
+        let label = if closes_term { CLOSING_MARK } else { name };
+        let arrived = self.travel(&mut state, Leg::Request, Verb::Create, label);
         if was_sent && state.is_closed {
             state.under_way.push((name.into(), bytes.into()));
         }
@@ -177,11 +199,22 @@ impl ObjectStore for Network {
         } else {
             self.store.create(name, bytes)
         };
-        self.travel(&mut state, Leg::Answer, Verb::Create, name).and(answer)
+        if matches!(answer, Ok(true)) {
+            state.not_found.remove(name);
+        }
+        self.travel(&mut state, Leg::Answer, Verb::Create, label).and(answer)
     }
 
     fn read(&self, name: &str, range: Range<u64>) -> io::Result<Option<Vec<u8>>> {
-        self.call(Verb::Read, name, || self.store.read(name, range))
+        if self.state.lock().not_found.contains(name) {
+            return Ok(None);
+        }
+        let found = self.call(Verb::Read, name, || self.store.read(name, range))?;
+        let mut state = self.state.lock();
+        if found.is_none() && state.cached_prefix.is_some_and(|prefix| name.starts_with(prefix)) {
+            state.not_found.insert(name.into());
+        }
+        Ok(found)
     }
 
     fn list(&self, prefix: &str, after: &str, most: usize) -> io::Result<Vec<(String, u64)>> {

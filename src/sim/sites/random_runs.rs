@@ -3,11 +3,11 @@
 use super::Task;
 use super::checker::{Checker, Commits};
 use super::machine::{HOUR, Machine, end_writer, writer_of};
-use super::network::{Effect, Leg, Network, NetworkFault, Verb};
+use super::network::{CLOSING_MARK, Effect, Leg, Network, NetworkFault, Verb};
 use super::process::{record, seeds, simulate};
 use crate::backup::{Site, set_commit_mode, switch_over};
 use crate::engine::remote::lease::RENEWALS;
-use crate::engine::remote::objects::{CLAIMS, LINES, PIECES};
+use crate::engine::remote::objects::{CLAIMS, LINES, PIECES, STARTS};
 use crate::engine::slot::placement::Azs;
 use crate::sim::random::Random;
 use crate::sim::{SimulatedStore, StoreFaults, runs};
@@ -136,7 +136,7 @@ impl Run {
         let index = primary.as_ref().filter(|_| aims_at_primary).map_or(any, |(index, _)| *index);
         let machine = &mut self.machines[index];
         let name = machine.name;
-        match (random.below(17), primary.filter(|_| self.command.is_none())) {
+        match (random.below(19), primary.filter(|_| self.command.is_none())) {
             (0 | 1, _) => {
                 self.faults.push(machine.network.cut());
                 format!("{name} is cut off")
@@ -146,9 +146,14 @@ impl Run {
                     random.pick(&[Effect::Hold, Effect::Hold, Effect::Fail, Effect::Delay(LEASE / 4)]).unwrap();
                 let leg = random.pick(&[Leg::Request, Leg::Answer]).unwrap();
                 let verb = random.pick(&[Verb::Any, Verb::Any, Verb::Create, Verb::Read]).unwrap();
-                let prefix = random.pick(&["", CLAIMS, LINES, PIECES, RENEWALS]).unwrap();
+                let prefix = random.pick(&["", CLAIMS, LINES, STARTS, CLOSING_MARK, PIECES, RENEWALS]).unwrap();
                 self.faults.push(machine.network.fault(effect, leg, verb, prefix));
                 format!("{name} gets {effect:?} of {leg:?} for {verb:?} {prefix}")
+            }
+            (17 | 18, _) => {
+                let prefix = random.pick(&["", CLAIMS]).unwrap();
+                machine.network.cache_misses(Some(prefix));
+                format!("{name} remembers missing names below {prefix:?}")
             }
             (7, _) => {
                 self.store.set_faults(StoreFaults { refused: 10, unanswered: 10, late: 10, ..StoreFaults::default() });
@@ -216,6 +221,7 @@ impl Run {
         self.trace("the faults end");
         self.store.set_faults(StoreFaults::default());
         self.faults.drain(..).for_each(|fault| fault.end());
+        self.machines.iter().for_each(|machine| machine.network.cache_misses(None));
         self.closed_networks.drain(..).for_each(|network| network.deliver_late());
         for index in 0..self.machines.len() {
             self.wait_until("a start", |run| run.start(index).inspect_err(|e| run.trace(e)).is_ok());

@@ -3,15 +3,15 @@
 //! The schedule takes the place of the standby's site thread. The seed decides the order of all other threads.
 
 use super::Task;
-use super::checker::Checker;
+use super::checker::{Checker, Finding, report};
 use super::machine::{HOUR, Machine, writer_of};
-use super::network::{Effect, Leg, NetworkFault, Verb};
+use super::network::{CLOSING_MARK, Effect, Leg, NetworkFault, Verb};
 use crate::backup::{BackupError, Site};
 use crate::base::clock;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::lease::RENEWALS;
 use crate::engine::remote::log;
-use crate::engine::remote::objects::{CLAIMS, LINES, PIECES};
+use crate::engine::remote::objects::{CLAIMS, LINES, PIECES, numbered};
 use crate::engine::shipping::commit_mode;
 use crate::engine::shipping::vacancy::{self, LeaseWatch, Vacancy};
 use crate::engine::writer::Writer;
@@ -157,6 +157,15 @@ impl Pair {
         self.finish(take_over)
     }
 
+    /// From now on `a` does not find the next two claims.
+    fn hide_claims(&mut self) {
+        let network = &self.machines[0].network;
+        let calls = Calls(network.bucket());
+        let highest = log::highest(&calls, CLAIMS).unwrap();
+        network.cache_misses(Some(CLAIMS));
+        (1..=2).for_each(|ahead| assert_eq!(calls.read(&numbered(CLAIMS, highest + ahead), 0..1), Ok(None)));
+    }
+
     /// Starts a site on `a`, which `b` has replaced.
     fn rejoin(&mut self) {
         let a = self.a();
@@ -201,6 +210,7 @@ fn s1_two_machines_claim_one_term_in_a_store_with_races(pair: &mut Pair) {
 
 fn s2_an_upload_lands_after_the_standby_has_read_the_log(pair: &mut Pair) {
     pair.start(Some(LEASE));
+    pair.hide_claims();
     pair.a().network.fail_creations(RENEWALS);
     let upload = pair.a().network.hold_creations(PIECES);
     let commit = pair.begin_commit();
@@ -297,13 +307,14 @@ fn s7_the_primary_is_silent_for_half_of_its_lease(pair: &mut Pair) {
     assert!(!pair.takes_over_after(LEASE / 2));
 }
 
-fn s8_a_commit_is_acknowledged_just_before_the_claim(pair: &mut Pair) {
+fn s8_a_commit_is_acknowledged_just_before_the_term_is_closed(pair: &mut Pair) {
     pair.start(Some(LEASE));
     pair.a().network.fail_creations(RENEWALS);
-    let (take_over, claim) = pair.take_over_up_to(CLAIMS);
+    pair.hide_claims();
+    let (take_over, mark) = pair.take_over_up_to(CLOSING_MARK);
     pair.commit();
     pair.a().kill();
-    claim.end();
+    mark.end();
     assert!(pair.finish(take_over));
 }
 
@@ -376,6 +387,86 @@ fn s12_the_primary_dies_while_the_mode_is_switched_on(pair: &mut Pair) {
     assert!(!pair.takes_over_after(2 * LEASE));
 }
 
+/// Replaces `a`, which sees no claim, and whose renewals fail until the result is ended.
+fn replace_unnoticed(pair: &mut Pair) -> NetworkFault {
+    pair.start(Some(LEASE));
+    pair.hide_claims();
+    let renewals = pair.a().network.fail_creations(RENEWALS);
+    // The first checkpoint of an idle writer would meet the mark.
+    let_time_pass(LEASE);
+    assert!(pair.takes_over_after(2 * LEASE));
+    pair.commit_at(1);
+    renewals
+}
+
+fn s4_a_cache_hides_the_successor_from_a_fresh_read(pair: &mut Pair) {
+    replace_unnoticed(pair);
+    pair.checker.begin_empty_commits(&pair.machines[0]);
+    pair.give_chance(|_| false);
+}
+
+fn s6_a_cache_hides_the_successor_from_a_renewal(pair: &mut Pair) {
+    replace_unnoticed(pair).end();
+    pair.give_chance(|pair| pair.a().primary().is_some());
+}
+
+fn s13_a_lineage_lands_after_the_next_one(pair: &mut Pair) {
+    pair.start(Some(LEASE));
+    pair.hide_claims();
+    pair.a().network.fail_creations(RENEWALS);
+    let line = pair.a().network.hold_creations(LINES);
+    pair.set_mode(Some(LEASE / 2));
+    line.wait_for_hit();
+    let commit = pair.begin_commit();
+    assert!(pair.takes_over_after(2 * LEASE));
+    line.end();
+    until(|| pair.checker.is_decided(commit));
+}
+
+fn s13_an_upload_lands_after_the_successor_has_pruned(pair: &mut Pair) {
+    pair.start(Some(LEASE));
+    pair.hide_claims();
+    pair.a().network.fail_creations(RENEWALS);
+    let upload = pair.a().network.hold_creations(PIECES);
+    let commit = pair.begin_commit();
+    assert!(pair.takes_over_after(2 * LEASE));
+    let calls = Calls(pair.store.bucket());
+    let term = pair.writer().backup.note().unwrap().term;
+    let mark = log::newest_name(&calls, term).unwrap().unwrap().to_string();
+    let volume = pair.b().last_writer().unwrap();
+    commit_mode::set(&volume.clone().into_handle(), &pair.b().backup().keep(Duration::from_secs(1))).unwrap();
+    for _ in 0..4 {
+        pair.commit_at(1);
+        writer_of(&volume).checkpointer.begin();
+        let_time_pass(LEASE / 2);
+    }
+    if calls.read(&mark, 0..1) == Ok(None) {
+        report(Finding::Unfenced, mark);
+    }
+    upload.end();
+    until(|| pair.checker.is_decided(commit));
+}
+
+fn a_far_standby_keeps_up_with_commits_of_one_request(pair: &mut Pair) {
+    const COMMITS: usize = 150;
+    pair.start(Some(LEASE));
+    pair.b().standby.as_ref().unwrap().wait(PATIENCE, |health| health.level.is_some());
+    pair.b().network.fault(Effect::Delay(Duration::from_millis(70)), Leg::Request, Verb::Any, "");
+    let before = pair.a().network.requests();
+    (0..COMMITS).for_each(|_| pair.commit());
+    let requests = pair.a().network.requests() - before;
+    assert!(requests < COMMITS + COMMITS / 10, "{requests} requests");
+    let end = pair.writer().tickets.vdl();
+    let standby = pair.b().standby.as_ref().unwrap();
+    let has_all = || {
+        standby.wake();
+        standby.health().lsn >= end
+    };
+    if !holds_within(LEASE / 3, has_all) {
+        report(Finding::Late, format!("{:?}", standby.health()));
+    }
+}
+
 fn play(schedule: fn(&mut Pair)) {
     let mut pair = Pair::new();
     schedule(&mut pair);
@@ -384,17 +475,22 @@ fn play(schedule: fn(&mut Pair)) {
 
 super::test_schedules! {
     s1_two_machines_claim_one_term_in_a_store_with_races: RacesUntested => TwoPrimaries,
-    s2_an_upload_lands_after_the_standby_has_read_the_log: UploadUnfenced => Lost,
+    s2_an_upload_lands_after_the_standby_has_read_the_log: TermLeftOpen => Lost,
     s3_readers_come_while_only_the_slots_have_a_commit: ReaderAheadOfBucket | AckBeforeUpload => Lost,
     s4_a_replaced_primary_is_asked_for_the_newest_state: ConfirmationSkipped => Stale,
+    s4_a_cache_hides_the_successor_from_a_fresh_read: FreshReadByFenceCheck => Stale,
     s5_an_opener_recovers_a_commit_that_it_cannot_ship: OpenBeforeUpload => Lost,
     s6_the_answer_to_a_renewal_comes_after_the_take_over: LeaseFromAnswer => TwoPrimaries,
     s6_the_primary_is_cut_off_before_its_first_renewal: FirstLeaseEndless => TwoPrimaries,
+    s6_a_cache_hides_the_successor_from_a_renewal: RenewalPassesSuccessor => TwoPrimaries,
     s7_the_primary_is_silent_for_half_of_its_lease: SilenceTooShort => TwoPrimaries,
-    s8_a_commit_is_acknowledged_just_before_the_claim: LogBeforeClaim => Lost,
+    s8_a_commit_is_acknowledged_just_before_the_term_is_closed: LateObjectLeftOut => Lost,
     s9_the_lease_is_renewed_just_before_the_claim: LateRenewalIgnored => TwoPrimaries,
     s10_a_primary_with_local_commits_returns_after_a_promotion: RejoinDiscards => Discarded,
     s11_the_mode_is_switched_off_without_the_bucket: LocalBeforeLine => Lost,
     s11_the_mode_is_switched_off_just_before_the_claim: LateLineIgnored => Lost,
     s12_the_primary_dies_while_the_mode_is_switched_on: LineBeforeUpload | AsynchronousTakenOver => Lost,
+    s13_a_lineage_lands_after_the_next_one: PendingTermOpen => Lost,
+    s13_an_upload_lands_after_the_successor_has_pruned: ClosingMarkDeleted => Unfenced,
+    a_far_standby_keeps_up_with_commits_of_one_request: FetchedOneByOne => Late,
 }

@@ -10,13 +10,19 @@ use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::error::RemoteError;
 
-/// Calls `upload`, and returns whether another thread has meanwhile found the piece before it, or the line.
-pub(super) fn is_there_during(
+/// Replacing a bucket interrupts the uploads for at least this long.
+pub(super) const PAUSE: std::time::Duration = std::time::Duration::from_millis(250);
+
+/// Calls `upload`, and returns whether another thread has meanwhile found these pieces. None stands for the line.
+pub(super) fn are_there_during(
     owner: &Owner,
-    before: Option<PieceName>,
+    earlier: &[Option<PieceName>],
     upload: impl FnOnce() -> Remote<()>,
 ) -> Remote<bool> {
-    let check = || before.map_or_else(|| owner.check_line(), |name| owner.check_object(&name.to_string())).is_ok();
+    let find = |piece: &Option<PieceName>| {
+        piece.map_or_else(|| owner.check_line(), |name| owner.check_object(&name.to_string()))
+    };
+    let check = || earlier.iter().try_for_each(find).is_ok();
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name("quorate-call".into()).spawn_scoped(scope, check);
         upload()?;
@@ -33,6 +39,19 @@ impl Shipper<'_> {
     /// A synchronous commit is not to wait for one more request to a cloud store.
     pub(super) fn checks_beside_upload(&self) -> bool {
         self.synchronous().is_some_and(|mode| !mode.has_lost_lease()) && !self.is_in_directory()
+    }
+
+    /// The pieces to look for beside an upload: the last one after a pause or a failure, and otherwise once a second the first
+    /// one since the last check. So most commits of a busy writer take one request.
+    pub(super) fn pieces_to_check(&self) -> Vec<Option<PieceName>> {
+        let mut pieces = Vec::new();
+        if self.is_failing || self.unmarked.is_none_or(|since| since.elapsed() >= PAUSE) {
+            pieces.extend([self.counted_piece, self.sent_piece]);
+            pieces.dedup();
+        } else if self.presence_checked.elapsed() >= SECOND {
+            pieces.push(self.counted_piece);
+        }
+        pieces
     }
 
     /// Fails unless the bucket has this piece of the term, or without one the term's line.

@@ -86,23 +86,35 @@ impl<'a> Shipper<'a> {
         Ok(())
     }
 
-    /// Reports the end of the log that counts. `check` is from before the fence check.
-    pub(super) fn acknowledge(&self, check: Option<u64>) {
-        if let (Some(mode), Some(check), Some(owner), Some(position)) =
-            (self.origin.commit_mode(), check, &self.owner, self.position)
-        {
+    /// Call this before a request that proves that the volume is the primary. The result stands for the fresh reads and the
+    /// commits without changes that wait by now.
+    pub(super) fn begin_check(&self) -> u64 {
+        self.synchronous().map_or(0, CommitMode::begin_check)
+    }
+
+    /// Reports the end of the confirmed log, and that the request after `check` has succeeded.
+    pub(super) fn acknowledge(&self, check: u64) {
+        if let (Some(mode), Some(owner), Some(position)) = (self.synchronous(), &self.owner, self.position) {
             mode.counted(owner.line.term, position.whole, check);
         }
     }
 
-    /// Checks the fence for commits without changes, or after a renewal that has not counted.
+    /// Whether a log object needs a fence check (F13). The others let a replaced writer find out sooner.
+    pub(super) fn needs_fence_check(&self, line: &Line) -> bool {
+        self.synchronous().is_none_or(|mode| mode.take_doubt() || mode.has_lost_lease() || !line.must_be_closed)
+    }
+
+    /// Does the work of a shipper without log: for fresh reads, and after a failed renewal or upload.
     pub(super) fn confirm(&mut self) -> Outcome<()> {
         let (Some(mode), Some(owner)) = (self.synchronous(), &self.owner) else { return Ok(()) };
-        if mode.wants_check() || self.is_failing {
-            let check = mode.begin_check();
+        // The next log object answers the reads (F4). A writer that cannot append needs both its lease and a fence check.
+        seeded_bug!(FreshReadByFenceCheck: owner.check_fence()?; self.acknowledge(self.begin_check()););
+        let must_answer = mode.wants_confirmation() && !self.origin.append_filler();
+        if mode.take_doubt() || must_answer || self.is_failing {
+            let check = if must_answer { self.begin_check() } else { 0 };
             owner.check_fence()?;
             self.check_before_upload()?;
-            self.acknowledge(Some(check));
+            self.acknowledge(if mode.has_lost_lease() { 0 } else { check });
             if std::mem::replace(&mut self.is_failing, false) {
                 self.note.trouble = self.chore_trouble();
                 self.tell();

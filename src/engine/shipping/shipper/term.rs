@@ -14,7 +14,6 @@ use crate::engine::shipping::cutter::Cutter;
 use crate::engine::shipping::origin::Order;
 use crate::engine::shipping::{Outcome, judge, wall_seconds};
 use crate::engine::snapshots::unshipped::next_stretch;
-use crate::engine::writer::monitor::commit_mode::CommitMode;
 use crate::error::RemoteError;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -61,6 +60,7 @@ pub fn first_line(geometry: Geometry) -> Line {
         keep,
         forks,
         lease: None,
+        must_be_closed: false,
     }
 }
 
@@ -108,7 +108,7 @@ impl Shipper<'_> {
         if let Some(line) = line.filter(|line| line.first().from == position.end) {
             self.term.own_up_to = Some(line.term);
             self.owner = Some(Owner::new(self.calls.clone(), line.clone()));
-            self.acknowledge(Some(0));
+            self.acknowledge(0);
         }
         self.note.term = log.filter(|_| is_own).map_or(self.note.term, |log| log.line.term);
         self.note.trouble = self.chore_trouble();
@@ -307,12 +307,21 @@ impl Shipper<'_> {
         self.drop_term();
         self.term.own_up_to = Some(last_term + 1);
         let purpose = if self.backup.is_brief { Purpose::ShipOnce } else { Purpose::Ship };
-        let claimed = Claimed::after(&calls, last_term, reader.volume(), reader.history().last().epoch, purpose)?;
+        // Winning the claim proves that there was no successor before it.
+        let check = self.begin_check();
+        let mut claimed = Claimed::after(&calls, last_term, reader.volume(), reader.history().last().epoch, purpose)?;
         // Commits wait for this term, and the store was tested when the mode was switched on.
         if self.lease().is_none() {
             claimed.test_store()?;
         }
-        let (log, last) = self.footing()?;
+        let (mut log, mut last) = self.footing()?;
+        if self.backup.anew {
+            claimed.close_what_is_left(log.as_ref())?;
+        } else {
+            while !claimed.close_earlier_terms(log.as_ref())? {
+                (log, last) = self.footing()?;
+            }
+        }
         let position = self.stand_on(log.as_ref(), last.as_deref())?;
         let (mut line, mut needed) = (claimed.line(log.as_ref(), last.as_deref(), first_line(reader.geometry())), None);
         log.iter().try_for_each(|log| self.date_branches(&mut line, log))?;
@@ -334,8 +343,7 @@ impl Shipper<'_> {
         if self.backup.anew {
             owner::replace_lost_claims(&calls, last_term)?;
         }
-        let check = self.synchronous().map(CommitMode::begin_check);
-        self.owner = Some(claimed.own(line.clone(), log.as_ref())?);
+        let line = self.owner.insert(claimed.own(line)?).line.clone();
         self.acknowledge(check);
         if let Some(owner) = self.owner.as_ref().filter(|_| log.is_some()) {
             let refusal = owner.remove_old_lines().err();
@@ -370,6 +378,8 @@ impl Shipper<'_> {
             let is_rivals = |term| self.term.own_up_to.is_some_and(|own| term > own);
             let is_pending = highest > written && self.term.own_up_to != Some(highest);
             let claim = if is_rivals(written) || is_pending { owner::read_claim(&self.calls, highest)? } else { None };
+            // A cache may still hide a claim that the list has shown.
+            let claim = claim.or_else(|| is_pending.then(|| Claim { purpose: Purpose::Promote, ..Claim::unknown() }));
             // A writer that was overtaken may still have claimed the backup.
             let (volume, epoch) = (self.origin.reader().volume(), self.origin.reader().history().last().epoch);
             // Nor does one that needs a term give way to another backup of its volume.

@@ -5,7 +5,7 @@ use crate::base::backoff::Backoff;
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::engine::format::superblock::CommitSetting;
-use crate::engine::remote::lease::{RENEWALS, Renewal, Renewing};
+use crate::engine::remote::lease::{RENEWALS, Renewal, Renewer, Renewing};
 use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::remote::objects::{CLAIMS, Line, Purpose, end_of_term};
 use crate::engine::remote::owner::{self, Claimed};
@@ -97,21 +97,20 @@ impl<F: VolumeAccess> Following<F> {
         let calls = self.log.calls.clone();
         let geometry = self.mirror.shown.geometry;
         let highest = promotion.vacancy.map_or_else(|| self.wait_for_rival(promotion), |vacancy| Ok(vacancy.claim))?;
-        seeded_bug!(LogBeforeClaim: self.log = RemoteLog::open(&calls)?;);
-        let claimed = Claimed::after(&calls, highest, geometry.volume, self.mirror.shown.number, Purpose::Promote)?;
-        let _earlier = std::mem::replace(&mut self.log, RemoteLog::open(&calls)?);
-        seeded_bug!(LogBeforeClaim: self.log = _earlier;);
-        match promotion.vacancy {
-            Some(vacancy) => self.check_is_vacant(vacancy)?,
-            // A rival that counted as dead may have written its line just before the claim.
-            None => self.check_is_first(promotion, highest + 1)?,
-        }
-        let lease = self.log.line.lease;
-        if lease.is_none() {
+        let mut claimed = Claimed::after(&calls, highest, geometry.volume, self.mirror.shown.number, Purpose::Promote)?;
+        self.read_log_for(promotion, highest + 1)?;
+        let address = self.mirror.options.address.clone();
+        let renewal = Renewal { volume: geometry.volume, term: highest + 1, lease: self.log.line.lease, address };
+        if renewal.lease.is_some() {
+            self.take_lease(&renewal, promotion.vacancy)?;
+        } else {
             claimed.test_store()?;
         }
-        let address = self.mirror.options.address.clone();
-        let renewing = Renewing::start(&calls, Renewal { volume: geometry.volume, term: highest + 1, lease, address });
+        let renewing = Renewing::start(&calls, renewal);
+        while !claimed.close_earlier_terms(Some(&self.log))? {
+            self.read_log_for(promotion, highest + 1)?;
+        }
+        let lease = self.log.line.lease;
         let has_caught_up = self.catch_up(highest + 1)?;
         while self.mirror.fill(self.mirror.shown.redo, &self.log)? {}
         // The first writer has the mode of the line, whatever a slot that is away has kept from an earlier one.
@@ -125,21 +124,37 @@ impl<F: VolumeAccess> Following<F> {
             let why = "this standby's log differs, so it will not take over automatically; check whether the bucket is an older copy".into();
             return Err(RemoteError::Late { bucket: calls.name(), shipped: self.log.end(), why }.into());
         }
-        let line = claimed.own(line, Some(&self.log))?.line;
+        let line = claimed.own(line)?.line;
         let shipped = last.map_or(Lsn::NONE, |last| last.position.whole);
         self.owned = Some(OwnedTerm { line, shipped, _renewing: renewing });
         Ok(())
     }
 
-    /// Fails if the primary has renewed its lease or changed its mode just before the claim. It takes the term back then.
-    fn check_is_vacant(&self, vacancy: Vacancy) -> Outcome<()> {
+    /// Reads the log after the claim of `term`. Fails if the facts on which the promotion was decided no longer hold.
+    fn read_log_for(&mut self, promotion: Promotion, term: u64) -> Outcome<()> {
+        self.log = RemoteLog::open(&self.log.calls)?;
+        // A rival that counted as dead may have written its line just before the claim.
+        let Some(vacancy) = promotion.vacancy else { return self.check_is_first(promotion, term) };
+        seeded_bug!(LateLineIgnored: return Ok(()));
+        // The primary may have changed its mode (F11).
+        if self.log.line.term == vacancy.line { Ok(()) } else { Err(self.outbid_by_primary()) }
+    }
+
+    /// Takes the name of the primary's next renewal. If the primary was faster, an automatic promotion gives up (F9).
+    fn take_lease(&self, renewal: &Renewal, vacancy: Option<Vacancy>) -> Outcome<()> {
         let calls = &self.log.calls;
-        seeded_bug!(LateRenewalIgnored: vacancy = Vacancy { renewal: log::highest(calls, RENEWALS)?, ..vacancy });
-        seeded_bug!(LateLineIgnored: vacancy = Vacancy { line: self.log.line.term, ..vacancy });
-        if self.log.line.term == vacancy.line && log::highest(calls, RENEWALS)? == vacancy.renewal {
-            return Ok(());
-        }
-        Err(RemoteError::Outbid { bucket: calls.name(), term: self.log.line.term, by: "the primary".into() }.into())
+        seeded_bug!(LateRenewalIgnored: vacancy = None);
+        let is_taken = match vacancy {
+            // After a long pause of this process the name may be free again.
+            Some(vacancy) if log::highest(calls, RENEWALS)? > vacancy.renewal => false,
+            Some(vacancy) => renewal.create(calls, vacancy.renewal + 1)?,
+            None => Renewer::new(calls.clone()).renew(renewal)?,
+        };
+        if is_taken { Ok(()) } else { Err(self.outbid_by_primary()) }
+    }
+
+    fn outbid_by_primary(&self) -> BackupError {
+        RemoteError::Outbid { bucket: self.log.calls.name(), term: self.log.line.term, by: "the primary".into() }.into()
     }
 
     /// Waits while another standby has claimed a term, and not written its line. Returns the highest term.

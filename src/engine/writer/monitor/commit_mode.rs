@@ -141,16 +141,15 @@ impl CommitMode {
         self.core.tickets.vdl()
     }
 
-    /// Call this before a fence check in the bucket, and pass its result to [`CommitMode::counted`].
+    /// Call this before a request to the bucket, and pass its result to [`CommitMode::counted`].
     #[cfg(feature = "backup")]
     pub fn begin_check(&self) -> u64 {
-        self.state.lock().is_in_doubt = false;
         // Commits without changes that wait by now need no check of their own.
         self.replication.check_fence();
         self.core.tickets.last_check()
     }
 
-    /// The fence check of `term` was clear, so the state `shipped` counts.
+    /// The bucket has confirmed the state `shipped` in `term`.
     #[cfg(feature = "backup")]
     pub fn counted(&self, term: u64, shipped: Lsn, check: u64) {
         let group = (self.core.tickets.waiting(), self.core.clock.now());
@@ -162,11 +161,21 @@ impl CommitMode {
         self.replication.notify();
     }
 
-    /// The shipper is to check the fence, although it has no log.
+    /// Fresh reads or commits without changes wait for the bucket.
     #[cfg(feature = "backup")]
-    pub fn wants_check(&self) -> bool {
-        let state = self.state.lock();
-        state.lease.is_some() && (state.is_in_doubt || self.core.tickets.wants_confirmation_after().is_some())
+    pub fn wants_confirmation(&self) -> bool {
+        self.lease().is_some() && self.core.tickets.wants_confirmation_after().is_some()
+    }
+
+    #[cfg(feature = "backup")]
+    pub fn is_in_doubt(&self) -> bool {
+        self.lease().is_some() && self.state.lock().is_in_doubt
+    }
+
+    /// The caller checks the fence if this is true.
+    #[cfg(feature = "backup")]
+    pub fn take_doubt(&self) -> bool {
+        std::mem::take(&mut self.state.lock().is_in_doubt)
     }
 
     /// Waits for the next commits of the callers that the last upload has woken, until `most` after it. Otherwise they would

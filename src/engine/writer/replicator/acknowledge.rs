@@ -21,13 +21,17 @@ use std::time::Duration;
 pub(super) struct BucketWait {
     /// The newest state that counts in the bucket, or that was acknowledged before the wait began.
     shipped: Lsn,
+    /// The newest local fence check that the bucket has confirmed.
+    #[cfg_attr(not(feature = "backup"), allow(dead_code, reason = "only a shipper confirms"))]
+    check: u64,
     stall: StallWatch,
 }
 
 impl BucketWait {
     pub fn begin(tickets: &CommitTickets, stall_max: Duration) -> BucketWait {
-        tickets.confirm(tickets.last_check());
-        BucketWait { shipped: tickets.vdl(), stall: StallWatch::new(stall_max) }
+        let check = tickets.last_check();
+        tickets.confirm(check);
+        BucketWait { shipped: tickets.vdl(), check, stall: StallWatch::new(stall_max) }
     }
 }
 
@@ -52,12 +56,13 @@ impl Replicator {
         replicas.tickets.advance(vdl);
     }
 
-    /// The state `shipped` counts, by a fence check in the bucket that began after the local one with the number `check`.
+    /// The state `shipped` counts, by a request to the bucket that began after the local one with the number `check`.
     #[cfg(feature = "backup")]
     pub fn counted(&mut self, shipped: Lsn, check: u64) {
         if let Some(bucket) = self.bucket.as_mut().filter(|_| !self.replicas.tickets.is_over()) {
             bucket.shipped = bucket.shipped.max(shipped);
-            self.replicas.tickets.confirm(check);
+            bucket.check = bucket.check.max(check);
+            self.replicas.tickets.confirm(bucket.check);
             self.acknowledge();
         }
     }

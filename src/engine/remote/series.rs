@@ -1,0 +1,41 @@
+//! Small objects with consecutive numbers, of which only the newest matters. Creating the next one is a compare-and-swap.
+
+use crate::engine::remote::calls::{Calls, PAGE};
+use crate::engine::remote::objects::{number_of, numbered};
+use crate::engine::remote::{Remote, log};
+use crate::health::panics;
+
+pub const RENEWALS: &str = "lease/";
+pub const SITE_TABLES: &str = "sites/";
+/// At least this many objects stay. A process that may be further behind must list the series before it adds to it.
+pub const KEPT: u64 = 32;
+
+/// False if another process has taken the number. Old objects are deleted in the background.
+pub fn add(calls: &Calls, prefix: &str, number: u64, bytes: &[u8]) -> Remote<bool> {
+    let is_added = calls.create(&numbered(prefix, number), bytes)?;
+    if is_added && number.is_multiple_of(KEPT) && number > KEPT {
+        // The names are computed, because in a bucket with versions a list passes over all objects that were ever deleted.
+        let old = Vec::from_iter((number - 2 * KEPT + 1..=number - KEPT).map(|old| numbered(prefix, old)));
+        let calls = calls.clone();
+        // `delete_leftovers` finds what is left. The shipper reports a store that lets nothing be deleted.
+        drop(panics::spawn("quorate-prune", None, move || calls.remove(&old)));
+    }
+    Ok(is_added)
+}
+
+/// Deletes the old objects that have survived a crash or an error.
+pub fn delete_leftovers(calls: &Calls) -> Remote<()> {
+    for prefix in [RENEWALS, SITE_TABLES] {
+        let Some(oldest) = log::highest(calls, prefix)?.checked_sub(2 * KEPT) else { continue };
+        let mut old = Vec::new();
+        calls.list_on(prefix, &numbered(prefix, oldest), |name, _| {
+            old.extend(number_of(prefix, name).map(|_| name.to_string()));
+            if old.len() >= PAGE {
+                calls.remove(&std::mem::take(&mut old))?;
+            }
+            Ok(true)
+        })?;
+        calls.remove(&old)?;
+    }
+    Ok(())
+}
