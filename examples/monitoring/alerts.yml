@@ -234,6 +234,11 @@ groups:
         expr: quorate_condition{name="no_primary"} == 1
         labels: {severity: critical}
         annotations: {summary: "No site is accepting writes. Start the primary, or run quorate promote at one site."}
+      - alert: QuorateSiteNotReady
+        expr: quorate_condition{name="site_not_ready"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Another site is silent or could not take over, or failover is paused. Run quorate info to see which."}
       - alert: QuorateSwitchUnfinished
         expr: quorate_condition{name="switch_unfinished"} == 1
         for: 1m

@@ -32,12 +32,14 @@ mod forks;
 mod outside;
 mod quick;
 mod restore;
+mod sites;
 mod switch;
 mod token;
 
 pub use crate::bucket::{Bucket, ObjectStore};
 pub use crate::config::audit::Audit;
 pub use crate::config::backup::{Backup, Late};
+pub use crate::engine::remote::site_table::{SiteRecord, Sites};
 pub use crate::engine::shipping::drill::Drilled;
 pub use crate::engine::shipping::error::BackupError;
 pub use crate::volume::sites::site::{Site, SiteHealth, SiteRole};
@@ -48,7 +50,7 @@ pub use commit_mode::{force_asynchronous, set_commit_mode};
 pub use findings::{record_drill, record_verify};
 pub use outside::{ship, stop};
 pub use restore::Restored;
-pub use switch::{ship_most, switch_over};
+pub use switch::{ship_most, switch_over, switch_over_to};
 pub use token::{Authority, Grant, Limits, Rights, Token, TokenError, Usage};
 
 use crate::bucket::stream;

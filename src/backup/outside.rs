@@ -6,11 +6,14 @@ use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::member::{Membership, Opener};
+use crate::engine::remote::calls::Calls;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::place::FamilyPlace;
 use crate::engine::shipping::forks::scheduler::ship_family;
+use crate::engine::shipping::origin::ReportedVolume;
 use crate::engine::shipping::origin::{JoinedOrigin, MEMBER_CACHE, Order, Origin, tell_writer};
+use crate::engine::shipping::site_reporter::{FindingsFile, SiteReporter};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::condition_files::Armed;
 use crate::engine::slot::side::{backup_files, condition_files};
@@ -47,6 +50,15 @@ pub fn ship(
         let why = "only a writer can ship synchronously: use `Options::backup` or `backup::set_commit_mode`";
         return Err(OpenError::Options(why.into()).into());
     }
+    let is_brief = is_done();
+    let own = FamilyPlace::root(&azs).superblock().filter(|_| !is_brief);
+    let site = own.map(|own| ReportedVolume {
+        azs: azs.clone(),
+        volume: own.geometry.volume,
+        bucket: backup.bucket.name().into(),
+        findings: FindingsFile::default(),
+    });
+    let reporter = site.map(|site| SiteReporter::start(Calls(backup.bucket.clone()), site)).transpose()?;
     let died = format!("the process that was shipping the log to {} has died", backup.bucket.name());
     let earlier = condition_files::read(&azs).into_iter().find(|c| c.kind() == Some(ConditionKind::BackupStopped));
     // Where these files cannot be written the note cannot either, and the shipper tells of that.
@@ -60,14 +72,13 @@ pub fn ship(
         }
         is_done()
     };
-    let shipped = ship_up_to(
-        at.clone(),
-        &Backup { is_brief: is_done(), ..backup.clone() },
-        options,
-        &is_done,
-        Lsn::NONE,
-        BTreeMap::new(),
-    );
+    let shipped =
+        ship_up_to(at.clone(), &Backup { is_brief, ..backup.clone() }, options, &is_done, Lsn::NONE, BTreeMap::new());
+    drop(reporter);
+    if shipped.is_ok() {
+        // Nothing would end the condition. A backup that goes on beside this one records it again.
+        FindingsFile::default().set(&azs, None);
+    }
     let is_own = || {
         azs_of(&at, options).is_ok_and(|now| now.backup.note.is_some_and(|note| note.bucket == backup.bucket.name()))
     };

@@ -33,21 +33,45 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Demotes a primary in favor of a standby without losing any commits. A running writer turns read-only, later opens for
 /// writing are refused, and the rest of the log is shipped. The same happens to its named forks, except those without a
 /// backup. Returns the last state, for [`Standby::promote`](super::Standby::promote). A [`Site`](super::Site) takes over
-/// automatically.
+/// automatically. If none has after 20 s, a site that runs on this volume takes the role back.
 ///
-/// To take the volume back, let it [follow](crate::Volume::follow) the bucket, and promote it.
+/// To take it back by hand, let the volume [follow](crate::Volume::follow) the bucket, and promote it.
 ///
 /// # Errors
 /// [`BackupError::SwitchUnfinished`] if the volume does not accept commits, and the bucket may be missing the last ones. In
 /// that case, call this again. Otherwise, the errors of [`ship`](super::ship), and the volume is unchanged.
 pub fn switch_over(at: impl Into<Placement>, backup: &Backup, options: &Options) -> Result<Lsn, BackupError> {
-    let at = &at.into();
+    switch(&at.into(), backup, options, None)
+}
+
+/// The same as [`switch_over`], in favor of the site with this [name](super::Sites::find).
+///
+/// # Errors
+/// That site is unknown or not ready, and the volume is unchanged. Otherwise, the errors of [`switch_over`].
+pub fn switch_over_to(
+    at: impl Into<Placement>,
+    backup: &Backup,
+    options: &Options,
+    site: &str,
+) -> Result<Lsn, BackupError> {
+    let sites = super::Sites::read(&backup.bucket)?;
+    let site = sites.find(site)?;
+    if let Some(why) = site.why_not_ready() {
+        let why = format!("the switchover has not started, because {} is not ready: {why}", site.name);
+        return Err(OpenError::of_kind(ErrorKind::Unavailable, why).into());
+    }
+    switch(&at.into(), backup, options, Some(site.volume))
+}
+
+fn switch(at: &Placement, backup: &Backup, options: &Options, successor: Option<Uuid>) -> Outcome<Lsn> {
     let is_unfinished = || azs_of(at, options).is_ok_and(|azs| azs.backup.fence.is_some_and(|fence| fence.is_paused));
     // It also ships what a synchronous writer has not acknowledged, because an upload of that may be under way.
     let lease = Volume::open_read_only(at.clone(), options)?.inner.health().synchronous;
     let options = &Options { sees_unshipped: lease.is_some(), ..options.clone() };
     let switch = Switch { at, backup, options, newly_fenced: Vec::new(), has_writer: false };
-    switch.run(lease).map_err(|e| if is_unfinished() { BackupError::SwitchUnfinished(Box::new(e)) } else { e })
+    switch
+        .run(lease, successor)
+        .map_err(|e| if is_unfinished() { BackupError::SwitchUnfinished(Box::new(e)) } else { e })
 }
 
 /// Ships while commits go on, also beside a running backup.
@@ -66,7 +90,7 @@ struct Switch<'a> {
 }
 
 impl Switch<'_> {
-    fn run(mut self, lease: Option<Duration>) -> Outcome<Lsn> {
+    fn run(mut self, lease: Option<Duration>, successor: Option<Uuid>) -> Outcome<Lsn> {
         // Most of the log goes while commits go on, and a bucket that does not work stops nothing.
         let shipped = if lease.is_some() { self.check_bucket()? } else { self.ship_most()? };
         let azs = azs_of(self.at, self.options)?;
@@ -84,7 +108,7 @@ impl Switch<'_> {
         let calls = Calls(self.backup.bucket.clone());
         let volume = root.superblock().map_or(Uuid::nil(), |own| own.geometry.volume);
         let renewal = Renewal { volume, term: fence.term, lease, address: String::new() };
-        let renewing = Renewing::start(&calls, renewal.clone());
+        let renewing = Renewing::start(&calls, renewal);
         // An open that began before the fence was there has its lock by the second round.
         let switched = self.round(&root, &fence).and_then(|_| self.round(&root, &fence));
         match switched {
@@ -96,7 +120,7 @@ impl Switch<'_> {
                 drop(renewing);
                 // This tells the standby sites to take over.
                 if let Some(line) = log::newest_line(&calls)?.filter(|line| line.geometry.volume == volume) {
-                    Renewer::new(calls).renew(&Renewal { term: line.term, lease: None, ..renewal })?;
+                    Renewer::new(calls).renew(&Renewal::offer(volume, line.term, successor))?;
                 }
                 finish(&azs, BackupNote { shipped, ..fence })?;
             }

@@ -655,6 +655,28 @@ bugs! {
     AsynchronousTakenOver,
     /// A line says "synchronous" before the bucket has all local commits.
     LineBeforeUpload,
+    /// A primary that cannot serve keeps its role.
+    FailingPrimaryStays,
+    /// So does one whose lease runs out between all renewals.
+    SlowLinkStays,
+    /// A primary gives way to a site that is not ready.
+    UnreadySuccessor,
+    /// A primary gives way to a site that has just failed in the same role.
+    RoleCircles,
+    /// A primary offers its role, and still trusts its lease.
+    OfferWithLease,
+    /// A primary whose offer nobody takes never renews its lease again.
+    OfferNeverEnds,
+    /// A site whose switchover nobody answers stays a standby.
+    SwitchNeverEnds,
+    /// A primary that stops cleanly lets the standbys wait for its lease.
+    StopKeepsLease,
+    /// A standby takes over although failover is paused.
+    PauseIgnored,
+    /// A site that no longer reports still counts as ready.
+    SilenceUnnoticed,
+    /// Two machines with copies of one standby may both take over.
+    DuplicateUnnoticed,
 }
 
 #[cfg(quorate_bugs)]

@@ -148,7 +148,7 @@ table! {
         "fix the cause shown in the server's log; `quorate serve` retries automatically";
     ReplicaFailing, "replica_failing", Warning, "`quorate serve` cannot keep a replica running",
         "fix the cause, or set `readers` to 0; `quorate serve` retries automatically";
-    FailOverBlocked, "fail_over_blocked", Warning, "a second `quorate serve` could not start the server after a failover",
+    FailOverBlocked, "fail_over_blocked", Warning, "this site, or a second `quorate serve`, could not take over",
         "fix the cause; the process checks again automatically";
     PeersStale, "peers_stale", Warning, "external replicas, subscribers or subscriptions of the database have not followed its rewind",
         "recreate them, or remove them from the `stale-peers` setting";
@@ -162,6 +162,8 @@ table! {
         "start the primary, or run `quorate promote` at one site";
     IndexesOutdated, "indexes_outdated", Critical, "indexes of the database were built with another version of a collation",
         "in each such database, run REINDEX on them, then ALTER COLLATION with REFRESH VERSION, or for its default collation ALTER DATABASE with REFRESH COLLATION VERSION";
+    SiteNotReady, "site_not_ready", Warning, "another site is silent, cannot serve or could not take over, or failover is paused",
+        "check that site, or forget it if it is gone for good; resume failover after maintenance";
 }
 
 impl ConditionKind {

@@ -347,14 +347,18 @@ impl Member {
     }
 
     /// Ends the membership for all clones. If this member writes the volume, it closes it, and a failover candidate takes
-    /// over.
+    /// over: one on this machine, or with synchronous commit one at a ready site.
     ///
     /// # Errors
     /// The errors of [`Volume::close`].
     pub fn leave(self) -> Result<(), CloseError> {
         drop(self.0.visible.try_lock().and_then(|mut kept| kept.take()));
         #[cfg(feature = "backup")]
-        self.0.site.store(None);
+        if self.0.site.swap(None).is_some()
+            && let Ok(volume) = self.writer()
+        {
+            volume.offer_role_at_close();
+        }
         self.inner().leave()
     }
 

@@ -29,6 +29,15 @@ impl Volume {
         }
     }
 
+    /// Lets the close of a synchronous primary offer its role to a ready site, unless a failover candidate waits here.
+    #[doc(hidden)]
+    #[cfg(feature = "backup")]
+    pub fn offer_role_at_close(&self) {
+        if self.is_here() && !self.own_health().members.iter().any(|member| member.can_take_over()) {
+            self.handle.writer.backup.mode().succession(|succession| succession.offers_at_close = true);
+        }
+    }
+
     /// The volume that `open` opens, with its line in the audit trail.
     pub(super) fn opened_by(
         action: Action,

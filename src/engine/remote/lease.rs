@@ -23,14 +23,23 @@ const TRIES: usize = 4;
 pub struct Renewal {
     pub volume: Uuid,
     pub term: u64,
-    /// None after a switch: the volume has given the bucket up, and all its commits are there.
+    /// None in an offer: the bucket has all acknowledged commits, and a standby may take over at once.
     pub lease: Option<Duration>,
-    /// The writer's `Options::address`.
+    /// The writer's `Options::address`. An offer may have the identity of a standby here.
     pub address: String,
 }
 
 impl Renewal {
     const MAGIC: &[u8; 8] = b"QUORLEAS";
+
+    pub fn offer(volume: Uuid, term: u64, successor: Option<Uuid>) -> Renewal {
+        Renewal { volume, term, lease: None, address: successor.map(|site| site.to_string()).unwrap_or_default() }
+    }
+
+    /// The standby that an offer names.
+    pub fn successor(&self) -> Option<Uuid> {
+        self.address.parse().ok()
+    }
 
     /// Whether it gives this term up.
     pub fn ends(&self, term: u64) -> bool {

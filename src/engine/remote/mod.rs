@@ -15,6 +15,8 @@ pub(crate) mod piece;
 pub(crate) mod prune;
 #[cfg(feature = "backup")]
 pub(crate) mod series;
+#[cfg(feature = "backup")]
+pub(crate) mod site_table;
 
 /// The result of work with a bucket.
 pub(crate) type Remote<T> = Result<T, crate::error::RemoteError>;

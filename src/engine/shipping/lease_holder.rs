@@ -1,4 +1,8 @@
-//! The thread that renews a writer's lease. A long upload or a new term does not hold it up.
+//! Renews a writer's lease, and offers its role to another site. [`HolderState`] decides, and is pure. It has a thread of its
+//! own, so that a long upload or a new term does not hold it up.
+//!
+//! An offer is a renewal without a length. The writer ends its lease first, and stays open. If the standby takes over, the
+//! writer is fenced as after any failover. Otherwise it renews the lease again, and has lost only a few seconds (F14).
 
 use crate::base::bugs::seeded_bug;
 use crate::base::clock::lease_time;
@@ -12,6 +16,82 @@ use uuid::Uuid;
 
 /// The most claims of its own that a renewal passes over.
 const OWN_CLAIMS_MAX: u64 = 8;
+/// The time for which an offer stands, and the least time between two offers.
+const OFFER_TIME: Duration = Duration::from_secs(5);
+const OFFER_EVERY: Duration = Duration::from_secs(30);
+/// The link is too slow once the lease has run out during this many successful renewals in a row.
+const LAPSES_MAX: u32 = 3;
+
+#[derive(Clone, Copy, Debug)]
+enum HolderEvent {
+    /// `term` is none while no commit gets through. `relief` is a standby that should take over.
+    Turn {
+        term: Option<u64>,
+        relief: Option<Uuid>,
+    },
+    Renewed,
+    NotRenewed,
+    Offered,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum HolderAction {
+    Renew(u64),
+    Offer(Uuid),
+    /// The lease runs from `begun`. The next turn is at `next`.
+    Hold {
+        begun: Duration,
+        next: Duration,
+    },
+    /// The shipper is to look for a successor, and report what is wrong.
+    Doubt {
+        next: Duration,
+    },
+    Wait {
+        next: Duration,
+    },
+}
+
+#[derive(Default)]
+struct HolderState {
+    lease: Duration,
+    turn_began: Duration,
+    /// The end of the lease, if the last renewal has succeeded.
+    expiry: Option<Duration>,
+    lapses: u32,
+    offered: Option<Duration>,
+}
+
+impl HolderState {
+    fn step(&mut self, now: Duration, event: HolderEvent) -> HolderAction {
+        if let HolderEvent::Turn { .. } = event {
+            self.turn_began = now;
+        }
+        let next = self.turn_began + self.lease / 12;
+        let since_offer = self.offered.map_or(Duration::MAX, |at| now - at);
+        seeded_bug!(OfferNeverEnds: since_offer = self.offered.map_or(Duration::MAX, |_| Duration::ZERO));
+        match event {
+            HolderEvent::Turn { .. } if since_offer < OFFER_TIME => HolderAction::Doubt { next },
+            HolderEvent::Turn { relief: Some(site), .. } if since_offer >= OFFER_EVERY => HolderAction::Offer(site),
+            HolderEvent::Turn { term: Some(term), .. } => HolderAction::Renew(term),
+            HolderEvent::Turn { term: None, .. } => HolderAction::Wait { next },
+            HolderEvent::Renewed => {
+                let begun = self.turn_began;
+                seeded_bug!(LeaseFromAnswer: begun = now);
+                assert!(begun <= now, "F6: a lease would begin after its renewal");
+                let has_lapsed = self.expiry.replace(begun + self.lease).is_some_and(|expiry| expiry <= now);
+                seeded_bug!(SlowLinkStays: has_lapsed = false);
+                self.lapses = if has_lapsed { self.lapses.saturating_add(1) } else { 0 };
+                HolderAction::Hold { begun, next: begun + self.lease / 3 }
+            }
+            HolderEvent::NotRenewed => HolderAction::Doubt { next },
+            HolderEvent::Offered => {
+                self.offered = Some(now);
+                HolderAction::Doubt { next }
+            }
+        }
+    }
+}
 
 pub struct LeaseHolder {
     pub watch: Arc<BackupWatch>,
@@ -23,22 +103,49 @@ pub struct LeaseHolder {
 }
 
 impl LeaseHolder {
-    /// Renews the lease after each third of it, and at each wake-up, until the channel is closed.
-    pub fn run(mut self, woken: &Receiver<()>) {
+    /// Takes a turn when one is due, and at each wake-up, until the channel is closed.
+    pub fn run(mut self, woken: &Receiver<()>) -> LeaseHolder {
+        let mut state = HolderState { lease: self.lease, ..HolderState::default() };
         loop {
-            let begun = lease_time();
-            let counts = self.watch.mode().term_to_renew(self.lease).map(|term| self.renew(term));
-            seeded_bug!(LeaseFromAnswer: begun = lease_time());
-            match counts {
-                Some(Ok(true)) => self.watch.mode().renewed(begun, self.lease),
-                // The shipper finds the cause, and reports it.
-                Some(_) => self.watch.mode().doubt(),
-                None => (),
-            }
-            let next = begun + self.lease / if counts == Some(Ok(true)) { 3 } else { 12 };
+            let next = self.turn(&mut state);
             if woken.recv_timeout(next.saturating_sub(lease_time())).is_err_and(|e| e.is_disconnected()) {
-                return;
+                return self;
             }
+        }
+    }
+
+    /// Returns the time of the next turn.
+    fn turn(&mut self, state: &mut HolderState) -> Duration {
+        let watch = self.watch.clone();
+        let mode = watch.mode();
+        let relief = mode.succession(|succession| succession.relief);
+        let mut event = HolderEvent::Turn { term: mode.term_to_renew(self.lease), relief };
+        loop {
+            event = match state.step(lease_time(), event) {
+                HolderAction::Renew(term) if self.renew(term) == Ok(true) => HolderEvent::Renewed,
+                HolderAction::Renew(_) => HolderEvent::NotRenewed,
+                HolderAction::Offer(site) => {
+                    self.offer(site);
+                    HolderEvent::Offered
+                }
+                HolderAction::Hold { begun, next } => {
+                    mode.renewed(begun, self.lease);
+                    mode.succession(|succession| succession.has_slow_link = state.lapses >= LAPSES_MAX);
+                    return next;
+                }
+                HolderAction::Doubt { next } => {
+                    mode.doubt();
+                    return next;
+                }
+                HolderAction::Wait { next } => return next,
+            };
+        }
+    }
+
+    /// Ends the lease, and tells a standby to take over. If the request fails, the standbys wait for the lease to run out.
+    pub fn offer(&mut self, site: Uuid) {
+        if let Some(term) = self.watch.mode().end_lease() {
+            drop(self.renewer.renew(&Renewal::offer(self.writer.0, term, Some(site))));
         }
     }
 
@@ -63,5 +170,36 @@ impl LeaseHolder {
             }
         }
         Ok(false)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{HolderAction::*, HolderEvent::*, *};
+
+    #[test]
+    fn a_holder_renews_offers_and_keeps_a_role_that_nobody_takes() {
+        let at = Duration::from_secs;
+        let site = Uuid::max();
+        let well = Turn { term: Some(7), relief: None };
+        let failing = Turn { term: Some(7), relief: Some(site) };
+        let mut state = HolderState { lease: at(12), ..HolderState::default() };
+        // The second, the event, the action, and the lapses afterwards.
+        for (second, event, action, lapses) in [
+            (0, Turn { term: None, relief: None }, Wait { next: at(1) }, 0),
+            (1, well, Renew(7), 0),
+            (2, Renewed, Hold { begun: at(1), next: at(5) }, 0),
+            (5, well, Renew(7), 0),
+            (14, Renewed, Hold { begun: at(5), next: at(9) }, 1),
+            (14, well, Renew(7), 1),
+            (14, NotRenewed, Doubt { next: at(15) }, 1),
+            (15, failing, Offer(site), 1),
+            (16, Offered, Doubt { next: at(16) }, 1),
+            (20, well, Doubt { next: at(21) }, 1),
+            (21, failing, Renew(7), 1),
+            (46, failing, Offer(site), 1),
+        ] {
+            assert_eq!((state.step(at(second), event), state.lapses), (action, lapses), "at {second}");
+        }
     }
 }

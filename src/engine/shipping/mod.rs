@@ -3,7 +3,7 @@
 //! A [`shipper`] reads the log of its [`origin`], and the [`cutter`] makes pieces of it. [`states`] finds a state in a
 //! bucket, and a [`drill`] reads one. A [`mirror`] writes a bucket's log to six slots, for a restore or for a
 //! [`standby`]. [`forks`] does the same for a volume's named forks. [`commit_mode`] switches synchronous commit on and
-//! off, and [`vacancy`] tells a standby when to take over.
+//! off, and [`vacancy`] tells a standby when to take over. A [`site_reporter`] tells the other sites whether this one is ready.
 
 pub(crate) mod commit_mode;
 pub(crate) mod cutter;
@@ -16,6 +16,8 @@ pub(crate) mod mirror;
 pub(crate) mod origin;
 pub(crate) mod own_writer;
 pub(crate) mod shipper;
+pub(crate) mod site_reporter;
+pub(crate) mod site_watch;
 pub(crate) mod standby;
 pub(crate) mod states;
 mod times;

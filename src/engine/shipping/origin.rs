@@ -9,16 +9,21 @@ use crate::engine::format::backup_note::BackupNote;
 use crate::engine::member::Membership;
 use crate::engine::page::log_reader::LogReader;
 use crate::engine::page::views::ReadPoint;
+use crate::engine::remote::site_table::SiteRecord;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::place::FamilyPlace;
+use crate::engine::shipping::site_reporter::{FindingsFile, ReportedSite, primary_record};
+use crate::engine::shipping::site_watch::SiteFindings;
 use crate::engine::slot::locks;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::backup_files;
 use crate::engine::writer::monitor::commit_mode::CommitMode;
 use crate::error::refusal::Refusal;
 use crate::error::{ErrorKind, FollowError, OpenError, ReadError, StuckKind};
+use crate::health::condition::{Condition, ConditionKind};
 use crate::health::event::Event;
+use crate::health::status::ProcessStatus;
 use crate::os::process::is_stopped;
 use std::cell::RefCell;
 use std::path::PathBuf;
@@ -99,6 +104,44 @@ pub fn check_writer(azs: &Azs) -> Result<(), String> {
         Ok(())
     } else {
         Err(format!("{holder} is the volume's writer, but does not accept requests"))
+    }
+}
+
+/// A primary whose log is shipped by a member. Its writer may be in another process.
+pub struct ReportedVolume {
+    pub azs: Azs,
+    pub volume: Uuid,
+    pub bucket: String,
+    pub findings: FindingsFile,
+}
+
+impl ReportedVolume {
+    fn conditions_of_writer(&self) -> Option<Vec<Condition>> {
+        let holder = locks::holder(&self.azs).0?;
+        if is_stopped(holder.pid) {
+            return Some(vec![Condition::new(ConditionKind::WriterSilent, format!("{holder} is stopped"))]);
+        }
+        let ask = |az: &PathBuf| control::ask::<String>(az, holder.epoch, &Request::Status, ANSWER_MAX).ok()?.ok();
+        Some(ProcessStatus::decode(&self.azs.present().into_iter().flatten().find_map(ask)?)?.conditions)
+    }
+}
+
+impl ReportedSite for ReportedVolume {
+    fn record(&mut self) -> Option<SiteRecord> {
+        let note = backup_files::read_note(&self.azs.paths).filter(|note| note.bucket == self.bucket)?;
+        primary_record(&self.azs, self.volume, &note, &self.conditions_of_writer().unwrap_or_default())
+    }
+
+    fn publish(&mut self, findings: SiteFindings) {
+        self.findings.set(&self.azs, findings.of_others);
+    }
+
+    fn lease(&self) -> Option<Duration> {
+        None
+    }
+
+    fn is_primary(&self) -> bool {
+        true
     }
 }
 

@@ -1,5 +1,5 @@
-//! The backup of a writer in this process, and its threads: the shipper, and for a synchronous volume one that renews the
-//! lease and one that writes the note.
+//! The backup of a writer in this process, and its threads: the shipper, the reporter of the site, and for a synchronous
+//! volume one that renews the lease and one that writes the note.
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
@@ -12,11 +12,14 @@ use crate::engine::page::log_reader::LogReader;
 use crate::engine::page::views::ReadPoint;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::lease::Renewer;
+use crate::engine::remote::site_table::{SiteRecord, Sites};
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::scheduler::ship_family;
 use crate::engine::shipping::lease_holder::LeaseHolder;
 use crate::engine::shipping::origin::{Order, Origin, POLL_INTERVAL};
+use crate::engine::shipping::site_reporter::{FindingsFile, ReportedSite, SLOW_LINK, SiteReporter, primary_record};
+use crate::engine::shipping::site_watch::{self, SiteFindings};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::{backup_files, condition_files};
 use crate::engine::writer::Writer;
@@ -30,6 +33,7 @@ use crossbeam_channel::{Receiver, Sender};
 use std::cell::{Cell, RefCell};
 use std::io::Write;
 use std::sync::Arc;
+use std::thread::JoinHandle;
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -53,7 +57,17 @@ pub fn start(volume: &OpenVolume, backup: Backup) {
         let w = &origin.writer;
         // This backup goes on for one that has died. Where that cannot be written, the shipper fails at its note.
         drop(condition_files::set(origin.azs(), ConditionKind::BackupStopped, None));
-        let result = panics::caught(|| ship_family(&origin, &backup, note, Default::default()));
+        let result = panics::caught(|| {
+            let site = ReportedWriter { files: origin.files.clone(), findings: FindingsFile::default() };
+            let reporter = SiteReporter::start(Calls(origin.bucket.clone()), site)?;
+            let shipped = ship_family(&origin, &backup, note, Default::default())?;
+            drop(reporter);
+            if origin.files.are_own() {
+                origin.offer_at_close();
+                FindingsFile::default().set(origin.azs(), None);
+            }
+            Outcome::Ok(shipped)
+        });
         if !w.backup.is_shipper(number) {
             return;
         }
@@ -117,6 +131,39 @@ struct SynchronousThreads {
     lease: Duration,
     note: Sender<()>,
     renewal: Sender<()>,
+    holder: JoinHandle<LeaseHolder>,
+}
+
+struct ReportedWriter {
+    files: Arc<NoteFiles>,
+    findings: FindingsFile,
+}
+
+impl ReportedSite for ReportedWriter {
+    fn record(&mut self) -> Option<SiteRecord> {
+        let w = &self.files.writer;
+        let note = w.backup.note().filter(|_| self.files.are_own())?;
+        let mut record = primary_record(&self.files.azs, w.geometry.volume, &note, &w.conditions.last_found())?;
+        if self.lease().is_some() && w.backup.mode().succession(|succession| succession.has_slow_link) {
+            record.error.get_or_insert(SLOW_LINK.into());
+        }
+        Some(record)
+    }
+
+    fn publish(&mut self, findings: SiteFindings) {
+        if self.files.are_own() {
+            self.files.writer.backup.mode().succession(|succession| succession.relief = findings.relief);
+            self.findings.set(&self.files.azs, findings.of_others);
+        }
+    }
+
+    fn lease(&self) -> Option<Duration> {
+        self.files.writer.backup.mode().lease()
+    }
+
+    fn is_primary(&self) -> bool {
+        true
+    }
 }
 
 struct OwnWriter {
@@ -149,6 +196,18 @@ impl OwnWriter {
         drop(condition_files::set(self.azs(), ConditionKind::BackupStopped, Some(cause)));
     }
 
+    /// Offers the role to a ready standby, if that was asked for. After an error the standbys wait for the lease to run out.
+    fn offer_at_close(&self) {
+        let is_asked = self.writer.backup.mode().succession(|succession| succession.offers_at_close);
+        let Some(threads) = self.threads.borrow_mut().take_if(|_| is_asked) else { return };
+        let Ok(table) = Sites::list(&Calls(self.bucket.hedged(threads.lease))) else { return };
+        let Some(site) = site_watch::successor(&table, self.writer.geometry.volume) else { return };
+        drop(threads.renewal);
+        if let Ok(mut holder) = threads.holder.join() {
+            holder.offer(site);
+        }
+    }
+
     /// Starts or ends the threads of a synchronous volume.
     fn follow_mode(&self) -> Result<(), OpenError> {
         let lease = self.writer.backup.mode().lease();
@@ -167,8 +226,8 @@ impl OwnWriter {
             writer: (w.geometry.volume, w.epoch),
             address: w.options.address.clone(),
         };
-        panics::spawn("quorate-lease", None, move || holder.run(&woken)).map_err(OpenError::no_thread)?;
-        *threads = Some(SynchronousThreads { lease, note, renewal });
+        let holder = panics::spawn("quorate-lease", None, move || holder.run(&woken)).map_err(OpenError::no_thread)?;
+        *threads = Some(SynchronousThreads { lease, note, renewal, holder });
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! Tells a standby when the primary's place is free: its lease has run out, or a switch has given it up. A standby counts on
+//! Tells a standby when the primary's place is free: its lease has run out, or it has offered the role. A standby counts on
 //! its own clock from the moment at which it saw the last sign of life, so clocks need not agree.
 //!
 //! [`LeaseWatch`] is pure, and [`poll`] makes its requests.
@@ -16,6 +16,10 @@ use uuid::Uuid;
 pub const USUAL_LEASE: Duration = Duration::from_secs(6);
 /// Each tier waits this much longer than the one before.
 const TIER_WAIT: Duration = Duration::from_secs(1);
+/// A site that has switched over takes the role back after the first time if it has named a successor. Otherwise it waits for
+/// the second, so that all tiers get their turn.
+const NAMED_WAIT: Duration = Duration::from_secs(10);
+const UNNAMED_WAIT: Duration = Duration::from_secs(20);
 /// A longer time without a primary is a condition.
 const VACANCY_MAX: Duration = Duration::from_secs(5);
 /// The bucket is listed at least this often. In between only the next renewal is asked for, which costs less.
@@ -32,15 +36,25 @@ pub struct Vacancy {
 }
 
 /// How long the standby `own` must have seen nothing new before it takes over. None if that could lose commits.
-fn silence_needed(own: Uuid, line: &Line, claim: u64, renewal: Option<&Renewal>) -> Option<Duration> {
+fn silence_needed(own: Uuid, tier: u8, line: &Line, claim: u64, renewal: Option<&Renewal>) -> Option<Duration> {
     let lease = line.lease.max(renewal.and_then(|renewal| renewal.lease)).unwrap_or(USUAL_LEASE);
     // A tenth more covers clocks that run at different rates.
     let expiry = lease + lease / 10;
     seeded_bug!(SilenceTooShort: expiry = lease / 3);
+    let turn = TIER_WAIT * tier.into();
+    let expiry = expiry + turn;
     let is_own = line.geometry.volume == own;
-    if renewal.is_some_and(|renewal| renewal.ends(line.term)) {
-        // The volume that has switched takes the place back only from a standby that has died with its claim.
-        return if claim > line.term { Some(expiry) } else { (!is_own).then_some(Duration::ZERO) };
+    if let Some(offer) = renewal.filter(|renewal| renewal.ends(line.term)) {
+        seeded_bug!(SwitchNeverEnds: if is_own { return None });
+        return Some(match offer.successor() {
+            // A standby has died with its claim.
+            _ if claim > line.term => expiry,
+            Some(site) if site == own => Duration::ZERO,
+            Some(_) if is_own => NAMED_WAIT,
+            Some(_) => NAMED_WAIT + VACANCY_MAX + turn,
+            None if is_own => UNNAMED_WAIT,
+            None => turn,
+        });
     }
     seeded_bug!(AsynchronousTakenOver: return Some(expiry));
     let was_cut_short = is_own && line.promoted == line.term;
@@ -82,6 +96,8 @@ pub struct LeaseWatch {
     holder: Option<(Renewal, Instant)>,
     /// Since then the bucket has answered promptly, and has had nothing new.
     quiet_since: Instant,
+    /// The time of the last new line, or renewal by another site. Neither an error nor a failed promotion changes it.
+    alive_at: Instant,
     /// The time of the last lists. None after an error.
     listed: Option<Instant>,
     /// The wait was over when the lists were requested.
@@ -120,7 +136,7 @@ fn list(known: &LeaseWatch, calls: &Calls) -> Remote<WatchEvent> {
 impl LeaseWatch {
     pub fn new(now: Instant, own: Uuid) -> LeaseWatch {
         let (seen, line, renewal, holder) = Default::default();
-        LeaseWatch { own, seen, line, renewal, holder, quiet_since: now, listed: None, was_due: false }
+        LeaseWatch { own, seen, line, renewal, holder, quiet_since: now, alive_at: now, listed: None, was_due: false }
     }
 
     fn step(&mut self, now: Instant, tier: Option<u8>, event: WatchEvent) -> WatchAction {
@@ -161,6 +177,9 @@ impl LeaseWatch {
         let line = self.line.as_ref().map_or(0, |line| line.term);
         let has_all_commits = self.lease().is_some() || self.renewal.as_ref().is_some_and(|renewal| renewal.ends(line));
         let found = Vacancy { renewal: listing.number, claim: listing.claim.max(line), line, has_all_commits };
+        if self.seen.line != line {
+            self.alive_at = now;
+        }
         if self.seen != found || self.listed.is_none() {
             self.quiet_since = now;
         }
@@ -172,6 +191,9 @@ impl LeaseWatch {
         let term = self.holder.as_ref().map_or(0, |(holder, _)| holder.term);
         if let Some(renewal) = renewal.as_ref().filter(|renewal| renewal.term >= term) {
             self.holder = Some((renewal.clone(), now));
+            if renewal.volume != self.own {
+                self.alive_at = now;
+            }
         }
         self.renewal = renewal;
     }
@@ -187,21 +209,29 @@ impl LeaseWatch {
     pub fn is_held_by_other(&self, now: Instant) -> bool {
         let is_other =
             self.line.as_ref().is_some_and(|line| line.term == self.seen.claim && line.geometry.volume != self.own);
-        is_other && !self.is_due(now, Some(0))
+        is_other && !self.is_offered() && self.lease().is_none_or(|lease| now - self.alive_at < lease)
     }
 
     /// Why there is no primary, once a standby has had the time to take over.
     pub fn why_vacant(&self, now: Instant) -> Option<&'static str> {
-        let line = self.line.as_ref().filter(|_| self.listed.is_some())?;
-        let overdue = (now - self.quiet_since).checked_sub(VACANCY_MAX)?;
-        if self.renewal.as_ref().is_some_and(|renewal| renewal.ends(line.term)) {
+        let overdue = (now - self.alive_at).checked_sub(VACANCY_MAX)?;
+        if self.is_offered() {
             Some("the primary has switched over")
         } else {
-            (overdue >= line.lease?).then_some("the primary's lease has expired")
+            (overdue >= self.lease()?).then_some("the primary's lease has expired")
         }
     }
 
-    fn lease(&self) -> Option<Duration> {
+    pub fn is_offered(&self) -> bool {
+        self.renewal.as_ref().is_some_and(|renewal| renewal.ends(self.seen.line))
+    }
+
+    /// Whether a standby would take over because the primary has failed, and not because a person has asked for it.
+    pub fn would_fail_over(&self) -> bool {
+        !self.is_offered() && self.line.as_ref().is_some_and(|line| line.geometry.volume != self.own)
+    }
+
+    pub fn lease(&self) -> Option<Duration> {
         self.line.as_ref()?.lease
     }
 
@@ -212,8 +242,8 @@ impl LeaseWatch {
     }
 
     fn left(&self, now: Instant, tier: Option<u8>) -> Option<Duration> {
-        let needed = silence_needed(self.own, self.line.as_ref()?, self.seen.claim, self.renewal.as_ref())?;
-        Some((needed + TIER_WAIT * tier?.into()).saturating_sub(now - self.quiet_since))
+        let needed = silence_needed(self.own, tier?, self.line.as_ref()?, self.seen.claim, self.renewal.as_ref())?;
+        Some(needed.saturating_sub(now - self.quiet_since))
     }
 
     fn is_due(&self, now: Instant, tier: Option<u8>) -> bool {
@@ -287,7 +317,7 @@ mod tests {
             ((other, 5, 0), 5, Some((4, 0)), None),
             ((other, 0, 0), 5, Some((5, 0)), Some(0)),
             ((other, 0, 10), 6, Some((5, 0)), Some(11_000)),
-            ((own, 5, 10), 5, Some((5, 0)), None),
+            ((own, 5, 10), 5, Some((5, 0)), Some(20_000)),
             ((own, 0, 0), 6, Some((5, 0)), Some(6600)),
             ((own, 5, 0), 5, Some((4, 0)), Some(6600)),
         ] {
@@ -296,7 +326,7 @@ mod tests {
             let renewal =
                 renewal.map(|(term, lease)| Renewal { volume, term, lease: seconds(lease), address: "a".into() });
             assert_eq!(renewal.as_ref().and_then(|renewal| Renewal::decode(&renewal.encode(own))), renewal);
-            let found = silence_needed(own, &line, claim, renewal.as_ref());
+            let found = silence_needed(own, 0, &line, claim, renewal.as_ref());
             assert_eq!(found, needed.map(Duration::from_millis), "{line:?} {claim} {renewal:?}");
         }
     }

@@ -24,6 +24,8 @@ pub enum Finding {
     TwoPrimaries,
     /// A primary has a commit that an acknowledged rewind has undone.
     Revived,
+    /// The role has gone to a site that should not have got it.
+    RoleMoved,
     /// The name of a replaced primary's next log object is free.
     Unfenced,
     /// A site has not done its work in time.

@@ -10,6 +10,7 @@ mod machine;
 mod network;
 mod process;
 mod random_runs;
+mod roles;
 #[path = "../../../tests/common/scheduler.rs"]
 mod scheduler;
 mod schedules;

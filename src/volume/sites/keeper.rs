@@ -1,19 +1,24 @@
 //! The thread of a site. It performs the actions that [`RoleState`] chooses.
 
+use super::reports::ReportedStandby;
 use super::role::{RoleAction, RoleEvent, RoleState};
 use super::site::{SharedSite, SiteHealth, SiteRole};
 use super::standby::Standby;
+use crate::base::bugs::seeded_bug;
 use crate::base::clock;
 use crate::bucket::Bucket;
-use crate::config::options::Options;
+use crate::config::options::{Options, TIER_MAX};
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::format::superblock::Superblock;
 use crate::engine::member::Membership;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::lease::{Renewal, Renewing};
 use crate::engine::remote::log;
+use crate::engine::remote::site_table::Sites;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::place::FamilyPlace;
+use crate::engine::shipping::site_reporter::SiteReporter;
+use crate::engine::shipping::site_watch::SiteFindings;
 use crate::engine::shipping::vacancy::{self, LeaseWatch, USUAL_LEASE, Vacancy};
 use crate::engine::shipping::{Outcome, commit_mode};
 use crate::engine::slot::locks;
@@ -35,6 +40,8 @@ pub(super) struct SiteKeeper {
     state: RoleState,
     standby: Option<Standby>,
     watch: Option<LeaseWatch>,
+    /// It runs for as long as the volume is a standby.
+    reporter: Option<SiteReporter>,
     /// From a promotion until a failover candidate has opened the volume.
     renewing: Option<Renewing>,
 }
@@ -43,7 +50,7 @@ impl SiteKeeper {
     pub fn new(shared: Arc<SharedSite>, bucket: Bucket, options: Options) -> SiteKeeper {
         let calls = Calls(bucket.hedged(USUAL_LEASE));
         let state = RoleState::new(clock::now());
-        SiteKeeper { shared, bucket, calls, options, state, standby: None, watch: None, renewing: None }
+        SiteKeeper { shared, bucket, calls, options, state, standby: None, watch: None, reporter: None, renewing: None }
     }
 
     pub fn run(mut self, mut pause: Duration) {
@@ -51,10 +58,13 @@ impl SiteKeeper {
             let mut state = self.shared.state.lock();
             self.shared.changed.wait_while_for(&mut state, |state| !state.is_stopped, pause);
             if state.is_stopped {
-                return;
+                break;
             }
             drop(state);
             pause = self.turn();
+        }
+        if let Some(reporter) = self.reporter.take() {
+            reporter.stop();
         }
     }
 
@@ -66,10 +76,13 @@ impl SiteKeeper {
         let failure = self.state.failure.clone();
         let pause = if error.is_some() || failure.is_some() { RETRY } else { usual };
         let primary = self.watch.as_ref().and_then(|watch| watch.primary(now));
-        if let Some((standby, watch)) = self.standby.as_ref().zip(self.watch.as_ref()) {
-            let vacant = watch.why_vacant(now).map(|why| format!("{why}, and no site has taken over"));
-            standby.signal.report_no_primary(failure.clone().or(vacant));
-        }
+        let vacant = self.watch.as_ref().and_then(|watch| watch.why_vacant(now));
+        let stuck = self.why_stuck();
+        let mut reports = self.shared.context.reports.lock();
+        reports.no_primary = failure.clone().or(vacant.map(|why| format!("{why}, and no site has taken over")));
+        reports.lease = self.watch.as_ref().filter(|_| primary.is_some()).and_then(LeaseWatch::lease);
+        reports.stuck = stuck;
+        drop(reports);
         let mut state = self.shared.state.lock();
         state.health = SiteHealth { role: self.state.role, standby: None, primary, trouble: error.or(failure) };
         state.standby = self.standby.as_ref().map(|standby| standby.signal.clone());
@@ -87,14 +100,30 @@ impl SiteKeeper {
     }
 
     fn members(&self) -> Vec<Arc<Membership>> {
-        self.shared.members.lock().iter().filter_map(Weak::upgrade).collect()
+        self.shared.context.members.lock().iter().filter_map(Weak::upgrade).collect()
+    }
+
+    /// A candidate that is stuck, as it is without the current key, would not open the volume.
+    fn why_stuck(&self) -> Option<String> {
+        let members = self.members();
+        let mut candidates = members.iter().filter(|member| member.options.tier.is_some());
+        candidates.find_map(|member| member.stuck()).map(|stuck| stuck.to_string())
     }
 
     fn tier(&self) -> Option<u8> {
-        let tier = self.shared.state.lock().tier?;
-        // A candidate that is stuck would not open the volume.
-        let is_stuck = self.members().iter().any(|member| member.options.tier.is_some() && member.stuck().is_some());
-        (!is_stuck).then(|| self.state.tier(tier))
+        let is_stuck = self.why_stuck().is_some();
+        let reports = self.shared.context.reports.lock();
+        if is_stuck || reports.findings.is_duplicate || self.is_held_back(reports.findings.is_paused) {
+            return None;
+        }
+        // A site that is not ready still tries, after all others.
+        let is_blocked = reports.why_blocked().is_some();
+        Some(self.state.tier(reports.tier.map(|tier| if is_blocked { TIER_MAX + 1 } else { tier })?))
+    }
+
+    fn is_held_back(&self, is_paused: bool) -> bool {
+        seeded_bug!(PauseIgnored: return false);
+        is_paused && self.watch.as_ref().is_some_and(LeaseWatch::would_fail_over)
     }
 
     fn act(&mut self) -> Outcome<()> {
@@ -137,6 +166,8 @@ impl SiteKeeper {
         };
         if role != SiteRole::Standby {
             self.watch = None;
+            self.reporter = None;
+            self.shared.context.reports.lock().findings = SiteFindings::default();
         }
         Ok(RoleEvent::Read { role, is_held: locks::holder(&azs).0.is_some() })
     }
@@ -163,6 +194,9 @@ impl SiteKeeper {
     }
 
     fn watch_lease(&mut self) -> Outcome<RoleEvent> {
+        if self.reporter.is_none() {
+            self.reporter = Some(SiteReporter::start(self.calls.clone(), ReportedStandby::of(&self.shared.context))?);
+        }
         let tier = self.tier();
         let watch = match self.watch.take() {
             Some(watch) => watch,
@@ -170,7 +204,11 @@ impl SiteKeeper {
         };
         let watch = self.watch.insert(watch);
         let vacancy = vacancy::poll(watch, &self.calls, tier)?;
-        Ok(RoleEvent::Watched { vacancy, has_primary: watch.is_held_by_other(clock::now()) })
+        let has_primary = watch.is_held_by_other(clock::now());
+        // Only the process that follows reads the table in each turn. A table that cannot be read pauses nothing.
+        let is_paused =
+            vacancy.is_some() && self.standby.is_none() && Sites::list(&self.calls).is_ok_and(|table| table.is_paused);
+        Ok(RoleEvent::Watched { vacancy: vacancy.filter(|_| !self.is_held_back(is_paused)), has_primary })
     }
 
     /// Makes blank directories a standby.
@@ -181,8 +219,8 @@ impl SiteKeeper {
     }
 
     fn follow(&mut self) -> Outcome<RoleEvent> {
-        let SharedSite { at, members, .. } = &*self.shared;
-        self.standby = Some(Standby::start(at.clone(), self.bucket.clone(), &self.options, members.clone())?);
+        let SharedSite { at, context, .. } = &*self.shared;
+        self.standby = Some(Standby::start(at.clone(), self.bucket.clone(), &self.options, context.clone())?);
         Ok(RoleEvent::Following)
     }
 

@@ -4,6 +4,7 @@ pub(super) mod first;
 mod keeper;
 mod promotion;
 mod replaced;
+mod reports;
 mod role;
 pub(crate) mod site;
 pub(crate) mod standby;

@@ -2,7 +2,8 @@
 
 use super::first::is_blank;
 use super::keeper::SiteKeeper;
-use super::standby::{LocalMembers, Signal, StandbyHealth};
+use super::reports::SiteContext;
+use super::standby::{Signal, StandbyHealth};
 use crate::base::locks::{Condvar, Mutex};
 use crate::base::time::NEVER;
 use crate::bucket::Bucket;
@@ -86,7 +87,7 @@ impl SiteHealth {
 #[derive(Debug)]
 pub(super) struct SharedSite {
     pub at: Placement,
-    pub members: LocalMembers,
+    pub context: Arc<SiteContext>,
     pub state: Mutex<SiteState>,
     pub changed: Condvar,
 }
@@ -95,7 +96,6 @@ pub(super) struct SharedSite {
 pub(super) struct SiteState {
     pub health: SiteHealth,
     pub standby: Option<Arc<Signal>>,
-    pub tier: Option<u8>,
     pub is_stopped: bool,
 }
 
@@ -114,7 +114,8 @@ impl Site {
     pub fn start(at: impl Into<Placement>, bucket: Bucket, options: &Options) -> Result<Site, BackupError> {
         let at = at.into();
         let shared =
-            Arc::new(SharedSite { at, members: Arc::default(), state: Mutex::default(), changed: Condvar::new() });
+            Arc::new(SharedSite { at, context: Arc::default(), state: Mutex::default(), changed: Condvar::new() });
+        shared.context.reports.lock().is_site = true;
         let options = Options { tier: None, keeps_acknowledged: true, ..options.clone() };
         let mut keeper = SiteKeeper::new(shared.clone(), bucket, options.clone());
         let begun = Instant::now();
@@ -159,15 +160,20 @@ impl Site {
     /// Sets the site's priority among the standbys, from 0 to 15. Each tier waits one second longer. Without one it never
     /// takes over.
     pub fn set_tier(&self, tier: Option<u8>) {
-        self.shared.state.lock().tier = tier.map(|tier| tier.min(TIER_MAX));
+        self.shared.context.reports.lock().tier = tier.map(|tier| tier.min(TIER_MAX));
     }
 
     /// Replaces the conditions that a part above the engine adds to those of the standby. Those with a cause hold.
     #[doc(hidden)]
     pub fn report(&self, causes: &[(ConditionKind, Option<&String>)]) {
-        if let Some(standby) = &self.shared.state.lock().standby {
-            standby.report(causes.iter().filter_map(|&(kind, cause)| Some(Condition::new(kind, cause?))).collect());
-        }
+        let holding = causes.iter().filter_map(|&(kind, cause)| Some(Condition::new(kind, cause?)));
+        self.shared.context.reports.lock().reported = holding.collect();
+    }
+
+    /// While this is set, no primary offers its role to this site.
+    #[doc(hidden)]
+    pub fn set_rehearsing(&self, is_rehearsing: bool) {
+        self.shared.context.reports.lock().is_rehearsing = is_rehearsing;
     }
 
     /// Reports the current status.
@@ -198,7 +204,7 @@ impl Site {
                 joined => break joined?,
             }
         };
-        let mut members = self.shared.members.lock();
+        let mut members = self.shared.context.members.lock();
         members.retain(|member| member.strong_count() > 0);
         members.push(member.downgrade());
         Ok(member)

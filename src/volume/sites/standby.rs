@@ -1,6 +1,7 @@
 //! The public handle of a volume that follows a bucket, and its thread.
 
 use super::promotion;
+use super::reports::{ReportedStandby, SiteContext};
 use crate::base::backoff::Backoff;
 use crate::base::locks::{Condvar, Mutex};
 use crate::base::lsn::Lsn;
@@ -14,12 +15,12 @@ use crate::engine::control;
 use crate::engine::control::request::Request;
 use crate::engine::disk::control_socket::{self, ControlServer};
 use crate::engine::format::backup_note::BackupNote;
-use crate::engine::member::Membership;
 use crate::engine::remote::calls::Calls;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::followers::{ForkFollowers, claim_family};
 use crate::engine::shipping::forks::place::FamilyPlace;
+use crate::engine::shipping::site_reporter::{SiteReporter, site_name};
 use crate::engine::shipping::standby::{Following, Promotion};
 use crate::engine::shipping::vacancy::Vacancy;
 use crate::engine::slot::side::{backup_files, break_files};
@@ -64,6 +65,8 @@ pub struct Standby {
     options: Options,
     pub(super) signal: Arc<Signal>,
     thread: Option<JoinHandle<Option<Following>>>,
+    /// None if a site reports for it.
+    reporter: Option<SiteReporter>,
 }
 
 /// The status of a standby.
@@ -91,12 +94,9 @@ pub struct StandbyHealth {
     pub conditions: Vec<Condition>,
 }
 
-/// The members in this process, which are told of each state at once.
-pub(super) type LocalMembers = Arc<Mutex<Vec<Weak<Membership>>>>;
-
 #[derive(Debug, Default)]
 pub(super) struct Signal {
-    members: LocalMembers,
+    context: Arc<SiteContext>,
     state: Mutex<SignalState>,
     changed: Condvar,
 }
@@ -107,9 +107,6 @@ struct SignalState {
     health: StandbyHealth,
     facts: Facts,
     cold_stuck: Option<Condition>,
-    no_primary: Option<Condition>,
-    /// Those of a part above the engine.
-    reported: Vec<Condition>,
     list: ConditionList,
     /// The last time at which the standby had everything, or its start.
     level_at: Option<Instant>,
@@ -126,7 +123,7 @@ enum Asker {
 
 impl SignalState {
     /// The conditions that hold now. The thread may hang in a call, so they also depend on the time.
-    fn found(&mut self) -> Vec<Condition> {
+    fn found(&mut self, context: &SiteContext) -> Vec<Condition> {
         self.facts.is_held = !self.health.stopped;
         self.facts.standby_lag.0 = self.level_at.map_or(Duration::ZERO, |at| at.elapsed());
         self.facts
@@ -134,35 +131,26 @@ impl SignalState {
             .into_iter()
             .chain(panics::first())
             .chain(self.cold_stuck.clone())
-            .chain(self.no_primary.clone())
-            .chain(self.reported.clone())
+            .chain(context.reports.lock().conditions())
             .collect()
     }
 
     /// The health now. The events are left to the thread.
-    fn health(&mut self) -> StandbyHealth {
+    fn health(&mut self, context: &SiteContext) -> StandbyHealth {
         let mut list = self.list.clone();
-        list.update(self.found());
+        list.update(self.found(context));
         StandbyHealth { conditions: list.now(), ..self.health.clone() }
     }
 }
 
 impl Signal {
     pub fn health(&self) -> StandbyHealth {
-        self.state.lock().health()
-    }
-
-    pub fn report(&self, conditions: Vec<Condition>) {
-        self.state.lock().reported = conditions;
-    }
-
-    pub fn report_no_primary(&self, cause: Option<String>) {
-        self.state.lock().no_primary = cause.map(|cause| Condition::new(ConditionKind::NoPrimary, cause));
+        self.state.lock().health(&self.context)
     }
 
     fn tell_members(&self, following: &Following) {
         let Some(last) = &following.last else { return };
-        let members: Vec<_> = self.members.lock().iter().filter_map(Weak::upgrade).collect();
+        let members: Vec<_> = self.context.members.lock().iter().filter_map(Weak::upgrade).collect();
         members.iter().for_each(|member| member.reach_applied(following.mirror.shown.number, last.position.state));
     }
 
@@ -171,7 +159,7 @@ impl Signal {
         let mut events = Vec::new();
         self.change(|state| {
             change(state);
-            let found = state.found();
+            let found = state.found(&self.context);
             events = state.list.update(found);
             state.health.conditions = state.list.now();
         });
@@ -204,7 +192,10 @@ impl Volume {
     /// replaced, [`OpenError::ForksAtRisk`] if it might lose named forks, and the errors of a bucket and of
     /// [`Volume::create`].
     pub fn follow(at: impl Into<Placement>, bucket: Bucket, options: &Options) -> Result<Standby, BackupError> {
-        Standby::start(at.into(), bucket, options, LocalMembers::default())
+        let context = Arc::default();
+        let mut standby = Standby::start(at.into(), bucket.clone(), options, Arc::clone(&context))?;
+        standby.reporter = Some(SiteReporter::start(Calls(bucket), ReportedStandby::of(&context))?);
+        Ok(standby)
     }
 
     /// Makes a standby the primary without its bucket, for when the bucket is lost as well. Nothing fences the old writer,
@@ -232,11 +223,20 @@ impl Volume {
 }
 
 impl Standby {
-    pub(super) fn start(at: Placement, bucket: Bucket, options: &Options, members: LocalMembers) -> Outcome<Standby> {
-        let signal = Arc::new(Signal { members, ..Signal::default() });
+    pub(super) fn start(
+        at: Placement,
+        bucket: Bucket,
+        options: &Options,
+        context: Arc<SiteContext>,
+    ) -> Outcome<Standby> {
+        let signal = Arc::new(Signal { context, ..Signal::default() });
         Volume::end_lingering(&at, options);
         let following = Following::start(&at, &Calls(bucket.clone()), options)?;
         signal.change(|state| enter(state, &following, &ForkFollowers::default(), None, None));
+        let mut reports = signal.context.reports.lock();
+        reports.identity = (following.mirror.shown.geometry.volume, site_name(&following.mirror.azs));
+        reports.standby = Arc::downgrade(&signal);
+        drop(reports);
         let (own, own_options) = (signal.clone(), options.clone());
         let thread = panics::spawn("quorate-standby", None, move || {
             panics::caught(|| run(following, &own, &own_options)).unwrap_or_else(|why| {
@@ -245,7 +245,7 @@ impl Standby {
             })
         });
         let thread = thread.map_err(OpenError::no_thread)?;
-        Ok(Standby { at, bucket, options: options.clone(), signal, thread: Some(thread) })
+        Ok(Standby { at, bucket, options: options.clone(), signal, thread: Some(thread), reporter: None })
     }
 
     /// Reports the current status.
@@ -264,6 +264,8 @@ impl Standby {
     }
 
     fn end(&mut self) -> Option<Following> {
+        self.reporter = None;
+        self.signal.context.reports.lock().standby = Weak::new();
         self.signal.change(|state| state.stop = state.stop.or(Some(Asker::Handle)));
         self.thread.take()?.join().ok()?
     }
@@ -457,7 +459,7 @@ fn open_control_socket(following: &Following, signal: &Arc<Signal>) -> Option<Co
             Ok(String::new())
         }
         Request::Status => {
-            let health = signal.state.lock().health();
+            let health = signal.health();
             Ok(ProcessStatus { conditions: health.conditions, caught_up: health.level }.encode())
         }
         _ => Err(Refusal::new(ErrorKind::NotWriter, ONLY)),

@@ -24,8 +24,12 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 
 /// The conditions of a backup that are kept in files. They end with it.
-pub(crate) const KEPT: [ConditionKind; 3] =
-    [ConditionKind::BackupStopped, ConditionKind::DrillFailed, ConditionKind::VerifyFailed];
+pub(crate) const KEPT: [ConditionKind; 4] = [
+    ConditionKind::BackupStopped,
+    ConditionKind::DrillFailed,
+    ConditionKind::VerifyFailed,
+    ConditionKind::SiteNotReady,
+];
 
 /// The conditions of the log that are kept in files. Only the writer records and ends them.
 pub(crate) const OF_DAMAGE: [ConditionKind; 2] = [ConditionKind::NoGoodCopy, ConditionKind::CopiesDiffer];

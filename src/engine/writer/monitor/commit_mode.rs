@@ -48,8 +48,19 @@ struct ModeState {
     first_expiry: Option<Duration>,
     /// A renewal has found a claim that the shipper may not know.
     is_in_doubt: bool,
+    succession: Succession,
     /// The callers that were waiting at the last acknowledgement, and its time.
     last_group: (usize, Duration),
+}
+
+/// The facts by which a primary gives way to another site.
+#[derive(Default)]
+#[cfg_attr(not(feature = "backup"), allow(dead_code, reason = "only a shipper's threads read them"))]
+pub(crate) struct Succession {
+    pub has_slow_link: bool,
+    /// The standby that should take over now.
+    pub relief: Option<uuid::Uuid>,
+    pub offers_at_close: bool,
 }
 
 impl CommitMode {
@@ -217,6 +228,26 @@ impl CommitMode {
         self.change(|state| state.expiry = state.lease.map(|now| begun + lease.min(now)));
         // It watches the end of the lease, for the condition.
         self.core.background.wake();
+    }
+
+    /// Ends the lease for an offer, and returns its term. None while the mode changes, because that term's line may allow
+    /// local commits (F11).
+    #[cfg(feature = "backup")]
+    pub fn end_lease(&self) -> Option<u64> {
+        let mut state = self.state.lock();
+        let is_steady = state.plan.lease.is_some() && state.fulfilled == Some(state.plan.number);
+        let term = state.term.filter(|_| is_steady && !self.core.tickets.is_over())?;
+        seeded_bug!(OfferWithLease: return Some(term));
+        state.expiry = Some(lease_time());
+        drop(state);
+        self.core.progress.moved();
+        self.core.background.wake();
+        Some(term)
+    }
+
+    #[cfg(feature = "backup")]
+    pub fn succession<T>(&self, access: impl FnOnce(&mut Succession) -> T) -> T {
+        access(&mut self.state.lock().succession)
     }
 
     #[cfg(feature = "backup")]

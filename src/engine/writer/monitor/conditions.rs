@@ -116,6 +116,12 @@ impl ConditionWatch {
         }
     }
 
+    /// The conditions of the last check. It reads no disk.
+    #[cfg(feature = "backup")]
+    pub fn last_found(&self) -> Vec<Condition> {
+        self.checks.lock().list.now()
+    }
+
     /// A commit has failed.
     #[cold]
     pub fn commit_failed(&self, error: &WriteError) {

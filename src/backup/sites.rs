@@ -1,0 +1,109 @@
+//! Reads and changes a bucket's table of sites from any machine.
+
+use super::{BackupError, Bucket};
+use crate::engine::remote::calls::Calls;
+use crate::engine::remote::site_table::{self, SiteRecord, Sites};
+use crate::engine::shipping::Outcome;
+use crate::error::{ErrorKind, OpenError};
+use uuid::Uuid;
+
+fn invalid(why: String) -> BackupError {
+    OpenError::of_kind(ErrorKind::Invalid, why).into()
+}
+
+impl Sites {
+    /// Reads the newest reports.
+    ///
+    /// # Errors
+    /// The bucket cannot be read.
+    pub fn read(bucket: &Bucket) -> Result<Sites, BackupError> {
+        Ok(Sites::list(&Calls(bucket.clone()))?)
+    }
+
+    /// The site with this name. Its host, the end of its path or its volume's identity will do, if no other site has the same.
+    ///
+    /// # Errors
+    /// No site matches, or several do.
+    pub fn find(&self, name: &str) -> Result<&SiteRecord, BackupError> {
+        let matches = |record: &&SiteRecord| {
+            let (host, path) = record.name.split_once(':').unwrap_or_default();
+            record.name == name
+                || host == name
+                || std::path::Path::new(path).ends_with(name)
+                || record.volume.to_string() == name
+        };
+        let describe = |record: &SiteRecord| format!("{} ({})", record.name, record.volume);
+        let all = Vec::from_iter(self.records.iter().map(describe)).join(", ");
+        match Vec::from_iter(self.records.iter().filter(matches))[..] {
+            [record] if !name.is_empty() => Ok(record),
+            _ if all.is_empty() => Err(invalid(format!("there is no site {name:?}: none has reported to the bucket"))),
+            _ => Err(invalid(format!("{name:?} does not name exactly one site: choose one of {all}"))),
+        }
+    }
+
+    /// Removes the record of a site that is gone for good, so that the others no longer miss it. A site that is still running
+    /// reports again. Returns its full name.
+    ///
+    /// # Errors
+    /// The errors of [`find`](Sites::find), or the bucket cannot be written.
+    pub fn forget(bucket: &Bucket, name: &str) -> Result<String, BackupError> {
+        change(bucket, |table| {
+            let forgotten = table.find(name)?.clone();
+            table.records.retain(|record| *record != forgotten);
+            // A primary without standbys makes no reports.
+            if table.records.iter().all(|record| record.is_primary && !record.has_left) {
+                table.records.clear();
+            }
+            Ok(forgotten.name)
+        })
+    }
+
+    /// Pauses or resumes automatic failover at all sites. Switchovers and promotions still work.
+    ///
+    /// # Errors
+    /// The bucket has no backup, or cannot be written.
+    pub fn pause(bucket: &Bucket, is_paused: bool) -> Result<(), BackupError> {
+        change(bucket, |table| {
+            table.is_paused = is_paused;
+            Ok(())
+        })
+    }
+
+    /// Tells the standbys that the primary `volume` now ships its log to another bucket, or to none. Its backup to this bucket
+    /// must have ended.
+    #[doc(hidden)]
+    pub fn leave(bucket: &Bucket, volume: Uuid, next: Option<&str>) -> Result<(), BackupError> {
+        change(bucket, |table| {
+            // The primary may not have reported yet.
+            let has_room = (1..site_table::SITES_MAX).contains(&table.records.len());
+            if has_room && table.of(volume).is_none() && !table.records.iter().any(|record| record.is_primary) {
+                table.records.push(SiteRecord {
+                    volume,
+                    name: volume.to_string(),
+                    is_primary: true,
+                    ..SiteRecord::default()
+                });
+            }
+            for record in table.records.iter_mut().filter(|record| record.volume == volume && record.is_primary) {
+                record.has_left = true;
+                record.error =
+                    Some(next.map_or("its backup was turned off".into(), |url| format!("its backup is now {url}")));
+            }
+            Ok(())
+        })
+    }
+}
+
+fn change<T>(bucket: &Bucket, edit: impl Fn(&mut Sites) -> Outcome<T>) -> Outcome<T> {
+    let calls = Calls(bucket.clone());
+    let mut table = Sites::list(&calls)?;
+    for _ in 0..site_table::TRIES {
+        let mut next = table.clone();
+        let result = edit(&mut next)?;
+        if next == table || (Sites { version: table.version + 1, ..next }).store(&calls)? {
+            return Ok(result);
+        }
+        table.refresh(&calls)?;
+    }
+    Err(site_table::overtaken(&calls).into())
+}

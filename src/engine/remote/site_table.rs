@@ -1,0 +1,204 @@
+//! The table in which the sites of a bucket keep their records. Each version is an object of a [`series`], so a change that
+//! was based on an outdated version fails, and is made again. No commit depends on the table.
+
+use crate::base::lsn::Lsn;
+use crate::base::printable::printable;
+use crate::engine::remote::calls::Calls;
+use crate::engine::remote::objects::{self, OBJECT_MAX, framed, numbered, put_numbers, take_numbers, unframed};
+use crate::engine::remote::series::{self, SITE_TABLES};
+use crate::engine::remote::{Remote, log};
+use crate::error::RemoteError;
+use uuid::Uuid;
+
+/// The most sites of one bucket.
+pub const SITES_MAX: usize = 64;
+/// The most characters of a name or a cause.
+const TEXT_MAX: usize = 400;
+/// A change is tried this often while other sites are faster.
+pub const TRIES: usize = 8;
+/// A reader that is more versions behind lists the series.
+const READS_MAX: u64 = 4;
+
+/// The sites that share a bucket, as they last reported there. See [the manual](crate::manual::sites).
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Sites {
+    /// Empty until a standby has followed the bucket.
+    pub records: Vec<SiteRecord>,
+    /// No site takes over or gives way by itself.
+    pub is_paused: bool,
+    /// The number of its object, or 0 if there is none.
+    pub(crate) version: u64,
+}
+
+/// The last report of one of the [`Sites`].
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct SiteRecord {
+    /// The identity of its volume.
+    pub volume: Uuid,
+    /// Its host and its first directory, as `HOST:PATH`.
+    pub name: String,
+    /// It writes the log.
+    pub is_primary: bool,
+    /// The newest state that it has fetched or shipped.
+    pub lsn: Lsn,
+    /// Its failover priority. None if it takes over only on request.
+    pub tier: Option<u8>,
+    /// Why a primary cannot serve, or why a standby could not take over.
+    pub error: Option<String>,
+    /// It is still catching up, or finding out whether it could take over.
+    pub is_starting: bool,
+    /// Another site has seen it miss three reports.
+    pub is_silent: bool,
+    /// It was the primary, and no longer ships its log to this bucket.
+    pub has_left: bool,
+    /// It could not serve as the primary, and no site has served steadily since.
+    pub(crate) has_failed: bool,
+    pub(crate) term: u64,
+    /// The version of the table in which the site last wrote this record.
+    pub(crate) version: u64,
+    /// Drawn by the reporting process. It tells apart two machines with copies of one volume.
+    pub(crate) process: Uuid,
+}
+
+impl SiteRecord {
+    /// Whether it is a standby that would take over by itself now.
+    pub fn is_ready(&self) -> bool {
+        self.why_not_ready().is_none()
+    }
+
+    #[doc(hidden)]
+    pub fn why_not_ready(&self) -> Option<&str> {
+        match &self.error {
+            _ if self.is_primary => Some("it is the primary"),
+            _ if self.is_silent => Some("it has stopped reporting"),
+            Some(error) => Some(error),
+            None if self.is_starting => Some("it is still starting"),
+            None if self.tier.is_none() => Some("it takes over only by a promotion"),
+            None => None,
+        }
+    }
+
+    fn encode(&self, out: &mut Vec<u8>) {
+        let flags = [self.is_primary, self.is_starting, self.is_silent, self.has_left, self.has_failed];
+        let flags = flags.into_iter().rev().fold(0, |bits, flag| bits << 1 | u64::from(flag));
+        out.extend([self.volume, self.process].map(Uuid::into_bytes).concat());
+        put_numbers(
+            out,
+            &[self.version, self.term, self.lsn.0, self.tier.map_or(0, |tier| u64::from(tier) + 1), flags],
+        );
+        for text in [&self.name, self.error.as_deref().unwrap_or_default()] {
+            let text = String::from_iter(text.chars().take(TEXT_MAX));
+            put_numbers(out, &[text.len() as u64]);
+            out.extend(text.bytes());
+        }
+    }
+
+    fn decode(rest: &mut &[u8]) -> Option<SiteRecord> {
+        let volume = objects::uuid(rest)?;
+        let process = objects::uuid(rest)?;
+        let [version, term, lsn, tier, flags] = take_numbers(rest)?;
+        let [is_primary, is_starting, is_silent, has_left, has_failed] =
+            std::array::from_fn(|bit| flags >> bit & 1 == 1);
+        let mut text = || {
+            let [len] = take_numbers(rest)?;
+            str::from_utf8(rest.split_off(..len.try_into().ok()?)?).ok().map(printable)
+        };
+        let name = text()?;
+        let error = Some(text()?).filter(|error| !error.is_empty());
+        let tier = u8::try_from(tier).ok()?.checked_sub(1);
+        let lsn = Lsn(lsn);
+        Some(SiteRecord {
+            volume,
+            name,
+            is_primary,
+            lsn,
+            tier,
+            error,
+            is_starting,
+            is_silent,
+            has_left,
+            has_failed,
+            term,
+            version,
+            process,
+        })
+    }
+}
+
+impl Sites {
+    const MAGIC: &[u8; 8] = b"QUORSITE";
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        put_numbers(&mut out, &[self.is_paused.into(), self.records.len() as u64]);
+        self.records.iter().for_each(|record| record.encode(&mut out));
+        framed(Sites::MAGIC, &out)
+    }
+
+    pub(crate) fn decode(version: u64, bytes: &[u8]) -> Option<Sites> {
+        let mut rest = unframed(Sites::MAGIC, bytes).ok()?;
+        let [is_paused, count] = take_numbers(&mut rest).filter(|[_, count]| *count <= SITES_MAX as u64)?;
+        let records = (0..count).map(|_| SiteRecord::decode(&mut rest)).collect::<Option<_>>()?;
+        Some(Sites { records, is_paused: is_paused == 1, version })
+    }
+
+    pub(crate) fn of(&self, volume: Uuid) -> Option<&SiteRecord> {
+        self.records.iter().find(|record| record.volume == volume)
+    }
+
+    /// Reads the newest version. If it is damaged, the last good one before it stands in.
+    pub(crate) fn list(calls: &Calls) -> Remote<Sites> {
+        let newest = log::highest(calls, SITE_TABLES)?;
+        for version in (1..=newest).rev().take(TRIES) {
+            if let Some(table) = Sites::decode(newest, &calls.need(&numbered(SITE_TABLES, version), 0..OBJECT_MAX)?) {
+                return Ok(table);
+            }
+        }
+        Ok(Sites { version: newest, ..Sites::default() })
+    }
+
+    /// Reads the later versions, usually with one request.
+    pub(crate) fn refresh(&mut self, calls: &Calls) -> Remote<()> {
+        for version in self.version + 1..=self.version + READS_MAX {
+            let Some(bytes) = calls.read(&numbered(SITE_TABLES, version), 0..OBJECT_MAX)? else { return Ok(()) };
+            *self = Sites::decode(version, &bytes).unwrap_or_else(|| Sites { version, ..self.clone() });
+        }
+        *self = Sites::list(calls)?;
+        Ok(())
+    }
+
+    /// Stores this table, which has the next version. False if another site was faster.
+    pub(crate) fn store(&self, calls: &Calls) -> Remote<bool> {
+        // Nothing may be written to an empty mount point, or behind versions that were deleted.
+        if self.version > 1 {
+            calls.need(&numbered(SITE_TABLES, self.version - 1), 0..1)?;
+        } else if log::highest(calls, objects::LINES)? == 0 {
+            return Err(RemoteError::NoBackup { bucket: calls.name() });
+        }
+        series::add(calls, SITE_TABLES, self.version, &self.encode())
+    }
+}
+
+/// The error after [`TRIES`] changes that other sites have overtaken.
+pub fn overtaken(calls: &Calls) -> RemoteError {
+    calls.unavailable("update", "the table of sites", &std::io::Error::other("other sites keep changing it"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_is_read_as_it_was_written_and_no_part_of_it_is() {
+        let first =
+            SiteRecord { name: "a:/db".into(), is_primary: true, has_failed: true, term: 3, ..SiteRecord::default() };
+        let second =
+            SiteRecord { tier: Some(0), error: Some("voll: ö".into()), is_silent: true, ..SiteRecord::default() };
+        let table = Sites { records: vec![first, second], is_paused: true, version: 9 };
+        let bytes = table.encode();
+        assert_eq!(Sites::decode(9, &bytes), Some(table));
+        assert!((16..bytes.len()).all(|end| Sites::decode(9, &framed(Sites::MAGIC, &bytes[16..end])).is_none()));
+    }
+}

@@ -1,0 +1,234 @@
+//! The thread that keeps a site's record in the bucket, and reads those of the others. [`SiteWatch`] makes its decisions.
+
+use crate::base::clock;
+use crate::base::locks::Mutex;
+use crate::engine::format::backup_note::BackupNote;
+use crate::engine::remote::calls::Calls;
+use crate::engine::remote::site_table::{self, SiteRecord, Sites};
+use crate::engine::remote::{Remote, owner};
+use crate::engine::shipping::site_watch::{SiteFindings, SiteWatch};
+use crate::engine::slot::placement::Azs;
+use crate::engine::slot::side::condition_files;
+use crate::error::{OpenError, RemoteError};
+use crate::health::condition::{Condition, ConditionKind};
+use crate::health::panics;
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use uuid::Uuid;
+
+/// The time between two reads of the table. A primary reads less often if no standby can take over by itself.
+const TURN: Duration = Duration::from_secs(1);
+const ASYNCHRONOUS_TURN: Duration = Duration::from_secs(5);
+/// A process that has not found a new version for this long may have missed all that are kept.
+const LIST_AFTER: Duration = Duration::from_secs(40);
+/// A standby whose link was too slow for the lease in this many turns in a row is not ready.
+const SLOW_TURNS: u32 = 3;
+/// The longest wait for a standby's last report.
+const STOP_MAX: Duration = Duration::from_secs(2);
+
+/// The part of a process that a reporter speaks for.
+pub trait ReportedSite: Send + 'static {
+    /// None while another process or thread reports for the volume.
+    fn record(&mut self) -> Option<SiteRecord>;
+    fn publish(&mut self, findings: SiteFindings);
+    /// The length of the lease: at a standby, only while it sees the primary renew it.
+    fn lease(&self) -> Option<Duration>;
+    fn is_primary(&self) -> bool;
+}
+
+/// Dropping it ends the thread, without waiting for the bucket.
+pub struct SiteReporter {
+    site: Arc<Mutex<Option<Box<dyn ReportedSite>>>>,
+    last_record: Sender<SiteRecord>,
+    ended: Receiver<()>,
+}
+
+impl SiteReporter {
+    pub fn start(calls: Calls, site: impl ReportedSite) -> Result<SiteReporter, OpenError> {
+        let site = Arc::new(Mutex::new(Some(Box::new(site) as Box<dyn ReportedSite>)));
+        let (last_record, orders) = crossbeam_channel::bounded(1);
+        let (running, ended) = crossbeam_channel::bounded(0);
+        let watch = SiteWatch::new(clock::now(), owner::token(&calls)?);
+        let mut thread = ReporterThread {
+            calls,
+            site: site.clone(),
+            watch,
+            table: Sites::default(),
+            current_at: None,
+            slow_turns: 0,
+        };
+        let run = move || {
+            thread.run(&orders);
+            drop(running);
+        };
+        panics::spawn("quorate-sites", None, run).map_err(OpenError::no_thread)?;
+        Ok(SiteReporter { site, last_record, ended })
+    }
+
+    /// Tells the other sites at once that this one has stopped. If that fails, they notice its silence.
+    pub fn stop(self) {
+        let record = self.site.lock().as_mut().and_then(|site| site.record());
+        let Some(record) = record else { return };
+        if self
+            .last_record
+            .send(SiteRecord { error: Some("it was stopped".into()), is_starting: false, ..record })
+            .is_ok()
+        {
+            _ = self.ended.recv_timeout(STOP_MAX);
+        }
+    }
+}
+
+impl std::fmt::Debug for SiteReporter {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SiteReporter").finish_non_exhaustive()
+    }
+}
+
+impl Drop for SiteReporter {
+    fn drop(&mut self) {
+        self.site.lock().take();
+    }
+}
+
+struct ReporterThread {
+    calls: Calls,
+    site: Arc<Mutex<Option<Box<dyn ReportedSite>>>>,
+    watch: SiteWatch,
+    table: Sites,
+    /// The last time at which the table was known to be the newest. None if it must be listed.
+    current_at: Option<Instant>,
+    slow_turns: u32,
+}
+
+impl ReporterThread {
+    fn with_site<T>(&self, call: impl FnOnce(&mut dyn ReportedSite) -> T) -> Option<T> {
+        self.site.lock().as_deref_mut().map(call)
+    }
+
+    fn run(&mut self, orders: &Receiver<SiteRecord>) {
+        // A program that runs only briefly makes no request.
+        if self.with_site(|site| site.is_primary()) == Some(false) {
+            self.turn();
+        }
+        while let Some(is_slow) = self.with_site(|site| site.is_primary() && site.lease().is_none()) {
+            match orders.recv_timeout(if is_slow { ASYNCHRONOUS_TURN } else { TURN }) {
+                Ok(last) => {
+                    self.watch.set_own(clock::now(), last, false);
+                    return drop(self.report());
+                }
+                Err(RecvTimeoutError::Timeout) => self.turn(),
+                Err(RecvTimeoutError::Disconnected) => return,
+            }
+        }
+    }
+
+    fn turn(&mut self) {
+        let Some((Some(mut own), lease)) = self.with_site(|site| (site.record(), site.lease())) else { return };
+        let slow_link = (self.slow_turns >= SLOW_TURNS && own.tier.is_some()).then(|| SLOW_LINK.to_string());
+        own.error = own.error.or(slow_link.clone());
+        self.watch.set_own(clock::now(), own, lease.is_some());
+        let begun = clock::now();
+        let version = self.table.version;
+        let reported = self.report();
+        // A renewal takes three requests, and two renewals must fit into the lease. A version takes up to two.
+        let requests = 1 + 2 * self.table.version.saturating_sub(version).min(4) as u32;
+        if lease.is_none_or(|lease| clock::since(begun) < (lease / 6).max(TURN / 2)) {
+            self.slow_turns = 0;
+        } else if lease.is_some_and(|lease| clock::since(begun) / requests > lease / 6) {
+            self.slow_turns = self.slow_turns.saturating_add(1);
+        }
+        let error = reported.err().map(|e| e.to_string());
+        let mut findings = self.watch.findings(clock::now(), &self.table, error.as_deref());
+        findings.of_own = findings.of_own.or(slow_link);
+        self.with_site(|site| site.publish(findings));
+    }
+
+    fn report(&mut self) -> Remote<()> {
+        for _ in 0..site_table::TRIES {
+            self.read().inspect_err(|_| self.watch.failed())?;
+            let now = clock::now();
+            let Some(next) = self.watch.step(now, &self.table) else { return Ok(()) };
+            match next.store(&self.calls) {
+                Ok(true) => {
+                    self.watch.stored(now, &std::mem::replace(&mut self.table, next));
+                    self.current_at = Some(now);
+                    return Ok(());
+                }
+                Ok(false) => (),
+                Err(RemoteError::Lost { .. }) => self.current_at = None,
+                Err(e) => return Err(e),
+            }
+        }
+        Err(site_table::overtaken(&self.calls))
+    }
+
+    fn read(&mut self) -> Remote<()> {
+        let begun = clock::now();
+        let version = self.table.version;
+        if self.current_at.is_none_or(|at| begun - at > LIST_AFTER) {
+            self.table = Sites::list(&self.calls)?;
+        } else {
+            self.table.refresh(&self.calls)?;
+            // Without sites no version is expected.
+            if self.table.version == version && !self.table.records.is_empty() {
+                return Ok(());
+            }
+        }
+        self.current_at = Some(begun);
+        Ok(())
+    }
+}
+
+pub const SLOW_LINK: &str = "its requests to the bucket take too long for the lease";
+
+/// The name under which the volume in these directories reports.
+pub fn site_name(azs: &Azs) -> String {
+    let first = &azs.paths[0];
+    let common = first.parent().filter(|_| first.ends_with("az-0"));
+    format!("{}:{}", rustix::system::uname().nodename().to_string_lossy(), common.unwrap_or(first).display())
+}
+
+/// The record of a primary whose writer has these conditions. None until the volume owns the backup.
+pub fn primary_record(azs: &Azs, volume: Uuid, note: &BackupNote, conditions: &[Condition]) -> Option<SiteRecord> {
+    use ConditionKind::*;
+    let cause = |kind| conditions.iter().find(|it| it.kind() == Some(kind)).map(|it| it.cause.clone());
+    // Another site would have the same limit.
+    let is_at_limit = cause(LogNearLimit).is_some();
+    let of_space = [OutOfSpace, MountFull].into_iter().filter(|_| !is_at_limit);
+    let error = of_space.chain([ServerDown, NoWriteQuorum, MountStuck, WriterSilent]).find_map(cause);
+    let name = site_name(azs);
+    let record = SiteRecord {
+        volume,
+        name,
+        is_primary: true,
+        lsn: note.shipped,
+        term: note.term,
+        error,
+        ..SiteRecord::default()
+    };
+    (note.term > 0 && !note.is_fenced).then_some(record)
+}
+
+/// Shows a primary's findings to all processes of its volume. It reads no disk while there are none.
+#[derive(Default)]
+pub struct FindingsFile {
+    is_absent: bool,
+}
+
+impl FindingsFile {
+    pub fn set(&mut self, azs: &Azs, cause: Option<String>) {
+        if self.is_absent && cause.is_none() {
+            return;
+        }
+        let kind = ConditionKind::SiteNotReady;
+        let stored = condition_files::read_of(azs, [kind]).pop().map(|stored| stored.cause);
+        let wanted = cause.map(|cause| Condition::new(kind, cause).cause);
+        self.is_absent = stored.is_none() && wanted.is_none();
+        if stored != wanted {
+            // The next turn tries again. Other conditions report disks that take no writes.
+            drop(condition_files::set(azs, kind, wanted));
+        }
+    }
+}

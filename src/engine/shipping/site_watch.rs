@@ -1,0 +1,301 @@
+//! Decides what a site writes to the table of sites, and what it concludes from the other records. It is pure.
+//!
+//! Each site writes its record at each change, and otherwise once in a period. A site that sees another one miss three
+//! periods, by its own clock, marks that record as silent. The mark stays until the site reports again or is forgotten, so no
+//! restart hides it. A primary writes only once a standby has made the table.
+//!
+//! A primary that cannot serve gives way to a ready standby (F15). Its record is first marked as failed, and a failing
+//! primary never gives way to a marked site. So a fault that all sites share moves the role at most once to each of them.
+
+use crate::base::bugs::seeded_bug;
+use crate::engine::remote::site_table::{SITES_MAX, SiteRecord, Sites};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+use uuid::Uuid;
+
+/// The time between two reports. With more than five sites it grows, so that the table changes no more often.
+const PERIOD: Duration = Duration::from_secs(10);
+/// A standby that starts for longer is not ready.
+const START_MAX: Duration = Duration::from_secs(30);
+/// A primary gives way after it could not serve for this long.
+const FAILING_MAX: Duration = Duration::from_secs(5);
+/// The marks of failed sites end once a primary has served for the first time, or has failed for the second.
+const STEADY_AFTER: Duration = Duration::from_secs(60);
+const RETRY_FAILED_AFTER: Duration = Duration::from_secs(3600);
+
+/// The conclusions of one site.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct SiteFindings {
+    /// What is wrong with the other sites.
+    pub of_others: Option<String>,
+    /// Why this site could not take over, beyond what it knew itself.
+    pub of_own: Option<String>,
+    pub is_paused: bool,
+    /// Another machine runs a copy of this volume, so this one must not take over.
+    pub is_duplicate: bool,
+    /// The standby to which this primary should give way.
+    pub relief: Option<Uuid>,
+}
+
+pub struct SiteWatch {
+    process: Uuid,
+    own: SiteRecord,
+    /// The time since which the site is starting, failing or well.
+    state_since: Instant,
+    /// The time at which its log last grew, or at which it last knew a primary in another way.
+    primary_seen: Instant,
+    /// The record as this process last stored it, and that time.
+    stored: Option<(SiteRecord, Instant)>,
+    /// The version of each record, and the time at which it was first read.
+    seen: BTreeMap<Uuid, (u64, Instant)>,
+    last_step: Instant,
+    /// How often in a row another process has replaced this site's record.
+    replacements: u32,
+    duplicate_of: Option<String>,
+}
+
+fn period(table: &Sites) -> Duration {
+    PERIOD * table.records.len().max(5) as u32 / 5
+}
+
+impl SiteWatch {
+    pub fn new(now: Instant, process: Uuid) -> SiteWatch {
+        let (own, stored, seen, replacements, duplicate_of) = Default::default();
+        SiteWatch {
+            process,
+            own,
+            state_since: now,
+            primary_seen: now,
+            stored,
+            seen,
+            last_step: now,
+            replacements,
+            duplicate_of,
+        }
+    }
+
+    /// Takes the site's own state. `knows_primary` means that it sees the primary's lease.
+    pub fn set_own(&mut self, now: Instant, own: SiteRecord, knows_primary: bool) {
+        if (own.is_starting, own.error.is_some()) != (self.own.is_starting, self.own.error.is_some()) {
+            self.state_since = now;
+        }
+        if knows_primary || own.lsn != self.own.lsn {
+            self.primary_seen = now;
+        }
+        self.own = SiteRecord { process: self.process, ..own };
+    }
+
+    /// The bucket has failed. The other sites may not have reached it either, so their silence counts from the next step.
+    pub fn failed(&mut self) {
+        self.seen.clear();
+    }
+
+    /// Takes the newest table. Returns the next version, if this site is to store one.
+    pub fn step(&mut self, now: Instant, table: &Sites) -> Option<Sites> {
+        self.observe(now, table);
+        let mut next = table.clone();
+        next.records.iter_mut().for_each(|record| record.is_silent = self.is_silent(record, table));
+        let own = self.record(now);
+        let is_same = |old: &SiteRecord| *old == SiteRecord { lsn: old.lsn, ..own.clone() };
+        let is_current = self.stored.as_ref().is_some_and(|(old, at)| is_same(old) && now - *at < period(table));
+        let is_alone = own.is_primary && table.records.is_empty();
+        if is_alone || self.duplicate_of.is_some() || is_current && next == *table {
+            return None;
+        }
+        next.version += 1;
+        let lasted = now - self.state_since;
+        if own.is_primary && lasted >= if own.error.is_none() { STEADY_AFTER } else { RETRY_FAILED_AFTER } {
+            next.records.iter_mut().for_each(|record| record.has_failed = false);
+        }
+        insert(&mut next, own);
+        (next.records.len() <= SITES_MAX).then_some(next)
+    }
+
+    /// The table that the last step returned is in the bucket. `now` is the time of that step.
+    pub fn stored(&mut self, now: Instant, before: &Sites) {
+        let was_replaced =
+            self.stored.is_some() && before.of(self.own.volume).is_some_and(|old| old.process != self.process);
+        self.replacements = if was_replaced { self.replacements + 1 } else { 0 };
+        self.stored = Some((self.record(now), now));
+    }
+
+    fn observe(&mut self, now: Instant, table: &Sites) {
+        // This process was paused, and the others may have been as well.
+        if now - std::mem::replace(&mut self.last_step, now) > 2 * PERIOD {
+            self.seen.clear();
+        }
+        self.seen.retain(|volume, (version, _)| table.of(*volume).is_some_and(|record| record.version == *version));
+        for record in &table.records {
+            self.seen.entry(record.volume).or_insert((record.version, now));
+        }
+        // One replacement may be the last write of the process that ran here before.
+        let other = table.of(self.own.volume).filter(|other| other.process != self.process && !other.is_silent);
+        let is_preferred = |other: &&SiteRecord| other.is_primary || other.process < self.process;
+        let other = other.filter(|_| self.replacements > 0 && !self.own.is_primary).filter(is_preferred);
+        seeded_bug!(DuplicateUnnoticed: other = None);
+        if let Some(other) = other {
+            self.duplicate_of = Some(other.name.clone());
+        }
+    }
+
+    fn is_silent(&self, record: &SiteRecord, table: &Sites) -> bool {
+        seeded_bug!(SilenceUnnoticed: return false);
+        record.is_silent
+            || self.seen.get(&record.volume).is_some_and(|(_, since)| self.last_step - *since > 3 * period(table))
+    }
+
+    fn record(&self, now: Instant) -> SiteRecord {
+        SiteRecord { error: self.own.error.clone().or(self.late_start(now)), ..self.own.clone() }
+    }
+
+    fn late_start(&self, now: Instant) -> Option<String> {
+        let is_late = self.own.is_starting && now - self.state_since > START_MAX;
+        is_late.then(|| "the standby is still catching up, or trying to start its server".into())
+    }
+
+    /// `error` is set if the table could not be read, or the site's record could not be stored.
+    pub fn findings(&self, now: Instant, table: &Sites, error: Option<&str>) -> SiteFindings {
+        let others = || table.records.iter().filter(|record| record.volume != self.own.volume);
+        let is_full = table.records.len() >= SITES_MAX && table.of(self.own.volume).is_none();
+        let error = error.or(is_full.then_some("the bucket has too many sites"));
+        let unreported = error.map(|error| format!("this site cannot report to the others: {error}"));
+        let mut faults = Vec::from_iter(others().filter_map(|record| fault_of(record, self.is_silent(record, table))));
+        if table.is_paused {
+            faults.push("automatic failover is paused".into());
+        }
+        let lacks_primary = !others().any(|record| record.is_primary) && now - self.primary_seen > 3 * PERIOD;
+        if self.own.is_primary && !table.records.is_empty() {
+            faults.extend(unreported.clone());
+        } else if !self.own.is_primary && lacks_primary {
+            faults.push("no primary has reported or shipped log recently, so its backup may not be running".into());
+            faults.extend(unreported.clone());
+        }
+        let duplicate = self.duplicate_of.as_ref().map(|name| {
+            format!("this site and {name} are copies of one volume: stop this one, and start it on empty directories")
+        });
+        let is_ready: fn(&SiteRecord) -> bool = SiteRecord::is_ready;
+        seeded_bug!(UnreadySuccessor: is_ready = |_: &SiteRecord| true);
+        let ready = || others().filter(|record| is_ready(record) && !table.is_paused);
+        let is_marked = table.of(self.own.volume).is_some_and(|own| own.has_failed);
+        let must_give_way = is_marked && self.own.error.is_some() && now - self.state_since >= FAILING_MAX;
+        seeded_bug!(FailingPrimaryStays: must_give_way = false);
+        let relief = ready().filter(|record| must_give_way && !record.has_failed).min_by_key(|record| record.tier);
+        SiteFindings {
+            of_others: (!faults.is_empty()).then(|| faults.join("; ")),
+            is_duplicate: duplicate.is_some(),
+            // A standby that only reads needs no right to write.
+            of_own: duplicate.or(unreported.or(self.late_start(now)).filter(|_| self.own.tier.is_some())),
+            is_paused: table.is_paused,
+            relief: relief.map(|record| record.volume),
+        }
+    }
+}
+
+/// The standby that gets the role if the primary `own` stops.
+pub fn successor(table: &Sites, own: Uuid) -> Option<Uuid> {
+    seeded_bug!(StopKeepsLease: return None);
+    let ready = table.records.iter().filter(|record| record.is_ready() && record.volume != own && !table.is_paused);
+    ready.min_by_key(|record| (record.has_failed, record.tier)).map(|record| record.volume)
+}
+
+/// Puts a site's record into the next version of a table.
+fn insert(table: &mut Sites, own: SiteRecord) {
+    let had_failed = table.of(own.volume).is_some_and(|old| old.has_failed);
+    // A standby that reports an error has to find itself ready again, which replaces the mark.
+    let has_failed = if own.error.is_some() && !own.is_starting { own.is_primary } else { had_failed };
+    seeded_bug!(RoleCircles: has_failed = has_failed && own.is_primary);
+    // A site that was made anew in the same place replaces the old one.
+    let is_former = |old: &SiteRecord| old.name == own.name && old.is_silent && !old.is_primary;
+    table.records.retain(|old| old.volume != own.volume && !is_former(old));
+    table.records.push(SiteRecord { version: table.version, has_failed, ..own });
+    table.records.sort_by(|a, b| (&a.name, a.volume).cmp(&(&b.name, b.volume)));
+    let term = table.records.iter().filter(|record| record.is_primary).map(|record| record.term).max();
+    for replaced in table.records.iter_mut().filter(|record| record.is_primary && Some(record.term) < term) {
+        replaced.is_primary = false;
+        replaced.is_starting = true;
+    }
+}
+
+fn fault_of(record: &SiteRecord, is_silent: bool) -> Option<String> {
+    let role = if record.is_primary { "the primary" } else { "the site" };
+    let name = &record.name;
+    match &record.error {
+        Some(error) if record.has_left => Some(format!("{role} {name} has left this bucket: {error}")),
+        _ if is_silent => Some(format!("{role} {name} has stopped reporting")),
+        Some(error) if record.is_primary => Some(format!("{role} {name} cannot serve: {error}")),
+        Some(error) => Some(format!("{role} {name} could not take over: {error}")),
+        None => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Lets sites report once a second. `own` gives the record of each, or none while it is down.
+    fn run(seconds: u64, own: impl Fn(u64, usize) -> Option<SiteRecord>) -> [SiteFindings; 3] {
+        let start = crate::base::clock::now();
+        let mut watches = [0, 1, 2].map(|process| SiteWatch::new(start, Uuid::from_u128(process)));
+        let mut table = Sites::default();
+        for second in 0..=seconds {
+            let now = start + Duration::from_secs(second);
+            for (site, watch) in watches.iter_mut().enumerate() {
+                let Some(own) = own(second, site) else { continue };
+                watch.set_own(now, own, false);
+                if let Some(next) = watch.step(now, &table) {
+                    watch.stored(now, &std::mem::replace(&mut table, next));
+                }
+            }
+        }
+        assert!(table.version <= 6 + seconds * 3 / 10, "{} versions", table.version);
+        watches.map(|watch| watch.findings(start + Duration::from_secs(seconds), &table, None))
+    }
+
+    fn well(site: usize) -> SiteRecord {
+        let volume = Uuid::from_u128(site as u128);
+        SiteRecord {
+            volume,
+            name: site.to_string(),
+            is_primary: site == 0,
+            tier: Some(site as u8),
+            ..SiteRecord::default()
+        }
+    }
+
+    #[test]
+    fn a_site_is_missed_after_three_reports() {
+        // The site that stops, its last second, the second of the check, and the finding of site 1.
+        for (down, last, second, found) in [
+            (2, 99, 99, ""),
+            (2, 5, 29, ""),
+            (2, 5, 33, "the site 2 has stopped"),
+            (0, 5, 33, "the primary 0 has stopped"),
+            (0, 0, 33, "no primary has reported"),
+        ] {
+            let [_, findings, _] = run(second, |second, site| (site != down || second <= last).then(|| well(site)));
+            let text = findings.of_others.unwrap_or_default();
+            assert!(text.starts_with(found) && text.is_empty() == found.is_empty(), "{found}: {text}");
+        }
+    }
+
+    #[test]
+    fn a_failing_primary_chooses_the_ready_site_with_the_lowest_tier() {
+        for (failing, second, relief) in [(0, 9, None), (1, 4, None), (1, 5, Some(1)), (2, 5, Some(2)), (3, 9, None)] {
+            let own = |_, site| Some(SiteRecord { error: (site < failing).then(|| "full".into()), ..well(site) });
+            assert_eq!(run(second, own)[0].relief, relief.map(Uuid::from_u128), "{failing} at {second}");
+        }
+    }
+
+    #[test]
+    fn one_of_two_copies_stays_out_and_a_restart_is_no_copy() {
+        let copies = run(25, |_, site| Some(well(site.min(1))));
+        assert_eq!(copies.map(|findings| findings.is_duplicate), [false, false, true]);
+        let restarted = run(40, |second, site| [true, second <= 10, second >= 9][site].then(|| well(site.min(1))));
+        assert_eq!(restarted.map(|findings| findings.is_duplicate), [false; 3]);
+    }
+
+    crate::base::bugs::noticed! {
+        DuplicateUnnoticed by one_of_two_copies_stays_out_and_a_restart_is_no_copy
+        UnreadySuccessor by a_failing_primary_chooses_the_ready_site_with_the_lowest_tier
+    }
+}

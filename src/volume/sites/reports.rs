@@ -1,0 +1,118 @@
+//! What a standby reports to the other sites, and the conditions that outlast its restarts and failed promotions.
+
+use super::standby::StandbyHealth;
+use crate::base::clock;
+use crate::base::locks::Mutex;
+use crate::engine::member::Membership;
+use crate::engine::remote::site_table::SiteRecord;
+use crate::engine::shipping::site_reporter::ReportedSite;
+use crate::engine::shipping::site_watch::SiteFindings;
+use crate::health::condition::{Condition, ConditionKind};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+use uuid::Uuid;
+
+/// A standby without a site reports once it has been complete for this long. One that only catches up once is no site.
+const REPORT_AFTER: Duration = Duration::from_secs(3);
+
+/// The state that a site shares with each standby that it starts.
+#[derive(Debug, Default)]
+pub(super) struct SiteContext {
+    /// The members in this process, which are told of each state at once.
+    pub members: Mutex<Vec<Weak<Membership>>>,
+    /// No other lock is taken under this one.
+    pub reports: Mutex<SiteReports>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct SiteReports {
+    pub is_site: bool,
+    pub tier: Option<u8>,
+    pub is_rehearsing: bool,
+    /// The conditions of a part above the engine.
+    pub reported: Vec<Condition>,
+    pub no_primary: Option<String>,
+    /// Why no failover candidate of this process would open the volume.
+    pub stuck: Option<String>,
+    /// Set while the primary renews it.
+    pub lease: Option<Duration>,
+    pub findings: SiteFindings,
+    /// The standby that this process runs.
+    pub standby: Weak<super::standby::Signal>,
+    pub identity: (Uuid, String),
+}
+
+impl SiteReports {
+    /// Why the site could not take over, as far as this process knows without the table of sites.
+    pub fn why_blocked(&self) -> Option<String> {
+        let reported = self.reported.iter().find(|it| it.kind() == Some(ConditionKind::FailOverBlocked));
+        reported.map(|condition| condition.cause.clone()).or(self.stuck.clone())
+    }
+
+    pub fn conditions(&self) -> Vec<Condition> {
+        let own = [
+            (ConditionKind::NoPrimary, self.no_primary.as_ref()),
+            (ConditionKind::FailOverBlocked, self.stuck.as_ref().or(self.findings.of_own.as_ref())),
+            (ConditionKind::SiteNotReady, self.findings.of_others.as_ref()),
+        ];
+        let own = own.into_iter().filter_map(|(kind, cause)| Some(Condition::new(kind, cause?)));
+        self.reported.iter().cloned().chain(own).collect()
+    }
+}
+
+pub(super) struct ReportedStandby {
+    context: Arc<SiteContext>,
+    complete_since: Option<Instant>,
+}
+
+impl ReportedStandby {
+    pub fn of(context: &Arc<SiteContext>) -> ReportedStandby {
+        ReportedStandby { context: context.clone(), complete_since: None }
+    }
+}
+
+fn why_unfit(health: &StandbyHealth) -> Option<String> {
+    let is_cause =
+        |it: &&Condition| matches!(it.kind(), Some(ConditionKind::StandbyBehind | ConditionKind::NoWriteQuorum));
+    health.conditions.iter().find(is_cause)?;
+    // The cause of a lag has its length, which would make a new record in each turn.
+    Some(health.trouble.clone().unwrap_or("it is behind the bucket, or has fewer than four copies".into()))
+}
+
+impl ReportedSite for ReportedStandby {
+    fn record(&mut self) -> Option<SiteRecord> {
+        let standby = self.context.reports.lock().standby.upgrade()?;
+        let health = Some(standby.health()).filter(|health| !health.stopped)?;
+        if health.level.is_some() && health.bytes_left == 0 {
+            self.complete_since.get_or_insert_with(clock::now);
+        }
+        let reports = self.context.reports.lock();
+        if !reports.is_site && clock::since(self.complete_since?) < REPORT_AFTER {
+            return None;
+        }
+        let (volume, name) = reports.identity.clone();
+        let error = reports.why_blocked().or_else(|| why_unfit(&health));
+        let is_starting = error.is_none() && (reports.is_rehearsing || health.level.is_none());
+        Some(SiteRecord {
+            volume,
+            name,
+            lsn: health.lsn,
+            tier: reports.tier,
+            error,
+            is_starting,
+            ..SiteRecord::default()
+        })
+    }
+
+    fn publish(&mut self, findings: SiteFindings) {
+        self.context.reports.lock().findings = findings;
+    }
+
+    fn lease(&self) -> Option<Duration> {
+        self.context.reports.lock().lease
+    }
+
+    fn is_primary(&self) -> bool {
+        false
+    }
+}
