@@ -45,6 +45,9 @@ fn seal(object: &mut [u8]) {
 
 /// Gives an object to each decoder. Returns its name if one of them takes it. `claims` counts the claims.
 fn name_of(object: &[u8], claims: &mut u64) -> Option<String> {
+    if let Some(table) = crate::backup::Sites::decode(1, object) {
+        assert!(crate::backup::Sites::decode(1, &table.encode()).is_some());
+    }
     if let Some(renewal) = Renewal::decode(object) {
         assert_eq!(Renewal::decode(&renewal.encode(renewal.volume)), Some(renewal));
     } else if let Ok(claim) = Claim::decode(object) {

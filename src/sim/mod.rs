@@ -60,7 +60,7 @@ mod scenario;
 mod shrink;
 #[cfg(test)]
 mod side_files;
-#[cfg(all(test, feature = "backup", target_env = "gnu", not(quorate_posix)))]
+#[cfg(all(test, feature = "backup", target_env = "gnu"))]
 mod sites;
 mod stage;
 #[cfg(all(test, feature = "backup"))]

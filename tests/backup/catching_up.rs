@@ -63,8 +63,8 @@ fn a_kill_at_any_step_leaves_the_old_backup_or_the_whole_new_one() {
     }
 }
 
-/// The claim and its test, the line, the mark of the term before, and the first piece.
-const FIRST_PIECE: usize = 5;
+/// The claim and its test, the mark of the term before, the line, its start object, and the first piece.
+const FIRST_PIECE: usize = 6;
 
 #[test]
 fn the_old_backup_stays_until_the_right_volume_has_finished_the_new_one() {

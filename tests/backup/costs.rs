@@ -113,7 +113,7 @@ fn the_prune_of_a_day() {
     let (writes, removes) = (count(|r| matches!(r, Request::Create(..))), count(|r| matches!(r, Request::Remove(_))));
     let (reads, lists) = (count(|r| matches!(r, Request::Read(..))), count(|r| matches!(r, Request::List(..))));
     println!("a run that prunes: {writes} writes, {reads} reads, {lists} lists, {removes} deletes");
-    assert_eq!((writes, removes), (4, 2));
+    assert_eq!((writes, removes), (5, 2));
     assert!(all.len() <= 60);
 }
 

@@ -2,7 +2,7 @@
 
 use super::synchronous::{Network, begin_commit};
 use super::*;
-use quorate::backup::{SiteRole, switch_over};
+use quorate::backup::{SiteRole, Sites, switch_over};
 use quorate::{ConditionKind, Member, NotHere};
 
 struct Machine {
@@ -150,4 +150,36 @@ fn a_standby_says_when_nobody_has_taken_over() {
         assert!(standby.wait(PATIENCE, |health| health.role == SiteRole::Primary));
         assert!(!lacks_primary());
     }
+}
+
+fn has_condition(site: &Site, name: &str, kind: ConditionKind) -> bool {
+    Volume::open_read_only(site.dir(name), &site.options()).unwrap().health().condition(kind).is_some()
+}
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn a_stopped_site_is_missed_until_it_is_forgotten() {
+    let site = &Site::new(1);
+    let bucket = site.store.bucket();
+    let _primary = Machine::start(site, "a", HOUR);
+    let standby = Machine::start(site, "b", HOUR);
+    until(|| Sites::read(&bucket).unwrap().find("b").is_ok_and(|record| record.is_ready()));
+    standby.member.leave().unwrap();
+    until(|| has_condition(site, "a", ConditionKind::SiteNotReady));
+    assert_eq!(Sites::forget(&bucket, "nobody").unwrap_err().kind(), quorate::ErrorKind::Invalid);
+    Sites::forget(&bucket, "b").unwrap();
+    until(|| !has_condition(site, "a", ConditionKind::SiteNotReady));
+}
+
+/// The stored bucket is synchronous. Its standby `b` has reported, was promoted, and has replaced one value.
+#[test]
+fn a_stored_bucket_of_format_5_is_taken_over() {
+    let site = Site::new(1);
+    let stored = crate::unmerged::formats::extract("format_5/bucket.tar.gz");
+    let bucket = Bucket::directory(stored.path().join("bucket")).unwrap();
+    assert_eq!(Sites::read(&bucket).unwrap().find("b").unwrap().name, "example:/var/tmp/v5/b");
+    let volume = Volume::follow(site.dir("c"), bucket, &site.options()).unwrap().promote(None).unwrap();
+    assert_eq!(volume.health().synchronous, Some(6 * SECOND));
+    let store = quorate::Store::over(volume).unwrap();
+    assert_eq!(store.get(quorate::Table::<&str, &str>::new("t"), "k").unwrap().unwrap().value(), "second");
 }

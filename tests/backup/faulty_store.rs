@@ -27,6 +27,11 @@ fn read_all(site: &Site) -> Result<(), BackupError> {
     archive.verify(true).map(drop)
 }
 
+/// These objects hold nothing that a restore reads.
+fn is_mark(bytes: &[u8]) -> bool {
+    bytes == b"QUORMARK" || bytes == b"QUORTERM"
+}
+
 #[test]
 fn the_loss_of_any_object_is_named_or_harmless() {
     let site = backed_up();
@@ -34,7 +39,7 @@ fn the_loss_of_any_object_is_named_or_harmless() {
     for (name, bytes) in &all {
         site.store.with_objects(|objects| objects.remove(name));
         match read_all(&site) {
-            Ok(()) => assert_eq!(bytes, b"QUORMARK", "{name}"),
+            Ok(()) => assert!(is_mark(bytes), "{name}"),
             lost => assert!(matches!(remote(lost), RemoteError::Lost { object, .. } if object == *name), "{name}"),
         }
         site.store.with_objects(|objects| objects.clone_from(&all));
@@ -46,7 +51,7 @@ fn the_loss_of_any_object_is_named_or_harmless() {
 fn a_cut_or_damaged_object_is_named() {
     let (site, mut random) = (backed_up(), common::Random::seeded());
     let all = site.store.with_objects(|objects| objects.clone());
-    for (name, bytes) in all.iter().filter(|(name, bytes)| *bytes != b"QUORMARK" && !name.starts_with("claim/")) {
+    for (name, bytes) in all.iter().filter(|(name, bytes)| !is_mark(bytes) && !name.starts_with("claim/")) {
         let flipped = |at: u64| [&bytes[..at as usize], &[!bytes[at as usize]], &bytes[at as usize + 1..]].concat();
         let len = bytes.len() as u64;
         for wrong in [

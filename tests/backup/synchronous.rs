@@ -188,7 +188,7 @@ fn the_mode_changes_beside_a_writer_and_its_backup_and_later_writers_keep_it() {
 }
 
 #[test]
-fn a_commit_costs_one_write_and_two_reads_and_a_request_that_hangs_is_sent_again() {
+fn a_commit_costs_one_write_and_a_request_that_hangs_is_sent_again() {
     let site = Site::new(1);
     let hangs = Arc::<AtomicBool>::default();
     let requests = Arc::<Mutex<Vec<Request>>>::default();
@@ -211,8 +211,9 @@ fn a_commit_costs_one_write_and_two_reads_and_a_request_that_hangs_is_sent_again
     requests.lock().unwrap().clear();
     (0..50).for_each(|number| write(&volume, number));
     let sent = std::mem::take(&mut *requests.lock().unwrap());
-    // A renewal or an end marker may come in between.
-    assert!((150..160).contains(&sent.len()), "{}", sent.len());
+    // A renewal or an end marker may come in between. The reads depend on the time, so the simulation of sites counts them.
+    let writes = sent.iter().filter(|request| matches!(request, Request::Create(..))).count();
+    assert!((50..60).contains(&writes), "{writes}");
 
     set_commit_mode(site.dir("a"), &backup.synchronous(3 * SECOND), &site.options()).unwrap();
     hangs.store(true, Ordering::SeqCst);
@@ -227,6 +228,8 @@ fn two_primaries_do_not_share_a_term_of_an_older_copy_of_the_bucket() {
     let older = site.store.with_objects(|all| all.clone());
     let old = Volume::open(site.dir("a"), &options).unwrap();
     site.store.with_objects(|all| *all = older);
+    // A writer looks for an older copy after each pause of this length, and otherwise once a second.
+    common::let_time_pass(SECOND / 4);
     let _new = Volume::follow(site.dir("b"), site.store.bucket(), &options).unwrap().promote(None).unwrap();
     begin_commit(&old, 1).and_then(|commit| commit.wait()).unwrap_err();
 }

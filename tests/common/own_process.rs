@@ -10,8 +10,13 @@ fn name_of<F: Fn()>(_: &F) -> &'static str {
 
 /// The command that runs only `test`. `program` is this program, or a copy of it.
 pub fn test_command(program: &Path, test: &impl Fn()) -> Command {
+    named_test_command(program, name_of(test))
+}
+
+/// The same for the test with this name.
+pub fn named_test_command(program: &Path, name: &str) -> Command {
     let mut command = Command::new(program);
-    command.args([name_of(test), "--exact", "--nocapture", "--include-ignored"]).stdin(Stdio::null());
+    command.args([name, "--exact", "--nocapture", "--include-ignored"]).stdin(Stdio::null());
     command
 }
 

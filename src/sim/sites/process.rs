@@ -2,10 +2,10 @@
 
 use super::checker::Finding;
 use super::scheduler;
+use crate::own_process::named_test_command;
 use crate::sim::random::Random;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The variable that gives the new process its seed and its variant of the test.
@@ -35,9 +35,9 @@ pub fn simulate(seed: u64, variant: usize, play: fn(u64, usize)) -> Result<u64, 
     }
     let parent = std::env::var_os("QUORATE_TEST_DIR").unwrap_or(env!("CARGO_MANIFEST_DIR").into());
     let directory = tempfile::tempdir_in(parent).unwrap();
-    let mut command = Command::new(std::env::current_exe().unwrap());
-    command.arg(std::thread::current().name().unwrap());
-    command.args(["--exact", "--include-ignored", "--nocapture", "--test-threads=1"]);
+    let mut command = named_test_command(&std::env::current_exe().unwrap(), std::thread::current().name().unwrap());
+    // With more threads the test harness would read the clock.
+    command.arg("--test-threads=1");
     command.env(CASE, format!("{seed} {variant}")).current_dir(directory.path());
     scheduler::fix_addresses(&mut command);
     let output = command.output().unwrap();

@@ -6,13 +6,13 @@ use super::machine::{HOUR, Machine, end_writer, writer_of};
 use super::network::{CLOSING_MARK, Effect, Leg, Network, NetworkFault, Verb};
 use super::process::{record, seeds, simulate};
 use crate::backup::{Site, set_commit_mode, switch_over};
-use crate::engine::remote::lease::RENEWALS;
 use crate::engine::remote::objects::{CLAIMS, LINES, PIECES, STARTS};
+use crate::engine::remote::series::{RENEWALS, SITE_TABLES};
 use crate::engine::slot::placement::Azs;
 use crate::sim::random::Random;
 use crate::sim::{SimulatedStore, StoreFaults, runs};
 use crate::waits::{PATIENCE, holds_within, let_time_pass};
-use crate::{Cold, Options, Volume};
+use crate::{Cold, ConditionKind, Member, Options, Volume};
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
@@ -136,7 +136,7 @@ impl Run {
         let index = primary.as_ref().filter(|_| aims_at_primary).map_or(any, |(index, _)| *index);
         let machine = &mut self.machines[index];
         let name = machine.name;
-        match (random.below(19), primary.filter(|_| self.command.is_none())) {
+        match (random.below(22), primary.filter(|_| self.command.is_none())) {
             (0 | 1, _) => {
                 self.faults.push(machine.network.cut());
                 format!("{name} is cut off")
@@ -146,7 +146,8 @@ impl Run {
                     random.pick(&[Effect::Hold, Effect::Hold, Effect::Fail, Effect::Delay(LEASE / 4)]).unwrap();
                 let leg = random.pick(&[Leg::Request, Leg::Answer]).unwrap();
                 let verb = random.pick(&[Verb::Any, Verb::Any, Verb::Create, Verb::Read]).unwrap();
-                let prefix = random.pick(&["", CLAIMS, LINES, STARTS, CLOSING_MARK, PIECES, RENEWALS]).unwrap();
+                let prefix =
+                    random.pick(&["", CLAIMS, LINES, STARTS, SITE_TABLES, CLOSING_MARK, PIECES, RENEWALS]).unwrap();
                 self.faults.push(machine.network.fault(effect, leg, verb, prefix));
                 format!("{name} gets {effect:?} of {leg:?} for {verb:?} {prefix}")
             }
@@ -154,6 +155,18 @@ impl Run {
                 let prefix = random.pick(&["", CLAIMS]).unwrap();
                 machine.network.cache_misses(Some(prefix));
                 format!("{name} remembers missing names below {prefix:?}")
+            }
+            (19 | 20, Some((_, volume))) => {
+                volume.report(ConditionKind::ServerDown, Some("it hangs".into()));
+                // The next faults meet the offer.
+                self.run_clients(STALL_MAX, random);
+                "the primary's server hangs".into()
+            }
+            (21, Some(_)) => {
+                let mut members = std::mem::take(&mut machine.members);
+                members.sort_by_key(|member| member.writer().is_ok());
+                self.order(move || members.into_iter().try_for_each(Member::leave));
+                format!("{name} stops")
             }
             (7, _) => {
                 self.store.set_faults(StoreFaults { refused: 10, unanswered: 10, late: 10, ..StoreFaults::default() });
@@ -222,6 +235,7 @@ impl Run {
         self.store.set_faults(StoreFaults::default());
         self.faults.drain(..).for_each(|fault| fault.end());
         self.machines.iter().for_each(|machine| machine.network.cache_misses(None));
+        self.machines.iter().filter_map(Machine::last_writer).for_each(|it| it.report(ConditionKind::ServerDown, None));
         self.closed_networks.drain(..).for_each(|network| network.deliver_late());
         for index in 0..self.machines.len() {
             self.wait_until("a start", |run| run.start(index).inspect_err(|e| run.trace(e)).is_ok());
@@ -273,14 +287,14 @@ fn run(seed: u64, rounds: usize) {
 #[test]
 #[ignore = "slow: .ci/tests runs it"]
 fn no_promise_breaks_under_random_faults() {
-    let failed = Vec::from_iter(seeds(runs(32)).filter(|seed| simulate(*seed, 4, run).is_err()));
+    let failed = Vec::from_iter(seeds(runs(100)).filter(|seed| simulate(*seed, 2, run).is_err()));
     assert_eq!(failed, [0; 0]);
 }
 
 #[test]
 #[ignore = "slow: .ci/tests runs it"]
 fn a_seed_gives_the_same_hash_twice() {
-    let hashes = || Vec::from_iter(seeds(runs(8)).map(|seed| simulate(seed, 2, run).unwrap()));
+    let hashes = || Vec::from_iter(seeds(runs(8)).map(|seed| simulate(seed, 1, run).unwrap()));
     let first = hashes();
     println!("{first:x?}");
     assert_eq!(first, hashes());

@@ -48,6 +48,8 @@ struct ModeState {
     first_expiry: Option<Duration>,
     /// A renewal has found a claim that the shipper may not know.
     is_in_doubt: bool,
+    /// The time of the last offer. No renewal that began before it counts.
+    offered: Duration,
     succession: Succession,
     /// The callers that were waiting at the last acknowledgement, and its time.
     last_group: (usize, Duration),
@@ -225,7 +227,11 @@ impl CommitMode {
     /// A renewal for `lease` counts. It began at this [`lease_time`].
     #[cfg(feature = "backup")]
     pub fn renewed(&self, begun: Duration, lease: Duration) {
-        self.change(|state| state.expiry = state.lease.map(|now| begun + lease.min(now)));
+        self.change(|state| {
+            if begun >= state.offered {
+                state.expiry = state.lease.map(|now| begun + lease.min(now));
+            }
+        });
         // It watches the end of the lease, for the condition.
         self.core.background.wake();
     }
@@ -238,7 +244,8 @@ impl CommitMode {
         let is_steady = state.plan.lease.is_some() && state.fulfilled == Some(state.plan.number);
         let term = state.term.filter(|_| is_steady && !self.core.tickets.is_over())?;
         seeded_bug!(OfferWithLease: return Some(term));
-        state.expiry = Some(lease_time());
+        state.offered = lease_time();
+        state.expiry = Some(state.offered);
         drop(state);
         self.core.progress.moved();
         self.core.background.wake();
