@@ -264,6 +264,11 @@ groups:
         for: 1h
         labels: {severity: notice}
         annotations: {summary: "Old objects cannot be deleted, so the bucket keeps growing. Grant delete permission, or occasionally run the backup with credentials that have it."}
+      - alert: QuorateCheckIncomplete
+        expr: quorate_condition{name="check_incomplete"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The check lacks the key or access to the bucket, so it may have missed a problem. Run quorate info for the cause."}
       - alert: QuorateDrillFailed
         expr: quorate_condition{name="drill_failed"} == 1
         for: 0m

@@ -164,6 +164,8 @@ table! {
         "in each such database, run REINDEX on them, then ALTER COLLATION with REFRESH VERSION, or for its default collation ALTER DATABASE with REFRESH COLLATION VERSION";
     SiteNotReady, "site_not_ready", Warning, "another site is silent, cannot serve or could not take over, or failover is paused",
         "check that site, or forget it if it is gone for good; resume failover after maintenance";
+    CheckIncomplete, "check_incomplete", Warning, "the check lacks the key or the bucket, so it may have missed a problem",
+        "give the check the volume's key and access to its bucket";
 }
 
 impl ConditionKind {

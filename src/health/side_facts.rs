@@ -51,6 +51,15 @@ pub fn of_missing_forks(names: &[String]) -> Option<Condition> {
     Some(with_action(ConditionKind::SlotUnavailable, cause, action))
 }
 
+/// The condition of an encrypted volume whose forks cannot be listed without the key.
+pub(crate) fn of_unknown_forks() -> Condition {
+    let cause =
+        "a lost fork would go unnoticed, because the volume has no list of its forks that can be read without the key";
+    let action =
+        "check with the key; to write the list, run `quorate scrub` once with the key, or let a standby catch up";
+    with_action(ConditionKind::CheckIncomplete, cause.into(), action)
+}
+
 /// The condition of a standby that has no files of forks that the backup includes.
 pub(crate) fn of_unfetched_forks(names: &[String]) -> Option<Condition> {
     let subject = match names {

@@ -145,11 +145,12 @@ impl Reader {
         }
     }
 
-    /// The condition of this volume's forks that have no files.
+    /// The condition of this volume's forks that have no files, or of a list of forks that is missing.
     #[doc(hidden)]
     pub fn condition_of_missing_forks(&self) -> Option<Condition> {
         let azs = self.inner.azs()?;
         let forks = side_files::named_forks(azs, self.inner.key_store(), self.inner.past().named_forks().collect());
+        let Some(forks) = forks else { return Some(side_facts::of_unknown_forks()) };
         let is_standby = !forks.is_empty() && self.health_of_log().upstream.is_some_and(|upstream| upstream.follows);
         let names = side_files::missing_forks(azs, forks, is_standby);
         let describe = if is_standby { side_facts::of_unfetched_forks } else { side_facts::of_missing_forks };

@@ -22,7 +22,7 @@ use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::OpenError;
 use crate::health::condition::in_order;
 use crate::health::facts::STANDBY_LAG_MAX;
-use crate::health::side_facts::SideFacts;
+use crate::health::side_facts::{SideFacts, of_unknown_forks};
 use crate::health::{Away, Health};
 #[cfg(feature = "cli")]
 use crate::volume::reader::Reader;
@@ -118,19 +118,18 @@ pub(super) fn fill_live_slots(volume: &OpenVolume) {
     let live = volume.writer.replicator().quorum().live();
     // After a failure a condition reports the settings that are lacking, and a scrub or the next open tries again.
     drop(new_disks::fill(&azs.slots(), live, live, volume.writer.geometry.volume, azs.file_mode));
-    let has_forks = volume.writer.timeline.retention().named_forks().next().is_some();
-    if has_forks || volume.writer.key_store().list().is_some() {
-        volume.copy_fork_list();
-    }
+    volume.copy_fork_list_if_needed();
 }
 
-/// The named forks of a volume. `pinned` are those in its manifest, which shows none without the key.
-pub(super) fn named_forks(azs: &Azs, key_store: &KeyStore, pinned: Vec<(Uuid, String)>) -> Vec<(Uuid, String)> {
-    if key_store.is_locked() { Vec::from_iter(fork_list_files::read(azs)) } else { pinned }
+/// The named forks of a volume, if they are known. `pinned` are those in its manifest, which shows none without the key.
+pub(super) fn named_forks(azs: &Azs, key_store: &KeyStore, pinned: Vec<(Uuid, String)>) -> Option<Vec<(Uuid, String)>> {
+    if key_store.is_locked() { fork_list_files::read(azs).map(Vec::from_iter) } else { Some(pinned) }
 }
 
 /// Adds the conditions of the settings and the named forks.
-pub(super) fn add_conditions(health: &mut Health, azs: &Azs, mut forks: Vec<(Uuid, String)>) {
+pub(super) fn add_conditions(health: &mut Health, azs: &Azs, forks: Option<Vec<(Uuid, String)>>) {
+    health.conditions.extend(forks.is_none().then(of_unknown_forks));
+    let mut forks = forks.unwrap_or_default();
     let file = SettingsFile { volume: Some(health.volume) };
     let own = own_slots(health);
     // The sizes of these directories have just been read in this thread.

@@ -21,7 +21,18 @@ fn failure(stored: &Stored, args: &[&str]) -> String {
 fn stored_forks_open_with_a_key_that_only_their_root_has() {
     let stored = Stored::extract(&vectors().join("fork_keys/format_4.tar.gz"));
     check_forks(&stored, "spare");
-    stored.ok(&["info", "db", "--check"]);
+    stored.ok(&["info", "db", "--check", "--key", "spare"]);
+}
+
+#[test]
+fn a_stored_volume_with_a_lost_fork_is_never_ok_without_the_key() {
+    let stored = Stored::extract(&vectors().join("fork_keys/format_4.tar.gz"));
+    (0..3).for_each(|az| std::fs::remove_dir_all(stored.0.path().join(format!("db/az-{az}/forks"))).unwrap());
+    for cause in ["no list of its forks", "have no files"] {
+        assert!(failure(&stored, &["info", "db", "--check"]).contains(cause));
+        assert!(failure(&stored, &["verify", "db"]).contains(cause));
+        stored.ok(&["put", "db", "notes", "more", "1", "--key", "spare"]);
+    }
 }
 
 #[test]
@@ -29,7 +40,10 @@ fn forks_of_release_0_3_0_get_all_keys_and_no_change_locks_them_out() {
     let stored = Stored::extract(&vectors().join("fork_keys/0.3.0.tar.gz"));
     check_forks(&stored, "daily");
     let check = failure(&stored, &["info", "db", "--check", "--json"]);
-    assert!(check.contains("fork outer/inner: the fork opens only with") && !check.contains("fork both"), "{check}");
+    assert!(
+        check.contains("fork outer/inner: the fork opens only with") && !check.contains("fork both: the fork"),
+        "{check}"
+    );
     stored.ok(&["key", "new", "next"]);
     let refusal = failure(&stored, &["key", "set", "db", "next", "--key", "spare"]);
     assert!(refusal.contains("not changed, because the fork outer"), "{refusal}");

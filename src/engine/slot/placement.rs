@@ -8,7 +8,7 @@ use crate::engine::disk::block_size::StorageStack;
 use crate::engine::disk::file_system;
 use crate::engine::disk::owner::{self, Owner};
 use crate::engine::disk::short_timeout::AnswerDeadline;
-use crate::engine::format::file_name::{FileName, is_litter};
+use crate::engine::format::file_name::{FileName, HAS_FORK, is_litter};
 use crate::engine::format::superblock;
 use crate::engine::format::superblock::ColdSetting;
 use crate::engine::slot::left_over;
@@ -379,13 +379,13 @@ fn must_be_empty(path: &Path, left_over: &[PathBuf]) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Whether a creation that was cut short left this behind: directories of AZs and slots without a slot's file, or a
-/// lock file. A lock file that is still held does no harm here, because taking the lock fails then.
+/// Whether a creation that was cut short left this behind: directories of AZs and slots without a slot's file, a list
+/// of forks, or a lock file. A lock file that is still held does no harm here, because taking the lock fails then.
 fn is_left_over(entry: &fs::DirEntry, left_over: &[PathBuf]) -> bool {
     let (name, kind) = (entry.file_name(), entry.file_type());
     let named = |with: &str| name.to_str().is_some_and(|name| name.starts_with(with));
     match kind {
-        Ok(kind) if kind.is_file() || kind.is_socket() => named("lock-"),
+        Ok(kind) if kind.is_file() || kind.is_socket() => named("lock-") || named(HAS_FORK),
         Ok(_) if std::path::absolute(entry.path()).is_ok_and(|dir| left_over.contains(&dir)) => true,
         Ok(kind) if kind.is_dir() && (named("az-") || named("slot-")) => {
             let is_harmless = |inner: fs::DirEntry| is_litter(inner.file_name()) || is_left_over(&inner, left_over);

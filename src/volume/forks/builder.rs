@@ -70,6 +70,7 @@ impl NewFork for ForkBuilder<'_> {
     fn build(&mut self, azs: &[PathBuf; 3]) -> Result<Uuid, ForkError> {
         let created = OpenVolume::create_fork(&Placement::from(azs.clone()), &self.options, self.no_backup);
         let fork = self.check_keys(created)?;
+        fork.copy_fork_list_if_needed();
         fork.close(self.options.stall_max)?;
         let id = fork.writer.geometry.volume;
         if self.is_reset {

@@ -143,7 +143,10 @@ fn give_key_of_root(fork: &Placement, options: &Options) -> Result<(), ForkError
     let root = reader.inner.view().reads().root_keyring().ok_or(OpenError::Key(KeyError::NotSealed))?;
     // A writer refuses the request if its keys have changed since the reader's open. So it cannot undo a later change.
     let given = Parent::Reader(&reader, options).with_writer(|writer| match writer {
-        AnyWriter::Here(volume) => Ok(volume.handle.writer.keys.take_key_of_root()?),
+        AnyWriter::Here(volume) => {
+            volume.handle.copy_fork_list();
+            Ok(volume.handle.writer.keys.take_key_of_root()?)
+        }
         AnyWriter::Elsewhere { writer, .. } => {
             Ok(writer.set_keyring(&root.of_fork(reader.inner.geometry().log, options.keys.as_ref()), true)?)
         }
@@ -209,6 +212,7 @@ impl Volume {
             keys.ids()?;
             forks.prepare_rekey(writer.key_store().user_keys_and(keys))?;
         }
+        self.handle.copy_fork_list();
         writer.keys.rekey(keys)?;
         Ok(self.named_forks().map_or(Ok(()), |forks| forks.finish_rekey(keys))?)
     }

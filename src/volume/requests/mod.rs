@@ -150,6 +150,7 @@ fn rekey(volume: &Volume, message: &[u8], walks_family: bool) -> Result<(), Refu
         return Err(Refusal::new(ErrorKind::Invalid, why));
     }
     let ring = Keyring::from_message(writer.geometry.log, message, writer.key_store().ring().as_deref());
+    volume.handle.copy_fork_list();
     Ok(writer.keys.rekey_to(&ring.ok_or_else(|| Refusal::new(ErrorKind::Invalid, WRONG))?)?)
 }
 

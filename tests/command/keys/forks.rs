@@ -84,3 +84,38 @@ fn a_killed_key_set_locks_no_fork_out_and_can_be_repeated() {
         old = new;
     }
 }
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn each_new_encrypted_volume_lists_its_forks_without_the_key() {
+    let dir = common::dir();
+    let at = |name: &str| text(&dir.path().join(name)).to_string();
+    let db = &family(dir.path());
+    let key = &new_key(dir.path(), 1);
+    let url = &format!("file://{}", at("bucket"));
+    ok(&["key", "set", db, key]);
+    ok(&["fork", db, "new", "--key", key]);
+    ok(&["fork", db, "new", "--reset", "--key", key]);
+    // A clone that was killed leaves its list behind.
+    std::fs::create_dir_all(at("clone/az-0")).unwrap();
+    std::fs::write(at("clone/az-0/has-fork-list"), "").unwrap();
+    ok(&["clone", db, &at("clone"), "--key", key]);
+    ok(&["backup", "run", db, url, "--once", "--key", key]);
+    ok(&["restore", url, &at("restored"), "--wait", "--key", key]);
+    ok(&["follow", &at("standby"), "--from", url, "--once"]);
+    ok(&["create", &at("closed")]);
+    ok(&["key", "set", &at("closed"), key]);
+    ok(&["create", &at("open")]);
+    let _store = Store::open(at("open"), &Options::default()).unwrap();
+    ok(&["key", "set", &at("open"), key]);
+    ok(&["create", &at("repaired"), "--key", key]);
+    for az in ["repaired/az-0", "repaired/az-1", "repaired/az-2"] {
+        std::fs::remove_dir_all(at(az)).unwrap();
+        std::fs::create_dir(at(az)).unwrap();
+        ok(&["repair", &at("repaired")]);
+    }
+    for name in ["db", "clone", "restored", "standby", "closed", "open", "repaired"] {
+        let check = run(&["info", &at(name), "--check"]);
+        assert!(check.code < 2 && !check.out.contains("[check_incomplete"), "{name}: {}", check.out);
+    }
+}

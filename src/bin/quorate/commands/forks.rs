@@ -175,7 +175,8 @@ pub fn info_line(reader: &Reader) -> Option<String> {
     parts.into_iter().flatten().reduce(|all, part| format!("{all}; {part}"))
 }
 
-/// Fails if the volume at `path` holds the state of a fork whose files are gone. `reader` is a reader of that volume.
+/// Fails if the volume at `path` holds the state of a fork whose files are gone, or if that cannot be checked.
+/// `reader` is a reader of that volume.
 pub fn check_none_missing(ctx: &Context, path: &VolumePath, reader: &Reader) -> Result<(), CliError> {
     if reader.condition_of_missing_forks().is_none() {
         return Ok(());

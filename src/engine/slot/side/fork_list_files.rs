@@ -2,6 +2,8 @@
 //!
 //! The list itself is in the manifest, which may be encrypted. This copy lets a check without the key find a fork whose files
 //! are gone. Nothing is deleted or kept because of it.
+//!
+//! Releases up to 0.4.0 wrote no copy, so the file `has-fork-list` tells an empty list from a missing one.
 
 use super::dir::{Access, SideDir, WriteMode};
 use super::{SideCopy, SideFile};
@@ -13,6 +15,9 @@ use std::collections::BTreeSet;
 use std::io;
 use uuid::Uuid;
 use uuid::fmt::Hyphenated;
+
+/// It is written after the entries.
+const MARKER: &str = "has-fork-list";
 
 type ForkSet = BTreeSet<(Uuid, String)>;
 
@@ -27,8 +32,10 @@ fn parse(file: &str) -> Option<(Uuid, String)> {
     Some((id.parse().ok()?, name.strip_prefix(HAS_FORK)?.strip_suffix('-')?.into()))
 }
 
-fn list(dir: &dyn SideDir) -> io::Result<ForkSet> {
-    Ok(dir.names()?.iter().filter_map(|file| parse(file)).collect())
+/// The entries, and whether the marker is there.
+fn list(dir: &dyn SideDir) -> io::Result<(ForkSet, bool)> {
+    let files = dir.names()?;
+    Ok((files.iter().filter_map(|file| parse(file)).collect(), files.iter().any(|file| file == MARKER)))
 }
 
 impl SideFile for ForkListFiles {
@@ -36,31 +43,33 @@ impl SideFile for ForkListFiles {
 
     fn load(&self, dir: &dyn SideDir) -> SideCopy<ForkSet> {
         match list(dir) {
-            Ok(forks) if !forks.is_empty() => SideCopy::Good(forks),
+            Ok((forks, true)) => SideCopy::Good(forks),
             Ok(_) if dir.has_slots() => SideCopy::Absent,
             _ => SideCopy::Away,
         }
     }
 
     fn store(&self, dir: &dyn SideDir, forks: &ForkSet) -> io::Result<()> {
-        let old = list(dir)?;
+        let (old, has_marker) = list(dir)?;
         let file = |(id, name): &(Uuid, String)| format!("{HAS_FORK}{name}-{id}");
         old.difference(forks).try_for_each(|fork| dir.remove(&file(fork)))?;
         let access = Access::Mode(self.mode);
-        forks.difference(&old).try_for_each(|fork| dir.write(&file(fork), &[], access, WriteMode::InPlace))
+        forks.difference(&old).try_for_each(|fork| dir.write(&file(fork), &[], access, WriteMode::InPlace))?;
+        if has_marker { Ok(()) } else { dir.write(MARKER, &[], access, WriteMode::InPlace) }
     }
 
     /// An AZ that was away may still list a fork that was removed.
     fn choose(&self, copies: &[SideCopy<ForkSet>]) -> Option<ForkSet> {
-        let answers = copies.iter().filter(|copy| !copy.is_away()).count();
+        let lists = copies.iter().filter_map(SideCopy::good).count();
         let listed = || copies.iter().filter_map(SideCopy::good).flatten();
-        let in_half = listed().filter(|fork| 2 * listed().filter(|other| other == fork).count() >= answers);
-        Some(in_half.cloned().collect()).filter(|forks: &ForkSet| !forks.is_empty())
+        let in_half = listed().filter(|fork| 2 * listed().filter(|other| other == fork).count() >= lists);
+        (lists > 0).then(|| in_half.cloned().collect())
     }
 }
 
-pub(crate) fn read(azs: &Azs) -> ForkSet {
-    with_short_timeout(|| ForkListFiles { mode: azs.file_mode }.read(&azs.side_dirs())).unwrap_or_default()
+/// None if the list was never written.
+pub(crate) fn read(azs: &Azs) -> Option<ForkSet> {
+    with_short_timeout(|| ForkListFiles { mode: azs.file_mode }.read(&azs.side_dirs()))
 }
 
 /// Replaces the list. It writes nothing to an AZ that has the same one.

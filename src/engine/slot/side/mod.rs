@@ -7,7 +7,8 @@
 //! |---|---|---|---|
 //! | settings | each slot | four | has the highest version |
 //! | backup note | each AZ | two | is the newest |
-//! | fence, conditions, named forks | each AZ | two | is in half of the AZs that answer |
+//! | fence, conditions | each AZ | two | is in half of the AZs that answer |
+//! | named forks | each AZ | two | is in half of the lists |
 //! | breaks | each AZ | two | has the highest number of its kind |
 //! | forks left out | each AZ | two | is any |
 //! | secrets | the directories that the user names | one | is the first |

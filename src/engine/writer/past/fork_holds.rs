@@ -174,6 +174,14 @@ impl OpenVolume {
         drop(fork_list_files::write(azs, forks));
     }
 
+    /// The same, except for a volume that has neither a key nor forks.
+    pub fn copy_fork_list_if_needed(&self) {
+        let has_forks = self.writer.timeline.retention().named_forks().next().is_some();
+        if has_forks || self.writer.key_store().list().is_some() {
+            self.copy_fork_list();
+        }
+    }
+
     /// Releases the states of scratch forks that have ended, within `most`.
     pub fn release_ended_forks(&self, most: Duration) -> Result<(), HistoryError> {
         let w = &*self.writer;

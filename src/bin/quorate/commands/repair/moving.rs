@@ -84,7 +84,9 @@ fn check(old: &Path, directory: &Path) -> Result<PathBuf, CliError> {
     for entry in fs::read_dir(&real).map_err(at_path(&real))? {
         let name = entry.map_err(at_path(&real))?.file_name();
         let is_of_volume = name.to_str().is_some_and(|name| {
-            ["slot-", "lock-", "condition-", "break-"].iter().any(|start| name.starts_with(start))
+            ["slot-", "lock-", "condition-", "break-", "has-fork-", "left-out-"]
+                .iter()
+                .any(|start| name.starts_with(start))
                 || [PASSWORD, TOKEN_KEY, TLS_KEYS].contains(&name.trim_end_matches(".new"))
         });
         if !["backup", "fenced", "forks"].iter().any(|known| name == *known) && !is_of_volume && !is_litter(&name) {
