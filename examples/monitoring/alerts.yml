@@ -269,6 +269,11 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "The check lacks the key or access to the bucket, so it may have missed a problem. Run quorate info for the cause."}
+      - alert: QuorateBackupGap
+        expr: quorate_condition{name="backup_gap"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Log was freed before it was shipped, so some past states cannot be restored. Keep the backup running, or raise its --hold."}
       - alert: QuorateDrillFailed
         expr: quorate_condition{name="drill_failed"} == 1
         for: 0m

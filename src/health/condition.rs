@@ -166,6 +166,8 @@ table! {
         "check that site, or forget it if it is gone for good; resume failover after maintenance";
     CheckIncomplete, "check_incomplete", Warning, "the check lacks the key or the bucket, so it may have missed a problem",
         "give the check the volume's key and access to its bucket";
+    BackupGap, "backup_gap", Warning, "log was freed before it was shipped, so some past states cannot be restored",
+        "keep the backup running, or raise its `--hold`; this clears when those states expire, or after `quorate backup run --anew`";
 }
 
 impl ConditionKind {

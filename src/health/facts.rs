@@ -275,7 +275,7 @@ impl Facts {
                 let why = trouble.clone().unwrap_or_else(|| format!("{bucket} is not responding in time"));
                 holds(ConditionKind::BucketAway, self.bucket_wait, format!("nothing can be committed: {why}"));
             }
-            Some(BackupHealth { bucket, lag, rpo, shipped, trouble, not_deleted, .. }) => {
+            Some(BackupHealth { bucket, lag, rpo, shipped, trouble, not_deleted, gap_below, .. }) => {
                 if lag > rpo {
                     let state = if shipped.is_none() { "has not finished its first upload" } else { "is late" };
                     let cause = format!(
@@ -291,6 +291,10 @@ impl Facts {
                 }
                 if let Some(why) = trouble {
                     holds(ConditionKind::BackupFailing, Duration::ZERO, format!("the backup has failed: {why}"));
+                }
+                if let Some(lsn) = gap_below {
+                    let cause = format!("the backup has a gap: some states below LSN {lsn} cannot be restored");
+                    holds(ConditionKind::BackupGap, Duration::ZERO, cause);
                 }
                 if let Some(why) = not_deleted {
                     holds(

@@ -147,8 +147,9 @@ impl Reader {
     /// If no writer or backup is running, a bucket in a directory is checked for a promoted standby, for up to three seconds.
     pub fn health(&self) -> Health {
         let mut health = self.own_health();
+        // A failure shows as `is_role_unknown`.
         #[cfg(feature = "backup")]
-        self.add_replacement(&mut health);
+        drop(self.add_replacement(&mut health, false));
         self.add_relatives(&mut health);
         health
     }

@@ -151,7 +151,7 @@ fn a_standby_that_is_blind_stopped_or_dead_is_seen() {
     ok(&["backup", "run", &at("a"), url, "--once"]);
     let (standby, _) = super::start(&["follow", far, "--from", url]);
     becomes_well(far);
-    until(|| run(&["info", far, "--check"]).out.ends_with("check its primary separately\n"));
+    until(|| run(&["info", far, "--check"]).out == "OK: six complete copies\n");
     until(|| ok(&["metrics", far]).contains("\nquorate_standby_caught_up_timestamp_seconds 1"));
     fs::rename(at("bucket"), at("away")).unwrap();
     shows(far, "standby_failing");
@@ -184,9 +184,27 @@ fn a_closed_primary_that_was_replaced_is_seen_if_its_bucket_can_be_read() {
         shows(old, "volume_fenced");
         assert!(!names(new).contains(&"volume_fenced".into()));
         fs::rename(at("bucket"), at("away")).unwrap();
-        assert!(ok(&["info", old, "--check"]).contains("not checked for a promoted standby"));
+        shows(old, "check_incomplete");
         fs::rename(at("away"), at("bucket")).unwrap();
     }
+}
+
+#[test]
+fn only_the_command_asks_a_remote_bucket_for_a_promoted_standby() {
+    let (_dir, at) = site();
+    let url = &format!("ssh://127.0.0.1{}", at("bucket"));
+    let script = format!("#!/bin/sh\nexec '{}' backup serve 'file://{}'", env!("CARGO_BIN_EXE_quorate"), at("bucket"));
+    assert!(common::run("sh", &["-c", "printf %s \"$0\" >\"$1\"; chmod +x \"$1\"", &script, &at("ssh")]));
+    let through = |ssh, args: &[&str]| super::ran(super::command(args).env("QUORATE_SSH", at(ssh)).output().unwrap());
+    let check = |ssh| through(ssh, &["info", &at("a"), "--check"]).out;
+    assert_eq!(through("ssh", &["backup", "run", &at("a"), url, "--once", "--plain"]).code, 0);
+    assert_eq!(check("ssh"), "OK: six complete copies\n");
+    assert!(check("missing").contains("[check_incomplete"));
+    ok(&["follow", &at("far"), "--from", &format!("file://{}", at("bucket")), "--once"]);
+    ok(&["promote", &at("far")]);
+    assert!(check("ssh").contains("[volume_fenced"));
+    let health = quorate::Volume::open_read_only(at("a"), &quorate::Options::default()).unwrap().health();
+    assert!(health.conditions.is_empty() && health.backup.unwrap().is_role_unknown);
 }
 
 #[test]
@@ -203,7 +221,7 @@ fn a_fork_of_a_replaced_primary_fails_the_check() {
     assert!(check(a).contains("[volume_fenced"), "{}", check(a));
     assert!(!check(far).contains("[volume_fenced"), "{}", check(far));
     fs::rename(at("bucket"), at("away")).unwrap();
-    assert!(check(a).contains("not checked for a promoted standby"), "{}", check(a));
+    assert!(check(a).contains("[check_incomplete"), "{}", check(a));
 }
 
 #[test]
@@ -216,7 +234,7 @@ fn a_gap_in_the_backup_is_shown_until_it_expires_or_the_backup_starts_over() {
         let has_gap_after_backup = |flags: &[&str]| {
             ok(&["put", a, "t", "k", "2"]);
             ok(&[&["backup", "run", a, url, "--once", "--hold", "1MiB"], flags].concat());
-            let has_gap = ok(&["info", a, "--check"]).contains("the backup has a gap");
+            let has_gap = names(a).contains(&"backup_gap".into());
             assert_eq!(has_gap, ok(&["backup", "status", a]).contains("\ngap "));
             has_gap
         };
@@ -440,7 +458,7 @@ fn a_wrong_or_missing_key_is_not_blamed_on_a_disk() {
     }
     ok(&["create", v, "--key", right]);
     assert_eq!(ok(&["info", v, "--check", "--key", right]), "OK: six complete copies\n");
-    assert!(ok(&["info", v, "--check"]).contains("cannot be checked without the key"));
+    assert_eq!(ok(&["info", v, "--check"]), "OK: six complete copies\n");
     for form in ["--check", "--json"] {
         let out = run(&["info", v, form, "--key", wrong]).out;
         assert!(out.contains("check `--key`") && !out.contains("mounted"), "{out}");

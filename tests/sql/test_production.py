@@ -93,7 +93,7 @@ class Services(ClusterCase):
         time.sleep(2.5)
         self.assertEqual(json.loads(run(QUORATE, "--json", "backup", "status", volume))["backup"]["bytes_left"], 0)
         self.assertEqual(run(QUORATE, "info", volume, "--check", *key), "OK: six complete copies")
-        self.assertRegex(run(QUORATE, "info", volume, "--check"), "^OK: .* cannot be checked without the key$")
+        self.assertIn("no key was given [check_incomplete", run(QUORATE, "info", volume))
 
         restored = self.dir / "restored"
         run(QUORATE, "restore", self.bucket, restored, "--wait", *key)

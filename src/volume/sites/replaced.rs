@@ -14,70 +14,89 @@ use crate::volume::{Volume, family};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-/// The longest wait for a bucket. Its directory may be on a network file system that hangs.
-const ANSWER_MAX: Duration = Duration::from_secs(3);
+/// The longest wait for a directory, which may be on a network file system that hangs.
+const DIRECTORY_ANSWER_MAX: Duration = Duration::from_secs(3);
+/// The same for other buckets. It is below the usual time limit of a check or a scrape.
+const NETWORK_ANSWER_MAX: Duration = Duration::from_secs(8);
 /// The most threads of one process that such buckets can block.
 const THREADS_MAX: usize = 16;
 /// Each of these threads holds a reference.
 static THREADS: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
 
 impl Reader {
-    /// Adds `volume_fenced` if the bucket shows a promotion that no running process would notice.
-    pub(crate) fn add_replacement(&self, health: &mut Health) {
+    /// Like [`health`](Self::health), but it asks any kind of bucket for a promoted standby. A failure to ask is a condition.
+    #[doc(hidden)]
+    pub fn health_with_bucket(&self) -> Health {
+        let mut health = self.own_health();
+        if let Err(why) = self.add_replacement(&mut health, true) {
+            let cause = format!("no writer is running, and the bucket cannot be checked for a promoted standby: {why}");
+            let action = "give the check access to the bucket, or start the writer or its backup".into();
+            let unknown = Condition { action, ..Condition::new(ConditionKind::CheckIncomplete, cause) };
+            health.conditions = in_order(health.conditions.drain(..).chain([unknown]));
+        }
+        self.add_relatives(&mut health);
+        health
+    }
+
+    /// Adds `volume_fenced` if the bucket shows a promotion that no running process would notice. If that cannot be found
+    /// out, it sets `is_role_unknown` and returns the reason.
+    pub(crate) fn add_replacement(&self, health: &mut Health, uses_network: bool) -> Result<(), String> {
+        let fenced = self.find_replacement(health, uses_network);
+        health.backup.iter_mut().for_each(|backup| backup.is_role_unknown = fenced.is_err());
+        if let Some(fenced) = fenced? {
+            health.conditions = in_order(health.conditions.drain(..).chain([fenced]));
+        }
+        Ok(())
+    }
+
+    fn find_replacement(&self, health: &Health, uses_network: bool) -> Result<Option<Condition>, String> {
         let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
-        let (Some(azs), Some(backup)) = (self.inner.azs(), &mut health.backup) else { return };
+        let Some(azs) = self.inner.azs().filter(|_| health.backup.is_some()) else { return Ok(None) };
         let is_closed_primary = health.holder.is_none() && !is_standby && azs.backup.fence.is_none();
         if !is_closed_primary || condition_files::is_backup_running(azs) {
-            return;
+            return Ok(None);
         }
         if self.is_fork() {
             // A promotion replaces a volume together with the forks in its backup.
-            let parent = health_of_parent(azs);
-            backup.is_role_unknown =
-                parent.as_ref().and_then(|parent| parent.backup.as_ref()).is_none_or(|backup| backup.is_role_unknown);
-            let fenced = parent.and_then(|parent| parent.condition(ConditionKind::VolumeFenced).cloned());
-            health.conditions = in_order(health.conditions.drain(..).chain(fenced));
-            return;
+            return Ok(health_of_parent(azs, uses_network)?.condition(ConditionKind::VolumeFenced).cloned());
         }
-        let Some(note) = azs.backup.note.as_ref().filter(|note| note.term > 0) else { return };
+        let Some(note) = azs.backup.note.as_ref().filter(|note| note.term > 0) else { return Ok(None) };
+        let bucket = &note.bucket;
         let own = self.inner.view().reads().pages.reader.geometry();
-        let Some(line) = newest_line(&note.bucket).filter(|line| line.geometry.log == own.log) else {
-            backup.is_role_unknown = true;
-            return;
-        };
+        let line = newest_line(bucket, uses_network)?.filter(|line| line.geometry.log == own.log);
+        let line = line.ok_or_else(|| format!("{bucket} has no backup of this volume"))?;
         // The next backup run would fence the volume by the same rule.
-        if line.geometry.volume != own.volume && line.promoted > note.term {
-            let cause = format!(
-                "a standby of {} was promoted, so any commits that this volume still accepts will be lost",
-                note.bucket
-            );
-            let fenced = Condition::new(ConditionKind::VolumeFenced, cause);
-            health.conditions = in_order(health.conditions.drain(..).chain([fenced]));
-        }
+        let is_replaced = line.geometry.volume != own.volume && line.promoted > note.term;
+        let cause =
+            format!("a standby of {bucket} was promoted, so any commits that this volume still accepts will be lost");
+        Ok(is_replaced.then(|| Condition::new(ConditionKind::VolumeFenced, cause)))
     }
 }
 
-/// None if the parent cannot be opened, which another condition reports.
-fn health_of_parent(azs: &Azs) -> Option<Health> {
-    let parent = Volume::open_read_only(fork_places::parent_of(&azs.paths)?, &family::check_options(azs)).ok()?;
+fn health_of_parent(azs: &Azs, uses_network: bool) -> Result<Health, String> {
+    let at = fork_places::parent_of(&azs.paths).ok_or("the fork has no parent")?;
+    let parent = Volume::open_read_only(at, &family::check_options(azs)).map_err(|e| e.to_string())?;
     let mut health = parent.health_of_log();
-    parent.add_replacement(&mut health);
-    Some(health)
+    parent.add_replacement(&mut health, uses_network)?;
+    Ok(health)
 }
 
-/// None unless the bucket is a directory that can be read in time. Other stores would need credentials and the network.
-fn newest_line(url: &str) -> Option<Line> {
+fn newest_line(url: &str, uses_network: bool) -> Result<Option<Line>, String> {
+    let is_directory = url.starts_with("file://");
+    let late = || format!("{url} has not answered in time");
     let counted = Arc::clone(&THREADS);
-    if !url.starts_with("file://") || Arc::strong_count(&counted) > THREADS_MAX + 1 {
-        return None;
+    if !is_directory && !uses_network {
+        return Err(format!("{url} is not a directory"));
+    } else if Arc::strong_count(&counted) > THREADS_MAX + 1 {
+        return Err(late());
     }
-    let calls = Calls(Bucket::url(url).ok()?);
+    let calls = Calls(Bucket::url(url).map_err(|e| e.to_string())?);
     let (sender, answer) = crossbeam_channel::bounded(1);
     let ask = move || {
         // The caller may have stopped waiting.
-        drop(sender.send(log::newest_line(&calls)));
+        drop(sender.send(log::newest_line(&calls).map_err(|e| e.to_string())));
         drop(counted);
     };
-    panics::spawn("quorate-bucket", None, ask).ok()?;
-    answer.recv_timeout(ANSWER_MAX).ok()?.ok()?
+    panics::spawn("quorate-bucket", None, ask).map_err(|e| e.to_string())?;
+    answer.recv_timeout(if is_directory { DIRECTORY_ANSWER_MAX } else { NETWORK_ANSWER_MAX }).map_err(|_| late())?
 }

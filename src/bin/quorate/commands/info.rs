@@ -61,10 +61,10 @@ pub fn run(ctx: &Context, arguments: &InfoArguments) -> Result<(), CliError> {
 
 /// The library's health, plus the conditions of the databases in the volume and its forks.
 fn health(ctx: &Context, path: &VolumePath, reader: &Reader) -> Health {
-    let mut health = reader.health();
+    let mut health = reader.health_with_bucket();
     ties::add_conditions(reader, Relation::Itself, &mut health);
     #[cfg(feature = "mount")]
-    ties::add_lack_of_space(reader, &mut health);
+    ties::add_lack_of_space(ctx, path, reader, &mut health);
     // The health already reports forks that cannot be listed or opened.
     for (name, fork) in family::forks(&ctx.options, path).unwrap_or_default() {
         if let Ok(reader) = ctx.open_reader(&fork) {

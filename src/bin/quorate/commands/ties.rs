@@ -66,21 +66,34 @@ pub fn add_conditions(reader: &Reader, relation: Relation, health: &mut Health) 
 
 /// Reports a stopped server that is short of space. While a server runs, its mount does that.
 #[cfg(feature = "mount")]
-pub fn add_lack_of_space(reader: &Reader, health: &mut Health) {
-    let has_server = || ReadTxn::of(reader.view()).is_ok_and(|state| server_files::has_server(&state));
+pub fn add_lack_of_space(ctx: &Context, path: &VolumePath, reader: &Reader, health: &mut Health) {
+    let is_locked = health.sealing.as_ref().is_some_and(|sealing| !sealing.unlocked);
+    let has_server = || match is_locked {
+        true => settings::read(ctx, path)
+            .is_ok_and(|all| all.get(settings::Setting::Engine).or(all.get(settings::Setting::Served)).is_some()),
+        false => ReadTxn::of(reader.view()).is_ok_and(|state| server_files::has_server(&state)),
+    };
     // A standby needs no writable mount, and an unfinished restore would read its pages from the bucket.
     if health.holder.is_some() || health.upstream.is_some() || !has_server() {
         return;
     }
-    match quorate::mount::lack_of_space(reader, health) {
-        Ok(None) => (),
-        Ok(Some(mut condition)) => {
+    let unknown = |why: &str, action: &str| {
+        let cause = format!("the database server is stopped, and its free space cannot be measured: {why}");
+        let mut condition = Condition::new(ConditionKind::CheckIncomplete, cause);
+        condition.action = action.into();
+        condition
+    };
+    let condition = match (!is_locked).then(|| quorate::mount::lack_of_space(reader, health)) {
+        None => unknown("no key was given", "check with the key, or start the server"),
+        Some(Err(e)) => unknown(&e.to_string(), "fix the cause"),
+        Some(Ok(None)) => return,
+        Some(Ok(Some(mut condition))) => {
             condition.cause.insert_str(0, "the database server is stopped and short of space: ");
-            health.conditions.push(condition);
-            health.conditions.sort_by_key(|condition| std::cmp::Reverse(condition.severity));
+            condition
         }
-        Err(e) => warn(format!("cannot measure the space available to the database server: {e}")),
-    }
+    };
+    health.conditions.push(condition);
+    health.conditions.sort_by_key(|condition| std::cmp::Reverse(condition.severity));
 }
 
 /// Those whom a rewind would cut off. The server's next start adds those of the past state.

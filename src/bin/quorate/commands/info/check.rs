@@ -27,8 +27,7 @@ pub fn run(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
         Err(e) => vec![unreadable(&e.message, e.is_of_key)],
     };
     let worst = conditions.iter().map(|condition| condition.severity).max();
-    let well = health.ok().filter(|_| worst < Some(Severity::Warning));
-    let well = well.map(|health| [vec!["six complete copies".into()], caveats(&health)].concat().join("; "));
+    let well = (worst < Some(Severity::Warning)).then(|| "six complete copies".to_string());
     let text = well.into_iter().chain(conditions.iter().map(line)).collect::<Vec<_>>().join(". Also, ");
     let word = word(worst);
     // Nagios takes the rest of a line after a bar for measurements.
@@ -39,26 +38,6 @@ pub fn run(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
         Some(Severity::Warning) => Err(CliError::printed(1)),
         Some(_) => Err(CliError::printed(2)),
     }
-}
-
-/// The limits of an `OK`. They are not conditions, because there is nothing to fix on this volume.
-pub fn caveats(health: &Health) -> Vec<String> {
-    let mut caveats = Vec::new();
-    let is_locked = health.sealing.as_ref().is_some_and(|sealing| !sealing.unlocked);
-    if health.upstream.as_ref().is_some_and(|upstream| upstream.follows) {
-        caveats.push("this is a standby, so check its primary separately".into());
-        return caveats;
-    }
-    if let Some(lsn) = health.backup.as_ref().and_then(|backup| backup.gap_below) {
-        caveats.push(format!("the backup has a gap: some states below LSN {lsn} cannot be restored"));
-    }
-    if health.backup.as_ref().is_some_and(|backup| backup.is_role_unknown) {
-        caveats.push("no writer is running, and the bucket was not checked for a promoted standby".into());
-    }
-    if is_locked && health.holder.is_none() {
-        caveats.push("a stopped database server cannot be checked without the key".into());
-    }
-    caveats
 }
 
 pub fn conditions_of(health: &Health) -> Vec<Condition> {

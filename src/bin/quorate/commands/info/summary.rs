@@ -13,7 +13,6 @@ pub fn print(ctx: &Context, reader: &Reader, health: &Health) -> Result<(), CliE
     for condition in check::conditions_of(health) {
         line(&condition.severity.to_string(), check::line(&condition))?;
     }
-    check::caveats(health).into_iter().try_for_each(|caveat| line("note", caveat))?;
     if let Some(rescue) = &health.rescue {
         let slots: Vec<String> = rescue.slots.iter().map(|slot| slot.to_string()).collect();
         line("rescue", format!("reading only slot {}; the other copies may have newer changes", slots.join(" and ")))?;

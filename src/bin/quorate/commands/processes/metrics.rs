@@ -138,13 +138,13 @@ impl<'a> Meter<'a> {
             }
         }
         let reader = self.ctx.open_reader(self.path)?;
-        let mut health = reader.health();
+        let mut health = reader.health_with_bucket();
         // A writer tells its own. Without the key, or without tables, there is none to show.
         if health.holder.is_none() {
             health.debt = quorate::ReadTxn::of(reader.view()).and_then(|txn| txn.debt()).ok();
         }
         #[cfg(feature = "mount")]
-        crate::commands::ties::add_lack_of_space(&reader, &mut health);
+        crate::commands::ties::add_lack_of_space(self.ctx, self.path, &reader, &mut health);
         self.forks = reader.forks();
         self.of_relatives = health.conditions.iter().filter(|it| it.relation != Relation::Itself).cloned().collect();
         self.writer = reader.running_writer();

@@ -82,9 +82,7 @@ fn protection(reading: &Reading, health: &Health) -> String {
         (None, _) => " There is no backup, so the data would not survive the loss of this machine.",
         (Some(_), _) => "",
     };
-    let caveats = check::caveats(health).join("; ");
-    let note = if caveats.is_empty() { caveats } else { format!(" Note: {caveats}.") };
-    format!("{} of 6 copies are complete.{disks}{backup}{note}", reading.get("slots_whole"))
+    format!("{} of 6 copies are complete.{disks}{backup}", reading.get("slots_whole"))
 }
 
 /// To the second.
