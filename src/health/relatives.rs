@@ -57,6 +57,8 @@ pub(crate) fn name_fork(condition: &mut Condition, own: &[String]) {
             // Its parent removes it.
             Some("fork") if is_unreadable => &names[..names.len().saturating_sub(1)],
             Some("compact" | "fork" | "info" | "settings" | "top" | "window") => &names[..],
+            // Other advice to promote is for the whole family.
+            Some("promote") if part.ends_with("VOLUME") => &names[..],
             _ => &[],
         };
         if names.is_empty() || part.contains("--fork") {

@@ -276,6 +276,10 @@ impl Relative {
             _ => access.open(&self.placement).map(|inner| Reader { inner }.own_health().conditions),
         };
         let own = own.unwrap_or_else(|e| {
+            #[cfg(feature = "backup")]
+            if let Some(skipped) = super::sites::promotion::condition_of_skipped(&self.placement) {
+                return vec![skipped];
+            }
             let mut condition = unreadable(&e);
             if let Relation::Fork(name) = &self.relation {
                 let name = name.rsplit('/').next().unwrap_or(name);

@@ -160,6 +160,8 @@ impl Reader {
         let mut health = self.health_of_log();
         // A child of the process that has opened the volume knows no slots.
         if let Some(azs) = self.inner.azs().filter(|_| !health.slots.is_empty()) {
+            #[cfg(feature = "backup")]
+            super::sites::promotion::add_condition(&azs.paths.clone().into(), &mut health);
             let forks =
                 super::side_files::named_forks(azs, self.inner.key_store(), self.inner.past().named_forks().collect());
             super::side_files::add_conditions(&mut health, azs, forks);

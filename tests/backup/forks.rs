@@ -299,8 +299,8 @@ fn a_restore_and_a_promotion_that_fail_at_the_second_fork_can_be_repeated() {
     assert!(error.to_string().starts_with("fork trial/inner: ") && site.get("new").is_none(), "{error}");
     site.archive().restore(None, site.dir("new")).unwrap().close().unwrap();
     may_read.store(true, Ordering::SeqCst);
-    Volume::follow(site.dir("far"), bucket, &site.options()).unwrap().promote(None).unwrap_err();
-    site.level_standby("far").promote(None).unwrap().close().unwrap();
+    Volume::follow(site.dir("far"), bucket, &site.options()).unwrap().promote(None).unwrap().close().unwrap();
+    Volume::promote_fork(&site.place("far/trial/inner"), false, &site.options().upstream(site.store.bucket())).unwrap();
     for path in ["new/trial/inner", "far/trial/inner"] {
         assert_eq!(number(&site.writer(path).view()), 2);
     }
@@ -444,6 +444,46 @@ fn a_standby_is_promoted_with_a_disk_that_missed_its_forks_and_one_that_did_not(
     move_az("az-0", "away", "far");
     move_az("az-1", "far", "away");
     site.promote_with_forks();
+}
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn a_damaged_fork_holds_up_neither_a_promotion_nor_a_switch_and_loses_nothing() {
+    for has_arrived in [false, true] {
+        let site = Site::with_trial();
+        if has_arrived {
+            drop(site.level_standby("far"));
+        }
+        let of_forks = || {
+            let mut objects = site.store.with_objects(|all| all.clone());
+            objects.retain(|name, _| name.starts_with("forks/"));
+            objects
+        };
+        site.put("db/trial", 3);
+        site.ship("db", &site.backup()).unwrap();
+        let sound = of_forks();
+        let mut damaged = sound.clone();
+        for piece in damaged.values_mut().filter(|bytes| bytes.starts_with(b"QUORPIEC")) {
+            *piece.last_mut().unwrap() ^= 1;
+        }
+        site.store.with_objects(|all| all.extend(damaged.clone()));
+
+        let standby = site.level_standby("far");
+        assert!(standby.health().trouble.unwrap().starts_with("fork trial: "));
+        let far = standby.promote(None).unwrap();
+        write_shipped(&far, 4);
+        until(|| far.health().conditions.iter().any(|it| it.cause.contains("fork trial")));
+        far.close().unwrap();
+        let end = switch_over(site.dir("far"), &site.backup(), &site.options()).unwrap();
+        assert!(of_forks() == damaged);
+
+        site.store.with_objects(|all| all.extend(sound));
+        site.level_standby("third").promote(Some(end)).unwrap().close().unwrap();
+        Volume::promote_fork(&site.place("far/trial"), false, &site.options().upstream(site.store.bucket()))
+            .unwrap_err();
+        drop(site.level_standby("far"));
+        assert_eq!(["third", "third/trial", "far/trial"].map(|path| site.get(path)), [Some(4), Some(3), Some(3)]);
+    }
 }
 
 mod as_root {

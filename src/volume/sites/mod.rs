@@ -2,7 +2,7 @@
 
 pub(super) mod first;
 mod keeper;
-mod promotion;
+pub(super) mod promotion;
 mod replaced;
 mod reports;
 mod role;

@@ -1,17 +1,31 @@
 //! Opens a standby and its forks for writing. The root comes last, so a promotion that is cut short can be repeated.
+//!
+//! A fork that fails does not hold up its parent. It keeps its pin, its files and its backup, and can be promoted later.
 
 use crate::base::states::HistoryBreak;
+use crate::bucket::Bucket;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
+use crate::engine::format::superblock::Superblock;
 use crate::engine::reader::open_without_parent;
+use crate::engine::remote::calls::Calls;
+use crate::engine::remote::log;
 use crate::engine::shipping::commit_mode;
+use crate::engine::shipping::error::BackupError;
+use crate::engine::shipping::forks::followers::{claim_family, fetch_all};
 use crate::engine::shipping::forks::place::FamilyPlace;
+use crate::engine::shipping::standby::{Following, Promotion};
 use crate::engine::slot::fork_places;
+use crate::engine::slot::placement::az_paths;
 use crate::engine::slot::side::{backup_files, left_out_files};
 use crate::engine::writer::lifecycle::locking::OpenMode;
-use crate::error::OpenError;
+use crate::error::{ErrorKind, OpenError};
+use crate::health::Health;
+use crate::health::condition::{Condition, ConditionKind};
 use crate::health::event::Action;
 use crate::volume::{Volume, shipping};
+use std::collections::BTreeSet;
+use uuid::Uuid;
 
 pub fn open(at: &Placement, options: &Options, bucket: &str, kind: HistoryBreak) -> Result<Volume, OpenError> {
     let has_term = options.backup.as_ref().is_some_and(|backup| backup.promoted.is_some());
@@ -26,8 +40,14 @@ pub fn open(at: &Placement, options: &Options, bucket: &str, kind: HistoryBreak)
     Ok(volume)
 }
 
-/// Makes the forks of a standby writable. One that never arrived keeps its pin, because the former writer may have it.
-pub fn open_forks(parent: &FamilyPlace, options: &Options, kind: HistoryBreak) -> Result<(), OpenError> {
+/// Makes the forks of a standby writable, except for those in `skipped`. One that never arrived keeps its pin, because the
+/// former writer may have it.
+pub fn open_forks(
+    parent: &FamilyPlace,
+    options: &Options,
+    kind: HistoryBreak,
+    skipped: &BTreeSet<Uuid>,
+) -> Result<(), OpenError> {
     let mut reader = open_without_parent(&parent.placement(), options)?;
     // Without a key no pin shows, and every fork would count as removed.
     if !parent.forks()?.is_empty() {
@@ -38,33 +58,90 @@ pub fn open_forks(parent: &FamilyPlace, options: &Options, kind: HistoryBreak) -
     drop(reader);
     let options = &Options { upstream: options.upstream.clone(), window: None, on_event: None, ..options.of_fork() };
     for fork in parent.forks()? {
-        let Some(own) = fork.superblock() else { continue };
+        let Some(own) = fork.superblock().filter(|own| !skipped.contains(&own.geometry.log)) else { continue };
         let is_usable = !own.unfinished && held.iter().any(|(id, _)| *id == own.geometry.log);
         let done = match is_usable {
-            true => open_fork(&fork, own.is_standby(), options, kind),
+            true => open_fork(&fork, own.is_standby(), options, kind, skipped),
             false if own.is_standby() => fork.delete(options).map(drop),
             false => Ok(()),
         };
-        done.map_err(|e| match e {
-            OpenError::Key(_) | OpenError::Fork { .. } => e,
-            _ => OpenError::Fork {
-                path: fork.placement().paths()[0].clone(),
-                why: format!("{e}; to promote without it, run `quorate fork --remove` first"),
-            },
-        })?;
+        // The fork stays a standby, or cannot be read. Either is a condition.
+        drop(done);
     }
     let azs = parent.azs(options)?;
     let present = fork_places::names(&azs)?;
     left_out_files::write(&azs, held.iter().filter(|(_, name)| !present.contains(name)).map(|(id, _)| *id).collect())
 }
 
-fn open_fork(fork: &FamilyPlace, is_standby: bool, options: &Options, kind: HistoryBreak) -> Result<(), OpenError> {
+fn open_fork(
+    fork: &FamilyPlace,
+    is_standby: bool,
+    options: &Options,
+    kind: HistoryBreak,
+    skipped: &BTreeSet<Uuid>,
+) -> Result<(), OpenError> {
     if !is_standby {
         // It has stayed here since the volume was a writer.
-        fork.forks()?.iter().try_for_each(|inner| open_fork(inner, false, options, kind))?;
+        fork.forks()?.iter().try_for_each(|inner| open_fork(inner, false, options, kind, skipped))?;
         return backup_files::remove_fence(&fork.azs(options)?);
     }
-    open_forks(fork, options, kind)?;
+    open_forks(fork, options, kind, skipped)?;
     // The open has made it a writer, also without a clean close.
     open(&fork.placement(), options, "", kind).map(|volume| drop(volume.close()))
+}
+
+/// The fork at `at`, if it is still a standby although its parent is not. It may be too incomplete to be opened.
+fn find_skipped(at: &Placement) -> Option<(FamilyPlace, Superblock)> {
+    let fork = FamilyPlace::at(az_paths(at).ok()?);
+    fork.parent()?.superblock().filter(|parent| !parent.is_standby())?;
+    fork.superblock().filter(Superblock::is_standby).map(|own| (fork, own))
+}
+
+/// The condition of a fork that a promotion has skipped.
+pub fn condition_of_skipped(at: &Placement) -> Option<Condition> {
+    let cause = "the fork could not be promoted with its parent, so it takes no commits and may lack some";
+    let action = "`quorate promote VOLUME` tries again, or with --force takes what has arrived; remove a fork that is not needed";
+    find_skipped(at)
+        .map(|_| Condition { action: action.into(), ..Condition::new(ConditionKind::StandbyStopped, cause) })
+}
+
+/// Gives such a fork its condition, in place of those whose advice would not help.
+pub fn add_condition(at: &Placement, health: &mut Health) {
+    if let Some(skipped) = health.upstream.as_ref().and_then(|_| condition_of_skipped(at)) {
+        health
+            .conditions
+            .retain(|it| !matches!(it.kind(), Some(ConditionKind::StandbyStopped | ConditionKind::BackupLate)));
+        health.conditions.push(skipped);
+    }
+}
+
+impl Volume {
+    /// Promotes a fork that its parent's promotion has skipped. False if there is none at `at`. With `alone` the bucket is
+    /// not asked. [`Options::upstream`] may name the family's bucket.
+    #[doc(hidden)]
+    pub fn promote_fork(at: &Placement, alone: bool, options: &Options) -> Result<bool, BackupError> {
+        let Some((fork, own)) = find_skipped(at) else { return Ok(false) };
+        let invalid = |why| Err(OpenError::of_kind(ErrorKind::Invalid, why).into());
+        let root = std::iter::successors(fork.parent(), FamilyPlace::parent).last().unwrap_or_else(|| fork.clone());
+        // A wrong key must fail before the claim.
+        let root = Volume::open_read_only(root.placement(), options)?.inner.geometry();
+        let mut skipped = BTreeSet::new();
+        if !alone {
+            let url = own.upstream.as_ref().and_then(|from| from.url.rsplit_once("/forks/")).map_or("", |(url, _)| url);
+            let bucket = options.upstream.clone().map_or_else(|| Bucket::url(url), Ok)?;
+            if log::RemoteLog::open(&Calls(bucket.clone()))?.line.geometry.volume != root.volume {
+                return invalid("the fork's parent no longer owns the backup in this bucket");
+            }
+            let calls = Calls(bucket.of_fork(own.geometry.log));
+            let mut following = Following::start_fork(at, &calls, options, own.geometry.volume)?;
+            skipped = claim_family(&mut following, Promotion::OF_FORK)?;
+            fetch_all(&mut following)?;
+        }
+        if fork.superblock().is_none_or(|own| own.unfinished) {
+            return invalid("no complete state of the fork has arrived: repair its backup, or reset or remove it");
+        }
+        let options = Options { upstream: options.upstream.clone(), ..options.of_fork() };
+        open_fork(&fork, true, &options, HistoryBreak::Promotion, &skipped)?;
+        Ok(true)
+    }
 }

@@ -77,7 +77,7 @@ pub struct StandbyHealth {
     pub lsn: Lsn,
     /// The time of that state's commit, in whole seconds.
     pub committed: Option<SystemTime>,
-    /// The last time at which the bucket had nothing newer, including for the named forks.
+    /// The last time at which the bucket had nothing newer, including for the named forks that are not failing.
     pub level: Option<SystemTime>,
     /// Bytes of older log that have yet to be downloaded.
     pub bytes_left: u64,
@@ -217,7 +217,7 @@ impl Volume {
         }
         let root = reader.inner.azs().map(FamilyPlace::root);
         drop(reader);
-        root.map_or(Ok(()), |root| promotion::open_forks(&root, options, HistoryBreak::Promotion))?;
+        root.map_or(Ok(()), |root| promotion::open_forks(&root, options, HistoryBreak::Promotion, &[].into()))?;
         promotion::open(&at, options, &upstream.url, HistoryBreak::Promotion)
     }
 }
@@ -272,7 +272,7 @@ impl Standby {
 
     /// Makes the standby the primary. It has every commit that was reported as shipped, and the old writer is fenced within
     /// its [`rpo`](Backup::rpo). `end` is the state that [`switch_over`](crate::backup::switch_over) has returned, if there
-    /// was a switchover. Its named forks are promoted with it.
+    /// was a switchover. Its named forks are promoted with it. One that fails stays read-only, and has a condition.
     ///
     /// The volume continues the backup as configured by [`Options::backup`]. Without that option it uses the default
     /// settings.
@@ -307,7 +307,7 @@ impl Standby {
         let decided = Promotion { end, watched, claim_wait: backup.promotion_wait(options.stall_max), vacancy };
         let options = options.backup(backup.clone());
         Volume::check_backup(&options, !is_plain)?;
-        claim_family(&mut following, decided)?;
+        let skipped = claim_family(&mut following, decided)?;
         // It keeps the other standbys waiting until the writer renews the lease.
         let owned = following.owned.take();
         let synchronous = owned.as_ref().filter(|owned| owned.line.lease.is_some());
@@ -323,7 +323,7 @@ impl Standby {
         let kind = if loses_nothing { HistoryBreak::Switch } else { HistoryBreak::Promotion };
         // Commits of forks do not wait for the bucket.
         let of_forks = if end.is_some() { HistoryBreak::Switch } else { HistoryBreak::Promotion };
-        promotion::open_forks(&FamilyPlace::root(&following.mirror.azs), &options, of_forks)?;
+        promotion::open_forks(&FamilyPlace::root(&following.mirror.azs), &options, of_forks, &skipped)?;
         // The open may fail after it has made the volume a primary. Without the record the promotion counts all the same.
         drop(break_files::add(&following.mirror.azs, following.mirror.shown.geometry.volume, kind));
         drop(following);

@@ -73,6 +73,7 @@ pub fn run(ctx: &Context, command: ProcessCommand) -> Result<(), CliError> {
             writer.members()?.iter().map(describe).try_for_each(|(facts, text)| ctx.print(facts, text))
         }
         ProcessCommand::HandOver { volume } => hand_over(ctx, &volume, None),
+        ProcessCommand::Promote { ref volume, force, .. } if standby::promote_fork(ctx, volume, force)? => Ok(()),
         ProcessCommand::Promote { volume, pid, force, end } => match ctx.open_reader(&volume)?.own_health().upstream {
             Some(upstream) if upstream.follows => standby::promote(ctx, &volume, &upstream.url, end.map(Lsn), force),
             _ if end.is_some() => Err(CliError::new("the volume is not a standby: use `quorate follow` to create one")),

@@ -28,6 +28,8 @@ const SLOT_CHECK: Duration = Duration::from_secs(5);
 /// A closed fork is opened after this many polls that find nothing, to check its slots and its line.
 const QUIET_POLLS: u32 = 60;
 
+type ForkStep<'a> = &'a dyn Fn(&mut Following) -> Outcome<()>;
+
 /// A standby as its forks see it.
 #[derive(Clone)]
 struct Parent {
@@ -102,27 +104,37 @@ impl Parent {
         Following::start_fork(&place.placement(), &calls, &self.options, identity_of_copy(fork.id, self.volume))
     }
 
-    /// Calls `step` with each fork that has a backup, parents first, and fetches all its log.
-    fn complete(&self, step: &dyn Fn(&mut Following) -> Outcome<()>) -> Outcome<()> {
-        self.delete_removed()?;
+    /// Calls `step` with each fork that has a backup, parents first, and fetches all its log. A fork that fails is added to
+    /// `skipped`. Those forks and theirs are left alone.
+    fn complete(&self, step: ForkStep<'_>, skipped: &mut BTreeSet<Uuid>) -> Outcome<()> {
+        // A copy that stays has no pin, and counts as an unfinished fork.
+        drop(self.delete_removed());
         for fork in self.list.iter().filter(|fork| fork.is_carried()) {
-            let place = self.place.fork(&fork.name);
-            let completed = place.named(|| {
-                let mut following = match self.open(fork) {
-                    Err(e) if e.is_without_state() && fork.state == ForkState::Pending => return Ok(None),
-                    Err(e) if matches!(e.of_bucket(), Some(RemoteError::Ahead { .. })) && self.owns(fork)? => {
-                        return Ok(None);
-                    }
-                    following => following.map_err(BackupError::into_loss)?,
-                };
-                step(&mut following)?;
-                while following.fill()? {}
-                following.mirror.publish()?;
-                Ok(Some(Parent::of(place.clone(), &following)))
-            })?;
-            completed.map_or(Ok(()), |parent| parent.complete(step))?;
+            if skipped.contains(&fork.id) {
+                continue;
+            }
+            match self.complete_one(fork, step) {
+                Ok(completed) => completed.map_or(Ok(()), |parent| parent.complete(step, skipped))?,
+                Err(_) => {
+                    // An outage of the whole bucket is not the fork's fault.
+                    log::newest_line(&Calls(self.bucket.clone()))?;
+                    skipped.insert(fork.id);
+                }
+            }
         }
         Ok(())
+    }
+
+    /// None if there is nothing to fetch.
+    fn complete_one(&self, fork: &ListedFork, step: ForkStep<'_>) -> Outcome<Option<Parent>> {
+        let mut following = match self.open(fork) {
+            Err(e) if e.is_without_state() && fork.state == ForkState::Pending => return Ok(None),
+            Err(e) if matches!(e.of_bucket(), Some(RemoteError::Ahead { .. })) && self.owns(fork)? => return Ok(None),
+            following => following?,
+        };
+        step(&mut following)?;
+        fetch_all(&mut following)?;
+        Ok(Some(Parent::of(self.place.fork(&fork.name), &following)))
     }
 
     /// Whether a promotion that was cut short has made the fork here the owner of its backup.
@@ -132,16 +144,24 @@ impl Parent {
     }
 }
 
-/// Takes over the backups of a standby and its forks. All that can fail without a claim comes first.
-pub fn claim_family(root: &mut Following, promotion: Promotion) -> Outcome<()> {
+pub fn fetch_all(following: &mut Following) -> Outcome<()> {
+    while following.fill()? {}
+    following.mirror.publish()
+}
+
+/// Takes over the backups of a standby and its forks. All that can fail without a claim comes first. Returns the forks that
+/// were skipped after an error.
+pub fn claim_family(root: &mut Following, promotion: Promotion) -> Outcome<BTreeSet<Uuid>> {
+    let mut skipped = BTreeSet::new();
     let is_known = promotion.vacancy.is_some_and(|vacancy| vacancy.line == root.log.line.term);
     let line = if is_known { Some(root.log.line.clone()) } else { log::newest_line(&root.log.calls)? };
     if line.is_some_and(|line| !line.forks.is_empty()) {
         root.prepare_claim(promotion)?;
-        Parent::root(root).complete(&|fork| fork.prepare_claim(Promotion::OF_FORK))?;
+        Parent::root(root).complete(&|fork| fork.prepare_claim(Promotion::OF_FORK), &mut skipped)?;
     }
     root.claim(promotion)?;
-    Parent::root(root).complete(&|fork| fork.claim(Promotion::OF_FORK))
+    Parent::root(root).complete(&|fork| fork.claim(Promotion::OF_FORK), &mut skipped)?;
+    Ok(skipped)
 }
 
 #[derive(Default)]
@@ -265,13 +285,13 @@ impl ForkFollowers {
         self.forks.values().any(|fork| fork.is_busy)
     }
 
-    /// The bucket had nothing newer at the last poll of each.
+    /// The bucket had nothing newer at the last poll of each. Forks that fail do not count, because a promotion skips them.
     pub fn are_level(&self) -> bool {
-        self.forks.values().all(|fork| fork.next.is_some())
+        self.forks.values().all(|fork| fork.next.is_some() || fork.trouble.is_some())
     }
 
     pub fn bytes_left(&self) -> u64 {
-        self.forks.values().map(|fork| fork.bytes_left).sum()
+        self.forks.values().filter(|fork| fork.trouble.is_none()).map(|fork| fork.bytes_left).sum()
     }
 
     /// The log that was discarded, with the name of its fork.

@@ -34,7 +34,11 @@ fn files_in(az: &Path) -> impl Iterator<Item = (FileName, PathBuf)> {
 
 impl FamilyPlace {
     pub fn root(azs: &Azs) -> FamilyPlace {
-        FamilyPlace { name: String::new(), paths: azs.paths.clone() }
+        FamilyPlace::at(azs.paths.clone())
+    }
+
+    pub fn at(paths: [PathBuf; 3]) -> FamilyPlace {
+        FamilyPlace { name: String::new(), paths }
     }
 
     pub fn fork(&self, name: &str) -> FamilyPlace {
@@ -55,6 +59,11 @@ impl FamilyPlace {
 
     pub fn azs(&self, options: &Options) -> Result<Azs, OpenError> {
         Azs::open(&self.placement(), options.allow_volatile, options.allow_remote)
+    }
+
+    /// The parent of a fork, as the beginning of a walk.
+    pub fn parent(&self) -> Option<FamilyPlace> {
+        self.is_fork().then(|| FamilyPlace::at(self.parent_paths()))
     }
 
     fn parent_paths(&self) -> [PathBuf; 3] {

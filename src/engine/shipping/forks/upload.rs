@@ -61,7 +61,7 @@ impl Upload {
         self.place.named(|| {
             self.place.finish_reset(self.id, &self.family.options)?;
             let is_here = self.place.hold(self.id)?.is_some();
-            let shipped = if is_here { self.ship(order) } else { Ok(None) };
+            let shipped = if is_here && !self.was_skipped()? { self.ship(order) } else { Ok(None) };
             let Some(_turn) = self.place.hold(self.id)? else {
                 self.family.forget(self.id);
                 return Ok(None);
@@ -69,6 +69,13 @@ impl Upload {
             // Where the note cannot be written the fork has a condition of its disks, or is late.
             shipped.inspect_err(|e| drop(self.note_failure(e)))
         })
+    }
+
+    /// Whether a promotion has skipped the fork. Its backup may have newer commits, so this copy must not adopt it.
+    fn was_skipped(&self) -> Outcome<bool> {
+        let fence = self.place.azs(&self.family.options).ok().and_then(|azs| azs.backup.fence);
+        let is_replaced = fence.is_some_and(|fence| !fence.is_paused) && !self.backup().adopt;
+        Ok(self.place.superblock().is_some_and(|own| own.is_standby()) || is_replaced && self.owns_root()?)
     }
 
     fn options(&self) -> Options {

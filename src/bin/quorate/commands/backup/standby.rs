@@ -12,7 +12,7 @@ use crate::input::volume_path::VolumePath;
 use crate::output::copies;
 use crate::signals;
 use quorate::backup::{Archive, StandbyHealth};
-use quorate::{Cold, Condition, ConditionKind, EpochNumber, Health, Lsn, Options, ReadTxn, Volume};
+use quorate::{Cold, Condition, ConditionKind, EpochNumber, Health, Lsn, Options, ReadTxn, Relation, Volume};
 use serde_json::json;
 use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
@@ -179,7 +179,8 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
          NAME --remove --destroy` releases its state";
     crate::commands::forks::note_names(&names(true), what);
     let forks: Vec<&String> = forks.iter().map(|fork| &fork.path).collect();
-    if family::fork_names(&options, path).is_ok_and(|names| !names.is_empty()) {
+    let of_forks = check_forks_promoted(&options, path);
+    if of_forks.is_ok() && family::fork_names(&options, path).is_ok_and(|names| !names.is_empty()) {
         note("the forks were promoted too; a running writer or `quorate repair` will compare their copies");
     }
     if is_served {
@@ -200,12 +201,44 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     )?;
     if !missing.is_empty() {
         return Err(CliError::partial(format!(
-            "the forks {} had not arrived and were not promoted: when the bucket is back, `quorate restore URL NEW` \
+            "the forks {} had not arrived and were not promoted: once their backups can be read, `quorate restore URL NEW` \
              gets those that were backed up",
             missing.join(", ")
         )));
     }
-    Ok(())
+    of_forks
+}
+
+/// Promotes a fork that its parent's promotion has skipped. False if `path` is no such fork.
+pub fn promote_fork(ctx: &Context, path: &VolumePath, alone: bool) -> Result<bool, CliError> {
+    let options = ctx.options.clone().caretaker(false);
+    if !Volume::promote_fork(&path.0, alone, &options)? {
+        return Ok(false);
+    }
+    ctx.print(json!({ "promoted": ctx.open_reader(path)?.own_health().epoch }), "the fork is now writable")?;
+    check_forks_promoted(&options, path).map(|()| true)
+}
+
+/// Fails if a fork has files, but takes no writer.
+fn check_forks_promoted(options: &Options, path: &VolumePath) -> Result<(), CliError> {
+    let is_promoted = |health: Health| {
+        health.condition(ConditionKind::VolumeFenced).is_none() && !health.upstream.is_some_and(|from| from.follows)
+    };
+    let mut skipped = Vec::new();
+    for relative in Volume::family(path.0.clone(), options) {
+        if let Relation::Fork(name) = relative.relation
+            && !Volume::open_read_only(relative.placement, options).is_ok_and(|fork| is_promoted(fork.own_health()))
+        {
+            skipped.push(name);
+        }
+    }
+    if skipped.is_empty() {
+        return Ok(());
+    }
+    Err(CliError::partial(format!(
+        "these forks could not be promoted: {}; `quorate info` shows what to do",
+        skipped.join(", ")
+    )))
 }
 
 /// A fork whose state its parent holds, although its files are not there.
@@ -218,7 +251,8 @@ fn forks_without_files(options: &Options, path: &VolumePath) -> Result<Vec<Absen
     let forks = family::forks(options, path)?.into_iter().map(|(name, path)| (name + "/", path));
     let mut absent = Vec::new();
     for (prefix, path) in [(String::new(), path.clone())].into_iter().chain(forks) {
-        let held = Volume::open_read_only(path.0, options)?.forks().into_iter();
+        // A fork that cannot be opened is reported as not promoted.
+        let held = Volume::open_read_only(path.0, options).into_iter().flat_map(|reader| reader.forks());
         for fork in held.filter(|fork| fork.device_bytes == Some(0)) {
             absent.extend(fork.name.map(|name| AbsentFork { path: prefix.clone() + &name, no_backup: fork.no_backup }));
         }
