@@ -67,7 +67,7 @@ pub enum HistoryBreak {
     Rewind,
     /// A standby has replaced its primary, and may be missing the last commits.
     Promotion,
-    /// A standby has replaced its primary after a switchover, with all commits.
+    /// A standby has replaced its primary with all commits: after a switchover, or with synchronous commit.
     Switch,
 }
 

@@ -149,3 +149,23 @@ fn a_switch_goes_on_although_the_backup_takes_each_term_from_it() {
     let end = quorate::backup::switch_over(site.dir("a"), &Backup::to(slow).plain(true), &site.options()).unwrap();
     assert_eq!(number(&standby(&site, "b").promote(Some(end)).unwrap().view()), 2);
 }
+
+#[test]
+fn a_promotion_by_hand_counts_as_a_switch_if_it_loses_nothing() {
+    use quorate::HistoryBreak::{Promotion, Switch};
+    for (is_synchronous, switches, expected) in
+        [(true, false, Switch), (false, true, Switch), (false, false, Promotion)]
+    {
+        let site = Site::new(1);
+        let backup = super::synchronous::Network::to(&site).backup(HOUR);
+        let backup = if is_synchronous { backup } else { site.backup() };
+        let volume = Volume::create(site.dir("a"), &site.options().backup(backup)).unwrap();
+        write_shipped(&volume, 1);
+        volume.close().unwrap();
+        if switches {
+            quorate::backup::switch_over(site.dir("a"), &site.backup(), &site.options()).unwrap();
+        }
+        let standby = Volume::follow(site.dir("b"), site.store.bucket(), &site.options()).unwrap();
+        assert_eq!(standby.promote(None).unwrap().history_breaks()[0].1, expected);
+    }
+}

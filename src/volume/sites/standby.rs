@@ -319,7 +319,9 @@ impl Standby {
             backup_files::write(&following.mirror.azs, &note)?;
         }
         let options = options.backup(Backup { promoted: owned.as_ref().map(|owned| owned.line.term), ..backup });
-        let loses_nothing = end.is_some() || vacancy.is_some_and(|vacancy| vacancy.has_all_commits);
+        let loses_nothing = end.is_some()
+            || vacancy.is_some_and(|vacancy| vacancy.has_all_commits)
+            || owned.as_ref().is_some_and(|owned| owned.has_all_commits);
         let kind = if loses_nothing { HistoryBreak::Switch } else { HistoryBreak::Promotion };
         // Commits of forks do not wait for the bucket.
         let of_forks = if end.is_some() { HistoryBreak::Switch } else { HistoryBreak::Promotion };

@@ -41,6 +41,8 @@ pub struct OwnedTerm {
     pub line: Line,
     /// The newest state in the bucket.
     pub shipped: Lsn,
+    /// The standby has every commit that the last owner has acknowledged.
+    pub has_all_commits: bool,
     _renewing: Option<Renewing>,
 }
 
@@ -111,6 +113,7 @@ impl<F: VolumeAccess> Following<F> {
             self.read_log_for(promotion, highest + 1)?;
         }
         let lease = self.log.line.lease;
+        let is_all_shipped = lease.is_some() || !geometry.is_fork && self.has_switched()?;
         let has_caught_up = self.catch_up(highest + 1)?;
         while self.mirror.fill(self.mirror.shown.redo, &self.log)? {}
         // The first writer has the mode of the line, whatever a slot that is away has kept from an earlier one.
@@ -120,14 +123,23 @@ impl<F: VolumeAccess> Following<F> {
         let has = |piece: &PieceHeader| piece.name.term <= self.mirror.term() && judge::holds(own, piece);
         let last = owner::last_common(&self.log, has)?;
         let line = claimed.line(Some(&self.log), last.as_deref(), first_line(geometry));
-        if promotion.vacancy.is_some() && (!has_caught_up || last != self.log.head) {
+        let has_all_log = has_caught_up && last == self.log.head;
+        if promotion.vacancy.is_some() && !has_all_log {
             let why = "this standby's log differs, so it will not take over automatically; check whether the bucket is an older copy".into();
             return Err(RemoteError::Late { bucket: calls.name(), shipped: self.log.end(), why }.into());
         }
         let line = claimed.own(line)?.line;
         let shipped = last.map_or(Lsn::NONE, |last| last.position.whole);
-        self.owned = Some(OwnedTerm { line, shipped, _renewing: renewing });
+        self.owned =
+            Some(OwnedTerm { line, shipped, has_all_commits: is_all_shipped && has_all_log, _renewing: renewing });
         Ok(())
+    }
+
+    /// Whether the last owner has given up its term after it had shipped everything.
+    fn has_switched(&self) -> Outcome<bool> {
+        let calls = &self.log.calls;
+        let newest = Renewal::read(calls, log::highest(calls, RENEWALS)?)?.flatten();
+        Ok(newest.is_some_and(|renewal| renewal.ends(self.log.line.term)))
     }
 
     /// Reads the log after the claim of `term`. Fails if the facts on which the promotion was decided no longer hold.
