@@ -27,7 +27,7 @@ const CANCEL_TIME: Duration = Duration::from_secs(10);
 /// Run a standby: a read-only volume that follows a backup
 ///
 /// Runs until it is stopped or promoted. VOLUME must be empty, an existing standby, or a former primary. A former
-/// primary discards any commits that never reached the bucket.
+/// primary discards any commits that never reached the bucket. A primary that nothing has replaced needs `--destroy`.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate follow standby --from file:///backup/db"]))]
 pub struct FollowArguments {
@@ -60,7 +60,8 @@ pub fn follow(ctx: &Context, arguments: &FollowArguments) -> Result<(), CliError
         Protection::read(ctx, volume)?.check("make it a standby and discard any commits that are not in the bucket")?;
     }
     if let Some(primary) = before.as_ref().filter(|_| !is_standby && !ctx.destroys) {
-        warn_of_demotion(primary, bucket.name());
+        check_is_replaced(ctx, volume)?;
+        warn_of_loss(primary, bucket.name());
     }
     let is_stopped = signals::stop_flag()?;
     let standby = Volume::in_new_directory(&volume.0, || Volume::follow(volume.0.clone(), bucket.clone(), &options))?;
@@ -105,17 +106,28 @@ pub fn follow(ctx: &Context, arguments: &FollowArguments) -> Result<(), CliError
     Ok(())
 }
 
-/// Warns before `follow` discards commits or demotes a working primary. In a terminal it then pauses. A question would
-/// block scripts that run there.
-fn warn_of_demotion(primary: &Health, bucket: &str) {
-    let Some(backup) = primary.backup.as_ref().filter(|backup| backup.bucket == bucket) else { return };
-    let is_fenced = primary.condition(ConditionKind::VolumeFenced).is_some();
-    let harm = match backup.shipped < primary.vdl {
-        true => format!("a standby cannot keep the commits after LSN {} that never reached the bucket", backup.shipped),
-        false if is_fenced => return,
-        false => "this volume was last used as the primary, and will accept no commits as a standby".into(),
-    };
-    warn(harm);
+/// Refuses to demote a volume that may be the only primary.
+fn check_is_replaced(ctx: &Context, volume: &VolumePath) -> Result<(), CliError> {
+    let options = ctx.options.clone().keys(None).caretaker(true);
+    let health = Volume::open_read_only(volume.0.clone(), &options)?.health_with_bucket();
+    let is_fence =
+        |it: &Condition| matches!(it.kind(), Some(ConditionKind::VolumeFenced | ConditionKind::SwitchUnfinished));
+    if health.conditions.iter().any(|it| it.relation == Relation::Itself && is_fence(it)) {
+        return Ok(());
+    }
+    let is_unknown = health.backup.is_some_and(|backup| backup.is_role_unknown);
+    let why = if is_unknown { "its bucket cannot be checked for a successor" } else { "no standby has replaced it" };
+    Err(CliError::new(format!(
+        "{} is a primary, and {why}: specify the standby's directories, or add --destroy to make this volume read-only",
+        volume.to_argument().display()
+    )))
+}
+
+/// Warns before `follow` discards commits. In a terminal it then pauses. A question would block scripts that run there.
+fn warn_of_loss(primary: &Health, bucket: &str) {
+    let unshipped = primary.backup.as_ref().filter(|backup| backup.bucket == bucket && backup.shipped < primary.vdl);
+    let Some(backup) = unshipped else { return };
+    warn(format!("a standby cannot keep the commits after LSN {} that never reached the bucket", backup.shipped));
     if io::stdin().is_terminal() && io::stderr().is_terminal() {
         warn(format!(
             "continuing in {} seconds: press Ctrl-C to cancel; `quorate clone` saves a copy of the volume's current state",
