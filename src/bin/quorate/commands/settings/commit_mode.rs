@@ -37,8 +37,8 @@ impl Settings {
 pub fn backup_failure(e: BackupError) -> CliError {
     match e {
         BackupError::Remote(RemoteError::Plain { bucket }) => CliError::new(format!(
-            "the volume is not encrypted, so its pages will not be uploaded to {bucket}: add a key, or set \
-             backup-plain=on with `quorate settings`"
+            "the volume has unencrypted data, so its pages will not be uploaded to {bucket}: once it has a key, run \
+             `quorate reseal`; or set backup-plain=on with `quorate settings`"
         )),
         e => e.into(),
     }
