@@ -15,6 +15,13 @@ from common import PATIENCE, PROGRAMS, QUORATE, free_port, run, until
 
 MANUAL = Path(__file__).parents[2] / "src/manual/key_services.md"
 ROOT_TOKEN = "a-token-for-tests"
+# Like KMS, it refuses to decrypt with a named key other than the one that has encrypted.
+AWS = """#!/bin/bash
+case $2 in
+encrypt) { echo "$ALIAS"; cat; } | base64 -w0 ;;
+decrypt) read -r key; [[ $* != *--key-id* || $key = "$ALIAS" ]] && base64 -w0 ;;
+esac
+"""
 
 
 def recipes(title):
@@ -183,3 +190,14 @@ class KeyServices(ClusterCase):
         self.check_value(volume)
         host_key.unlink()
         self.assertIn("unwrap` failed", run(QUORATE, "ls", volume, status=1))
+
+    def test_kms_opens_the_volume_after_its_alias_has_moved(self):
+        aws = self.dir / "aws"
+        aws.write_text(AWS)
+        aws.chmod(0o755)
+        os.environ.update(PATH=f"{self.dir}:{os.environ['PATH']}", ALIAS="1")
+        self.install(*recipes("AWS KMS"))
+        volume = self.filled_volume()
+        os.environ["ALIAS"] = "2"
+        run(QUORATE, "key", "set", volume, self.key)
+        self.check_value(volume)
