@@ -114,7 +114,8 @@ impl Bucket {
     }
 
     /// A bucket at the other end of a byte stream, where [`serve`](crate::backup::serve) answers. `connect` is called before
-    /// the first call, and after each error. Set timeouts on the stream.
+    /// the first call, after each error, and for a second stream if a small call coincides with a large one. Set timeouts
+    /// on the stream.
     pub fn stream<S: io::Read + io::Write + Send + 'static>(
         name: &str,
         token: &str,

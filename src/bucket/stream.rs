@@ -7,6 +7,7 @@ use crate::bucket::ObjectStore;
 use crate::bucket::trouble::text_of;
 use crate::bucket::trouble::trouble;
 use bytes::{Buf, BufMut};
+use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Write};
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,6 +22,8 @@ const WELCOME_MAX: usize = 2 << 10;
 /// The most names of a list. Fewer are sent if they do not fit into a frame, which has room for a thousand paths.
 #[cfg(feature = "backup")]
 const LIST_MAX: usize = 128_000;
+/// The most bytes of a call that may delay the renewal of a lease.
+const SMALL_MAX: u64 = 16 << 10;
 const VERSION: u64 = 1;
 
 /// The kinds of requests.
@@ -62,6 +65,13 @@ impl Message {
         Message { kind, text: text.into(), ..Message::default() }
     }
 
+    /// Whether this request or its answer may take long to send. Only log is large, whatever range a read asks for.
+    fn is_large(&self) -> bool {
+        let reads_log = self.kind == READ && self.text.contains("log/");
+        let answer_bytes = if reads_log { self.numbers[1].saturating_sub(self.numbers[0]) } else { 0 };
+        answer_bytes.max(self.bytes.len() as u64) > SMALL_MAX
+    }
+
     fn send(&self, to: &mut impl Write) -> io::Result<()> {
         let mut out = vec![0; 8];
         out.put_u8(self.kind);
@@ -95,11 +105,20 @@ impl Message {
 trait Duplex: Read + Write + Send {}
 impl<S: Read + Write + Send> Duplex for S {}
 
-/// The calling end. Its calls go one after the other.
+/// The calling end. Large calls go one after the other, and so do small ones, so a lease never waits behind an upload. A second
+/// stream is opened only when one of each is under way.
 pub(super) struct StreamStore {
     token: String,
     connect: Box<dyn Fn() -> io::Result<Box<dyn Duplex>> + Send + Sync>,
-    stream: Mutex<Option<Box<dyn Duplex>>>,
+    /// They take turns, so that a firewall does not drop one for being idle.
+    idle: Mutex<VecDeque<Box<dyn Duplex>>>,
+    small: CallQueue,
+    large: CallQueue,
+}
+
+#[derive(Default)]
+struct CallQueue {
+    turn: Mutex<()>,
     /// The number of calls that have run into the time limit.
     timeouts: AtomicU64,
 }
@@ -110,26 +129,35 @@ impl StreamStore {
         connect: impl Fn() -> io::Result<S> + Send + Sync + 'static,
     ) -> StreamStore {
         let connect = Box::new(move || Ok(Box::new(connect()?) as Box<dyn Duplex>));
-        StreamStore { token: token.into(), connect, stream: Mutex::new(None), timeouts: AtomicU64::new(0) }
+        StreamStore {
+            token: token.into(),
+            connect,
+            idle: Mutex::default(),
+            small: CallQueue::default(),
+            large: CallQueue::default(),
+        }
     }
 
     fn call(&self, request: &Message) -> io::Result<Message> {
-        let timeouts = self.timeouts.load(Ordering::Relaxed);
-        let mut kept = self.stream.lock();
+        let queue = if request.is_large() { &self.large } else { &self.small };
+        let timeouts = queue.timeouts.load(Ordering::Relaxed);
+        let _turn = queue.turn.lock();
         // Calls that have waited behind a silent stream fail with it. Their time limits would add up otherwise.
-        if self.timeouts.load(Ordering::Relaxed) != timeouts {
+        if queue.timeouts.load(Ordering::Relaxed) != timeouts {
             return Err(timed_out());
         }
-        // After an error the stream is dropped, because a late answer would be taken for the next one.
-        let answer = kept.take().map_or_else(|| self.open(), Ok).and_then(|mut stream| {
-            request.send(&mut stream)?;
-            let answer = Message::receive(&mut stream, FRAME_MAX)?;
-            *kept = Some(stream).filter(|_| answer.kind != REFUSED);
+        let kept = self.idle.lock().pop_front();
+        let answer = kept.map_or_else(|| self.open(), Ok).and_then(|mut stream| {
+            let answer = request.send(&mut stream).and_then(|()| Message::receive(&mut stream, FRAME_MAX));
+            // After an error the stream is dropped, because a late answer would be taken for the next one. An idle one has
+            // probably broken with it.
+            let answer = answer.inspect_err(|_| self.idle.lock().clear())?;
+            self.idle.lock().extend((answer.kind != REFUSED).then_some(stream));
             Ok(answer)
         });
         match answer {
             Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
-                self.timeouts.fetch_add(1, Ordering::Relaxed);
+                queue.timeouts.fetch_add(1, Ordering::Relaxed);
                 Err(timed_out())
             }
             answer => accepted(answer?),

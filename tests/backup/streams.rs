@@ -44,3 +44,32 @@ fn a_volume_is_backed_up_and_followed_over_streams_by_those_who_have_a_token() {
     std::fs::write(site.root.path().join("beside"), "text").unwrap();
     assert!(writing.store().read("../beside", 0..4).is_err() && writing.store().create("/tmp/x", b"x").is_err());
 }
+
+#[test]
+fn small_requests_do_not_wait_behind_an_upload() {
+    use super::tap::{Request, tap};
+    use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+    static IS_UPLOADING: AtomicBool = AtomicBool::new(false);
+    let site = Site::new(1);
+    let far = tap(&site.store, |request, store| {
+        if matches!(&request, Request::Create(name, _) if name.starts_with("log/")) {
+            IS_UPLOADING.store(true, SeqCst);
+            until(|| !IS_UPLOADING.load(SeqCst));
+        }
+        request.send(store)
+    });
+    let bucket = Bucket::stream("the other site", "", move || {
+        let (own, theirs) = UnixStream::pair()?;
+        let far = far.clone();
+        std::thread::spawn(move || serve(&far, theirs, None));
+        Ok(own)
+    });
+    let store = bucket.store();
+    std::thread::scope(|scope| {
+        scope.spawn(|| store.create("log/1", &vec![0; 1 << 20]).unwrap());
+        until(|| IS_UPLOADING.load(SeqCst));
+        assert!(store.create("lease/1", b"renewal").unwrap());
+        assert_eq!(store.read("claim/2", 0..1 << 20).unwrap(), None);
+        IS_UPLOADING.store(false, SeqCst);
+    });
+}
