@@ -134,7 +134,7 @@ impl<S: object_store::ObjectStore + PaginatedListStore> ObjectStore for Cloud<S>
         let (store, path) = (self.store.clone(), self.path(name)?);
         self.wait(async move {
             match store.get_opts(&path, GetOptions { range: Some(range.into()), ..GetOptions::default() }).await {
-                Err(e) if lacks_object(&e) => Ok(None),
+                Err(e) if FailedRequest::of(&e).lacks_object() => Ok(None),
                 // The object ends before the range: it is empty, or was cut.
                 Err(e) if FailedRequest::of(&e).status == Some(416) => Ok(Some(Vec::new())),
                 other => Ok(Some(other?.bytes().await?.into())),
@@ -184,12 +184,13 @@ impl<S: object_store::ObjectStore + PaginatedListStore> ObjectStore for Cloud<S>
         let (store, paths) = (self.store.clone(), names.iter().map(|name| self.path(name)));
         let paths = futures_util::stream::iter(paths.collect::<io::Result<Vec<_>>>()?).map(Ok).boxed();
         self.wait(async move {
-            let is_wrong = |result: &Result<_, _>| std::future::ready(!result.as_ref().is_err_and(lacks_object));
+            let is_wrong = |result: &Result<_, _>| std::future::ready(!result.as_ref().is_err_and(is_removed));
             store.delete_stream(paths).filter(is_wrong).try_collect::<Vec<_>>().await.map(drop)
         })
     }
 }
 
-fn lacks_object(error: &Error) -> bool {
+/// Azure gives no code for one object of a bulk delete. A mistake here only leaves an object behind.
+fn is_removed(error: &Error) -> bool {
     matches!(error, Error::NotFound { .. }) && !FailedRequest::of(error).lacks_bucket()
 }

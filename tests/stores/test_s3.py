@@ -69,6 +69,22 @@ class S3(StoreCase):
         self.quorate("backup", "run", volume, self.url, "--once", "--plain", AWS_CHECKSUM_ALGORITHM="none")
         self.assertEqual(sums(), {False})
 
+    @pytest.mark.long
+    def test_a_404_of_a_proxy_is_not_an_absent_object(self):
+        self.ship(self.url, "old")
+        lost = []
+
+        def change(request, send):
+            if "/line/" in request.path and len(lost) < 3:
+                lost.append(request)
+                return 404, {}, b"404 page not found"
+            return send()
+
+        relay = self.relay(change)
+        self.assertEqual(self.quorate("get", self.url, "t", "k"), "old")
+        first = relay.requests.index(lost[0])
+        self.assertEqual([request.path for request in relay.requests[first : first + 4]], [lost[0].path] * 4)
+
     def test_an_upload_whose_answer_never_comes_is_repeated_and_counts_once(self):
         silent = []
 

@@ -72,6 +72,11 @@ impl FailedRequest {
         matches!(&*self.code, "NoSuchBucket" | "ContainerNotFound")
     }
 
+    /// The store itself says that the object does not exist. A proxy that has lost its route answers 404, too.
+    pub fn lacks_object(&self) -> bool {
+        self.status == Some(404) && matches!(&*self.code, "NoSuchKey" | "BlobNotFound")
+    }
+
     pub fn explained(&self, vendor: Vendor) -> io::Error {
         let (kind, cause, remedy) = self.explanation();
         let cause = match (self.status, &*self.code) {
@@ -140,6 +145,7 @@ impl FailedRequest {
             (403, _) | (_, "AccessDenied") => {
                 (PermissionDenied, "access is denied", "check the credentials ({C}), and grant them this permission")
             }
+            (404, "") => (Other, "the response did not come from an object store", "check {E} and any proxies"),
             (404, _) => {
                 (NotFound, "no such bucket: it does not exist at this endpoint", "create it, or check its name and {E}")
             }
