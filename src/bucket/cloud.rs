@@ -3,6 +3,7 @@
 //! Its futures run in a thread of their own, so that a caller may be inside of another runtime. Its retries are off,
 //! because a repeated `create` would find its own object.
 
+mod credentials;
 mod failure;
 mod settings;
 
@@ -56,7 +57,10 @@ pub(super) fn s3(bucket: &str, prefix: &str) -> Result<Arc<dyn ObjectStore>, Rem
     if settings.implies_http(builder.get_config_value(&Key::S3Endpoint).or(builder.get_config_value(&Key::Endpoint))) {
         builder = builder.with_allow_http(true);
     }
-    start(builder.with_bucket_name(bucket).with_retry(no_retries()).build(), bucket, prefix, &settings)
+    let builder = builder.with_bucket_name(bucket).with_retry(no_retries());
+    let uncached = builder.clone().build();
+    let built = uncached.and_then(|store| builder.with_credentials(credentials::cached(store.credentials())).build());
+    start(built, bucket, prefix, &settings)
 }
 
 #[cfg(feature = "backup-gcs")]
@@ -65,7 +69,10 @@ pub(super) fn gcs(bucket: &str, prefix: &str) -> Result<Arc<dyn ObjectStore>, Re
     let others = ["SERVICE_ACCOUNT", "GCE_METADATA_HOST", "GCE_METADATA_ROOT", "GCE_METADATA_IP"];
     let settings = StoreSettings::read::<Key>(settings::GCS, &others)?;
     let builder = GoogleCloudStorageBuilder::from_env();
-    start(builder.with_bucket_name(bucket).with_retry(no_retries()).build(), bucket, prefix, &settings)
+    let builder = builder.with_bucket_name(bucket).with_retry(no_retries());
+    let uncached = builder.clone().build();
+    let built = uncached.and_then(|store| builder.with_credentials(credentials::cached(store.credentials())).build());
+    start(built, bucket, prefix, &settings)
 }
 
 #[cfg(feature = "backup-azure")]
@@ -76,7 +83,10 @@ pub(super) fn azure(container: &str, prefix: &str) -> Result<Arc<dyn ObjectStore
     if settings.implies_http(builder.get_config_value(&Key::Endpoint)) {
         builder = builder.with_allow_http(true);
     }
-    start(builder.with_container_name(container).with_retry(no_retries()).build(), container, prefix, &settings)
+    let builder = builder.with_container_name(container).with_retry(no_retries());
+    let uncached = builder.clone().build();
+    let built = uncached.and_then(|store| builder.with_credentials(credentials::cached(store.credentials())).build());
+    start(built, container, prefix, &settings)
 }
 
 fn start<S: object_store::ObjectStore + PaginatedListStore>(

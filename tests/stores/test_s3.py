@@ -5,7 +5,7 @@ import time
 
 import pytest
 from common import PATIENCE, until
-from servers import Minio, Relay, StoreCase
+from servers import SECRET, Minio, Relay, StoreCase
 
 
 class S3(StoreCase):
@@ -84,6 +84,25 @@ class S3(StoreCase):
         self.assertEqual(self.quorate("get", self.url, "t", "k"), "old")
         first = relay.requests.index(lost[0])
         self.assertEqual([request.path for request in relay.requests[first : first + 4]], [lost[0].path] * 4)
+
+    def test_a_token_is_used_while_its_service_fails_or_hangs(self):
+        self.ship(self.url, "old")
+        # The client renews a token at most every 0.1 s.
+        self.relay(lambda _, send: time.sleep(0.11) or send())
+        expiry = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 280))
+        token = json.dumps({"AccessKeyId": "admin", "SecretAccessKey": SECRET, "Token": "", "Expiration": expiry})
+        answers = iter([(200, {}, token.encode()), (500, {}, b"")])
+        service = Relay(self, None, lambda *_: next(answers, None))
+        (self.dir / "identity").write_text("test")
+        variables = {
+            "AWS_ACCESS_KEY_ID": None,
+            "AWS_SECRET_ACCESS_KEY": None,
+            "AWS_CONTAINER_CREDENTIALS_FULL_URI": f"{service.endpoint}/v1/credentials",
+            "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": str(self.dir / "identity"),
+            "AWS_METADATA_ENDPOINT": service.endpoint,
+        }
+        self.assertEqual(self.quorate("get", self.url, "t", "k", **variables), "old")
+        self.assertGreaterEqual(len(service.requests), 3)
 
     def test_an_upload_whose_answer_never_comes_is_repeated_and_counts_once(self):
         silent = []
