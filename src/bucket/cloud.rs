@@ -50,6 +50,10 @@ pub(super) fn s3(bucket: &str, prefix: &str) -> Result<Arc<dyn ObjectStore>, Rem
             builder = builder.with_config(key, value);
         }
     }
+    if bucket.ends_with("--x-s3") {
+        let why = "S3 Express and other directory buckets do not list names in order; use a general purpose bucket";
+        return Err(RemoteError::Url(why.into()));
+    }
     // Object Lock takes no upload without a checksum. The signature needs this hash anyway.
     if !has_checksum {
         builder = builder.with_checksum_algorithm(Checksum::SHA256);

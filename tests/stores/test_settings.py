@@ -43,6 +43,7 @@ class Settings(StoreCase):
             ("gs://b", "gcs_base_url", {"GOOGLE_SERVICE_ACCOUNT": str(account)}),
             ("s3://b", "newline", {"AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": str(token)}),
             ("s3://b", "AWS_SECRET_ACCESS_KEY", {"AWS_SECRET_ACCESS_KEY": None}),
+            ("s3://b--usw2-az1--x-s3", "S3 Express", {}),
             ("s3://b", "AWS_REGION", {"AWS_REGION": "eu west"}),
             ("s3://b", "AWS_CHECKSUM_ALGORITHM", {"AWS_CHECKSUM_ALGORITHM": "md4"}),
             ("az://b", "AZURE_STORAGE_ACCOUNT_NAME", {"AZURE_STORAGE_ACCOUNT_NAME": None}),
