@@ -328,7 +328,10 @@ impl<'a> Shipper<'a> {
         let most = self.piece_max();
         let cut = || self.cutter.cut(self.origin.reader(), before, durable, most, &label);
         let Some(piece) = self.pending.take().map_or_else(cut, |piece| Ok(Some(piece)))? else { return Ok(false) };
-        if piece.has_plain_pages && !self.backup.allows_plain() {
+        let is_refused = piece.has_plain_pages && !self.backup.allows_plain();
+        // Only a reseal lets such a first upload go on, and a reseal cannot free log that is held.
+        self.note.hold = if is_refused && before.whole.is_none() { 0 } else { self.backup.hold };
+        if is_refused {
             return Err(RemoteError::Plain { bucket: self.calls.name() }.into());
         }
         let piece = self.pending.insert(piece);
