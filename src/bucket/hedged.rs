@@ -21,7 +21,7 @@ struct HedgedStore {
 impl Bucket {
     /// The same bucket, with a further request for each sixth of the lease that a call takes.
     pub(crate) fn hedged(&self, lease: Duration) -> Bucket {
-        // A directory has no connections, and ssh has only one.
+        // A directory has no connections, and a second request over ssh would wait for the first.
         if self.is_local() || self.own_url().starts_with("ssh://") {
             return self.clone();
         }

@@ -1,7 +1,7 @@
 //! Stores whose journal is not merged: on full disks, with lost pages, and as other releases find them.
 
 mod debt;
-mod formats;
+pub mod formats;
 mod full;
 mod lost;
 mod runs;
