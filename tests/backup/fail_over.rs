@@ -2,7 +2,7 @@
 
 use super::synchronous::{Network, begin_commit};
 use super::*;
-use quorate::backup::{SiteRole, Sites, switch_over};
+use quorate::backup::{Bucket, SiteRole, Sites, switch_over};
 use quorate::{ConditionKind, Member, NotHere};
 
 struct Machine {
