@@ -13,6 +13,7 @@ use crate::input::volume_path::VolumePath;
 use quorate::backoff::Backoff;
 use quorate::{ConditionKind, Volume};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use std::cell::Cell;
 use std::io::PipeReader;
 use std::os::fd::AsFd;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
@@ -23,6 +24,8 @@ const RETRY_MIN: Duration = Duration::from_millis(250);
 const RETRY_MAX: Duration = Duration::from_secs(30);
 /// The longest wait for the end of a service. The backup ships the last commits meanwhile.
 const STOP_MAX: Duration = Duration::from_secs(10);
+/// A backup that has run for this long has got past its start.
+const TRIAL_TIME: Duration = Duration::from_secs(1);
 /// The time between two checks whether the volume is still synchronous.
 const MODE_POLL: Duration = Duration::from_millis(500);
 
@@ -140,15 +143,28 @@ fn start_backup(
         let is_synchronous = || written.as_ref().is_some_and(|volume| volume.own_health().synchronous.is_some());
         // The check gives a backup time to start, so it must be told of one that cannot.
         let report = |cause| _ = written.as_ref().map(|volume| volume.report(ConditionKind::BackupFailing, cause));
-        report(None);
+        // An earlier failure stays reported until this attempt works. From then on the library reports for the backup.
+        let begun = Instant::now();
+        let has_worked = Cell::new(false);
+        let is_done = || {
+            if !has_worked.get()
+                && begun.elapsed() >= TRIAL_TIME
+                && written.as_ref().is_some_and(|it| ships_to(it, &url))
+            {
+                has_worked.set(true);
+                report(None);
+            }
+            is_stopped(stopped, Duration::ZERO)
+        };
         loop {
             // The writer ships by itself then.
             while is_synchronous() {
+                report(None);
                 if is_stopped(stopped, MODE_POLL) {
                     return Ok(());
                 }
             }
-            match ship(&ctx, &path, &settings, &url, stopped) {
+            match ship(&ctx, &path, &settings, &url, &is_done) {
                 Err(_) if is_synchronous() => (),
                 shipped => {
                     return shipped.inspect_err(|e| report(Some(format!("the backup has failed: {}", e.message))));
@@ -158,12 +174,16 @@ fn start_backup(
     })
 }
 
+fn ships_to(volume: &Volume, url: &str) -> bool {
+    volume.own_health().backup.is_some_and(|backup| backup.bucket == url)
+}
+
 fn ship(
     ctx: &Context,
     path: &VolumePath,
     settings: &Settings,
     url: &str,
-    stopped: &PipeReader,
+    is_done: &dyn Fn() -> bool,
 ) -> Result<(), CliError> {
     let bucket = backup::bucket(url)?;
     // One that has begun goes on, because a stop would cost the rest of the database its backup, too.
@@ -173,7 +193,7 @@ fn ship(
     backup::warn_before_shipping(ctx, path, &bucket, settings.is_on(Setting::BackupPlain))?;
     let options = backup::telling_of(ctx, false, Some(path.clone()));
     let plan = settings.backup_to(url)?;
-    let shipped = quorate::backup::ship(path.0.clone(), &plan, &options, || is_stopped(stopped, Duration::ZERO));
+    let shipped = quorate::backup::ship(path.0.clone(), &plan, &options, is_done);
     shipped.map(drop).map_err(settings::backup_failure)
 }
 
