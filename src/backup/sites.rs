@@ -1,14 +1,25 @@
 //! Reads and changes a bucket's table of sites from any machine.
 
 use super::{BackupError, Bucket};
+use crate::base::secret::Secret;
 use crate::engine::remote::calls::Calls;
+use crate::engine::remote::log;
 use crate::engine::remote::site_table::{self, SiteRecord, Sites};
+use crate::engine::seal::cipher;
+use crate::engine::seal::keyring::Keyring;
 use crate::engine::shipping::Outcome;
 use crate::error::{ErrorKind, OpenError};
+use crate::health::KeyUse;
+use crate::volume::view::View;
 use uuid::Uuid;
 
 fn invalid(why: String) -> BackupError {
     OpenError::of_kind(ErrorKind::Invalid, why).into()
+}
+
+fn key_of_secrets(ring: &Keyring, number: u32) -> Option<Secret> {
+    let data_key = ring.key_for(KeyUse { number, ..ring.list.newest })?;
+    Some(cipher::derive(&data_key, ring.list.newest.log.as_bytes(), &[b"quorate site secrets"]))
 }
 
 impl Sites {
@@ -18,6 +29,50 @@ impl Sites {
     /// The bucket cannot be read.
     pub fn read(bucket: &Bucket) -> Result<Sites, BackupError> {
         Ok(Sites::list(&Calls(bucket.clone()))?)
+    }
+
+    /// Reads the reports that have come since. This is cheaper than [`read`](Sites::read), but can miss them after a long pause.
+    #[doc(hidden)]
+    pub fn update(&mut self, bucket: &Bucket) -> Result<(), BackupError> {
+        Ok(self.refresh(&Calls(bucket.clone()))?)
+    }
+
+    /// The identity of the volume that has last begun to ship its log to the bucket, or was last promoted.
+    #[doc(hidden)]
+    pub fn owner(bucket: &Bucket) -> Result<Option<Uuid>, BackupError> {
+        Ok(log::newest_line(&Calls(bucket.clone()))?.map(|line| line.geometry.volume))
+    }
+
+    /// Encrypts a text for the other sites, under the newest data key of the view's volume. None if it has no key.
+    #[doc(hidden)]
+    pub fn seal(view: &View, text: &str) -> Option<Vec<u8>> {
+        let ring = view.state().reads().pages.reader.key_store.ring()?;
+        let number = ring.list.newest.number;
+        let wrapped = cipher::wrap(&key_of_secrets(&ring, number)?, &[], Secret::copy(text.as_bytes()));
+        Some([&number.to_le_bytes(), &wrapped[..]].concat())
+    }
+
+    /// Stores the result of [`seal`](Sites::seal) in the bucket, unless this table has it or has no site.
+    #[doc(hidden)]
+    pub fn share_secrets(&self, bucket: &Bucket, sealed: &[u8]) -> Result<(), BackupError> {
+        if self.records.is_empty() || self.secrets == sealed {
+            return Ok(());
+        }
+        change(bucket, |table| {
+            table.secrets = sealed.into();
+            Ok(())
+        })
+    }
+
+    /// The text that the primary has shared, if the keys of the view's volume decrypt it.
+    #[doc(hidden)]
+    pub fn secrets(&self, view: &View) -> Option<String> {
+        let ring = view.state().reads().pages.reader.key_store.ring()?;
+        let (number, wrapped) = self.secrets.split_first_chunk()?;
+        let (text, tag) = wrapped.split_last_chunk()?;
+        let mut text = text.to_vec();
+        cipher::open(&key_of_secrets(&ring, u32::from_le_bytes(*number))?, &[0; 12], &[], &mut text, tag)?;
+        String::from_utf8(text).ok()
     }
 
     /// The site with this name. Its host, the end of its path or its volume's identity will do, if no other site has the same.
@@ -53,6 +108,7 @@ impl Sites {
             // A primary without standbys makes no reports.
             if table.records.iter().all(|record| record.is_primary && !record.has_left) {
                 table.records.clear();
+                table.secrets.clear();
             }
             Ok(forgotten.name)
         })

@@ -33,7 +33,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Demotes a primary in favor of a standby without losing any commits. A running writer turns read-only, later opens for
 /// writing are refused, and the rest of the log is shipped. The same happens to its named forks, except those without a
 /// backup. Returns the last state, for [`Standby::promote`](super::Standby::promote). A [`Site`](super::Site) takes over
-/// automatically. If none has after 20 s, a site that runs on this volume takes the role back.
+/// automatically. If none has after 20 s, a site that runs on this volume takes the role back, unless all running standbys
+/// need a promotion.
 ///
 /// To take it back by hand, let the volume [follow](crate::Volume::follow) the bucket, and promote it.
 ///

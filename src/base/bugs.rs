@@ -673,6 +673,10 @@ bugs! {
     StopKeepsLease,
     /// A standby takes over although failover is paused.
     PauseIgnored,
+    /// A primary gives way while its database server is recovering.
+    RecoveryGivesWay,
+    /// A primary takes its role back from a standby that a person is about to promote.
+    PromotionNotAwaited,
     /// A site that no longer reports still counts as ready.
     SilenceUnnoticed,
     /// Two machines with copies of one standby may both take over.

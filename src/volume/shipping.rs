@@ -38,6 +38,15 @@ impl Volume {
         }
     }
 
+    /// While this is set, `server_down` does not make a primary give way, because another site would serve no sooner.
+    #[doc(hidden)]
+    #[cfg(feature = "backup")]
+    pub fn keep_role_while_server_is_down(&self, keeps_role: bool) {
+        if self.is_here() {
+            self.handle.writer.backup.mode().succession(|succession| succession.waits_for_server = keeps_role);
+        }
+    }
+
     /// The volume that `open` opens, with its line in the audit trail.
     pub(super) fn opened_by(
         action: Action,

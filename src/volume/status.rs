@@ -40,6 +40,12 @@ impl super::Volume {
     pub fn uses_lease(&self) -> bool {
         self.is_here() && self.handle.writer.backup.mode().uses_lease()
     }
+
+    /// Whether its lease has ended by the clock of this moment. It makes no request.
+    #[doc(hidden)]
+    pub fn has_lost_lease(&self) -> bool {
+        self.is_here() && self.handle.writer.backup.mode().has_lost_lease()
+    }
 }
 
 /// Adds to the health of a reader what the writer or the standby knows.

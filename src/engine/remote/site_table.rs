@@ -27,6 +27,8 @@ pub struct Sites {
     pub records: Vec<SiteRecord>,
     /// No site takes over or gives way by itself.
     pub is_paused: bool,
+    /// The primary's keys for TLS and tokens, encrypted under the volume's key. Empty if it has shared none.
+    pub(crate) secrets: Vec<u8>,
     /// The number of its object, or 0 if there is none.
     pub(crate) version: u64,
 }
@@ -66,6 +68,12 @@ impl SiteRecord {
     /// Whether it is a standby that would take over by itself now.
     pub fn is_ready(&self) -> bool {
         self.why_not_ready().is_none()
+    }
+
+    /// Whether it is a standby that reports and has no error. It may be starting, and may need a promotion to take over.
+    #[doc(hidden)]
+    pub fn is_running_standby(&self) -> bool {
+        !self.is_primary && !self.is_silent && self.error.is_none()
     }
 
     #[doc(hidden)]
@@ -134,6 +142,10 @@ impl Sites {
         let mut out = Vec::new();
         put_numbers(&mut out, &[self.is_paused.into(), self.records.len() as u64]);
         self.records.iter().for_each(|record| record.encode(&mut out));
+        if !self.secrets.is_empty() {
+            put_numbers(&mut out, &[self.secrets.len() as u64]);
+            out.extend(&self.secrets);
+        }
         framed(Sites::MAGIC, &out)
     }
 
@@ -141,7 +153,9 @@ impl Sites {
         let mut rest = unframed(Sites::MAGIC, bytes).ok()?;
         let [is_paused, count] = take_numbers(&mut rest).filter(|[_, count]| *count <= SITES_MAX as u64)?;
         let records = (0..count).map(|_| SiteRecord::decode(&mut rest)).collect::<Option<_>>()?;
-        Some(Sites { records, is_paused: is_paused == 1, version })
+        let [len] = if rest.is_empty() { [0] } else { take_numbers(&mut rest)? };
+        let secrets = rest.get(..len.try_into().ok()?)?.to_vec();
+        Some(Sites { records, is_paused: is_paused == 1, secrets, version })
     }
 
     pub(crate) fn of(&self, volume: Uuid) -> Option<&SiteRecord> {
@@ -196,8 +210,10 @@ mod tests {
             SiteRecord { name: "a:/db".into(), is_primary: true, has_failed: true, term: 3, ..SiteRecord::default() };
         let second =
             SiteRecord { tier: Some(0), error: Some("voll: ö".into()), is_silent: true, ..SiteRecord::default() };
-        let table = Sites { records: vec![first, second], is_paused: true, version: 9 };
+        let table = Sites { records: vec![first, second], is_paused: true, secrets: Vec::new(), version: 9 };
         let bytes = table.encode();
+        let with_secrets = Sites { secrets: vec![7; 40], ..table.clone() };
+        assert_eq!(Sites::decode(9, &with_secrets.encode()), Some(with_secrets));
         assert_eq!(Sites::decode(9, &bytes), Some(table));
         assert!((16..bytes.len()).all(|end| Sites::decode(9, &framed(Sites::MAGIC, &bytes[16..end])).is_none()));
     }

@@ -1,6 +1,7 @@
 //! The backup of a writer in this process, and its threads: the shipper, the reporter of the site, and for a synchronous
 //! volume one that renews the lease and one that writes the note.
 
+use crate::base::bugs::seeded_bug;
 use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::base::time::NEVER;
@@ -18,7 +19,9 @@ use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::scheduler::ship_family;
 use crate::engine::shipping::lease_holder::LeaseHolder;
 use crate::engine::shipping::origin::{Order, Origin, POLL_INTERVAL};
-use crate::engine::shipping::site_reporter::{FindingsFile, ReportedSite, SLOW_LINK, SiteReporter, primary_record};
+use crate::engine::shipping::site_reporter::{
+    FindingsFile, ReportedSite, SLOW_LINK, SiteReporter, primary_record, why_not_serving,
+};
 use crate::engine::shipping::site_watch::{self, SiteFindings};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::{backup_files, condition_files};
@@ -152,7 +155,14 @@ impl ReportedSite for ReportedWriter {
 
     fn publish(&mut self, findings: SiteFindings) {
         if self.files.are_own() {
-            self.files.writer.backup.mode().succession(|succession| succession.relief = findings.relief);
+            let w = &self.files.writer;
+            let is_of_server = why_not_serving(&w.conditions.last_found())
+                .is_some_and(|condition| condition.kind() == Some(ConditionKind::ServerDown));
+            w.backup.mode().succession(|succession| {
+                let keeps_role = is_of_server && succession.waits_for_server;
+                seeded_bug!(RecoveryGivesWay: keeps_role = false);
+                succession.relief = findings.relief.filter(|_| !keeps_role);
+            });
             self.findings.set(&self.files.azs, findings.of_others);
         }
     }

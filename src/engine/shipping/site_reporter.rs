@@ -190,14 +190,19 @@ pub fn site_name(azs: &Azs) -> String {
     format!("{}:{}", rustix::system::uname().nodename().to_string_lossy(), common.unwrap_or(first).display())
 }
 
+/// The condition that keeps a primary from serving. That of its database server comes last, because it may follow from the others.
+pub fn why_not_serving(conditions: &[Condition]) -> Option<&Condition> {
+    use ConditionKind::*;
+    let find = |kind| conditions.iter().find(|it| it.kind() == Some(kind));
+    // Another site would have the same limit.
+    let is_at_limit = find(LogNearLimit).is_some();
+    let of_space = [OutOfSpace, MountFull].into_iter().filter(|_| !is_at_limit);
+    of_space.chain([NoWriteQuorum, MountStuck, WriterSilent, ServerDown]).find_map(find)
+}
+
 /// The record of a primary whose writer has these conditions. None until the volume owns the backup.
 pub fn primary_record(azs: &Azs, volume: Uuid, note: &BackupNote, conditions: &[Condition]) -> Option<SiteRecord> {
-    use ConditionKind::*;
-    let cause = |kind| conditions.iter().find(|it| it.kind() == Some(kind)).map(|it| it.cause.clone());
-    // Another site would have the same limit.
-    let is_at_limit = cause(LogNearLimit).is_some();
-    let of_space = [OutOfSpace, MountFull].into_iter().filter(|_| !is_at_limit);
-    let error = of_space.chain([ServerDown, NoWriteQuorum, MountStuck, WriterSilent]).find_map(cause);
+    let error = why_not_serving(conditions).map(|condition| condition.cause.clone());
     let name = site_name(azs);
     let record = SiteRecord {
         volume,

@@ -33,6 +33,8 @@ pub struct SiteFindings {
     pub is_paused: bool,
     /// Another machine runs a copy of this volume, so this one must not take over.
     pub is_duplicate: bool,
+    /// A standby is running, and each such one takes over only by a promotion.
+    pub awaits_promotion: bool,
     /// The standby to which this primary should give way.
     pub relief: Option<Uuid>,
 }
@@ -46,6 +48,8 @@ pub struct SiteWatch {
     primary_seen: Instant,
     /// The record as this process last stored it, and that time.
     stored: Option<(SiteRecord, Instant)>,
+    /// The time since which the bucket has had this site's error. An outage of the bucket can cause one that ends with it.
+    error_stored: Option<Instant>,
     /// The version of each record, and the time at which it was first read.
     seen: BTreeMap<Uuid, (u64, Instant)>,
     last_step: Instant,
@@ -67,6 +71,7 @@ impl SiteWatch {
             state_since: now,
             primary_seen: now,
             stored,
+            error_stored: None,
             seen,
             last_step: now,
             replacements,
@@ -79,6 +84,7 @@ impl SiteWatch {
         if (own.is_starting, own.error.is_some()) != (self.own.is_starting, self.own.error.is_some()) {
             self.state_since = now;
         }
+        self.error_stored.take_if(|_| own.error.is_none());
         if knows_primary || own.lsn != self.own.lsn {
             self.primary_seen = now;
         }
@@ -117,6 +123,9 @@ impl SiteWatch {
             self.stored.is_some() && before.of(self.own.volume).is_some_and(|old| old.process != self.process);
         self.replacements = if was_replaced { self.replacements + 1 } else { 0 };
         self.stored = Some((self.record(now), now));
+        if self.own.error.is_some() {
+            self.error_stored.get_or_insert(now);
+        }
     }
 
     fn observe(&mut self, now: Instant, table: &Sites) {
@@ -177,10 +186,12 @@ impl SiteWatch {
         seeded_bug!(UnreadySuccessor: is_ready = |_: &SiteRecord| true);
         let ready = || others().filter(|record| is_ready(record) && !table.is_paused);
         let is_marked = table.of(self.own.volume).is_some_and(|own| own.has_failed);
-        let must_give_way = is_marked && self.own.error.is_some() && now - self.state_since >= FAILING_MAX;
+        let must_give_way = is_marked && self.error_stored.is_some_and(|since| now - since >= FAILING_MAX);
         seeded_bug!(FailingPrimaryStays: must_give_way = false);
         let relief = ready().filter(|record| must_give_way && !record.has_failed).min_by_key(|record| record.tier);
+        let running = || others().filter(|record| record.is_running_standby());
         SiteFindings {
+            awaits_promotion: running().next().is_some() && running().all(|record| record.tier.is_none()),
             of_others: (!faults.is_empty()).then(|| faults.join("; ")),
             is_duplicate: duplicate.is_some(),
             // A standby that only reads needs no right to write.

@@ -226,6 +226,11 @@ impl LeaseWatch {
         self.renewal.as_ref().is_some_and(|renewal| renewal.ends(self.seen.line))
     }
 
+    /// Whether this site was the last primary, and has offered its role.
+    pub fn has_switched(&self) -> bool {
+        self.is_offered() && self.line.as_ref().is_some_and(|line| line.geometry.volume == self.own)
+    }
+
     /// Whether a standby would take over because the primary has failed, and not because a person has asked for it.
     pub fn would_fail_over(&self) -> bool {
         !self.is_offered() && self.line.as_ref().is_some_and(|line| line.geometry.volume != self.own)

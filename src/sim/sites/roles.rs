@@ -114,6 +114,31 @@ fn a_primary_that_cannot_serve_gives_way(trio: &mut Trio) {
     trio.expect(10, |trio| trio.ready() == 2 && (0..3).all(|index| !trio.has(index, ConditionKind::SiteNotReady)));
 }
 
+fn a_primary_that_recovers_keeps_its_role(trio: &mut Trio) {
+    let volume = trio.machines[0].primary().unwrap();
+    volume.keep_role_while_server_is_down(true);
+    trio.break_server(0);
+    trio.expect_primaries(15, &[0]);
+    assert!(trio.has(1, ConditionKind::SiteNotReady));
+    volume.keep_role_while_server_is_down(false);
+    drop(volume);
+    trio.expect_commit_at(1, 5);
+}
+
+fn a_switch_waits_for_a_standby_that_needs_a_promotion(trio: &mut Trio) {
+    trio.machines[1..].iter_mut().for_each(|machine| drop(machine.kill()));
+    Sites::forget(&trio.store.bucket(), "c").unwrap();
+    let second = &mut trio.machines[1];
+    let options = second.options().backup(second.backup_with(Some(LEASE)));
+    second.members.push(Volume::join(second.path(), &options).unwrap());
+    let first = &trio.machines[0];
+    switch_over(first.path(), &first.backup(), &first.options().backup(None)).unwrap();
+    trio.primaries.clear();
+    trio.expect_primaries(25, &[]);
+    trio.machines[1].kill();
+    trio.expect_commit_at(0, 35);
+}
+
 fn the_lease_ends_before_the_offer(trio: &mut Trio) {
     trio.break_server(0);
     let calls = crate::engine::remote::calls::Calls(trio.store.bucket());
@@ -189,6 +214,8 @@ fn conditions_last_until_their_causes_end(trio: &mut Trio) {
 
 super::test_schedules! {
     a_primary_that_cannot_serve_gives_way: FailingPrimaryStays => Late,
+    a_primary_that_recovers_keeps_its_role: RecoveryGivesWay => RoleMoved,
+    a_switch_waits_for_a_standby_that_needs_a_promotion: PromotionNotAwaited => RoleMoved,
     the_lease_ends_before_the_offer: OfferWithLease => TwoPrimaries,
     a_slow_link_gives_way: SlowLinkStays => Late,
     a_fault_of_all_sites_does_not_circle: RoleCircles => RoleMoved,

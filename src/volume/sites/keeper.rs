@@ -113,7 +113,15 @@ impl SiteKeeper {
     fn tier(&self) -> Option<u8> {
         let is_stuck = self.why_stuck().is_some();
         let reports = self.shared.context.reports.lock();
-        if is_stuck || reports.findings.is_duplicate || self.is_held_back(reports.findings.is_paused) {
+        // After a switchover to a standby that a person promotes, this site must not take the role back.
+        let awaits_promotion =
+            reports.findings.awaits_promotion && self.watch.as_ref().is_some_and(LeaseWatch::has_switched);
+        seeded_bug!(PromotionNotAwaited: awaits_promotion = false);
+        if is_stuck
+            || awaits_promotion
+            || reports.findings.is_duplicate
+            || self.is_held_back(reports.findings.is_paused)
+        {
             return None;
         }
         // A site that is not ready still tries, after all others.

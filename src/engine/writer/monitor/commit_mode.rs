@@ -63,6 +63,8 @@ pub(crate) struct Succession {
     /// The standby that should take over now.
     pub relief: Option<uuid::Uuid>,
     pub offers_at_close: bool,
+    /// The database server may be down, but has not failed: it is recovering, for example.
+    pub waits_for_server: bool,
 }
 
 impl CommitMode {
