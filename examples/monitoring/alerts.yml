@@ -239,6 +239,11 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "Another site is silent or could not take over, or failover is paused. Run quorate info to see which."}
+      - alert: QuorateSecretsDiffer
+        expr: quorate_condition{name="secrets_differ"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "A standby lacks the primary's keys for TLS or tokens. Run quorate info to see which files to copy."}
       - alert: QuorateSwitchUnfinished
         expr: quorate_condition{name="switch_unfinished"} == 1
         for: 1m

@@ -3,6 +3,7 @@
 import json
 import shutil
 import signal
+import socket
 import statistics
 import subprocess
 import time
@@ -88,6 +89,17 @@ class SiteCase(ClusterCase):
         with closing(found[0]) as connection, connection:
             return rows(connection, statement)
 
+    def states(self, site):
+        """The state of each site, by the name of its directory."""
+        return {Path(one["name"]).name: one["state"] for one in site.status()["sites"].get("list", [])}
+
+    def until_ready(self, site, *names):
+        until(lambda: all(self.states(site).get(name) == "ready" for name in names), lambda: str(site.status()))
+
+    def with_key(self):
+        run(QUORATE, "key", "new", self.dir / "key")
+        self.enterContext(pytest.MonkeyPatch.context()).setenv("QUORATE_KEY_FILE", str(self.dir / "key"))
+
     def session(self, site, reader=True, **options):
         return self.enterContext(closing(site.connect(reader, **options)))
 
@@ -138,7 +150,13 @@ class Sites(SiteCase):
         self.write([back, far], "INSERT INTO t VALUES (8)")
         self.shows(back, "SELECT sum(n) FROM t", 15)
         self.assertEqual(back.status()["site"]["role"], "standby")
-        self.stop(back)
+
+        # With this lease only an offer can move the role in time.
+        settings(far, "backup-lease=1h")
+        self.until_ready(far, "volume")
+        self.assertRaises(OSError, socket.create_server, ("127.0.0.1", near.port()))
+        self.stop(far)
+        self.assertEqual(self.write([far, back], "SELECT sum(n) FROM t"), [(15,)])
 
 
 @pytest.mark.long
@@ -211,15 +229,40 @@ class AsynchronousSites(SiteCase):
         programs.unlink()
         until(lambda: "will not promote" in conditions(far.volume).get("fail_over_blocked", ""))
         settings(far, "bindir=")
-        until(lambda: not conditions(far.volume))
+        until(lambda: "fail_over_blocked" not in conditions(far.volume))
 
     def test_a_switch_that_no_site_answers_is_reported(self):
         near = self.primary()
+        self.start("follow", self.dir / "far", "--from", self.url)
+        until(lambda: self.states(near).get("far") == "manual")
         run(QUORATE, "switch", near.volume)
         until(lambda: "no_primary" in conditions(near.volume))
         run(QUORATE, "promote", near.volume)
         self.write([near], "CREATE TABLE t ()")
         self.assertNotIn("no_primary", conditions(near.volume))
+
+    def test_a_standby_of_the_former_bucket_warns_and_is_not_promoted(self):
+        near = self.primary()
+        far = self.site("far", reads=False)
+        self.until_ready(near, "far")
+        settings(near, f"backup={self.url}-new")
+        until(lambda: f"{self.url}-new" in conditions(far.volume).get("site_not_ready", ""))
+        refusal = run(QUORATE, "promote", far.volume, status=1)
+        run(QUORATE, "forget", far.volume, "--site", refusal.rstrip("`").split()[-1])
+        run(QUORATE, "promote", far.volume)
+
+    def test_settings_travel_unless_a_site_overrides_them(self):
+        near = self.primary("sleep-after=1h", "reader-lag=7s")
+        far = self.site("far", "--sleep-after", "2h", reads=False)
+        settings(near, "sleep-after=3h", "reader-lag=8s")
+        until(lambda: settings(far)["reader_lag"] == "8s")
+        self.assertEqual(settings(far)["sleep_after"], "2h")
+        settings(far, "sleep-after=")
+        until(lambda: settings(far)["sleep_after"] == "3h")
+        settings(near, "env=HOME")
+        until(lambda: "env has changed" in conditions(far.volume).get("fail_over_blocked", ""))
+        self.stop(far)
+        self.until_ready(self.again(far.volume), "far")
 
     def test_replicas_sleep_and_wake(self):
         near = self.primary()
@@ -246,16 +289,15 @@ class AsynchronousSites(SiteCase):
         token = run(QUORATE, "token", near.volume, "--user", "app")
         run(QUORATE, "export", near.volume, "serve-ca.crt", self.dir / "ca.crt")
         far = self.site("far")
-        far.logged("a different certificate authority")
+        until(lambda: "tls.keys and token.key" in conditions(far.volume).get("secrets_differ", ""))
         self.shows(far, "SELECT count(*) FROM pg_roles WHERE rolname = 'app'", 1)
         self.session(far, user="app", dbname="postgres", password=run(QUORATE, "token", far.volume, "--user", "app"))
         with self.assertRaisesRegex(psycopg2.OperationalError, "authentication failed"):
             far.connect(reader=True, password="wrong")
 
-        self.stop(far)
         for secret in "tls.keys", "token.key":
             shutil.copy(Path(near.volume, secret), far.volume)
-        far = self.again(far.volume)
+        until(lambda: not conditions(far.volume))
         login = {"user": "app", "dbname": "postgres", "password": token, "sslmode": "verify-full", "sslrootcert": self.dir / "ca.crt"}
         self.session(far, **login)
         run(QUORATE, "promote", far.volume)
@@ -322,8 +364,7 @@ class SwitchedSites(SiteCase):
 @pytest.mark.long
 class SynchronousSites(SiteCase):
     def test_a_new_volume_with_a_key(self):
-        run(QUORATE, "key", "new", self.dir / "key")
-        self.enterContext(pytest.MonkeyPatch.context()).setenv("QUORATE_KEY_FILE", str(self.dir / "key"))
+        self.with_key()
         near = self.primary("engine=postgres", "backup-sync=on", volume=self.volume())
         far = self.site("far")
         self.assertLess(self.median_lag(near, far), 5)

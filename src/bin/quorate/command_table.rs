@@ -95,7 +95,7 @@ pub const GROUPS: &[(&str, &[CommandRow])] = &[
     ("Snapshots and past states", &[
         ("snapshot", &[]),
         ("snapshots", &[OnlyReads]),
-        ("forget", &[Destroys("delete a past state")]),
+        ("forget", &[MayDestroy]),
         ("window", &[MayDestroy]),
         ("history", &[OnlyReads]),
         ("diff", &[OnlyReads]),

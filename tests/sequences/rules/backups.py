@@ -151,13 +151,14 @@ def follow(call, target):
     world.families[name] = family
 
 
-@rule("switch", f"own|own|own|{BUCKET}", {"--plain": ""}, on="root", weight=2, suits=has_backup)
+@rule("switch", f"own|own|own|{BUCKET}", {"--plain": "", "--to": "nowhere"}, on="root", weight=2, suits=has_backup)
 def switch(call, word):
     world = call.world
     name = call.family.peer if word == "own" else word
     skip_if(not name)
     call.needs_key()
     call.needs_writer()
+    call.must_fail_if("--to" in call.flags, "there is no such site")
     call.may_fail_if(not is_owner(call, name))
     answer = call.run_json(call.path, *([] if word == "own" else [url(name)]))[-1]
     require_equal(sorted(answer["forks_left_out"]), left_out(call.family), "`switch` names other forks")

@@ -19,8 +19,12 @@ def snapshot(call, name):
     call.volume.snapshots[name] = deepcopy(call.state)
 
 
-@rule("forget", "s1|s2|monday", {"--rewinds": ""}, weight=2, after_kill="atomic")
+@rule("forget", "s1|s2|monday", {"--rewinds": "", "--site": "nowhere"}, weight=2, after_kill="atomic")
 def forget(call, name):
+    if "--site" in call.flags:
+        call.must_fail_if(True, "there is no such site")
+        call.run(call.path)
+        return
     call.writes()
     call.destroys()
     if "--rewinds" in call.flags:

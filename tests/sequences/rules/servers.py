@@ -10,7 +10,7 @@ ALONE = SERVER | {"--at": POINT, "--replica": ""}
 SERVE = SERVER | {"--engine": "ENGINE", "--listen": "127.0.0.1", "--reader-port": "PORT", "--readers": "0|1", "--sleep-after": "1h",
                   "--silent-after": "1m", "--max-connections": "50", "--login-timeout": "2m", "--hold-timeout": "2m",
                   "--tls-cert": "cert.pem", "--tls-key": "key.pem", "--tls-name": "localhost", "--socket-dir": "s",
-                  "--from": url("nowhere")}
+                  "--from": url("nowhere"), "--create": ""}
 
 
 def with_files_of(*engines):
@@ -57,6 +57,7 @@ def serve(call, engine):
         call.flags.pop("--tls-name", None)
     if "--readers" in call.flags:
         call.flags["--reader-port"] = "PORT"
+    call.must_fail_if("--create" in call.flags, "--create needs --from")
     call.must_fail_if("--from" in call.flags, "the volume does not belong to that bucket")
     start(call, call.flags["--engine"])
 

@@ -1,4 +1,5 @@
-//! Finds out whether this process could start the server after a fail-over, and tells the writer if it could not.
+//! Finds out whether this process could start the server after a failover. A candidate tells the writer if it could not, and a
+//! standby site tells the other sites.
 //!
 //! It rehearses the take-over at its start, and again when the programs, options or configuration files have changed.
 
@@ -10,10 +11,11 @@ use super::rehearsal::{PlannedStep, Rehearsal};
 use super::server::child::output_unless;
 use super::server::kinds::Engine;
 use super::server::programs::Programs;
-use super::server::{environment, records};
+use super::server::{environment, recorded, records};
 use crate::context::warn;
 use crate::server_files;
 use crossbeam_channel::{Receiver, Sender};
+use parking_lot::Mutex;
 use quorate::{Member, Placement, ReadTxn, Volume};
 use serde_json::{Value, json};
 use std::cell::Cell;
@@ -25,12 +27,41 @@ use std::time::{Duration, Instant};
 /// The time between two checks, and before the first one or after one that has failed.
 const PERIOD: Duration = Duration::from_secs(30);
 const SHORT_PERIOD: Duration = Duration::from_secs(2);
+const STANDBY_PERIOD: Duration = Duration::from_secs(5);
 /// A rehearsal is repeated after this time, because a library can go without a change of the server.
 const REHEARSAL_LIFE: Duration = Duration::from_secs(3600);
 const PROGRAM_TIME_MAX: Duration = Duration::from_secs(5);
 const REHEARSAL_TIME_MAX: Duration = Duration::from_secs(600);
 /// The writer forgets a failure that is not reported again within this time.
 pub const REPORT_LIFE: Duration = Duration::from_secs(15);
+
+/// Whether a standby site could start the server.
+#[derive(Clone, Default)]
+pub enum Readiness {
+    /// The primary has no database yet, or the first rehearsal of this configuration is running.
+    #[default]
+    Unknown,
+    Ready,
+    Failed(String),
+}
+
+/// Dropping it ends the checks of a standby site.
+pub struct StandbyCheck {
+    readiness: Arc<Mutex<Readiness>>,
+    _handle: Sender<()>,
+}
+
+impl StandbyCheck {
+    pub fn start(config: Arc<ClusterConfig>, member: Member, volume: String) -> Result<StandbyCheck, ClusterError> {
+        let readiness = Arc::<Mutex<Readiness>>::default();
+        let _handle = spawn(config, member, volume, Some(readiness.clone()))?;
+        Ok(StandbyCheck { readiness, _handle })
+    }
+
+    pub fn readiness(&self) -> Readiness {
+        self.readiness.lock().clone()
+    }
+}
 
 struct Candidate {
     config: Arc<ClusterConfig>,
@@ -41,6 +72,8 @@ struct Candidate {
     last: Option<LastRehearsal>,
     /// Why this process could not take over, as the writer is told.
     failure: Option<String>,
+    /// Set at a standby site.
+    of_site: Option<Arc<Mutex<Readiness>>>,
 }
 
 struct LastRehearsal {
@@ -52,30 +85,58 @@ struct LastRehearsal {
 
 /// Checks while this process stands by, until the result is dropped. `volume` is the volume's identity.
 pub fn watch(config: Arc<ClusterConfig>, member: Member, volume: String) -> Result<Sender<()>, ClusterError> {
+    spawn(config, member, volume, None)
+}
+
+fn spawn(
+    config: Arc<ClusterConfig>,
+    member: Member,
+    volume: String,
+    of_site: Option<Arc<Mutex<Readiness>>>,
+) -> Result<Sender<()>, ClusterError> {
     let (handle, dropped) = crossbeam_channel::bounded(0);
-    let candidate = Candidate { config, member, volume, dropped, last: None, failure: None };
+    let candidate = Candidate { config, member, volume, dropped, last: None, failure: None, of_site };
     super::spawn("candidate", move || candidate.run())?;
     Ok(handle)
 }
 
 impl Candidate {
     fn run(mut self) {
-        let mut pause = SHORT_PERIOD;
+        let is_site = self.of_site.is_some();
+        let period = if is_site { STANDBY_PERIOD } else { PERIOD };
+        let mut pause = if is_site { Duration::ZERO } else { SHORT_PERIOD };
         let mut has_failed = false;
         while self.dropped.recv_timeout(pause).is_err_and(|e| e.is_timeout()) {
-            let error = self.report().and_then(|server| self.check(&server).err());
-            pause = if error.is_some() { SHORT_PERIOD } else { PERIOD };
+            let server = if is_site { Some(Value::Null) } else { self.report() };
+            let error = server.and_then(|server| self.check(&server).err());
+            if self.is_dropped() {
+                return;
+            }
+            pause = if error.is_some() { SHORT_PERIOD } else { period };
             let is_repeated = std::mem::replace(&mut has_failed, error.is_some());
             // A single failure may have met a restart, or a file that was being saved.
             self.last.take_if(|_| has_failed && !is_repeated);
-            let why = error.filter(|_| is_repeated);
-            let why = why.map(|e| format!("process {} could not start the server: {e}", std::process::id()));
-            if std::mem::replace(&mut self.failure, why).is_none()
-                && let Some(why) = &self.failure
-            {
-                warn(why);
-                self.report();
+            let subject = if is_site { "this site".into() } else { format!("process {}", std::process::id()) };
+            let why = error.filter(|_| is_repeated).map(|e| format!("{subject} could not start the server: {e}"));
+            let is_new = std::mem::replace(&mut self.failure, why.clone()).is_none();
+            match why {
+                Some(why) if is_site => self.set_readiness(Readiness::Failed(why)),
+                Some(why) if is_new => {
+                    warn(why);
+                    self.report();
+                }
+                _ => (),
             }
+        }
+    }
+
+    fn is_dropped(&self) -> bool {
+        self.dropped.try_recv().is_err_and(|e| e.is_disconnected())
+    }
+
+    fn set_readiness(&self, readiness: Readiness) {
+        if let Some(shared) = &self.of_site {
+            *shared.lock() = readiness;
         }
     }
 
@@ -91,27 +152,45 @@ impl Candidate {
         environment::missing(&config.account.variables).map_or(Ok(()), |why| Err(ClusterError::new(why)))?;
         let state = ReadTxn::of(self.member.view())?;
         let inputs = self.read_inputs(&state, server)?;
+        let has_run = match self.of_site {
+            Some(_) => server_files::has_server(&state),
+            None => config.owner.plan_start().proven.is_some(),
+        };
         // No second server may run on files outside of the volume.
-        if config.owner.plan_start().proven.is_none() || server_files::outside(&state)?.is_some() {
+        if !has_run || server_files::outside(&state)?.is_some() {
+            self.set_readiness(if has_run { Readiness::Ready } else { Readiness::Unknown });
             return Ok(());
         }
         drop(state);
-        if let Some(last) = self.last.as_ref().filter(|last| last.inputs == inputs && Instant::now() < last.repeat_at) {
-            return last.result.clone();
-        }
-        let begun = Instant::now();
-        let result = self.rehearse();
-        let life = if result.is_ok() { REHEARSAL_LIFE } else { PERIOD.max(10 * begun.elapsed()) };
-        self.last = Some(LastRehearsal { inputs, result: result.clone(), repeat_at: Instant::now() + life });
-        result
+        let same = self.last.as_ref().filter(|last| last.inputs == inputs);
+        let result = match same.filter(|last| Instant::now() < last.repeat_at) {
+            Some(last) => last.result.clone(),
+            None => {
+                if same.is_none() && self.failure.is_none() {
+                    self.set_readiness(Readiness::Unknown);
+                }
+                let begun = Instant::now();
+                let result = self.rehearse();
+                let life = if result.is_ok() { REHEARSAL_LIFE } else { PERIOD.max(10 * begun.elapsed()) };
+                self.last = Some(LastRehearsal { inputs, result: result.clone(), repeat_at: Instant::now() + life });
+                result
+            }
+        };
+        result.inspect(|()| self.set_readiness(Readiness::Ready))
     }
 
     /// A digest of what a start depends on. It fails if the programs are missing, or PostgreSQL cannot read its settings.
     fn read_inputs(&self, state: &ReadTxn, server: &Value) -> Result<u64, ClusterError> {
         let ClusterConfig { kind, account, owner, .. } = &*self.config;
-        let choice = owner.plan_start().last_resort();
-        let programs = Programs::for_version(kind, choice.bindir.as_deref(), server["version"].as_str())?;
+        let plan = owner.plan_start();
         let mut digest = DefaultHasher::new();
+        let (programs, choice) = if self.of_site.is_some() {
+            records::in_state(state, &format!("{}/{}", kind.directory, records::OPTIONS))?.hash(&mut digest);
+            (recorded::programs_at_standby(kind, state, &plan)?, plan.wanted)
+        } else {
+            let choice = plan.last_resort();
+            (Programs::for_version(kind, choice.bindir.as_deref(), server["version"].as_str())?, choice)
+        };
         (&choice.options, programs.server().metadata().and_then(|file| file.modified()).ok()).hash(&mut digest);
         for name in state.file_names(kind.directory)?.iter().filter(|name| name.ends_with(".conf")) {
             records::in_state(state, &format!("{}/{name}", kind.directory))?.hash(&mut digest);
@@ -137,18 +216,17 @@ impl Candidate {
         let begun = Instant::now();
         let reported = Cell::new(begun);
         let is_stopped = || {
-            if self.failure.is_some() && reported.get().elapsed() > SHORT_PERIOD {
+            if self.of_site.is_none() && self.failure.is_some() && reported.get().elapsed() > SHORT_PERIOD {
                 self.report();
                 reported.set(Instant::now());
             }
-            let is_dropped = self.dropped.try_recv().is_err_and(|e| e.is_disconnected());
-            is_dropped || self.member.writer().is_ok() || begun.elapsed() > REHEARSAL_TIME_MAX
+            self.is_dropped() || self.member.writer().is_ok() || begun.elapsed() > REHEARSAL_TIME_MAX
         };
         let place = Placement::new(access.logins.directories());
         let rehearsal = Rehearsal {
             config: &self.config,
             volume: &self.volume,
-            step: PlannedStep::TakeOver,
+            step: if self.of_site.is_some() { PlannedStep::Promotion } else { PlannedStep::TakeOver },
             fork: &|options| Volume::open_read_only(place.clone(), options)?.scratch_fork(None, options),
             present: None,
             is_stopped: &is_stopped,

@@ -71,6 +71,11 @@ pub trait ClusterOwner: Send + Sync {
         None
     }
 
+    /// The reports of all sites, for `quorate cluster status`. It may wait briefly for the bucket.
+    fn sites(&self) -> serde_json::Value {
+        serde_json::Value::Null
+    }
+
     /// Starts what runs beside the server while this process is the writer. Dropping the result stops it.
     fn start_services(&self, _volume: &quorate::Volume, _status: StatusSource) -> Option<Box<dyn Send>> {
         None

@@ -307,6 +307,13 @@ impl Decisions {
         }
     }
 
+    /// Whether the server is hung or cannot start, so that another site should serve. One crash and its recovery do not count,
+    /// because that site would have to recover as well.
+    pub fn has_failed(&self) -> bool {
+        let is_down = matches!(self.phase, ClusterPhase::Down { .. } | ClusterPhase::Starting { .. });
+        self.is_silent || is_down && self.failures > 1
+    }
+
     pub fn replica_states(&self) -> impl Iterator<Item = (u32, ReplicaState)> {
         self.replicas.states()
     }

@@ -3,6 +3,7 @@
 
 mod acting;
 mod changes;
+mod probe;
 mod queries;
 pub(super) mod replicas;
 pub mod reporting;
@@ -24,6 +25,7 @@ use super::systemd;
 use crate::cluster::error::ClusterError;
 use crate::context::{note, warn};
 use crossbeam_channel::{Receiver, Sender};
+use probe::{ProbeAnswer, ServerProbe};
 use quorate::{Condition, ConditionKind, Volume};
 use replicas::KeptReplicas;
 use std::sync::Arc;
@@ -59,6 +61,9 @@ pub enum DriverMessage {
     SocketTrouble(Option<String>),
     /// The runtime file that the server with this process number has lost, if any.
     FilesChecked(u32, Result<Option<String>, ClusterError>),
+    Probed(u32, ProbeAnswer),
+    /// The key for tokens has changed, which other sites must learn.
+    TokenKeyChanged,
     /// The starting server answers. It may rebuild indexes before it gets clients.
     ServerAnswers,
     Replica(u32, ReplicaEvent),
@@ -72,8 +77,8 @@ pub enum DriverEnd {
     /// The server has shut down by itself.
     ShutDown,
     Reset(ResetOrder, ChangeReply),
-    /// The server has stopped, so that the volume can be given up for a standby.
-    Switch(ChangeReply),
+    /// The server has stopped, so that the volume can be given up for the standby with this name, or for any.
+    Switch(Option<String>, ChangeReply),
     /// No process of this site can write the volume now.
     NotPrimary,
 }
@@ -122,6 +127,7 @@ pub struct ClusterDriver {
     file_trouble: Option<String>,
     /// When the server's runtime files were last checked. None during a check.
     files_checked: Option<Instant>,
+    probe: ServerProbe,
     status: ClusterStatus,
     shared: Arc<DriverState>,
 }
@@ -154,6 +160,7 @@ impl ClusterDriver {
             socket_trouble: None,
             file_trouble: None,
             files_checked: Some(Instant::now()),
+            probe: ServerProbe::default(),
             shared: Arc::new(DriverState::new(status.clone())),
             status,
         })
@@ -182,13 +189,14 @@ impl ClusterDriver {
             }
             self.check_files_if_due();
             self.publish(&counts, &load);
+            self.probe_if_due();
             // The answer has the new status.
             if event == ClusterEvent::ServerReady && self.status.server == ServerState::Running {
                 self.server_runs();
             }
             let deadline = self.decisions.deadline().and_then(|deadline| self.begun.checked_add(deadline));
             let deadline = deadline.into_iter().chain(self.candidate_trouble.as_ref().map(|(_, end)| *end)).min();
-            let deadline = deadline.into_iter().chain(self.next_file_check()).min();
+            let deadline = deadline.into_iter().chain(self.next_file_check()).chain(self.next_probe()).min();
             // The channel stays open, because the driver has a sender.
             let next = deadline.map_or_else(|| inbox.recv().ok(), |deadline| inbox.recv_deadline(deadline).ok());
             message = next.unwrap_or(DriverMessage::Poll);
@@ -204,9 +212,11 @@ impl ClusterDriver {
                 self.error.into_iter().for_each(warn);
                 Ok(DriverEnd::Reset(order, reply))
             }
-            Some(PendingChange { stage: ChangeStage::Asked(ClusterChange::Switch), reply }) if !self.is_stopping => {
+            Some(PendingChange { stage: ChangeStage::Asked(ClusterChange::Switch(successor)), reply })
+                if !self.is_stopping =>
+            {
                 self.error.into_iter().for_each(warn);
-                Ok(DriverEnd::Switch(reply))
+                Ok(DriverEnd::Switch(successor, reply))
             }
             _ if !self.is_primary && !self.is_stopping => Ok(DriverEnd::NotPrimary),
             _ => self.error.map_or(Ok(if self.is_stopping { DriverEnd::Stopped } else { DriverEnd::ShutDown }), Err),
@@ -221,12 +231,13 @@ impl ClusterDriver {
     fn load(&self, counts: &ConnectionCounts) -> ClusterLoad {
         let requests = self.shared.requests.load(Ordering::SeqCst);
         let misses_accounts = |at| self.config.endpoints().is_some_and(|access| access.logins.guard().is_missed_by(at));
+        let silent_since = if self.is_probed() { self.probe.silent_since } else { counts.writer_silent_since };
         ClusterLoad {
             connections: counts.on_writer_endpoint + counts.on_reader_endpoint + requests,
             on_reader_endpoint: counts.on_reader_endpoint,
             readers_on_writer: counts.readers_on_writer,
             admitted: counts.admitted,
-            silent_since: counts.writer_silent_since.map(|since| since.saturating_duration_since(self.begun)),
+            silent_since: silent_since.map(|since| since.saturating_duration_since(self.begun)),
             lacks_space: self.term.as_ref().is_some_and(|term| term.lacks_space),
             may_receive: self.term.as_ref().is_some_and(|term| term.received_nothing_at != Some(counts.admitted)),
             replicas: self.replicas.loads(counts, misses_accounts),
@@ -243,6 +254,8 @@ impl ClusterDriver {
             DriverMessage::LoginTrouble(why) => self.status.trouble = why.inspect(|why| warn(why)),
             DriverMessage::SocketTrouble(why) => self.socket_trouble = why,
             DriverMessage::FilesChecked(pid, missing) => return Ok(self.hear_file_check(pid, missing)),
+            DriverMessage::Probed(pid, answer) => self.hear_probe(pid, answer),
+            DriverMessage::TokenKeyChanged => self.runner.order(RunnerOrder::ShareSettings),
             DriverMessage::ServerAnswers => {
                 self.status.trouble = None;
                 return Ok(ClusterEvent::ServerAnswers);
@@ -373,6 +386,7 @@ impl ClusterDriver {
             RunnerEvent::Ended(result) => {
                 self.status.server_pid = None;
                 self.file_trouble = None;
+                self.probe = ServerProbe::default();
                 self.config.endpoints().inspect(|access| access.logins.guard().stop());
                 // It may have a session on that server.
                 self.term.iter_mut().for_each(|term| term.replica_source = None);
@@ -449,7 +463,7 @@ impl ClusterDriver {
             ClusterChange::Upgrade(_) => ClusterEvent::Upgrade,
             ClusterChange::Restart(_) | ClusterChange::HandOver(_) => ClusterEvent::Restart,
             ClusterChange::Rewind(_) => ClusterEvent::Rewind,
-            ClusterChange::Reset(_) | ClusterChange::Switch => ClusterEvent::Stop,
+            ClusterChange::Reset(_) | ClusterChange::Switch(_) => ClusterEvent::Stop,
         };
         let pending = PendingChange { stage: ChangeStage::Asked(change), reply };
         if self.change.is_some() || !self.decisions.stays_writer() {

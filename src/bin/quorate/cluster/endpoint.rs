@@ -4,7 +4,7 @@
 //! the client until there is one. From then on it copies bytes.
 
 mod accept;
-mod authority;
+pub mod authority;
 mod certificate;
 mod certificate_files;
 mod config;
@@ -81,6 +81,7 @@ struct Proxy {
     guard: AccountGuard,
     on_event: Box<dyn Fn(EndpointEvent) + Send + Sync>,
     may_accept: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
+    has_lost_lease: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
     state: Mutex<ProxyState>,
     /// Wakes the listeners, and the connections that are held.
     changes: watch::Sender<()>,
@@ -118,6 +119,7 @@ impl Endpoints {
             guard,
             on_event: Box::new(on_event),
             may_accept: OnceLock::new(),
+            has_lost_lease: OnceLock::new(),
             state: Mutex::default(),
             keepalive: watch::Sender::new(Keepalive::of([0; 4])),
             has_lease: watch::Sender::new(true),
@@ -150,6 +152,12 @@ impl Endpoints {
     /// and its owner may hear of that one too late.
     pub fn accept_only_if(&self, may_accept: impl Fn() -> bool + Send + Sync + 'static) {
         self.proxy.may_accept.get_or_init(|| Box::new(may_accept));
+    }
+
+    /// Lets the writer endpoint call `has_lost_lease` before it forwards any bytes. A process that was paused finds queries
+    /// and answers waiting before any other thread has noticed the end of the lease.
+    pub fn check_lease_with(&self, has_lost_lease: impl Fn() -> bool + Send + Sync + 'static) {
+        self.proxy.has_lost_lease.get_or_init(|| Box::new(has_lost_lease));
     }
 
     /// While nothing is accepted, new connections wait in the kernel, for this process or for one that shares the

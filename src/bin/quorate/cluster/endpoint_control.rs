@@ -3,7 +3,7 @@
 use super::error::ClusterError;
 use super::isolation::Isolation;
 use super::login::served::Logins;
-use quorate::{ReadTxn, Store};
+use quorate::Store;
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::path::Path;
@@ -20,12 +20,8 @@ pub trait EndpointStarter: Send + Sync {
     /// The same endpoints for another server, with only this socket.
     fn for_rehearsal(&self, listener: TcpListener, logins: Logins, isolation: Isolation) -> Box<dyn EndpointStarter>;
 
-    /// Starts them at a standby site, whose newest state is `state`.
-    fn start_at_standby(
-        &self,
-        state: &ReadTxn,
-        on_event: EndpointObserver,
-    ) -> Result<Arc<dyn EndpointControl>, ClusterError>;
+    /// Starts them at a standby site.
+    fn start_at_standby(&self, on_event: EndpointObserver) -> Result<Arc<dyn EndpointControl>, ClusterError>;
 }
 
 /// Running endpoints. Dropping them ends all sessions.
@@ -33,7 +29,8 @@ pub trait EndpointControl: Send + Sync {
     /// The options that each server behind them needs.
     fn server_options(&self) -> Vec<String>;
 
-    /// Reads the user's certificate again, and returns whether there is one. The servers take it at their next reload.
+    /// Reads the user's certificate, or a standby's authority, again. Returns whether there is one. The servers take the
+    /// certificate at their next reload.
     fn reload_certificate(&self) -> Result<bool, ClusterError>;
 
     /// Writes the certificate's files for the servers again if they were deleted.

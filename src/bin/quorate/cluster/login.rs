@@ -14,4 +14,4 @@ pub mod postgres;
 mod root_password;
 pub mod served;
 pub mod setup;
-mod signed;
+pub mod signed;

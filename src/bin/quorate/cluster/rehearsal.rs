@@ -67,7 +67,15 @@ pub enum PlannedStep<'a> {
     Reset,
     /// A candidate becomes the writer. Its server has the same accounts as the present one, so it only has to start.
     TakeOver,
+    /// The same for a standby site, which takes its programs and options from the state.
+    Promotion,
     Import(ImportedFiles<'a>),
+}
+
+impl PlannedStep<'_> {
+    fn is_failover(&self) -> bool {
+        matches!(self, PlannedStep::TakeOver | PlannedStep::Promotion)
+    }
 }
 
 /// The files of an import that is not finished.
@@ -179,9 +187,7 @@ impl Rehearsal<'_> {
             let after = SurveyedServer { logins: &logins, server: &server, is_stopped };
             let mut faults = log.missing_plugins();
             // `serve` does without its own plugin if it must.
-            faults.retain(|fault| {
-                !matches!(self.step, PlannedStep::TakeOver) && !fault.contains(password_check(kind.engine).0)
-            });
+            faults.retain(|fault| !self.step.is_failover() && !fault.contains(password_check(kind.engine).0));
             faults.extend(self.faults(&config, &after, &original)?);
             faults.extend(mysql::lost_tables(&after, &former_tables)?);
             survey::verdict(&faults).map_err(ClusterError::new)
@@ -280,7 +286,7 @@ impl Rehearsal<'_> {
         const HAS_STANDBYS: &str = "SELECT current_setting('synchronous_standby_names') <> '' \
             OR EXISTS (SELECT FROM pg_stat_replication WHERE usename <> 'quorate_admin')";
         let is_copy = copies::are_from_elsewhere(store, self.config.kind, self.volume)?;
-        if is_copy || matches!(self.step, PlannedStep::TakeOver) {
+        if is_copy || self.step.is_failover() {
             return Ok(());
         }
         let site = term.mount(store)?;
@@ -311,7 +317,7 @@ impl Rehearsal<'_> {
         let mut before = None;
         let mut faults = Vec::new();
         match &self.step {
-            PlannedStep::TakeOver => return after.sql("SELECT 1").map(|_| Vec::new()),
+            PlannedStep::TakeOver | PlannedStep::Promotion => return after.sql("SELECT 1").map(|_| Vec::new()),
             PlannedStep::Import(files) if config.kind.engine == Engine::Postgres => {
                 files.source_position.map_or(Ok(()), |position| postgres::check_position(after, position))?;
                 let (source, of_rules) =

@@ -18,6 +18,8 @@ pub struct ClusterStatus {
     /// False while the process stands by.
     pub is_writer: bool,
     pub server: ServerState,
+    /// The server is hung, or has failed several times in a row.
+    pub has_failed: bool,
     pub server_pid: Option<u32>,
     /// The server's directory, once it has run.
     pub data: Option<PathBuf>,
@@ -159,7 +161,8 @@ impl ReplicaState {
 impl ClusterStatus {
     /// Whether the writer endpoint serves a new client, at once or after a start of the server.
     pub fn takes_writes(&self) -> bool {
-        self.site.role == SiteState::Primary && !matches!(self.server, ServerState::Off | ServerState::Failed)
+        let is_down = self.has_failed || matches!(self.server, ServerState::Off | ServerState::Failed);
+        self.site.role == SiteState::Primary && !is_down
     }
 
     /// The same for the reader endpoint.

@@ -53,6 +53,7 @@ pub fn answer(cluster: &ClusterAccess, request: &Value, is_gone: &dyn Fn() -> bo
     match request["request"].as_str().unwrap_or_default() {
         "rehearse" => cluster.rehearse(&request["step"], request["dry_run"] == true, is_gone),
         "status" => Ok(cluster.status()),
+        "sites" => Ok(cluster.config.owner.sites()),
         "restart" => {
             cluster.change(ClusterChange::Restart(cluster.new_options(request)?))?;
             Ok(cluster.status())
@@ -64,7 +65,7 @@ pub fn answer(cluster: &ClusterAccess, request: &Value, is_gone: &dyn Fn() -> bo
             cluster.change(ClusterChange::Rewind(cluster.volume.view_at(point)?))
         }
         "reset" => cluster.reset(request),
-        "switch" => cluster.change(ClusterChange::Switch),
+        "switch" => cluster.change(ClusterChange::Switch(request["to"].as_str().map(Into::into))),
         "check_upgrade" => Ok(json!({ "version": cluster.upgrade_target(request)?.major_version() })),
         "upgrade" => cluster.upgrade(request),
         "candidate" => cluster.hear_candidate(request),
@@ -80,13 +81,19 @@ pub fn answer(cluster: &ClusterAccess, request: &Value, is_gone: &dyn Fn() -> bo
 }
 
 /// The answer of a site that is not the primary.
-pub fn answer_at_standby(status: &StatusSource, logins: &Logins, request: &Value) -> Result<Value, ClusterError> {
+pub fn answer_at_standby(
+    status: &StatusSource,
+    config: &ClusterConfig,
+    logins: &Logins,
+    request: &Value,
+) -> Result<Value, ClusterError> {
     match request["request"].as_str() {
         Some("status") => {
             let mut facts = status().facts();
             facts["standbys"] = json!([]);
             Ok(facts)
         }
+        Some("sites") => Ok(config.owner.sites()),
         Some("token") => token(request, |user, expires| logins.token_at_standby(user, expires)),
         _ => Err(ClusterError::new("this site is not the primary: run the command on the primary")),
     }

@@ -52,7 +52,7 @@ impl StandbyReaders {
         config.isolation.forgo();
         // The receiver is gone only while the process ends.
         let on_event = move |event| _ = events.send(DriverMessage::Endpoint(event));
-        let endpoints = access.starter.start_at_standby(&state, Box::new(on_event))?;
+        let endpoints = access.starter.start_at_standby(Box::new(on_event))?;
         let origin = FollowedVolume {
             config: config.clone(),
             member: member.clone(),

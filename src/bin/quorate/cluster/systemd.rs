@@ -45,6 +45,11 @@ fn listener_at(descriptor: RawFd) -> Option<TcpListener> {
     (socket_acceptconn(&listener).ok()? && listener.local_addr().is_ok()).then_some(listener)
 }
 
+/// Whether systemd has started this process as a service.
+pub fn is_service() -> bool {
+    std::env::var_os("NOTIFY_SOCKET").is_some_and(|name| !name.is_empty())
+}
+
 /// Tells systemd lines such as `READY=1`, if it has started this process.
 pub fn notify(lines: &str) {
     let Some(name) = std::env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()) else { return };

@@ -1,6 +1,7 @@
 //! The commands on a bucket: `backup`, `restore`, `follow` and `switch`.
 
 mod archive;
+pub mod sites;
 pub mod standby;
 
 pub use archive::{of_url, view};
@@ -17,7 +18,7 @@ use crate::output::render;
 use crate::signals;
 use clap::{Args, Subcommand, ValueEnum};
 use quorate::backup::{self, Backup, Bucket, Late};
-use quorate::{BackupHealth, Event, LogKind, Lsn, Options, Volume};
+use quorate::{BackupHealth, ConditionKind, Event, LogKind, Lsn, Options, Volume};
 use serde_json::{Value, json};
 use std::io::{self, Read, Write};
 use std::ops::ControlFlow;
@@ -39,9 +40,9 @@ pub enum BucketCommand {
     /// Start a planned switchover to a standby
     ///
     /// Stops commits and uploads the remaining log, so neither the volume nor the forks in its backup lose a commit. A
-    /// running `serve` stops its server and becomes a standby, and another site takes over automatically. If the
-    /// standby uses `follow`, run `promote` there.
-    #[command(after_help = examples(&["quorate switch db"]))]
+    /// running `serve` stops its server and becomes a standby, and another site takes over automatically. The
+    /// command is refused if that site is not ready. If the standby uses `follow`, run `promote` there.
+    #[command(after_help = examples(&["quorate switch db", "quorate switch db --to berlin"]))]
     Switch {
         #[arg(help = VOLUME)]
         volume: VolumePath,
@@ -50,6 +51,9 @@ pub enum BucketCommand {
         /// Allow uploading unencrypted pages to a bucket that the volume has not used before
         #[arg(long)]
         plain: bool,
+        /// The site that takes over, by its host or its name in `cluster status` [default: the lowest standby-tier]
+        #[arg(long, value_name = "SITE", conflicts_with = "url")]
+        to: Option<String>,
     },
 }
 
@@ -131,7 +135,7 @@ pub fn run(ctx: &Context, command: BucketCommand) -> Result<(), CliError> {
         BucketCommand::Backup { what: BackupCommand::Archive(command) } => archive::run(ctx, &command),
         BucketCommand::Backup { what: BackupCommand::Stop { volume } } => {
             // A volume that is not there gets the usual error.
-            ctx.open_reader(&volume)?;
+            let health = ctx.open_reader(&volume)?.own_health();
             // Without --destroy the protection has refused settings that cannot be read. `serve` does not start with them.
             if settings::read(ctx, &volume).is_ok_and(|settings| settings.get(Setting::Backup).is_some()) {
                 let name = volume.to_argument();
@@ -142,6 +146,7 @@ pub fn run(ctx: &Context, command: BucketCommand) -> Result<(), CliError> {
                 )));
             }
             let had = backup::stop(volume.0, &ctx.options)?;
+            sites::leave(&health, None);
             ctx.print(json!({ "stopped": had }), if had { "stopped the backup" } else { "the volume has no backup" })
         }
         BucketCommand::Backup { what: BackupCommand::Serve { url } } => {
@@ -150,7 +155,7 @@ pub fn run(ctx: &Context, command: BucketCommand) -> Result<(), CliError> {
         }
         BucketCommand::Restore(arguments) => archive::restore(ctx, &arguments),
         BucketCommand::Follow(arguments) => standby::follow(ctx, &arguments),
-        BucketCommand::Switch { volume, url, plain } => switch(ctx, &volume, url, plain),
+        BucketCommand::Switch { volume, url, plain, to } => switch(ctx, &volume, url, plain, to.as_deref()),
     }
 }
 
@@ -203,6 +208,9 @@ fn ship(ctx: &Context, arguments: &ShipArguments) -> Result<(), CliError> {
     super::ties::check_outside(ctx, volume, None, "a backup")?;
     let is_stopped = (!once).then(signals::stop_flag).transpose()?;
     warn_before_shipping(ctx, volume, &bucket, *plain)?;
+    if !once {
+        sites::leave(&settings::health(ctx, volume)?, Some(bucket.name()));
+    }
     let options = telling_of(ctx, *once, Some(volume.clone()));
     let shipped = backup::ship(volume.0.clone(), &backup, &options, || is_stopped.as_ref().is_none_or(|is| is()))?;
     let text = format!("{} has everything up to LSN {shipped}", bucket.name());
@@ -265,8 +273,15 @@ fn has_plain_to_ship(ctx: &Context, volume: &VolumePath, bucket: &Bucket) -> boo
     is_plain
 }
 
-fn switch(ctx: &Context, volume: &VolumePath, url: Option<String>, plain: bool) -> Result<(), CliError> {
-    let own = ctx.open_reader(volume)?.own_health().backup.map(|backup| backup.bucket);
+fn switch(
+    ctx: &Context,
+    volume: &VolumePath,
+    url: Option<String>,
+    plain: bool,
+    to: Option<&str>,
+) -> Result<(), CliError> {
+    let health = ctx.open_reader(volume)?.own_health();
+    let own = health.backup.as_ref().map(|backup| backup.bucket.clone());
     let bucket = bucket(&url.or(own.clone()).ok_or_else(|| no_backup(volume))?)?;
     let is_own = own.as_deref() == Some(bucket.name());
     if let Some(own) = own.filter(|_| !is_own) {
@@ -276,26 +291,52 @@ fn switch(ctx: &Context, volume: &VolumePath, url: Option<String>, plain: bool) 
             bucket.name()
         ));
     }
-    let served = if is_own && ctx.fork.is_none() { super::cluster::switch(ctx, volume, &bucket)? } else { None };
-    let end = served.map_or_else(|| give_up(ctx, volume, bucket.clone(), plain || is_own), Ok)?;
-    let stored = backup::Archive::open(bucket, &ctx.options).and_then(|archive| archive.forks());
+    let is_usual = is_own && ctx.fork.is_none();
+    // A switchover that has stopped the commits already must be able to finish.
+    let fences = [ConditionKind::SwitchUnfinished, ConditionKind::VolumeFenced];
+    let has_begun =
+        fences.into_iter().any(|kind| health.condition(kind).is_some()) || sites::followed(&health).is_some();
+    let successor =
+        if is_usual && (!has_begun || to.is_some()) { sites::successor(&bucket, &health, to)? } else { None };
+    let name = successor.as_ref().map(|site| site.volume.to_string());
+    let served = if is_usual { super::cluster::switch(ctx, volume, &bucket, name.as_deref())? } else { None };
+    let end = served.map_or_else(|| give_up(ctx, volume, bucket.clone(), plain || is_own, name.as_deref()), Ok)?;
+    let stored = backup::Archive::open(bucket.clone(), &ctx.options).and_then(|archive| archive.forks());
     let forks = stored.map_err(CliError::from).and_then(|stored| forks_but(ctx, volume, &stored));
     let forks = forks.inspect_err(|e| warn(format!("cannot list the forks: {}", e.message))).unwrap_or_default();
     let what =
         "on the standby: they remain here, and you can save each one with `quorate clone VOLUME TARGET --fork NAME`";
     crate::commands::forks::note_names(&forks, what);
+    let mut facts = json!({ "switched": end.0, "forks_left_out": forks });
+    if let Some(site) = successor {
+        let taken = sites::wait_for_take_over(&bucket, &site);
+        facts["primary"] = json!(taken.is_ok().then_some(&site.name));
+        let result = if taken.is_ok() { format!(", and {} has taken over", site.name) } else { String::new() };
+        ctx.print(facts, format_args!("the volume stopped accepting commits at LSN {end}{result}"))?;
+        return taken;
+    }
     let unless = if served.is_some() { "unless a site takes over automatically, " } else { "" };
     let text = format!(
         "the volume stopped accepting commits at LSN {end}; {unless}run `quorate promote DIR --end {end}` on the \
              standby"
     );
-    ctx.print(json!({ "switched": end.0, "forks_left_out": forks }), text)
+    ctx.print(facts, text)
 }
 
 /// Stops the volume's commits, ships the rest, and returns the last state.
-pub fn give_up(ctx: &Context, volume: &VolumePath, bucket: Bucket, plain: bool) -> Result<Lsn, CliError> {
+pub fn give_up(
+    ctx: &Context,
+    volume: &VolumePath,
+    bucket: Bucket,
+    plain: bool,
+    to: Option<&str>,
+) -> Result<Lsn, CliError> {
     let backup = Backup::to(bucket).plain(plain).drill(Duration::MAX);
-    Ok(backup::switch_over(volume.0.clone(), &backup, &telling(ctx, true))?)
+    let options = telling(ctx, true);
+    Ok(match to {
+        Some(site) => backup::switch_over_to(volume.0.clone(), &backup, &options, site)?,
+        None => backup::switch_over(volume.0.clone(), &backup, &options)?,
+    })
 }
 
 /// The names of a volume's forks, except those that are `stored` in its backup.

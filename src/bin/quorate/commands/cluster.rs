@@ -12,7 +12,7 @@ use std::path::PathBuf;
 #[derive(clap::Subcommand)]
 #[command(after_help = examples(&["quorate cluster status db", "quorate cluster restart db"]))]
 pub enum ClusterCommand {
-    /// Show the server, endpoints, replicas and failover candidates
+    /// Show the server, endpoints, replicas, failover candidates and sites
     #[command(after_help = examples(&["quorate cluster status db"]))]
     Status {
         #[arg(help = VOLUME)]
@@ -117,6 +117,7 @@ pub fn switch(
     _: &crate::context::Context,
     _: &VolumePath,
     _: &quorate::backup::Bucket,
+    _: Option<&str>,
 ) -> Result<Option<quorate::Lsn>, crate::cli_error::CliError> {
     Ok(None)
 }

@@ -73,21 +73,24 @@ pub fn snapshots(ctx: &Context, arguments: &SnapshotsArguments) -> Result<(), Cl
     Ok(())
 }
 
-/// Delete a snapshot, or the states before rewinds
+/// Delete a snapshot, the states before rewinds, or the record of a site
 ///
 /// Space that only they used is reclaimed in the background.
 #[derive(clap::Args)]
 #[command(visible_alias = "delete-snapshot")]
-#[command(after_help = examples(&["quorate forget db monday", "quorate forget db --rewinds"]))]
+#[command(after_help = examples(&["quorate forget db monday", "quorate forget db --rewinds", "quorate forget db --site berlin"]))]
 pub struct ForgetArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
     /// The name of the snapshot
-    #[arg(value_parser = parse::name, required_unless_present = "rewinds")]
+    #[arg(value_parser = parse::name, required_unless_present_any = ["rewinds", "site"])]
     name: Option<String>,
     /// Delete the states that are kept to undo rewinds, instead of a snapshot
     #[arg(long, conflicts_with = "name")]
     rewinds: bool,
+    /// Stop expecting reports from a site that is gone for good. Use its host, or its name in `cluster status`
+    #[arg(long, value_name = "SITE", conflicts_with_all = ["name", "rewinds"])]
+    site: Option<String>,
 }
 
 fn states_before_rewinds(count: usize) -> String {
@@ -98,6 +101,10 @@ fn states_before_rewinds(count: usize) -> String {
 /// `quorate forget`: deletes a snapshot, or the states before rewinds.
 pub fn delete_snapshot(ctx: &Context, arguments: &ForgetArguments) -> Result<(), CliError> {
     let path = &arguments.volume;
+    if let Some(site) = &arguments.site {
+        return super::backup::sites::forget(ctx, path, site);
+    }
+    Protection::read(ctx, path)?.check("delete a past state")?;
     let Some(name) = &arguments.name else {
         let count = ctx.change(path, |writer| {
             let count = writer.health()?.history.rewinds;

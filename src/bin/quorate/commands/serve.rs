@@ -25,6 +25,7 @@ use std::time::Duration;
     "quorate serve db --engine postgres --port 5432 --reader-port 5433",
     "quorate serve db --readers 1..5 --sleep-after 10m",
     "quorate serve db --from s3://backups/db --reader-port 5433",
+    "quorate serve db --from s3://backups/db --create --engine postgres --key db.key",
     "quorate serve db -- -c shared_buffers=4GB",
 ]))]
 pub struct ServeArguments {
@@ -34,6 +35,10 @@ pub struct ServeArguments {
     /// setting
     #[arg(long, value_name = "URL")]
     from: Option<String>,
+    /// With --from: create the database, with synchronous commit, if the directories and the bucket are empty. All
+    /// sites can then run the same command, in any order
+    #[arg(long, requires = "from", requires = "engine")]
+    create: bool,
     /// The database server [default: detected from the volume]
     #[arg(long)]
     engine: Option<Engine>,

@@ -14,7 +14,7 @@ mod watcher;
 mod words;
 
 #[cfg(feature = "serve")]
-pub use commit_mode::backup_failure;
+pub use commit_mode::{LEASE, backup_failure};
 pub use copies::{change, health, may_exist, mend, read};
 #[cfg(feature = "mount")]
 pub use server_choice::inherited_user;
@@ -23,6 +23,7 @@ pub use values::{Setting, Settings};
 pub use watcher::{SettingsWatch, watch};
 
 use crate::cli_error::CliError;
+use crate::commands::backup::sites;
 use crate::commands::protection::Protection;
 use crate::context::{Context, note};
 use crate::help::examples;
@@ -33,13 +34,14 @@ use serde_json::{Map, Value};
 /// Show or change the settings stored with the volume
 ///
 /// Without changes, lists and explains all settings. The command needs no key and works while the volume is in use. A
-/// rewind does not affect settings. Clones and restored volumes start with none, and a standby site inherits those that
-/// protect the database.
+/// rewind does not affect settings. Clones and restored volumes start with none, and a standby site inherits most of
+/// its primary's.
 #[derive(clap::Args)]
 #[command(after_help = examples(&[
     "quorate settings db",
     "quorate settings db engine=postgres readers=1..5 metrics=127.0.0.1:9187",
     "quorate settings db backup=s3://backups/db backup-sync=on",
+    "quorate settings db failover=off",
     "quorate settings db sleep-after=",
 ]))]
 pub struct SettingsArguments {
@@ -57,7 +59,8 @@ pub fn run(ctx: &Context, arguments: &SettingsArguments) -> Result<(), CliError>
     let SettingsArguments { volume: path, changes, force } = arguments;
     if changes.is_empty() {
         // A volume that cannot be opened has settings all the same.
-        let settings = health(ctx, path).iter().fold(read(ctx, path)?, Settings::with_mode);
+        let settings =
+            health(ctx, path).iter().fold(read(ctx, path)?, |all, health| all.with_mode(health).with_pause(health));
         return print(ctx, &settings, Setting::ALL);
     }
     let changes = changes.iter().map(|text| split(text)).collect::<Result<Vec<_>, _>>()?;
@@ -68,10 +71,12 @@ pub fn run(ctx: &Context, arguments: &SettingsArguments) -> Result<(), CliError>
     {
         super::ties::check_outside(ctx, path, None, "a backup")?;
     }
+    let is_standby = sites::followed(&health).is_some();
     let edit = |settings: &mut Settings| {
         let before = settings.clone();
         for (setting, text) in &changes {
             settings.enter(*setting, text)?;
+            settings.set_override(*setting, is_standby && !text.is_empty());
         }
         check(ctx, settings, &named)?;
         let loss = before.loss_by(settings, health.backup.is_some());
@@ -81,8 +86,15 @@ pub fn run(ctx: &Context, arguments: &SettingsArguments) -> Result<(), CliError>
     let mut wanted = read(ctx, path)?.with_mode(&health);
     edit(&mut wanted)?;
     commit_mode::apply(ctx, path, &health, &wanted, &named, *force)?;
-    let settings = change(ctx, path, |settings| edit(settings).map(|()| settings.unset(Setting::BackupSync)))?;
-    if health.upstream.as_ref().is_some_and(|upstream| upstream.follows) && settings.get(Setting::Backup).is_some() {
+    if named.contains(&Setting::Failover) {
+        sites::pause(path, &self::health(ctx, path)?, wanted.get(Setting::Failover) == Some("off"))?;
+    }
+    let settings = change(ctx, path, |settings| {
+        edit(settings)?;
+        [Setting::BackupSync, Setting::Failover].into_iter().for_each(|elsewhere| settings.unset(elsewhere));
+        Ok(())
+    })?;
+    if is_standby && settings.get(Setting::Backup).is_some() {
         for setting in named.iter().filter(|setting| shared::SHARED.contains(setting)) {
             note(format!("a standby site inherits {} from its primary: change it there", setting.name()));
         }

@@ -298,6 +298,32 @@ fn a_slow_start_is_reported_once_and_goes_on() {
 }
 
 #[test]
+fn only_a_hang_and_repeated_failures_call_for_another_site() {
+    let mut decisions = Decisions::new(policy(0, 0, None));
+    // The second, the event, whether the server has been silent since 400 s, and whether it has failed then.
+    for (second, event, is_silent, has_failed) in [
+        (0, Promoted, false, false),
+        (1, ServerReady, false, false),
+        (9, ServerEnded, false, false),
+        (99, Poll, false, false),
+        (100, ServerEnded, false, true),
+        (101, Poll, false, true),
+        (102, ServerReady, false, false),
+        (110, Upgrade, false, false),
+        (111, Poll, false, false),
+        (112, ServerEnded, false, false),
+        (300, ServerReady, false, false),
+        (409, Poll, true, false),
+        (410, Poll, true, true),
+        (411, Poll, false, false),
+    ] {
+        let load = ClusterLoad { silent_since: is_silent.then_some(ms(400_000)), ..ClusterLoad::default() };
+        decisions.step(ms(second * 1000), event, &load);
+        assert_eq!(decisions.has_failed(), has_failed, "at {second}");
+    }
+}
+
+#[test]
 fn a_silent_server_is_reported_until_it_answers_or_has_ended() {
     let mut table = Table::running(policy(0, 0, None));
     table.load.silent_since = Some(ms(1000));

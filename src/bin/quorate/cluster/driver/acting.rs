@@ -41,7 +41,7 @@ impl ClusterDriver {
             }
             ClusterAction::ReportSilence(true) => {
                 let why = format!(
-                    "{} has not responded to new connections for over {} s: if it is hung, run `quorate cluster \
+                    "{} has not responded to new connections, or not committed, for over {} s: if it is hung, run `quorate cluster \
                      restart`",
                     self.config.kind.name,
                     SILENCE_MAX.as_secs()

@@ -22,7 +22,7 @@ pub enum ClusterChange {
     /// A candidate is to take over. If that fails, the server starts again.
     HandOver(HandOverPause),
     /// Another site is to take over. The driver ends, and its owner answers.
-    Switch,
+    Switch(Option<String>),
 }
 
 /// The runner's side of a hand-over, which another thread carries out while the server is stopped.
@@ -91,7 +91,7 @@ impl PendingChange {
     }
 
     pub fn ends_driver(&self) -> bool {
-        matches!(self.stage, ChangeStage::Asked(ClusterChange::Reset(_) | ClusterChange::Switch))
+        matches!(self.stage, ChangeStage::Asked(ClusterChange::Reset(_) | ClusterChange::Switch(_)))
     }
 
     /// Answers the command. `trouble` tells why the server does not run. A rewind or reset that has happened still succeeds.

@@ -42,6 +42,7 @@ pub fn first_status(config: &ClusterConfig, policy: &ClusterPolicy) -> ClusterSt
         site: SiteStatus::default(),
         is_writer: false,
         server: ServerState::Off,
+        has_failed: false,
         server_pid: None,
         data: None,
         trouble: None,
@@ -66,6 +67,7 @@ pub(in crate::cluster) fn enter(
     load: &ClusterLoad,
 ) {
     status.server = decisions.server_state();
+    status.has_failed = decisions.has_failed();
     status.writer.connections = counts.on_writer_endpoint;
     status.reader.iter_mut().for_each(|reader| reader.connections = counts.on_reader_endpoint);
     status.readers = decisions.policy().readers;
@@ -100,7 +102,7 @@ impl ClusterDriver {
         let status = &self.shown_status();
         let before = std::mem::replace(&mut *self.shared.status.lock(), status.clone());
         let has_new_trouble = conditions(&before) != conditions(status);
-        if has_new_trouble {
+        if has_new_trouble || before.has_failed != status.has_failed {
             self.report_conditions(status);
         }
         if status.is_writer && (has_new_trouble || before.server != status.server) {
@@ -117,6 +119,7 @@ impl ClusterDriver {
 
     pub(super) fn report_conditions(&self, status: &ClusterStatus) {
         if let Some(term) = &self.term {
+            term.volume.keep_role_while_server_is_down(!status.has_failed);
             conditions(status).into_iter().for_each(|(kind, cause)| term.volume.report(kind, cause.clone()));
         }
     }

@@ -53,6 +53,11 @@ impl Issued {
     }
 }
 
+/// Whether the text of a file of keys is that of the authority with this certificate.
+pub fn are_keys_of(text: &str, authority: &[u8]) -> bool {
+    Issued::decode(text).is_some_and(|issued| issued.authority.as_bytes() == authority)
+}
+
 /// Whether a certificate can have this name.
 pub fn is_name(name: &str) -> bool {
     ServerName::try_from(name.strip_prefix("*.").unwrap_or(name)).is_ok()

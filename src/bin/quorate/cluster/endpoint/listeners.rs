@@ -13,6 +13,8 @@ use crate::cluster::error::ClusterError;
 use crate::cluster::local_socket::{self, ACCEPT_PAUSE};
 use crate::context::{note, warn};
 use rustix::event::{PollFd, PollFlags};
+use rustix::net::sockopt::set_socket_reuseaddr;
+use rustix::net::{AddressFamily, SocketFlags, SocketType};
 use std::fmt;
 use std::fs::DirBuilder;
 use std::io::{self, ErrorKind, PipeReader, PipeWriter};
@@ -27,6 +29,8 @@ use std::time::{Duration, Instant};
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// Other processes may start or end at the same moment, so a failure is tried again for this time.
 const TRYING_MAX: Duration = Duration::from_millis(500);
+/// Another process of the volume releases a port within this time after a promotion.
+const RELEASE_MAX: Duration = Duration::from_secs(10);
 const TRY_AGAIN: Duration = Duration::from_millis(20);
 
 #[derive(Clone)]
@@ -94,6 +98,39 @@ impl SharedListener {
     }
 }
 
+/// A TCP port that refuses clients, and that no other program can listen on.
+pub struct HeldAddress {
+    _socket: OwnedFd,
+    /// It tells the volume's other processes who has the port.
+    _name: UnixListener,
+}
+
+fn name_of_held(volume: &str, address: &ListenAddress) -> String {
+    format!("quorate-{volume}-{address}-held")
+}
+
+/// Whether a process of the volume [holds](hold) the address.
+pub fn is_held(volume: &str, address: &ListenAddress) -> bool {
+    matches!(address, ListenAddress::Tcp { .. })
+        && local_socket::bind(&name_of_held(volume, address)).is_err_and(|e| e.kind() == ErrorKind::AddrInUse)
+}
+
+/// Keeps a TCP port for a promotion. None if another process of the volume does that.
+pub fn hold(volume: &str, address: &ListenAddress) -> io::Result<Option<HeldAddress>> {
+    let ListenAddress::Tcp { address: tcp, .. } = address else { return Ok(None) };
+    let name = match local_socket::bind(&name_of_held(volume, address)) {
+        Err(e) if e.kind() == ErrorKind::AddrInUse => return Ok(None),
+        name => name?,
+    };
+    let family = if tcp.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
+    let socket = rustix::net::socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
+    // The option lets this socket pass old connections, and without it the kernel lets no other socket listen.
+    set_socket_reuseaddr(&socket, true)?;
+    rustix::net::bind(&socket, tcp)?;
+    set_socket_reuseaddr(&socket, false)?;
+    Ok(Some(HeldAddress { _socket: socket, _name: name }))
+}
+
 /// Returns the socket of an address. `passed` is the one that systemd has bound.
 pub fn listen(
     volume: &str,
@@ -101,9 +138,13 @@ pub fn listen(
     passed: Option<BorrowedFd<'_>>,
 ) -> Result<SharedListener, ClusterError> {
     let begun = Instant::now();
+    let mut failing_since = begun;
     let found = loop {
+        if begun.elapsed() < RELEASE_MAX && is_held(volume, address) {
+            failing_since = Instant::now();
+        }
         match bind_or_fetch(volume, address, passed) {
-            Err(_) if begun.elapsed() < TRYING_MAX => std::thread::sleep(TRY_AGAIN),
+            Err(_) if failing_since.elapsed() < TRYING_MAX => std::thread::sleep(TRY_AGAIN),
             found => break found,
         }
     };

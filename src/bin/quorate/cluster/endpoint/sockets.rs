@@ -36,6 +36,7 @@ impl Wire for tokio_rustls::TlsStream<Transport> {
 pub enum ClosedBy {
     Client,
     Server,
+    Endpoint,
 }
 
 /// Connects to a server on 127.0.0.1.
@@ -90,26 +91,38 @@ pub async fn send_last(to: &mut dyn Wire, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// Sends the client `answer`, and copies in both directions until the server closes or the client's connection fails.
-/// A client that closes only its own side still gets the server's answers.
-pub async fn relay(client: &mut dyn Wire, server: Box<dyn Wire>, answer: &[u8]) -> ClosedBy {
+/// A client that closes only its own side still gets the server's answers. The session ends unless `may_forward` holds after
+/// each read.
+pub async fn relay(
+    client: &mut dyn Wire,
+    server: Box<dyn Wire>,
+    answer: &[u8],
+    may_forward: &(impl Fn() -> bool + Sync),
+) -> ClosedBy {
     let (mut from_client, mut to_client) = tokio::io::split(client);
     let (mut from_server, mut to_server) = tokio::io::split(server);
-    let mut requests = std::pin::pin!(copy(&mut from_client, &mut to_server));
+    let mut requests = std::pin::pin!(copy(&mut from_client, &mut to_server, may_forward));
     let mut answers = std::pin::pin!(async {
         match send(&mut to_client, answer).await {
-            Ok(()) => copy(&mut from_server, &mut to_client).await,
+            Ok(()) => copy(&mut from_server, &mut to_client, may_forward).await,
             Err(_) => CopyEnd::WriteFailed,
         }
     });
     tokio::select! {
         biased;
-        end = &mut requests => {
-            if end != CopyEnd::ReadFailed {
+        end = &mut requests => match end {
+            CopyEnd::Refused => ClosedBy::Endpoint,
+            CopyEnd::ReadFailed => ClosedBy::Client,
+            CopyEnd::Closed | CopyEnd::WriteFailed => {
                 answers.await;
+                if end == CopyEnd::WriteFailed { ClosedBy::Server } else { ClosedBy::Client }
             }
-            if end == CopyEnd::WriteFailed { ClosedBy::Server } else { ClosedBy::Client }
-        }
-        end = &mut answers => if end == CopyEnd::WriteFailed { ClosedBy::Client } else { ClosedBy::Server },
+        },
+        end = &mut answers => match end {
+            CopyEnd::Refused => ClosedBy::Endpoint,
+            CopyEnd::WriteFailed => ClosedBy::Client,
+            CopyEnd::Closed | CopyEnd::ReadFailed => ClosedBy::Server,
+        },
     }
 }
 
@@ -118,10 +131,15 @@ enum CopyEnd {
     Closed,
     ReadFailed,
     WriteFailed,
+    Refused,
 }
 
 /// A message costs one read and one write: after a short read the runtime waits for the next event without a call.
-async fn copy(from: &mut (impl AsyncRead + Unpin), to: &mut (impl AsyncWrite + Unpin)) -> CopyEnd {
+async fn copy(
+    from: &mut (impl AsyncRead + Unpin),
+    to: &mut (impl AsyncWrite + Unpin),
+    may_forward: &impl Fn() -> bool,
+) -> CopyEnd {
     let mut buffer = vec![0; BUFFER_MIN];
     loop {
         let Ok(len) = from.read(&mut buffer).await else { return CopyEnd::ReadFailed };
@@ -129,6 +147,9 @@ async fn copy(from: &mut (impl AsyncRead + Unpin), to: &mut (impl AsyncWrite + U
             // If the other side has gone, too, its own direction tells of that.
             let _ = to.shutdown().await;
             return CopyEnd::Closed;
+        }
+        if !may_forward() {
+            return CopyEnd::Refused;
         }
         if send(to, &buffer[..len]).await.is_err() {
             return CopyEnd::WriteFailed;

@@ -1,6 +1,6 @@
 //! Starts the endpoints with their certificate, for one term of the writer.
 
-use super::authority::{AUTHORITY_FILE, AuthorityPlace};
+use super::authority::AuthorityPlace;
 use super::certificate::ServerCertificate;
 use super::certificate_files::CertificateFiles;
 use super::socket_files::ServerSockets;
@@ -14,15 +14,12 @@ use crate::cluster::login::served::Logins;
 use crate::cluster::server::account::Account;
 use crate::cluster::server::copies::FileOrigin;
 use crate::cluster::server::launch::ServerRole;
-use crate::cluster::server::records;
-use crate::context::warn;
 use parking_lot::Mutex;
-use quorate::side_files::TLS_KEYS;
-use quorate::{ReadTxn, Store};
+use quorate::Store;
 use std::io;
 use std::net::{IpAddr, TcpListener};
 use std::os::fd::OwnedFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::mpsc::{self, error::TrySendError};
 
@@ -60,6 +57,13 @@ pub struct BoundEndpoints {
 struct StartedEndpoints {
     endpoints: Endpoints,
     files: CertificateFiles,
+    standby: Option<StandbyPlace>,
+}
+
+/// The inputs of a standby's certificate. Its authority changes when the primary's keys arrive.
+struct StandbyPlace {
+    directories: Vec<PathBuf>,
+    addresses: Vec<IpAddr>,
 }
 
 impl EndpointListeners {
@@ -77,6 +81,8 @@ impl EndpointStarter for BoundEndpoints {
         let started = self.start_with(&certificate, on_event)?;
         let volume = store.volume().clone();
         started.endpoints.accept_only_if(move || !volume.may_be_replaced());
+        let volume = store.volume().clone();
+        started.endpoints.check_lease_with(move || volume.has_lost_lease());
         Ok(Arc::new(started))
     }
 
@@ -88,23 +94,18 @@ impl EndpointStarter for BoundEndpoints {
         Box::new(BoundEndpoints { config, listeners, addresses: Vec::new(), account: self.account.clone(), logins })
     }
 
-    fn start_at_standby(
-        &self,
-        state: &ReadTxn,
-        on_event: EndpointObserver,
-    ) -> Result<Arc<dyn EndpointControl>, ClusterError> {
-        // A standby cannot be written, so the authority is published only to be compared with the primary's.
+    fn start_at_standby(&self, on_event: EndpointObserver) -> Result<Arc<dyn EndpointControl>, ClusterError> {
+        let place = StandbyPlace { directories: self.logins.directories().into(), addresses: self.addresses.clone() };
+        let started = self.start_with(&place.certificate(&self.config)?, on_event)?;
+        Ok(Arc::new(StartedEndpoints { standby: Some(place), ..started }))
+    }
+}
+
+impl StandbyPlace {
+    fn certificate(&self, config: &EndpointConfig) -> Result<ServerCertificate, ClusterError> {
+        // A standby cannot be written, so its authority is published nowhere.
         let store = &Store::temporary()?;
-        let place = AuthorityPlace { store, directories: self.logins.directories(), is_copy: true };
-        let certificate = self.config.certificate(&place, &self.addresses)?;
-        let own = records::in_state(&store.read()?, AUTHORITY_FILE)?;
-        if own.is_some() && own != records::in_state(state, AUTHORITY_FILE)? {
-            warn(format!(
-                "this site has a different certificate authority than the primary: if clients verify the server, copy \
-                 the primary's {TLS_KEYS} into each of the volume's directories, and restart"
-            ));
-        }
-        Ok(Arc::new(self.start_with(&certificate, on_event)?))
+        config.certificate(&AuthorityPlace { store, directories: &self.directories, is_copy: true }, &self.addresses)
     }
 }
 
@@ -134,7 +135,7 @@ impl BoundEndpoints {
             on_event,
         )?;
         current.running = Some(endpoints.new_listeners.clone());
-        Ok(StartedEndpoints { endpoints, files })
+        Ok(StartedEndpoints { endpoints, files, standby: None })
     }
 }
 
@@ -144,7 +145,12 @@ impl EndpointControl for StartedEndpoints {
     }
 
     fn reload_certificate(&self) -> Result<bool, ClusterError> {
-        let Some(certificate) = self.endpoints.proxy.config.read_given()? else { return Ok(false) };
+        let config = &self.endpoints.proxy.config;
+        let certificate = match (config.read_given()?, &self.standby) {
+            (Some(given), _) => given,
+            (None, Some(place)) => place.certificate(config)?,
+            (None, None) => return Ok(false),
+        };
         self.files.write(&certificate)?;
         self.endpoints.proxy.certificate.store(certificate.into());
         Ok(true)

@@ -71,11 +71,19 @@ impl ClientVisit {
         group: Option<&[u8]>,
         attempt: impl Fn(Destination) -> F,
     ) -> Result<ReachedServer, LoginRefusal> {
+        if !self.may_forward() {
+            return Err(LoginRefusal::NoLease);
+        }
         tokio::select! {
             biased;
             () = self.lease_ended() => Err(LoginRefusal::NoLease),
             reached = self.find_server(client, group, attempt) => reached,
         }
+    }
+
+    /// The reader endpoint needs no lease, because its clients accept old data.
+    fn may_forward(&self) -> bool {
+        self.endpoint == EndpointKind::Reader || !self.proxy.has_lost_lease.get().is_some_and(|has_lost| has_lost())
     }
 
     /// It never ends for a client of the reader endpoint.
@@ -164,10 +172,11 @@ impl ClientVisit {
         let JoinedSession { mut client, server } = session;
         // SAFETY: `client` owns the descriptor, and is dropped only at the end of this function.
         let socket = unsafe { BorrowedFd::borrow_raw(client.socket().as_fd().as_raw_fd()) };
+        let may_forward = || self.may_forward();
         tokio::select! {
             biased;
             () = self.lease_ended() => (),
-            closer = sockets::relay(&mut *client, server.wire, &server.answer) => if closer == ClosedBy::Server {
+            closer = sockets::relay(&mut *client, server.wire, &server.answer, &may_forward) => if closer == ClosedBy::Server {
                 self.proxy.state.lock().routes.doubt(server.port);
             },
             watched = keepalive::vanished(socket, self.proxy.keepalive.subscribe()), if !self.is_local() => if let Err(e) = watched {

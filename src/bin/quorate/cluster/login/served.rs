@@ -29,7 +29,7 @@ use std::process::Command;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-const SQL_TIME_MAX: Duration = Duration::from_secs(30);
+pub const SQL_TIME_MAX: Duration = Duration::from_secs(30);
 /// This file in the server's directory tells that a token was ever made.
 const HAS_TOKENS: &str = "quorate.tokens";
 const POSTGRES_SESSION: &str = "SET ROLE NONE; SET statement_timeout = 0; SET default_transaction_read_only = off; \

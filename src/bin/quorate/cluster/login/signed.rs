@@ -9,11 +9,21 @@ use std::path::PathBuf;
 
 /// Makes a token that ends at `expires`, in seconds since 1970. The first one makes the key.
 pub fn issue(directories: &[PathBuf], user: &str, expires: i64) -> Result<String, ClusterError> {
-    let key = match keys(directories).next() {
-        Some(key) => key,
-        None => make_key(directories)?,
-    };
-    Ok(sign(&key, user.as_bytes(), expires))
+    Ok(sign(&key_or_new(directories)?, user.as_bytes(), expires))
+}
+
+pub fn key_or_new(directories: &[PathBuf]) -> Result<String, ClusterError> {
+    keys(directories).next().map_or_else(|| make_key(directories), Ok)
+}
+
+/// Tells keys apart, and reveals nothing about them: it is a token that ended in 1970.
+pub fn fingerprint(key: &str) -> String {
+    sign(key.trim(), b"", 0)
+}
+
+/// The fingerprint of the key that signs new tokens. It is empty if there is none.
+pub fn own_fingerprint(directories: &[PathBuf]) -> String {
+    keys(directories).next().map(|key| fingerprint(&key)).unwrap_or_default()
 }
 
 /// Whether this is a token of the user that has not ended. The key is read each time, so removing it ends all tokens.

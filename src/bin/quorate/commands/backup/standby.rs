@@ -145,6 +145,9 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     if reader.is_fork() {
         return Err(CliError::usage("a fork is promoted with its parent: omit --fork"));
     }
+    if !alone {
+        super::sites::check_primary_has_not_left(url)?;
+    }
     let seen = reader.own_health().upstream;
     if let Some(following) = reader.running_writer() {
         // Nor must a bucket that is out of reach, or lacks the state.

@@ -40,7 +40,12 @@ pub fn run(ctx: &Context, command: ClusterCommand) -> Result<(), CliError> {
             (volume, request)
         }
     };
-    let status = ask(ctx, &volume, request)?;
+    let is_status = request["request"] == "status";
+    let mut status = ask(ctx, &volume, request)?;
+    if is_status && settings::read(ctx, &volume).is_ok_and(|settings| settings.get(Setting::Backup).is_some()) {
+        let sites = ask(ctx, &volume, json!({ "request": "sites" }));
+        status["sites"] = sites.unwrap_or_else(|e| json!({ "error": e.message }));
+    }
     let lines = lines(&status);
     ctx.print_lines(status, lines)
 }
@@ -95,7 +100,7 @@ fn server_after(step: &str, answer: &Value) -> ServerResult {
 
 /// Has the `serve` that writes the volume stop its servers, and give the volume up. Returns the last state, or none if no
 /// `serve` can be asked for that.
-pub fn switch(ctx: &Context, path: &VolumePath, bucket: &Bucket) -> Result<Option<Lsn>, CliError> {
+pub fn switch(ctx: &Context, path: &VolumePath, bucket: &Bucket, to: Option<&str>) -> Result<Option<Lsn>, CliError> {
     let find = || control::find(|| ctx.open_reader(path)).inspect_err(|e| warn(&e.message)).ok().flatten();
     let status = find().map(|served| served.ask(json!({ "request": "status" }))).transpose()?;
     // An earlier release has no sites.
@@ -111,7 +116,7 @@ pub fn switch(ctx: &Context, path: &VolumePath, bucket: &Bucket) -> Result<Optio
         // Another process ships, so `serve` may lack the credentials.
         return Ok(None);
     }
-    Ok(ask(ctx, path, json!({ "request": "switch" }))?.as_u64().map(Lsn))
+    Ok(ask(ctx, path, json!({ "request": "switch", "to": to }))?.as_u64().map(Lsn))
 }
 
 /// The peers of the server, if a `serve` runs it now.
@@ -163,6 +168,16 @@ fn lines(status: &Value) -> Vec<String> {
             format!("{}{}{lag}, {connections}, has written {own}", text(&replica["state"]), process(&replica["pid"]));
         rows.push((format!("replica {}", replica["number"]), state));
     }
+    let sites = &status["sites"];
+    for (index, site) in sites["list"].as_array().into_iter().flatten().enumerate() {
+        let state = text(&site["state"]).replace('_', " ");
+        let tier = site["tier"].as_u64().map(|tier| format!(", tier {tier}")).unwrap_or_default();
+        let problem = site["problem"].as_str().map(|why| format!("; {why}")).unwrap_or_default();
+        let label = if index == 0 { "sites" } else { "" };
+        rows.push((label.into(), format!("{}: {state}{tier}, LSN {}{problem}", text(&site["name"]), site["lsn"])));
+    }
+    rows.extend(sites["error"].as_str().map(|why| ("sites".into(), format!("unknown: {why}"))));
+    rows.extend((sites["paused"] == true).then(|| ("failover".into(), "paused".into())));
     let troubles =
         ["trouble", "replica_trouble", "fail_over_trouble"].into_iter().filter_map(|name| status[name].as_str());
     rows.extend(troubles.map(|why| ("problem".into(), why.into())));

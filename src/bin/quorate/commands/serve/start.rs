@@ -4,9 +4,11 @@
 mod owner;
 pub mod plan;
 mod reset;
+mod secrets;
 mod served;
 mod services;
 mod site;
+mod site_list;
 mod sockets;
 mod standby;
 mod status;
@@ -37,7 +39,7 @@ use owner::{KnownSettings, ServeOwner};
 use quorate::backup::Site;
 use quorate::{ConditionKind, Event, Member, MemberInfo, Volume};
 use served::ServeProgress;
-use signal_hook::consts::{SIGCHLD, SIGHUP};
+use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT};
 use sockets::{EndpointPlace, ProcessSockets};
 use standby::StandbySite;
 use std::net::TcpListener;
@@ -65,8 +67,14 @@ fn start(
     forward_signals(messages.clone(), progress.clone())?;
 
     let path = &arguments.volume;
-    plan::enter_flags(arguments, &mut Settings::default())?;
-    let site = site::create(&ctx, path, arguments.from.as_deref())?;
+    let mut flags = Settings::default();
+    plan::enter_flags(arguments, &mut flags)?;
+    let is_stopped = || progress.is_stopped.load(Ordering::SeqCst);
+    let site = site::create(&ctx, arguments, &is_stopped)?;
+    if is_stopped() {
+        return Ok(());
+    }
+    let is_standby = site.is_some() || settings::health(&ctx, path).is_ok_and(|it| site::followed(&it).is_some());
     let stored = settings::read(&ctx, path)?;
     let mut chosen = stored.clone();
     plan::enter_flags(arguments, &mut chosen)?;
@@ -75,6 +83,9 @@ fn start(
         if chosen.get(Setting::User).is_none() { settings::inherited_user(&ctx, path, kind)? } else { None };
     let enter = |settings: &mut Settings| {
         inherited.iter().try_for_each(|user| settings.set(Setting::User, user))?;
+        if is_standby {
+            Setting::ALL.iter().filter(|it| flags.get(**it).is_some()).for_each(|it| settings.set_override(*it, true));
+        }
         plan::enter_flags(arguments, settings)
     };
     enter(&mut chosen)?;
@@ -109,6 +120,8 @@ struct ServeProcess {
     progress: Arc<ServeProgress>,
     inbox: Receiver<DriverMessage>,
     from: Option<String>,
+    /// The settings from which `config` was made.
+    configured: Settings,
     silent_after: Duration,
 }
 
@@ -148,11 +161,10 @@ impl ServeProcess {
             // A volume cannot be read while it becomes a standby.
             must_ask = settings::health(ctx, path).map_or(true, |health| site::depends_on_bucket(&health));
         }
-        self.ports.open(&self.volume)?;
         if must_ask {
-            self.ports.close();
-            return Ok(None);
+            return self.ports.check_free(&self.volume).map(|()| None);
         }
+        self.ports.open(&self.volume)?;
         self.join().map(Some)
     }
 
@@ -164,7 +176,9 @@ impl ServeProcess {
             }
             return self.ports.open(&self.volume).and_then(|()| self.join()).map(Some);
         }
-        let member = StandbySite::new(self)?.wait_until_primary(site).filter(|_| !is_stopped(&self.inbox));
+        let member = StandbySite::new(self)?.wait_until_primary(site);
+        crate::cluster::rehearsal::cancel();
+        let member = member.filter(|_| !is_stopped(&self.inbox));
         member.map(|member| self.ports.open(&self.volume).map(|()| member)).transpose()
     }
 
@@ -187,7 +201,7 @@ impl ServeProcess {
             self.ports.follow_identity(&self.volume)?;
             end = self.serve(member, Some(change))?;
         }
-        Ok(matches!(end, DriverEnd::NotPrimary | DriverEnd::Switch(_)))
+        Ok(matches!(end, DriverEnd::NotPrimary | DriverEnd::Switch(..)))
     }
 
     /// Serves or stands by until the driver ends, and leaves the volume.
@@ -210,19 +224,24 @@ impl ServeProcess {
         };
         let result = drive();
         crate::cluster::rehearsal::cancel();
-        let steps_down = matches!(result, Ok(DriverEnd::NotPrimary | DriverEnd::Switch(_)));
+        let steps_down = matches!(result, Ok(DriverEnd::NotPrimary | DriverEnd::Switch(..)));
         if steps_down {
             self.ports.close();
             note("the writer port stays closed until this site can write to the volume again");
         }
         // This process is still the writer, so no fail-over candidate starts the server meanwhile.
-        if let Ok(DriverEnd::Switch(reply)) = &result {
-            let end = site::switch(ctx, path).inspect_err(|e| warn(&e.message));
+        if let Ok(DriverEnd::Switch(successor, reply)) = &result {
+            let end = site::switch(ctx, path, successor.as_deref()).inspect_err(|e| warn(&e.message));
             // The command may have given up.
             let _ = reply.send(end.map(|end| end.0.into()).map_err(|e| ClusterError::new(e.message)));
         }
-        if self.progress.is_stopped.load(Ordering::SeqCst) && member.writer().is_ok() {
-            served::write(ctx, path, Some(false));
+        if let Some(volume) = member.writer().ok().filter(|_| !steps_down) {
+            if self.progress.is_stopped_for_good() {
+                served::write(ctx, path, Some(false));
+            }
+            if !self.progress.is_restarted.load(Ordering::SeqCst) {
+                volume.offer_role_at_close();
+            }
         }
         let is_last =
             member.writer().is_ok_and(|volume| !volume.own_health().members.iter().any(MemberInfo::can_take_over));
@@ -315,9 +334,20 @@ fn configure(
         logins: logins.clone(),
         fork_options: ctx.options.clone(),
     };
+    let configured = settings.clone();
     let settings = Arc::new(KnownSettings { stored: stored.clone(), chosen: settings.clone(), is_new: true }.into());
     let given = ServerChoice { bindir: arguments.bindir.clone().map(Into::into), options: arguments.options.clone() };
-    let owner = ServeOwner { ctx: ctx.clone(), path, kind, writer, reader, settings, given, driver: driver.clone() };
+    let owner = ServeOwner {
+        ctx: ctx.clone(),
+        path,
+        kind,
+        writer,
+        reader,
+        settings,
+        given,
+        driver: driver.clone(),
+        site_list: Arc::default(),
+    };
     let config = ClusterConfig {
         kind,
         account,
@@ -339,6 +369,7 @@ fn configure(
         progress,
         inbox,
         from,
+        configured,
         silent_after: arguments.silent_after,
     })
 }
@@ -353,7 +384,11 @@ fn forward_signals(driver: Sender<DriverMessage>, progress: Arc<ServeProgress>) 
                 SIGCHLD => _ = driver.send(DriverMessage::ChildEnded),
                 SIGHUP => _ = driver.send(DriverMessage::Reload),
                 _ if progress.is_stopped.swap(true, Ordering::SeqCst) => std::process::exit(128 + signal),
-                _ => _ = driver.send(DriverMessage::Stop),
+                _ => {
+                    // The unit restarts with this signal, because earlier releases take it for a stop, too.
+                    progress.is_restarted.store(signal == SIGINT && systemd::is_service(), Ordering::SeqCst);
+                    let _ = driver.send(DriverMessage::Stop);
+                }
             }
         }
     };

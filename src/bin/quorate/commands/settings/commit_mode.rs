@@ -1,4 +1,5 @@
-//! The settings of synchronous commit. The volume itself has the mode, so `backup-sync` is never stored with the others.
+//! The settings of synchronous commit. The volume itself has the mode, and the bucket has the pause of failover, so
+//! `backup-sync` and `failover` are never stored with the others.
 
 use super::{Setting, Settings};
 use crate::cli_error::CliError;
@@ -9,7 +10,7 @@ use quorate::backup::{Backup, BackupError};
 use quorate::{Health, RemoteError};
 use std::time::Duration;
 
-const LEASE: Duration = Duration::from_secs(6);
+pub const LEASE: Duration = Duration::from_secs(6);
 /// The writer of a synchronous volume gets these with the mode.
 const OF_MODE: [Setting; 4] = [Setting::BackupSync, Setting::BackupLease, Setting::BackupKeep, Setting::BackupPlain];
 
@@ -21,6 +22,17 @@ impl Settings {
             if self.time(Setting::BackupLease).unwrap_or(LEASE) != lease {
                 self.0.insert(Setting::BackupLease.name().into(), format!("{}ms", lease.as_millis()));
             }
+        }
+        self
+    }
+
+    /// Adds a pause of failover, if the volume is synchronous and its bucket has one.
+    pub(super) fn with_pause(mut self, health: &Health) -> Settings {
+        let Some(url) = backup::sites::bucket_of(health).filter(|_| health.synchronous.is_some()) else { return self };
+        match backup::sites::read(&url) {
+            Ok(sites) if sites.is_paused => _ = self.0.insert(Setting::Failover.name().into(), "off".into()),
+            Ok(_) => (),
+            Err(e) => warn(format!("cannot tell whether failover is paused: {}", e.message)),
         }
         self
     }

@@ -70,6 +70,7 @@ table! {
     BackupSync, "backup-sync", switch, "on: commits wait for the bucket, and standby sites take over automatically";
     BackupLease, "backup-lease", lease, "a standby takes over when the primary has been silent for this long";
     StandbyTier, "standby-tier", tier, "the site with the lowest tier takes over first: 0 to 15, or never";
+    Failover, "failover", switch, "off: no site takes over automatically; this is stored in the bucket, for all sites";
     Metrics, "metrics", socket_address, "the address of the metrics and the status page";
 }
 

@@ -56,6 +56,23 @@ fn bytes_pass_both_ways_also_after_a_half_close() {
 }
 
 #[test]
+fn only_the_reader_endpoint_forwards_once_the_clock_has_passed_the_lease() {
+    let (endpoints, server) = (postgres(), MockServer::new(Postgres));
+    let has_lost = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(false));
+    let flag = has_lost.clone();
+    endpoints.handle.check_lease_with(move || flag.load(SeqCst));
+    endpoints.handle.set_writer(Some(server.port));
+    let (mut writer, _) = log_in(&endpoints.writer);
+    let (mut reader, _) = log_in(&endpoints.reader);
+    has_lost.store(true, SeqCst);
+    writer.write_all(b"ask").unwrap();
+    assert_eq!(read_rest(writer), "");
+    assert!(read_rest(begin(&endpoints.writer)).contains("lost its lease"));
+    reader.write_all(b"ask").unwrap();
+    assert_eq!(&read_bytes(&mut reader), b"ask");
+}
+
+#[test]
 fn a_client_is_held_until_a_server_is_ready() {
     let (endpoints, server) = (postgres(), MockServer::new(Postgres));
     let mut client = begin(&endpoints.writer);

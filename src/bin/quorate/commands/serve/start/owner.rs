@@ -1,12 +1,14 @@
 //! The part of `serve` that its cluster calls: it prints the process's role, and knows the volume's settings.
 
-use super::plan;
 use super::services::Services;
+use super::site_list::{self, SiteList};
+use super::{plan, secrets};
 use crate::cli_error::CliError;
 use crate::cluster::config::{ClusterOwner, ServerChoice, StartPlan};
 use crate::cluster::control::MARK;
 use crate::cluster::decisions::ClusterPolicy;
 use crate::cluster::driver::DriverMessage;
+use crate::cluster::login::signed;
 use crate::cluster::report::{ClusterStatus, StatusSource};
 use crate::cluster::server::kinds::ServerKind;
 use crate::commands::settings::{self, Setting, Settings, SettingsWatch};
@@ -16,6 +18,7 @@ use crate::input::volume_path::VolumePath;
 use crossbeam_channel::Sender;
 use parking_lot::Mutex;
 use quorate::Volume;
+use quorate::backup::Sites;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -31,6 +34,7 @@ pub struct ServeOwner {
     /// The programs and options among the flags.
     pub given: ServerChoice,
     pub driver: Sender<DriverMessage>,
+    pub site_list: Arc<SiteList>,
 }
 
 #[derive(Clone)]
@@ -52,6 +56,12 @@ impl ServeOwner {
 
     pub fn policy(&self) -> ClusterPolicy {
         plan::policy(&self.settings.lock().chosen, self.reader.is_some())
+    }
+
+    /// None if the settings name no bucket.
+    pub fn read_sites(&self) -> Option<Result<Sites, String>> {
+        let url = self.settings.lock().chosen.get(Setting::Backup)?.to_string();
+        Some(self.site_list.read(&url))
     }
 
     /// Follows the stored settings until the result is dropped.
@@ -178,11 +188,16 @@ impl ClusterOwner for ServeOwner {
         if let Some(proven) = stored.proven_choice() {
             stored.set_server_choice(&proven).inspect_err(|e| warn(&e.message)).ok()?;
         }
-        Some(stored.shared_text())
+        let fingerprint = signed::own_fingerprint(self.path.0.paths());
+        Some(format!("{}{}={fingerprint}\n", stored.shared_text(), secrets::FINGERPRINT))
+    }
+
+    fn sites(&self) -> Value {
+        self.read_sites().map_or(Value::Null, |sites| site_list::facts(&sites))
     }
 
     fn start_services(&self, volume: &Volume, status: StatusSource) -> Option<Box<dyn Send>> {
-        let services = Services::start(&self.ctx, &self.path, Some(volume.clone()), status);
+        let services = Services::start(self, Some(volume.clone()), status);
         Some(Box::new(
             services.inspect_err(|e| warn(format!("the backup and metrics are not running: {}", e.message))).ok()?,
         ))

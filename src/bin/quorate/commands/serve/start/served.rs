@@ -16,6 +16,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub struct ServeProgress {
     /// It has had a signal to stop.
     pub is_stopped: AtomicBool,
+    /// That signal is part of a restart.
+    pub is_restarted: AtomicBool,
     /// It has served or stood by.
     pub has_started: AtomicBool,
 }
@@ -37,9 +39,14 @@ pub fn write(ctx: &Context, path: &VolumePath, value: Option<bool>) {
 }
 
 impl ServeProgress {
+    /// Whether it was told to stop, and is not meant to come back.
+    pub fn is_stopped_for_good(&self) -> bool {
+        self.is_stopped.load(Ordering::SeqCst) && !self.is_restarted.load(Ordering::SeqCst)
+    }
+
     /// Records the end of this process, unless another one serves. `before` is the setting that it found.
     pub fn finish(&self, ctx: &Context, path: &VolumePath, before: Option<bool>, error: Option<&CliError>) {
-        let is_stopped = self.is_stopped.load(Ordering::SeqCst);
+        let is_stopped = self.is_stopped_for_good();
         let has_started = self.has_started.load(Ordering::SeqCst);
         let value = value_at_end(before, is_stopped, has_started, error.is_some_and(|e| e.exit_status == 2));
         // A volume that cannot be read is critical for that reason.

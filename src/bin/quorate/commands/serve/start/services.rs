@@ -1,6 +1,8 @@
 //! The backup and the metrics that the volume's settings name. They run in the process that is the writer, and the metrics also at
 //! a standby site.
 
+use super::owner::ServeOwner;
+use super::secrets::SecretSender;
 use super::{served, status};
 use crate::cli_error::CliError;
 use crate::cluster::report::StatusSource;
@@ -9,6 +11,7 @@ use crate::commands::processes::metrics::{self, Meter, Resource, Sampler, http, 
 use crate::commands::settings::{self, Setting, Settings, SettingsWatch};
 use crate::commands::ties;
 use crate::context::{Context, note, warn};
+use crate::input::engine::Engine;
 use crate::input::volume_path::VolumePath;
 use quorate::backoff::Backoff;
 use quorate::{ConditionKind, Volume};
@@ -38,35 +41,31 @@ pub struct Services {
 
 impl Services {
     /// A service that fails is told of and tried again, so that it never keeps the database from running.
-    pub fn start(
-        ctx: &Context,
-        path: &VolumePath,
-        written: Option<Volume>,
-        status: StatusSource,
-    ) -> Result<Services, CliError> {
+    pub fn start(owner: &ServeOwner, written: Option<Volume>, status: StatusSource) -> Result<Services, CliError> {
+        let ServeOwner { ctx, path, .. } = owner;
         served::write(ctx, path, Some(true));
         let mut running = RunningServices {
-            ctx: ctx.clone(),
-            path: path.clone(),
+            owner: owner.clone(),
             written,
             status,
             settings: Settings::default(),
             metrics: None,
             backup: None,
+            secrets: None,
         };
         Ok(Services { _watch: settings::watch(ctx, path, move |settings| running.follow(settings))? })
     }
 }
 
 struct RunningServices {
-    ctx: Context,
-    path: VolumePath,
+    owner: ServeOwner,
     /// None at a standby site.
     written: Option<Volume>,
     status: StatusSource,
     settings: Settings,
     metrics: Option<ServiceThread>,
     backup: Option<ServiceThread>,
+    secrets: Option<crossbeam_channel::Sender<()>>,
 }
 
 impl RunningServices {
@@ -82,15 +81,31 @@ impl RunningServices {
         {
             self.backup = None;
             volume.report(ConditionKind::BackupFailing, None);
-            self.backup = start_backup(&self.ctx, &self.path, &self.settings, Some(volume));
+            if old.get(Setting::Backup).is_some() && is_changed(Setting::Backup) {
+                backup::sites::leave(&volume.own_health(), settings.get(Setting::Backup));
+            }
+            self.secrets = self.share_secrets(&volume);
+            self.backup = start_backup(&self.owner.ctx, &self.owner.path, &self.settings, Some(volume));
         }
+    }
+
+    fn share_secrets(&self, volume: &Volume) -> Option<crossbeam_channel::Sender<()>> {
+        let url = self.settings.get(Setting::Backup)?.into();
+        let sender = SecretSender {
+            volume: volume.clone(),
+            directories: self.owner.path.0.paths().into(),
+            signs_tokens: self.owner.kind.engine == Engine::Postgres,
+            driver: self.owner.driver.clone(),
+        };
+        sender.start(url).inspect_err(|e| warn(format!("other sites will not get the keys: {}", e.message))).ok()
     }
 
     fn start_metrics(&self) -> Option<ServiceThread> {
         let address = self.settings.parsed(Setting::Metrics)?;
-        let mut ctx = self.ctx.clone();
+        let owner = self.owner.clone();
+        let mut ctx = owner.ctx.clone();
         ctx.options = ctx.options.caretaker(true);
-        let path = self.path.clone();
+        let path = owner.path.clone();
         let source = self.status.clone();
         let written = self.written.clone();
         ServiceThread::start("metrics", move |stopped| {
@@ -103,8 +118,11 @@ impl RunningServices {
             http::serve(&listener, Some(stopped.as_fd()), |resource| match resource {
                 Resource::Metrics => Some(meter.read_anew().text + &status::metrics(&source())),
                 Resource::StatusPage => {
-                    Some(page::render(&path, &meter.read_anew(), sampler.charts(), status::sections(&source())))
+                    let sections = [status::sections(&source()), status::sites(owner.read_sites())];
+                    Some(page::render(&path, &meter.read_anew(), sampler.charts(), sections.into_iter().collect()))
                 }
+                // The status follows the lease with a delay.
+                Resource::Primary if written.as_ref().is_some_and(Volume::has_lost_lease) => None,
                 Resource::Primary => source().takes_writes().then(|| "yes\n".into()),
                 Resource::Replica => source().takes_reads().then(|| "yes\n".into()),
             });

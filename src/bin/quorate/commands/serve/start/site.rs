@@ -3,17 +3,22 @@
 use crate::cli_error::CliError;
 use crate::cluster::server::kinds::{Engine, ServerKind};
 use crate::commands::backup;
-use crate::commands::settings::{self, Setting, shared};
-use crate::context::{Context, warn};
+pub use crate::commands::backup::sites::{bucket_of, followed};
+use crate::commands::serve::ServeArguments;
+use crate::commands::settings::{self, Setting, Settings, shared};
+use crate::context::{Context, note, warn};
 use crate::input::volume_path::VolumePath;
-use quorate::backup::Site;
-use quorate::{ConditionKind, Health, Lsn, OpenError, ReadTxn, Volume};
+use quorate::backup::{Backup, BackupError, Site};
+use quorate::{ConditionKind, Health, Lsn, OpenError, ReadTxn, RemoteError, Volume};
 use std::time::Duration;
 
 /// The time between two requests to the bucket while commits come, and while none do.
 const POLL: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(200));
 /// The longest time for which the bucket holds up the start of an asynchronous primary.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
+/// The time between two requests of a new site whose primary has not started yet.
+const WAITING_POLL: Duration = Duration::from_secs(1);
+const POSTGRES_PAGE_SIZE: u32 = 8 << 10;
 
 /// Why no process can write the volume before a promotion.
 pub fn why_not_primary(health: &Health) -> Option<String> {
@@ -41,15 +46,11 @@ pub fn depends_on_bucket(health: &Health) -> bool {
     health.synchronous.is_some() || why_not_primary(health).is_some()
 }
 
-fn followed(health: &Health) -> Option<String> {
-    health.upstream.as_ref().filter(|upstream| upstream.follows).map(|upstream| upstream.url.clone())
-}
-
-pub fn bucket_of(health: &Health) -> Option<String> {
-    followed(health).or_else(|| Some(health.backup.as_ref()?.bucket.clone()))
-}
-
 pub fn start(ctx: &Context, path: &VolumePath, url: &str) -> Result<Site, CliError> {
+    Ok(try_start(ctx, path, url)??)
+}
+
+fn try_start(ctx: &Context, path: &VolumePath, url: &str) -> Result<Result<Site, BackupError>, CliError> {
     if ctx.fork.is_some() {
         return Err(CliError::usage(
             "a fork follows the bucket with its parent, and can be served only once the parent is the primary",
@@ -57,7 +58,7 @@ pub fn start(ctx: &Context, path: &VolumePath, url: &str) -> Result<Site, CliErr
     }
     let bucket = backup::bucket(url)?;
     let options = ctx.options.clone().poll(POLL.0, POLL.1).on_event(crate::output::events::log);
-    Ok(Site::start(path.0.clone(), bucket, &options)?)
+    Ok(Site::start(path.0.clone(), bucket, &options))
 }
 
 /// Lets an asynchronous primary find out whether it was replaced while it was down. It must also start without its bucket, and
@@ -74,17 +75,22 @@ pub fn ask_if_replaced(ctx: &Context, path: &VolumePath, url: String) -> Result<
     Ok(())
 }
 
-/// Makes empty directories a standby of `from`. A volume that is there must belong to that bucket.
-pub fn create(ctx: &Context, path: &VolumePath, from: Option<&str>) -> Result<Option<Site>, CliError> {
+/// Makes empty directories a standby of the bucket of `--from`, once that has a database. A volume that is there must belong to
+/// that bucket. It returns early if `is_stopped` holds.
+pub fn create(
+    ctx: &Context,
+    arguments: &ServeArguments,
+    is_stopped: &dyn Fn() -> bool,
+) -> Result<Option<Site>, CliError> {
+    let path = &arguments.volume;
+    let from = arguments.from.as_deref();
     let stored = settings::read(ctx, path).unwrap_or_default();
     let Some(url) = from.or(stored.get(Setting::Backup)) else { return Ok(None) };
     let health = match Volume::open_read_only(path.0.clone(), &ctx.options) {
         Err(e @ OpenError::Key(_)) => return Err(e.into()),
         // The change to a standby may have been cut short.
         Err(e) if from.is_some() || matches!(e, OpenError::UnfinishedClone(_)) => {
-            let site = start(ctx, path, url)?;
-            shared::adopt(ctx, path, &ReadTxn::of(ctx.open_reader(path)?.view())?, url)?;
-            return Ok(Some(site));
+            return join_bucket(ctx, arguments, url, is_stopped);
         }
         Ok(reader) if from.is_some() => reader.own_health(),
         _ => return Ok(None),
@@ -100,8 +106,68 @@ pub fn create(ctx: &Context, path: &VolumePath, from: Option<&str>) -> Result<Op
     )))
 }
 
-/// Gives the volume up for the standbys of its backup, and returns its last state.
-pub fn switch(ctx: &Context, path: &VolumePath) -> Result<Lsn, CliError> {
+/// None if this site has created the volume, or was stopped.
+fn join_bucket(
+    ctx: &Context,
+    arguments: &ServeArguments,
+    url: &str,
+    is_stopped: &dyn Fn() -> bool,
+) -> Result<Option<Site>, CliError> {
+    let path = &arguments.volume;
+    let mut has_told = false;
+    let mut wait = || {
+        if !std::mem::replace(&mut has_told, true) {
+            warn(format!("{url} has no database yet: waiting for the primary to ship one"));
+        }
+        std::thread::sleep(WAITING_POLL);
+        !is_stopped()
+    };
+    let site = loop {
+        match try_start(ctx, path, url)? {
+            Err(BackupError::Remote(RemoteError::NoBackup { .. })) if arguments.create => {
+                if create_unless_beaten(ctx, arguments, url)? {
+                    return Ok(None);
+                }
+            }
+            Err(BackupError::Remote(RemoteError::NoBackup { .. } | RemoteError::Seeding { .. })) => {
+                if !wait() {
+                    return Ok(None);
+                }
+            }
+            site => break site?,
+        }
+    };
+    loop {
+        let view = ctx.open_reader(path)?.view();
+        let has_settings = shared::adopt(ctx, path, &ReadTxn::of(view.clone())?, url)?;
+        let has_engine = super::plan::engine(&Settings::default(), &view).is_ok();
+        if has_settings || has_engine || arguments.engine.is_some() || !wait() {
+            return Ok(Some(site));
+        }
+    }
+}
+
+/// Returns whether this site has become the primary. Of several that try at once, the bucket chooses one.
+fn create_unless_beaten(ctx: &Context, arguments: &ServeArguments, url: &str) -> Result<bool, CliError> {
+    let path = &arguments.volume;
+    let mut options = ctx.options.clone().backup(Backup::to(backup::bucket(url)?).synchronous(settings::LEASE));
+    if arguments.engine == Some(Engine::Postgres) {
+        options = options.page_size(POSTGRES_PAGE_SIZE);
+    }
+    Volume::in_new_directory(&path.0, || Volume::join_or_create(path.0.clone(), &options))?
+        .leave()
+        .map_err(CliError::new)?;
+    let health = settings::health(ctx, path)?;
+    let is_primary = followed(&health).is_none();
+    if is_primary {
+        note(format!("created a volume whose commits wait for {url}"));
+        crate::output::copies::warn_of_shared_disk(&health);
+    }
+    Ok(is_primary)
+}
+
+/// Gives the volume up for the standby `successor` or for any, and returns its last state.
+pub fn switch(ctx: &Context, path: &VolumePath, successor: Option<&str>) -> Result<Lsn, CliError> {
     let url = bucket_of(&settings::health(ctx, path)?).ok_or_else(|| backup::no_backup(path))?;
-    backup::give_up(ctx, path, backup::bucket(&url)?, true)
+    backup::give_up(ctx, path, backup::bucket(&url)?, true, successor)
 }

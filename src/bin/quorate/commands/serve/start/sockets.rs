@@ -2,7 +2,7 @@
 
 use crate::cli_error::CliError;
 use crate::cluster::driver::DriverMessage;
-use crate::cluster::endpoint::listeners::{self, ListenAddress, SharedListener};
+use crate::cluster::endpoint::listeners::{self, HeldAddress, ListenAddress, SharedListener};
 use crate::cluster::endpoint::{CurrentListeners, EndpointListeners, socket_files};
 use crate::context::warn;
 use crate::input::engine::Engine;
@@ -58,22 +58,57 @@ pub struct ProcessSockets {
 pub struct OpenSockets {
     writer: Vec<SharedListener>,
     reader: Vec<SharedListener>,
+    /// The ports that a standby keeps closed.
+    held_writer: Option<HeldAddress>,
+    held_reader: Option<HeldAddress>,
     /// A socket was recreated, and the endpoints do not have it yet.
     has_changed: bool,
 }
 
 impl ProcessSockets {
     pub fn open(&self, volume: &str) -> Result<(), CliError> {
+        self.shared.lock().held_writer = None;
         self.shared.lock().writer = listen(volume, &self.writer, self.passed.first())?;
         self.open_for_readers(volume)
     }
 
     pub fn open_for_readers(&self, volume: &str) -> Result<(), CliError> {
         if let Some(place) = &self.reader {
+            self.shared.lock().held_reader = None;
             let reader = listen(volume, place, self.passed.get(1)).inspect_err(|_| self.close())?;
             self.shared.lock().reader = reader;
         }
         self.give_to_endpoints(&self.shared.lock())
+    }
+
+    /// Fails if the endpoints could not be opened now.
+    pub fn check_free(&self, volume: &str) -> Result<(), CliError> {
+        if !listeners::is_held(volume, &self.writer.tcp) {
+            self.open(volume)?;
+            self.close();
+        }
+        Ok(())
+    }
+
+    /// Keeps other programs from taking the ports that are closed, until they are opened.
+    pub fn hold_closed(&self, volume: &str) -> Result<(), String> {
+        let hold = |place: &EndpointPlace| {
+            listeners::hold(volume, &place.tcp).map_err(|e| format!("this site could not listen at {}: {e}", place.tcp))
+        };
+        let shared = &mut *self.shared.lock();
+        if shared.held_writer.is_none() {
+            shared.held_writer = hold(&self.writer)?;
+        }
+        if let Some(place) = self.reader.as_ref().filter(|_| shared.reader.is_empty() && shared.held_reader.is_none()) {
+            shared.held_reader = hold(place)?;
+        }
+        Ok(())
+    }
+
+    /// The endpoints must have ended.
+    pub fn close_for_readers(&self) {
+        self.shared.lock().reader.clear();
+        *self.listeners.lock() = CurrentListeners::default();
     }
 
     /// The endpoints must have ended.

@@ -1,9 +1,12 @@
 //! The time in which a site is not the primary. It follows the bucket, and its writer port is closed. A closed port sends every
 //! driver and load balancer on to the next host, whatever its protocol and its rules for TLS.
 
+use super::owner::ServeOwner;
+use super::secrets::SecretReceiver;
 use super::services::Services;
 use super::{ServeProcess, plan, site};
 use crate::cli_error::CliError;
+use crate::cluster::candidate::{Readiness, StandbyCheck};
 use crate::cluster::config::ClusterOwner;
 use crate::cluster::control::{ControlSocket, NO_EPOCH};
 use crate::cluster::driver::{DriverMessage, reporting};
@@ -11,11 +14,11 @@ use crate::cluster::report::{ClusterStatus, SiteState, SiteStatus, StatusSource}
 use crate::cluster::server::recorded::programs_at_standby;
 use crate::cluster::standby_readers::StandbyReaders;
 use crate::cluster::{requests, systemd};
-use crate::commands::settings::{self, SettingsWatch, shared};
+use crate::commands::settings::{self, Setting, Settings, SettingsWatch, shared};
 use crate::context::{note, warn};
 use crate::input::engine::Engine;
 use parking_lot::Mutex;
-use quorate::backup::{Site, SiteRole};
+use quorate::backup::{Site, SiteRole, Sites};
 use quorate::{ConditionKind, Member, NotHere, ReadTxn};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -26,13 +29,19 @@ const TURN: Duration = Duration::from_millis(100);
 const PERIOD: Duration = Duration::from_secs(1);
 /// The time between two checks that the server's programs are there.
 const PROGRAMS_PERIOD: Duration = Duration::from_secs(10);
+/// A process that was the primary closes its ports within this time.
+const CLOSING_MAX: Duration = Duration::from_secs(5);
+/// The keys of an encrypted volume arrive within this time. Until then the site counts as starting.
+const SECRETS_MAX: Duration = Duration::from_secs(20);
+/// A server would not run as the primary's does without these settings, and only a new process applies them.
+const NEED_RESTART: [Setting; 3] = [Setting::User, Setting::Env, Setting::TlsCert];
 
 pub struct StandbySite<'a> {
     process: &'a ServeProcess,
     status: ClusterStatus,
     shown: Arc<Mutex<ClusterStatus>>,
-    /// The primary's settings, as they were last taken over.
-    adopted: Option<String>,
+    /// The primary's settings and this site's, as they were when the former were last taken over.
+    adopted: Option<(Option<String>, Settings)>,
     is_stopped: bool,
     _running: (Services, SettingsWatch, Option<ControlSocket>),
 }
@@ -44,9 +53,11 @@ impl<'a> StandbySite<'a> {
         let shown = Arc::new(Mutex::new(status.clone()));
         let read = shown.clone();
         let source: StatusSource = Arc::new(move || read.lock().clone());
-        let services = Services::start(&owner.ctx, &owner.path, None, source.clone())?;
+        let services = Services::start(owner, None, source.clone())?;
         let logins = process.logins.clone();
-        let answer = move |request: &_, _: &dyn Fn() -> bool| requests::answer_at_standby(&source, &logins, request);
+        let config = process.config.clone();
+        let answer =
+            move |request: &_, _: &dyn Fn() -> bool| requests::answer_at_standby(&source, &config, &logins, request);
         let control = ControlSocket::open(&process.volume, NO_EPOCH, answer);
         let control = control.inspect_err(|e| warn(format!("commands cannot reach this process: {e}"))).ok();
         Ok(StandbySite {
@@ -62,10 +73,15 @@ impl<'a> StandbySite<'a> {
     /// Joins the volume once a process of this site can write it. None if this one is stopped first.
     pub fn wait_until_primary(mut self, mut site: Option<Site>) -> Option<Member> {
         while !self.is_stopped {
-            match self.attempt(site.take()) {
+            match self.attempt(&mut site) {
                 Ok(None) => (),
                 Ok(member) => return member,
                 Err(e) => {
+                    // The site goes on following, so that the check and the other sites keep showing the cause.
+                    if let Some(site) = &site {
+                        site.set_tier(None);
+                        site.report(&[(ConditionKind::FailOverBlocked, Some(&e.message))]);
+                    }
                     self.status = waiting(self.process);
                     self.status.trouble = Some(e.message);
                     let end = Instant::now() + PERIOD;
@@ -76,12 +92,19 @@ impl<'a> StandbySite<'a> {
         None
     }
 
-    fn attempt(&mut self, site: Option<Site>) -> Result<Option<Member>, CliError> {
+    fn attempt(&mut self, kept: &mut Option<Site>) -> Result<Option<Member>, CliError> {
         let owner = &self.process.owner;
         let health = settings::health(&owner.ctx, &owner.path)?;
-        let Some(why) = site::why_not_primary(&health) else { return self.wait_for_writer() };
+        let Some(why) = site::why_not_primary(&health) else {
+            *kept = None;
+            return self.wait_for_writer();
+        };
         let url = self.process.from.clone().or_else(|| site::bucket_of(&health)).ok_or_else(|| CliError::new(&why))?;
-        let site = site.map_or_else(|| site::start(&owner.ctx, &owner.path, &url), Ok)?;
+        let site = match kept {
+            Some(site) => site,
+            None => kept.insert(site::start(&owner.ctx, &owner.path, &url)?),
+        };
+        site.set_rehearsing(true);
         let rescue = site::rescue_advice(&health, owner.kind, &owner.path).unwrap_or_default();
         while site.health().role == SiteRole::Replaced {
             let trouble = site.health().trouble.unwrap_or_else(|| why.clone());
@@ -91,12 +114,15 @@ impl<'a> StandbySite<'a> {
             }
         }
         if site.health().role == SiteRole::Primary {
+            *kept = None;
             return Err(CliError::new(why));
         }
-        let followed = self.follow(&site, &url);
+        let followed = self.follow(site, &url);
         self.process.ports.close();
         self.status = waiting(self.process);
-        followed.map(|()| None)
+        followed?;
+        *kept = None;
+        Ok(None)
     }
 
     /// The writer of a synchronous volume needs the bucket to open it. None if the bucket has shown another primary.
@@ -122,8 +148,15 @@ impl<'a> StandbySite<'a> {
         let owner = &self.process.owner;
         let member = site.join(&owner.ctx.options)?;
         let mut readers = None;
+        let mut secrets = SecretWatch::new(self.process);
+        secrets.check(&member);
+        // The endpoint has not read its certificate yet.
+        secrets.has_new_authority = false;
         let mut trouble = self.review(&member, url, &mut readers).err();
         let mut unfit = self.check_programs(&member).err();
+        let ServeProcess { config, ports, volume, .. } = self.process;
+        let start_check = StandbyCheck::start(config.clone(), member.clone(), volume.clone())?;
+        let mut port_error = ports.hold_closed(volume).err().map(|error| (error, Instant::now()));
         let mut socket_trouble = None;
         let mut reviewed = Instant::now();
         let mut checked = Instant::now();
@@ -142,26 +175,43 @@ impl<'a> StandbySite<'a> {
             }
             if is_due(&mut reviewed, PERIOD) {
                 trouble = self.review(&member, url, &mut readers).err();
+                secrets.check(&member);
+                let since = port_error.map_or_else(Instant::now, |(_, since)| since);
+                port_error = ports.hold_closed(volume).err().map(|error| (error, since));
             }
             if is_due(&mut checked, PROGRAMS_PERIOD) {
                 unfit = self.check_programs(&member).err();
             }
+            let readiness = start_check.readiness();
+            let port_is_taken = port_error.as_ref().filter(|(_, since)| since.elapsed() >= CLOSING_MAX);
+            let blocked = match (&unfit, port_is_taken, &readiness) {
+                (Some(e), ..) => Some(e.message.clone()),
+                (_, Some((why, _)), _) | (.., Readiness::Failed(why)) => Some(why.clone()),
+                _ => self.why_outdated(),
+            };
+            site.set_rehearsing(
+                matches!(readiness, Readiness::Unknown) || port_error.is_some() || secrets.is_waiting(),
+            );
             site.set_tier(plan::tier(&owner.settings.lock().chosen).filter(|_| unfit.is_none()));
             let standby = health.standby.unwrap_or_default();
             let lag = standby.level.map(|level| level.elapsed().unwrap_or_default());
             let primary = health.primary.map(|address| address.trim_end_matches(super::MARK).into());
-            let own = trouble.as_ref().or(unfit.as_ref()).map(|e| e.message.clone());
+            let own = trouble.as_ref().map(|e| &e.message).or(blocked.as_ref()).or(secrets.difference()).cloned();
             self.status.site = SiteStatus { role: SiteState::Standby, primary, lag, last_commit: standby.committed };
             self.status.trouble = health.trouble.or(standby.trouble).or(own);
             if let DriverMessage::SocketTrouble(why) = &message {
                 socket_trouble.clone_from(why);
             }
             if let Some(readers) = &mut readers {
+                if std::mem::take(&mut secrets.has_new_authority) {
+                    readers.step(DriverMessage::Reload, &mut self.status);
+                }
                 readers.step(message, &mut self.status);
             }
             let of_readers = trouble.as_ref().map(|e| &e.message).or(self.status.replica_trouble.as_ref());
             site.report(&[
-                (ConditionKind::FailOverBlocked, unfit.as_ref().map(|e| &e.message)),
+                (ConditionKind::FailOverBlocked, blocked.as_ref()),
+                (ConditionKind::SecretsDiffer, secrets.difference()),
                 (ConditionKind::ReplicaFailing, of_readers.or(socket_trouble.as_ref())),
             ]);
         }
@@ -182,24 +232,31 @@ impl<'a> StandbySite<'a> {
                 self.is_stopped |= super::is_stopped(inbox);
                 ports.open_for_readers(volume)?;
                 let started = StandbyReaders::start(config, access, member, policy, &owner.driver);
-                *readers = Some(started.inspect_err(|_| ports.close())?);
+                *readers = Some(started.inspect_err(|_| ports.close_for_readers())?);
                 self.status.reader = reporting::first_status(config, &policy).reader;
             }
             (None, _) => {
                 *readers = None;
-                ports.close();
+                ports.close_for_readers();
                 self.status = waiting(self.process);
             }
         }
         adopted
     }
 
-    /// Only a change at the primary counts, so that nothing undoes one that is made here just after a promotion.
+    /// A change here counts only while the volume is a standby, so that nothing undoes one that is made just after a promotion.
     fn adopt(&mut self, state: &ReadTxn, url: &str) -> Result<(), CliError> {
+        let ServeOwner { ctx, path, settings: known, .. } = &self.process.owner;
         let text = crate::server_files::shared_settings(state)?;
-        if text != self.adopted {
-            shared::adopt(&self.process.owner.ctx, &self.process.owner.path, state, url)?;
-            self.adopted = text;
+        let own = known.lock().stored.clone();
+        let is_due = match &self.adopted {
+            Some((old, _)) if *old != text => true,
+            Some((_, old)) => *old != own && site::followed(&settings::health(ctx, path)?).is_some(),
+            None => true,
+        };
+        if is_due {
+            shared::adopt(ctx, path, state, url)?;
+            self.adopted = Some((text, own));
         }
         Ok(())
     }
@@ -209,6 +266,12 @@ impl<'a> StandbySite<'a> {
         let owner = &self.process.owner;
         let found = programs_at_standby(owner.kind, &ReadTxn::of(member.view())?, &owner.plan_start());
         found.map(drop).map_err(|e| CliError::new(format!("this site will not promote itself: {e}")))
+    }
+
+    fn why_outdated(&self) -> Option<String> {
+        let known = self.process.owner.settings.lock();
+        let changed = NEED_RESTART.into_iter().find(|it| known.chosen.get(*it) != self.process.configured.get(*it))?;
+        Some(format!("the setting {} has changed: restart `quorate serve` at this site", changed.name()))
     }
 
     fn publish(&self) {
@@ -228,6 +291,50 @@ impl<'a> StandbySite<'a> {
         let message = self.process.inbox.recv_timeout(TURN).unwrap_or(DriverMessage::Poll);
         self.is_stopped |= matches!(message, DriverMessage::Stop);
         (!self.is_stopped).then_some(message)
+    }
+}
+
+/// Whether this site has the primary's keys for TLS and tokens.
+struct SecretWatch<'a> {
+    process: &'a ServeProcess,
+    receiver: SecretReceiver,
+    has_new_authority: bool,
+    difference: Option<String>,
+    /// Until this time the keys may be on their way.
+    expected_until: Option<Instant>,
+}
+
+impl SecretWatch<'_> {
+    fn new(process: &ServeProcess) -> SecretWatch<'_> {
+        let has_certificate = process.configured.get(Setting::TlsCert).is_some();
+        let receiver = SecretReceiver::new(process.logins.directories().into(), has_certificate);
+        SecretWatch { process, receiver, has_new_authority: false, difference: None, expected_until: None }
+    }
+
+    fn check(&mut self, member: &Member) {
+        let view = member.view();
+        let is_encrypted = Sites::seal(&view, "").is_some();
+        let shared = || is_encrypted.then(|| self.process.owner.read_sites()?.ok()?.secrets(&view)).flatten();
+        let state = ReadTxn::of(view.clone()).map_err(CliError::from);
+        let difference = match state.and_then(|state| self.receiver.receive(&state, shared)) {
+            Ok(status) => {
+                self.has_new_authority |= status.has_new_authority;
+                status.difference
+            }
+            Err(e) => Some(format!("cannot check the keys for TLS and tokens: {}", e.message)),
+        };
+        if self.difference.is_none() {
+            self.expected_until = is_encrypted.then(|| Instant::now() + SECRETS_MAX);
+        }
+        self.difference = difference;
+    }
+
+    fn is_waiting(&self) -> bool {
+        self.difference.is_some() && self.expected_until.is_some_and(|until| Instant::now() < until)
+    }
+
+    fn difference(&self) -> Option<&String> {
+        self.difference.as_ref().filter(|_| !self.is_waiting())
     }
 }
 

@@ -1,11 +1,13 @@
 //! The cluster's part of the metrics and of the status page.
 
+use super::site_list;
 use crate::cluster::report::{ClusterStatus, EndpointStatus, ReplicaState, ReplicaStatus, ServerState, SiteState};
 use crate::commands::processes::metrics::Gauges;
 use crate::commands::processes::metrics::html::{
     Html, Tone, badge, element, message, pairs, remark, section, table, text,
 };
 use crate::output::render;
+use quorate::backup::{SiteRecord, Sites};
 
 /// The labels of a sample, and its value.
 type ClusterSample = (String, f64);
@@ -80,6 +82,27 @@ pub fn sections(status: &ClusterStatus) -> Html {
         |(name, e): (&str, EndpointStatus)| [text(name), element("code", "", [text(e.address)]), text(e.connections)];
     let endpoints = table(["Endpoint", "Address", "Connections"], endpoints(status).map(row));
     Html::from_iter([section("Server and endpoints", [pairs(facts), endpoints]), replicas(status)])
+}
+
+/// The section with the other sites. It is empty if there are none.
+pub fn sites(sites: Option<Result<Sites, String>>) -> Html {
+    let sites = match sites {
+        Some(Ok(sites)) if !sites.records.is_empty() => sites,
+        Some(Err(error)) => return section("Sites", [message(&format!("The sites cannot be listed: {error}"))]),
+        _ => return Html::from_iter([]),
+    };
+    let row = |record: &SiteRecord| {
+        let problem = site_list::problem(record);
+        let tone = match problem {
+            Some(_) => Tone::Warning,
+            None if record.is_primary || record.is_ready() => Tone::Good,
+            None => Tone::Plain,
+        };
+        let state = badge(tone, site_list::state(record).replace('_', " "));
+        [text(&record.name), state, text(record.lsn), message(problem.unwrap_or_default())]
+    };
+    let all = table(["Site", "State", "LSN", "Problem"], sites.records.iter().map(row));
+    section("Sites", [all].into_iter().chain(sites.is_paused.then(|| remark("Automatic failover is paused."))))
 }
 
 fn replicas(status: &ClusterStatus) -> Html {
