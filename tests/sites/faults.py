@@ -1,5 +1,7 @@
 """The faults. Each heals what it has done before it returns."""
 
+import json
+import os
 import signal
 import time
 from collections.abc import Callable
@@ -7,7 +9,7 @@ from random import Random
 
 from deployment import Deployment
 from ledger import Breach
-from machines import Machine, drop_packets
+from machines import Machine, drop_packets, throttle
 from postgres import Postgres
 from programs import Node
 
@@ -134,6 +136,73 @@ class Episode:
         drop_packets()
         self.lose()
 
+    def await_ready_sites(self) -> None:
+        """A primary gives way only to a site that is ready."""
+
+        def are_ready() -> bool:
+            machine = self.sites.primary()
+            sites = json.loads(machine.output)["sites"] if machine.command("cluster status", "--json") else {}
+            return [site["state"] for site in sites.get("list", [])].count("ready") >= 2
+
+        self.sites.until("both standbys are ready", are_ready, pause=1)
+        self.primary = self.sites.primary()
+
+    def gives_way(self, fault: Callable[[], None]) -> None:
+        self.await_ready_sites()
+        since = time.monotonic()
+        fault()
+        self.await_successor(since)
+
+    def shut_down(self) -> None:
+        self.gives_way(lambda: self.primary.shut_down())
+        self.sites.boot(self.primary)
+
+    def hang_server(self) -> None:
+        self.gives_way(lambda: self.signal_server(signal.SIGSTOP))
+
+    def signal_server(self, number: signal.Signals) -> None:
+        self.sites.until("the primary has a status", lambda: self.primary.command("cluster status", "--json"))
+        os.kill(json.loads(self.primary.output)["server_pid"], number)
+
+    def break_server(self) -> None:
+        """The server crashes, and its program can no longer be run."""
+
+        def fault() -> None:
+            self.primary.programs.joinpath("postgres").chmod(0)
+            self.signal_server(signal.SIGKILL)
+
+        self.gives_way(fault)
+        self.primary.programs.joinpath("postgres").chmod(0o755)
+
+    def fill_primary(self) -> None:
+        def fault() -> None:
+            for disk in self.primary.disks:
+                disk.fill()
+            if isinstance(self.sites, Postgres):
+                self.sites.write_much(self.primary)
+
+        self.gives_way(fault)
+        for disk in self.primary.disks:
+            disk.free()
+
+    def slow_link(self) -> None:
+        self.gives_way(lambda: throttle(self.primary.store_address))
+        drop_packets()
+
+    def maintenance(self) -> None:
+        """The primary stays away for several leases, and is the primary again."""
+        self.primary = self.sites.at_primary("settings", "failover=off")
+        self.sites.wait(2 + self.lease)
+        self.primary = self.sites.primary()
+        self.primary.shut_down()
+        since = time.monotonic()
+        self.linger(2, 3)
+        self.sites.boot(self.primary)
+        commit = self.sites.until("the primary commits", lambda: self.sites.ledger.first_commit(since))
+        if commit.site != self.primary.name:
+            raise Breach(f"{commit.site} has taken over although failover was paused")
+        self.sites.at_primary("settings", "failover=on")
+
     def stop_bucket(self) -> None:
         self.sites.minio.process.send(signal.SIGSTOP)
         self.linger(0.5, 5)
@@ -257,9 +326,11 @@ def by_name(*faults: Callable[[Episode], None]) -> dict[str, Callable[[Episode],
 
 LOSSES = by_name(Episode.kill, Episode.lose, Episode.stop, Episode.partition)
 OF_PROGRAMS = by_name(Episode.clock_jump, Episode.fast_clock)
+OF_SERVERS = by_name(Episode.shut_down, Episode.hang_server, Episode.break_server, Episode.fill_primary, Episode.slow_link, Episode.maintenance)
 USUAL = (
     LOSSES
     | OF_PROGRAMS
+    | OF_SERVERS
     | by_name(Episode.restart, Episode.reboot_all, Episode.stutter, Episode.flap, Episode.kill_successors, Episode.lagging_successor)
     | by_name(Episode.stop_bucket, Episode.kill_bucket, Episode.lose_az, Episode.full_disks)
     | by_name(Episode.switch, Episode.rewind, Episode.fork, Episode.recode, Episode.sleep)

@@ -42,6 +42,11 @@ def drop_packets(to: Sequence[str] = (), of: Sequence[str] = ()) -> None:
     run("nft", "; ".join(["flush chain ip sites input", *(f"add rule ip sites input ip {match} drop" for match in matches)]))
 
 
+def throttle(address: str) -> None:
+    """Lets only a few packets a second reach this address, until `drop_packets` is called."""
+    run("nft", f"add rule ip sites input ip daddr {address} limit rate over 4/second burst 4 packets drop")
+
+
 def children(parent: int) -> list[int]:
     found = []
     for name in filter(str.isdigit, os.listdir("/proc")):
@@ -179,6 +184,8 @@ class Machine:
         self.address = f"127.0.2.{number + 1}"
         self.disks = [Disk(home / f"{self.name}-disk{az}", in_memory) for az in range(3)]
         self.volume = ",".join(str(disk.data) for disk in self.disks)
+        # Its own copy of the database server's binaries, if it runs one.
+        self.programs = home / f"{self.name}-programs/bin"
         self.quorate: list[Word] = [QUORATE, "--allow-volatile", *flags]
         self.log = log
         self.processes: list[Process] = []
@@ -210,6 +217,13 @@ class Machine:
     def send(self, number: signal.Signals) -> None:
         for process in self.processes:
             process.send(number)
+
+    def shut_down(self) -> None:
+        while self.processes:
+            child = self.processes.pop().child
+            child.terminate()
+            child.wait(PATIENCE)
+        self.log.write(self.name, "is shut down")
 
     def kill(self) -> None:
         self.send(signal.SIGSTOP)

@@ -39,7 +39,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--on-disk", action="store_true", help="keep the volumes and the bucket on the disk, which is never filled")
     parser.add_argument("--keep", action="store_true", help="keep the logs of rounds that pass")
     arguments = parser.parse_args()
-    unfit = {*(faults.OF_PROGRAMS if arguments.cluster else []), *(["full-disks"] if arguments.on_disk else [])}
+    unfit = {*(faults.OF_PROGRAMS if arguments.cluster else faults.OF_SERVERS), *(["full-disks", "fill-primary"] if arguments.on_disk else [])}
     usual = [name for name in (faults.LOSSES if arguments.measure else faults.USUAL) if name not in unfit]
     arguments.faults = arguments.faults.split(",") if arguments.faults else usual
     for name in arguments.faults:

@@ -1,7 +1,10 @@
 """Sites that run `quorate serve`. Writers give libpq all hosts, and each site has a reader at each of its two ports."""
 
 import json
+import shutil
+import subprocess
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import psycopg2  # type: ignore[import-untyped]
@@ -79,11 +82,19 @@ class Session:
         self.connection = None
 
 
+def copy_programs(to: Path) -> None:
+    """PostgreSQL finds no shared files near such a copy, and then uses those that it was built with."""
+    installed = Path(subprocess.check_output(["pg_config", "--bindir"], text=True).strip())
+    shutil.copytree(installed, to)
+
+
 class Postgres(Deployment):
     def create(self) -> None:
         self.sessions: list[Session] = []
         (self.home / "password").touch(0o600)
         (self.home / "password").write_text(SECRET)
+        for machine in self.machines:
+            copy_programs(machine.programs)
         first = self.machines[0]
         if not (first.command("create") and first.command("settings", "engine=postgres")):
             raise Breach("the first site cannot be set up")
@@ -108,6 +119,7 @@ class Postgres(Deployment):
         features = self.setup.features
         words: list[Word] = [*machine.quorate, "serve", machine.volume, *more, "--listen", machine.address]
         words += ["--port", WRITER_PORT, "--reader-port", READER_PORT, "--password-file", self.home / "password"]
+        words += ["--bindir", machine.programs]
         words += ["--sleep-after", f"{SLEEP_AFTER}s"] if "sleep" in features else []
         return Process(f"{machine.name}{index}", words, machine.variables(), self.log)
 
@@ -134,6 +146,12 @@ class Postgres(Deployment):
     def writers(self) -> list[str]:
         touch = "UPDATE list SET number = 0 WHERE place = 0 RETURNING *"
         return [machine.name for machine in self.machines if Session(self, [machine], WRITER_PORT).once(touch)]
+
+    def write_much(self, machine: Machine) -> None:
+        """Writes until that fails. Small commits would fit into the space that the volume has allocated ahead."""
+        session = Session(self, [machine], WRITER_PORT)
+        session.once("CREATE TABLE IF NOT EXISTS ballast(n int); SELECT 0, 0, 0")
+        self.until("a write fails", lambda: not session.once("INSERT INTO ballast SELECT generate_series(1, 50000); SELECT 0, 0, 0"), pause=0)
 
     def disconnect(self) -> None:
         """The clients must be paused."""
