@@ -300,7 +300,8 @@ class Upgrades(HistoryCase):
         serve.sql("CREATE DATABASE german TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE de COLLATION_VERSION '1'")
         # The order of these characters differs between versions of ICU.
         serve.sql('CREATE TABLE tags (name text COLLATE "en-x-icu" PRIMARY KEY); INSERT INTO tags SELECT chr(generate_series(129000, 130000))')
-        serve.sql("\\connect german\nCREATE TABLE words (word text PRIMARY KEY)")
+        serve.sql("\\connect german\nCREATE TABLE words (word text PRIMARY KEY) PARTITION BY RANGE (word)")
+        serve.sql("\\connect german\nCREATE TABLE part PARTITION OF words FOR VALUES FROM ('a') TO ('B'); INSERT INTO words VALUES ('ä')")
         serve.replicas(1)
         with closing(serve.connect(reader=True)) as reader:
             done = subprocess.run(self.upgrade(serve), capture_output=True, text=True, timeout=PATIENCE, check=False)
@@ -316,6 +317,31 @@ class Upgrades(HistoryCase):
         until(lambda: serve.sql("SELECT pg_is_in_recovery(), version()", reader=True).startswith("t|PostgreSQL 18"), serve.log)
         run(QUORATE, "backtrack", serve.volume, "--to", snapshot)
         self.check(serve, old)
+
+    @pytest.mark.long
+    def test_one_that_would_hide_rows_of_a_partition_or_skip_those_of_a_subscription_is_refused(self):
+        serve = self.serve(self.served_volume(), "postgres", *SMALL, "--wal_level=logical")
+        # Newer versions of ICU know some of these characters as symbols, which they sort before letters.
+        characters = "generate_series(129000, 130000) n"
+        serve.sql(f"""CREATE TABLE tags (name text) PARTITION BY RANGE (name COLLATE "en-x-icu");
+            CREATE TABLE low PARTITION OF tags FOR VALUES FROM (MINVALUE) TO ('a');
+            CREATE TABLE rest PARTITION OF tags DEFAULT PARTITION BY HASH (name);
+            CREATE TABLE high PARTITION OF rest FOR VALUES WITH (MODULUS 1, REMAINDER 0);
+            INSERT INTO tags SELECT chr(n) FROM {characters};
+            CREATE SUBSCRIPTION feed CONNECTION '' PUBLICATION p WITH (connect = false, slot_name = NONE);
+            SELECT pg_replication_origin_create('other');
+            SELECT pg_create_logical_replication_slot('cdc', 'pgoutput')""")
+        error = run(*self.upgrade(serve), status=1)
+        for fault in "subscription feed would lose", "origin other", "slot cdc", "high: ", "belong to another partition":
+            self.assertIn(fault, error)
+        self.assertNotIn("low: ", error)
+        self.assertEqual(serve.status()["server_pid"], serve.facts["pid"])
+        run(*self.upgrade(serve, "--no-rehearsal"))
+        until(lambda: "the partition public.high" in conditions(serve.volume).get("indexes_outdated", ""), serve.log)
+        serve.sql('WITH moved AS (DELETE FROM high RETURNING *) INSERT INTO tags TABLE moved; ALTER COLLATION "en-x-icu" REFRESH VERSION')
+        until(lambda: "indexes_outdated" not in conditions(serve.volume), serve.log)
+        found = f'SELECT sum((SELECT count(*) FROM tags WHERE name = chr(n) COLLATE "en-x-icu")) FROM {characters}'
+        self.assertEqual(serve.sql(found), "1001")
 
     @pytest.mark.long
     def test_a_kill_leaves_one_whole_version_and_a_fork_is_upgraded_alone(self):

@@ -1,5 +1,5 @@
 //! Finds and rebuilds the indexes of PostgreSQL that were built with another version of a collation. Such an index misses rows,
-//! and a unique one accepts duplicates.
+//! and a unique one accepts duplicates. Likewise, a query misses the rows that the new order puts into another partition.
 //!
 //! PostgreSQL records the version of each collation in its catalog, so the record travels with every state. Only `pg_upgrade`
 //! loses those of the built-in collations. [`PENDING`] carries them over.
@@ -36,9 +36,10 @@ const NAMED_MAX: usize = 5;
 pub const CHECKED: &str = "quorate.libraries";
 /// The limit -2 marks a database whose removal was interrupted.
 pub const DATABASES: &str = "SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2";
-/// The collations on which each index depends. Values without a collation of their own are compared by the default, number 100.
+/// The collations on which each index or partition depends. Values without a collation of their own are compared by the default,
+/// number 100. Lists and hashes of a deterministic collation go by the bytes alone.
 const USES: &str = "WITH uses AS MATERIALIZED (
-    SELECT indexrelid AS index, used FROM pg_index JOIN pg_class ON oid = indexrelid, LATERAL (
+    SELECT indexrelid AS relation, relkind, used FROM pg_index JOIN pg_class ON oid = indexrelid, LATERAL (
         SELECT attcollation FROM pg_attribute WHERE attrelid = indexrelid
         UNION SELECT refobjid FROM pg_depend
             WHERE classid = 'pg_class'::regclass AND objid = indexrelid AND refclassid = 'pg_collation'::regclass
@@ -48,7 +49,11 @@ const USES: &str = "WITH uses AS MATERIALIZED (
         UNION SELECT rngcollation FROM pg_attribute JOIN pg_range ON rngtypid = atttypid
             WHERE attrelid = indrelid AND attnum = ANY (indkey)
     ) AS found (used)
-    WHERE relkind = 'i' AND relpersistence <> 't' AND used <> 0)";
+    WHERE relkind = 'i' AND relpersistence <> 't' AND used <> 0
+    UNION SELECT relid, relkind, pg_collation.oid FROM pg_partitioned_table
+        JOIN pg_collation ON pg_collation.oid = ANY (partcollation) AND (partstrat = 'r' OR NOT collisdeterministic),
+        pg_partition_tree(partrelid) JOIN pg_class ON pg_class.oid = relid
+    WHERE relkind = 'r' AND relpersistence <> 't')";
 /// Only collations in use are asked for their versions, because that fails for a locale that this machine lacks.
 const CHANGED: &str = "changed AS (
     SELECT oid FROM pg_collation
@@ -57,6 +62,15 @@ const CHANGED: &str = "changed AS (
 const CHANGED_DEFAULT: &str = "UNION SELECT 100 FROM pg_database
     WHERE CASE WHEN datname = current_database() THEN datcollversion <> pg_database_collation_actual_version(oid) END";
 const OUTDATED: &str = "FROM uses WHERE used IN (TABLE changed)";
+/// Stands before the name of a partition in a list of indexes.
+const PARTITION: &str = "the partition ";
+/// Fails if the partition `item` has rows beyond its bounds. The planner would take a condition in `WHERE` for impossible.
+const CHECK_PARTITION: &str = "EXECUTE format('SELECT count(*) FILTER (WHERE NOT (%s)) FROM ONLY %s',
+        coalesce(pg_get_partition_constraintdef(item), 'true'), item) INTO misplaced;
+    IF misplaced > 0 THEN
+        RAISE '% of its rows belong to another partition in the new sort order, so take them out, and insert them again afterward',
+            misplaced;
+    END IF;";
 
 /// Rebuilds what an upgrade or an import has outdated, on a server behind endpoints that has no client yet.
 pub fn rebuild_if_due(
@@ -165,10 +179,14 @@ impl Indexes {
     }
 
     fn outdated_query(&self) -> String {
-        format!("{} SELECT DISTINCT index::regclass::text {OUTDATED}", self.with)
+        format!(
+            "{} SELECT DISTINCT CASE relkind WHEN 'r' THEN '{PARTITION}' ELSE '' END || relation::regclass {OUTDATED}",
+            self.with
+        )
     }
 
-    /// Rebuilds them if [`PENDING`] asks for that. An index that cannot be rebuilt stays outdated, and the error names it.
+    /// Rebuilds them if [`PENDING`] asks for that. An index that cannot be rebuilt stays outdated, and the error names it. So does a
+    /// partition with misplaced rows, since moving them would fire triggers.
     fn rebuild_if_pending(&self, server: &RunningServer, is_stopped: &dyn Fn() -> bool) -> Result<(), ClusterError> {
         let Some(versions) = &self.pending else { return Ok(()) };
         let carry_over = format!(
@@ -178,21 +196,22 @@ impl Indexes {
         );
         // The versions are refreshed last, so a rebuild that fails or is killed is not forgotten.
         let rebuild = format!(
-            "DO $$ DECLARE item text; failures text; BEGIN
-                FOREACH item IN ARRAY ARRAY({}) LOOP
-                    BEGIN EXECUTE 'REINDEX INDEX ' || item;
+            "DO $$ DECLARE item regclass; misplaced bigint; failures text; refresh text; BEGIN
+                FOREACH item IN ARRAY ARRAY({with} SELECT DISTINCT relation::regclass {OUTDATED}) LOOP
+                    BEGIN
+                        IF (SELECT relkind FROM pg_class WHERE oid = item) = 'r' THEN {CHECK_PARTITION}
+                        ELSE EXECUTE 'REINDEX INDEX ' || item; END IF;
                     EXCEPTION WHEN OTHERS THEN failures = concat_ws('; ', failures, item || ': ' || SQLERRM); END;
                     COMMIT;
                 END LOOP;
                 IF failures IS NOT NULL THEN RAISE '%', failures; END IF;
-                FOREACH item IN ARRAY ARRAY({} SELECT CASE oid
+                FOREACH refresh IN ARRAY ARRAY({with} SELECT CASE oid
                     WHEN 100 THEN format('ALTER DATABASE %I REFRESH COLLATION VERSION', current_database())
                     ELSE format('ALTER COLLATION %s REFRESH VERSION', oid::regcollation) END FROM changed) LOOP
-                    EXECUTE item;
+                    EXECUTE refresh;
                 END LOOP;
             END $$",
-            self.outdated_query(),
-            self.with
+            with = self.with
         );
         let mut failures = Vec::new();
         for database in self.databases(is_stopped)? {
@@ -242,6 +261,9 @@ fn describe(indexes: &[String]) -> Option<String> {
     let (named, others) = indexes.split_at(indexes.len().min(NAMED_MAX));
     let more = if others.is_empty() { String::new() } else { format!(", and {} more", others.len()) };
     let names = named.join(", ");
+    let has_partitions = indexes.iter().any(|name| name.starts_with(PARTITION));
+    let remedy =
+        if has_partitions { "; in a partition, delete the rows beyond its bounds and insert them again" } else { "" };
     (!indexes.is_empty())
-        .then(|| format!("these indexes were built with another sort order, and may miss rows: {names}{more}"))
+        .then(|| format!("these indexes were built with another sort order, and may miss rows: {names}{more}{remedy}"))
 }

@@ -326,6 +326,11 @@ impl Rehearsal<'_> {
                 faults.extend(of_rules);
             }
             PlannedStep::Import(_) => before = Some(mysql::survey_of_source(after)?),
+            PlannedStep::Upgrade(_) => {
+                let logins = &access_of(self.config)?.logins;
+                faults =
+                    self.present.map_or(Ok(Vec::new()), |server| super::upgrade::lost_positions(logins, server))?;
+            }
             _ => (),
         }
         let rebuilt = collations::rebuild_if_due(config, after.server, after.is_stopped);

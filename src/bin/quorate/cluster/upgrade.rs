@@ -92,6 +92,23 @@ pub fn target(server: &RunningServer, bindir: Option<&Path>) -> Result<Programs,
     Ok(newer)
 }
 
+/// A sentence for each position of logical replication that `pg_upgrade` would discard. Since PostgreSQL 17 it keeps those of slots
+/// and subscriptions. An earlier subscription also forgets its tables, and then skips all changes without an error.
+pub fn lost_positions(logins: &Logins, server: &RunningServer) -> Result<Vec<String>, ClusterError> {
+    const LOST: &str = "SELECT coalesce('subscription ' || subname, 'replication origin ' || roname)
+        FROM pg_replication_origin LEFT JOIN pg_subscription ON roname = 'pg_' || oid
+        WHERE subname IS NULL OR current_setting('server_version_num')::int < 170000
+        UNION ALL SELECT 'logical slot ' || slot_name FROM pg_replication_slots
+        WHERE slot_type = 'logical' AND NOT temporary AND current_setting('server_version_num')::int < 170000";
+    let fault = |name| {
+        format!(
+            "the {name} would lose its position and miss changes: drop it, and create it again after the upgrade, either \
+             on empty tables or while its source takes no writes"
+        )
+    };
+    Ok(logins.sql(&server.launch, &server.data, LOST)?.lines().map(fault).collect())
+}
+
 pub fn is_unsettled(store: &Store) -> Result<bool, ClusterError> {
     Ok(store.read()?.file_names("")?.iter().any(|name| name == MARK))
 }

@@ -26,6 +26,8 @@ pub fn has_newer_version() -> bool {
 impl TortureRound<'_> {
     /// Upgrades while the clients write. A command that was killed may have done that already.
     pub fn upgrade_major_version(&mut self) -> Result<(), Halt> {
+        #[cfg(feature = "serve")]
+        self.drop_peers()?;
         self.insist_unless_done(&["cluster".into(), "upgrade".into(), self.volume()], "no PostgreSQL newer")
     }
 

@@ -9,9 +9,9 @@ use crate::cluster::server::programs::Programs;
 use crate::cluster::server::{leftovers, runtime};
 use crate::context::warn;
 use crate::dev::tied_child::TiedChild;
-use crate::dev::torture::Breach;
 use crate::dev::torture::lists::ListEnd;
 use crate::dev::torture::round::{TortureAttempt, TortureRound};
+use crate::dev::torture::{Breach, Halt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -100,6 +100,16 @@ impl Drop for OutsidePeers {
 }
 
 impl TortureRound<'_> {
+    /// Ends the peers and drops their slots, because an upgrade that would lose a logical slot is refused.
+    pub(super) fn drop_peers(&mut self) -> Result<(), Halt> {
+        let Some(cluster) = self.cluster() else { return Ok(()) };
+        cluster.peers.lock().take();
+        let statement = format!("SELECT pg_drop_replication_slot(slot_name) {SLOTS}");
+        self.persist("the removal of slots", |round| {
+            Ok(round.query(&cluster, cluster.writer_port, &statement)?.map(drop))
+        })
+    }
+
     /// Both peers must have the list up to `end`.
     pub(super) fn check_peers(&mut self, cluster: &Arc<TortureCluster>, end: ListEnd) -> TortureAttempt<()> {
         let mut peers = cluster.peers.lock();
