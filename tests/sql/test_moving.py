@@ -58,16 +58,17 @@ class ImportCase(HistoryCase):
         importer.logged("Shut down the old server")
         return importer
 
-    def old_mysql(self, engine, *options):
+    def old_mysql(self, engine, *options, log="data/bin"):
         """Creates the files of a server. Returns a function that starts it, its client, and the arguments of an import."""
         data, is_mariadb = self.dir / "data", engine == "mariadb"
         server = "/usr/sbin/mariadbd" if is_mariadb else MYSQL / "mysqld"
         (self.dir / "my.cnf").write_text("\n".join(["[mysqld]", *(option.removeprefix("--") for option in options), ""]))
         common = [f"--defaults-file={self.dir}/my.cnf", "--user=mysql", f"--datadir={data}"]
         run(*(["mariadb-install-db", *common] if is_mariadb else [server, *common, "--initialize-insecure"]))
+        binary_log = f"--log-bin={self.dir / log}"
 
         def start():
-            old = self.spawn("", engine, [server, *common, "--skip-networking", "--loose-mysqlx=0", "--socket=s", f"--log-bin={data}/bin"])
+            old = self.spawn("", engine, [server, *common, "--skip-networking", "--loose-mysqlx=0", "--socket=s", binary_log])
             old.logged("ready for connections")
             return old
 
@@ -86,6 +87,32 @@ class Imports(ImportCase):
         self.assertNotIn("server_down", conditions(volume))
         self.assertIn("already", run(QUORATE, "cluster", "import", volume, self.data, status=1))
         self.assertEqual(self.serve_import(volume).sql("TABLE t; TABLE u"), "0\n7")
+
+    @pytest.mark.long
+    def test_files_that_the_settings_include_come_along(self):
+        self.old_postgres()
+        self.control("stop")
+        far = self.open_directory("log/far")
+        (far / "1.conf").write_text("app.first = 1\napp.second = 1")
+        (far / "2.conf").write_text("include 'nested'\ninclude_if_exists 'missing'")
+        (far / "nested").write_text(f"app.second = 2\ndata_directory = '{self.data}'")
+        (self.etc / "conf.d/more.conf").write_text(f"include_dir = '{far}' # why\ninclude '../plain'\n")
+        (self.etc / "plain").write_text("app.third = 3")
+        (far / "names").write_text("postgres")
+        rules = self.etc / "pg_hba.conf"
+        rules.write_text(f"host all @{far}/names all md5\n")
+        volume = self.volume()
+        self.assertIn("names, which is not imported", run(QUORATE, "cluster", "import", volume, self.data, status=1))
+        rules.write_text("host all postgres all md5\n")
+        run(QUORATE, "cluster", "import", volume, self.data)
+        self.assertEqual(self.serve_import(volume).sql("SHOW app.first; SHOW app.second; SHOW app.third"), "1\n2\n3")
+
+    @pytest.mark.long
+    def test_an_idle_timeout_does_not_end_the_slot_of_an_import(self):
+        cursor = self.old_postgres().cursor()
+        cursor.execute("DROP TABLE u; ALTER ROLE postgres SET idle_session_timeout = 200")
+        self.follow(self.volume())
+        self.assertNotIn("idle-session timeout", (self.dir / "log/text").read_text())
 
     def test_an_import_rebuilds_outdated_indexes_and_a_start_names_them(self):
         outdate = "UPDATE pg_collation SET collversion = '1' WHERE collname = 'en-x-icu'"
@@ -228,6 +255,58 @@ class Imports(ImportCase):
         for undo in far.glob("undo/undo*"):
             undo.rename(source[0] / undo.name)
         self.assertRegex(run(QUORATE, "cluster", "import", volume, *source, status=1), r"d/t\.i.*outside the data directory")
+
+    @pytest.mark.long
+    def test_a_key_in_the_old_directory_moves_along(self):
+        start, client, source = self.old_mysql("mariadb")
+        (source[0] / "keys").write_text(f"1;{'ab' * 16}\n")
+        with open(self.dir / "my.cnf", "a") as options:
+            options.write(f"plugin-load-add=file_key_management\nfile-key-management-filename={source[0]}/keys\n")
+        old = start()
+        run(*client, "CREATE DATABASE d; CREATE TABLE d.t ENCRYPTED=YES SELECT 7")
+        volume = self.volume()
+        importer = self.spawn(volume, "mariadb", [QUORATE, "cluster", "import", volume, *source])
+        importer.logged("Shut down the old server")
+        self.stop(old)
+        self.assertEqual(importer.wait(PATIENCE), 0, importer.log())
+        shutil.rmtree(source[0])
+        self.assertEqual(self.serve(volume, "mariadb").sql("SELECT * FROM d.t"), "7")
+
+    def check_logs_elsewhere(self, engine, connect, gtids, *options):
+        far = self.open_directory("far")
+        shutil.chown(far, "mysql")
+        start, client, source = self.old_mysql(engine, f"--relay-log={far}/relay", *options, log="far/own.log")
+        old = start()
+        volume = self.volume()
+        command = QUORATE, "cluster", "import", volume, *source
+        run(*client, f"CREATE DATABASE d; FLUSH BINARY LOGS; CREATE TABLE d.t (n INT); {connect}")
+        if engine == "mariadb":
+            self.assertIn("RESET REPLICA ALL", run(*command, status=1))
+            run(*client, "RESET REPLICA ALL")
+        before = run(*client[:-1], "-BNe", f"SELECT {gtids}")
+        last = run(*client[:-1], "-BNe", "SHOW BINARY LOGS").splitlines()[-1].split()[0]
+        importer = self.spawn(volume, engine, command)
+        importer.logged("Shut down the old server")
+        self.stop(old)
+        self.assertEqual(importer.wait(PATIENCE), 0, importer.log())
+        shutil.rmtree(far)
+        serve = self.serve(volume, engine)
+        self.assertIn("CREATE TABLE d.t", serve.sql(f"SHOW BINLOG EVENTS IN '{last}'"))
+        after = serve.sql(f"INSERT INTO d.t VALUES (1); SELECT {gtids}")
+        (old_origin, old_number), (new_origin, new_number) = (text.rsplit("-", 1) for text in (before, after))
+        self.assertTrue(new_origin == old_origin and int(new_number) > int(old_number), (before, after))
+        return serve
+
+    @pytest.mark.long
+    def test_mariadb_continues_a_binary_log_from_elsewhere_and_a_relay_log_there_is_refused(self):
+        self.check_logs_elsewhere("mariadb", "CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = 1", "@@gtid_binlog_pos")
+
+    @pytest.mark.long
+    def test_mysql_continues_a_binary_log_from_elsewhere_and_needs_no_old_relay_log(self):
+        source = "SOURCE_HOST = '127.0.0.1', SOURCE_PORT = 1, SOURCE_USER = 'r', SOURCE_LOG_FILE = 'far.000007', SOURCE_LOG_POS = 777"
+        connect = f"CHANGE REPLICATION SOURCE TO {source}; START REPLICA"
+        serve = self.check_logs_elsewhere("mysql", connect, "@@gtid_executed", "--gtid-mode=ON", "--enforce-gtid-consistency=ON")
+        self.assertRegex(serve.sql("STOP REPLICA; START REPLICA; SHOW REPLICA STATUS"), r"far.000007\t777\t.*\tConnecting\tYes\t")
 
     @pytest.mark.long
     def test_a_mariadb_with_data_elsewhere_is_refused(self):

@@ -2,6 +2,7 @@
 
 pub mod copier;
 mod copy;
+mod includes;
 mod mysql;
 mod mysql_files;
 mod mysql_options;

@@ -4,9 +4,10 @@
 use super::copier::Copier;
 use super::copy::CopyPass;
 use super::mysql_files::check_complete;
-use super::mysql_options::{take_over, without_old_settings};
+use super::mysql_options::{ImportedOptions, take_over, without_old_settings};
 use super::{DOWN_MIN, DatabaseImport, SourceFacts, SourceState};
 use crate::cluster::error::{ClusterError, at_path};
+use crate::cluster::server::child::output_unless;
 use crate::cluster::server::kinds::ServerKind;
 use crate::cluster::server::programs::Programs;
 use crate::context::{note, warn};
@@ -64,7 +65,8 @@ pub fn copy(import: &DatabaseImport<'_>, data: &Path, kind: &'static ServerKind)
     let locks = ServerLocks::open(data)?;
     let server = locks.holder()?;
     check_complete(data, kind.engine)?;
-    let options = take_over(import.account, &programs, kind.engine, data, server.and_then(|lock| lock.pid));
+    let ImportedOptions { words: options, binary_log } =
+        take_over(import.account, &programs, kind.engine, data, server.and_then(|lock| lock.pid))?;
     let mut copier = Copier::start(import.account, data, &import.data())?;
     if server.is_some() {
         let rehearsal = rehearse_while_running(import, &mut copier, &options)?;
@@ -77,8 +79,27 @@ pub fn copy(import: &DatabaseImport<'_>, data: &Path, kind: &'static ServerKind)
     }
     locks.keep_server_out()?;
     copier.pass(CopyPass::Last, import.is_stopped)?;
+    binary_log.map_or(Ok(()), |log| copy_binary_log(import, data, &log))?;
     import.rehearse(&options, SourceState::Stopped)?;
     Ok(SourceFacts { options, was_running: server.is_some() })
+}
+
+/// Copies the newest file of a binary log that the passes have not covered. The new server continues its numbers and GTIDs, so
+/// replicas that are up to date go on. All files would prolong the downtime too much.
+fn copy_binary_log(import: &DatabaseImport<'_>, data: &Path, log: &Path) -> Result<(), ClusterError> {
+    let stem = log.with_extension("");
+    let is_in_data = log.parent().and_then(|directory| directory.canonicalize().ok()).is_some_and(|it| it == data);
+    if is_in_data && log.with_extension("index").exists() {
+        return Ok(());
+    }
+    let script = r#"umask 077; cd "$0"
+        last=$(ls -v "$1".[0-9]*[0-9] | tail -n 1)
+        [ -n "$last" ] || exit 0
+        cp -- "$last" .
+        [ ! -e "$1.state" ] || cp -- "$1.state" .
+        printf './%s\n' "${last##*/}" >"${1##*/}.index""#;
+    let mut shell = import.account.command(Path::new("sh"));
+    output_unless(shell.args(["-ec", script]).args([import.data(), stem]), import.is_stopped).map(drop)
 }
 
 /// A server may fail on files that were copied at a bad moment. A fault counts if it comes twice in a row, or three tries fail.

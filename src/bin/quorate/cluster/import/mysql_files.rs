@@ -4,6 +4,7 @@
 use crate::cluster::error::{ClusterError, at_path};
 use crate::cluster::server::child::output;
 use crate::cluster::server::kinds::Engine;
+use crate::cluster::server::outside::NamedPath;
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
@@ -43,6 +44,24 @@ pub fn check_complete(data: &Path, engine: Engine) -> Result<(), ClusterError> {
         Err(ClusterError::new(format!(
             "{}: belongs to a table or tablespace outside the data directory; move it into that directory first",
             file.display()
+        )))
+    })
+}
+
+/// Fails for a replica of MariaDB whose options name the place of its relay log or its position. Without those files it would stop, or skip the
+/// events that it has received but not applied.
+pub fn check_relay_log(data: &Path, paths: &[NamedPath]) -> Result<(), ClusterError> {
+    let has_text = |file: &Path| data.join(file).metadata().is_ok_and(|found| found.len() > 0);
+    let is_replica = ["master.info", "multi-master.info"].iter().any(|name| has_text(name.as_ref()));
+    let is_in_use = |named: &&NamedPath| match &*named.option {
+        "master-info-file" => has_text(&named.path),
+        option => option.starts_with("relay-log") && is_replica,
+    };
+    paths.iter().find(is_in_use).map_or(Ok(()), |NamedPath { option, path }| {
+        Err(ClusterError::new(format!(
+            "the old server is a replica, and its {option} ({}) cannot be moved: run STOP REPLICA, note the position that it \
+             has applied, run RESET REPLICA ALL, and set up the replication again after the import",
+            path.display()
         )))
     })
 }

@@ -1,16 +1,18 @@
 //! Takes over the options of the old MariaDB or MySQL. On a volume these servers read no option file.
 
+use super::mysql_files::check_relay_log;
 use crate::cluster::error::ClusterError;
 use crate::cluster::server::account::Account;
 use crate::cluster::server::child::output;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::options::{self, ServerOption};
+use crate::cluster::server::outside::named_paths;
 use crate::cluster::server::programs::Programs;
 use crate::cluster::server::{persisted, private};
 use crate::context::{note, warn};
 use rustix::process::Pid;
 use std::ffi::OsString;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Options that `serve` replaces, and that are left out without a warning. A name of over five letters is also a prefix.
 const OF_OLD_PLACE: [&str; 16] = [
@@ -36,14 +38,21 @@ const OF_OLD_DISKS: [&str; 4] = ["innodb-flush-", "innodb-doublewrite", "innodb-
 /// Where the packages have the data.
 const USUAL_DIRECTORY: &str = "/var/lib/mysql";
 
-/// Returns the options that the new server gets, and names the others. `server` is the old server, if it runs.
+pub struct ImportedOptions {
+    /// Those that the new server gets.
+    pub words: Vec<OsString>,
+    /// The old binary log, if its option had a path. The new server has a log of that name in its own directory.
+    pub binary_log: Option<PathBuf>,
+}
+
+/// Chooses the options for the new server, and names the others. `server` is the old server, if it runs.
 pub fn take_over(
     account: &Account,
     programs: &Programs,
     engine: Engine,
     data: &Path,
     server: Option<Pid>,
-) -> Vec<OsString> {
+) -> Result<ImportedOptions, ClusterError> {
     let command_line = server.and_then(|pid| std::fs::read_to_string(format!("/proc/{pid}/cmdline")).ok());
     let given: Vec<&str> = command_line.iter().flat_map(|line| line.split_terminator('\0').skip(1)).collect();
     let in_files = in_option_files(account, programs, engine, &given).inspect_err(|e| warn(e));
@@ -56,7 +65,21 @@ pub fn take_over(
     if !are_its_own || in_files.is_err() {
         warn("the old server's options are unknown: add any that it needs to the setting server-options");
     }
-    let (kept, missed) = choose(engine, options::parse(&words));
+    let paths = named_paths(&words);
+    if engine == Engine::Mariadb {
+        check_relay_log(data, &paths)?;
+    } else if paths.iter().any(|named| named.option.starts_with("relay-log")) {
+        // MySQL has its position in a table. With this it fetches the rest again, and needs no old relay log.
+        words.push("--relay-log-recovery=ON");
+    }
+    let binary_log = paths.iter().rfind(|named| named.option == "log-bin").map(|named| data.join(&named.path));
+    let mut old = options::parse(&words);
+    if let Some(name) = binary_log.as_deref().and_then(Path::file_name) {
+        let own = options::parse(&[format!("--log-bin={}", name.display())]);
+        old.iter_mut().filter(|option| option.name == "log-bin").for_each(|option| option.clone_from(&own[0]));
+        old.retain(|option| option.name != "log-bin-index");
+    }
+    let (kept, missed) = choose(engine, old);
     let names = |all: &[ServerOption]| Vec::from_iter(all.iter().map(|option| option.name.as_str())).join(", ");
     if !kept.is_empty() {
         note(format!("storing these options in server-options: {}", names(&kept)));
@@ -68,7 +91,17 @@ pub fn take_over(
             names(&missed)
         ));
     }
-    kept.into_iter().flat_map(|option| option.words).collect()
+    Ok(ImportedOptions { words: kept.into_iter().flat_map(|option| moved_along(option, data)).collect(), binary_log })
+}
+
+/// The words of an option. One that names a file in the old directory, such as a key, names its copy instead.
+fn moved_along(option: ServerOption, data: &Path) -> Vec<OsString> {
+    let path = Path::new(&option.value);
+    let is_data = |above: &&Path| above.is_absolute() && above.canonicalize().is_ok_and(|it| it == data);
+    match path.ancestors().find(is_data).and_then(|above| path.strip_prefix(above).ok()) {
+        Some(below) => vec![format!("--{}=./{}", option.name, below.display()).into()],
+        None => option.words,
+    }
 }
 
 /// One option a line, from the files that a server with these arguments reads.

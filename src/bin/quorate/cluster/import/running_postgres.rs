@@ -103,8 +103,9 @@ impl RunningSource<'_> {
         let session =
             self.program("psql")?.args(PSQL).arg(self.address).stdin(Stdio::piped()).stdout(Stdio::null()).spawn();
         let mut session = OwnedChild(session.map_err(failed())?);
-        let create =
-            b"SELECT pg_create_physical_replication_slot('quorate_import_' || pg_backend_pid(), true, true);\n";
+        // The slot ends with its session, which is idle during the copy. That setting exists since PostgreSQL 14.
+        let create = b"SELECT set_config(name, '0', false) FROM pg_settings WHERE name = 'idle_session_timeout';
+            SELECT pg_create_physical_replication_slot('quorate_import_' || pg_backend_pid(), true, true);\n";
         session.0.stdin.iter_mut().try_for_each(|input| input.write_all(create)).map_err(failed())?;
         Ok(session)
     }

@@ -1,8 +1,8 @@
 //! Copies the directory of a stopped PostgreSQL, with all that its links lead to.
 
-use super::DatabaseImport;
 use super::copier::Copier;
 use super::copy::CopyPass;
+use super::{DatabaseImport, includes};
 use crate::cluster::error::{ClusterError, at_path};
 use crate::cluster::server::child::{output, output_unless};
 use crate::cluster::server::kinds::POSTGRES;
@@ -77,6 +77,7 @@ pub fn copy(import: &DatabaseImport<'_>, named: &Path) -> Result<(), ClusterErro
             import.account.command(Path::new("sh")).args(["-ec", included]).arg(config_directory).arg(import.data()),
         )?;
     }
+    includes::bring_along(import, &config)?;
     import.in_data("cat >>postgresql.auto.conf", &settings::lines(&given))?;
     import.untie_settings()?;
     // It fails if a file that the settings include is missing.

@@ -163,6 +163,18 @@ impl Rules {
         self.0.iter().filter(|rule| rule.line.is_trust()).filter_map(fault).collect()
     }
 
+    /// A sentence for each file from which a rule for the endpoints takes names. No server starts once that file is gone.
+    pub fn file_faults(&self) -> Vec<String> {
+        let mut faults = Vec::new();
+        for Rule { line, .. } in self.0.iter().filter(|rule| rule.kind != "local") {
+            let names = line.fields().into_iter().skip(1).take(2).flat_map(|list| list.split(',')).map(str::trim);
+            faults.extend(names.filter_map(|name| name.strip_prefix('@')).map(|file| {
+                format!("line {} of pg_hba.conf reads {file}, which is not imported: list its names there", line.number)
+            }));
+        }
+        faults
+    }
+
     /// Why the role cannot log in through the endpoints from anywhere. It follows the role's name in a sentence.
     pub fn refusal_at_endpoints(&self, role: &Role) -> Option<String> {
         let mut found = None;

@@ -124,7 +124,8 @@ pub fn survey_of_source(server: &SurveyedServer<'_>, rules: &[u8]) -> Result<(Su
     let gets_password = !setup::open_accounts(&server.server.store, server.server.launch.kind)?.is_empty();
     let affected =
         roles.iter().filter(|(_, account)| account.refusal.is_none() && !(account.is_superuser && gets_password));
-    let faults = rules.trust_faults(&Vec::from_iter(affected.map(|(role, _)| role)));
+    let mut faults = rules.trust_faults(&Vec::from_iter(affected.map(|(role, _)| role)));
+    faults.extend(rules.file_faults());
     let accounts = roles.into_iter().map(|(role, account)| (role.name, account)).collect();
     Ok((Survey { accounts, ..Survey::default() }, faults))
 }
