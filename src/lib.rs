@@ -15,6 +15,7 @@
     allow(dead_code, reason = "the code of a feature may serve another one that is off")
 )]
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, reason = "a failing test shows the line"))]
+#![cfg_attr(not(test), deny(clippy::disallowed_methods, reason = "`base::clock` is the place for the clock"))]
 
 // The modules, from the top down. Each imports only those below it, and tests/tidy/layers.rs checks that.
 

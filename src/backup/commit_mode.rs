@@ -1,6 +1,7 @@
 //! Switches synchronous commit on and off, beside a running writer or without one.
 
 use crate::backup::switch::ship_most;
+use crate::base::clock;
 use crate::config::backup::Backup;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
@@ -10,7 +11,7 @@ use crate::engine::shipping::{Outcome, commit_mode};
 use crate::engine::writer::lifecycle::locking::OpenMode;
 use crate::error::{AskError, CloseError, ErrorKind, OpenError};
 use crate::volume::{Volume, shipping};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The pause while a writer comes or goes.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -67,9 +68,9 @@ fn in_writer(at: &Placement, options: &Options, request: &Request, mode: OpenMod
         let opened = shipping::open(at, options, mode)?;
         options.backup.iter().try_for_each(|backup| commit_mode::set(&opened, backup)).map(|()| opened)
     };
-    let begun = Instant::now();
+    let begun = clock::now();
     loop {
-        let is_late = begun.elapsed() >= options.stall_max.saturating_mul(2);
+        let is_late = clock::since(begun) >= options.stall_max.saturating_mul(2);
         match Volume::open_read_only(at.clone(), options)?
             .running_writer()
             .map(|writer| writer.ask::<()>(request.clone()))
@@ -83,6 +84,6 @@ fn in_writer(at: &Placement, options: &Options, request: &Request, mode: OpenMod
                 closed => return Ok(closed??),
             },
         }
-        std::thread::sleep(POLL_INTERVAL);
+        clock::sleep(POLL_INTERVAL);
     }
 }

@@ -53,6 +53,7 @@ pub use restore::Restored;
 pub use switch::{ship_most, switch_over, switch_over_to};
 pub use token::{Authority, Grant, Limits, Rights, Token, TokenError, Usage};
 
+use crate::base::clock;
 use crate::bucket::stream;
 use std::io;
 
@@ -69,7 +70,7 @@ pub fn serve(bucket: &Bucket, mut stream: impl io::Read + io::Write, authority: 
         let rights = if matches!(request, stream::CREATE | stream::REMOVE) { Rights::WRITE } else { Rights::READ };
         // A bucket has all pages of all states.
         let grant = authority.check_whole(token, rights).map_err(|e| e.to_string())?;
-        std::thread::sleep(authority.charge(&grant.subject, Usage::Bytes(bytes)));
+        clock::sleep(authority.charge(&grant.subject, Usage::Bytes(bytes)));
         Ok(())
     })
 }

@@ -1,5 +1,6 @@
 //! A backup from outside of the volume's writer: beside any process that has the volume open, or none.
 
+use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::config::backup::Backup;
 use crate::config::options::Options;
@@ -21,7 +22,7 @@ use crate::error::{ErrorKind, NO_BACKUP_OF_FORK, OpenError, RemoteError};
 use crate::health::condition::ConditionKind;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use uuid::Uuid;
 
 /// The time between two checks whether the volume was moved.
@@ -63,12 +64,12 @@ pub fn ship(
     let earlier = condition_files::read(&azs).into_iter().find(|c| c.kind() == Some(ConditionKind::BackupStopped));
     // Where these files cannot be written the note cannot either, and the shipper tells of that.
     let armed = RefCell::new(Armed::new(&azs, ConditionKind::BackupStopped, died).ok());
-    let checked = Cell::new(Instant::now());
+    let checked = Cell::new(clock::now());
     let is_done = || {
-        if checked.get().elapsed() >= MOVE_CHECK {
+        if clock::since(checked.get()) >= MOVE_CHECK {
             // After a failure the copies stay unlocked and count as a stopped backup, until a later check succeeds.
             drop(armed.borrow_mut().as_mut().map(|armed| armed.renew(&azs)));
-            checked.set(Instant::now());
+            checked.set(clock::now());
         }
         is_done()
     };

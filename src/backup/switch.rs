@@ -1,6 +1,7 @@
 //! Gives a volume and its forks up for a standby.
 
 use crate::backup::outside::{azs_of, ship_up_to};
+use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::config::backup::Backup;
 use crate::config::options::Options;
@@ -19,7 +20,7 @@ use crate::error::{ErrorKind, OpenError, RemoteError};
 use crate::volume::Volume;
 use crate::volume::requests::stop_server;
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use uuid::Uuid;
 
 /// A switch ships this often, because the volume's own backup may take the term from it.
@@ -171,17 +172,17 @@ impl Switch<'_> {
     /// or none if it makes no progress.
     fn wait_for_backup(&self, term: u64, least: Lsn) -> Outcome<Option<Lsn>> {
         let mut position = Lsn::NONE;
-        let mut moved_at = Instant::now();
-        while moved_at.elapsed() < PROGRESS_MAX {
+        let mut moved_at = clock::now();
+        while clock::since(moved_at) < PROGRESS_MAX {
             let note = azs_of(self.at, self.options)?.backup.note;
             if let Some(note) = note.filter(|note| note.bucket == self.backup.bucket.name() && note.term >= term) {
                 if !note.shipped.is_none() && note.shipped >= least {
                     return Ok(Some(note.shipped));
                 } else if std::mem::replace(&mut position, note.position) < note.position {
-                    moved_at = Instant::now();
+                    moved_at = clock::now();
                 }
             }
-            std::thread::sleep(POLL_INTERVAL);
+            clock::sleep(POLL_INTERVAL);
         }
         Ok(None)
     }

@@ -3,6 +3,7 @@
 //! A token is a header and restrictions. Its tag is the HMAC-SHA-256 of the header, and then of each restriction under the
 //! tag before. So a holder can add a restriction without the secret, and nobody can remove one.
 
+use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, PageId};
 use crate::base::printable::hex;
@@ -347,7 +348,7 @@ impl Authority {
             Usage::View => (2, self.limits.views, 1),
         };
         let Some(limit) = limit else { return Duration::ZERO };
-        let (mut spent, now) = (self.spent.lock(), Instant::now());
+        let (mut spent, now) = (self.spent.lock(), clock::now());
         if spent.len() >= REMEMBERED_MAX {
             spent.retain(|_, until| *until > now);
         }

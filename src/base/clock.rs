@@ -1,4 +1,4 @@
-//! The only place where the library reads a monotonic clock or sleeps. Clippy forbids these calls elsewhere.
+//! The only place above `os` where the library reads a monotonic clock or sleeps. Clippy forbids these calls elsewhere.
 //!
 //! Code that decides takes the time as an argument. The loops around it call these functions.
 #![allow(clippy::disallowed_methods, reason = "this is their place")]

@@ -4,6 +4,7 @@
 //! table and reuses the stacks, so even a new lock can crash there. The standard mutex has no such table, but it has no timeout
 //! either, and a thread that locks it in a loop can starve the others.
 
+use crate::base::clock;
 use crate::os::latch::Latch;
 use parking_lot::lock_api::{self, GuardNoSend, RawMutex as _};
 use std::collections::VecDeque;
@@ -68,7 +69,7 @@ impl Sleeper {
     /// Returns none if the deadline comes first. The sleeper has left the queue in either case.
     fn sleep(&self, queue: &sync::Mutex<Queue>, deadline: Option<Instant>) -> Option<Wake> {
         while self.wake.get().is_none() {
-            let left = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+            let left = deadline.map(|deadline| deadline.saturating_duration_since(clock::now()));
             if left == Some(Duration::ZERO) {
                 lock(queue).sleepers.retain(|other| !std::ptr::eq(&**other, self));
                 break;
@@ -129,7 +130,7 @@ impl RawMutex {
 
     #[cold]
     fn release_contended(&self, is_fair: bool) {
-        let now = Instant::now();
+        let now = clock::now();
         let mut queue = lock(self.queue());
         let is_due = is_fair || queue.last_fair_unlock.is_none_or(|at| now >= at + FAIR_EVERY);
         let mut state = if queue.sleepers.len() > 1 { QUEUED } else { 0 };
@@ -192,7 +193,7 @@ unsafe impl lock_api::RawMutexTimed for RawMutex {
     type Instant = Instant;
 
     fn try_lock_for(&self, timeout: Duration) -> bool {
-        self.try_lock() || self.lock_contended(Instant::now().checked_add(timeout))
+        self.try_lock() || self.lock_contended(clock::now().checked_add(timeout))
     }
 
     fn try_lock_until(&self, deadline: Instant) -> bool {
@@ -257,7 +258,7 @@ impl Condvar {
     }
 
     pub fn wait_for<T>(&self, guard: &mut MutexGuard<'_, T>, timeout: Duration) -> WaitTimeoutResult {
-        self.sleep(guard, Instant::now().checked_add(timeout))
+        self.sleep(guard, clock::now().checked_add(timeout))
     }
 
     pub fn wait_while_for<T>(
@@ -266,7 +267,7 @@ impl Condvar {
         mut must_wait: impl FnMut(&mut T) -> bool,
         timeout: Duration,
     ) -> WaitTimeoutResult {
-        let deadline = Instant::now().checked_add(timeout);
+        let deadline = clock::now().checked_add(timeout);
         while must_wait(guard) {
             if self.sleep(guard, deadline).timed_out() {
                 return WaitTimeoutResult(true);

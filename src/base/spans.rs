@@ -37,6 +37,7 @@ pub(crate) use on::*;
 #[cfg(feature = "spans")]
 mod on {
     use super::{At, STEPS};
+    use crate::base::clock;
     use crate::base::locks::Mutex;
     use crate::base::lsn::Lsn;
     use std::cell::Cell;
@@ -73,7 +74,7 @@ mod on {
     /// The appending thread has reached this point.
     pub fn mark(at: At) {
         let mut marks = MARKS.get();
-        marks[at as usize] = Some(Instant::now());
+        marks[at as usize] = Some(clock::now());
         MARKS.set(marks);
     }
 
@@ -88,7 +89,7 @@ mod on {
 
         /// The commit was acknowledged, and its waiting thread runs again.
         pub fn returned(&self, end: Lsn) {
-            let now = Instant::now();
+            let now = clock::now();
             let engine = ENGINE.lock();
             // The commit's moments are among the newest.
             let sent = engine.sent.iter().rev().take_while(|s| s.0 >= end).last().map(|s| s.1);
@@ -109,19 +110,19 @@ mod on {
     pub fn sent(to: Lsn) {
         let mut engine = ENGINE.lock();
         if engine.sent.back().is_none_or(|last| last.0 < to) {
-            keep(&mut engine.sent, (to, Instant::now()));
+            keep(&mut engine.sent, (to, clock::now()));
         }
     }
 
     /// Completions were handled.
     pub fn reaped() {
-        ENGINE.lock().reaped = Some(Instant::now());
+        ENGINE.lock().reaped = Some(clock::now());
     }
 
     /// VDL has moved.
     pub fn decided(vdl: Lsn) {
         let mut engine = ENGINE.lock();
-        let now = Instant::now();
+        let now = clock::now();
         let reaped = engine.reaped.unwrap_or(now);
         keep(&mut engine.decided, (vdl, reaped, now));
     }

@@ -1,5 +1,6 @@
 //! A directory on another machine, through `ssh` and `quorate backup serve`.
 
+use crate::base::clock;
 use crate::bucket::stream::{StreamStore, excerpt};
 use crate::bucket::trouble::trouble;
 use crate::error::RemoteError;
@@ -9,7 +10,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Names a program that takes the place and the arguments of `ssh`.
 const PROGRAM: &str = "QUORATE_SSH";
@@ -76,9 +77,9 @@ impl Session {
             Err(e) if matches!(e.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset) => (),
             other => return other,
         }
-        let begun = Instant::now();
-        while self.child.try_wait()?.is_none() && begun.elapsed() < EXIT_MAX {
-            std::thread::sleep(Duration::from_millis(5));
+        let begun = clock::now();
+        while self.child.try_wait()?.is_none() && clock::since(begun) < EXIT_MAX {
+            clock::sleep(Duration::from_millis(5));
         }
         let status = self.child.try_wait()?.and_then(|status| status.code());
         self.take_messages();

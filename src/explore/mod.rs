@@ -38,6 +38,7 @@ mod tests;
 mod writing;
 mod zeroing;
 
+use crate::base::clock;
 use rules::Setting;
 use search::{End, SearchLimits};
 use state::SearchState;
@@ -89,15 +90,15 @@ pub fn explore(bounds: Bounds, only: Option<&str>, most: Option<Duration>, mut t
     let is_wanted = |name: &str| only.is_none_or(|o| name.contains(o));
     let all: Vec<_> = scenarios::all(bounds).into_iter().filter(|s| is_wanted(s.name)).collect();
     let buckets: Vec<_> = ownership::scenarios(bounds).into_iter().filter(|s| is_wanted(s.name)).collect();
-    let end = most.map(|m| Instant::now() + m);
+    let end = most.map(|m| clock::now() + m);
     // Time that earlier scenarios did not use is shared by the later ones.
     let share = |begun: Instant, left: usize| end.map(|e| begun + e.saturating_duration_since(begun) / left as u32);
     // These come first, because they leave most of their time to the others.
     for (n, scenario) in buckets.iter().enumerate() {
-        tell(&scenario.search(STATES_MAX, share(Instant::now(), buckets.len() - n + all.len())));
+        tell(&scenario.search(STATES_MAX, share(clock::now(), buckets.len() - n + all.len())));
     }
     for (n, scenario) in all.iter().enumerate() {
-        let begun = Instant::now();
+        let begun = clock::now();
         let until = share(begun, all.len() - n);
         let setting = Setting { bounds: scenario.bounds, ..Setting::default() };
         let deep = bounds == Bounds::Full || most.is_some();
@@ -118,7 +119,7 @@ pub fn explore(bounds: Bounds, only: Option<&str>, most: Option<Duration>, mut t
                 End::Time => "stopped at the limit of time",
                 End::Broken => "BROKEN",
             },
-            took: begun.elapsed(),
+            took: clock::since(begun),
             broken: found.broken.map(|(path, what)| (tell::tell(&path, &setting), what)),
         });
     }

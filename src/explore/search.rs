@@ -1,5 +1,6 @@
 //! The search: breadth first, so that the first broken promise comes with the shortest way to it.
 
+use crate::base::clock;
 use crate::explore::moves::Move;
 use crate::explore::rules::Setting;
 use crate::explore::state::SearchState;
@@ -85,7 +86,7 @@ pub fn search(start: SearchState, prefix: &[Move], setting: &Setting, limits: Se
                     next.add(key, to, limits.level);
                 }
             }
-            let late = n % 256 == 0 && limits.until.is_some_and(|t| Instant::now() >= t);
+            let late = n % 256 == 0 && limits.until.is_some_and(|t| clock::now() >= t);
             if seen.len() > limits.states || late {
                 found.end = if late { End::Time } else { End::States };
                 (found.states, found.whole) = (seen.len(), trimmed.unwrap_or(found.depth));

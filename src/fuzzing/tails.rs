@@ -2,6 +2,7 @@
 
 use super::memory::{FileImage, Slots};
 use super::{PAGE, Scratch, fix_checksum, options};
+use crate::base::clock;
 use crate::engine::disk::Fleet;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::group;
@@ -19,7 +20,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const BLOCK: usize = 4096;
 /// Edits for one input.
@@ -41,14 +42,14 @@ pub fn tails(data: &[u8]) {
             _ => break,
         }
     }
-    let begun = Instant::now();
+    let begun = clock::now();
     if which < 252 {
         in_memory(&image, forged);
     } else {
         // A few inputs use real files and the whole volume, which is slow.
         on_files(&image);
     }
-    assert!(begun.elapsed() < OPEN_MAX, "opening took {:?}", begun.elapsed());
+    assert!(clock::since(begun) < OPEN_MAX, "opening took {:?}", clock::since(begun));
 }
 
 fn in_memory(image: &SlotImages, forged: bool) {
@@ -175,7 +176,7 @@ fn images() -> &'static [SlotImages; 3] {
         }
         let behind = |v: &Volume| v.health().slots.iter().any(|s| s.scl.is_none_or(|l| l < v.health().vcl));
         while behind(&volume) {
-            std::thread::sleep(Duration::from_millis(1));
+            clock::sleep(Duration::from_millis(1));
         }
         let crash = SlotImages::read(&first.0);
         drop(volume);

@@ -1,5 +1,6 @@
 //! The conditions that a volume takes over from its parents and its named forks, and the bound on what they cost a writer.
 
+use crate::base::clock;
 use crate::base::locks::{Condvar, Mutex};
 use crate::base::states::Relation;
 use crate::health::condition::{Condition, ConditionKind, one_line};
@@ -102,11 +103,11 @@ impl RelativesSurvey {
         survey: impl FnOnce() -> Vec<Condition> + Send + 'static,
     ) -> Vec<Condition> {
         let mut state = self.state.lock();
-        let begun = Instant::now();
+        let begun = clock::now();
         let is_due = state.forks != forks || state.kept_until.is_none_or(|until| begun >= until);
         if is_due && state.running_since.is_none() {
             let own = self.clone();
-            match panics::spawn("quorate-family", None, move || own.finish(survey(), begun.elapsed())) {
+            match panics::spawn("quorate-family", None, move || own.finish(survey(), clock::since(begun))) {
                 Ok(_) => {
                     state.running_since = Some(begun);
                     state.forks = forks.to_vec();
@@ -118,7 +119,7 @@ impl RelativesSurvey {
             }
         }
         if let Some(since) = state.running_since {
-            let timeout = WAIT_MAX.saturating_sub(since.elapsed());
+            let timeout = WAIT_MAX.saturating_sub(clock::since(since));
             self.ended.wait_while_for(&mut state, |state| state.running_since == Some(since), timeout);
         }
         state.found.clone()
@@ -128,7 +129,7 @@ impl RelativesSurvey {
         let mut state = self.state.lock();
         state.found = found;
         state.running_since = None;
-        state.kept_until = Some(Instant::now() + (took * KEPT_FACTOR).clamp(KEPT_MIN, KEPT_MAX));
+        state.kept_until = Some(clock::now() + (took * KEPT_FACTOR).clamp(KEPT_MIN, KEPT_MAX));
         self.ended.notify_all();
     }
 }

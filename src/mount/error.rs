@@ -1,5 +1,6 @@
 //! The errors of a mount and of calls on its files, and the notices for its operator.
 
+use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::base::printable::PrintablePath;
 use crate::error::ErrorKind;
@@ -113,8 +114,8 @@ impl MountNotices {
             Notice::PartOfPage => parts.lock(),
             _ => return (self.notify)(notice),
         };
-        if last.is_none_or(|last| last.elapsed() >= Duration::from_secs(1)) {
-            *last = Some(Instant::now());
+        if last.is_none_or(|last| clock::since(last) >= Duration::from_secs(1)) {
+            *last = Some(clock::now());
             (self.notify)(notice);
         }
     }

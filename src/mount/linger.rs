@@ -3,11 +3,12 @@
 //! A program that reads or writes a file page by page waits for each answer. To wake a thread on a processor that has
 //! gone to sleep takes longer than such a request itself.
 
+use crate::base::clock;
 use crate::base::locks::Mutex;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::os::fd::OwnedFd;
 use std::sync::OnceLock;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The longest time that a thread stays awake for the next request.
 const AWAKE_MAX: Duration = Duration::from_micros(100);
@@ -41,10 +42,10 @@ impl Linger {
     pub fn after_answer(&self) {
         let (Some(device), Some(mut misses)) = (self.device.get(), self.misses.try_lock()) else { return };
         misses.after_answer(|| {
-            let end = Instant::now() + AWAKE_MAX;
+            let end = clock::now() + AWAKE_MAX;
             // An error shows again when the request is read.
             while poll(&mut [PollFd::new(device, PollFlags::IN)], Some(&Timespec::default())) == Ok(0) {
-                if Instant::now() >= end {
+                if clock::now() >= end {
                     return false;
                 }
                 std::thread::yield_now();

@@ -4,6 +4,7 @@
 //! production. `posix` serves other Unix systems for development, and `--cfg quorate_posix` chooses it under Linux, for
 //! tests. Where it lacks a call it returns the answer of a Linux that lacks it, for which the engine has a fallback.
 #![allow(unsafe_code)]
+#![allow(clippy::disallowed_methods, reason = "`base::clock` lies above this module")]
 
 #[cfg(target_os = "linux")]
 #[cfg_attr(quorate_posix, allow(dead_code, reason = "`posix` takes only a few calls from it"))]

@@ -1,5 +1,6 @@
 //! An object store in memory, with the faults of real ones.
 
+use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::bucket::{Bucket, ObjectStore};
 use crate::sim::random::Random;
@@ -86,7 +87,7 @@ impl SimulatedStore {
             *count(&mut objects.calls) += 1;
             [(); 2].map(|()| objects.faults.delay * objects.random.below(501) as u32 / 1000)
         };
-        std::thread::sleep(before);
+        clock::sleep(before);
         let mut objects = self.0.lock();
         if objects.chance(25)
             && let Some((name, bytes)) = objects.late.pop()
@@ -98,7 +99,7 @@ impl SimulatedStore {
             if objects.chance(faults.refused) { Err(io::Error::other("status 503")) } else { effect(&mut objects) };
         let is_lost = objects.chance(faults.unanswered);
         drop(objects);
-        std::thread::sleep(after);
+        clock::sleep(after);
         if is_lost { Err(io::ErrorKind::TimedOut.into()) } else { result }
     }
 }

@@ -2,6 +2,7 @@
 //! of a member changes sides between two transactions. One of the extension also does so within a transaction that
 //! writes, if no writer takes what it sends.
 
+use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::error::CommitId;
 use crate::sqlite::database::{Database, check_no_journal, hide_wal, spoil_counter};
@@ -18,7 +19,7 @@ use crate::store::error::StoreError;
 use crate::store::raw::transaction::FileVersion;
 use libsqlite3_sys as ffi;
 use std::ffi::c_int;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const HEADER_BYTES: usize = 100;
 /// A commit that has lost its writer searches this long for another one.
@@ -154,10 +155,10 @@ impl JoinedDatabase {
         if overrun::skips_attempt() || !connection.begin_write(&self.path) {
             return Ok(ffi::SQLITE_BUSY);
         }
-        let begun = Instant::now();
+        let begun = clock::now();
         let locked = self.lock_at_writer(writing, true);
         if locked.as_ref().map_or_else(SqliteError::code, |code| Some(*code)) == Some(ffi::SQLITE_BUSY) {
-            overrun::add(begun.elapsed());
+            overrun::add(clock::since(begun));
         }
         locked
     }
@@ -281,7 +282,7 @@ impl JoinedDatabase {
                     SendOutcome::NotCommitted => (),
                 }
             }
-            let is_late = lost_at.get_or_insert_with(Instant::now).elapsed() >= SEARCH_MAX;
+            let is_late = clock::since(*lost_at.get_or_insert_with(clock::now)) >= SEARCH_MAX;
             // A writer answers only when the earlier attempt has ended, there or with an earlier writer.
             match self.lock_at_writer(writing, may_send) {
                 Ok(ffi::SQLITE_OK) => {
@@ -294,7 +295,7 @@ impl JoinedDatabase {
                     return in_doubt.map_or(Err(StoreError::Conflict.into()), |epoch| self.find_changes(epoch));
                 }
                 Err(e) if is_late || e.code() != Some(ffi::SQLITE_BUSY) => return Err(e),
-                _ => std::thread::sleep(Duration::from_millis(5)),
+                _ => clock::sleep(Duration::from_millis(5)),
             }
             if is_late {
                 return Err(SqliteError::Writer { is_full: false, why: "it is busy or not responding".into() });

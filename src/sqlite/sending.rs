@@ -3,6 +3,7 @@
 //! Its changes stay here until the writer has committed them, so it outlives that writer. It has the turn all the while.
 //! So if a writer dies in the commit, the next one's state tells the outcome: the database is as it was, or has the changes.
 
+use crate::base::clock;
 use crate::engine::disk::connection::{Kind, send};
 use crate::engine::disk::control_socket;
 use crate::engine::disk::control_socket::TRANSACTION;
@@ -20,7 +21,7 @@ use rustix::net::Shutdown;
 use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::OwnedFd;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const BLOCK: u64 = BYTES_MAX as u64;
 /// More changes move from memory to a temporary file. So do those that take a sixteenth of the memory limit.
@@ -169,12 +170,12 @@ impl WriterLine {
 
     /// False after `most`, and once the writer is gone or stopped. A child of the writer may keep its socket open.
     fn wait(&self, flags: PollFlags, most: Duration) -> bool {
-        let begun = Instant::now();
+        let begun = clock::now();
         while !rustix::event::poll(&mut [PollFd::new(&self.socket, flags)], Some(&POLL_INTERVAL))
             .is_ok_and(|ready| ready > 0)
         {
             let is_there = matches!(self.member.writer(), Err(NotHere::Elsewhere { epoch, .. }) if epoch == self.epoch);
-            if !is_there || begun.elapsed() >= most || peer(&self.socket).is_ok_and(|peer| is_stopped(peer.pid)) {
+            if !is_there || clock::since(begun) >= most || peer(&self.socket).is_ok_and(|peer| is_stopped(peer.pid)) {
                 return false;
             }
         }

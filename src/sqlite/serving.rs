@@ -2,6 +2,7 @@
 //! control socket, and a thread that acts as a connection of this process: it holds the database's write lock, and commits.
 //! It keeps the store open only from the first change to the end of the commit.
 
+use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::base::printable::printable;
 use crate::engine::disk::control_socket::ON_TRANSACTION;
@@ -21,7 +22,7 @@ use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::process::{Pid, test_kill_process};
 use std::os::fd::OwnedFd;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The most transactions of other processes at a time. Further ones are told that the database is busy.
 const SERVED_MAX: usize = 256;
@@ -153,8 +154,8 @@ fn serve_one(store: &WeakStore, socket: &OwnedFd) -> Result<(), SqliteError> {
     let process = peer(socket).ok().and_then(|peer| Pid::from_raw(peer.pid as i32));
     let is_gone = || process.is_some_and(|pid| test_kill_process(pid) == Err(rustix::io::Errno::SRCH));
     let next = |most: Duration| {
-        let begun = Instant::now();
-        let goes_on = || begun.elapsed() < most && takes_writes(store) && !is_gone();
+        let begun = clock::now();
+        let goes_on = || clock::since(begun) < most && takes_writes(store) && !is_gone();
         loop {
             match SentMessage::receive(socket, true) {
                 Err(e) if e.kind() == std::io::ErrorKind::WouldBlock && goes_on() => (),

@@ -5,6 +5,7 @@
 //! answers, its process becomes the writer. It asks the last one to close the volume, and takes it over if that is stopped.
 //! Without the turn the other has no commit of its own under way.
 
+use crate::base::clock;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::disk::limits::{PATIENCE, start_thread};
@@ -127,12 +128,12 @@ pub(super) fn pause(most: Duration) {
     let most = overrun::shorten(most);
     let refused = REFUSED.try_with(Cell::take).ok().flatten();
     let refused = refused.and_then(|(shared, wait)| Some((shared.upgrade()?, wait)));
-    let Some((shared, wait)) = refused else { return std::thread::sleep(most) };
-    let begun = Instant::now();
+    let Some((shared, wait)) = refused else { return clock::sleep(most) };
+    let begun = clock::now();
     // An attempt follows each pause, and ends the ticket.
     shared.files.queue(wait);
-    while begun.elapsed() < most && (!shared.files.is_free() || shared.files.is_behind(wait)) {
-        std::thread::sleep(Duration::from_millis(2).min(most));
+    while clock::since(begun) < most && (!shared.files.is_free() || shared.files.is_behind(wait)) {
+        clock::sleep(Duration::from_millis(2).min(most));
     }
 }
 
@@ -181,7 +182,7 @@ impl SharedStore {
         state.member = None;
         state.close_store(false);
         self.files.close();
-        locked(&volumes().past).close(&self.paths, Instant::now());
+        locked(&volumes().past).close(&self.paths, clock::now());
         drop(state);
         self.changed.notify_all();
         locked(&volumes().open).retain(|other| !Arc::ptr_eq(other, self));
@@ -191,7 +192,7 @@ impl SharedStore {
     fn end_when_idle(self: &Arc<Self>) {
         let mut state = locked(&self.state);
         while !state.is_ended {
-            state = match state.idle_since.map(|since| LINGER.saturating_sub(since.elapsed())) {
+            state = match state.idle_since.map(|since| LINGER.saturating_sub(clock::since(since))) {
                 None => self.changed.wait(state).unwrap_or_else(PoisonError::into_inner),
                 Some(Duration::ZERO) => return self.end(state),
                 Some(left) => self.changed.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0,
@@ -201,18 +202,18 @@ impl SharedStore {
 
     /// Makes this process the writer. It has the turn.
     fn open_store(&self) -> Result<Store, StoreError> {
-        let (at, begun) = (Placement::new(self.paths.clone()), Instant::now());
+        let (at, begun) = (Placement::new(self.paths.clone()), clock::now());
         loop {
             let opened = match ask_to_let_go(&at, &self.options, false) {
                 LetGo::Stays if self.files.are_enough() => Volume::take_over(at.clone(), &self.options),
                 _ => Volume::open_unless_held(&at, &self.options),
             };
             match opened.map_err(StoreError::from).and_then(Store::over) {
-                Err(e) if is_held_by_another(&e) && begun.elapsed() < CHANGE_MAX => {
+                Err(e) if is_held_by_another(&e) && clock::since(begun) < CHANGE_MAX => {
                     if ask_to_let_go(&at, &self.options, false) == LetGo::OtherProgram {
                         return Err(e);
                     }
-                    std::thread::sleep(Duration::from_millis(5));
+                    clock::sleep(Duration::from_millis(5));
                 }
                 result => return result.inspect(serve_store),
             }
@@ -248,7 +249,7 @@ impl SharedConnection {
                 shared.end(state);
             }
         }
-        let is_frequent = locked(&volumes().past).open(paths, Instant::now());
+        let is_frequent = locked(&volumes().past).open(paths, clock::now());
         let lingers = linger.unwrap_or(is_frequent);
         let shared = SharedStore::open(paths, settings, options, lingers)?;
         let connection = SharedConnection::of(&shared, &mut locked(&shared.state), linger);
@@ -370,7 +371,7 @@ impl Drop for SharedConnection {
         state.connections -= 1;
         match state.connections {
             0 if state.lingers => {
-                state.idle_since = Some(Instant::now());
+                state.idle_since = Some(clock::now());
                 // The program may remove the volume now, and then no slot must be made anew.
                 state.store.iter().for_each(|store| store.volume().end_at_a_loss(true));
                 self.shared.changed.notify_all();

@@ -6,6 +6,7 @@
 //!
 //! The turn only keeps processes out of each other's way. The volume's claims decide which one can commit.
 
+use crate::base::clock;
 use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::owner;
 use crate::engine::disk::short_timeout::with_short_timeout;
@@ -105,12 +106,8 @@ impl TurnFiles {
             [one] => Some(one.join(format!("az-{i}"))),
             three => three.get(i).cloned(),
         };
-        let held = HeldTurnFiles {
-            files: Default::default(),
-            renewed: Instant::now(),
-            were_displaced: false,
-            is_closed: false,
-        };
+        let held =
+            HeldTurnFiles { files: Default::default(), renewed: clock::now(), were_displaced: false, is_closed: false };
         let files = TurnFiles { azs: [0, 1, 2].map(az), held: Mutex::new(held), are_visited: Arc::default() };
         let opened = files.visit(|az, _| open_in(az));
         locked(&files.held).files = opened.map(Option::flatten);
@@ -135,14 +132,14 @@ impl TurnFiles {
 
     /// Takes the files of AZs that were replaced or have come back. The process must not have the turn.
     pub fn renew(&self) {
-        let is_due = |held: &HeldTurnFiles| !held.is_closed && held.renewed.elapsed() >= RENEW_AFTER;
+        let is_due = |held: &HeldTurnFiles| !held.is_closed && clock::since(held.renewed) >= RENEW_AFTER;
         if !is_due(&locked(&self.held)) {
             return;
         }
         // A file that is open already must not be opened and closed again, because that would end its locks.
         let answers = self.visit(|az, is_in_place| (!is_in_place).then(|| open_in(az)));
         let mut held = locked(&self.held);
-        held.renewed = Instant::now();
+        held.renewed = clock::now();
         held.were_displaced |= answers.iter().all(|answer| matches!(answer, Some(Some(_))));
         for (file, answer) in held.files.iter_mut().zip(answers) {
             if let Some(old) = answer.flatten().and_then(|new| std::mem::replace(file, new)) {

@@ -1,6 +1,7 @@
 //! Commit tickets: wait for one, await it on any async runtime, or drop it.
 
 use crate::base::bugs::seeded_bug;
+use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::base::spans;
 use crate::engine::writer::Writer;
@@ -166,12 +167,12 @@ impl Commit {
     /// # Errors
     /// The errors of [`Commit::wait`]. [`WriteError::NotShipped`] after `most`, or if the backup has ended.
     pub fn wait_shipped(&self, most: Duration) -> Result<(), WriteError> {
-        let begun = std::time::Instant::now();
+        let begun = clock::now();
         // A commit that is not acknowledged in time is not shipped either.
         if !self.wait_for(most)? && self.writer.tickets.vdl() >= self.lsn() {
             return Err(WriteError::NotShipped(self.writer.backup.late("the commit was not acknowledged in time")));
         }
-        let left = most.saturating_sub(begun.elapsed());
+        let left = most.saturating_sub(clock::since(begun));
         self.writer.backup.wait_shipped(self.lsn(), left).map_err(WriteError::NotShipped)
     }
 

@@ -1,5 +1,6 @@
 //! The handle of a process that has joined a volume.
 
+use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::base::states::{Snapshot, Unsettled};
@@ -23,7 +24,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// A process's membership in a volume: it reads the newest commits of any writer, and may become the writer. The handle stays
 /// valid through every failover. [The manual](crate::manual::members) has the rules.
@@ -192,23 +193,23 @@ impl Member {
     /// # Errors
     /// [`FollowError::Late`] after `most`, and [`FollowError::NoBoard`]. A member that is stuck fails immediately.
     pub fn view_fresh(&self, most: Duration) -> Result<View, FollowError> {
-        let begun = Instant::now();
+        let begun = clock::now();
         self.wait_for_confirmation(most)?;
         let fresh = || Ok(self.inner().fresh()?.filter(|_| !self.inner().is_unread_after_kill()));
-        let lsn = self.inner().wait(most.saturating_sub(begun.elapsed()), fresh)?;
-        let view = self.view_at_least(lsn, most.saturating_sub(begun.elapsed()))?;
+        let lsn = self.inner().wait(most.saturating_sub(clock::since(begun)), fresh)?;
+        let view = self.view_at_least(lsn, most.saturating_sub(clock::since(begun)))?;
         // Otherwise a later fresh view of another member could be older than this one.
-        self.inner().wait_for_board(view.lsn(), most.saturating_sub(begun.elapsed()))?;
+        self.inner().wait_for_board(view.lsn(), most.saturating_sub(clock::since(begun)))?;
         Ok(view)
     }
 
     /// Waits until a writer of this machine has found in the bucket that no standby has replaced it.
     fn wait_for_confirmation(&self, most: Duration) -> Result<(), FollowError> {
         let m = self.inner();
-        let begun = Instant::now();
+        let begun = clock::now();
         loop {
             let seen = m.known()?;
-            let left = most.min(NEVER).saturating_sub(begun.elapsed());
+            let left = most.min(NEVER).saturating_sub(clock::since(begun));
             // After an error the next writer is asked.
             let is_confirmed = match m.writer() {
                 Ok(own) if own.writer.backup.mode().lease().is_none() => true,
@@ -230,10 +231,10 @@ impl Member {
             };
             if is_confirmed {
                 return Ok(());
-            } else if begun.elapsed() >= most {
+            } else if clock::since(begun) >= most {
                 return Err(FollowError::Late { seen });
             }
-            std::thread::sleep(LEASE_POLL);
+            clock::sleep(LEASE_POLL);
         }
     }
 
@@ -303,11 +304,11 @@ impl Member {
     /// # Errors
     /// [`NotHere`] after `most`.
     pub fn wait_writer(&self, most: Duration) -> Result<Volume, NotHere> {
-        let begun = Instant::now();
+        let begun = clock::now();
         loop {
-            let is_writer = self.inner().wait_writer(most.saturating_sub(begun.elapsed())).is_ok();
+            let is_writer = self.inner().wait_writer(most.saturating_sub(clock::since(begun))).is_ok();
             match self.writer() {
-                Err(_) if is_writer && begun.elapsed() < most => std::thread::sleep(LEASE_POLL),
+                Err(_) if is_writer && clock::since(begun) < most => clock::sleep(LEASE_POLL),
                 result => return result,
             }
         }

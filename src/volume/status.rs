@@ -1,5 +1,6 @@
 //! Asks the process that holds a volume how it stands. No answer is an answer, too.
 
+use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::base::printable::readable;
 use crate::engine::control;
@@ -11,7 +12,7 @@ use crate::health::{Debt, Gap, Health, Holder};
 use crate::os::process::is_stopped;
 use std::io::ErrorKind;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// A process that has not answered after this time hangs. Twice this time is less than a usual limit of a scrape.
 pub(super) const SILENT_AFTER: Duration = Duration::from_secs(4);
@@ -94,14 +95,14 @@ fn ask(holder: Holder, azs: &[&Path]) -> Result<Option<ProcessStatus>, String> {
     if holder.inherited {
         return Err("holds the volume's lock, but the process that opened the volume has exited".into());
     }
-    let begun = Instant::now();
+    let begun = clock::now();
     loop {
         if is_stopped(holder.pid) {
             return Err("has the volume open, but is stopped".into());
         }
         let mut failure = "is not accepting requests: it is opening or closing the volume".to_string();
         for az in azs {
-            let left = SILENT_AFTER.saturating_sub(begun.elapsed()).max(POLL_INTERVAL);
+            let left = SILENT_AFTER.saturating_sub(clock::since(begun)).max(POLL_INTERVAL);
             match control::ask::<String>(az, holder.epoch, &Request::Status, left) {
                 Ok(Ok(text)) => {
                     return ProcessStatus::decode(&text)
@@ -122,10 +123,10 @@ fn ask(holder: Holder, azs: &[&Path]) -> Result<Option<ProcessStatus>, String> {
         };
         if !azs.iter().any(promises_socket) {
             return Ok(None);
-        } else if begun.elapsed() >= SILENT_AFTER {
+        } else if clock::since(begun) >= SILENT_AFTER {
             return Err(format!("has the volume open, but {failure}"));
         }
-        std::thread::sleep(POLL_INTERVAL);
+        clock::sleep(POLL_INTERVAL);
     }
 }
 

@@ -1,5 +1,6 @@
 //! Lets a thread sleep until a descriptor can be read, or another thread wakes it.
 
+use crate::base::clock;
 use crate::os::wake::Wake;
 use rustix::event::{PollFd, PollFlags};
 use std::io;
@@ -23,7 +24,7 @@ impl Alarm {
         let all = others.into_iter().chain([self.0.descriptor()]);
         let mut all: Vec<_> = all.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN)).collect();
         if rustix::event::poll(&mut all, most.and_then(|most| most.try_into().ok()).as_ref()).is_err() {
-            std::thread::sleep(Duration::from_millis(1));
+            clock::sleep(Duration::from_millis(1));
         }
         self.0.clear();
     }

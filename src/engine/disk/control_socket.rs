@@ -2,6 +2,7 @@
 //!
 //! A connection carries one request and one answer, the messages of a member for as long as it stays, or a transaction.
 
+use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::engine::disk::connection::{Kind, receive, send};
 use crate::engine::disk::limits::start_thread;
@@ -171,7 +172,7 @@ fn serve(
                 // A process that hangs up early gets no answer.
                 Ok(connection) => drop(serve_one(connection, socket.owner)),
                 Err(Errno::AGAIN | Errno::INTR | Errno::CONNABORTED) => (),
-                Err(_) => std::thread::sleep(REST),
+                Err(_) => clock::sleep(REST),
             }
         }
     }

@@ -10,6 +10,7 @@ mod sectors;
 #[cfg(test)]
 mod tests;
 
+use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::base::lsn::{Slot, format};
 use crate::engine::disk::buffers::{CHUNK, in_huge_pages, with_buffer, zeros};
@@ -130,8 +131,8 @@ impl FileDir {
         let mut open: Vec<Arc<OwnedFd>> = self.held.lock().take().into_iter().collect();
         open.extend(self.files.lock().take_all());
         self.above.lock().take();
-        while open.iter().any(|fd| Arc::strong_count(fd) > 1) && Instant::now() < deadline {
-            std::thread::sleep(Duration::from_millis(1));
+        while open.iter().any(|fd| Arc::strong_count(fd) > 1) && clock::now() < deadline {
+            clock::sleep(Duration::from_millis(1));
         }
     }
 
@@ -275,11 +276,11 @@ impl SlotDir for FileDir {
     }
 
     fn read_with(&self, name: FileName, offset: u64, len: usize, f: &mut dyn FnMut(&[u8])) -> io::Result<()> {
-        let (begun, mut done) = (Instant::now(), Ok(()));
+        let (begun, mut done) = (clock::now(), Ok(()));
         self.read_parts(&[FilePart { name, offset, len }], &mut |_, bytes| match bytes {
             Ok(bytes) => {
                 // Measured before `f` runs, because its time does not depend on the disk.
-                let took = begun.elapsed().as_nanos() as u64;
+                let took = clock::since(begun).as_nanos() as u64;
                 let pace = self.pace.load(Ordering::Relaxed);
                 self.pace.store(if pace == 0 { took } else { pace - pace / 8 + took / 8 }, Ordering::Relaxed);
                 f(bytes);
@@ -495,7 +496,7 @@ impl SlotDir for FileDir {
         self.meter.count_writes(1, 0);
         // A disk that hangs keeps its turn forever, so the others go on without one.
         let turn = self.punching.try_lock_for(PUNCH_TURN);
-        let begun = Instant::now();
+        let begun = clock::now();
         let punched = os::file::punch(&fd, offset, len);
         drop(turn);
         if !punched? {
@@ -504,9 +505,9 @@ impl SlotDir for FileDir {
             return Ok(());
         }
         // Pauses for as long as the punch took, so that log writes can take the file's lock.
-        let took = begun.elapsed();
+        let took = clock::since(begun);
         if took > PUNCH_SHORT {
-            std::thread::sleep(took.min(PUNCH_REST));
+            clock::sleep(took.min(PUNCH_REST));
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! Limits of the process and the machine that a volume has met. They belong to no slot: the volume waits, does the same
 //! in a plainer way, or tries again, and reports the limit.
 
+use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::health::event::Event;
 use crate::health::{Limit, panics};
@@ -9,7 +10,7 @@ use std::io;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::thread::Thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The limits that one open volume has met.
 #[derive(Default)]
@@ -88,7 +89,7 @@ where
 {
     // A failed attempt drops what it was given, so the work lies where the next attempt finds it.
     let place = std::sync::Arc::new(Mutex::new(Some(work)));
-    let begun = Instant::now();
+    let begun = clock::now();
     loop {
         let own = place.clone();
         let run = move || {
@@ -101,11 +102,11 @@ where
             Ok(thread) => return Ok(thread.thread().clone()),
             Err(e) => e,
         };
-        if begun.elapsed() >= most {
+        if clock::since(begun) >= most {
             let Some(work) = place.lock().take() else { unreachable!("no thread has taken the work") };
             return Err(NoThread { work, source });
         }
-        std::thread::sleep(PAUSE);
+        clock::sleep(PAUSE);
     }
 }
 

@@ -9,6 +9,7 @@
 //! a thread of the volume's does it.
 #![allow(unsafe_code)]
 
+use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::engine::disk::limits::{ProcessLimits, is_out_of_files};
 use crate::engine::disk::own_ring::OwnRing;
@@ -207,7 +208,7 @@ impl ReadRing {
                 return ReadsEnd::Refused(io::ErrorKind::ResourceBusy.into());
             }
         }
-        let begun = std::time::Instant::now();
+        let begun = clock::now();
         let mut missing = reads.len();
         // The first call does not wait. A read from RAM has ended when it returns, and only slower disks need the
         // second call, which waits.
@@ -220,7 +221,7 @@ impl ReadRing {
             if missing == 0 {
                 return ReadsEnd::Ended;
             }
-            let left = most.saturating_sub(begun.elapsed());
+            let left = most.saturating_sub(clock::since(begun));
             if failed.is_some() || left.is_zero() {
                 // Entries that are still in the queue were never submitted, so the kernel does not use their memory.
                 self.under_way = missing - self.ring.unsubmitted();

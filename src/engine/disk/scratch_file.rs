@@ -3,6 +3,7 @@
 //! It has copies on two disks, so that it survives what the volume survives. Each copy has a thread, because a call on a hung
 //! disk does not return.
 
+use crate::base::clock;
 use crate::engine::disk::limits::start_thread;
 use crate::os;
 use crossbeam_channel::{Receiver, Sender, bounded};
@@ -71,7 +72,7 @@ impl ScratchFile {
     /// Writes both copies. After an error the earlier writes can still be read.
     pub fn write(&self, offset: u64, bytes: Vec<u8>) -> io::Result<()> {
         let bytes = Arc::new(bytes);
-        let deadline = Instant::now() + SLOW;
+        let deadline = clock::now() + SLOW;
         let answers = self.copies.each_ref().map(|copy| {
             let bytes = bytes.clone();
             copy.begin(deadline, move |file| {
@@ -94,7 +95,7 @@ impl ScratchFile {
         verify: impl Fn(&mut Vec<u8>) -> io::Result<()>,
     ) -> io::Result<Vec<u8>> {
         let read_from = |copy: usize, timeout: Duration| {
-            let deadline = Instant::now() + timeout.min(Duration::from_secs(86_400));
+            let deadline = clock::now() + timeout.min(Duration::from_secs(86_400));
             let answer = self.copies[copy].begin(deadline, move |file| {
                 let mut bytes = vec![0; len];
                 file.read_exact_at(&mut bytes, offset).map(|()| bytes)
@@ -114,7 +115,7 @@ impl ScratchFile {
     /// Runs a call on one copy, and does not wait for it.
     #[cfg(test)]
     pub fn tamper(&self, copy: usize, call: impl FnOnce(&File) -> io::Result<()> + Send + 'static) {
-        self.copies[copy].begin(Instant::now() + SLOW, call);
+        self.copies[copy].begin(clock::now() + SLOW, call);
     }
 }
 

@@ -1,5 +1,6 @@
 //! How long a thread waits for the answers of disks. With the short timeout it does not wait long for the last ones.
 
+use crate::base::clock;
 use crate::engine::disk::ANSWER_MAX;
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -42,7 +43,7 @@ pub struct AnswerDeadline {
 
 impl AnswerDeadline {
     pub fn new(enough: usize) -> AnswerDeadline {
-        let asked = Instant::now();
+        let asked = clock::now();
         AnswerDeadline { at: asked + ANSWER_MAX, asked, missing: enough, grace: ANSWER_MAX }
     }
 
@@ -60,15 +61,15 @@ impl AnswerDeadline {
     }
 
     pub fn left(&self) -> Duration {
-        self.at.saturating_duration_since(Instant::now())
+        self.at.saturating_duration_since(clock::now())
     }
 
     /// Counts a good answer.
     pub fn answered(&mut self) {
         self.missing = self.missing.saturating_sub(1);
         if self.missing == 0 {
-            let grace = if is_on() { self.asked.elapsed().max(GRACE) } else { self.grace };
-            self.at = self.at.min(Instant::now() + grace);
+            let grace = if is_on() { clock::since(self.asked).max(GRACE) } else { self.grace };
+            self.at = self.at.min(clock::now() + grace);
         }
     }
 }

@@ -3,6 +3,7 @@
 //! With io_uring the reader waits for its own completion (`read_rings`). A read for which the kernel would need a thread,
 //! or that gets no ring, is done by two threads for each slot, and the reader waits for them.
 
+use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::engine::disk::limits::{ProcessLimits, start_thread};
 use crate::engine::disk::read_rings::{IdleRings, ReadRings};
@@ -11,7 +12,7 @@ use crossbeam_channel::{Receiver, Sender, bounded};
 use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Time that a page read may take. After that the reader gives it up and asks another slot.
 pub const READ_MAX: Duration = Duration::from_secs(1);
@@ -102,7 +103,7 @@ impl TimedReads {
             }
             return;
         };
-        let deadline = Instant::now() + READ_MAX;
+        let deadline = clock::now() + READ_MAX;
         let (answer, answered) = bounded(reads.len());
         let mut missing: Vec<usize> = reads.iter().map(|read| read.part).collect();
         for read in reads {

@@ -8,6 +8,7 @@
 //! watch anew. The new watch knows nothing of older claims, so it is trusted once the workers have read them after it
 //! began.
 
+use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use crate::engine::disk::file_system;
@@ -182,11 +183,11 @@ impl DirectoryWatch {
         if let Some(instance) = next {
             return self.take(instance);
         }
-        let is_early = self.asked_at.is_some_and(|at| at.elapsed() < AGAIN);
+        let is_early = self.asked_at.is_some_and(|at| clock::since(at) < AGAIN);
         if is_early || self.is_beginning.swap(true, Ordering::SeqCst) {
             return;
         }
-        self.asked_at = Some(Instant::now());
+        self.asked_at = Some(clock::now());
         let (plan, next, is_beginning) = (self.plan.clone(), self.next.clone(), self.is_beginning.clone());
         let begin = move || {
             *next.lock() = Instance::new(&plan).ok();

@@ -3,6 +3,7 @@
 //! A system without a descriptor to wait for lists the directories instead. That may hang with a disk, so each volume has a
 //! thread of its own there.
 
+use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::opener::Opener;
@@ -92,7 +93,7 @@ fn run(subscribers: &Mutex<Subscribers>, mut pipe: &PipeReader) {
         }
         drop(all);
         if must_rest {
-            std::thread::sleep(REST);
+            clock::sleep(REST);
         }
         if is_readable(pipe) {
             let mut subscribers = subscribers.lock();

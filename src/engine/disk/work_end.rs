@@ -1,6 +1,7 @@
 //! Waits for the end of another thread's work for a limited time. A join has no limit, and the thread may hang with its
 //! disk.
 
+use crate::base::clock;
 use crate::base::locks::{Condvar, Mutex};
 use std::sync::Arc;
 use std::thread::ThreadId;
@@ -48,7 +49,7 @@ impl WorkEnd {
     pub fn wait(&self, deadline: Instant) -> bool {
         let own = Some(std::thread::current().id());
         let mut facts = self.0.facts.lock();
-        let timeout = deadline.saturating_duration_since(Instant::now());
+        let timeout = deadline.saturating_duration_since(clock::now());
         self.0.changed.wait_while_for(&mut facts, |(thread, has_ended)| !*has_ended && *thread != own, timeout);
         facts.1
     }

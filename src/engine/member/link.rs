@@ -1,6 +1,7 @@
 //! A member's connection to one writer, with the board, and the threads that sleep on the board's futexes.
 
 use crate::base::backoff::Backoff;
+use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::base::time::NEVER;
 use crate::engine::cleaner::holds::HOLD_TIME;
@@ -19,7 +20,7 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, fence};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The longest wait for a welcome.
 const WELCOME_MAX: Duration = Duration::from_secs(1);
@@ -157,13 +158,13 @@ impl Link {
         for _ in (0..16).take_while(|_| self.sleepers.load(SeqCst) > 0) {
             wake_all(self.board.bell());
             wake_all(self.board.liveness_futex());
-            std::thread::sleep(backoff.advance());
+            clock::sleep(backoff.advance());
         }
     }
 
     /// Keeps up with the log, and tells the writer what this member holds.
     fn follow(&self, m: &Membership) {
-        let (mut said, mut said_at, mut last_bell) = (None, Instant::now(), self.bell());
+        let (mut said, mut said_at, mut last_bell) = (None, clock::now(), self.bell());
         let mut structure = FollowedStructure::default();
         while !self.has_ended.load(SeqCst) {
             let bell = self.bell();
@@ -180,16 +181,16 @@ impl Link {
                 false if said == Some((Lsn::MAX, seen)) => STUCK_REPORT,
                 false => REPORT,
             };
-            if said.is_none() || said_at.elapsed() >= pause(said) {
+            if said.is_none() || clock::since(said_at) >= pause(said) {
                 send_message(&self.socket, &MemberMessage::Hold { redo, seen, stuck });
-                (said, said_at) = (Some((redo, seen)), Instant::now());
+                (said, said_at) = (Some((redo, seen)), clock::now());
             }
             let turn = m.progress.turn();
             let structure_due = structure.step(m, seen);
             if std::mem::replace(&mut last_bell, bell) != bell && m.tasks.lock().is_empty() {
                 m.progress.wait(turn, BATCH);
             } else {
-                self.sleep(bell, pause(said).saturating_sub(said_at.elapsed()).min(structure_due));
+                self.sleep(bell, pause(said).saturating_sub(clock::since(said_at)).min(structure_due));
             }
         }
     }

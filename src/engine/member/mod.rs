@@ -8,6 +8,7 @@ mod link;
 mod silence;
 mod supervisor;
 
+use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::base::states::Unsettled;
@@ -161,7 +162,7 @@ impl Membership {
             directories::check_writable(&azs)?;
         }
         workers.finish_open();
-        let (joined, alarm) = (Instant::now(), Arc::new(Alarm::new().map_err(OpenError::no_thread)?));
+        let (joined, alarm) = (clock::now(), Arc::new(Alarm::new().map_err(OpenError::no_thread)?));
         let woken = alarm.clone();
         follower.reads.pages.reader.source.on_bad_copy(move || woken.ring());
         let expects_board = options.door && !follower.is_of_standby();
@@ -372,7 +373,7 @@ impl Membership {
     }
 
     pub fn now(&self) -> Duration {
-        self.joined.elapsed()
+        clock::since(self.joined)
     }
 
     /// The newest state. The view of a member that is stuck refuses each read.
@@ -445,7 +446,7 @@ impl Membership {
         most: Duration,
         check: impl Fn() -> Result<Option<T>, FollowError>,
     ) -> Result<T, FollowError> {
-        let begun = Instant::now();
+        let begun = clock::now();
         loop {
             let (turn, role) = (self.progress.turn(), self.role());
             let own_turn = match &role {
@@ -458,7 +459,7 @@ impl Membership {
             if let Some(result) = check()? {
                 return Ok(result);
             }
-            let left = most.min(NEVER).saturating_sub(begun.elapsed());
+            let left = most.min(NEVER).saturating_sub(clock::since(begun));
             match role {
                 _ if left.is_zero() => return Err(FollowError::Late { seen: self.seen() }),
                 Role::Linked(link) if was_level => link.sleep(own_turn, left),
@@ -473,11 +474,11 @@ impl Membership {
     /// Waits for the state at `lsn`. No record proves the last one in the files, so after a while its copies are
     /// counted.
     pub fn wait_until(&self, lsn: Lsn, most: Duration) -> Result<Lsn, FollowError> {
-        let begun = Instant::now();
+        let begun = clock::now();
         loop {
-            let pause = begun.elapsed().max(PROOF_MAX).min(most.saturating_sub(begun.elapsed()));
+            let pause = clock::since(begun).max(PROOF_MAX).min(most.saturating_sub(clock::since(begun)));
             match self.wait(pause, || self.reached(lsn)) {
-                Err(FollowError::Late { .. }) if begun.elapsed() < most => (),
+                Err(FollowError::Late { .. }) if clock::since(begun) < most => (),
                 result => return result,
             }
             if matches!(self.role(), Role::Files(..)) && self.note(self.refresh()) {
@@ -528,7 +529,7 @@ impl Membership {
     /// newest one it reads the slots. That can fail beside an open or a close, and is tried again for `most`.
     #[cfg(feature = "sqlite")]
     pub fn reach_acknowledged(&self, most: Duration) -> Result<(), FollowError> {
-        let begun = Instant::now();
+        let begun = clock::now();
         loop {
             self.check_open()?;
             self.check_following()?;
@@ -539,10 +540,10 @@ impl Membership {
                 Ok(Some(vdl)) if !self.is_failing() => self.follower.reach(vdl, NEVER),
                 _ => self.refresh(),
             };
-            if reached.is_ok() || begun.elapsed() >= most {
+            if reached.is_ok() || clock::since(begun) >= most {
                 return reached;
             }
-            std::thread::sleep(Duration::from_millis(5));
+            clock::sleep(Duration::from_millis(5));
         }
     }
 
@@ -567,7 +568,7 @@ impl Membership {
                 Err(NotHere::Elsewhere { epoch: link.epoch, address: link.address.clone() })
             }
             Role::Files(epoch, address) => Err(NotHere::Elsewhere { epoch, address }),
-            Role::Vacant(since) => Err(NotHere::Vacant { since: since.elapsed() }),
+            Role::Vacant(since) => Err(NotHere::Vacant { since: clock::since(since) }),
             _ => Err(NotHere::Vacant { since: Duration::ZERO }),
         }
     }
@@ -579,9 +580,9 @@ impl Membership {
     }
 
     pub fn wait_writer(&self, most: Duration) -> Result<Arc<OpenVolume>, NotHere> {
-        let begun = Instant::now();
+        let begun = clock::now();
         loop {
-            let (turn, left) = (self.progress.turn(), most.min(NEVER).saturating_sub(begun.elapsed()));
+            let (turn, left) = (self.progress.turn(), most.min(NEVER).saturating_sub(clock::since(begun)));
             match self.writer() {
                 Err(_) if !left.is_zero() && self.check_open().is_ok() => self.progress.wait(turn, left),
                 result => return result,
@@ -675,9 +676,9 @@ impl Membership {
         let _supervisor = (self.thread.get() != Some(&std::thread::current().id())).then(|| self.supervisor.lock());
         self.follower.reads.closed.store(true, Ordering::SeqCst);
         let volume = self.writer().ok();
-        self.set_role(Role::Vacant(Instant::now()));
+        self.set_role(Role::Vacant(clock::now()));
         self.alarm.ring();
-        self.workers.close(Instant::now() + FILES_CLOSED_MAX);
+        self.workers.close(clock::now() + FILES_CLOSED_MAX);
         volume
     }
 

@@ -3,6 +3,7 @@
 
 use crate::base::backoff::Backoff;
 use crate::base::bugs::seeded_bug;
+use crate::base::clock;
 use crate::base::lsn::{Lsn, format};
 use crate::base::time::{NEVER, time_of};
 use crate::config::options::{Options, TIER_MAX};
@@ -20,7 +21,7 @@ use crate::health::condition_list::ConditionList;
 use std::io::{self, ErrorKind};
 use std::os::fd::AsFd;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
@@ -97,7 +98,7 @@ fn supervise(m: &Arc<Membership>) {
         let mut supervisor = m.supervisor.lock();
         if m.check_open().is_err() {
             supervisor.unreached = None;
-            return m.set_role(Role::Vacant(Instant::now()));
+            return m.set_role(Role::Vacant(clock::now()));
         }
         let (next, events) = (supervisor.step(m), supervisor.directories.events.clone());
         drop(supervisor);
@@ -245,7 +246,7 @@ impl Supervisor {
 
     fn lose_writer(&mut self, m: &Membership) {
         m.catch_up();
-        m.set_role(Role::Vacant(Instant::now()));
+        m.set_role(Role::Vacant(clock::now()));
         self.silence.replaced(m.now());
         (self.check, self.attempt, self.found_at) = (Retry::at(Duration::ZERO), None, m.now());
         self.refresh = Retry::at(m.now() + HEIR_FIRST);
@@ -291,7 +292,7 @@ impl Supervisor {
         self.want_volume(m, writer.is_none());
         let Some(writer) = writer else {
             if let Role::Files(..) = m.role() {
-                m.set_role(Role::Vacant(Instant::now()));
+                m.set_role(Role::Vacant(clock::now()));
             }
             return;
         };

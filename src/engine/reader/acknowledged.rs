@@ -1,13 +1,14 @@
 //! Keeps readers of a synchronous volume from showing log that its bucket lacks. Four copies prove nothing there.
 
 use crate::base::bugs::seeded_bug;
+use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::engine::recovery::open::Recovered;
 use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::locks;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::backup_files;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// A running writer notes a commit soon after it has acknowledged it. A reader waits this long for that.
 const NOTED_MAX: Duration = Duration::from_secs(1);
@@ -34,13 +35,15 @@ pub(crate) fn acknowledged(
 
 /// The same with all commits that a running writer has acknowledged by now.
 pub(super) fn awaited(fleet: &impl VolumeAccess, azs: &Azs, r: &Recovered, settled: (Lsn, bool)) -> (Lsn, bool) {
-    let begun = Instant::now();
+    let begun = clock::now();
     loop {
         let found = acknowledged(fleet, r, settled);
-        if found.0 == settled.0 || begun.elapsed() >= NOTED_MAX || locks::holder(&azs.only(r.survey.ours())).0.is_none()
+        if found.0 == settled.0
+            || clock::since(begun) >= NOTED_MAX
+            || locks::holder(&azs.only(r.survey.ours())).0.is_none()
         {
             return found;
         }
-        std::thread::sleep(POLL_INTERVAL);
+        clock::sleep(POLL_INTERVAL);
     }
 }

@@ -1,5 +1,6 @@
 //! Estimates what the log consists of, and the space that it would take in each form of cold log.
 
+use crate::base::clock;
 use crate::base::cold::Cold;
 use crate::base::lsn::{Lsn, PageId, SLOTS};
 use crate::engine::checkpoint::freed::{FreedRanges, LogRange, bytes_in};
@@ -12,7 +13,7 @@ use crate::engine::reader::ReadOnlyVolume;
 use crate::engine::slot::reserve;
 use crate::error::SlotFault;
 use crate::health::{FormSpace, SpaceUsage};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const SAMPLES_MAX: u64 = 256;
 const SAMPLE_BYTES: u64 = 32 << 10;
@@ -88,9 +89,9 @@ impl ReadOnlyVolume {
     /// See [`Reader::usage`](crate::Reader::usage).
     pub fn usage(&self) -> SpaceUsage {
         let layout = LogLayout::new(self.recovered.kept(), &self.recovered.freed, self.recovered.log_end.end);
-        let begun = Instant::now();
+        let begun = clock::now();
         let samples: Vec<(LogRange, f64)> = (0..layout.bytes().div_ceil(CELL as u64).min(SAMPLES_MAX))
-            .take_while(|_| self.reads.is_here() && begun.elapsed() < SAMPLING_MAX)
+            .take_while(|_| self.reads.is_here() && clock::since(begun) < SAMPLING_MAX)
             .filter_map(|number| layout.sample(number))
             .filter_map(|range| Some((range, self.share_of_padding(range)?)))
             .collect();
@@ -107,11 +108,11 @@ impl ReadOnlyVolume {
     fn live_bytes(&self, layout: &LogLayout) -> u64 {
         let manifest = &self.recovered.newest().manifest;
         let view = self.view();
-        let begun = Instant::now();
+        let begun = clock::now();
         // A restore would wait for its bucket.
         let count = if self.reads.pages.reader.is_restoring() { 0 } else { manifest.next_page.min(SAMPLES_MAX) };
         let lengths: Vec<u64> = (0..count)
-            .take_while(|_| self.reads.is_here() && begun.elapsed() < SAMPLING_MAX)
+            .take_while(|_| self.reads.is_here() && clock::since(begun) < SAMPLING_MAX)
             .map(|number| PageId(spread(number, manifest.next_page)))
             .filter_map(|page| self.chain_len(page, view.head(page)?.lsn))
             .collect();

@@ -5,6 +5,7 @@
 //! `damaged` if something else is there in its place, `missing` if nothing is, and `differs` if it verifies but most
 //! other copies are different. A write that a kill or a power cut has left unfinished is missing, and not damaged.
 
+use crate::base::clock;
 use crate::base::lsn::{Lsn, PageId, Slot, SlotSet, format};
 use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::disk::{Fleet, SlotDir};
@@ -90,7 +91,7 @@ fn verify_superblocks<F: Fleet>(fleet: &F, slots: SlotSet, number: u64, is_unclo
         if wrong.is_empty() {
             Ok(wrong)
         } else {
-            std::thread::sleep(RECHECK_DELAY);
+            clock::sleep(RECHECK_DELAY);
             superblock_faults(slot, dir, number, is_unclosed)
         }
     };
@@ -181,7 +182,7 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
             // A running writer may just be writing the last groups, so the slot is read again.
             if self.may_wait && entry.end == Lsn::MAX {
                 self.may_wait = false;
-                std::thread::sleep(RECHECK_DELAY);
+                clock::sleep(RECHECK_DELAY);
             }
             bad.iter().for_each(|s| self.walk.forget(s));
         }

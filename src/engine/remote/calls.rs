@@ -1,13 +1,14 @@
 //! The calls to a bucket. A call that fails is repeated for a while, and errors name the bucket and the object.
 
 use crate::base::backoff::Backoff;
+use crate::base::clock;
 use crate::bucket::{Bucket, ObjectStore};
 use crate::engine::remote::Remote;
 use crate::error::RemoteError;
 use crate::error::older_releases::FIND_SPACE;
 use std::io::{self, ErrorKind};
 use std::ops::Range;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// A call is not repeated after this time.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -39,13 +40,13 @@ impl Calls {
     fn try_often<T>(&self, call: impl Fn(&dyn ObjectStore) -> io::Result<T>) -> io::Result<T> {
         let mut tries = Tries::NONE;
         loop {
-            let begun = Instant::now();
+            let begun = clock::now();
             let error = match call(&**self.0.store()) {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
-            let pause = tries.pause_after(error.kind(), begun.elapsed()).ok_or(error)?;
-            std::thread::sleep(pause);
+            let pause = tries.pause_after(error.kind(), clock::since(begun)).ok_or(error)?;
+            clock::sleep(pause);
         }
     }
 

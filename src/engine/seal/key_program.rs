@@ -4,6 +4,7 @@
 //! detected whatever the service checks, and a fork shares the answer for its root. The stored bytes are the wrapped data
 //! key, and then the program's output.
 
+use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::base::printable::PrintablePath;
 use crate::base::secret::{Secret, without_traces};
@@ -109,12 +110,12 @@ impl KeyProgram {
 
     /// Asks the service for an intermediate key.
     fn fetch(&self, wrapped: &[u8]) -> Result<Arc<dyn KeyProvider>, KeyFault> {
-        let is_recent = |failed: &&FailedUnwrap| failed.wrapped == wrapped && failed.at.elapsed() < RETRY_AFTER;
+        let is_recent = |failed: &&FailedUnwrap| failed.wrapped == wrapped && clock::since(failed.at) < RETRY_AFTER;
         if let Some(failed) = self.failed.lock().as_ref().filter(is_recent) {
             return Err(failed.fault.clone());
         }
         self.run("unwrap", wrapped).and_then(|answer| self.parse(&answer)).inspect_err(|fault| {
-            let failed = FailedUnwrap { at: Instant::now(), wrapped: wrapped.to_vec(), fault: fault.clone() };
+            let failed = FailedUnwrap { at: clock::now(), wrapped: wrapped.to_vec(), fault: fault.clone() };
             *self.failed.lock() = Some(failed);
         })
     }

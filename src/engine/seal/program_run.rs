@@ -1,5 +1,6 @@
 //! One run of a key program, with limits on its time and its output.
 
+use crate::base::clock;
 use crate::base::printable::{printable, readable};
 use crate::base::secret::Secret;
 use crate::config::keys::ANSWER_MAX;
@@ -8,7 +9,7 @@ use std::io::{self, PipeReader, PipeWriter, Read, Write};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const STDERR_MAX: usize = 64 << 10;
 /// An error quotes this many bytes from the end of the standard error.
@@ -50,7 +51,7 @@ pub(super) fn run(program: &Path, operation: &str, input: &[u8], output_max: usi
     command.arg(operation).env_remove("NOTIFY_SOCKET").stdin(stdin).stdout(stdout).stderr(stderr);
     command.process_group(group.leader.id().cast_signed());
     let child = group.program.insert(command.spawn().map_err(ProgramFault::Start)?);
-    let begun = Instant::now();
+    let begun = clock::now();
     loop {
         // A child of the program may keep the pipes open, so the exit ends the run.
         let status = child.try_wait()?;
@@ -59,10 +60,10 @@ pub(super) fn run(program: &Path, operation: &str, input: &[u8], output_max: usi
         match status {
             Some(status) if status.success() => return Ok(Secret::copy(output.bytes())),
             Some(status) => return Err(ProgramFault::Failed { status, stderr: quote(errors.bytes()) }),
-            None if begun.elapsed() >= ANSWER_MAX => {
+            None if clock::since(begun) >= ANSWER_MAX => {
                 return Err(ProgramFault::TimedOut { stderr: quote(errors.bytes()) });
             }
-            None => std::thread::sleep(POLL),
+            None => clock::sleep(POLL),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The volume whose log is shipped: a writer in this process, or a member of a volume that others write.
 
+use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::base::time::NEVER;
 use crate::config::options::Options;
@@ -248,7 +249,7 @@ impl Origin for JoinedOrigin<'_> {
     }
 
     fn rest(&self, _: Lsn, _: Order, most: Duration) {
-        std::thread::sleep(most.min(POLL_INTERVAL));
+        clock::sleep(most.min(POLL_INTERVAL));
     }
 
     fn tell(&self, note: &BackupNote, is_own: bool) -> Outcome<()> {

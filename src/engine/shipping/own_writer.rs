@@ -2,6 +2,7 @@
 //! volume one that renews the lease and one that writes the note.
 
 use crate::base::bugs::seeded_bug;
+use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::base::time::NEVER;
@@ -124,7 +125,7 @@ impl NoteFiles {
         for note in woken.iter().filter_map(|()| self.writer.backup.note()) {
             // Readers then go by the records. The shipper reports the error with its next term.
             drop(self.write(&note));
-            std::thread::sleep(NOTE_PAUSE);
+            clock::sleep(NOTE_PAUSE);
         }
     }
 }

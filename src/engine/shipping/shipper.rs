@@ -11,6 +11,7 @@ mod term;
 pub use term::first_line;
 
 use crate::base::backoff::Backoff;
+use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::base::time::{NEVER, micros_of};
 use crate::config::backup::Backup;
@@ -122,17 +123,17 @@ impl<'a> Shipper<'a> {
             uncounted: None,
             sent_piece: None,
             counted_piece: None,
-            presence_checked: Instant::now(),
+            presence_checked: clock::now(),
             check: 0,
             owner: None,
             term: term::Rivals::default(),
             promotions: promotions::PromotionWatch::new(),
             cutter: Cutter::default(),
             pending: None,
-            age: (0, Instant::now()),
+            age: (0, clock::now()),
             upload: Duration::ZERO,
             unmarked: None,
-            line_checked: Instant::now(),
+            line_checked: clock::now(),
             since_manifest: 0,
             next_drill: u64::MAX,
             chores: Vec::new(),
@@ -167,9 +168,9 @@ impl<'a> Shipper<'a> {
                     self.failed(e, order)?;
                     self.is_failing = true;
                     let pause = backoff.advance().min(self.lease().map_or(NEVER, |lease| lease / 12));
-                    let until = Instant::now() + jittered(pause);
-                    while Instant::now() < until && self.origin.order() == order {
-                        self.origin.rest(Lsn::MAX, order, until - Instant::now().min(until));
+                    let until = clock::now() + jittered(pause);
+                    while clock::now() < until && self.origin.order() == order {
+                        self.origin.rest(Lsn::MAX, order, until - clock::now().min(until));
                     }
                 }
             }
@@ -189,7 +190,7 @@ impl<'a> Shipper<'a> {
             self.reap(false)?;
         }
         // The wish is read first. A wish for log above `durable` would cost an upload that does not fulfil it.
-        let (now, wanted, durable) = (Instant::now(), self.origin.wanted(), self.origin.durable()?);
+        let (now, wanted, durable) = (clock::now(), self.origin.wanted(), self.origin.durable()?);
         let sent = self.sent().map_or(end, |sent| sent.end);
         let bytes = bytes_in(self.origin.reader().history().entries(), sent, durable);
         let left =
@@ -215,7 +216,7 @@ impl<'a> Shipper<'a> {
             let next_check = self.watch_promotions()?;
             if self.origin.durable()? == durable {
                 self.idle(durable, next_check)?;
-                *since = Some(Instant::now());
+                *since = Some(clock::now());
             }
         } else if left.is_zero() || wanted > end || self.must_own().is_some() || self.do_forks_wait() {
             self.ship(durable, true)?;
@@ -232,7 +233,7 @@ impl<'a> Shipper<'a> {
 
     fn idle(&mut self, durable: Lsn, next_check: Duration) -> Outcome<()> {
         let quiet = self.backup.rpo.clamp(2 * SECOND, 10 * SECOND);
-        match self.unmarked.map(|since| quiet.saturating_sub(since.elapsed())) {
+        match self.unmarked.map(|since| quiet.saturating_sub(clock::since(since))) {
             Some(Duration::ZERO) => self.write_end_marker()?,
             left => {
                 let left = left.unwrap_or(if self.chores.is_empty() { NEVER } else { SECOND }).min(next_check);
@@ -321,7 +322,7 @@ impl<'a> Shipper<'a> {
             self.check = self.begin_check();
         }
         let earlier = if checks_beside { self.pieces_to_check() } else { Vec::new() };
-        let (Some(owner), begun) = (&self.owner, Instant::now()) else { return Ok(false) };
+        let (Some(owner), begun) = (&self.owner, clock::now()) else { return Ok(false) };
         // An audit file that cannot be read has been reported when it could not be written.
         let audit = self.origin.options().audit.as_ref().and_then(|audit| audit.newest().ok()).unwrap_or_default();
         let label = Label { term: owner.line.term, uploaded: wall_seconds(), age: self.age(), audit };
@@ -351,17 +352,17 @@ impl<'a> Shipper<'a> {
         }
         let position = piece.header.position;
         // The store may have been replaced while the upload was being repeated.
-        if checks_beside && begun.elapsed() > 2 * self.upload + presence::PAUSE {
+        if checks_beside && clock::since(begun) > 2 * self.upload + presence::PAUSE {
             self.check_piece(self.sent_piece)?;
         }
         self.pieces_in_term += 1;
         self.sent_piece = Some(name);
-        let first_at = self.uncounted.map_or_else(Instant::now, |(_, at)| at);
-        (self.pending, self.uncounted, self.unmarked) = (None, Some((position, first_at)), Some(Instant::now()));
-        self.upload = begun.elapsed().max((self.upload * 7 + begun.elapsed()) / 8);
-        if self.line_checked.elapsed() > LINE_CHECK {
+        let first_at = self.uncounted.map_or_else(clock::now, |(_, at)| at);
+        (self.pending, self.uncounted, self.unmarked) = (None, Some((position, first_at)), Some(clock::now()));
+        self.upload = clock::since(begun).max((self.upload * 7 + clock::since(begun)) / 8);
+        if clock::since(self.line_checked) > LINE_CHECK {
             owner.check_line()?;
-            self.line_checked = Instant::now();
+            self.line_checked = clock::now();
         }
         if position.floor > before.floor && !before.whole.is_none() {
             self.note.gap_below = position.floor;
@@ -378,7 +379,7 @@ impl<'a> Shipper<'a> {
     }
 
     fn count_if_due(&mut self) -> Outcome<()> {
-        if self.uncounted.is_some_and(|(_, since)| since.elapsed() >= FENCE_CHECK_EVERY || self.lease().is_some()) {
+        if self.uncounted.is_some_and(|(_, since)| clock::since(since) >= FENCE_CHECK_EVERY || self.lease().is_some()) {
             self.count()
         } else {
             Ok(())
@@ -390,7 +391,7 @@ impl<'a> Shipper<'a> {
         let (Some(owner), Some((position, _))) = (&self.owner, self.uncounted) else { return Ok(()) };
         if self.needs_fence_check(&owner.line) {
             owner.check_fence()?;
-            self.promotions.checked = Instant::now();
+            self.promotions.checked = clock::now();
         }
         if !self.checks_beside_upload() {
             self.check_piece(self.counted_piece)?;
@@ -416,7 +417,7 @@ impl<'a> Shipper<'a> {
     }
 
     fn age(&self) -> u64 {
-        self.age.0 + self.age.1.elapsed().as_secs()
+        self.age.0 + clock::since(self.age.1).as_secs()
     }
 
     /// Tells the writer how things stand.

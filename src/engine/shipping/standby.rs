@@ -6,6 +6,7 @@ mod claim;
 pub use claim::Promotion;
 
 use crate::base::bugs::seeded_bug;
+use crate::base::clock;
 use crate::base::cold::Cold;
 use crate::base::lsn::{Lsn, Slot, SlotSet};
 use crate::config::options::Options;
@@ -198,7 +199,7 @@ impl<F: VolumeAccess> Following<F> {
         let mut mirror = Mirror::new(start(&azs, &options)?, azs, geometry, upstream, &options)?;
         mirror.lock_alone(local.as_ref().map_or(1, |local| local.state.history.last().epoch))?;
         mirror.spans = log.spans.clone();
-        let asked = Instant::now();
+        let asked = clock::now();
         let mut following = Following {
             mirror,
             log,
@@ -321,9 +322,9 @@ impl<F: VolumeAccess> Following<F> {
         seeded_bug!(FetchedOneByOne: is_behind = false);
         if let Some(name) = self.next.take().filter(|_| !is_behind) {
             let text = name.to_string();
-            let asked_before = std::mem::replace(&mut self.asked, Instant::now());
+            let asked_before = std::mem::replace(&mut self.asked, clock::now());
             let found = calls.read(&text, 0..BYTES_MAX)?;
-            let is_late = asked_before.elapsed() > self.mirror.options.poll.1.saturating_add(LATE);
+            let is_late = clock::since(asked_before) > self.mirror.options.poll.1.saturating_add(LATE);
             self.misses = if found.is_none() { self.misses + 1 } else { 0 };
             // A piece is believed only after a fence check that began when it was read, unless a successor must take
             // it over (I76).
@@ -336,7 +337,7 @@ impl<F: VolumeAccess> Following<F> {
                     return Ok(false);
                 }
                 (Some(bytes), true) if bytes != MARK => {
-                    self.hits = (hits + 1, waited + self.asked.elapsed());
+                    self.hits = (hits + 1, waited + clock::since(self.asked));
                     let piece = Piece::decode(name, bytes).map_err(|why| calls.damaged(&text, why))?;
                     if self.apply(&piece)? {
                         self.next = Some(PieceName { from: piece.header.position.end, ..name });
@@ -381,8 +382,8 @@ impl<F: VolumeAccess> Following<F> {
     /// Nothing can be believed between a claim and a line that counts. Fails once that has lasted for `stall_max`.
     fn wait_for_claim(&mut self, term: u64) -> Outcome<()> {
         let known = self.claimed.filter(|(known, _)| *known == term);
-        let (_, since) = *self.claimed.insert(known.unwrap_or((term, Instant::now())));
-        if since.elapsed() < self.mirror.options.stall_max {
+        let (_, since) = *self.claimed.insert(known.unwrap_or((term, clock::now())));
+        if clock::since(since) < self.mirror.options.stall_max {
             return Ok(());
         }
         let by = owner::read_claim(&self.log.calls, term)?.map_or("a process".into(), |claim| claim.by);

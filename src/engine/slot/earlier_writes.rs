@@ -4,6 +4,7 @@
 //! says that nothing older was in flight then. Without that word a free lock proves nothing: a chain of short lives would
 //! hide an older write.
 
+use crate::base::clock;
 use crate::base::lsn::{Slot, SlotSet};
 use crate::engine::disk::file::epoch_lock::EpochLock;
 use crate::engine::disk::file_system::is_remote;
@@ -53,7 +54,7 @@ fn lock_evidence(azs: &Azs, previous: u64, own: u64) -> LockEvidence {
 pub(crate) fn have_ended(azs: &Azs, previous: u64, own: u64, whole: bool) -> bool {
     for _ in 0..ASKS {
         match lock_evidence(azs, previous, own) {
-            LockEvidence::InFlight => std::thread::sleep(PAUSE),
+            LockEvidence::InFlight => clock::sleep(PAUSE),
             LockEvidence::Ended => return true,
             LockEvidence::Unknown => return whole,
         }

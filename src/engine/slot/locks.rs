@@ -3,6 +3,7 @@
 //! Locks protect against mistakes, such as opening a volume twice, and name the process that has it open. Which writer
 //! may go on is decided by the claims in the slots' directories.
 
+use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::base::lsn::SlotSet;
 use crate::engine::disk::limits::start_thread;
@@ -240,7 +241,7 @@ pub(crate) fn give_way(azs: &Azs, epoch: u64, overruled: u64) -> Result<(), Open
             None => break,
             Some(other) if other.epoch > epoch => return Err(OpenError::Outbid { epoch: other.epoch }),
             Some(Holder { pid, epoch, .. }) if tries == GIVE_WAY_TRIES => return Err(OpenError::Locked { pid, epoch }),
-            Some(_) => std::thread::sleep(Duration::from_millis(1)),
+            Some(_) => clock::sleep(Duration::from_millis(1)),
         }
     }
     Ok(())
@@ -324,7 +325,7 @@ fn take_in(az: &Path, epoch: u64, text: &str) -> Result<Option<HeldLock>, OpenEr
             Err(TryLockError::WouldBlock) if tries < LOCK_TRIES => tries += 1,
             other => break other,
         }
-        std::thread::sleep(Duration::from_millis(1));
+        clock::sleep(Duration::from_millis(1));
     };
     match locked {
         Ok(()) => {

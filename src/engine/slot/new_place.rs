@@ -1,5 +1,6 @@
 //! Decides whether a volume may be created where none could be opened, and makes a missing directory for it.
 
+use crate::base::clock;
 use crate::base::lsn::{Slot, SlotSet};
 use crate::config::placement::Placement;
 use crate::engine::disk::file::sync_dir;
@@ -18,7 +19,7 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The contents of the directories of all slots.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -144,10 +145,10 @@ impl CreationTurn {
     /// Waits for at most `most`. It goes on without the lock then, and where there can be none.
     pub fn take(at: &Placement, most: Duration) -> CreationTurn {
         let directory = at.paths().first().and_then(|first| open_directory(first).ok());
-        let begun = Instant::now();
+        let begun = clock::now();
         let is_taken = |directory: &File| matches!(directory.try_lock(), Err(TryLockError::WouldBlock));
-        while directory.as_ref().is_some_and(is_taken) && begun.elapsed() < most {
-            std::thread::sleep(PAUSE);
+        while directory.as_ref().is_some_and(is_taken) && clock::since(begun) < most {
+            clock::sleep(PAUSE);
         }
         CreationTurn(directory)
     }

@@ -21,6 +21,7 @@
 //!   io_uring since the volume was opened.
 #![allow(unsafe_code)]
 
+use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::disk::file::open_files::DeviceFlush;
@@ -136,7 +137,7 @@ impl UringWriter {
         match dir.open_within(name, false, Duration::ZERO) {
             Ok(fd) => {
                 let device = if write.is_over_zeros { dir.flush_device(name, &fd) } else { None };
-                self.shared.queue.hand_over(RingWrite { write, fd, offset, done: 0, begun: Instant::now(), device });
+                self.shared.queue.hand_over(RingWrite { write, fd, offset, done: 0, begun: clock::now(), device });
             }
             // The slot's worker waits for a descriptor, or reports the error.
             Err(_) => self.shared.write_by_worker(write),
@@ -380,16 +381,16 @@ impl RingThread {
         let (idle, newest) = (busy == 0, self.ring.in_flight.iter().flatten().map(|f| f.begun).max());
         let time = match trailing {
             _ if idle => IDLE_MAX,
-            0 => newest.map_or(SEVERAL_MAX, |begun| begun.elapsed().clamp(SEVERAL_MIN, SEVERAL_MAX)),
+            0 => newest.map_or(SEVERAL_MAX, |begun| clock::since(begun).clamp(SEVERAL_MIN, SEVERAL_MAX)),
             _ => TRAILING_MAX,
         };
-        let now = Instant::now();
+        let now = clock::now();
         let (most, due) = self.ring.flushes.wake_after(now).unwrap_or((needed, None));
         let needed = needed.min(most);
         // A wait for one completion needs no limit, because a wake-up is a completion, too.
         let time = Some(time).filter(|_| idle || needed > 1).into_iter().chain(due.map(|due| due - now)).min();
         // Entries that the kernel did not take stay queued, and go with the next call.
-        self.ring.submit(needed, time).inspect_err(|_| std::thread::sleep(Duration::from_millis(1)))
+        self.ring.submit(needed, time).inspect_err(|_| clock::sleep(Duration::from_millis(1)))
     }
 
     /// Writes of what four other slots have already. They will probably end before the writes that VCL needs, so they
@@ -401,7 +402,7 @@ impl RingThread {
         }
         let vcl = Lsn(self.shared.vcl.load(Ordering::Relaxed));
         let writes = self.ring.in_flight.iter().flatten();
-        writes.filter(|f| f.write.to <= vcl && f.begun.elapsed() < TRAILING_MAX).count()
+        writes.filter(|f| f.write.to <= vcl && clock::since(f.begun) < TRAILING_MAX).count()
     }
 }
 
@@ -456,7 +457,7 @@ impl WriteRing {
     fn begin(&mut self, writes: Vec<RingWrite>) {
         let mut devices = [None; SLOTS];
         writes.iter().for_each(|f| devices[f.write.slot.index()] = f.device.as_ref().map(|flush| flush.device));
-        self.flushes.begin(devices, Instant::now());
+        self.flushes.begin(devices, clock::now());
         for write in writes {
             let i = write.write.slot.index();
             assert!(self.in_flight[i].is_none(), "a slot has one write at a time");
@@ -543,7 +544,7 @@ impl WriteRing {
                 done.push(Completion::Wrote { slot, result });
             }
         }
-        let now = Instant::now();
+        let now = clock::now();
         again.extend(std::iter::from_fn(|| self.flushes.next_flush(now)).map(Slot::index));
         (done, again)
     }

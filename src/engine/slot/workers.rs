@@ -4,6 +4,7 @@
 //! An open asks several slots at once and waits for the answers ([`Fleet`]); a writer hands over jobs and gets
 //! completions.
 
+use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::base::lsn::{EpochNumber, SLOTS, Slot, SlotSet};
 use crate::config::options::Options;
@@ -248,7 +249,7 @@ impl Drop for Workers {
                 closing.push(end);
             }
         }
-        let deadline = Instant::now() + FILES_CLOSED_MAX;
+        let deadline = clock::now() + FILES_CLOSED_MAX;
         for end in closing {
             end.wait(deadline);
         }

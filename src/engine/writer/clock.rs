@@ -1,5 +1,6 @@
 //! Time as the volume sees it: the system's, or a simulated world's.
 
+use crate::base::clock;
 use std::time::Duration;
 
 /// A source of time.
@@ -15,13 +16,13 @@ pub(crate) struct SystemClock(std::time::Instant);
 
 impl SystemClock {
     pub fn new() -> SystemClock {
-        SystemClock(std::time::Instant::now())
+        SystemClock(clock::now())
     }
 }
 
 impl VolumeClock for SystemClock {
     fn now(&self) -> Duration {
-        self.0.elapsed()
+        clock::since(self.0)
     }
 
     fn wall_us(&self) -> u64 {

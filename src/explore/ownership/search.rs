@@ -2,6 +2,7 @@
 
 use super::state::{Ownership, Turn};
 use super::{Actors, BucketScenario, Report, Rules};
+use crate::base::clock;
 use std::collections::HashSet;
 use std::hash::{BuildHasherDefault, Hash, Hasher};
 use std::time::Instant;
@@ -43,7 +44,7 @@ fn key(state: &Ownership) -> u64 {
 
 /// Searches from the state to which the moves in `prefix` lead.
 pub fn search(scenario: &BucketScenario, prefix: &[Turn], rules: Rules, most: usize, until: Option<Instant>) -> Report {
-    let (limits, begun) = (&scenario.limits, Instant::now());
+    let (limits, begun) = (&scenario.limits, clock::now());
     let mut start = Ownership::new(limits);
     let mut broken = prefix.iter().find_map(|next| start.apply(*next, limits, rules).err()).map(|p| (None, p));
     let mut seen: HashSet<u64, BuildHasherDefault<Mixer>> = [key(&start)].into_iter().collect();
@@ -71,7 +72,7 @@ pub fn search(scenario: &BucketScenario, prefix: &[Turn], rules: Rules, most: us
             }
             if seen.len() > most || next.len() > LEVEL_MAX {
                 break 'search "stopped at the limit of states";
-            } else if n % 256 == 0 && until.is_some_and(|until| Instant::now() >= until) {
+            } else if n % 256 == 0 && until.is_some_and(|until| clock::now() >= until) {
                 break 'search "stopped at the limit of time";
             }
         }
@@ -89,7 +90,7 @@ pub fn search(scenario: &BucketScenario, prefix: &[Turn], rules: Rules, most: us
         whole: depth,
         exhausted: end == "exhausted",
         end,
-        took: begun.elapsed(),
+        took: clock::since(begun),
         broken: broken.map(|(last, promise)| {
             let back: Vec<_> = std::iter::successors(last, |(from, _)| ways[*from as usize]).collect();
             let path = prefix.iter().copied().chain(back.into_iter().rev().map(|(_, next)| next));

@@ -25,6 +25,7 @@ mod verify;
 pub(crate) mod watch;
 pub(crate) mod write;
 
+use crate::base::clock;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::store::api::open_store::{Handles, OpenStore};
@@ -48,7 +49,6 @@ use crate::volume::commit::Commit;
 use crate::volume::history::Point;
 use bytes::Bytes;
 use std::sync::Arc;
-use std::time::Instant;
 
 /// A transactional store of tables and files, kept in six copies. Tables are ordered maps from keys to values.
 ///
@@ -283,10 +283,10 @@ impl Store {
         loop {
             let reserve = |(tables, time)| self.inner.locks.take_turn(tables, TurnKind::Reserved(time));
             let turn = retries.reservation.clone().map(reserve).transpose()?;
-            let begun = Instant::now();
+            let begun = clock::now();
             let txn = WriteTxn::begin(self, turn)?;
             let result = transaction(&txn);
-            let took = begun.elapsed();
+            let took = clock::since(begun);
             let set = match result {
                 Err(e) if is_conflict(&e) || txn.has_met_conflict() => txn.into_write_set().0,
                 Err(e) => return Err(e),

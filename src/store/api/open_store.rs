@@ -1,5 +1,6 @@
 //! Connects the parts of an open store, and ends their threads with its last handle.
 
+use crate::base::clock;
 use crate::base::lsn::PageId;
 use crate::engine::writer::pool::Pool;
 use crate::health::condition::ConditionKind;
@@ -22,7 +23,7 @@ use crate::store::tree::edit::{Edit, of_commit};
 use crate::volume::Volume;
 use crossbeam_channel::Receiver;
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Dropping a store waits this long for a step that is under way.
 const END_MAX: Duration = Duration::from_secs(1);
@@ -157,7 +158,7 @@ impl Handles {
 impl Drop for Handles {
     fn drop(&mut self) {
         let Some(store) = self.0.upgrade().filter(|store| store.volume.is_here()) else { return };
-        let deadline = Instant::now() + END_MAX;
+        let deadline = clock::now() + END_MAX;
         // A thread that takes longer closes the volume itself.
         let wait = |ended: Option<Receiver<()>>| _ = ended.map(|ended| ended.recv_deadline(deadline));
         wait(store.merger.end());

@@ -1,5 +1,6 @@
 //! Statistics of tables, in bounded time and memory.
 
+use crate::base::clock;
 use crate::base::lsn::PageId;
 use crate::store::api::read::ReadTable;
 use crate::store::collections::ranges::ALL_KEYS;
@@ -10,7 +11,7 @@ use crate::store::tree::node::{Damage, Node};
 use crate::store::tree::pages::ReadPages;
 use crate::store::tree::{Tree, check};
 use crate::store::types::{Key, Value};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The size of a table: see [`ReadTable::stats`]. If the count is incomplete, each number is a lower bound.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
@@ -57,9 +58,9 @@ impl<K: Key, V: Value> ReadTable<K, V> {
     /// The table cannot be read.
     pub fn stats(&self, time: Duration) -> Result<TableStats, StoreError> {
         self.note_all_read();
-        let begin = Instant::now();
+        let begin = clock::now();
         let Some(table) = self.stored else { return Ok(TableStats { is_complete: true, ..TableStats::default() }) };
-        let is_over = |share| begin.elapsed() >= time.mul_f32(share);
+        let is_over = |share| clock::since(begin) >= time.mul_f32(share);
         let mut stats = count(&self.pages, table.tree, is_over)?;
         for tree in table.runs(&self.pages)?.iter().flat_map(|run| run.all_trees()) {
             let of_run = count(&self.pages, tree, is_over)?;

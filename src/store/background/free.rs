@@ -1,6 +1,7 @@
 //! Frees the parts of trees and block maps that nothing leads to any more, step by step in the background.
 
 use crate::base::bugs::seeded_bug;
+use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, PageId};
 use crate::engine::disk::limits::start_thread;
@@ -268,7 +269,7 @@ impl Freeing {
         if pace != Pace::FullSpeed {
             self.volume.note_step(Pace::Step(STEP_BYTES), LAG_WITHOUT_DEADLINE);
             // The next commit takes the step along. A wait would write it alone, ahead of that commit.
-            std::thread::sleep(PAUSE);
+            clock::sleep(PAUSE);
         }
         // So that freeing gets no further ahead than the disks are.
         commit.wait()?;
@@ -331,7 +332,7 @@ fn step_of_thread(freeing: &Freeing) -> bool {
     let result = match freeing.volume.pace(LAG_WITHOUT_DEADLINE) {
         _ if freeing.lifetime.is_over() => Ok(false),
         Pace::Wait => {
-            std::thread::sleep(PAUSE);
+            clock::sleep(PAUSE);
             return true;
         }
         pace => freeing.free_step(pace),

@@ -1,6 +1,7 @@
 //! When journals and sorted runs are merged, and by which thread. A store has a thread for that as long as it has any.
 
 use crate::base::backoff::Backoff;
+use crate::base::clock;
 use crate::base::locks::{Condvar, Mutex, MutexGuard};
 use crate::base::lsn::Lsn;
 use crate::engine::disk::limits::start_thread;
@@ -303,7 +304,7 @@ impl Merger {
             // Dropped last, when the thread no longer keeps the volume open.
             let _running = running;
             pacer::mark_background_thread();
-            let now = Instant::now();
+            let now = clock::now();
             let mut thread = MergerThread {
                 merger,
                 seen: (Lsn::NONE, 0, now),
@@ -367,14 +368,14 @@ struct MergerThread {
 
 impl MergerThread {
     fn pause_for(&mut self, most: Duration) {
-        self.paused_until = Instant::now() + self.backoff.advance().min(most);
+        self.paused_until = clock::now() + self.backoff.advance().min(most);
         self.backoff.set_limit(most);
     }
 
     /// Does what is due. Returns the time until the next turn, or none at the end.
     fn turn(&mut self) -> Option<Duration> {
         let merger = self.merger.pin()?;
-        let now = Instant::now();
+        let now = clock::now();
         let mut state = merger.locks.lock_newest();
         let trouble = merger.report_merge(&state, |_| ());
         let waits = now < self.paused_until && trouble.is_unchanged(merger.removals());

@@ -1,6 +1,7 @@
 //! The journals of the newest state, as their writer knows them.
 
 use crate::base::bugs::seeded_bug;
+use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::engine::writer::append::pacer::LAG_WITHOUT_DEADLINE;
 use crate::error::WriteError;
@@ -168,7 +169,7 @@ impl Journals {
             ([_], Some(open)) => {
                 let Journal { made_at, limits, .. } = open.buffer.journal;
                 let log = volume.appended().0.saturating_sub(made_at.0);
-                let used = pace::life_used(open.end.size, limits, log, open.opened_at.elapsed());
+                let used = pace::life_used(open.end.size, limits, log, clock::since(open.opened_at));
                 pace::merge_lag(used, self.merged).max(volume.cleaner().lag_of_spared())
             }
             ([_, _, ..], _) => 1.0,
@@ -281,7 +282,7 @@ impl Journals {
         let mut edit = Edit::new(volume, mtr.again());
         let journal = catalogue.make_journal(&mut edit, volume.appended(), limits)?;
         let buffer = self.registry.buffer(journal)?;
-        Ok((edit.finish(), OpenJournal { buffer, end: JournalEnd::new(journal.list), opened_at: Instant::now() }))
+        Ok((edit.finish(), OpenJournal { buffer, end: JournalEnd::new(journal.list), opened_at: clock::now() }))
     }
 
     fn set_open(&mut self, volume: &Volume, new: OpenJournal, at: Lsn) {
@@ -336,7 +337,7 @@ impl Journals {
         catalogue.set_journal(&mut edit, &journal)?;
         let renamed = edit.finish().append().map_err(of_commit)?;
         self.closed.pop();
-        self.set_open(volume, OpenJournal { buffer: layer.buffer, end, opened_at: Instant::now() }, renamed.lsn());
+        self.set_open(volume, OpenJournal { buffer: layer.buffer, end, opened_at: clock::now() }, renamed.lsn());
         Ok(())
     }
 

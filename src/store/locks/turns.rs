@@ -1,5 +1,6 @@
 //! The queue of transactions that must not conflict, and of the commits that wait for them. It is empty nearly always.
 
+use crate::base::clock;
 use crate::base::locks::{Condvar, Mutex};
 use crate::engine::disk::opener::Opener;
 use crate::store::error::StoreError;
@@ -118,7 +119,7 @@ impl Turns {
             return true;
         }
         let queue = &self.queue.lock().0;
-        let now = Instant::now();
+        let now = clock::now();
         let is_own = |turn: &QueuedTurn| own.is_some_and(|own| own.id == turn.id) && !turn.has_expired(now);
         let scope = writes();
         queue.iter().any(|turn| is_own(turn) || turn.is_running_here(now))
@@ -141,9 +142,9 @@ impl Turns {
             until: None,
         });
         self.is_used.store(true, Ordering::SeqCst);
-        let mut progress = (Instant::now(), usize::MAX);
+        let mut progress = (clock::now(), usize::MAX);
         loop {
-            let now = Instant::now();
+            let now = clock::now();
             let place = queue.0.partition_point(|other| other.id < turn.id);
             if may_begin(&queue.0, place, now) {
                 let own = &mut queue.0[place];
@@ -174,14 +175,14 @@ impl HeldTurn {
     pub fn prolong(&self, time: Duration) {
         let queue = &mut self.turns.queue.lock().0;
         // Under the lock, because another turn may have begun after its end.
-        let now = Instant::now();
+        let now = clock::now();
         let until = queue.iter_mut().find(|turn| turn.id == self.id).and_then(|turn| turn.until.as_mut());
         until.filter(|until| now < **until).into_iter().for_each(|until| *until = (now + time).max(*until));
     }
 
     /// Whether it keeps other commits from all of these tables.
     pub fn keeps(&self, tables: &TableScope) -> bool {
-        let keeps = |turn: &QueuedTurn| turn.kind != TurnKind::Commit && !turn.has_expired(Instant::now());
+        let keeps = |turn: &QueuedTurn| turn.kind != TurnKind::Commit && !turn.has_expired(clock::now());
         self.turns.queue.lock().0.iter().any(|turn| turn.id == self.id && keeps(turn) && turn.scope.covers(tables))
     }
 }

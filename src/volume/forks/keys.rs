@@ -6,6 +6,7 @@
 //! | the root gets the new keys | the keys that open the root open all |
 //! | each fork gets the new data key | the same. A fork that is left has a condition, and gets the key when it is opened for writing |
 
+use crate::base::clock;
 use crate::config::keys::Keys;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
@@ -20,7 +21,7 @@ use crate::volume::any_writer::AnyWriter;
 use crate::volume::family;
 use crate::volume::forks::parent::Parent;
 use crate::volume::reader::Reader;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The most walks of one change. A later one finds the forks that were made or removed during the one before.
 const WALKS_MAX: usize = 3;
@@ -90,11 +91,11 @@ impl ForksOf {
     /// Reseals one fork after the other. Returns whether all have ended within `most`.
     pub fn reseal(&self, keys: Option<Keys>, most: Duration) -> Result<bool, ForksLeft> {
         let options = self.options.clone().keys(keys);
-        let begun = Instant::now();
+        let begun = clock::now();
         let mut is_done = true;
         let failures = family::on_forks(&self.at, &options, |fork| {
             Volume::end_lingering(fork, &options);
-            is_done = is_done && self.reseal_one(fork, &options, most.saturating_sub(begun.elapsed()))?;
+            is_done = is_done && self.reseal_one(fork, &options, most.saturating_sub(clock::since(begun)))?;
             Ok(())
         });
         ForksLeft::unless_empty("the volume was re-encrypted, but not all of its forks were", failures)
@@ -110,10 +111,10 @@ impl ForksOf {
             volume.close()?;
             return Ok(is_done);
         };
-        let begun = Instant::now();
+        let begun = clock::now();
         loop {
             let is_done = writer.reseal_own(most)?;
-            if is_done || begun.elapsed() >= most {
+            if is_done || clock::since(begun) >= most {
                 return Ok(is_done);
             }
         }
@@ -218,12 +219,12 @@ impl Volume {
     }
 
     pub(in crate::volume) fn reseal_family(&self, most: Duration) -> Result<bool, HistoryError> {
-        let begun = Instant::now();
+        let begun = clock::now();
         if !self.reseal_own(most)? {
             return Ok(false);
         }
         let keys = self.handle.writer.key_store().user_keys.lock().clone();
-        Ok(self.named_forks().map_or(Ok(true), |forks| forks.reseal(keys, most.saturating_sub(begun.elapsed())))?)
+        Ok(self.named_forks().map_or(Ok(true), |forks| forks.reseal(keys, most.saturating_sub(clock::since(begun))))?)
     }
 
     /// Does what [`Volume::reseal`] does, without the forks.

@@ -2,6 +2,7 @@
 //!
 //! It takes the locks, and does what the steps in `engine::slot::forks::changes` ask of a parent.
 
+use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::base::states::Fork;
 use crate::config::options::Options;
@@ -23,7 +24,7 @@ use crate::volume::any_writer::AnyWriter;
 use crate::volume::forks::builder::ForkBuilder;
 use crate::volume::history::Point;
 use crate::volume::reader::Reader;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use uuid::Uuid;
 
 /// How long a request is repeated while writers come and go.
@@ -205,7 +206,7 @@ impl<'a> Parent<'a> {
         let at = Placement::from(self.azs()?.paths.clone());
         let options = options_of_writer(options, reader.inner.health().synchronous.is_some());
         let open_reader = || Ok(Volume::open_read_only(at.clone(), &options)?);
-        let begun = Instant::now();
+        let begun = clock::now();
         let mut refused_by = None;
         if reader.is_fork() {
             Volume::end_lingering(&at, &options);
@@ -236,10 +237,10 @@ impl<'a> Parent<'a> {
                     Err(e) => (e.into(), false),
                 },
             };
-            if !may_pass || begun.elapsed() >= CHANGES_MAX {
+            if !may_pass || clock::since(begun) >= CHANGES_MAX {
                 return Err(failure);
             }
-            std::thread::sleep(AGAIN);
+            clock::sleep(AGAIN);
         }
     }
 }

@@ -7,6 +7,7 @@
 //! A fork's superblocks record when its present scrub began and how far it is, so an interrupted scrub goes on there.
 
 use crate::base::backoff::Backoff;
+use crate::base::clock;
 use crate::base::locks::{Condvar, Mutex};
 use crate::base::lsn::SlotSet;
 use crate::base::time::{micros_of, wall_now};
@@ -100,7 +101,7 @@ struct RepairState {
 
 impl RepairState {
     fn check_within(&mut self, time: Duration) {
-        self.next_check = self.next_check.into_iter().chain(Instant::now().checked_add(time)).min();
+        self.next_check = self.next_check.into_iter().chain(clock::now().checked_add(time)).min();
     }
 }
 
@@ -189,9 +190,9 @@ impl ForkRepair {
         let mut state = self.state.lock();
         while !state.is_stopped && self.parent.strong_count() > 0 {
             match state.next_check {
-                Some(time) if time <= Instant::now() => state.next_check = None,
+                Some(time) if time <= clock::now() => state.next_check = None,
                 Some(time) => {
-                    self.changed.wait_for(&mut state, time.saturating_duration_since(Instant::now()));
+                    self.changed.wait_for(&mut state, time.saturating_duration_since(clock::now()));
                     continue;
                 }
                 None => {
@@ -375,16 +376,16 @@ struct ProgressWatch {
 
 impl ProgressWatch {
     fn new() -> ProgressWatch {
-        ProgressWatch { least_left: u64::MAX, furthest: 0, progressed: Instant::now() }
+        ProgressWatch { least_left: u64::MAX, furthest: 0, progressed: clock::now() }
     }
 
     fn is_stuck(&mut self, repair: &RepairHealth) -> bool {
         if repair.bytes_left < self.least_left || repair.scrub_at.0 > self.furthest {
             self.least_left = repair.bytes_left;
             self.furthest = self.furthest.max(repair.scrub_at.0);
-            self.progressed = Instant::now();
+            self.progressed = clock::now();
         }
-        self.progressed.elapsed() >= STUCK_MAX
+        clock::since(self.progressed) >= STUCK_MAX
     }
 }
 

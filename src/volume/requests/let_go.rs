@@ -2,6 +2,7 @@
 //! transactions, and the repair of a closed fork.
 
 use super::TURN;
+use crate::base::clock;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::control;
@@ -19,7 +20,7 @@ use crate::os::process::is_stopped;
 use crate::volume::forks::repair;
 use crate::volume::{Volume, shipping};
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The address of a writer that closes the volume on request, unless a transaction uses it.
 pub(crate) const LETS_GO: &str = "the SQLite extension";
@@ -54,22 +55,22 @@ pub(crate) fn ask_to_let_go(at: &Placement, options: &Options, is_patient: bool)
     let Ok(azs) = with_short_timeout(|| Azs::open(at, options.allow_volatile, options.allow_remote)) else {
         return LetGo::Free;
     };
-    let (begun, most) = (Instant::now(), if is_patient { LET_GO_MAX } else { TURN / 2 });
+    let (begun, most) = (clock::now(), if is_patient { LET_GO_MAX } else { TURN / 2 });
     loop {
         let Some((epoch, text, az)) = highest_lock(&azs) else { return LetGo::Free };
         match text {
             Some(text) if !lets_go(&text) => return LetGo::OtherProgram,
-            None if begun.elapsed() >= TURN => return LetGo::OtherProgram,
+            None if clock::since(begun) >= TURN => return LetGo::OtherProgram,
             None => (),
             Some(_) => {
                 let Some(holder) = with_short_timeout(|| locks::holder(&azs)).0 else { return LetGo::Free };
-                if holder.inherited || is_stopped(holder.pid) || begun.elapsed() >= most {
+                if holder.inherited || is_stopped(holder.pid) || clock::since(begun) >= most {
                     return LetGo::Stays;
                 }
                 // Without an answer the process is opening the volume, closing it, or ending.
                 match control::ask(&az, epoch, &Request::LetGo { only_if_idle: false }, TURN) {
-                    Ok(Err(_)) if begun.elapsed() >= TURN => return LetGo::OtherProgram,
-                    Ok(Ok(false)) if begun.elapsed() >= TURN / if is_patient { 1 } else { 10 } => {
+                    Ok(Err(_)) if clock::since(begun) >= TURN => return LetGo::OtherProgram,
+                    Ok(Ok(false)) if clock::since(begun) >= TURN / if is_patient { 1 } else { 10 } => {
                         return LetGo::Stays;
                     }
                     Ok(Ok(true)) if !control_socket::is_in(&az, epoch) && locks::highest_in(&az).is_none() => {
@@ -79,7 +80,7 @@ pub(crate) fn ask_to_let_go(at: &Placement, options: &Options, is_patient: bool)
                 }
             }
         }
-        std::thread::sleep(Duration::from_millis(2));
+        clock::sleep(Duration::from_millis(2));
     }
 }
 
@@ -99,11 +100,11 @@ pub(super) fn let_go(volume: Volume, only_if_idle: bool) -> bool {
 /// Opens the volume for writing. A writer that closes it on request is asked to.
 pub(crate) fn open_after_asking(at: &Placement, options: &Options) -> Result<OpenVolume, OpenError> {
     Volume::settle_reset(at, options)?;
-    let begun = Instant::now();
+    let begun = clock::now();
     loop {
         match shipping::open(at, options, OpenMode::default()) {
             Err(OpenError::Locked { .. })
-                if begun.elapsed() < LET_GO_MAX && ask_to_let_go(at, options, true) == LetGo::Free => {}
+                if clock::since(begun) < LET_GO_MAX && ask_to_let_go(at, options, true) == LetGo::Free => {}
             result => return result,
         }
     }
@@ -119,12 +120,12 @@ impl Volume {
         let Some((epoch, Some(text), _)) = highest_lock(&azs) else { return };
         let works = |holder: Holder| holder.epoch == epoch && !holder.inherited && !is_stopped(holder.pid);
         let with_socket = || azs.present().into_iter().flatten().find(|az| control_socket::is_in(az, epoch));
-        let begun = Instant::now();
+        let begun = clock::now();
         // Without a control socket the process is opening the volume or closing it. An extension may never have one.
         let is_repair = text.address == FORK_REPAIR;
         let mut most = if is_repair { LET_GO_MAX } else { TURN };
         while lets_go(&text)
-            && begun.elapsed() < most
+            && clock::since(begun) < most
             && with_short_timeout(|| locks::holder(&azs)).0.is_some_and(works)
         {
             if let Some(az) = with_socket() {
@@ -134,7 +135,7 @@ impl Volume {
                 }
                 most = LET_GO_MAX;
             }
-            std::thread::sleep(Duration::from_millis(2));
+            clock::sleep(Duration::from_millis(2));
         }
     }
 }

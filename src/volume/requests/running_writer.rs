@@ -1,6 +1,7 @@
 //! The writer in another process, with a method for each request.
 
 use super::{TURN, name_of};
+use crate::base::clock;
 use crate::base::cold::Cold;
 use crate::base::lsn::{Lsn, Slot};
 use crate::base::states::{Backtrack, Snapshot};
@@ -28,7 +29,7 @@ use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How long the other process may take to answer. A snapshot waits for a checkpoint, at most for `stall_max`.
 const ANSWER_MAX: Duration = Duration::from_secs(120);
@@ -298,12 +299,12 @@ impl RunningWriter {
     /// # Errors
     /// [`AskError`].
     pub fn wait_repaired(&self, most: Duration, health: &mut Health) -> Result<bool, AskError> {
-        let begun = Instant::now();
+        let begun = clock::now();
         let is_whole = self.ask_progress(Request::WaitRepaired { most: most.min(TURN) }, health)?;
         if !is_whole || !self.volume.scrubs_forks.load(Ordering::Relaxed) {
             return Ok(is_whole);
         }
-        self.ask(Request::WaitForksScrubbed { most: most.min(TURN).saturating_sub(begun.elapsed()) })
+        self.ask(Request::WaitForksScrubbed { most: most.min(TURN).saturating_sub(clock::since(begun)) })
     }
 
     /// See [`Volume::compact`]. Works for at most half a second, and updates `health` with the writer's space usage.
@@ -353,7 +354,7 @@ impl RunningWriter {
         if is_stopped(pid) {
             return Err(AskError::Stopped { pid });
         }
-        let (begun, epoch) = (Instant::now(), self.holder.epoch);
+        let (begun, epoch) = (clock::now(), self.holder.epoch);
         for tries in 0.. {
             let opening = self.azs.iter().filter_map(|az| locks::promised_socket(az, epoch)).min();
             for az in &self.azs {
@@ -368,8 +369,8 @@ impl RunningWriter {
             }
             // The clock that tells the lock's age may jump, so the time of this call is limited as well.
             match opening {
-                Some(age) if age < OPENING_MAX && begun.elapsed() < OPENING_MAX.min(most) => {
-                    std::thread::sleep(POLL_INTERVAL)
+                Some(age) if age < OPENING_MAX && clock::since(begun) < OPENING_MAX.min(most) => {
+                    clock::sleep(POLL_INTERVAL)
                 }
                 _ if tries > 0 => return Err(AskError::Opening { pid }),
                 _ => break,

@@ -1,5 +1,6 @@
 //! Lets a writer stop its database server cleanly before it is fenced. A fence alone is a crash for that server.
 
+use crate::base::clock;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::control;
@@ -14,7 +15,7 @@ use crate::os::process::is_stopped;
 use crate::volume::Volume;
 use std::io;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// A server starts again if no fence has come within this time.
 const HOLD: Duration = Duration::from_secs(60);
@@ -29,14 +30,14 @@ pub(super) fn perform(volume: &Volume, hold: Duration) -> Result<(), Refusal> {
     let stopped = stop().map_err(|why| Refusal::new(ErrorKind::Retry, why))?;
     let weak = Arc::downgrade(&volume.handle);
     let wait_for_fence = move || {
-        let begun = Instant::now();
+        let begun = clock::now();
         let is_writer = |handle| {
             let volume = Volume { handle };
             volume.notice_successor();
             volume.takes_writes()
         };
-        while begun.elapsed() < hold.min(HOLD) && weak.upgrade().is_some_and(is_writer) {
-            std::thread::sleep(POLL_INTERVAL);
+        while clock::since(begun) < hold.min(HOLD) && weak.upgrade().is_some_and(is_writer) {
+            clock::sleep(POLL_INTERVAL);
         }
         drop(stopped);
     };

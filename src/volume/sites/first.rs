@@ -1,5 +1,6 @@
 //! Decides which of several machines creates a synchronous volume, when all begin with empty directories.
 
+use crate::base::clock;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::remote::calls::Calls;
@@ -7,7 +8,7 @@ use crate::engine::remote::lease::{RENEWALS, Renewal, Renewing};
 use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::slot::new_place::{self, PlaceVerdict};
 use crate::error::{OpenError, RemoteError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use uuid::Uuid;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -23,22 +24,22 @@ pub(crate) fn wait_for_turn(at: &Placement, options: &Options) -> Result<Option<
     let Some((bucket, lease)) = options.synchronous_bucket() else { return Ok(None) };
     let calls = Calls(bucket.clone());
     let renewal = Renewal { volume: Uuid::nil(), term: 0, lease: Some(lease), address: options.address.clone() };
-    let begun = Instant::now();
+    let begun = clock::now();
     let mut seen = (0, begun);
     while is_blank(at)? {
         let newest = log::highest(&calls, RENEWALS)?;
-        seen = if newest == seen.0 { seen } else { (newest, Instant::now()) };
+        seen = if newest == seen.0 { seen } else { (newest, clock::now()) };
         match RemoteLog::open(&calls).and_then(|log| log.newest_whole()) {
             Ok(_) => break,
             Err(RemoteError::NoBackup { .. })
-                if (newest == 0 || seen.1.elapsed() > lease) && renewal.create(&calls, newest + 1)? =>
+                if (newest == 0 || clock::since(seen.1) > lease) && renewal.create(&calls, newest + 1)? =>
             {
                 return Ok(Renewing::start(&calls, renewal));
             }
             Err(RemoteError::NoBackup { .. } | RemoteError::Seeding { .. })
-                if begun.elapsed() < options.stall_max.saturating_add(lease) =>
+                if clock::since(begun) < options.stall_max.saturating_add(lease) =>
             {
-                std::thread::sleep(POLL_INTERVAL)
+                clock::sleep(POLL_INTERVAL)
             }
             Err(e) => return Err(e.into()),
         }

@@ -4,6 +4,7 @@ use super::first::is_blank;
 use super::keeper::SiteKeeper;
 use super::reports::SiteContext;
 use super::standby::{Signal, StandbyHealth};
+use crate::base::clock;
 use crate::base::locks::{Condvar, Mutex};
 use crate::base::time::NEVER;
 use crate::bucket::Bucket;
@@ -21,7 +22,7 @@ use crate::volume::Volume;
 use crate::volume::member::Member;
 use std::sync::Arc;
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The pause while the slots become a standby.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -118,14 +119,14 @@ impl Site {
         shared.context.reports.lock().is_site = true;
         let options = Options { tier: None, keeps_acknowledged: true, ..options.clone() };
         let mut keeper = SiteKeeper::new(shared.clone(), bucket, options.clone());
-        let begun = Instant::now();
+        let begun = clock::now();
         while is_blank(&shared.at)? {
             match new_place::in_new_directory(&shared.at, || keeper.create_standby()) {
                 // Another process of this machine has begun at the same time, and may give way, too.
                 Err(BackupError::Open(OpenError::Outbid { .. } | OpenError::Locked { .. }))
-                    if begun.elapsed() < options.stall_max =>
+                    if clock::since(begun) < options.stall_max =>
                 {
-                    std::thread::sleep(POLL_INTERVAL * (getrandom::u32().unwrap_or(0) % 100) / 100);
+                    clock::sleep(POLL_INTERVAL * (getrandom::u32().unwrap_or(0) % 100) / 100);
                     continue;
                 }
                 // It was faster.
@@ -194,12 +195,12 @@ impl Site {
     /// # Errors
     /// The errors of [`Volume::join`].
     pub fn join(&self, options: &Options) -> Result<Member, OpenError> {
-        let begun = Instant::now();
+        let begun = clock::now();
         let member = loop {
             match Volume::join_here(self.shared.at.clone(), options) {
                 // The slots cannot be read while they become a standby.
-                Err(e) if self.is_changing(&e, options) && begun.elapsed() < options.stall_max => {
-                    std::thread::sleep(POLL_INTERVAL)
+                Err(e) if self.is_changing(&e, options) && clock::since(begun) < options.stall_max => {
+                    clock::sleep(POLL_INTERVAL)
                 }
                 joined => break joined?,
             }

@@ -3,6 +3,7 @@
 use super::promotion;
 use super::reports::{ReportedStandby, SiteContext};
 use crate::base::backoff::Backoff;
+use crate::base::clock;
 use crate::base::locks::{Condvar, Mutex};
 use crate::base::lsn::Lsn;
 use crate::base::states::HistoryBreak;
@@ -125,7 +126,7 @@ impl SignalState {
     /// The conditions that hold now. The thread may hang in a call, so they also depend on the time.
     fn found(&mut self, context: &SiteContext) -> Vec<Condition> {
         self.facts.is_held = !self.health.stopped;
-        self.facts.standby_lag.0 = self.level_at.map_or(Duration::ZERO, |at| at.elapsed());
+        self.facts.standby_lag.0 = self.level_at.map_or(Duration::ZERO, clock::since);
         self.facts
             .conditions(crate::base::time::wall_now())
             .into_iter()
@@ -353,7 +354,7 @@ fn enter(
     let trouble = trouble.or_else(|| forks.trouble());
     let (last, mirror) = (following.last.as_ref().map(|last| last.position), &following.mirror);
     if state.level_at.is_none() || level != state.health.level {
-        state.level_at = Some(Instant::now());
+        state.level_at = Some(clock::now());
     }
     state.facts = Facts {
         unusable: mirror.lost_slots().iter().map(|slot| (slot, "the standby cannot write it".into())).collect(),
@@ -379,8 +380,8 @@ fn enter(
 /// Follows until it is stopped.
 fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Option<Following> {
     let mut backoff = Backoff::new(options.poll.0, options.poll.1);
-    let mut poll_at = Instant::now();
-    let mut check_at = Instant::now() + SLOT_CHECK;
+    let mut poll_at = clock::now();
+    let mut check_at = clock::now() + SLOT_CHECK;
     let (mut level, mut trouble, mut server, mut has_filled) = (None, None, (0, None), true);
     let mut forks = ForkFollowers::default();
     // The last time at which the volume itself had everything.
@@ -391,10 +392,10 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
             server = (following.mirror.shown.number, open_control_socket(&following, signal));
         }
         let (begun, before) = (crate::base::time::wall_now(), following.mirror.end);
-        let is_due = std::mem::take(&mut signal.state.lock().is_woken) || Instant::now() >= poll_at;
+        let is_due = std::mem::take(&mut signal.state.lock().is_woken) || clock::now() >= poll_at;
         let mut step = || {
-            if Instant::now() >= check_at || trouble.is_some() {
-                check_at = Instant::now() + SLOT_CHECK;
+            if clock::now() >= check_at || trouble.is_some() {
+                check_at = clock::now() + SLOT_CHECK;
                 following.mirror.check_slots()?;
             }
             if is_due && following.poll()? {
@@ -407,7 +408,7 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
                 if following.mirror.end > before || has_forks_log {
                     backoff.reset();
                 }
-                poll_at = Instant::now() + backoff.advance();
+                poll_at = clock::now() + backoff.advance();
             }
             level = if forks.are_level() { own_level } else { level };
             let fills = following.fill()?;
@@ -425,13 +426,10 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
         }
         signal.tell_members(&following);
         trouble = stepped.as_ref().err().map(BackupError::to_string);
-        poll_at = if stepped.is_err() { Instant::now() + options.poll.1.max(Duration::from_secs(1)) } else { poll_at };
+        poll_at = if stepped.is_err() { clock::now() + options.poll.1.max(Duration::from_secs(1)) } else { poll_at };
         signal.publish(options, |state| enter(state, &following, &forks, level, trouble.clone()));
-        let rest = if matches!(stepped, Ok(true)) {
-            Duration::ZERO
-        } else {
-            poll_at.saturating_duration_since(Instant::now())
-        };
+        let rest =
+            if matches!(stepped, Ok(true)) { Duration::ZERO } else { poll_at.saturating_duration_since(clock::now()) };
         signal.wait(rest, |state| state.is_woken || state.stop.is_some());
         let stop = signal.state.lock().stop;
         match stop {

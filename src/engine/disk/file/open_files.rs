@@ -1,5 +1,6 @@
 //! Opens the files of a slot, and keeps a bounded number of them open.
 
+use crate::base::clock;
 use crate::base::time::NEVER;
 use crate::engine::disk::ANSWER_MAX;
 use crate::engine::disk::SlotDir;
@@ -16,7 +17,7 @@ use std::num::NonZeroU64;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Files that are kept open for a slot. One more closes the one that was used least recently.
 pub(super) const FILES_MAX: usize = 64;
@@ -165,7 +166,7 @@ impl FileDir {
     /// slot, it closes a file that is not in use, or waits.
     pub(super) fn with_descriptor<T>(&self, most: Duration, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
         os::standard_streams::reserve();
-        let (begun, mut result) = (Instant::now(), open());
+        let (begun, mut result) = (clock::now(), open());
         if !result.as_ref().is_err_and(is_out_of_files) {
             self.reads.limits.over(Limit::Files);
             return result;
@@ -173,11 +174,11 @@ impl FileDir {
         self.reads.limits.met(Limit::Files);
         while result.as_ref().is_err_and(is_out_of_files) {
             if !self.files.lock().close_one() {
-                if begun.elapsed() >= most.min(self.patience()) {
-                    *self.starved_at.lock() = Some(Instant::now());
+                if clock::since(begun) >= most.min(self.patience()) {
+                    *self.starved_at.lock() = Some(clock::now());
                     break;
                 }
-                std::thread::sleep(limits::PAUSE);
+                clock::sleep(limits::PAUSE);
             }
             result = open();
         }
@@ -190,7 +191,7 @@ impl FileDir {
         if self.patient.load(Ordering::Relaxed) {
             return NEVER;
         }
-        let is_starved = self.starved_at.lock().is_some_and(|at| at.elapsed() < ANSWER_MAX);
+        let is_starved = self.starved_at.lock().is_some_and(|at| clock::since(at) < ANSWER_MAX);
         if is_starved { Duration::ZERO } else { limits::PATIENCE }
     }
 

@@ -2,6 +2,7 @@
 
 use super::place::FamilyPlace;
 use super::{OPEN_MAX, former_writer, identity_of_copy};
+use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::bucket::Bucket;
 use crate::config::options::Options;
@@ -194,8 +195,8 @@ impl FollowedFork {
             Some(following) => following,
             closed => closed.insert(parent.open(fork).map_err(BackupError::into_loss)?),
         };
-        let begun = Instant::now();
-        if self.slots_checked.is_none_or(|at| at.elapsed() >= SLOT_CHECK) {
+        let begun = clock::now();
+        if self.slots_checked.is_none_or(|at| clock::since(at) >= SLOT_CHECK) {
             self.slots_checked = Some(begun);
             // After an error the fork has fewer slots, and reports them.
             drop(place.make_missing(fork.id, &parent.options));
@@ -203,12 +204,12 @@ impl FollowedFork {
         }
         let before = following.mirror.end;
         let mut has_more = following.poll()?;
-        while has_more && begun.elapsed() < TURN {
+        while has_more && clock::since(begun) < TURN {
             has_more = following.poll()?;
         }
         self.next = following.next.filter(|_| !has_more);
         if following.fill()? {
-            while following.fill()? && begun.elapsed() < 2 * TURN {}
+            while following.fill()? && clock::since(begun) < 2 * TURN {}
             following.mirror.publish()?;
             has_more = true;
         }
@@ -264,11 +265,11 @@ impl ForkFollowers {
         let others_open = self.forks.iter().filter(|(id, fork)| **id != listed.id && fork.open.is_some()).count();
         let is_crowded = self.forks.len() > OPEN_MAX;
         let fork = self.forks.entry(listed.id).or_insert_with(|| FollowedFork { is_busy: true, ..Default::default() });
-        if !polls && !fork.is_busy || fork.trouble.as_ref().is_some_and(|(_, at)| at.elapsed() < RETRY) {
+        if !polls && !fork.is_busy || fork.trouble.as_ref().is_some_and(|(_, at)| clock::since(*at) < RETRY) {
             return false;
         }
         let stepped = parent.place.fork(&listed.name).named(|| fork.step(parent, listed));
-        fork.trouble = stepped.as_ref().err().map(|e| (e.to_string(), Instant::now()));
+        fork.trouble = stepped.as_ref().err().map(|e| (e.to_string(), clock::now()));
         if stepped.is_err() {
             fork.next = None;
             fork.is_busy = false;

@@ -4,6 +4,7 @@ use super::place::FamilyPlace;
 use super::upload::{Activity, Upload};
 use super::{OPEN_MAX, former_writer};
 use crate::base::backoff::Backoff;
+use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::base::time::NEVER;
@@ -193,14 +194,7 @@ struct ScheduledFork {
 
 impl ScheduledFork {
     fn new() -> ScheduledFork {
-        ScheduledFork {
-            running: None,
-            shipped: None,
-            due: Instant::now(),
-            backoff: RETRY,
-            last_tries: 0,
-            failure: None,
-        }
+        ScheduledFork { running: None, shipped: None, due: clock::now(), backoff: RETRY, last_tries: 0, failure: None }
     }
 
     /// Tells its upload to ship the rest. False if none runs, or it is ending already.
@@ -244,7 +238,7 @@ impl Scheduler {
             self.make_way(waiting.len());
             let closed = self.forks.iter().filter(|(id, fork)| fork.running.is_none() && !waiting.contains(id));
             let next = closed.map(|(_, fork)| fork.due).min().filter(|_| order == Order::GoOn);
-            self.family.bell.wait(turn, next.map_or(NEVER, |due| due.saturating_duration_since(Instant::now())));
+            self.family.bell.wait(turn, next.map_or(NEVER, |due| due.saturating_duration_since(clock::now())));
         }
     }
 
@@ -262,7 +256,7 @@ impl Scheduler {
             if fork.failure.is_none() {
                 fork.backoff.reset();
             }
-            fork.due = Instant::now() + if fork.failure.is_some() { fork.backoff.advance() } else { interval };
+            fork.due = clock::now() + if fork.failure.is_some() { fork.backoff.advance() } else { interval };
             let cause = fork.failure.as_ref().and_then(BackupError::of_bucket);
             if matches!(cause, Some(RemoteError::Fenced { .. } | RemoteError::Diverged { .. })) {
                 self.family.is_in_doubt.store(true, Ordering::SeqCst);
@@ -280,13 +274,13 @@ impl Scheduler {
     fn has_changed(&mut self, id: Uuid, place: &FamilyPlace) -> bool {
         let interval = self.check_interval();
         let fork = self.forks.entry(id).or_insert_with(ScheduledFork::new);
-        if fork.running.is_some() || Instant::now() < fork.due {
+        if fork.running.is_some() || clock::now() < fork.due {
             return false;
         }
         let family = &self.family;
         fork.shipped.take_if(|last| family.is_list_old(id) || Activity::of(place, id, &family.options) != Some(*last));
         if fork.shipped.is_some() {
-            fork.due = Instant::now() + interval;
+            fork.due = clock::now() + interval;
         }
         fork.shipped.is_none()
     }
@@ -306,7 +300,7 @@ impl Scheduler {
         let Some(fork) = self.forks.get_mut(&upload.id) else { return };
         let running = Arc::new(RunningUpload { order: Mutex::new(order), result: Mutex::default() });
         fork.running = Some(running.clone());
-        fork.due = Instant::now();
+        fork.due = clock::now();
         fork.last_tries += u32::from(order == Order::Finish);
         let own = running.clone();
         let run = move || {

@@ -1,6 +1,7 @@
 //! A mirror codes and repairs its cold log by itself, with the steps of a writer. It waits for each of them.
 
 use crate::base::bugs::seeded_bug;
+use crate::base::clock;
 use crate::base::cold::Cold;
 use crate::base::lsn::{Lsn, Slot, SlotSet};
 use crate::engine::disk::Fleet;
@@ -31,7 +32,7 @@ pub struct MirrorCoding {
 
 impl MirrorCoding {
     pub fn new() -> MirrorCoding {
-        MirrorCoding { pass: CodingPass::default(), begun: Instant::now(), trouble: None }
+        MirrorCoding { pass: CodingPass::default(), begun: clock::now(), trouble: None }
     }
 }
 
@@ -67,7 +68,7 @@ impl<F: VolumeAccess> Mirror<F> {
             return Ok(false);
         }
         let facts = CodingFacts {
-            now: self.coding.begun.elapsed(),
+            now: clock::since(self.coding.begun),
             setting,
             geometry: self.shown.geometry,
             epoch: self.shown.number,

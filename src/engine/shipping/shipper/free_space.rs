@@ -1,10 +1,11 @@
 //! How a shipper frees space in a bucket that is full.
 
 use super::Shipper;
+use crate::base::clock;
 use crate::engine::remote::objects::{Line, PieceName};
 use crate::engine::remote::prune::{self, Needed};
 use crate::engine::shipping::Outcome;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The pause after a search for space that has found none. A search lists the whole bucket.
 const SEARCH_EVERY: Duration = Duration::from_secs(60);
@@ -14,10 +15,10 @@ impl Shipper<'_> {
     pub(super) fn free_space(&mut self) -> Outcome<bool> {
         if self.wait_for_deleting()? {
             return Ok(true);
-        } else if self.space_sought.is_some_and(|at| at.elapsed() < SEARCH_EVERY) {
+        } else if self.space_sought.is_some_and(|at| clock::since(at) < SEARCH_EVERY) {
             return Ok(false);
         }
-        self.space_sought = Some(Instant::now());
+        self.space_sought = Some(clock::now());
         let (Some(log), Some(last)) = self.footing()? else { return Ok(false) };
         if log.head.as_ref() != Some(&last) || log.line.geometry.volume != self.origin.reader().volume() {
             return Ok(false);

@@ -2,6 +2,7 @@
 //! objects as well, and they would lie behind a hole.
 
 use super::{SECOND, Shipper};
+use crate::base::clock;
 use crate::engine::remote::Remote;
 use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::remote::objects::PieceName;
@@ -45,10 +46,10 @@ impl Shipper<'_> {
     /// one since the last check. So most commits of a busy writer take one request.
     pub(super) fn pieces_to_check(&self) -> Vec<Option<PieceName>> {
         let mut pieces = Vec::new();
-        if self.is_failing || self.unmarked.is_none_or(|since| since.elapsed() >= PAUSE) {
+        if self.is_failing || self.unmarked.is_none_or(|since| clock::since(since) >= PAUSE) {
             pieces.extend([self.counted_piece, self.sent_piece]);
             pieces.dedup();
-        } else if self.presence_checked.elapsed() >= SECOND {
+        } else if clock::since(self.presence_checked) >= SECOND {
             pieces.push(self.counted_piece);
         }
         pieces
@@ -78,7 +79,7 @@ impl Shipper<'_> {
     /// Keeps a piece out of the wrong place. A cloud store is not asked between pieces that follow each other closely,
     /// because they count only after another check.
     pub(super) fn check_before_upload(&self) -> Outcome<()> {
-        let has_paused = self.unmarked.is_none_or(|since| since.elapsed() >= SECOND);
+        let has_paused = self.unmarked.is_none_or(|since| clock::since(since) >= SECOND);
         if self.is_in_directory() || has_paused { self.check_piece(self.sent_piece) } else { Ok(()) }
     }
 

@@ -1,6 +1,7 @@
 //! How a shipper that uploads nothing learns that a standby was promoted.
 
 use super::Shipper;
+use crate::base::clock;
 use crate::base::time::NEVER;
 use crate::engine::remote::objects::LINES;
 use crate::engine::remote::{log, owner};
@@ -17,7 +18,7 @@ pub(super) struct PromotionWatch {
 
 impl PromotionWatch {
     pub fn new() -> PromotionWatch {
-        PromotionWatch { checked: Instant::now(), passed: 0, has_failed: false }
+        PromotionWatch { checked: clock::now(), passed: 0, has_failed: false }
     }
 }
 
@@ -28,7 +29,7 @@ impl Shipper<'_> {
         if self.note.term == 0 || self.lease().is_some() || self.origin.reader().geometry().is_fork {
             return Ok(NEVER);
         }
-        if self.promotions.checked.elapsed() >= self.backup.rpo {
+        if clock::since(self.promotions.checked) >= self.backup.rpo {
             let had_failed = std::mem::replace(&mut self.promotions.has_failed, true);
             self.check_next_claim()?;
             self.promotions.has_failed = false;
@@ -37,14 +38,14 @@ impl Shipper<'_> {
                 self.tell();
             }
         }
-        Ok(self.backup.rpo.saturating_sub(self.promotions.checked.elapsed()))
+        Ok(self.backup.rpo.saturating_sub(clock::since(self.promotions.checked)))
     }
 
     /// It takes a term only after a promotion that has not succeeded, so that idle shippers do not outbid each other.
     fn check_next_claim(&mut self) -> Outcome<()> {
         let next = self.note.term.max(self.promotions.passed) + 1;
         let Some(claim) = owner::read_claim(&self.calls, next)? else {
-            self.promotions.checked = Instant::now();
+            self.promotions.checked = clock::now();
             return Ok(());
         };
         if claim.promotes() {

@@ -3,6 +3,7 @@
 
 use super::{DELETER, RETRY, SECOND, Shipper};
 use crate::base::backoff::Backoff;
+use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::engine::format::superblock::Geometry;
 use crate::engine::remote::log::{self, RemoteLog};
@@ -125,12 +126,12 @@ impl Shipper<'_> {
             // This process's own count knows no jumps of the clock.
             if head.age > self.age() || self.position.is_none() {
                 self.age =
-                    (head.age + counted_pause(head.uploaded, wall_seconds(), self.keep(&log.line)), Instant::now());
+                    (head.age + counted_pause(head.uploaded, wall_seconds(), self.keep(&log.line)), clock::now());
             }
         }
         // A line without a piece knows its age as well.
         if let Some(log) = log.filter(|log| log.line.pruned > self.age()) {
-            self.age = (log.line.pruned, Instant::now());
+            self.age = (log.line.pruned, clock::now());
         }
         let position = last.map_or_else(Position::default, |last| last.position);
         let goes_on = log.is_some_and(|log| log.end() == position.end);
@@ -410,7 +411,7 @@ impl Shipper<'_> {
                 return Ok(highest);
             };
             let known = self.term.awaited.filter(|(term, _)| *term == highest);
-            let (_, since) = *self.term.awaited.insert(known.unwrap_or((highest, Instant::now())));
+            let (_, since) = *self.term.awaited.insert(known.unwrap_or((highest, clock::now())));
             let most = if let Some(lease) = self.lease() {
                 lease.min(self.origin.options().stall_max / 2)
             } else if claim.promotes() {
@@ -420,7 +421,7 @@ impl Shipper<'_> {
             } else {
                 self.backup.claim_wait
             };
-            if since.elapsed() >= most || !is_pending && !is_passing(&claim) {
+            if clock::since(since) >= most || !is_pending && !is_passing(&claim) {
                 return Ok(highest);
             } else if self.origin.order() == Order::Quit {
                 return Err(RemoteError::Outbid { bucket: self.calls.name(), term: highest, by: claim.by }.into());
@@ -428,7 +429,7 @@ impl Shipper<'_> {
             if claim.promotes() && !std::mem::replace(&mut self.note.is_paused, true) {
                 self.tell();
             }
-            std::thread::sleep(backoff.advance().min(most.saturating_sub(since.elapsed())));
+            clock::sleep(backoff.advance().min(most.saturating_sub(clock::since(since))));
         }
     }
 }

@@ -3,6 +3,7 @@
 use super::Following;
 use crate::base::backoff::Backoff;
 use crate::base::bugs::seeded_bug;
+use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::engine::format::superblock::CommitSetting;
 use crate::engine::remote::lease::{RENEWALS, Renewal, Renewer, Renewing};
@@ -16,7 +17,7 @@ use crate::engine::shipping::vacancy::Vacancy;
 use crate::engine::shipping::{Outcome, judge};
 use crate::engine::slot::access::VolumeAccess;
 use crate::error::RemoteError;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// A promotion claims this often, because the last owner may just be taking a term.
 const CLAIMS_MAX: usize = 4;
@@ -91,7 +92,7 @@ impl<F: VolumeAccess> Following<F> {
     fn claim_once(&mut self, promotion: Promotion) -> Outcome<()> {
         // Usually the standby has just found nothing new.
         let is_current = promotion.vacancy.is_some()
-            || promotion.end.is_none() && self.log.line.lease.is_some() && self.asked.elapsed() < 2 * super::LATE;
+            || promotion.end.is_none() && self.log.line.lease.is_some() && clock::since(self.asked) < 2 * super::LATE;
         if !is_current || !self.is_level() || self.misses == 0 {
             self.prepare_claim(promotion)?;
         }
@@ -173,7 +174,7 @@ impl<F: VolumeAccess> Following<F> {
     fn wait_for_rival(&mut self, promotion: Promotion) -> Outcome<u64> {
         let calls = self.log.calls.clone();
         let own = self.mirror.shown.geometry.volume;
-        let begun = Instant::now();
+        let begun = clock::now();
         let mut backoff = Backoff::new(RIVAL_POLL.0, RIVAL_POLL.1);
         loop {
             let claimed = log::highest(&calls, CLAIMS)?;
@@ -184,10 +185,10 @@ impl<F: VolumeAccess> Following<F> {
             self.check_is_first(promotion, highest)?;
             let pending = if highest > self.log.line.term { owner::read_claim(&calls, highest)? } else { None };
             let has_rival = pending.is_some_and(|claim| claim.promotes() && claim.volume != own);
-            if !has_rival || begun.elapsed() >= promotion.claim_wait {
+            if !has_rival || clock::since(begun) >= promotion.claim_wait {
                 return Ok(highest);
             }
-            crate::base::clock::sleep(backoff.advance());
+            clock::sleep(backoff.advance());
         }
     }
 

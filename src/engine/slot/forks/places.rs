@@ -2,6 +2,7 @@
 //!
 //! A process that uses a fork locks its number in each of the parent's AZ directories. Such a lock ends with its process.
 
+use crate::base::clock;
 use crate::base::lsn::Slot;
 use crate::config::placement::{FORKS, Placement};
 use crate::engine::disk::short_timeout::with_short_timeout;
@@ -15,7 +16,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use uuid::Uuid;
 
 /// Those who lock and those who check reach so many AZs, and so have one in common.
@@ -79,12 +80,12 @@ impl DirectoryLocks {
         try_lock: fn(&File) -> Result<(), TryLockError>,
         most: Duration,
     ) -> Result<DirectoryLocks, OpenError> {
-        let (mut locks, begun) = (DirectoryLocks::none(), Instant::now());
+        let (mut locks, begun) = (DirectoryLocks::none(), clock::now());
         for az in parent.into_iter().flatten() {
             let directory = File::open(az).map_err(io_at(az))?;
             while let Err(e) = try_lock(&directory) {
                 match e {
-                    TryLockError::WouldBlock if begun.elapsed() < most => std::thread::sleep(Duration::from_millis(10)),
+                    TryLockError::WouldBlock if clock::since(begun) < most => clock::sleep(Duration::from_millis(10)),
                     TryLockError::WouldBlock => {
                         let why = "another process has been busy with a fork for a minute; stop it, or try again";
                         return Err(io_at(az)(io::Error::new(io::ErrorKind::TimedOut, why)));

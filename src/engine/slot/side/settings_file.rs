@@ -7,6 +7,8 @@
 use super::dir::{Access, SideDir};
 use super::dirs::{SideDirs, SideError};
 use super::{SideCopy, SideFile};
+#[cfg(feature = "cli")]
+use crate::base::clock;
 use crate::base::lsn::SlotSet;
 use crate::engine::format::file_name::SETTINGS;
 #[cfg(feature = "cli")]
@@ -15,7 +17,7 @@ use crate::engine::format::settings::{RECORD_BYTES_MAX, SettingsRecord};
 use crate::error::SettingsError;
 use std::io;
 #[cfg(feature = "cli")]
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use uuid::Uuid;
 
 /// A change is on four slots, so any three have it.
@@ -127,12 +129,12 @@ fn lock(slots: &SideDirs) -> Result<SideDirs, SettingsError> {
     if slots.count() < WRITTEN_MIN {
         return Err(SettingsError::TooFew);
     }
-    let begun = Instant::now();
+    let begun = clock::now();
     loop {
         match slots.after(|dir| dir.try_lock()) {
-            Err(e) if e.source.kind() == io::ErrorKind::WouldBlock && begun.elapsed() < LOCK_MAX => {
+            Err(e) if e.source.kind() == io::ErrorKind::WouldBlock && clock::since(begun) < LOCK_MAX => {
                 // Two that have three locks each must not try again at the same time.
-                std::thread::sleep(Duration::from_millis(u64::from(5 + begun.elapsed().subsec_nanos() % 31)));
+                clock::sleep(Duration::from_millis(u64::from(5 + clock::since(begun).subsec_nanos() % 31)));
             }
             locked => return locked.map_err(|e| SettingsError::Locked(e.source)),
         }

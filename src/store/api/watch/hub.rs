@@ -6,6 +6,7 @@
 //!
 //! The order of locks: the group, a position, an inbox, and then the group's state or the hub's.
 
+use crate::base::clock;
 use crate::base::locks::{Mutex, MutexGuard};
 use crate::base::lsn::Lsn;
 use crate::base::time::NEVER;
@@ -22,7 +23,7 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Weak};
 use std::task::{Poll, Wake, Waker};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The pause before the next round, if a newer state was durable and could not be read yet, as during a rewind.
 const AGAIN: Duration = Duration::from_millis(5);
@@ -187,12 +188,12 @@ impl WatchHub {
         let mut last = None;
         let mut has_slept = true;
         while self.keeps_thread() {
-            let begun = Instant::now();
+            let begun = clock::now();
             let RoundEnd { seen, was_idle } = self.round();
             let is_held_up = !has_slept && seen.is_some() && seen == last;
             last = seen;
-            let rest = begun.elapsed() * if was_idle { REST_IF_IDLE } else { 1 };
-            std::thread::sleep(if is_held_up { AGAIN } else { rest.min(REST_MAX) });
+            let rest = clock::since(begun) * if was_idle { REST_IF_IDLE } else { 1 };
+            clock::sleep(if is_held_up { AGAIN } else { rest.min(REST_MAX) });
             has_slept = match seen {
                 Some(seen) => self.feed.sleep(seen, &waker, || self.sleeper.0.park(sleep_max)),
                 None => {

@@ -7,6 +7,7 @@ mod position;
 mod tests;
 mod unread;
 
+use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::base::time::NEVER;
 use crate::engine::writer::tickets::Parked;
@@ -26,7 +27,7 @@ use std::marker::PhantomData;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Reports the durable changes of a table, or of some of its keys. [The manual](crate::manual::watches) has the rules.
 ///
@@ -190,7 +191,7 @@ impl<K: Key, V: Value> Watch<K, V> {
     /// # Errors
     /// The errors of [`Watch::wait`].
     pub fn wait_for(&mut self, most: Duration) -> Result<Option<ChangeBatch<K, V>>, StoreError> {
-        let begun = Instant::now();
+        let begun = clock::now();
         self.subscription.hub.feed.check_here()?;
         if self.subscription.resume() {
             self.subscription.hub.wake();
@@ -202,7 +203,7 @@ impl<K: Key, V: Value> Watch<K, V> {
             if let Poll::Ready(batch) = self.poll(&waker) {
                 return batch.map(Some);
             }
-            let left = most.min(NEVER).saturating_sub(begun.elapsed());
+            let left = most.min(NEVER).saturating_sub(clock::since(begun));
             if left.is_zero() {
                 return Ok(None);
             }

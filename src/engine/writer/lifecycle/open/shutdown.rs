@@ -1,5 +1,6 @@
 //! Ends an open volume: closes it or hands it over, and then gives up its threads, files and locks.
 
+use crate::base::clock;
 use crate::engine::disk::work_end::FILES_CLOSED_MAX;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::engine::writer::members::hand_over::hand_over;
@@ -61,7 +62,7 @@ impl OpenVolume {
             release();
             return self.memory.iter().for_each(|memory| memory.free(&self.writer.replication));
         };
-        let deadline = std::time::Instant::now() + FILES_CLOSED_MAX;
+        let deadline = clock::now() + FILES_CLOSED_MAX;
         self.writer.background.stop();
         self.writer.tickets.end(EndReason::Closed);
         let writes = self.writer.replicator().close_disk();

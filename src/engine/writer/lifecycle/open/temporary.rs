@@ -1,5 +1,6 @@
 //! Puts a temporary volume or a scratch fork together: the writer of every volume, over six slots that end with it.
 
+use crate::base::clock;
 use crate::base::lsn::{SLOTS, Slot, format};
 use crate::base::memory;
 use crate::config::options::Options;
@@ -23,7 +24,6 @@ use crate::engine::writer::{Writer, background};
 use crate::error::OpenError;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Instant;
 use uuid::Uuid;
 
 /// The parts that only a temporary volume has.
@@ -36,7 +36,7 @@ pub(super) struct MemoryParts {
 impl MemoryParts {
     /// Waits until the files are gone, and the threads have ended. The writer must have been stopped.
     pub fn free(&self, replication: &Replication) {
-        let deadline = Instant::now() + FILES_CLOSED_MAX;
+        let deadline = clock::now() + FILES_CLOSED_MAX;
         let disk = replication.lock().close_disk();
         for end in disk.iter().chain([&self.background]) {
             end.wait(deadline);
