@@ -3,8 +3,8 @@
 //! A line with [`seeded_bug!`] after the right code replaces its result with a wrong one. In a normal build these lines
 //! expand to nothing, so a reader of the engine can skip them. With `--cfg quorate_bugs` they are compiled in, and
 //! `with` switches one bug on, in one thread. Each variant of [`Bug`] says what then goes wrong, and names the
-//! counterexample test that must fail. Bugs without such a test are named by `noticed!`, beside their unit tests, or in
-//! `sim::sites`.
+//! counterexample test that must fail. Bugs without such a test are named by `noticed!`, beside their unit tests, in
+//! `sim::sites`, or in `explore::ownership`.
 //!
 //! ```text
 //! .ci/bugs 200 AckOnThree     # the counterexample tests with every bug, then up to 200 simulated runs with this one
@@ -58,31 +58,9 @@ macro_rules! noticed {
 #[cfg(all(test, not(quorate_loom)))]
 pub(crate) use noticed;
 
-macro_rules! bugs {
-    ($($(#[$doc:meta])* $bug:ident,)* ; $($(#[$doc_of_tables:meta])* $of_tables:ident,)* ;
-     $($(#[$doc_of_units:meta])* $of_units:ident,)*) => {
-        /// The seeded bugs: what the engine does wrong when one is switched on.
-        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-        #[cfg(quorate_bugs)]
-        pub enum Bug {
-            $($(#[$doc])* $bug,)*
-            $($(#[$doc_of_tables])* $of_tables,)*
-            $($(#[$doc_of_units])* $of_units,)*
-        }
-
-        #[cfg(quorate_bugs)]
-        impl Bug {
-            /// All seeded bugs.
-            pub const ALL: &[Bug] = &[$(Bug::$bug,)* $(Bug::$of_tables,)* $(Bug::$of_units,)*];
-
-            /// Those that unit tests notice.
-            pub const OF_UNITS: &[Bug] = &[$(Bug::$of_units,)*];
-
-            /// Those of tables and transactions. Simulated runs of volumes cannot notice them.
-            pub const OF_TABLES: &[Bug] = &[$(Bug::$of_tables,)*];
-        }
-    };
-}
+#[macro_use]
+#[path = "bugs/declare.rs"]
+mod declare;
 
 bugs! {
     /// A commit is acknowledged with three copies. Test: `a_commit_needs_four_copies`.
@@ -681,6 +659,22 @@ bugs! {
     SilenceUnnoticed,
     /// Two machines with copies of one standby may both take over.
     DuplicateUnnoticed,
+    /// A standby is promoted although another one has just been.
+    RivalPromotionIgnored,
+    /// An asynchronous owner confirms a log object without a fence check.
+    ObjectWithoutFenceCheck,
+    /// A standby applies the next log object of an asynchronous owner without a fence check.
+    PollWithoutFenceCheck,
+    /// A volume goes on from a log object of its twin, because their epochs are equal.
+    TwinUnnoticed,
+    /// A standby keeps log that the next owner has replaced, because their epochs are equal.
+    TwinLogKept,
+    /// A volume that adopts a backup builds on log objects below the horizon.
+    CutBelowHorizon,
+    /// A line that cuts the log counts before it has caught up.
+    CutWithoutStandIn,
+    /// A standby writes its line although a higher claim has kept it from catching up.
+    OutbidPromotionCutsLog,
 }
 
 #[cfg(quorate_bugs)]

@@ -14,7 +14,7 @@
 //! Not in the model: clocks, space, checkpoints, page contents, scrubs, reads that are not at one moment, claims that
 //! land late, and damage to one copy of a superblock alone. A damaged slot stays bad, even after a repair.
 //!
-//! The scenarios whose names begin with "bucket" search another model, that of who owns a backup (`ownership`).
+//! The scenarios whose names begin with "bucket" explore who owns a backup (`ownership`).
 
 mod branches;
 #[cfg(all(test, feature = "fuzzing"))]
@@ -25,6 +25,7 @@ mod files;
 mod ledger;
 mod moves;
 mod opening;
+#[cfg(feature = "backup")]
 mod ownership;
 mod repairing;
 mod rules;
@@ -89,11 +90,13 @@ const LEVEL_MAX: usize = 1_000_000;
 pub fn explore(bounds: Bounds, only: Option<&str>, most: Option<Duration>, mut tell: impl FnMut(&Report)) {
     let is_wanted = |name: &str| only.is_none_or(|o| name.contains(o));
     let all: Vec<_> = scenarios::all(bounds).into_iter().filter(|s| is_wanted(s.name)).collect();
+    #[cfg(feature = "backup")]
     let buckets: Vec<_> = ownership::scenarios(bounds).into_iter().filter(|s| is_wanted(s.name)).collect();
     let end = most.map(|m| clock::now() + m);
     // Time that earlier scenarios did not use is shared by the later ones.
     let share = |begun: Instant, left: usize| end.map(|e| begun + e.saturating_duration_since(begun) / left as u32);
     // These come first, because they leave most of their time to the others.
+    #[cfg(feature = "backup")]
     for (n, scenario) in buckets.iter().enumerate() {
         tell(&scenario.search(STATES_MAX, share(clock::now(), buckets.len() - n + all.len())));
     }

@@ -217,7 +217,7 @@ impl RemoteLog {
     }
 
     /// The log of the earlier terms alone, without a head.
-    fn before_term(calls: &Calls, line: Line) -> RemoteLog {
+    pub fn before_term(calls: &Calls, line: Line) -> RemoteLog {
         let (spans, (listed, headers, pieces)) = (line.spans.clone(), Default::default());
         RemoteLog { calls: calls.clone(), line, spans, head: None, unfinished: None, listed, headers, pieces }
     }

@@ -83,7 +83,7 @@ pub fn replace_lost_claims(calls: &Calls, last: u64) -> Remote<()> {
     lost.try_for_each(|term| calls.create(&numbered(CLAIMS, term), MARK).map(drop))
 }
 
-fn outbid(calls: &Calls, term: u64, claim: Option<Claim>) -> RemoteError {
+pub fn outbid(calls: &Calls, term: u64, claim: Option<Claim>) -> RemoteError {
     let by = claim.map_or("another process".into(), |claim| claim.by);
     RemoteError::Outbid { bucket: calls.name(), term, by }
 }
@@ -255,6 +255,12 @@ impl Owner {
         read_claim(&self.calls, next)?.map_or(Ok(()), |claim| Err(outbid(&self.calls, next, Some(claim))))
     }
 
+    /// Whether a log object is confirmed only by a fence check (I74), and not by its creation (F13).
+    pub fn needs_fence_check(&self, has_lease: bool) -> bool {
+        seeded_bug!(ObjectWithoutFenceCheck: return false);
+        !has_lease || !self.line.must_be_closed
+    }
+
     /// Leaves an end marker behind the newest piece, whose loss nothing else would show. Fails if the line is gone.
     pub fn write_end_marker(&self, end: Lsn) -> Remote<()> {
         self.calls.create(&PieceName { term: self.line.term, from: end }.end_marker(), MARK)?;
@@ -292,6 +298,7 @@ impl Owner {
 /// where an earlier owner may still be deleting.
 pub fn last_common(log: &RemoteLog, holds: impl Fn(&PieceHeader) -> bool) -> Remote<Option<Arc<PieceHeader>>> {
     let horizon = log.line.horizon;
+    seeded_bug!(CutBelowHorizon: horizon = Lsn::NONE);
     match log.search(horizon, |piece| !holds(piece))? {
         None => Ok(log.head.clone()),
         Some(first) if first.name.from <= horizon => Ok(None),

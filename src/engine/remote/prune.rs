@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use uuid::Uuid;
 
 /// The log that the states from a horizon on need.
-pub struct Needed(Vec<EpochEntry>);
+pub struct Needed(pub Vec<EpochEntry>);
 
 impl Needed {
     /// All that the manifest at `horizon` has not freed. Its last epoch is open, so that includes all later log.
@@ -31,6 +31,12 @@ impl Needed {
 
     pub fn ranges(&self) -> &[EpochEntry] {
         &self.0
+    }
+
+    /// Takes the spans out of a line that have no needed log. The last one stays, because the line's term follows it.
+    pub fn trim(&self, line: &mut Line) {
+        let end = line.first().from;
+        line.spans.retain(|span| span.to == end || self.touches(span.from, span.to));
     }
 
     fn touches(&self, from: Lsn, to: Lsn) -> bool {
@@ -55,7 +61,7 @@ pub fn move_horizon(log: &RemoteLog, line: &mut Line, cutoff: u64) -> Remote<Opt
     }
     line.horizon = horizon.map_or(line.horizon, |position| position.base);
     let needed = Needed::at(log, line.horizon)?;
-    line.spans.retain(|span| span.to == end || needed.touches(span.from, span.to));
+    needed.trim(line);
     Ok(Some(needed))
 }
 

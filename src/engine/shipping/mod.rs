@@ -1,10 +1,12 @@
 //! Moves log between a volume and a bucket, in both directions.
 //!
-//! A [`shipper`] reads the log of its [`origin`], and the [`cutter`] makes pieces of it. [`states`] finds a state in a
-//! bucket, and a [`drill`] reads one. A [`mirror`] writes a bucket's log to six slots, for a restore or for a
-//! [`standby`]. [`forks`] does the same for a volume's named forks. [`commit_mode`] switches synchronous commit on and
-//! off, and [`vacancy`] tells a standby when to take over. A [`site_reporter`] tells the other sites whether this one is ready.
+//! A [`shipper`] reads the log of its [`origin`], and the [`cutter`] makes pieces of it. As a [`claimant`] it takes a term.
+//! [`states`] finds a state in a bucket, and a [`drill`] reads one. A [`mirror`] writes a bucket's log to six slots, for a
+//! restore or for a [`standby`]. [`forks`] does the same for a volume's named forks. [`commit_mode`] switches synchronous
+//! commit on and off, and [`vacancy`] tells a standby when to take over. A [`site_reporter`] tells the other sites whether
+//! this one is ready.
 
+pub(crate) mod claimant;
 pub(crate) mod commit_mode;
 pub(crate) mod cutter;
 pub(crate) mod drill;

@@ -389,7 +389,7 @@ impl<'a> Shipper<'a> {
     /// Confirms the pieces that have arrived, and tells the writer.
     fn count(&mut self) -> Outcome<()> {
         let (Some(owner), Some((position, _))) = (&self.owner, self.uncounted) else { return Ok(()) };
-        if self.needs_fence_check(&owner.line) {
+        if owner.needs_fence_check(self.trusts_lease()) {
             owner.check_fence()?;
             self.promotions.checked = clock::now();
         }

@@ -2,8 +2,12 @@
 //! backup over.
 
 mod claim;
+mod volume;
 
 pub use claim::Promotion;
+#[cfg(any(test, feature = "sim"))]
+pub use volume::ShownState;
+pub use volume::StandbyVolume;
 
 use crate::base::bugs::seeded_bug;
 use crate::base::clock;
@@ -22,6 +26,7 @@ use crate::engine::remote::objects::{LINES, MARK, PieceName, end_of_term, number
 use crate::engine::remote::owner;
 use crate::engine::remote::piece::{BYTES_MAX, Piece, PieceHeader};
 use crate::engine::shipping::forks::former_writer;
+use crate::engine::shipping::judge::LogExtent;
 use crate::engine::shipping::mirror::{Mirror, Target};
 use crate::engine::shipping::states::StoredState;
 use crate::engine::shipping::{Outcome, judge};
@@ -29,7 +34,7 @@ use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::{backup_files, condition_files};
-use crate::engine::slot::workers::{Workers, start};
+use crate::engine::slot::workers::start;
 use crate::engine::writer::lifecycle::open::{new_directories, new_id};
 use crate::error::{OpenError, RemoteError};
 use crate::health::Upstream;
@@ -45,8 +50,8 @@ const LATE: Duration = Duration::from_secs(1);
 /// pieces and fetches many at once.
 const ONE_BY_ONE_MAX: Duration = Duration::from_millis(250);
 
-pub struct Following<F = Workers> {
-    pub mirror: Mirror<F>,
+pub struct Following<M = Mirror> {
+    pub mirror: M,
     pub log: RemoteLog,
     /// The last piece that was written whole.
     pub last: Option<Arc<PieceHeader>>,
@@ -63,6 +68,15 @@ pub struct Following<F = Workers> {
     pub dropped: Option<(Lsn, Lsn)>,
     /// Set by a claim that has succeeded.
     pub owned: Option<claim::OwnedTerm>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CatchUp {
+    Done,
+    /// The bucket has no state to go on to yet.
+    NoState,
+    /// It was cut short, because a higher term is claimed.
+    Outbid,
 }
 
 /// The volume that the directories hold.
@@ -143,14 +157,14 @@ impl Following {
     }
 }
 
-impl<F: VolumeAccess> Following<F> {
+impl<F: VolumeAccess> Following<Mirror<F>> {
     /// The same on the slots that `start` gives.
     pub fn start_on(
         at: &Placement,
         calls: &Calls,
         options: &Options,
         start: impl Fn(&Azs, &Options) -> Result<Arc<F>, OpenError>,
-    ) -> Outcome<Following<F>> {
+    ) -> Outcome<Self> {
         Following::start_as(at, calls, options, start, None)
     }
 
@@ -160,7 +174,7 @@ impl<F: VolumeAccess> Following<F> {
         options: &Options,
         start: impl Fn(&Azs, &Options) -> Result<Arc<F>, OpenError>,
         fork: Option<Uuid>,
-    ) -> Outcome<Following<F>> {
+    ) -> Outcome<Self> {
         options.check_limit()?;
         let log = RemoteLog::open(calls)?;
         if fork.is_none() {
@@ -199,19 +213,7 @@ impl<F: VolumeAccess> Following<F> {
         let mut mirror = Mirror::new(start(&azs, &options)?, azs, geometry, upstream, &options)?;
         mirror.lock_alone(local.as_ref().map_or(1, |local| local.state.history.last().epoch))?;
         mirror.spans = log.spans.clone();
-        let asked = clock::now();
-        let mut following = Following {
-            mirror,
-            log,
-            last: None,
-            next: None,
-            misses: 0,
-            hits: Default::default(),
-            asked,
-            claimed: None,
-            dropped: None,
-            owned: None,
-        };
+        let mut following = Following::new(mirror, log);
         // A writer may have come and gone before the locks were taken.
         match local.map(|_| read(&following.mirror.azs)).transpose()?.flatten() {
             Some(local) => {
@@ -223,7 +225,7 @@ impl<F: VolumeAccess> Following<F> {
             None => {
                 let state = StoredState::newest(&following.log)?;
                 following.mirror.choose_cold(state.cold())?;
-                following.jump_to(&state, Lsn::NONE)?;
+                following.mirror.jump_to(&state, Lsn::NONE, &following.log)?;
             }
         }
         if following.mirror.azs.backup.note.is_some() {
@@ -237,7 +239,7 @@ impl<F: VolumeAccess> Following<F> {
     /// Goes on from a volume that is there.
     fn take_up(&mut self, local: Local) -> Outcome<()> {
         let (own, bucket) = (&local.state, self.log.calls.name());
-        let (common, is_bucket_behind) = self.compare(own)?;
+        let (common, is_bucket_behind) = self.compare((&own.history, own.end))?;
         let has_more = bytes_in(own.history.entries(), common, own.end) > 0;
         self.dropped = has_more.then_some((common, own.end)).filter(|_| local.followed.is_none() || !is_bucket_behind);
         if let Some(term) = local.followed.filter(|_| local.is_recovered && (!has_more || is_bucket_behind)) {
@@ -286,32 +288,40 @@ impl<F: VolumeAccess> Following<F> {
         self.jump(common)
     }
 
+    /// Fills one frame that a slot lacks. False if there is none.
+    pub fn fill(&mut self) -> Outcome<bool> {
+        let filled = self.mirror.fill(Lsn::NONE, &self.log);
+        if !matches!(filled, Ok(true)) {
+            self.log.forget_pieces();
+            // The line may have moved on, and the objects with it.
+            self.next = self.next.filter(|_| filled.is_ok());
+        }
+        filled
+    }
+}
+
+impl<M: StandbyVolume> Following<M> {
+    pub fn new(mirror: M, log: RemoteLog) -> Following<M> {
+        let (last, next, misses, hits, claimed, dropped, owned) = Default::default();
+        Following { mirror, log, last, next, misses, hits, asked: clock::now(), claimed, dropped, owned }
+    }
+
     /// The end of the log that a volume and the bucket share, and whether that is all of the bucket's.
-    fn compare(&self, own: &Target) -> Outcome<(Lsn, bool)> {
+    fn compare(&self, own: LogExtent<'_>) -> Outcome<(Lsn, bool)> {
         let Some(head) = &self.log.head else { return Ok((Lsn::NONE, true)) };
         let position = head.position;
         let mut history = head.history.clone();
         let outline =
             self.log.outline(Some(position.base).filter(|base| *base >= position.floor).unwrap_or_default())?;
         history.extend_back(outline.as_ref().map_or(&[], |outline| &outline.manifest.history));
-        let is_behind =
-            judge::holds((&own.history, own.end), head) && bytes_in(own.history.entries(), position.end, own.end) > 0;
-        Ok((
-            judge::common_end((&own.history, own.end), (&history, position.end)),
-            is_behind || position.whole.is_none(),
-        ))
+        let is_behind = judge::holds(own, head) && bytes_in(own.0.entries(), position.end, own.1) > 0;
+        Ok((judge::common_end(own, (&history, position.end)), is_behind || position.whole.is_none()))
     }
 
     /// Goes to the bucket's newest state, without the states before it.
     fn jump(&mut self, common: Lsn) -> Outcome<()> {
-        self.jump_to(&StoredState::newest(&self.log)?, common)
-    }
-
-    fn jump_to(&mut self, state: &StoredState, common: Lsn) -> Outcome<()> {
         self.last = None;
-        self.mirror.set_term(self.log.line.term);
-        self.mirror.show(Target::of(state), common, true, &self.log)?;
-        self.mirror.unhide()
+        self.mirror.jump(common, &self.log)
     }
 
     /// Asks the bucket once. Returns whether more may be there at once.
@@ -324,13 +334,14 @@ impl<F: VolumeAccess> Following<F> {
             let text = name.to_string();
             let asked_before = std::mem::replace(&mut self.asked, clock::now());
             let found = calls.read(&text, 0..BYTES_MAX)?;
-            let is_late = clock::since(asked_before) > self.mirror.options.poll.1.saturating_add(LATE);
+            let is_late = clock::since(asked_before) > self.mirror.state().options.poll.1.saturating_add(LATE);
             self.misses = if found.is_none() { self.misses + 1 } else { 0 };
             // A piece is believed only after a fence check that began when it was read, unless a successor must take
             // it over (I76).
             let is_due = is_late || self.misses.is_multiple_of(FENCE_CHECK_EVERY);
             let needs_fence_check =
                 found.as_ref().map_or(is_due, |bytes| bytes != MARK && (is_late || !self.log.line.must_be_closed));
+            seeded_bug!(PollWithoutFenceCheck: needs_fence_check = false);
             match (found, !needs_fence_check || log::is_newest(&calls, name.term)?) {
                 (None, true) if self.ends_at(name, needs_fence_check)? => {
                     self.next = Some(name);
@@ -353,14 +364,14 @@ impl<F: VolumeAccess> Following<F> {
             return self.wait_for_claim(term + 1).map(|()| false);
         }
         self.log = log;
-        if self.catch_up(term)? {
+        if self.catch_up(term)? == CatchUp::Done {
             self.next = Some(PieceName { term, from: self.log.end() });
             self.claimed = None;
-        } else if let Some(head) = self.log.head.as_ref().filter(|head| head.position.end < self.mirror.end) {
+        } else if let Some(head) = self.log.head.as_ref().filter(|head| head.position.end < self.mirror.state().end) {
             let why = format!(
                 "this standby has it up to LSN {}, so the bucket is an older copy; put the newer one back, run the \
                  volume's backup, or promote the standby",
-                self.mirror.end
+                self.mirror.state().end
             );
             return Err(RemoteError::Late { bucket: calls.name(), shipped: head.position.whole, why }.into());
         } else {
@@ -383,7 +394,7 @@ impl<F: VolumeAccess> Following<F> {
     fn wait_for_claim(&mut self, term: u64) -> Outcome<()> {
         let known = self.claimed.filter(|(known, _)| *known == term);
         let (_, since) = *self.claimed.insert(known.unwrap_or((term, clock::now())));
-        if clock::since(since) < self.mirror.options.stall_max {
+        if clock::since(since) < self.mirror.state().options.stall_max {
             return Ok(());
         }
         let by = owner::read_claim(&self.log.calls, term)?.map_or("a process".into(), |claim| claim.by);
@@ -391,12 +402,12 @@ impl<F: VolumeAccess> Following<F> {
             "{by} has claimed the backup (term {term}), but has not started or caught up; if it has died, the standby \
              continues with the volume's next upload, or with `quorate promote`"
         );
-        Err(RemoteError::Late { bucket: self.log.calls.name(), shipped: self.mirror.end, why }.into())
+        Err(RemoteError::Late { bucket: self.log.calls.name(), shipped: self.mirror.state().end, why }.into())
     }
 
     /// False if log before the piece was left out.
     fn apply(&mut self, piece: &Piece) -> Outcome<bool> {
-        if piece.header.position.floor > self.mirror.shown.manifest {
+        if piece.header.position.floor > self.mirror.state().manifest {
             return Ok(false);
         }
         self.mirror.apply(piece, &self.log)?;
@@ -404,73 +415,62 @@ impl<F: VolumeAccess> Following<F> {
         Ok(true)
     }
 
-    /// Writes all of `self.log`. False if the bucket has no state to go on to yet, or a claim above `claimed`.
-    fn catch_up(&mut self, claimed: u64) -> Outcome<bool> {
-        let (end, term) = (self.mirror.end, self.log.line.term);
-        self.mirror.spans = self.log.spans.clone();
+    /// Writes all of `self.log`. `claimed` is the highest term that is known.
+    fn catch_up(&mut self, claimed: u64) -> Outcome<CatchUp> {
+        let (end, term) = (self.mirror.state().end, self.log.line.term);
+        self.mirror.set_spans(&self.log.spans);
         let is_in = |last: &PieceHeader| {
             let mut spans = self.log.spans.iter();
             spans.any(|span| span.term == last.name.term && span.from <= last.name.from && last.position.end <= span.to)
         };
-        if self.mirror.shown.unfinished {
+        if self.mirror.state().is_unfinished {
             self.jump(Lsn::NONE)?;
         } else if !self.last.as_deref().is_some_and(is_in) {
-            let (history, shown) = (self.mirror.shown.history.clone(), &self.mirror.shown);
-            let own = Target { history, named: (shown.manifest, shown.redo), freed: Default::default(), end };
-            let (common, is_bucket_behind) = self.compare(&own)?;
+            let history = self.mirror.state().history;
+            let (common, is_bucket_behind) = self.compare((&history, end))?;
             if is_bucket_behind {
-                return Ok(false);
+                return Ok(CatchUp::NoState);
             }
             // The last group may reach beyond the end of its epoch.
             let own_end = self.last.as_ref().map_or(end, |last| last.position.state);
-            if bytes_in(own.history.entries(), common, own_end) > 0 {
+            let inherited = end_of_term(&self.log.spans, self.mirror.state().term);
+            seeded_bug!(TwinLogKept: inherited = Lsn::MAX);
+            if bytes_in(history.entries(), common, own_end) > 0 {
                 self.dropped = Some((common, own_end));
                 self.jump(common)?;
-            } else if own_end > end_of_term(&self.log.spans, self.mirror.term()) {
+            } else if own_end > inherited {
                 self.jump(common)?;
             }
         }
-        if self.mirror.term() != term {
-            self.mirror.set_term(term);
-            self.mirror.publish()?;
+        if self.mirror.state().term != term {
+            self.mirror.enter_term(term)?;
         }
         // The piece that has the end is read again, because it may be only half written.
-        let mut at = self.last.as_ref().map_or(Lsn(self.mirror.end.0 - 1), |last| last.position.end);
+        let mut at = self.last.as_ref().map_or(Lsn(self.mirror.state().end.0 - 1), |last| last.position.end);
         let mut fetched = Vec::new().into_iter();
         while at < self.log.end() {
             if fetched.len() == 0 && (at > self.log.line.horizon || self.log.line.horizon.is_none()) {
-                fetched = self.log.pieces_at(at)?.into_iter();
+                fetched = M::fetch(&self.log, at)?.into_iter();
                 // An owner that was overtaken may have made a piece after the first one of its name was deleted.
                 if !log::is_newest(&self.log.calls, claimed)? {
-                    return Ok(false);
+                    return Ok(CatchUp::Outbid);
                 }
             }
             match fetched.next() {
                 Some(piece) if self.apply(&piece)? => at = piece.header.position.end,
-                _ if self.log.newest_whole().is_ok_and(|whole| whole.position.state > self.mirror.end) => {
-                    self.jump(self.mirror.end)?;
-                    at = Lsn(self.mirror.end.0 - 1);
+                _ if self.log.newest_whole().is_ok_and(|whole| whole.position.state > self.mirror.state().end) => {
+                    self.jump(self.mirror.state().end)?;
+                    at = Lsn(self.mirror.state().end.0 - 1);
                     fetched = Vec::new().into_iter();
                 }
-                _ => return Ok(false),
+                _ => return Ok(CatchUp::NoState),
             }
         }
-        Ok(true)
+        Ok(CatchUp::Done)
     }
 
     /// The bucket had nothing newer at the last poll.
     pub fn is_level(&self) -> bool {
         self.next.is_some()
-    }
-
-    /// Fills one frame that a slot lacks. False if there is none.
-    pub fn fill(&mut self) -> Outcome<bool> {
-        let filled = self.mirror.fill(Lsn::NONE, &self.log);
-        if !matches!(filled, Ok(true)) {
-            self.log.forget_pieces();
-            // The line may have moved on, and the objects with it.
-            self.next = self.next.filter(|_| filled.is_ok());
-        }
-        filled
     }
 }

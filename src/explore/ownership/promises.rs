@@ -1,7 +1,12 @@
 //! The promises of a backup.
 
-use super::bucket::{CommitSet, ModelLine, Row, commit, terms};
-use super::state::{Kept, Ownership};
+use super::process::Process;
+use super::volume::{CommitSet, Row, address, commit, count_below};
+use crate::engine::remote::Remote;
+use crate::engine::remote::calls::Calls;
+use crate::engine::remote::log::{self, RemoteLog};
+use crate::engine::remote::objects::Line;
+use crate::engine::remote::piece::Position;
 
 /// A commit that was told as shipped is in the newest line's log. If an adopter has cut it, it is in a branch instead.
 /// Only retention may give it up.
@@ -16,57 +21,73 @@ pub const MIXED: &str = "a standby shows a mix of two logs";
 pub const DELETED: &str = "an object is missing that a state needs";
 /// A restore never gets a log that was cut, and lacks commits that its new owner had at the cut.
 pub const OLDER: &str = "a restore gets an older state than either volume had";
+/// Of two standbys that are promoted, one has seen the promotion of the other.
+pub const TWO_PROMOTED: &str = "two standbys are promoted at once";
 
-impl Ownership {
-    /// Notes that a process tells its log as shipped, up to its next piece.
-    pub fn tell(&mut self, who: usize) -> Kept {
-        if self.all[who].memory.line.is_unfinished(self.all[who].memory.end) {
-            return Ok(());
+/// The error is a promise that is broken.
+pub type Kept<T = ()> = Result<T, &'static str>;
+
+/// The commits that a line need not have, and the number that it must have. They travel from line to line in its three
+/// times, which no explored decision reads.
+#[derive(Clone, Copy, Default)]
+pub struct Excuses {
+    pub cut: CommitSet,
+    pub given_up: CommitSet,
+    goal: u8,
+}
+
+impl Excuses {
+    pub fn of(line: &Line) -> Excuses {
+        Excuses { cut: line.pruned, given_up: line.begun, goal: line.keep.unwrap_or(0) as u8 }
+    }
+
+    pub fn store(self, line: &mut Line) {
+        line.pruned = self.cut;
+        line.begun = self.given_up;
+        line.keep = (self.goal > 0).then_some(self.goal.into());
+    }
+
+    /// Those of the line with which `process` goes on from `position` in `log`.
+    pub fn after_adoption(log: &RemoteLog, position: &Position, process: &Process) -> Excuses {
+        let mut excuses = Excuses::of(&log.line);
+        let is_cut = position.end < log.end();
+        if let Some(head) = log.head.as_ref().filter(|_| is_cut && process.adopts) {
+            excuses.cut |= Row::of(head).commits() & !Row::of(head).below(count_below(position.end)).commits();
         }
-        let log = self.all[who].log.below(self.all[who].memory.end);
-        self.told |= log.commits();
-        self.check_alone(log, self.told, FORKED)?;
-        self.check_alone(log, self.shown, CHANGED)
+        excuses.goal = if is_cut || log.stand_in().is_some() { process.volume.log.end() } else { 0 };
+        excuses
     }
+}
 
-    /// Notes that a standby shows its log.
-    pub fn show(&mut self, who: usize) -> Kept {
-        let log = self.all[who].memory.believed.unwrap_or(self.all[who].log);
-        self.shown |= log.commits();
-        let author = usize::from(log.at(log.end() - 1));
-        if self.all[author - 1].log.below(log.end()) != log {
-            return Err(MIXED);
-        }
-        self.check_alone(log, self.told | self.shown, CHANGED)
-    }
+/// Whether one of `others` stands at the position of a commit of `log`, and neither was cut.
+pub fn has_rival(log: Row, others: CommitSet, cut: CommitSet) -> bool {
+    (0..log.end()).any(|at| {
+        let own = commit(at, log.at(at));
+        own & cut == 0 && others & !cut & !own & 0xff << (8 * at) != 0
+    })
+}
 
-    /// Fails if one of `others` stands at the position of a commit of `log`, and neither was cut.
-    fn check_alone(&self, log: Row, others: CommitSet, promise: &'static str) -> Kept {
-        let cut = self.bucket.newest_line().map_or(0, |line| line.cut);
-        let has_rival = |at: u8| {
-            let own = commit(at, log.at(at));
-            own & cut == 0 && others & !cut & !own & 0xff << (8 * at) != 0
-        };
-        if (0..log.end()).any(has_rival) { Err(promise) } else { Ok(()) }
-    }
+/// The commits that a bucket has or need not have, and those that were cut.
+pub type Contents = (CommitSet, CommitSet);
 
-    /// Checks the promises that the bucket keeps at every moment.
-    pub fn check_bucket(&self) -> Kept {
-        let line = self.bucket.newest_line().unwrap_or_default();
-        let mut kept = self.restorable(&line)? | line.given_up;
-        for term in terms(line.branches) {
-            kept |= self.restorable(&self.bucket.line(term).ok_or(DELETED)?)? & line.cut;
-        }
-        if self.told & !kept != 0 {
-            return Err(LOST);
-        }
-        let counting = self.bucket.end(&line).and_then(|end| self.bucket.counting(line, end)).ok_or(DELETED)?;
-        if self.bucket.end(&counting) < Some(counting.goal) { Err(OLDER) } else { Ok(()) }
+/// Reads a bucket as a restore does.
+pub fn read_bucket(calls: &Calls) -> Kept<Contents> {
+    let Some(line) = log::newest_line(calls).map_err(|_| DELETED)? else { return Ok((0, 0)) };
+    let Excuses { cut, given_up, .. } = Excuses::of(&line);
+    let mut kept = restorable(calls, line.term).map_err(|_| DELETED)? | given_up;
+    for (term, _) in line.branches {
+        kept |= restorable(calls, term).map_err(|_| DELETED)? & cut;
     }
+    let counting = RemoteLog::open(calls).map_err(|_| DELETED)?;
+    if count_below(counting.end()) < Excuses::of(&counting.line).goal { Err(OLDER) } else { Ok((kept, cut)) }
+}
 
-    /// The commits of a line from its horizon on.
-    fn restorable(&self, line: &ModelLine) -> Result<CommitSet, &'static str> {
-        let add = |all, at| Some(all | commit(at, self.bucket.author(line, at)?));
-        self.bucket.end(line).and_then(|end| (line.horizon..end).try_fold(0, add)).ok_or(DELETED)
+/// The commits of a term's line from its horizon on.
+fn restorable(calls: &Calls, term: u64) -> Remote<CommitSet> {
+    let log = RemoteLog::of(calls, log::line_with_term(calls, term)?)?;
+    if log.line.term != term {
+        return Err(calls.lost("the line of a branch"));
     }
+    let add = |all, at| Ok(all | commit(at, Row::of(&*log.header_at(address(at))?).at(at)));
+    (count_below(log.line.horizon)..count_below(log.end())).try_fold(0, add)
 }

@@ -1,7 +1,9 @@
 //! The search: breadth first, so that the first broken promise comes with the shortest way to it.
 
+use super::promises::Kept;
+use super::replays::Replays;
 use super::state::{Ownership, Turn};
-use super::{Actors, BucketScenario, Report, Rules};
+use super::{Actors, BucketScenario, Report};
 use crate::base::clock;
 use std::collections::HashSet;
 use std::hash::{BuildHasherDefault, Hash, Hasher};
@@ -9,10 +11,12 @@ use std::time::Instant;
 
 /// The most states of one depth. They take the most memory.
 const LEVEL_MAX: usize = 1_500_000;
+/// The most kilobytes for the states of processes and buckets.
+const REPLAYS_MAX: usize = 1_500_000;
 
 /// A hasher for many small numbers. It is quick in a debug build, too.
 #[derive(Default)]
-struct Mixer(u64);
+pub struct Mixer(u64);
 
 impl Hasher for Mixer {
     fn finish(&self) -> u64 {
@@ -42,27 +46,32 @@ fn key(state: &Ownership) -> u64 {
     mixer.finish()
 }
 
-/// Searches from the state to which the moves in `prefix` lead.
-pub fn search(scenario: &BucketScenario, prefix: &[Turn], rules: Rules, most: usize, until: Option<Instant>) -> Report {
+/// Moves that come before the search.
+pub type Prefix = fn(&mut Ownership, &Actors, &mut Replays) -> Kept;
+
+pub fn search(scenario: &BucketScenario, prefix: Prefix, most: usize, until: Option<Instant>) -> Report {
     let (limits, begun) = (&scenario.limits, clock::now());
-    let mut start = Ownership::new(limits);
-    let mut broken = prefix.iter().find_map(|next| start.apply(*next, limits, rules).err()).map(|p| (None, p));
+    let replays = &mut Replays::new();
+    let start =
+        Ownership::new(limits, replays).and_then(|mut state| prefix(&mut state, limits, replays).map(|()| state));
+    let mut broken = start.err().map(|promise| (None, promise));
+    let start = start.unwrap_or_default();
     let mut seen: HashSet<u64, BuildHasherDefault<Mixer>> = [key(&start)].into_iter().collect();
     // For each state the number of the one from which it was first reached, and the move.
     let mut ways: Vec<Option<(u32, Turn)>> = vec![None];
     let (mut level, mut choices) = (vec![(0, start)], Vec::new());
-    let (mut moves, mut depth) = (0, prefix.len());
+    let (mut moves, mut depth) = (0, 0);
     let end = 'search: loop {
         if broken.is_some() {
             break "BROKEN";
         }
         let mut next = Vec::new();
         for (n, (number, state)) in level.iter().enumerate() {
-            state.moves(limits, &mut choices);
+            state.moves(limits, replays, &mut choices);
             for choice in choices.drain(..) {
                 let mut to = *state;
                 moves += 1;
-                if let Err(promise) = to.apply(choice, limits, rules) {
+                if let Err(promise) = to.apply(choice, limits, replays) {
                     broken = Some((Some((*number, choice)), promise));
                     break 'search "BROKEN";
                 } else if seen.insert(key(&to)) {
@@ -70,7 +79,7 @@ pub fn search(scenario: &BucketScenario, prefix: &[Turn], rules: Rules, most: us
                     ways.push(Some((*number, choice)));
                 }
             }
-            if seen.len() > most || next.len() > LEVEL_MAX {
+            if seen.len() > most || next.len() > LEVEL_MAX || replays.kilobytes() > REPLAYS_MAX {
                 break 'search "stopped at the limit of states";
             } else if n % 256 == 0 && until.is_some_and(|until| clock::now() >= until) {
                 break 'search "stopped at the limit of time";
@@ -93,18 +102,23 @@ pub fn search(scenario: &BucketScenario, prefix: &[Turn], rules: Rules, most: us
         took: clock::since(begun),
         broken: broken.map(|(last, promise)| {
             let back: Vec<_> = std::iter::successors(last, |(from, _)| ways[*from as usize]).collect();
-            let path = prefix.iter().copied().chain(back.into_iter().rev().map(|(_, next)| next));
-            (trace(path, limits, rules), promise.into())
+            let path = back.into_iter().rev().map(|(_, next)| next);
+            (trace(start, path, limits, replays), promise.into())
         }),
     }
 }
 
 /// Moves from the start, in words.
-fn trace(path: impl Iterator<Item = Turn>, limits: &Actors, rules: Rules) -> Vec<String> {
-    let (mut state, mut words) = (Ownership::new(limits), Vec::new());
+fn trace(
+    mut state: Ownership,
+    path: impl Iterator<Item = Turn>,
+    limits: &Actors,
+    replays: &mut Replays,
+) -> Vec<String> {
+    let mut words = Vec::new();
     for next in path {
-        words.push(state.describe(next));
-        if state.apply(next, limits, rules).is_err() {
+        words.push(state.describe(next, replays));
+        if state.apply(next, limits, replays).is_err() {
             break;
         }
     }

@@ -1,128 +1,48 @@
 //! A state of the search, and the moves from it.
 
-use super::bucket::{COMMITS, CommitSet, MARK, ModelBucket, ModelLine, Object, Row, TERMS};
-use super::{Actors, Allowance, Rules};
+use super::bucket::{Answer, Call};
+use super::process::{Effects, Process, Role, Task};
+use super::promises::{CHANGED, FORKED, Kept, LOST, MIXED, TWO_PROMOTED, has_rival};
+use super::replays::{BucketId, Input, ProcessId, Replays};
+use super::volume::{CommitSet, ModelVolume, count_below};
+use super::{Actors, Allowance};
+use crate::engine::remote::objects::{LINES, PIECES};
 
 /// The actors. An actor's number plus one is the author of its commits.
-pub const NAMES: [&str; 5] = ["the owner", "the twin", "the adopter", "the standby", "the newcomer"];
-const OWNER: usize = 0;
-const TWIN: usize = 1;
-const ADOPTER: usize = 2;
-const STANDBY: usize = 3;
-const NEWCOMER: usize = 4;
-
-/// A promise that is broken.
-pub type Kept = Result<(), &'static str>;
-
-/// The epoch of an author's commits. Twins share one.
-pub fn epoch(author: u8) -> u8 {
-    if usize::from(author) == TWIN + 1 { OWNER as u8 + 1 } else { author }
-}
-
-/// The next call of a process.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub enum NextCall {
-    #[default]
-    Absent,
-    /// It has no term, and knows nothing of the bucket.
-    Idle,
-    Claim,
-    ListLines,
-    ReadLine(u8),
-    ListPieces,
-    ReadHead,
-    /// It reads headers to find the piece from which it goes on.
-    Judge,
-    CreateLine,
-    FenceCheckAfterLine,
-    Close,
-    ListOldLines,
-    RemoveLines(u8),
-    /// It owns a term, and may create the next piece.
-    Own,
-    FenceCheckAfterPiece,
-    /// A standby asks for the next piece of its term.
-    Poll,
-    FenceCheckAfterPoll(u8),
-    FenceCheckAfterLog,
-    CatchUp,
-    FenceCheckInCatchUp(u8),
-}
-
-#[derive(Clone, Copy, Default, Hash)]
-pub struct Shipping {
-    pub phase: NextCall,
-    pub left: Allowance,
-    /// The authors of the commits in its volume.
-    pub log: Row,
-    pub volume: u8,
-    pub adopts: bool,
-    pub follows: bool,
-    /// The term of the last piece that a standby has written, or 0.
-    pub last: u8,
-    pub memory: VolatileState,
-}
-
-/// All that a process forgets when it fails.
-#[derive(Clone, Copy, Default, Hash)]
-pub struct VolatileState {
-    /// The term that it claims or owns, or 0.
-    pub term: u8,
-    pub token: u8,
-    /// The line that it has read, and later the line that it writes.
-    pub line: ModelLine,
-    /// The end of the log that it has read, and later the position of its next piece.
-    pub end: u8,
-    /// The author of the newest piece that it has read.
-    pub head: u8,
-    /// The term and the end of the log that it closes.
-    pub before: (u8, u8),
-    /// It has read the log before its claim, which breaks a rule.
-    pub has_read: bool,
-    pub deletes: bool,
-    /// The log that a standby goes on showing while it promotes.
-    pub believed: Option<Row>,
-}
-
-/// A thread that deletes. It may outlast the term of its process.
-#[derive(Clone, Copy, Hash)]
-pub enum Deleter {
-    List(ModelLine),
-    /// The objects that are left, with a byte for each term and a bit in it for each position.
-    Remove(u64),
-}
+const NAMES: [&str; 7] =
+    ["the owner", "the twin", "the adopter", "the standby", "the rival", "a thread", "another thread"];
+pub const OWNER: u8 = 0;
+pub const TWIN: u8 = 1;
+const ADOPTER: u8 = 2;
+pub const STANDBY: u8 = 3;
+const RIVAL: u8 = 4;
+/// The actors from here on delete.
+const THREADS: u8 = 5;
 
 #[derive(Clone, Copy, Default, Hash)]
 pub struct Ownership {
-    pub bucket: ModelBucket,
-    pub all: [Shipping; NAMES.len()],
-    pub chores: [Option<Deleter>; 2],
-    /// A create that is still on its way.
-    pub late: Option<Object>,
-    pub prunes: u8,
-    pub faults: u8,
-    /// The commits that were told as shipped.
-    pub told: CommitSet,
-    /// The commits that standbys have shown.
-    pub shown: CommitSet,
+    bucket: BucketId,
+    all: [ProcessId; NAMES.len()],
+    left: [Allowance; NAMES.len()],
+    /// The state of a process whose create is still on its way.
+    late: Option<ProcessId>,
+    prunes: u8,
+    faults: u8,
+    misses: u8,
+    /// The commits that were told as shipped, and those that standbys have shown.
+    told: CommitSet,
+    shown: CommitSet,
+    promoted: Option<(u8, u8)>,
 }
 
 #[derive(Clone, Copy)]
 pub enum Turn {
-    /// A process makes its next call.
+    Begin(u8, Task),
+    /// A process makes its next request.
     Step(u8),
-    Commit(u8),
-    /// An owner goes on with its next piece, whose fence check serves the last one, too.
-    PutOffFenceCheck(u8),
-    /// A process lists the claims to take the next term.
-    Bid(u8),
-    /// A process judges the log, gives up its oldest branches, and moves the horizon.
-    Prune {
-        who: u8,
-        branches: u8,
-        horizon: u8,
-    },
-    /// A process starts anew. A create that was its next call stays on its way.
+    /// A cache answers a read with "not found".
+    Miss(u8),
+    /// A process starts anew. A create that was its next request stays on its way.
     Restart(u8),
     /// A create is repeated, and the first try stays on its way.
     Repeat(u8),
@@ -132,183 +52,211 @@ pub enum Turn {
         of: u8,
         end: u8,
     },
-    Delete(u8),
-}
-
-impl Shipping {
-    /// Forgets the term and all that was read.
-    pub fn fail(&mut self) {
-        if let Some(log) = self.memory.believed {
-            (self.log, self.last) = (log, 0);
-        }
-        (self.phase, self.memory) = (NextCall::Idle, VolatileState::default());
-    }
-
-    /// The object that its next call creates.
-    pub fn creates(&self) -> Option<Object> {
-        let VolatileState { term, token, end, before, .. } = self.memory;
-        match self.phase {
-            NextCall::Claim => Some(Object::Claim { term, token }),
-            NextCall::CreateLine => Some(Object::Line(self.memory.line)),
-            NextCall::Close => Some(Object::Piece { term: before.0, at: before.1, contents: MARK }),
-            NextCall::Own if end < self.log.end() => Some(Object::Piece { term, at: end, contents: self.log.at(end) }),
-            _ => None,
-        }
-    }
 }
 
 impl Ownership {
-    pub fn new(limits: &Actors) -> Ownership {
-        let mut state = Ownership { prunes: limits.prunes, faults: limits.faults, ..Ownership::default() };
-        let (mut log, end) = (Row::default(), limits.shipped);
-        (0..end).for_each(|at| log.set(at, 1));
-        let blank = Shipping { phase: NextCall::Idle, ..Shipping::default() };
-        state.all[OWNER] = Shipping { left: limits.owner, log, ..blank };
-        for (who, left) in [(STANDBY, limits.standby), (NEWCOMER, limits.newcomer)] {
-            let standby = |left| Shipping { left, volume: who as u8, follows: true, ..blank };
-            state.all[who] = left.map(standby).unwrap_or_default();
+    pub fn new(limits: &Actors, replays: &mut Replays) -> Kept<Ownership> {
+        let mut state = Ownership::default();
+        let blank = Process { role: Role::Writer, is_synchronous: limits.is_synchronous, ..Process::default() };
+        state.all[usize::from(OWNER)] = replays.rest(blank.clone());
+        state.left[usize::from(OWNER)] = Allowance { commits: limits.shipped, claims: 1 };
+        if limits.shipped > 0 {
+            (0..limits.shipped).try_for_each(|_| state.finish(OWNER, Task::Commit { author: 1 }, limits, replays))?;
+            state.finish(OWNER, Task::TakeTerm { horizon: None }, limits, replays)?;
+            state.finish(OWNER, Task::Ship { pieces: limits.shipped }, limits, replays)?;
         }
-        if end > 0 {
-            let line = ModelLine { term: 1, ..ModelLine::default() };
-            (state.bucket.claims[1], state.bucket.lines[1], state.bucket.pieces[1]) = (1, Some(line), log);
-            let (memory, owner) = (VolatileState { line, end, ..VolatileState::default() }, &mut state.all[OWNER]);
-            (owner.phase, owner.memory, state.told) =
-                (NextCall::Own, VolatileState { term: 1, ..memory }, log.commits());
-            if limits.standby.is_some() {
-                state.all[STANDBY] = Shipping { phase: NextCall::Poll, log, last: 1, memory, ..state.all[STANDBY] };
-                state.shown = state.told;
+        for (id, _) in [(STANDBY, limits.standby), (RIVAL, limits.rival)].iter().filter(|(_, left)| left.is_some()) {
+            let volume = ModelVolume { id: *id, ..ModelVolume::default() };
+            state.all[usize::from(*id)] = replays.rest(Process { role: Role::Standby(None), volume, ..blank.clone() });
+            if !limits.starts_late {
+                state.finish(*id, Task::Start, limits, replays)?;
+                state.finish(*id, Task::Poll { has_waited: true }, limits, replays)?;
             }
         }
-        state
+        let parts = [Some(limits.owner), limits.twin, limits.adopter, limits.standby, limits.rival, None, None];
+        let left = parts.map(Option::unwrap_or_default);
+        Ok(Ownership { left, prunes: limits.prunes, faults: limits.faults, misses: limits.misses, ..state })
     }
 
-    pub fn moves(&self, limits: &Actors, out: &mut Vec<Turn>) {
-        for (who, process) in (0..).zip(&self.all).filter(|(_, process)| process.phase != NextCall::Absent) {
-            self.moves_of(who, process, out);
+    /// Performs a whole task without a fault.
+    pub fn finish(&mut self, who: u8, task: Task, limits: &Actors, replays: &mut Replays) -> Kept {
+        self.apply(Turn::Begin(who, task), limits, replays)?;
+        while replays.next_call(self.id(who)).is_some() {
+            self.apply(Turn::Step(who), limits, replays)?;
         }
-        if limits.twin.is_some() && self.all[TWIN].phase == NextCall::Absent {
+        Ok(())
+    }
+
+    fn id(&self, who: u8) -> ProcessId {
+        self.all[usize::from(who)]
+    }
+
+    pub fn moves(&self, limits: &Actors, replays: &Replays, out: &mut Vec<Turn>) {
+        let is_absent = |who| self.id(who) == ProcessId::default();
+        for who in (0..NAMES.len() as u8).filter(|who| !is_absent(*who)) {
+            let call = replays.next_call(self.id(who));
+            match call {
+                None => self.tasks_of(who, replays.process(self.id(who)), |task| out.push(Turn::Begin(who, task))),
+                Some(Call::Read(name)) if self.misses > 0 && replays.objects(self.bucket).contains_key(name) => {
+                    out.extend([Turn::Step(who), Turn::Miss(who)])
+                }
+                Some(_) => out.push(Turn::Step(who)),
+            }
+            let creates = matches!(call, Some(Call::Create(..)));
+            if self.faults > 0 && who < THREADS && (!creates || self.late.is_none()) {
+                out.push(Turn::Restart(who));
+                out.extend(creates.then_some(Turn::Repeat(who)));
+            }
+        }
+        if limits.twin.is_some() && is_absent(TWIN) {
             out.push(Turn::Fork);
         }
-        if limits.adopter.is_some() && self.all[ADOPTER].phase == NextCall::Absent {
+        if limits.adopter.is_some() && is_absent(ADOPTER) {
             for of in [OWNER, TWIN] {
-                out.extend((1..=self.all[of].log.end()).map(|end| Turn::Copy { of: of as u8, end }));
+                out.extend((1..=replays.process(self.id(of)).volume.log.end()).map(|end| Turn::Copy { of, end }));
             }
         }
         out.extend(self.late.map(|_| Turn::Land));
-        out.extend((0..).zip(&self.chores).filter_map(|(n, chore)| chore.map(|_| Turn::Delete(n))));
     }
 
-    fn moves_of(&self, who: u8, process: &Shipping, out: &mut Vec<Turn>) {
-        let (Shipping { phase, left, log, follows, .. }, creates) = (*process, process.creates().is_some());
-        let rests = matches!(phase, NextCall::Idle | NextCall::Own | NextCall::Poll);
-        if !rests || follows || creates {
-            out.push(Turn::Step(who));
-        }
-        // Nobody sees a commit before the next call that uses it, so commits between other calls add nothing.
-        if rests && !follows && left.commits > 0 && log.end() < COMMITS {
-            out.push(Turn::Commit(who));
-        }
-        if rests && left.claims > 0 && log.end() > 0 && self.bucket.highest_claim() + 1 < TERMS {
-            out.push(Turn::Bid(who));
-        }
-        if phase == NextCall::FenceCheckAfterPiece && process.memory.end + 1 < log.end() {
-            out.push(Turn::PutOffFenceCheck(who));
-        }
-        if phase == NextCall::Judge && !follows && self.prunes > 0 {
-            self.prunes_of(who, out);
-        }
-        if self.faults > 0 && phase != NextCall::Idle && (!creates || self.late.is_none()) {
-            out.push(Turn::Restart(who));
-            out.extend(creates.then_some(Turn::Repeat(who)));
-        }
-    }
-
-    pub fn apply(&mut self, next: Turn, limits: &Actors, rules: Rules) -> Kept {
-        let before = (self.bucket, self.told);
-        match next {
-            Turn::Step(who) => self.step(who.into(), rules)?,
-            Turn::Commit(who) => {
-                let process = &mut self.all[usize::from(who)];
-                process.log.set(process.log.end(), who + 1);
-                process.left.commits -= 1;
-            }
-            Turn::PutOffFenceCheck(who) => {
-                let process = &mut self.all[usize::from(who)];
-                (process.memory.end, process.phase) = (process.memory.end + 1, NextCall::Own);
-            }
-            Turn::Bid(who) => self.bid(who.into(), rules),
-            Turn::Prune { who, branches, horizon } => self.prune(who.into(), branches, horizon, rules),
-            Turn::Restart(who) | Turn::Repeat(who) => {
-                let process = &mut self.all[usize::from(who)];
-                (self.late, self.faults) = (process.creates().or(self.late), self.faults - 1);
-                if matches!(next, Turn::Restart(_)) {
-                    process.last = 0;
-                    process.fail();
-                } else {
-                    self.step(who.into(), rules)?;
+    fn tasks_of(&self, who: u8, process: &Process, mut offer: impl FnMut(Task)) {
+        let left = self.left[usize::from(who)];
+        let end = process.volume.log.end();
+        match &process.role {
+            Role::Absent => (),
+            Role::Deleter(_) => offer(Task::Delete),
+            Role::Standby(None) => offer(Task::Start),
+            Role::Standby(Some(_)) => {
+                offer(Task::Poll { has_waited: false });
+                offer(Task::Poll { has_waited: true });
+                if left.claims > 0 {
+                    offer(if process.is_synchronous && who == STANDBY { Task::TakeOver } else { Task::Promote });
                 }
+            }
+            Role::Writer | Role::Owner(..) => {
+                if let Role::Owner(_, position) = &process.role {
+                    (1..=end.saturating_sub(count_below(position.end))).for_each(|pieces| offer(Task::Ship { pieces }));
+                }
+                if left.commits > 0 {
+                    offer(Task::Commit { author: who + 1 });
+                }
+                if left.claims > 0 && end > 0 {
+                    offer(Task::TakeTerm { horizon: None });
+                    (0..end).filter(|_| self.prunes > 0).for_each(|at| offer(Task::TakeTerm { horizon: Some(at) }));
+                }
+            }
+        }
+    }
+
+    pub fn apply(&mut self, turn: Turn, limits: &Actors, replays: &mut Replays) -> Kept {
+        let (who, input) = match turn {
+            Turn::Begin(who, task) => {
+                let left = &mut self.left[usize::from(who)];
+                left.commits -= u8::from(matches!(task, Task::Commit { .. }));
+                self.prunes -= u8::from(matches!(task, Task::TakeTerm { horizon: Some(_) }));
+                let claims = matches!(task, Task::TakeTerm { .. } | Task::Promote | Task::TakeOver);
+                left.claims -= u8::from(claims);
+                (who, Some(Input::Begin(task, if claims { 8 * left.claims + who } else { 0 })))
+            }
+            Turn::Step(who) => (who, None),
+            Turn::Miss(who) => {
+                self.misses -= 1;
+                (who, Some(Input::Answer(Answer::Object(None))))
+            }
+            Turn::Restart(who) | Turn::Repeat(who) => {
+                self.faults -= 1;
+                if matches!(replays.next_call(self.id(who)), Some(Call::Create(..))) {
+                    self.late = Some(self.id(who));
+                }
+                if matches!(turn, Turn::Restart(_)) {
+                    return self.start(who, replays.process(self.id(who)).restarted(), replays);
+                }
+                (who, None)
             }
             Turn::Land => {
-                if let Some(object) = self.late.take() {
-                    self.bucket.create(object, rules);
-                }
+                self.bucket = self.late.take().map_or(self.bucket, |late| replays.request(late, self.bucket).2);
+                return self.check(OWNER, Effects::default(), replays);
             }
-            Turn::Fork => self.all[TWIN] = Shipping { left: limits.twin.unwrap_or_default(), ..self.all[OWNER] },
+            Turn::Fork => {
+                self.all[usize::from(TWIN)] = self.id(OWNER);
+                return Ok(());
+            }
             Turn::Copy { of, end } => {
-                let (left, log) = (limits.adopter.unwrap_or_default(), self.all[usize::from(of)].log.below(end));
-                self.all[ADOPTER] = Shipping { phase: NextCall::Idle, left, log, adopts: true, ..Shipping::default() };
+                let original = replays.process(self.id(of)).restarted();
+                let volume = ModelVolume { log: original.volume.log.below(end), ..ModelVolume::default() };
+                return self.start(ADOPTER, Process { volume, adopts: true, ..original }, replays);
             }
-            Turn::Delete(n) => self.delete(n.into(), rules),
+        };
+        self.advance(who, input, replays)?;
+        // Nothing can change the answer to a read of an object that stays, so other moves need not come before it.
+        while let Some(Call::Read(name)) = replays.next_call(self.id(who)) {
+            let stays = !name.starts_with(LINES) && (limits.prunes == 0 || !name.starts_with(PIECES));
+            if !stays || self.misses > 0 || !replays.objects(self.bucket).contains_key(name) {
+                break;
+            }
+            self.advance(who, None, replays)?;
         }
-        if before == (self.bucket, self.told) { Ok(()) } else { self.check_bucket() }
+        Ok(())
+    }
+
+    fn start(&mut self, who: u8, process: Process, replays: &mut Replays) -> Kept {
+        self.all[usize::from(who)] = replays.rest(process);
+        Ok(())
+    }
+
+    /// Without an input, the bucket answers.
+    fn advance(&mut self, who: u8, input: Option<Input>, replays: &mut Replays) -> Kept {
+        let (next, mut effects, bucket) = match input.map(|input| replays.step(self.id(who), input)) {
+            Some((next, effects)) => (next, effects, self.bucket),
+            None => replays.request(self.id(who), self.bucket),
+        };
+        self.all[usize::from(who)] = next;
+        self.bucket = bucket;
+        if let Some(line) = effects.deletes.take() {
+            let thread = THREADS + u8::from(self.id(THREADS) != ProcessId::default());
+            self.start(thread, Process { role: Role::Deleter(*line), ..Process::default() }, replays)?;
+        }
+        self.check(who, effects, replays)
+    }
+
+    fn check(&mut self, who: u8, effects: Effects, replays: &Replays) -> Kept {
+        let (kept, cut) = replays.contents(self.bucket)?;
+        let Process { role, volume, .. } = replays.process(self.id(who));
+        let shows = matches!(role, Role::Standby(_)) || effects.promoted.is_some();
+        self.told |= effects.told.commits();
+        self.shown |= if shows { volume.log.commits() } else { 0 };
+        let both = effects.promoted.zip(self.promoted);
+        self.promoted = effects.promoted.or(self.promoted);
+        if both.is_some_and(|((watched, term), (other_watched, other))| watched < other && other_watched < term) {
+            Err(TWO_PROMOTED)
+        } else if volume.is_mixed {
+            Err(MIXED)
+        } else if has_rival(effects.told, self.told, cut) {
+            Err(FORKED)
+        } else if self.told & !kept != 0 {
+            Err(LOST)
+        } else if has_rival(effects.told, self.shown, cut)
+            || shows && has_rival(volume.log, self.told | self.shown, cut)
+        {
+            Err(CHANGED)
+        } else {
+            Ok(())
+        }
     }
 
     /// A move from this state, in words.
-    pub fn describe(&self, next: Turn) -> String {
+    pub fn describe(&self, turn: Turn, replays: &Replays) -> String {
         let name = |who: u8| NAMES[usize::from(who)];
-        let call = |who: u8| self.all[usize::from(who)].describe();
-        match next {
-            Turn::Step(who) => format!("{} {}", name(who), call(who)),
-            Turn::Commit(who) => format!("{} commits at {}", name(who), self.all[usize::from(who)].log.end()),
-            Turn::PutOffFenceCheck(who) => format!("{} puts off its look", name(who)),
-            Turn::Bid(who) => format!("{} lists the claims", name(who)),
-            Turn::Prune { who, branches, horizon } => {
-                format!("{} judges the log, gives up {branches} branches, and takes the horizon {horizon}", name(who))
-            }
-            Turn::Restart(who) => format!("{} restarts as it {}", name(who), call(who)),
-            Turn::Repeat(who) => format!("{} {}, and a first try stays on its way", name(who), call(who)),
-            Turn::Land => self.late.map(|object| format!("{object} lands late")).unwrap_or_default(),
+        let call = |id| replays.next_call(id).map_or("rests".into(), Call::to_string);
+        match turn {
+            Turn::Begin(who, task) => format!("{} begins {task:?}", name(who)),
+            Turn::Step(who) => format!("{} {}", name(who), call(self.id(who))),
+            Turn::Miss(who) => format!("{} {}, and a cache hides it", name(who), call(self.id(who))),
+            Turn::Restart(who) => format!("{} restarts as it {}", name(who), call(self.id(who))),
+            Turn::Repeat(who) => format!("{} {}, and a first try stays on its way", name(who), call(self.id(who))),
+            Turn::Land => format!("a late request {}", call(self.late.unwrap_or_default())),
             Turn::Fork => "the owner's machine is forked".into(),
             Turn::Copy { of, end } => format!("the adopter opens a copy of {} with {end} commits", name(of)),
-            Turn::Delete(n) => match self.chores[usize::from(n)] {
-                Some(Deleter::Remove(left)) => format!("a thread deletes {}/{}", left.ilog2() / 8, left.ilog2() % 8),
-                _ => "a thread lists the pieces to delete".into(),
-            },
-        }
-    }
-}
-
-impl Shipping {
-    /// Its next call, in words.
-    fn describe(&self) -> String {
-        let (line, at) = (self.memory.line, self.log.end());
-        match self.phase {
-            NextCall::Claim | NextCall::CreateLine | NextCall::Close | NextCall::Own | NextCall::Absent => {
-                self.creates().map_or("rests".into(), |object| format!("creates {object}"))
-            }
-            NextCall::Idle | NextCall::ListLines => "lists the lines".into(),
-            NextCall::ReadLine(term) => format!("reads line {term}"),
-            NextCall::ListPieces => format!("lists the pieces of term {}", line.term),
-            NextCall::ReadHead => "reads the newest piece".into(),
-            NextCall::Judge => "judges the log".into(),
-            NextCall::ListOldLines => "lists the old lines".into(),
-            NextCall::RemoveLines(_) => "removes the old lines".into(),
-            NextCall::Poll | NextCall::CatchUp => format!("reads piece {}/{at}", line.term_at(at)),
-            NextCall::FenceCheckAfterLine
-            | NextCall::FenceCheckAfterPiece
-            | NextCall::FenceCheckAfterPoll(_)
-            | NextCall::FenceCheckAfterLog
-            | NextCall::FenceCheckInCatchUp(_) => format!("looks for claim {}", line.term.max(self.memory.term) + 1),
         }
     }
 }

@@ -1,101 +1,120 @@
-use super::promises::{CHANGED, DELETED, FORKED, LOST, MIXED, OLDER};
-use super::state::Turn::{self, Bid, Commit, Fork, Restart, Step};
+use super::process::Task;
+use super::promises::FORKED;
+use super::search::{Prefix, search};
+use super::state::{OWNER, TWIN, Turn};
 use super::*;
+#[cfg(quorate_bugs)]
+use {
+    super::promises::{CHANGED, DELETED, LOST, MIXED, OLDER, TWO_PROMOTED},
+    super::state::STANDBY,
+    crate::base::bugs::{Bug, with},
+};
 
-const BASE: Actors = Actors {
-    shipped: 1,
-    owner: part(0, 0),
-    twin: None,
-    adopter: None,
-    standby: None,
-    newcomer: None,
-    prunes: 0,
-    faults: 0,
+const START: Prefix = |_, _, _| Ok(());
+/// The owner and its twin have made different commits.
+const PARTED: Prefix = |state, limits, replays| {
+    state.apply(Turn::Fork, limits, replays)?;
+    state.finish(TWIN, Task::Commit { author: TWIN + 1 }, limits, replays)?;
+    state.finish(OWNER, Task::Commit { author: OWNER + 1 }, limits, replays)
+};
+/// The standby has the owner's commit as well.
+#[cfg(quorate_bugs)]
+const FOLLOWED: Prefix = |state, limits, replays| {
+    PARTED(state, limits, replays)?;
+    state.finish(OWNER, Task::Ship { pieces: 1 }, limits, replays)?;
+    state.finish(STANDBY, Task::Poll { has_waited: false }, limits, replays)
 };
 
 fn some(commits: u8, claims: u8) -> Option<Allowance> {
     Some(part(commits, claims))
 }
 
-fn run(limits: Actors, prefix: &[Turn], out: &[OwnershipRule]) -> Report {
-    search::search(&BucketScenario { name: "test", limits }, prefix, Rules::without(out), 3_000_000, None)
+fn owner(commits: u8, claims: u8) -> Actors {
+    Actors { shipped: 1, owner: part(commits, claims), ..Actors::default() }
 }
 
-fn assert_holds(report: &Report) {
-    println!("{}: {} states, {:?}", report.scenario, report.states, report.took);
-    assert!(report.exhausted, "{report:#?}");
+fn run(limits: Actors, prefix: Prefix) -> Report {
+    search(&BucketScenario { name: "test", limits }, prefix, 3_000_000, None)
 }
 
-/// Checks that a scenario keeps every promise with all rules, and breaks this promise without this rule.
-fn assert_needs(rule: OwnershipRule, limits: Actors, prefix: &[Turn], promise: &str) {
-    assert_holds(&run(limits, prefix, &[]));
-    let report = run(limits, prefix, &[rule]);
-    let Some((trace, broken)) = &report.broken else { panic!("without {rule:?}: {report:#?}") };
-    println!("without {rule:?}, {} moves, {} states: {broken}\n  {}", trace.len(), report.states, trace.join("\n  "));
-    assert_eq!(broken, promise, "without {rule:?}");
+/// Checks that a scenario keeps every promise, and breaks this one with the bug.
+#[cfg(quorate_bugs)]
+fn assert_found(bug: Bug, limits: Actors, prefix: Prefix, promise: &str) {
+    let report = run(limits, prefix);
+    assert!(report.exhausted, "{bug:?}: {report:#?}");
+    let report = with(bug, || run(limits, prefix));
+    assert_eq!(report.broken.as_ref().map(|(_, broken)| broken.as_str()), Some(promise), "{bug:?}: {report:#?}");
 }
 
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn the_small_scenarios_keep_every_promise() {
     for scenario in scenarios(Bounds::Small) {
-        assert_holds(&scenario.search(usize::MAX, None));
+        let report = scenario.search(usize::MAX, None);
+        println!("{}: {} states, {:?}", report.scenario, report.states, report.took);
+        assert!(report.exhausted, "{report:#?}");
     }
 }
 
+#[cfg(quorate_bugs)]
 #[test]
-fn pieces_that_share_a_look_keep_every_promise() {
-    let two = Actors { owner: part(2, 0), ..BASE };
-    for limits in [
-        Actors { twin: some(1, 1), ..two },
-        Actors { twin: some(0, 1), standby: some(0, 0), ..two },
-        Actors { adopter: some(1, 1), prunes: 1, ..two },
-        Actors { standby: some(1, 2), ..two },
-    ] {
-        assert_holds(&run(limits, &[Commit(0), Commit(0)], &[]));
-    }
+#[ignore = "slow: .ci/tests runs it"]
+fn two_standbys_are_promoted_at_once_only_with_a_seeded_bug() {
+    let limits = Actors { standby: some(0, 1), rival: some(0, 1), ..owner(0, 0) };
+    assert_found(Bug::RivalPromotionIgnored, limits, START, TWO_PROMOTED);
 }
 
+#[cfg(quorate_bugs)]
 #[test]
-fn a_promise_breaks_without_each_rule() {
-    let (twins, pruning) = (Actors { owner: part(1, 0), twin: some(1, 1), ..BASE }, Actors { prunes: 1, ..BASE });
-    let rivals = Actors { shipped: 2, owner: part(0, 1), adopter: some(0, 1), ..pruning };
-    for (rule, limits, promise) in [
-        (OwnershipRule::FenceCheckAfterPiece, twins, LOST),
-        (OwnershipRule::FenceCheckAfterLine, rivals, DELETED),
-        (OwnershipRule::FenceCheckAfterReading, Actors { standby: some(0, 0), ..twins }, CHANGED),
-        (OwnershipRule::ClaimBeforeReading, twins, LOST),
-        (OwnershipRule::CreateOnly, twins, LOST),
-        (OwnershipRule::KeepOwnTerm, Actors { shipped: 2, owner: part(2, 1), ..pruning }, LOST),
-        (OwnershipRule::KeepClaims, Actors { twin: some(1, 2), ..twins }, LOST),
-        (OwnershipRule::CutAboveHorizon, rivals, DELETED),
-        (OwnershipRule::CountBeforeDeleting, rivals, DELETED),
-        (OwnershipRule::CatchUpFirst, Actors { shipped: 2, adopter: some(1, 2), faults: 1, ..BASE }, OLDER),
-    ] {
-        assert_needs(rule, limits, &[], promise);
-    }
+fn a_promotion_that_is_outbid_while_it_catches_up_cuts_no_log() {
+    let prefix: Prefix = |state, limits, replays| {
+        state.finish(OWNER, Task::Commit { author: OWNER + 1 }, limits, replays)?;
+        state.apply(Turn::Begin(STANDBY, Task::Promote), limits, replays)?;
+        // The standby reads the log and checks the fence, and the owner ships before the claim.
+        (0..5).try_for_each(|_| state.apply(Turn::Step(STANDBY), limits, replays))?;
+        state.finish(OWNER, Task::Ship { pieces: 1 }, limits, replays)
+    };
+    assert_found(Bug::OutbidPromotionCutsLog, Actors { standby: some(0, 1), ..owner(1, 1) }, prefix, LOST);
 }
 
+#[cfg(quorate_bugs)]
 #[test]
-fn a_promise_breaks_without_each_rule_for_twins_and_standbys() {
-    let twins = Actors { owner: part(1, 0), twin: some(1, 0), ..BASE };
-    for (rule, limits, promise) in [
-        (OwnershipRule::FenceCheckAtStart, Actors { twin: some(1, 1), newcomer: some(0, 0), ..twins }, CHANGED),
-        (OwnershipRule::AdopterComparesBytes, Actors { owner: part(2, 0), adopter: some(0, 1), ..twins }, FORKED),
-    ] {
-        assert_needs(rule, limits, &[], promise);
+#[ignore = "slow: .ci/tests runs it"]
+fn seeded_bugs_of_owners_are_found() {
+    let failover = Actors { standby: some(0, 1), is_synchronous: true, ..owner(1, 0) };
+    assert_found(Bug::TermLeftOpen, failover, START, LOST);
+    assert_found(Bug::LateObjectLeftOut, failover, START, LOST);
+    assert_found(Bug::ClosingMarkDeleted, Actors { standby: some(1, 2), prunes: 1, ..failover }, START, FORKED);
+    assert_found(Bug::ObjectWithoutFenceCheck, Actors { twin: some(1, 0), prunes: 1, ..owner(2, 1) }, PARTED, FORKED);
+    assert_found(Bug::TwinUnnoticed, Actors { twin: some(2, 1), ..owner(1, 0) }, PARTED, LOST);
+    assert_found(Bug::CutWithoutStandIn, Actors { shipped: 2, adopter: some(1, 1), ..owner(0, 0) }, START, OLDER);
+}
+
+#[cfg(quorate_bugs)]
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn seeded_bugs_that_need_a_long_search_are_found() {
+    let cached = Actors { twin: some(0, 1), is_synchronous: true, misses: 1, ..owner(1, 1) };
+    assert_found(Bug::PendingTermOpen, cached, START, LOST);
+    let pruning = Actors { shipped: 2, adopter: some(1, 1), prunes: 1, ..owner(0, 1) };
+    assert_found(Bug::CutBelowHorizon, pruning, START, DELETED);
+    let twins = Actors { twin: some(1, 0), standby: some(0, 0), ..owner(1, 0) };
+    assert_found(Bug::TwinLogKept, Actors { adopter: some(1, 1), ..twins }, FOLLOWED, MIXED);
+    assert_found(Bug::PollWithoutFenceCheck, Actors { owner: part(2, 1), prunes: 1, ..twins }, PARTED, CHANGED);
+}
+
+/// Both limits are on the protocol page.
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn a_replaced_owner_is_misled_only_after_the_name_of_its_next_object_was_pruned() {
+    let cached = Actors { standby: some(0, 1), misses: 1, ..owner(1, 0) };
+    assert!(run(cached, START).exhausted);
+    let twins = Actors { twin: some(1, 0), is_synchronous: true, ..owner(2, 1) };
+    assert!(run(twins, PARTED).exhausted);
+    for (limits, prefix) in [(Actors { standby: some(1, 3), ..cached }, START), (twins, PARTED)] {
+        let (way, promise) = run(Actors { prunes: 1, ..limits }, prefix).broken.unwrap();
+        assert!(promise == FORKED && way.iter().any(|step| step.contains("removes log/1/20")), "{promise}: {way:#?}");
     }
-    // The twins have parted, and the standby has the owner's piece.
-    let prefix = [Fork, Commit(0), Commit(1), Step(0), Step(0), Step(3), Step(3)];
-    let limits = Actors { adopter: some(1, 1), standby: some(0, 0), ..twins };
-    assert_needs(OwnershipRule::StandbyComparesBytes, limits, &prefix, MIXED);
-    // The twins have parted, and the twin has claimed a term before the owner's piece is there.
-    let prefix = [Fork, Commit(0), Commit(1), Bid(1), Step(1)];
-    let limits = Actors { twin: some(1, 2), standby: some(0, 1), ..twins };
-    assert_needs(OwnershipRule::ShowAfterLine, limits, &prefix, CHANGED);
-    // The twin sleeps before its first piece, the owner ships two, and the standby has to catch up with them.
-    let prefix = [Restart(3), Fork, Commit(1), Commit(0), Step(0), Step(0), Commit(0), Step(0), Step(0)];
-    let limits = Actors { owner: part(2, 1), standby: some(0, 0), prunes: 1, faults: 1, ..twins };
-    assert_needs(OwnershipRule::FenceCheckInCatchUp, limits, &prefix, CHANGED);
 }
 
 #[test]

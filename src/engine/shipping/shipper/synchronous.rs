@@ -99,9 +99,9 @@ impl<'a> Shipper<'a> {
         }
     }
 
-    /// Whether a log object needs a fence check (F13). The others let a replaced writer find out sooner.
-    pub(super) fn needs_fence_check(&self, line: &Line) -> bool {
-        self.synchronous().is_none_or(|mode| mode.take_doubt() || mode.has_lost_lease() || !line.must_be_closed)
+    /// Whether no renewal has hinted at a successor. Otherwise a fence check lets a replaced writer find out sooner.
+    pub(super) fn trusts_lease(&self) -> bool {
+        self.synchronous().is_some_and(|mode| !mode.take_doubt() && !mode.has_lost_lease())
     }
 
     /// Does the work of a shipper without log: for fresh reads, and after a failed renewal or upload.

@@ -1,5 +1,4 @@
-//! How a shipper gets a term: whether its volume may go on with the bucket's log, and when it gives way to another
-//! process.
+//! How a shipper gets a term, and when it gives way to another process.
 
 use super::{DELETER, RETRY, SECOND, Shipper};
 use crate::base::backoff::Backoff;
@@ -7,16 +6,15 @@ use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::engine::format::superblock::Geometry;
 use crate::engine::remote::log::{self, RemoteLog};
-use crate::engine::remote::objects::{CLAIMS, Claim, KEEP, LINES, Line, PieceName, Purpose, STANDS_IN};
+use crate::engine::remote::objects::{CLAIMS, Claim, KEEP, LINES, Line, PieceName, Purpose};
 use crate::engine::remote::owner::{self, Claimed, Owner};
 use crate::engine::remote::piece::{PieceHeader, Position};
 use crate::engine::remote::prune;
+use crate::engine::shipping::claimant::{Claimant, Footing};
 use crate::engine::shipping::cutter::Cutter;
 use crate::engine::shipping::origin::Order;
-use crate::engine::shipping::{Outcome, judge, wall_seconds};
-use crate::engine::snapshots::unshipped::next_stretch;
+use crate::engine::shipping::{Outcome, wall_seconds};
 use crate::error::RemoteError;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The horizon moves once in this many seconds, or four times within the time to keep if that is shorter.
@@ -42,9 +40,6 @@ impl Rivals {
         self.own_up_to = Some(term - 1);
     }
 }
-
-/// The bucket's log, and the last piece of it that the volume goes on from.
-type Footing = (Option<RemoteLog>, Option<Arc<PieceHeader>>);
 
 /// The line of a new backup.
 pub fn first_line(geometry: Geometry) -> Line {
@@ -134,128 +129,25 @@ impl Shipper<'_> {
             self.age = (log.line.pruned, clock::now());
         }
         let position = last.map_or_else(Position::default, |last| last.position);
-        let goes_on = log.is_some_and(|log| log.end() == position.end);
-        let counts = !position.whole.is_none() && log.is_some_and(|log| log.stand_in().is_none());
-        let goal = match (goes_on, counts) {
-            (true, true) => Lsn::NONE,
-            (true, false) if self.cutter.goal > position.end => self.cutter.goal,
-            _ => self.origin.durable()?,
-        };
+        let goal = self.claimant().next_goal(log, &position)?;
         self.cutter = Cutter::new(self.origin.reader(), &position, goal);
         Ok(*self.position.insert(position))
     }
 
-    /// Reads the newest line, and judges whether this volume may go on with it.
+    fn claimant(&self) -> Claimant<'_> {
+        Claimant {
+            calls: &self.calls,
+            own: &self.origin,
+            term: self.note.term,
+            shipped: self.note.shipped,
+            adopt: self.backup.adopt,
+            anew: self.backup.anew,
+            goal: self.cutter.goal,
+        }
+    }
+
     pub(super) fn footing(&self) -> Outcome<Footing> {
-        let (bucket, reader) = (self.calls.name(), self.origin.reader());
-        let line = match log::newest_line(&self.calls) {
-            Err(e) if self.backup.anew && e.is_damage() => self.check_last_claim().map(|()| None)?,
-            line => line?,
-        };
-        let Some(line) = line else {
-            return if self.note.term == 0 || self.backup.anew { Ok((None, None)) } else { Err(self.vanished()) };
-        };
-        let (own, is_mine) = (reader.geometry(), line.geometry.volume == reader.volume());
-        if line.geometry.log != own.log {
-            return Err(RemoteError::OtherVolume { bucket, volume: line.geometry.volume }.into());
-        }
-        let is_replaced = match self.note.term {
-            _ if is_mine => false,
-            // The volume's note is gone, or is that of another bucket.
-            0 => owner::has_replaced(&self.calls, &line, reader.volume())?,
-            term => line.promoted > term,
-        };
-        if is_replaced && !self.backup.adopt {
-            return Err(RemoteError::Fenced { bucket, shipped: self.note.shipped }.into());
-        }
-        let log = match self.backup.anew && (is_mine || self.backup.adopt) {
-            // The states before the damage stay, as a branch.
-            true => match RemoteLog::rescue(&self.calls, line)? {
-                (log, Some(_)) => return Ok((Some(log), None)),
-                (log, None) => log,
-            },
-            false => RemoteLog::of(&self.calls, line)?,
-        };
-        if let Some(term) = log.stand_in().filter(|_| !self.backup.adopt) {
-            self.check_stand_in(term, is_mine)?;
-        }
-        let Some(head) = log.head.clone() else { return Ok((Some(log), None)) };
-        let (durable, history, shipped) = (self.origin.durable()?, reader.history(), head.position.state);
-        let holds = |piece: &PieceHeader| judge::holds((&history, durable), piece);
-        let is_twin = holds(&head) && self.has_last_group(&log, &head)? == Some(false);
-        let last = match (holds(&head) && !is_twin && is_mine, self.backup.adopt) {
-            (false, false) if is_mine && !is_twin && durable < shipped => {
-                return Err(RemoteError::Behind { bucket, shipped, own: durable }.into());
-            }
-            (false, false) if !is_mine && !holds(&head) && self.is_replaced_in_older_copy(&log.line)? => {
-                let shared = owner::last_common(&log, holds)?.map_or(Lsn::NONE, |last| last.position.whole);
-                return Err(RemoteError::Fenced { bucket, shipped: shared }.into());
-            }
-            (false, false) => return Err(RemoteError::Diverged { bucket, shipped }.into()),
-            // Twins have one history, so nothing tells where they parted.
-            _ if self.backup.anew || is_twin => None,
-            _ => match owner::last_common(&log, holds)? {
-                Some(last) if last != head && self.has_last_group(&log, &last)? != Some(true) => None,
-                last => last,
-            },
-        };
-        Ok((Some(log), last))
-    }
-
-    /// Whether the line's owner was promoted over this volume in a bucket that has lost this volume's last term. Terms
-    /// are then given out twice, so their order tells nothing.
-    fn is_replaced_in_older_copy(&self, line: &Line) -> Outcome<bool> {
-        let own = self.origin.reader().volume();
-        let claimant = |term| owner::read_claim(&self.calls, term).map(|claim| claim.map(|claim| claim.volume));
-        Ok(line.promoted > 0
-            && claimant(self.note.term)? != Some(own)
-            && claimant(line.promoted)? == Some(line.geometry.volume)
-            && owner::has_replaced(&self.calls, line, own)?)
-    }
-
-    /// Fails unless this volume may finish a line that has not caught up, and so replace its stand-in.
-    fn check_stand_in(&self, term: u64, is_mine: bool) -> Outcome<()> {
-        if is_mine && !self.cutter.goal.is_none() {
-            return Ok(());
-        }
-        let (bucket, reader) = (self.calls.name(), self.origin.reader());
-        let old = match log::line_with_term(&self.calls, term).and_then(|line| RemoteLog::rescue(&self.calls, line)) {
-            Err(e) if e.is_damage() && is_mine => return Ok(()),
-            old => old?.0,
-        };
-        let shipped = old.head.as_ref().map_or(Lsn::NONE, |head| head.position.state);
-        let own = self.origin.durable()?;
-        let holds = old.head.as_ref().is_none_or(|head| judge::holds((&reader.history(), own), head));
-        match is_mine {
-            // A copy with another identity was told to adopt the backup when it wrote the line.
-            true if holds || old.line.geometry.volume != reader.volume() => Ok(()),
-            true if own < shipped => Err(RemoteError::Behind { bucket, shipped, own }.into()),
-            _ => Err(RemoteError::Diverged { bucket, shipped }.into()),
-        }
-    }
-
-    /// Fails if the line that cannot be read was another volume's.
-    fn check_last_claim(&self) -> Outcome<()> {
-        let term = log::highest(&self.calls, LINES)?.max(log::shipped_term(&self.calls)?);
-        let owner = owner::read_claim(&self.calls, term)?.map(|claim| claim.volume).filter(|volume| !volume.is_nil());
-        match owner.filter(|owner| *owner != self.origin.reader().volume() && !self.backup.adopt) {
-            Some(volume) => Err(RemoteError::OtherVolume { bucket: self.calls.name(), volume }.into()),
-            None => Ok(()),
-        }
-    }
-
-    /// Whether the piece's last group is this volume's byte for byte. It is not in a machine that was forked. None
-    /// if the volume has freed the group.
-    fn has_last_group(&self, log: &RemoteLog, piece: &PieceHeader) -> Outcome<Option<bool>> {
-        let (reader, Some(last)) = (self.origin.reader(), piece.groups.last()) else { return Ok(Some(true)) };
-        match reader.own_groups(last.at, last.at + 1) {
-            Ok(own) => Ok(Some(log.bytes_at(last.at, last.len.into())? == Some(own))),
-            Err(_) if reader.newest_freed().holds(last.at) => Ok(None),
-            Err(_) => {
-                let is_outside = reader.history().at(last.at).is_none() || last.at >= self.origin.durable()?;
-                Ok(Some(is_outside || reader.is_restoring()))
-            }
-        }
+        self.claimant().footing()
     }
 
     /// The seconds for which states are kept.
@@ -272,26 +164,6 @@ impl Shipper<'_> {
     /// The age up to which states are given up. Ages are whole seconds, so one more is kept.
     pub(super) fn cutoff(&self, line: &Line) -> u64 {
         self.age().saturating_sub(self.keep(line) + 1)
-    }
-
-    /// Gives the branches of a new line their ages. A log that the line cuts stands in for it until it has caught up.
-    fn date_branches(&self, line: &mut Line, log: &RemoteLog) -> Outcome<()> {
-        let has_more = next_stretch(&self.origin.reader().history(), line.first().from, self.cutter.goal).is_some();
-        let has_state = log.head.as_ref().is_some_and(|head| !head.position.whole.is_none());
-        let stand_in = log.stand_in().or((has_more && has_state).then_some(log.line.term));
-        let mut replaced = None;
-        if let Some((term, shared)) = log.line.stand_in().filter(|_| log.stand_in().is_none()) {
-            match log.search(shared, |piece| piece.position.whole > shared) {
-                // The branch is kept from now on.
-                Err(e) if e.is_damage() => (),
-                first => replaced = first?.map(|first| (term, first.position.age)),
-            }
-        }
-        for (term, cut_at) in &mut line.branches {
-            let age = replaced.filter(|(old, _)| old == term).map_or(*cut_at, |(_, age)| age);
-            *cut_at = if stand_in == Some(*term) { STANDS_IN } else { age.min(self.age()) };
-        }
-        Ok(())
     }
 
     /// Claims the next term, and writes its line.
@@ -315,17 +187,11 @@ impl Shipper<'_> {
         if self.lease().is_none() {
             claimed.test_store()?;
         }
-        let (mut log, mut last) = self.footing()?;
-        if self.backup.anew {
-            claimed.close_what_is_left(log.as_ref())?;
-        } else {
-            while !claimed.close_earlier_terms(log.as_ref())? {
-                (log, last) = self.footing()?;
-            }
-        }
+        let (log, last) = self.claimant().close_earlier_terms(&mut claimed)?;
         let position = self.stand_on(log.as_ref(), last.as_deref())?;
-        let (mut line, mut needed) = (claimed.line(log.as_ref(), last.as_deref(), first_line(reader.geometry())), None);
-        log.iter().try_for_each(|log| self.date_branches(&mut line, log))?;
+        let first = first_line(reader.geometry());
+        let mut line = self.claimant().line(&claimed, log.as_ref(), last.as_deref(), first, self.age())?;
+        let mut needed = None;
         line.lease = self.next_lease(&line);
         let is_due = self.is_time_to_prune(&line);
         line.keep = self.backup.keep.map(|keep| keep.as_secs()).or(line.keep);

@@ -1,11 +1,10 @@
 //! How a standby takes the backup over. Of several that try at the same time, one succeeds.
 
-use super::Following;
+use super::{CatchUp, Following, StandbyVolume};
 use crate::base::backoff::Backoff;
 use crate::base::bugs::seeded_bug;
 use crate::base::clock;
 use crate::base::lsn::Lsn;
-use crate::engine::format::superblock::CommitSetting;
 use crate::engine::remote::lease::{RENEWALS, Renewal, Renewer, Renewing};
 use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::remote::objects::{CLAIMS, Line, Purpose, end_of_term};
@@ -15,7 +14,6 @@ use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::shipper::first_line;
 use crate::engine::shipping::vacancy::Vacancy;
 use crate::engine::shipping::{Outcome, judge};
-use crate::engine::slot::access::VolumeAccess;
 use crate::error::RemoteError;
 use std::time::Duration;
 
@@ -54,12 +52,13 @@ impl Promotion {
 
     /// Whether the writer that it is meant to replace has been replaced already.
     fn is_overtaken(&self, log: &RemoteLog) -> bool {
+        seeded_bug!(RivalPromotionIgnored: return false);
         let Some(before) = log.line.promoted.checked_sub(1) else { return false };
         self.end.map_or(self.watched <= before, |end| end <= end_of_term(&log.spans, before))
     }
 }
 
-impl<F: VolumeAccess> Following<F> {
+impl<M: StandbyVolume> Following<M> {
     /// Catches up before a claim, which stops the owner's commits and all standbys.
     pub fn prepare_claim(&mut self, promotion: Promotion) -> Outcome<()> {
         let calls = self.log.calls.clone();
@@ -72,8 +71,8 @@ impl<F: VolumeAccess> Following<F> {
         if log::is_newest(&calls, log.line.term)? {
             self.log = log;
             self.next = None;
-            if self.catch_up(self.log.line.term)? {
-                while self.mirror.fill(self.mirror.shown.redo, &self.log)? {}
+            if self.catch_up(self.log.line.term)? == CatchUp::Done {
+                self.mirror.fill_from_redo(&self.log)?;
             }
         }
         Ok(())
@@ -89,7 +88,7 @@ impl<F: VolumeAccess> Following<F> {
         })
     }
 
-    fn claim_once(&mut self, promotion: Promotion) -> Outcome<()> {
+    pub fn claim_once(&mut self, promotion: Promotion) -> Outcome<()> {
         // Usually the standby has just found nothing new.
         let is_current = promotion.vacancy.is_some()
             || promotion.end.is_none() && self.log.line.lease.is_some() && clock::since(self.asked) < 2 * super::LATE;
@@ -98,33 +97,42 @@ impl<F: VolumeAccess> Following<F> {
         }
         self.mirror.check_slots()?;
         let calls = self.log.calls.clone();
-        let geometry = self.mirror.shown.geometry;
+        let geometry = self.mirror.state().geometry;
         let highest = promotion.vacancy.map_or_else(|| self.wait_for_rival(promotion), |vacancy| Ok(vacancy.claim))?;
-        let mut claimed = Claimed::after(&calls, highest, geometry.volume, self.mirror.shown.number, Purpose::Promote)?;
+        let mut claimed = Claimed::after(
+            &calls,
+            highest,
+            geometry.volume,
+            self.mirror.state().history.last().epoch,
+            Purpose::Promote,
+        )?;
         self.read_log_for(promotion, highest + 1)?;
-        let address = self.mirror.options.address.clone();
+        let address = self.mirror.state().options.address.clone();
         let renewal = Renewal { volume: geometry.volume, term: highest + 1, lease: self.log.line.lease, address };
         if renewal.lease.is_some() {
             self.take_lease(&renewal, promotion.vacancy)?;
         } else {
-            claimed.test_store()?;
+            M::test_store(&claimed)?;
         }
         let renewing = Renewing::start(&calls, renewal);
         while !claimed.close_earlier_terms(Some(&self.log))? {
             self.read_log_for(promotion, highest + 1)?;
         }
-        let lease = self.log.line.lease;
-        let is_all_shipped = lease.is_some() || !geometry.is_fork && self.has_switched()?;
-        let has_caught_up = self.catch_up(highest + 1)?;
-        while self.mirror.fill(self.mirror.shown.redo, &self.log)? {}
-        // The first writer has the mode of the line, whatever a slot that is away has kept from an earlier one.
-        self.mirror.shown.commit = CommitSetting { lease, is_forced: false, changes: u32::MAX };
-        self.mirror.publish()?;
-        let own = (&self.mirror.shown.history, self.mirror.end);
-        let has = |piece: &PieceHeader| piece.name.term <= self.mirror.term() && judge::holds(own, piece);
+        let is_all_shipped = self.log.line.lease.is_some() || !geometry.is_fork && self.has_switched()?;
+        let caught_up = self.catch_up(highest + 1)?;
+        seeded_bug!(OutbidPromotionCutsLog: caught_up = CatchUp::Done);
+        // The next owner would build on a line that lacks the rest of the log.
+        if caught_up == CatchUp::Outbid {
+            return Err(owner::outbid(&calls, highest + 2, owner::read_claim(&calls, highest + 2)?).into());
+        }
+        self.mirror.fill_from_redo(&self.log)?;
+        self.mirror.store_mode(&self.log)?;
+        let history = self.mirror.state().history;
+        let own = (&history, self.mirror.state().end);
+        let has = |piece: &PieceHeader| piece.name.term <= self.mirror.state().term && judge::holds(own, piece);
         let last = owner::last_common(&self.log, has)?;
         let line = claimed.line(Some(&self.log), last.as_deref(), first_line(geometry));
-        let has_all_log = has_caught_up && last == self.log.head;
+        let has_all_log = caught_up == CatchUp::Done && last == self.log.head;
         if promotion.vacancy.is_some() && !has_all_log {
             let why = "this standby's log differs, so it will not take over automatically; check whether the bucket is an older copy".into();
             return Err(RemoteError::Late { bucket: calls.name(), shipped: self.log.end(), why }.into());
@@ -173,7 +181,7 @@ impl<F: VolumeAccess> Following<F> {
     /// Waits while another standby has claimed a term, and not written its line. Returns the highest term.
     fn wait_for_rival(&mut self, promotion: Promotion) -> Outcome<u64> {
         let calls = self.log.calls.clone();
-        let own = self.mirror.shown.geometry.volume;
+        let own = self.mirror.state().geometry.volume;
         let begun = clock::now();
         let mut backoff = Backoff::new(RIVAL_POLL.0, RIVAL_POLL.1);
         loop {
@@ -194,12 +202,12 @@ impl<F: VolumeAccess> Following<F> {
 
     /// Fails if another standby was promoted first. `claimed` is the highest term that is known.
     fn check_is_first(&mut self, promotion: Promotion, claimed: u64) -> Outcome<()> {
-        if self.log.line.geometry.volume == self.mirror.shown.geometry.volume || !promotion.is_overtaken(&self.log) {
+        if self.log.line.geometry.volume == self.mirror.state().geometry.volume || !promotion.is_overtaken(&self.log) {
             return Ok(());
         }
         // From now on the standby has seen that promotion, so the user can overrule it.
         self.catch_up(claimed)?;
-        if self.mirror.term() < self.log.line.promoted {
+        if self.mirror.state().term < self.log.line.promoted {
             // It cannot follow the other one, which has shipped nothing and lacks some of its commits.
             return Ok(());
         }

@@ -1,0 +1,240 @@
+//! Decides whether a volume may go on with a bucket's log, and from which log object (I75 and I80). The shipper and the
+//! explorer both call this.
+
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::Lsn;
+use crate::engine::format::superblock::Geometry;
+use crate::engine::quorum::epochs::EpochHistory;
+use crate::engine::remote::calls::Calls;
+use crate::engine::remote::log::{self, RemoteLog};
+use crate::engine::remote::objects::{LINES, Line, STANDS_IN};
+use crate::engine::remote::owner::{self, Claimed};
+use crate::engine::remote::piece::{PieceHeader, Position};
+use crate::engine::shipping::origin::Origin;
+use crate::engine::shipping::{Outcome, judge};
+use crate::engine::snapshots::unshipped::next_stretch;
+use crate::error::RemoteError;
+use std::sync::Arc;
+
+/// The bucket's log, and the last piece of it that the volume goes on from.
+pub type Footing = (Option<RemoteLog>, Option<Arc<PieceHeader>>);
+
+/// The log that is to be shipped.
+pub trait LocalLog {
+    fn geometry(&self) -> Geometry;
+    fn history(&self) -> EpochHistory;
+    fn durable(&self) -> Outcome<Lsn>;
+    /// Whether the piece's last group is this volume's byte for byte. It is not in a machine that was forked. None
+    /// if the volume has freed the group.
+    fn has_last_group(&self, log: &RemoteLog, piece: &PieceHeader) -> Outcome<Option<bool>>;
+}
+
+impl LocalLog for &dyn Origin {
+    fn geometry(&self) -> Geometry {
+        self.reader().geometry()
+    }
+
+    fn history(&self) -> EpochHistory {
+        self.reader().history()
+    }
+
+    fn durable(&self) -> Outcome<Lsn> {
+        Origin::durable(*self)
+    }
+
+    fn has_last_group(&self, log: &RemoteLog, piece: &PieceHeader) -> Outcome<Option<bool>> {
+        let (reader, Some(last)) = (self.reader(), piece.groups.last()) else { return Ok(Some(true)) };
+        match reader.own_groups(last.at, last.at + 1) {
+            Ok(own) => Ok(Some(log.bytes_at(last.at, last.len.into())? == Some(own))),
+            Err(_) if reader.newest_freed().holds(last.at) => Ok(None),
+            Err(_) => {
+                let is_outside = reader.history().at(last.at).is_none() || last.at >= Origin::durable(*self)?;
+                Ok(Some(is_outside || reader.is_restoring()))
+            }
+        }
+    }
+}
+
+/// A volume that wants the next term.
+pub struct Claimant<'a> {
+    pub calls: &'a Calls,
+    pub own: &'a dyn LocalLog,
+    /// The last term that it has owned, or 0, and the newest state that it has shipped.
+    pub term: u64,
+    pub shipped: Lsn,
+    pub adopt: bool,
+    pub anew: bool,
+    /// The log that its line needs in order to catch up.
+    pub goal: Lsn,
+}
+
+impl Claimant<'_> {
+    /// Reads the newest line, and judges whether this volume may go on with it.
+    pub fn footing(&self) -> Outcome<Footing> {
+        let bucket = self.calls.name();
+        let line = match log::newest_line(self.calls) {
+            Err(e) if self.anew && e.is_damage() => self.check_last_claim().map(|()| None)?,
+            line => line?,
+        };
+        let Some(line) = line else {
+            return if self.term == 0 || self.anew {
+                Ok((None, None))
+            } else {
+                Err(RemoteError::Vanished { bucket, shipped: self.shipped }.into())
+            };
+        };
+        let own = self.own.geometry();
+        let is_mine = line.geometry.volume == own.volume;
+        if line.geometry.log != own.log {
+            return Err(RemoteError::OtherVolume { bucket, volume: line.geometry.volume }.into());
+        }
+        let is_replaced = match self.term {
+            _ if is_mine => false,
+            // The volume's note is gone, or is that of another bucket.
+            0 => owner::has_replaced(self.calls, &line, own.volume)?,
+            term => line.promoted > term,
+        };
+        if is_replaced && !self.adopt {
+            return Err(RemoteError::Fenced { bucket, shipped: self.shipped }.into());
+        }
+        let log = match self.anew && (is_mine || self.adopt) {
+            // The states before the damage stay, as a branch.
+            true => match RemoteLog::rescue(self.calls, line)? {
+                (log, Some(_)) => return Ok((Some(log), None)),
+                (log, None) => log,
+            },
+            false => RemoteLog::of(self.calls, line)?,
+        };
+        if let Some(term) = log.stand_in().filter(|_| !self.adopt) {
+            self.check_stand_in(term, is_mine)?;
+        }
+        let Some(head) = log.head.clone() else { return Ok((Some(log), None)) };
+        let durable = self.own.durable()?;
+        let history = self.own.history();
+        let shipped = head.position.state;
+        let holds = |piece: &PieceHeader| judge::holds((&history, durable), piece);
+        let is_twin = holds(&head) && self.own.has_last_group(&log, &head)? == Some(false);
+        seeded_bug!(TwinUnnoticed: is_twin = false);
+        let last = match (holds(&head) && !is_twin && is_mine, self.adopt) {
+            (false, false) if is_mine && !is_twin && durable < shipped => {
+                return Err(RemoteError::Behind { bucket, shipped, own: durable }.into());
+            }
+            (false, false) if !is_mine && !holds(&head) && self.is_replaced_in_older_copy(&log.line)? => {
+                let shared = owner::last_common(&log, holds)?.map_or(Lsn::NONE, |last| last.position.whole);
+                return Err(RemoteError::Fenced { bucket, shipped: shared }.into());
+            }
+            (false, false) => return Err(RemoteError::Diverged { bucket, shipped }.into()),
+            // Twins have one history, so nothing tells where they parted.
+            _ if self.anew || is_twin => None,
+            _ => match owner::last_common(&log, holds)? {
+                Some(last) if last != head && self.own.has_last_group(&log, &last)? != Some(true) => None,
+                last => last,
+            },
+        };
+        assert!(self.adopt || self.anew || last == log.head, "I75: a volume would cut a log that it has not adopted");
+        Ok((Some(log), last))
+    }
+
+    /// Whether the line's owner was promoted over this volume in a bucket that has lost this volume's last term. Terms
+    /// are then given out twice, so their order tells nothing.
+    fn is_replaced_in_older_copy(&self, line: &Line) -> Outcome<bool> {
+        let own = self.own.geometry().volume;
+        let claimant = |term| owner::read_claim(self.calls, term).map(|claim| claim.map(|claim| claim.volume));
+        Ok(line.promoted > 0
+            && claimant(self.term)? != Some(own)
+            && claimant(line.promoted)? == Some(line.geometry.volume)
+            && owner::has_replaced(self.calls, line, own)?)
+    }
+
+    /// Fails unless this volume may finish a line that has not caught up, and so replace its stand-in.
+    fn check_stand_in(&self, term: u64, is_mine: bool) -> Outcome<()> {
+        if is_mine && !self.goal.is_none() {
+            return Ok(());
+        }
+        let bucket = self.calls.name();
+        let old = match log::line_with_term(self.calls, term).and_then(|line| RemoteLog::rescue(self.calls, line)) {
+            Err(e) if e.is_damage() && is_mine => return Ok(()),
+            old => old?.0,
+        };
+        let shipped = old.head.as_ref().map_or(Lsn::NONE, |head| head.position.state);
+        let own = self.own.durable()?;
+        let holds = old.head.as_ref().is_none_or(|head| judge::holds((&self.own.history(), own), head));
+        match is_mine {
+            // A copy with another identity was told to adopt the backup when it wrote the line.
+            true if holds || old.line.geometry.volume != self.own.geometry().volume => Ok(()),
+            true if own < shipped => Err(RemoteError::Behind { bucket, shipped, own }.into()),
+            _ => Err(RemoteError::Diverged { bucket, shipped }.into()),
+        }
+    }
+
+    /// Fails if the line that cannot be read was another volume's.
+    fn check_last_claim(&self) -> Outcome<()> {
+        let term = log::highest(self.calls, LINES)?.max(log::shipped_term(self.calls)?);
+        let owner = owner::read_claim(self.calls, term)?.map(|claim| claim.volume).filter(|volume| !volume.is_nil());
+        match owner.filter(|owner| *owner != self.own.geometry().volume && !self.adopt) {
+            Some(volume) => Err(RemoteError::OtherVolume { bucket: self.calls.name(), volume }.into()),
+            None => Ok(()),
+        }
+    }
+
+    /// Stops all earlier owners, and judges the log that they have left (I73).
+    pub fn close_earlier_terms(&self, claimed: &mut Claimed) -> Outcome<Footing> {
+        loop {
+            let (log, last) = self.footing()?;
+            if self.anew {
+                claimed.close_what_is_left(log.as_ref())?;
+            } else if !claimed.close_earlier_terms(log.as_ref())? {
+                continue;
+            }
+            return Ok((log, last));
+        }
+    }
+
+    /// The goal of a line that goes on from `position`.
+    pub fn next_goal(&self, log: Option<&RemoteLog>, position: &Position) -> Outcome<Lsn> {
+        let goes_on = log.is_some_and(|log| log.end() == position.end);
+        let counts = !position.whole.is_none() && log.is_some_and(|log| log.stand_in().is_none());
+        match (goes_on, counts) {
+            (true, true) => Ok(Lsn::NONE),
+            (true, false) if self.goal > position.end => Ok(self.goal),
+            _ => self.own.durable(),
+        }
+    }
+
+    /// The line of the claimed term, at the backup's age `now`. See [`Claimed::line`].
+    pub fn line(
+        &self,
+        claimed: &Claimed,
+        log: Option<&RemoteLog>,
+        last: Option<&PieceHeader>,
+        first: Line,
+        now: u64,
+    ) -> Outcome<Line> {
+        let mut line = claimed.line(log, last, first);
+        if let Some(log) = log {
+            self.date_branches(&mut line, log, now)?;
+        }
+        Ok(line)
+    }
+
+    /// Gives the branches of a new line their ages. A log that the line cuts stands in for it until it has caught up.
+    fn date_branches(&self, line: &mut Line, log: &RemoteLog, now: u64) -> Outcome<()> {
+        let has_more = next_stretch(&self.own.history(), line.first().from, self.goal).is_some();
+        let has_state = log.head.as_ref().is_some_and(|head| !head.position.whole.is_none());
+        let stand_in = log.stand_in().or((has_more && has_state).then_some(log.line.term));
+        seeded_bug!(CutWithoutStandIn: stand_in = None);
+        let mut replaced = None;
+        if let Some((term, shared)) = log.line.stand_in().filter(|_| log.stand_in().is_none()) {
+            match log.search(shared, |piece| piece.position.whole > shared) {
+                // The branch is kept from now on.
+                Err(e) if e.is_damage() => (),
+                first => replaced = first?.map(|first| (term, first.position.age)),
+            }
+        }
+        for (term, cut_at) in &mut line.branches {
+            let age = replaced.filter(|(old, _)| old == term).map_or(*cut_at, |(_, age)| age);
+            *cut_at = if stand_in == Some(*term) { STANDS_IN } else { age.min(now) };
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,104 @@
+//! The calls that a standby's decisions make to its volume. The explorer has a volume without files.
+
+use crate::base::lsn::Lsn;
+use crate::config::options::Options;
+use crate::engine::format::superblock::{CommitSetting, Geometry};
+use crate::engine::quorum::epochs::EpochHistory;
+use crate::engine::remote::Remote;
+use crate::engine::remote::log::RemoteLog;
+use crate::engine::remote::objects::Span;
+use crate::engine::remote::owner::Claimed;
+use crate::engine::remote::piece::Piece;
+use crate::engine::shipping::Outcome;
+use crate::engine::shipping::mirror::{Mirror, Target};
+use crate::engine::shipping::states::StoredState;
+use crate::engine::slot::access::VolumeAccess;
+use std::sync::Arc;
+
+/// The state that a standby's volume shows.
+pub struct ShownState<'a> {
+    pub geometry: Geometry,
+    pub history: EpochHistory,
+    pub end: Lsn,
+    pub manifest: Lsn,
+    /// The term whose log the volume has.
+    pub term: u64,
+    pub is_unfinished: bool,
+    pub options: &'a Options,
+}
+
+pub trait StandbyVolume {
+    fn state(&self) -> ShownState<'_>;
+    fn set_spans(&mut self, _: &[Span]) {}
+    fn enter_term(&mut self, term: u64) -> Outcome<()>;
+    fn apply(&mut self, piece: &Piece, log: &RemoteLog) -> Outcome<()>;
+    /// Shows the newest state of `log`. The volume has the right log up to `common` at least.
+    fn jump(&mut self, common: Lsn, log: &RemoteLog) -> Outcome<()>;
+    fn check_slots(&mut self) -> Outcome<()>;
+    /// Fetches the log that a writer's recovery reads.
+    fn fill_from_redo(&mut self, log: &RemoteLog) -> Outcome<()>;
+    /// Gives the first writer the mode of the line, whatever a slot that is away has kept from an earlier one.
+    fn store_mode(&mut self, log: &RemoteLog) -> Outcome<()>;
+
+    /// The piece that has the position `at`, and any number of the next ones.
+    fn fetch(log: &RemoteLog, at: Lsn) -> Remote<Vec<Arc<Piece>>> {
+        log.pieces_at(at)
+    }
+
+    fn test_store(claimed: &Claimed) -> Remote<()> {
+        claimed.test_store()
+    }
+}
+
+impl<F: VolumeAccess> Mirror<F> {
+    pub(super) fn jump_to(&mut self, state: &StoredState, common: Lsn, log: &RemoteLog) -> Outcome<()> {
+        self.set_term(log.line.term);
+        self.show(Target::of(state), common, true, log)?;
+        self.unhide()
+    }
+}
+
+impl<F: VolumeAccess> StandbyVolume for Mirror<F> {
+    fn state(&self) -> ShownState<'_> {
+        ShownState {
+            geometry: self.shown.geometry,
+            history: self.shown.history.clone(),
+            end: self.end,
+            manifest: self.shown.manifest,
+            term: self.term(),
+            is_unfinished: self.shown.unfinished,
+            options: &self.options,
+        }
+    }
+
+    fn set_spans(&mut self, spans: &[Span]) {
+        self.spans = spans.to_vec();
+    }
+
+    fn enter_term(&mut self, term: u64) -> Outcome<()> {
+        self.set_term(term);
+        self.publish()
+    }
+
+    fn apply(&mut self, piece: &Piece, log: &RemoteLog) -> Outcome<()> {
+        Mirror::apply(self, piece, log)
+    }
+
+    fn jump(&mut self, common: Lsn, log: &RemoteLog) -> Outcome<()> {
+        self.jump_to(&StoredState::newest(log)?, common, log)
+    }
+
+    fn check_slots(&mut self) -> Outcome<()> {
+        Mirror::check_slots(self)
+    }
+
+    fn fill_from_redo(&mut self, log: &RemoteLog) -> Outcome<()> {
+        while self.fill(self.shown.redo, log)? {}
+        Ok(())
+    }
+
+    fn store_mode(&mut self, log: &RemoteLog) -> Outcome<()> {
+        self.shown.commit = CommitSetting { lease: log.line.lease, is_forced: false, changes: u32::MAX };
+        self.publish()
+    }
+}

@@ -1,0 +1,188 @@
+//! A volume without files. Its log is a row of commits, and each log object has one of them.
+
+use crate::base::lsn::{Lsn, format};
+use crate::config::options::Options;
+use crate::engine::format::superblock::Geometry;
+use crate::engine::quorum::epochs::EpochHistory;
+use crate::engine::remote::Remote;
+use crate::engine::remote::log::RemoteLog;
+use crate::engine::remote::objects::PieceName;
+use crate::engine::remote::owner::Claimed;
+use crate::engine::remote::piece::{Piece, PieceBody, PieceHeader, Position};
+use crate::engine::shipping::Outcome;
+use crate::engine::shipping::claimant::LocalLog;
+use crate::engine::shipping::standby::{ShownState, StandbyVolume};
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+use uuid::Uuid;
+
+/// No wait of this length ends during a search.
+pub const HOUR: Duration = Duration::from_secs(3600);
+/// The authors up to this one are twins, and share an epoch.
+const LAST_TWIN: u8 = 2;
+const COMMIT_BYTES: u64 = 10;
+
+/// A set of commits, with a byte for each position and a bit in it for each author.
+pub type CommitSet = u64;
+
+pub fn commit(at: u8, author: u8) -> CommitSet {
+    1 << (8 * at + author)
+}
+
+pub fn address(at: u8) -> Lsn {
+    Lsn(COMMIT_BYTES * u64::from(at + 1))
+}
+
+/// The number of commits below an address.
+pub fn count_below(lsn: Lsn) -> u8 {
+    (lsn.0 / COMMIT_BYTES).saturating_sub(1) as u8
+}
+
+/// The authors of a log's commits, with four bits for each.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub struct Row(u32);
+
+impl Row {
+    /// The log that ends with this piece. Its header has that in place of the hash of the audit file.
+    pub fn of(piece: &PieceHeader) -> Row {
+        let [a, b, c, d, ..] = piece.audit;
+        Row(u32::from_le_bytes([a, b, c, d]))
+    }
+
+    pub fn at(self, at: u8) -> u8 {
+        (self.0 >> (4 * at) & 15) as u8
+    }
+
+    pub fn with(self, author: u8) -> Row {
+        Row(self.0 | u32::from(author) << (4 * self.end()))
+    }
+
+    pub fn end(self) -> u8 {
+        (32 - self.0.leading_zeros()).div_ceil(4) as u8
+    }
+
+    pub fn below(self, end: u8) -> Row {
+        Row(self.0 & ((1 << (4 * end)) - 1))
+    }
+
+    pub fn commits(self) -> CommitSet {
+        (0..self.end()).fold(0, |all, at| all | commit(at, self.at(at)))
+    }
+
+    fn history(self) -> EpochHistory {
+        let begins = (1..self.end()).filter(|at| self.at(*at) > LAST_TWIN && self.at(*at) != self.at(at - 1));
+        begins.fold(EpochHistory::first(address(0)), |history, at| {
+            history.succeed(address(at), (8 * at + self.at(at)).into(), address(at))
+        })
+    }
+
+    /// The piece behind `before`, and its end. No new state is whole below `goal`.
+    pub fn cut(self, term: u64, before: &Position, goal: Lsn) -> Remote<(PieceName, Vec<u8>, Position)> {
+        let at = count_below(before.end);
+        let log = self.below(at + 1);
+        let mut body = PieceBody::default();
+        body.add(address(at), &[log.at(at); COMMIT_BYTES as usize]);
+        let end = address(at + 1);
+        let whole = if end < goal { before.whole } else { end };
+        // An upload in the far future keeps the wall clock out of the ages of branches.
+        let position = Position { end, state: end, whole, uploaded: 1 << 40, ..Position::default() };
+        let mut audit = [0; 32];
+        audit[..4].copy_from_slice(&log.0.to_le_bytes());
+        let name = PieceName { term, from: before.end };
+        let groups = body.groups.clone();
+        let header = PieceHeader { name, base_before: Lsn::NONE, position, audit, history: log.history(), groups };
+        Ok((name, body.encode(&header)?, position))
+    }
+}
+
+#[derive(Clone, Copy, Default, Debug)]
+pub struct ModelVolume {
+    pub id: u8,
+    pub log: Row,
+    /// The last term that it has owned or followed.
+    pub term: u64,
+    /// It has appended a piece to a log other than the one which that piece continues.
+    pub is_mixed: bool,
+}
+
+impl LocalLog for ModelVolume {
+    fn geometry(&self) -> Geometry {
+        let volume = Uuid::from_u128(u128::from(self.id) + 1);
+        Geometry {
+            volume,
+            log: Uuid::max(),
+            page_size: 4096,
+            block_size: 4096,
+            pg_size: format::EXTENT,
+            is_fork: false,
+        }
+    }
+
+    fn history(&self) -> EpochHistory {
+        self.log.history()
+    }
+
+    fn durable(&self) -> Outcome<Lsn> {
+        Ok(address(self.log.end()))
+    }
+
+    fn has_last_group(&self, _: &RemoteLog, piece: &PieceHeader) -> Outcome<Option<bool>> {
+        let at = count_below(piece.name.from);
+        Ok(Some(self.log.at(at) == Row::of(piece).at(at)))
+    }
+}
+
+impl StandbyVolume for ModelVolume {
+    fn state(&self) -> ShownState<'_> {
+        static OPTIONS: LazyLock<Options> = LazyLock::new(|| Options::default().poll(HOUR, HOUR).stall_max(HOUR));
+        ShownState {
+            geometry: self.geometry(),
+            history: self.history(),
+            end: address(self.log.end()),
+            manifest: Lsn::NONE,
+            term: self.term,
+            is_unfinished: false,
+            options: &OPTIONS,
+        }
+    }
+
+    fn enter_term(&mut self, term: u64) -> Outcome<()> {
+        self.term = term;
+        Ok(())
+    }
+
+    fn apply(&mut self, piece: &Piece, _: &RemoteLog) -> Outcome<()> {
+        let log = Row::of(&piece.header);
+        if log.end() > self.log.end() {
+            self.log = self.log.with(log.at(log.end() - 1));
+            self.is_mixed |= self.log != log;
+        }
+        Ok(())
+    }
+
+    fn jump(&mut self, _: Lsn, log: &RemoteLog) -> Outcome<()> {
+        self.log = Row::of(&*log.newest_whole()?);
+        self.enter_term(log.line.term)
+    }
+
+    fn check_slots(&mut self) -> Outcome<()> {
+        Ok(())
+    }
+
+    fn fill_from_redo(&mut self, _: &RemoteLog) -> Outcome<()> {
+        Ok(())
+    }
+
+    fn store_mode(&mut self, _: &RemoteLog) -> Outcome<()> {
+        Ok(())
+    }
+
+    /// Threads that read ahead would make their requests in any order.
+    fn fetch(log: &RemoteLog, at: Lsn) -> Remote<Vec<Arc<Piece>>> {
+        Ok(vec![log.piece_at(at, Lsn::NONE)?])
+    }
+
+    fn test_store(_: &Claimed) -> Remote<()> {
+        Ok(())
+    }
+}
