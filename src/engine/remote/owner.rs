@@ -215,7 +215,7 @@ impl Claimed {
 
     /// Writes the line, and starts the term unless a later owner has closed it.
     pub fn own(self, mut line: Line) -> Remote<Owner> {
-        assert!(self.has_closed, "I73: a lineage would be written while an earlier owner can add to the log");
+        assert!(self.has_closed, "I73, F8: a lineage would be written while an earlier owner can add to the log");
         assert_eq!(line.term, self.term, "I73: a lineage would be written for a term that another process has claimed");
         line.must_be_closed |= line.lease.is_some();
         let owner = Owner::new(self.calls, line);

@@ -68,6 +68,7 @@ pub fn move_horizon(log: &RemoteLog, line: &mut Line, cutoff: u64) -> Remote<Opt
 /// Deletes the objects of terms before that of `line` that are not needed, and lie below `spared`. Returns their
 /// number.
 pub fn delete(calls: &Calls, line: &Line, needed: &Needed, spared: PieceName) -> Remote<u64> {
+    assert!(spared.term <= line.term, "I77: log objects of a later term would be deleted");
     // The list goes down the log, so each piece ends where the one before it in the list begins, or lower.
     let (mut above, mut unneeded, mut count) = (None::<PieceName>, Vec::new(), 0);
     calls.list_on(PIECES, "", |text, len| {

@@ -199,6 +199,10 @@ pub fn force_off(volume: &OpenVolume) -> Result<(), OpenError> {
 fn switch_off(volume: &OpenVolume, is_forced: bool) -> Result<(), OpenError> {
     let w = &volume.writer;
     if w.backup.mode().lease().is_some() {
+        assert!(
+            is_forced || w.backup.mode().is_fulfilled(),
+            "F11: local commits would be acknowledged under a synchronous lineage"
+        );
         w.backup.mode().set_plan(None, None);
         w.backup.mode().store(None, is_forced)?;
         w.backup.dismiss_shipper();

@@ -359,6 +359,7 @@ impl<F: VolumeAccess> Mirror<F> {
                 self.publish()?;
             }
             let (geometry, number) = (self.shown.geometry, self.shown.number);
+            assert_eq!(number, self.shown.history.last().epoch, "I78: groups would be written before their epoch");
             let is_coded = self.shown.cold.is_on();
             self.on_live(move |_, dir| frames::write(dir, &pieces, &geometry, number, is_coded).map(drop))?;
             self.end = last;

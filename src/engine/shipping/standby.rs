@@ -456,6 +456,11 @@ impl<M: StandbyVolume> Following<M> {
                     return Ok(CatchUp::Outbid);
                 }
             }
+            assert_eq!(
+                self.mirror.state().term,
+                term,
+                "I76: a standby would apply log of a lineage that it does not follow"
+            );
             match fetched.next() {
                 Some(piece) if self.apply(&piece)? => at = piece.header.position.end,
                 _ if self.log.newest_whole().is_ok_and(|whole| whole.position.state > self.mirror.state().end) => {

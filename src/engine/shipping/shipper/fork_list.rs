@@ -1,6 +1,6 @@
 //! How a shipper keeps the list of forks in its line equal to the pins that it has shipped.
 
-use super::{DELETER, Shipper};
+use super::Shipper;
 use crate::base::lsn::{Lsn, PageId};
 use crate::engine::recovery::recover::decode_manifest;
 use crate::engine::remote::fork_list::{self, ForkState, ListedFork};
@@ -40,7 +40,9 @@ impl Shipper<'_> {
     /// Writes a new line if the forks have changed, and lets them be shipped. The bucket must have caught up.
     pub(super) fn list_forks(&mut self) -> Outcome<()> {
         let reader = self.origin.reader();
-        let Some(position) = self.position.filter(|p| p.whole == p.state && !p.whole.is_none()) else { return Ok(()) };
+        let Some(position) = self.stage.position().filter(|p| p.whole == p.state && !p.whole.is_none()) else {
+            return Ok(());
+        };
         if reader.key_store.is_locked() || self.origin.order() == Order::Quit {
             return Ok(());
         }
@@ -77,7 +79,7 @@ impl Shipper<'_> {
 
     /// It keeps the same forks while the pins of the bucket's last manifest are not known.
     pub(super) fn next_list(&self, list: &[ListedFork]) -> Vec<ListedFork> {
-        let is_last = |manifest: Lsn| self.position.is_some_and(|position| position.base == manifest);
+        let is_last = |manifest: Lsn| self.stage.position().is_some_and(|position| position.base == manifest);
         let held = match &self.forks.held {
             Some((manifest, held)) if is_last(*manifest) => held.clone(),
             _ => list.iter().filter(|fork| fork.exists()).map(|fork| (fork.id, fork.name.clone())).collect(),
@@ -106,7 +108,7 @@ impl Shipper<'_> {
         self.forks.listed.clone_from(&list);
         if list.iter().any(|fork| fork.state == ForkState::Expired) {
             let calls = self.calls.clone();
-            self.beside(DELETER, move || (None, prune::delete_forks(&calls, &list).map(drop).map_err(Into::into)));
+            self.chores.start(None, move || Ok(prune::delete_forks(&calls, &list).map(drop)?));
         }
     }
 }

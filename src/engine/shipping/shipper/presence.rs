@@ -1,6 +1,7 @@
 //! How a shipper notices that its bucket was emptied, unmounted or put back to an older copy. Such a place takes
 //! objects as well, and they would lie behind a hole.
 
+use super::stage::Term;
 use super::{SECOND, Shipper};
 use crate::base::clock;
 use crate::engine::remote::Remote;
@@ -10,9 +11,6 @@ use crate::engine::remote::owner::Owner;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::error::RemoteError;
-
-/// Replacing a bucket interrupts the uploads for at least this long.
-pub(super) const PAUSE: std::time::Duration = std::time::Duration::from_millis(250);
 
 /// Calls `upload`, and returns whether another thread has meanwhile found these pieces. None stands for the line.
 pub(super) fn are_there_during(
@@ -42,22 +40,9 @@ impl Shipper<'_> {
         self.synchronous().is_some_and(|mode| !mode.has_lost_lease()) && !self.is_in_directory()
     }
 
-    /// The pieces to look for beside an upload: the last one after a pause or a failure, and otherwise once a second the first
-    /// one since the last check. So most commits of a busy writer take one request.
-    pub(super) fn pieces_to_check(&self) -> Vec<Option<PieceName>> {
-        let mut pieces = Vec::new();
-        if self.is_failing || self.unmarked.is_none_or(|since| clock::since(since) >= PAUSE) {
-            pieces.extend([self.counted_piece, self.sent_piece]);
-            pieces.dedup();
-        } else if clock::since(self.presence_checked) >= SECOND {
-            pieces.push(self.counted_piece);
-        }
-        pieces
-    }
-
     /// Fails unless the bucket has this piece of the term, or without one the term's line.
     pub(super) fn check_piece(&self, piece: Option<PieceName>) -> Outcome<()> {
-        let Some(owner) = &self.owner else { return Ok(()) };
+        let Some(Term { owner, .. }) = self.stage.term() else { return Ok(()) };
         let lost = match piece.map(|name| owner.check_object(&name.to_string())) {
             Some(Err(lost @ RemoteError::Lost { .. })) => Err(lost),
             Some(checked) => return Ok(checked?),
@@ -79,13 +64,13 @@ impl Shipper<'_> {
     /// Keeps a piece out of the wrong place. A cloud store is not asked between pieces that follow each other closely,
     /// because they count only after another check.
     pub(super) fn check_before_upload(&self) -> Outcome<()> {
-        let has_paused = self.unmarked.is_none_or(|since| clock::since(since) >= SECOND);
-        if self.is_in_directory() || has_paused { self.check_piece(self.sent_piece) } else { Ok(()) }
+        let is_due = self.is_in_directory() || self.pace.has_paused(clock::now(), SECOND);
+        if is_due { self.check_piece(self.stage.term().and_then(|term| term.sent_piece)) } else { Ok(()) }
     }
 
     /// Fails unless a reader finds all that was shipped. An idle backup has not checked its log for a long time.
     pub(super) fn read_back(&self) -> Outcome<()> {
-        let Some(position) = self.position.filter(|position| !position.end.is_none()) else { return Ok(()) };
+        let Some(position) = self.stage.position().filter(|position| !position.end.is_none()) else { return Ok(()) };
         let bucket = self.calls.name();
         let line = log::newest_line(&self.calls)?.ok_or_else(|| self.vanished())?;
         if line.geometry.log != self.origin.reader().geometry().log {

@@ -34,7 +34,7 @@ impl Shipper<'_> {
             self.check_next_claim()?;
             self.promotions.has_failed = false;
             if had_failed {
-                self.note.trouble = self.chore_trouble();
+                self.note.trouble = self.chores.error();
                 self.tell();
             }
         }

@@ -1,6 +1,7 @@
 //! The shipper's part in synchronous commit: it keeps a line with the writer's mode, and tells the writer what counts.
 
 use super::Shipper;
+use super::stage::Term;
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::engine::remote::calls::Calls;
@@ -37,11 +38,11 @@ impl<'a> Shipper<'a> {
 
     /// The most log in a piece. On a slow line commits are acknowledged in smaller steps.
     pub(super) fn piece_max(&self) -> u64 {
-        if self.lease().is_some_and(|lease| self.upload > lease / 6) { LOG_MAX / 8 } else { LOG_MAX }
+        if self.lease().is_some_and(|lease| self.pace.upload > lease / 6) { LOG_MAX / 8 } else { LOG_MAX }
     }
 
     fn has_state(&self, lsn: Lsn) -> bool {
-        let whole = self.position.map_or(Lsn::NONE, |position| position.whole);
+        let whole = self.stage.position().map_or(Lsn::NONE, |position| position.whole);
         whole >= lsn || !whole.is_none() && next_stretch(&self.origin.reader().history(), whole, lsn).is_none()
     }
 
@@ -72,17 +73,17 @@ impl<'a> Shipper<'a> {
     pub(super) fn follow_plan(&mut self) -> Outcome<()> {
         let Some(mode) = self.must_own() else { return Ok(()) };
         let keep = self.backup.keep.map(|keep| keep.as_secs());
-        let is_long = self.pieces_in_term >= TERM_PIECES_MAX && self.upload < NEAR;
+        let is_long = self.stage.term().is_some_and(|term| term.pieces >= TERM_PIECES_MAX) && self.pace.upload < NEAR;
         let fits = |line: &Line| line.lease == self.next_lease(line) && keep.is_none_or(|keep| line.keep == Some(keep));
-        if is_long || !self.owner.as_ref().is_some_and(|owner| fits(&owner.line)) {
+        if is_long || !self.stage.line().is_some_and(fits) {
             self.take_term()?;
         }
-        let has_line = self.owner.as_ref().is_some_and(|owner| owner.line.lease == self.plan.lease);
+        let has_line = self.stage.line().is_some_and(|line| line.lease == self.plan.lease);
         if !mode.is_fulfilled() && has_line && (self.plan.lease.is_none() || self.has_state(mode.acknowledged())) {
             mode.fulfil(self.plan);
             self.tell();
         }
-        mode.gather((self.upload / 2).min(GATHER_MAX));
+        mode.gather((self.pace.upload / 2).min(GATHER_MAX));
         Ok(())
     }
 
@@ -94,8 +95,9 @@ impl<'a> Shipper<'a> {
 
     /// Reports the end of the confirmed log, and that the request after `check` has succeeded.
     pub(super) fn acknowledge(&self, check: u64) {
-        if let (Some(mode), Some(owner), Some(position)) = (self.synchronous(), &self.owner, self.position) {
-            mode.counted(owner.line.term, position.whole, check);
+        if let (Some(mode), Some(line), Some(position)) = (self.synchronous(), self.stage.line(), self.stage.position())
+        {
+            mode.counted(line.term, position.whole, check);
         }
     }
 
@@ -106,17 +108,17 @@ impl<'a> Shipper<'a> {
 
     /// Does the work of a shipper without log: for fresh reads, and after a failed renewal or upload.
     pub(super) fn confirm(&mut self) -> Outcome<()> {
-        let (Some(mode), Some(owner)) = (self.synchronous(), &self.owner) else { return Ok(()) };
+        let (Some(mode), Some(Term { owner, .. })) = (self.synchronous(), self.stage.term()) else { return Ok(()) };
         // The next log object answers the reads (F4). A writer that cannot append needs both its lease and a fence check.
         seeded_bug!(FreshReadByFenceCheck: owner.check_fence()?; self.acknowledge(self.begin_check()););
         let must_answer = mode.wants_confirmation() && !self.origin.append_filler();
-        if mode.take_doubt() || must_answer || self.is_failing {
+        if mode.take_doubt() || must_answer || self.pace.is_failing {
             let check = if must_answer { self.begin_check() } else { 0 };
             owner.check_fence()?;
             self.check_before_upload()?;
             self.acknowledge(if mode.has_lost_lease() { 0 } else { check });
-            if std::mem::replace(&mut self.is_failing, false) {
-                self.note.trouble = self.chore_trouble();
+            if std::mem::replace(&mut self.pace.is_failing, false) {
+                self.note.trouble = self.chores.error();
                 self.tell();
             }
         }
@@ -129,7 +131,6 @@ impl<'a> Shipper<'a> {
             return if self.origin.options().sees_unshipped { self.note.acknowledged } else { Lsn::NONE };
         };
         let is_open = mode.is_fulfilled() || self.plan.number > 0;
-        let has_line = self.owner.as_ref().is_some_and(|owner| owner.line.lease.is_some());
-        if is_open && has_line { mode.acknowledged() } else { self.note.acknowledged }
+        if is_open && self.stage.has_synchronous_line() { mode.acknowledged() } else { self.note.acknowledged }
     }
 }

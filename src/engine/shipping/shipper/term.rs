@@ -1,6 +1,7 @@
 //! How a shipper gets a term, and when it gives way to another process.
 
-use super::{DELETER, RETRY, SECOND, Shipper};
+use super::stage::ShipperStage;
+use super::{RETRY, SECOND, Shipper};
 use crate::base::backoff::Backoff;
 use crate::base::clock;
 use crate::base::lsn::Lsn;
@@ -29,10 +30,6 @@ pub(super) struct Rivals {
     own_up_to: Option<u64>,
     /// The last claim that was waited for, and since when. An error of the bucket does not begin the wait again.
     awaited: Option<(u64, Instant)>,
-    /// Another process has written a line, so this one ends.
-    pub has_lost: bool,
-    /// A note could not be written, and that was reported.
-    pub cannot_tell: bool,
 }
 
 impl Rivals {
@@ -76,7 +73,7 @@ impl Shipper<'_> {
         let (log, last) = self.footing()?;
         self.note.proved = log::last_drill(&self.calls, wall_seconds())?;
         let begun = log.as_ref().map_or_else(wall_seconds, |log| log.line.begun);
-        self.next_drill = begun.max(self.note.proved).saturating_add(self.backup.drill.as_secs());
+        self.chores.next_test = begun.max(self.note.proved).saturating_add(self.backup.drill.as_secs());
         let is_own = log.as_ref().is_some_and(|log| log.line.geometry.volume == self.origin.reader().volume());
         // The last process may have ended before its fence check. If that finds a claim now, only a new line makes its
         // pieces count.
@@ -102,24 +99,24 @@ impl Shipper<'_> {
         let line =
             log.as_ref().map(|log| &log.line).filter(|line| Some(line.term) == promoted && line.branches.is_empty());
         if let Some(line) = line.filter(|line| line.first().from == position.end) {
-            self.term.own_up_to = Some(line.term);
-            self.owner = Some(Owner::new(self.calls.clone(), line.clone()));
+            self.rivals.own_up_to = Some(line.term);
+            self.stage = ShipperStage::shipping(Owner::new(self.calls.clone(), line.clone()), position);
             self.acknowledge(0);
         }
         self.note.term = log.filter(|_| is_own).map_or(self.note.term, |log| log.line.term);
-        self.note.trouble = self.chore_trouble();
+        self.note.trouble = self.chores.error();
         if must_take || is_outbid {
-            self.take_term().inspect_err(|_| self.position = None)?;
+            self.take_term().inspect_err(|_| self.stage.fall_back(None))?;
         }
         self.was_attached = true;
         self.tell();
-        Ok(self.position.unwrap_or(position))
+        Ok(self.stage.position().unwrap_or(position))
     }
 
     fn stand_on(&mut self, log: Option<&RemoteLog>, last: Option<&PieceHeader>) -> Outcome<Position> {
         if let Some((log, head)) = log.and_then(|log| Some((log, log.head.as_ref()?.position))) {
             // This process's own count knows no jumps of the clock.
-            if head.age > self.age() || self.position.is_none() {
+            if head.age > self.age() || self.stage.position().is_none() {
                 self.age =
                     (head.age + counted_pause(head.uploaded, wall_seconds(), self.keep(&log.line)), clock::now());
             }
@@ -131,7 +128,8 @@ impl Shipper<'_> {
         let position = last.map_or_else(Position::default, |last| last.position);
         let goal = self.claimant().next_goal(log, &position)?;
         self.cutter = Cutter::new(self.origin.reader(), &position, goal);
-        Ok(*self.position.insert(position))
+        self.stage = ShipperStage::Attached(position);
+        Ok(position)
     }
 
     fn claimant(&self) -> Claimant<'_> {
@@ -168,17 +166,15 @@ impl Shipper<'_> {
 
     /// Claims the next term, and writes its line.
     pub(super) fn take_term(&mut self) -> Outcome<()> {
-        // The new term may begin behind pieces that count only with its line.
-        let counted = self.position;
-        let lower = |now: Option<Position>| [now?, counted?].into_iter().min_by_key(|position| position.end);
-        self.claim_and_own().inspect_err(|_| self.position = lower(self.position))
+        let confirmed = self.stage.position();
+        self.claim_and_own().inspect_err(|_| self.stage.fall_back(confirmed))
     }
 
     fn claim_and_own(&mut self) -> Outcome<()> {
         let last_term = self.give_way()?;
         let (reader, calls) = (self.origin.reader(), self.calls.clone());
-        self.drop_term();
-        self.term.own_up_to = Some(last_term + 1);
+        self.stage.drop_term();
+        self.rivals.own_up_to = Some(last_term + 1);
         let purpose = if self.backup.is_brief { Purpose::ShipOnce } else { Purpose::Ship };
         // Winning the claim proves that there was no successor before it.
         let check = self.begin_check();
@@ -200,9 +196,7 @@ impl Shipper<'_> {
             let cutoff = self.cutoff(&line);
             match prune::move_horizon(log, &mut line, cutoff) {
                 // Damage to old objects must not keep new commits out of the bucket.
-                Err(e) if e.is_damage() => {
-                    self.beside(DELETER, move || (None, Err(e.into())));
-                }
+                Err(e) if e.is_damage() => self.chores.start(None, move || Err(e.into())),
                 moved => needed = moved?,
             }
         }
@@ -210,10 +204,12 @@ impl Shipper<'_> {
         if self.backup.anew {
             owner::replace_lost_claims(&calls, last_term)?;
         }
-        let line = self.owner.insert(claimed.own(line)?).line.clone();
+        let owner = claimed.own(line)?;
+        let line = owner.line.clone();
+        self.stage = ShipperStage::shipping(owner, position);
         self.acknowledge(check);
-        if let Some(owner) = self.owner.as_ref().filter(|_| log.is_some()) {
-            let refusal = owner.remove_old_lines().err();
+        if let Some(term) = self.stage.term().filter(|_| log.is_some()) {
+            let refusal = term.owner.remove_old_lines().err();
             self.deleted(refusal);
         }
         (self.note.term, self.note.is_paused, self.backup.anew, self.backup.adopt) = (line.term, false, false, false);
@@ -225,9 +221,7 @@ impl Shipper<'_> {
         self.take_list(line.forks.clone());
         if let Some(needed) = needed {
             let spared = PieceName { term: line.term, from: Lsn::NONE };
-            self.beside(DELETER, move || {
-                (None, prune::delete(&calls, &line, &needed, spared).map(drop).map_err(Into::into))
-            });
+            self.chores.start(None, move || Ok(prune::delete(&calls, &line, &needed, spared).map(drop)?));
         }
         Ok(())
     }
@@ -242,8 +236,8 @@ impl Shipper<'_> {
             if self.lease().is_some() && highest == self.note.term && written == highest {
                 return Ok(highest);
             }
-            let is_rivals = |term| self.term.own_up_to.is_some_and(|own| term > own);
-            let is_pending = highest > written && self.term.own_up_to != Some(highest);
+            let is_rivals = |term| self.rivals.own_up_to.is_some_and(|own| term > own);
+            let is_pending = highest > written && self.rivals.own_up_to != Some(highest);
             let claim = if is_rivals(written) || is_pending { owner::read_claim(&self.calls, highest)? } else { None };
             // A cache may still hide a claim that the list has shown.
             let claim = claim.or_else(|| is_pending.then(|| Claim { purpose: Purpose::Promote, ..Claim::unknown() }));
@@ -264,7 +258,7 @@ impl Shipper<'_> {
                 )
                 && !claim.promotes()
             {
-                self.term.has_lost = true;
+                self.stage.give_up();
                 return Err(
                     RemoteError::Outbid { bucket: self.calls.name(), term: highest, by: claim.by.clone() }.into()
                 );
@@ -276,8 +270,8 @@ impl Shipper<'_> {
             let Some(claim) = claim.filter(|claim| is_pending && claim.promotes() || is_rivals(highest)) else {
                 return Ok(highest);
             };
-            let known = self.term.awaited.filter(|(term, _)| *term == highest);
-            let (_, since) = *self.term.awaited.insert(known.unwrap_or((highest, clock::now())));
+            let known = self.rivals.awaited.filter(|(term, _)| *term == highest);
+            let (_, since) = *self.rivals.awaited.insert(known.unwrap_or((highest, clock::now())));
             let most = if let Some(lease) = self.lease() {
                 lease.min(self.origin.options().stall_max / 2)
             } else if claim.promotes() {

@@ -127,13 +127,25 @@ impl CommitMode {
 
     #[cfg(feature = "backup")]
     pub fn set_plan(&self, lease: Option<Duration>, keep: Option<Duration>) {
-        self.change(|state| state.plan = LinePlan { number: state.plan.number + 1, lease, keep });
+        self.change(|state| {
+            assert!(
+                lease.is_none() || state.lease.is_some(),
+                "F12: a lineage would be synchronous before the superblocks"
+            );
+            state.plan = LinePlan { number: state.plan.number + 1, lease, keep };
+        });
     }
 
     /// A line with these settings counts, and the bucket has all that this writer has shown or could show.
     #[cfg(feature = "backup")]
     pub fn fulfil(&self, plan: LinePlan) {
-        if self.state.lock().fulfilled.replace(plan.number) != Some(plan.number) {
+        let mut state = self.state.lock();
+        assert!(
+            state.lease.and(plan.lease).is_none() || state.term.is_some(),
+            "F5: a writer would open without a term"
+        );
+        if state.fulfilled.replace(plan.number) != Some(plan.number) {
+            drop(state);
             self.core.progress.moved();
         }
     }
@@ -167,6 +179,7 @@ impl CommitMode {
     /// The bucket has confirmed the state `shipped` in `term`.
     #[cfg(feature = "backup")]
     pub fn counted(&self, term: u64, shipped: Lsn, check: u64) {
+        assert!(check <= self.core.tickets.last_check(), "F4: a request would confirm reads that came after it");
         let group = (self.core.tickets.waiting(), self.core.clock.now());
         let mut state = self.state.lock();
         state.term = Some(term);

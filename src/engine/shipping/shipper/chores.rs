@@ -1,0 +1,109 @@
+//! Pruning and restore tests. They run in threads beside the shipper, so that they delay no upload.
+
+use super::Shipper;
+use crate::base::lsn::Lsn;
+use crate::engine::shipping::error::BackupError;
+use crate::engine::shipping::{Outcome, wall_seconds};
+use crate::engine::slot::side::condition_files;
+use crate::error::RemoteError;
+use crate::error::older_releases::NOT_DELETED;
+use crate::health::condition::ConditionKind;
+use crate::health::event::Event;
+use crate::health::panics;
+use std::thread::JoinHandle;
+
+/// A thread. That of a restore test has the state that it reads.
+type Chore = (Option<Lsn>, JoinHandle<Outcome<()>>);
+
+#[derive(Default)]
+pub struct Chores {
+    running: Vec<Chore>,
+    /// No restore test begins before this time, in seconds since 1970.
+    pub next_test: u64,
+    /// An upload that succeeds does not end these errors.
+    prune_error: Option<String>,
+    test_error: Option<String>,
+}
+
+impl Chores {
+    /// Without a thread the work is left to the next time that it is due.
+    pub fn start(&mut self, tested: Option<Lsn>, work: impl FnOnce() -> Outcome<()> + Send + 'static) {
+        let name = if tested.is_some() { "quorate-drill" } else { "quorate-prune" };
+        self.running.extend(panics::spawn(name, None, work).map(|thread| (tested, thread)));
+    }
+
+    pub fn is_idle(&self) -> bool {
+        self.running.is_empty()
+    }
+
+    /// A time that lies further ahead than the period comes from a wrong clock.
+    pub fn is_test_due(&self, now: u64, period: u64) -> bool {
+        self.is_idle() && !(now + 1..now + period + 24 * 3600).contains(&self.next_test)
+    }
+
+    pub fn error(&self) -> Option<String> {
+        self.test_error.clone().or_else(|| self.prune_error.clone())
+    }
+}
+
+impl Shipper<'_> {
+    /// Takes the results of the threads that have ended, or with `all` waits for every one.
+    pub(super) fn reap(&mut self, all: bool) -> Outcome<()> {
+        let ended = self.chores.running.extract_if(.., |(_, thread)| all || thread.is_finished()).collect();
+        self.take_results(ended, all)
+    }
+
+    /// Waits for the threads that delete. False if there is none.
+    pub(super) fn wait_for_deleting(&mut self) -> Outcome<bool> {
+        let ended: Vec<_> = self.chores.running.extract_if(.., |(tested, _)| tested.is_none()).collect();
+        let has_waited = !ended.is_empty();
+        self.take_results(ended, false).map(|()| has_waited)
+    }
+
+    /// Notes how a deleting has ended. A store that refuses it stops no upload.
+    pub(super) fn deleted(&mut self, refusal: Option<RemoteError>) {
+        let before = std::mem::replace(&mut self.chores.prune_error, refusal.map(|e| format!("{NOT_DELETED}{e}")));
+        if self.note.trouble.is_none() || self.note.trouble == before {
+            self.note.trouble = self.chores.error();
+        }
+        if before.is_none() && self.chores.prune_error.is_some() {
+            self.origin.report(Event::BackupNotDeleted);
+        }
+    }
+
+    /// Waits for threads. With `fails` the error of one is returned.
+    fn take_results(&mut self, ended: Vec<Chore>, fails: bool) -> Outcome<()> {
+        // A panic is a condition already.
+        for (tested, result) in ended.into_iter().filter_map(|(tested, thread)| Some((tested, thread.join().ok()?))) {
+            let error = result.as_ref().err().map(BackupError::to_string);
+            if let Some(lsn) = tested {
+                let failure = error.as_ref().map(|e| format!("the drill failed: {e}"));
+                // Where this fails the note cannot be written either, and `tell` reports that.
+                drop(condition_files::set(self.origin.azs(), ConditionKind::DrillFailed, failure));
+                self.origin.report(Event::BackupDrilled { lsn, passed: result.is_ok() });
+                self.chores.test_error = error;
+            } else if let Err(BackupError::Remote(refusal @ RemoteError::Unavailable { .. })) = result {
+                self.deleted(Some(refusal));
+                self.tell();
+                continue;
+            } else {
+                self.chores.prune_error = error;
+            }
+            match result {
+                Ok(()) if tested.is_some() => {
+                    self.note.trouble = self.chores.error();
+                    self.note.proved = wall_seconds();
+                    self.chores.next_test = self.note.proved + self.backup.drill.as_secs();
+                }
+                Ok(()) => continue,
+                Err(e) if fails => return Err(e),
+                Err(e) => {
+                    self.note.trouble = Some(e.to_string());
+                    self.origin.report(Event::BackupFailed);
+                }
+            }
+            self.tell();
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,163 @@
+//! Decides when a shipper uploads, checks its bucket, and tries again. This file is pure.
+
+use super::SECOND;
+use crate::engine::remote::objects::PieceName;
+use crate::engine::remote::piece::LOG_MAX;
+use crate::engine::shipping::error::BackupError;
+use crate::engine::shipping::origin::Order;
+use crate::error::RemoteError;
+use std::time::{Duration, Instant};
+
+/// Replacing a bucket interrupts the uploads for at least this long.
+pub const PAUSE: Duration = Duration::from_millis(250);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ShipperStep {
+    Idle,
+    ShipAll,
+    /// The rest that fills no piece waits for its time.
+    ShipFullPieces,
+    Wait(Duration),
+}
+
+pub struct Pace {
+    /// The usual time of an upload.
+    pub upload: Duration,
+    /// No log that waits is older. None if that is not known.
+    pub unshipped_since: Option<Instant>,
+    /// The time of the last piece, until an end marker follows it.
+    pub unmarked: Option<Instant>,
+    pub presence_checked: Instant,
+    pub line_checked: Instant,
+    /// A turn has failed, and no fence check was clear since.
+    pub is_failing: bool,
+}
+
+impl Pace {
+    pub fn new(now: Instant) -> Pace {
+        let (upload, unshipped_since, unmarked, is_failing) = Default::default();
+        Pace { upload, unshipped_since, unmarked, presence_checked: now, line_checked: now, is_failing }
+    }
+
+    /// `backlog` has the bytes that are not sent. It is none if all log is confirmed.
+    pub fn step(&self, now: Instant, rpo: Duration, backlog: Option<u64>, is_awaited: bool) -> ShipperStep {
+        let due_after = rpo.saturating_sub((2 * self.upload).max(SECOND.min(rpo / 2))).max(rpo / 4);
+        let left = self.unshipped_since.map_or(Duration::ZERO, |since| due_after.saturating_sub(now - since));
+        match backlog {
+            None => ShipperStep::Idle,
+            Some(_) if left.is_zero() || is_awaited => ShipperStep::ShipAll,
+            Some(LOG_MAX..) => ShipperStep::ShipFullPieces,
+            Some(_) => ShipperStep::Wait(left.min(SECOND / 10)),
+        }
+    }
+
+    /// None if the last piece has its end marker.
+    pub fn until_end_marker(&self, now: Instant, rpo: Duration) -> Option<Duration> {
+        self.unmarked.map(|since| rpo.clamp(2 * SECOND, 10 * SECOND).saturating_sub(now - since))
+    }
+
+    pub fn has_paused(&self, now: Instant, time: Duration) -> bool {
+        self.unmarked.is_none_or(|since| now - since >= time)
+    }
+
+    /// The pieces to look for beside an upload: the last one after a pause or a failure, and otherwise once a second the first
+    /// one since the last check. So most commits of a busy writer take one request. None stands for the line.
+    pub fn pieces_to_check(&self, now: Instant, [first, last]: [Option<PieceName>; 2]) -> Vec<Option<PieceName>> {
+        let has_paused = self.is_failing || self.has_paused(now, PAUSE);
+        match has_paused || now - self.presence_checked >= SECOND {
+            true if has_paused && last != first => vec![first, last],
+            true => vec![first],
+            false => Vec::new(),
+        }
+    }
+
+    pub fn uploaded(&mut self, now: Instant, took: Duration) {
+        self.unmarked = Some(now);
+        self.upload = took.max((self.upload * 7 + took) / 8);
+    }
+}
+
+/// Whether a shipper tries again after an error. A caller who waits for it gets the error instead, unless a bucket that was
+/// in order has gone away.
+pub fn tries_again(error: &BackupError, order: Order, is_awaited: bool, was_attached: bool) -> bool {
+    let goes_on = order == Order::GoOn;
+    match error {
+        BackupError::Remote(RemoteError::Unavailable { .. }) | BackupError::Read(_) => {
+            !is_awaited || goes_on && was_attached
+        }
+        BackupError::Remote(RemoteError::Plain { .. }) => goes_on && !is_awaited,
+        BackupError::Remote(RemoteError::Vanished { .. }) => goes_on && (was_attached || !is_awaited),
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ShipperStep::*, *};
+    use crate::base::lsn::Lsn;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    #[test]
+    fn an_upload_begins_early_enough_for_the_objective() {
+        let start = Instant::now();
+        for (rpo, upload, due) in
+            [(1000, 10, 500), (1000, 300, 400), (1000, 900, 250), (10_000, 50, 9000), (60_000, 2000, 56_000)]
+        {
+            let pace = Pace { upload: upload * MS, unshipped_since: Some(start), ..Pace::new(start) };
+            for (time, backlog, is_awaited, step) in [
+                (0, Some(1), false, Wait(100 * MS)),
+                (0, Some(1), true, ShipAll),
+                (0, Some(LOG_MAX), false, ShipFullPieces),
+                (due - 1, Some(1), false, Wait(MS)),
+                (due, Some(0), false, ShipAll),
+                (due, None, true, Idle),
+            ] {
+                assert_eq!(
+                    pace.step(start + time * MS, rpo * MS, backlog, is_awaited),
+                    step,
+                    "{rpo}, {upload}, {time}"
+                );
+            }
+        }
+        assert_eq!(Pace::new(start).step(start, SECOND, Some(1), false), ShipAll);
+    }
+
+    #[test]
+    fn a_busy_owner_looks_for_its_pieces_once_a_second_and_after_a_pause() {
+        let start = Instant::now();
+        let pieces = [1, 2].map(|from| Some(PieceName { term: 1, from: Lsn(from) }));
+        // The times of the last upload and of this one, whether a turn has failed, and the pieces to look for.
+        for (last, time, is_failing, count) in
+            [(0, 249, false, 0), (0, 250, false, 2), (0, 1, true, 2), (900, 999, false, 0), (900, 1000, false, 1)]
+        {
+            let mut pace = Pace { is_failing, ..Pace::new(start) };
+            pace.uploaded(start + last * MS, MS);
+            assert_eq!(pace.pieces_to_check(start + time * MS, pieces), pieces[..count], "{last}, {time}");
+            assert_eq!(pace.until_end_marker(start + time * MS, SECOND), Some((2000 + last - time) * MS));
+        }
+    }
+
+    #[test]
+    fn a_caller_who_waits_gets_an_error_unless_the_bucket_was_in_order() {
+        let bucket = String::new;
+        let away = RemoteError::Unavailable { bucket: bucket(), call: String::new(), why: String::new() };
+        // The order, whether a caller waits, and whether the bucket was in order.
+        let cases = [
+            (Order::GoOn, false, false),
+            (Order::GoOn, true, true),
+            (Order::GoOn, true, false),
+            (Order::Finish, false, true),
+            (Order::Finish, true, true),
+        ];
+        for (error, expected) in [
+            (away, [true, true, false, true, false]),
+            (RemoteError::Vanished { bucket: bucket(), shipped: Lsn(1) }, [true, true, false, false, false]),
+            (RemoteError::Plain { bucket: bucket() }, [true, false, false, false, false]),
+            (RemoteError::Fenced { bucket: bucket(), shipped: Lsn(1) }, [false; 5]),
+        ] {
+            let error = error.into();
+            assert_eq!(cases.map(|(order, waits, was)| tries_again(&error, order, waits, was)), expected, "{error}");
+        }
+    }
+}
