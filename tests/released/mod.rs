@@ -29,7 +29,11 @@ mod killed;
 #[cfg(feature = "full")]
 mod primary;
 #[cfg(feature = "full")]
+mod rolling;
+#[cfg(feature = "full")]
 mod server;
+#[cfg(feature = "full")]
+mod site;
 
 #[test]
 fn features_are_still_there() {
