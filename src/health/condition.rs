@@ -151,7 +151,7 @@ table! {
     FailOverBlocked, "fail_over_blocked", Warning, "this site, or a second `quorate serve`, could not take over",
         "fix the cause; the process checks again automatically";
     PeersStale, "peers_stale", Warning, "external replicas, subscribers or subscriptions of the database have not followed its rewind",
-        "recreate them, or remove them from the `stale-peers` setting";
+        "recreate them, or remove them from the `stale-peers` setting; a subscription needs both";
     FilesOutside, "files_outside", Warning, "the database has data outside the volume, which no copy, rewind or backup covers",
         "move that data into the server's directory";
     ForkKeysDiffer, "fork_keys_differ", Warning, "a named fork does not have its parent's keys",

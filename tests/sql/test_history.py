@@ -135,6 +135,11 @@ class Rewinds(HistoryCase):
         self.assertIn("could not connect", fork.sql("DROP SUBSCRIPTION s", status=3))
         self.assertIn("subscription:s", warnings("backtrack", serve.volume, "--to", "before"))
         self.assertEqual((serve.sql("SELECT subenabled FROM pg_subscription"), publisher.sql(SLOTS)), ("f", "s"))
+        # The new slot shows when the peers have been reviewed.
+        run(QUORATE, "settings", serve.volume, "stale-peers=slot:new,subscription:s")
+        serve.sql("ALTER SUBSCRIPTION s ENABLE; SELECT pg_create_physical_replication_slot('new')")
+        until(lambda: "slot:new" not in conditions(serve.volume)["peers_stale"])
+        self.assertIn("subscription:s", conditions(serve.volume)["peers_stale"])
 
     @pytest.mark.long
     def test_data_outside_of_the_volume_is_a_condition_and_stops_what_would_miss_it(self):

@@ -56,7 +56,9 @@ pub fn watch(config: Arc<ClusterConfig>, server: &RunningServer) -> Result<Sende
     }
     let forget_peers_that_are_back = move |launch: &Launch, data: &Path| {
         let Some(access) = config.endpoints() else { return Ok(()) };
-        let stale = config.notes.read()?.stale_peers;
+        let mut stale = config.notes.read()?.stale_peers;
+        // A subscription that is only enabled again looks like a new one, but skips changes. So only the user can clear it.
+        stale.retain(|name| !name.starts_with(&peer("subscription", "")));
         let back = if stale.is_empty() { stale } else { &peers(&access.logins, launch, data)? & &stale };
         if back.is_empty() {
             Ok(())
