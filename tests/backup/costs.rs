@@ -11,7 +11,7 @@ const DAY: u64 = 24 * 3600;
 
 impl Site {
     fn create_unhurried(&self, options: Options) -> Volume {
-        let volume = Volume::create(self.dir("a"), &options.idle_after(HOUR).backup(self.backup().rpo(HOUR))).unwrap();
+        let volume = Volume::create(self.dir("a"), &options.idle_after(HOUR).backup(self.counted_backup())).unwrap();
         write_shipped(&volume, 0);
         volume
     }
@@ -93,7 +93,7 @@ fn a_day_of_48_megabytes_a_second() {
 fn a_day_of_a_standby() {
     let site = Site::new(72);
     site.create("a").close().unwrap();
-    let standby = Volume::follow(site.dir("b"), site.store.bucket(), &site.options().poll(HOUR, HOUR)).unwrap();
+    let standby = Volume::follow(site.dir("b"), site.counted_bucket(), &site.options().poll(HOUR, HOUR)).unwrap();
     assert!(standby.wait(PATIENCE, |health| health.level.is_some() && health.bytes_left == 0));
     let calls = site.count(|| {
         for _ in 0..120 {

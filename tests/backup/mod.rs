@@ -62,6 +62,18 @@ impl Site {
         Backup::to(self.store.bucket()).plain(true).rpo(SECOND).claim_wait(PATIENCE)
     }
 
+    /// The bucket for tests that count requests. It refuses those for the table of sites, which come on a timer.
+    fn counted_bucket(&self) -> quorate::backup::Bucket {
+        tap::tap(&self.store, |request, store| match &request {
+            tap::Request::Read(name, _) | tap::Request::List(name, ..) if name.starts_with("sites/") => tap::refused(),
+            _ => request.send(store),
+        })
+    }
+
+    fn counted_backup(&self) -> Backup {
+        Backup::to(self.counted_bucket()).plain(true).rpo(HOUR).claim_wait(PATIENCE)
+    }
+
     /// A new volume that is backed up.
     fn create(&self, name: &str) -> Volume {
         Volume::create(self.dir(name), &self.options().backup(self.backup())).unwrap()

@@ -95,7 +95,7 @@ fn a_lone_commit_costs_one_create_and_two_reads_and_an_idle_volume_a_read_in_eac
     let site = Site::new(3);
     let volume = Volume::create(
         site.dir("a"),
-        &site.options().idle_after(3600 * SECOND).backup(site.backup().rpo(3600 * SECOND)),
+        &site.options().idle_after(3600 * SECOND).backup(site.counted_backup().rpo(3600 * SECOND)),
     )
     .unwrap();
     let begun = Instant::now();
@@ -109,7 +109,7 @@ fn a_lone_commit_costs_one_create_and_two_reads_and_an_idle_volume_a_read_in_eac
     assert!(after.bytes_in - before.bytes_in < 50 * 500, "{after:?}");
     volume.close().unwrap();
 
-    let volume = site.open("a", site.backup());
+    let volume = site.open("a", site.counted_backup().rpo(SECOND));
     write_shipped(&volume, 51);
     // The witness behind the last piece is the last upload.
     until(|| volume.health().backup.unwrap().bytes_left == 0);

@@ -174,7 +174,7 @@ fn a_standby_that_is_level_sends_one_read_a_poll() {
     let site = Site::new(45);
     site.create("a").close().unwrap();
     let options = site.options().poll(3600 * SECOND, 3600 * SECOND);
-    let standby = Volume::follow(site.dir("b"), site.store.bucket(), &options).unwrap();
+    let standby = Volume::follow(site.dir("b"), site.counted_bucket(), &options).unwrap();
     assert!(standby.wait(PATIENCE, |health| health.level.is_some()));
     let before = site.store.calls();
     for _ in 0..10 {
