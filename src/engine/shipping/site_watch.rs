@@ -202,11 +202,12 @@ impl SiteWatch {
     }
 }
 
-/// The standby that gets the role if the primary `own` stops.
+/// The standby that gets the role if the primary `own` stops. One that is still starting would take over after the lease anyway.
 pub fn successor(table: &Sites, own: Uuid) -> Option<Uuid> {
     seeded_bug!(StopKeepsLease: return None);
-    let ready = table.records.iter().filter(|record| record.is_ready() && record.volume != own && !table.is_paused);
-    ready.min_by_key(|record| (record.has_failed, record.tier)).map(|record| record.volume)
+    let others = table.records.iter().filter(|record| record.volume != own && !table.is_paused);
+    let candidates = others.filter(|record| record.is_running_standby() && record.tier.is_some());
+    candidates.min_by_key(|record| (record.is_starting, record.has_failed, record.tier)).map(|record| record.volume)
 }
 
 /// Puts a site's record into the next version of a table.
@@ -294,6 +295,17 @@ mod tests {
         for (failing, second, relief) in [(0, 9, None), (1, 4, None), (1, 5, Some(1)), (2, 5, Some(2)), (3, 9, None)] {
             let own = |_, site| Some(SiteRecord { error: (site < failing).then(|| "full".into()), ..well(site) });
             assert_eq!(run(second, own)[0].relief, relief.map(Uuid::from_u128), "{failing} at {second}");
+        }
+    }
+
+    #[test]
+    fn a_primary_that_stops_prefers_a_ready_site_to_one_that_is_starting() {
+        let starting = SiteRecord { is_starting: true, ..well(1) };
+        let failing = SiteRecord { error: Some("full".into()), ..well(1) };
+        for (records, chosen) in
+            [(vec![starting.clone(), well(2)], Some(2)), (vec![starting], Some(1)), (vec![failing], None)]
+        {
+            assert_eq!(successor(&Sites { records, ..Sites::default() }, Uuid::nil()), chosen.map(Uuid::from_u128));
         }
     }
 
