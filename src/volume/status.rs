@@ -56,7 +56,18 @@ pub(super) fn add_to(health: &mut Health) {
     let has_slot = |az: &usize| health.slots.iter().any(|slot| slot.slot.az() == *az && slot.fault.is_none());
     let azs: Vec<&Path> = (0..health.azs.len()).filter(has_slot).map(|az| &*health.azs[az].path).collect();
     let mut own = std::mem::take(&mut health.conditions);
-    let told = match ask(holder, &azs) {
+    let mut answer = ask(holder, &azs);
+    // A standby takes new locks after a failed promotion. Only its process knows that there is no primary.
+    if is_standby && matches!(answer, Ok(None)) {
+        answer = match azs.iter().filter_map(|az| Some(locks::highest_in(az)?.0)).max() {
+            Some(epoch) => ask(Holder { epoch, ..holder }, &azs),
+            None => {
+                own.push(Condition::new(ConditionKind::StandbyStopped, format!("{holder} has stopped following")));
+                Ok(None)
+            }
+        };
+    }
+    let told = match answer {
         Ok(Some(mut status)) => {
             // The files tell whether a switch has finished. The writer may have missed that.
             let is_fence =
