@@ -155,9 +155,8 @@ impl SecretReceiver {
             Some("") if signed::own_fingerprint(&self.directories).is_empty() => (),
             Some("") => differences.push(format!("the primary has no {TOKEN_KEY}: delete it at this site")),
             Some(wanted) => {
-                if self.spread(TOKEN_KEY, &|text| signed::fingerprint(text) == wanted, &shared)?.is_none() {
-                    missing.push(TOKEN_KEY);
-                }
+                let found = self.spread(TOKEN_KEY, &|text| signed::fingerprint(text) == wanted, &shared)?;
+                missing.extend(found.is_none().then_some(TOKEN_KEY));
             }
         }
         if let Some(first) = self.directories.first().filter(|_| !missing.is_empty()) {
