@@ -216,6 +216,8 @@ pub struct Decisions {
     /// The time from which the server's silence counts as trouble.
     silent_at: Option<Duration>,
     is_silent: bool,
+    /// The time from which a server that is stopping counts as hung.
+    stop_hangs_at: Option<Duration>,
     /// The server has failed for lack of space since it was last ready.
     has_lacked_space: bool,
     replicas: ReplicaPlanner,
@@ -237,6 +239,7 @@ impl Decisions {
             is_kept_awake: false,
             silent_at: None,
             is_silent: false,
+            stop_hangs_at: None,
             has_lacked_space: false,
             replicas: ReplicaPlanner::default(),
             routes: ClusterRoutes::default(),
@@ -277,7 +280,7 @@ impl Decisions {
             ClusterPhase::Down { until } if !self.reasons.any() => Some(until),
             ClusterPhase::Running { stops_at, .. } => stops_at.or(self.bedtime().filter(|_| !self.is_kept_awake)),
             ClusterPhase::Starting { slow_at } => slow_at,
-            ClusterPhase::Stopping { kill_at } => kill_at,
+            ClusterPhase::Stopping { kill_at } => kill_at.map(|at| self.kill_time(at)),
             _ => None,
         };
         let silence = self.silent_at.filter(|_| !self.is_silent);
@@ -412,10 +415,17 @@ impl Decisions {
         let has_ended = event == ClusterEvent::ServerEnded;
         let is_tried = self.routes.has_writer && !has_ended;
         self.silent_at = load.silent_since.filter(|_| is_tried).map(|since| since + SILENCE_MAX);
+        let is_stopping = matches!(self.phase, ClusterPhase::Stopping { .. });
+        self.stop_hangs_at = load.silent_since.filter(|_| is_stopping).map(|since| since + SILENCE_MAX);
         let is_silent = self.silent_at.is_some_and(|at| now >= at);
         if (is_tried || has_ended) && std::mem::replace(&mut self.is_silent, is_silent) != is_silent {
             actions.push(ClusterAction::ReportSilence(is_silent));
         }
+    }
+
+    /// A server that is busy with its shutdown still refuses clients at once. One that does not is killed before `latest`.
+    fn kill_time(&self, latest: Duration) -> Duration {
+        self.stop_hangs_at.map_or(latest, |at| at.min(latest))
     }
 
     fn watch_idleness(&mut self, now: Duration, load: &ClusterLoad, actions: &mut Vec<ClusterAction>) {
@@ -451,7 +461,7 @@ impl Decisions {
             Starting { .. } | Running { .. } | Stopping { kill_at: Some(_) } if reasons.fence => {
                 (ClusterAction::KillServer, Stopping { kill_at: None })
             }
-            Stopping { kill_at: Some(at) } if now >= at => {
+            Stopping { kill_at: Some(at) } if now >= self.kill_time(at) => {
                 let action = if self.restarts { ClusterAction::KillServer } else { ClusterAction::ReportSlowStop };
                 (action, Stopping { kill_at: None })
             }

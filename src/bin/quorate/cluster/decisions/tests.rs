@@ -342,6 +342,18 @@ fn a_silent_server_is_reported_until_it_answers_or_has_ended() {
 }
 
 #[test]
+fn a_server_that_hangs_in_its_stop_is_killed_early() {
+    let mut table = Table::running(policy(0, 0, None));
+    table.rows(&[(1000, Restart, &[hold()]), (1200, Poll, &[StopServer])]);
+    table.load.silent_since = Some(ms(2000));
+    table.rows(&[(2000, Poll, &[])]).waits_until(Some(12_000));
+    table.load.silent_since = None;
+    table.rows(&[(3000, Poll, &[])]).waits_until(Some(61_200));
+    table.load.silent_since = Some(ms(7000));
+    table.rows(&[(17_000, Poll, &[KillServer])]).waits_until(None);
+}
+
+#[test]
 fn without_restarts_a_crash_ends_the_loop_and_a_slow_stop_goes_on() {
     let running = || {
         let table = Table::running(policy(0, 0, None));

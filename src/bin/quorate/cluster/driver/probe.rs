@@ -64,7 +64,10 @@ impl ClusterDriver {
     }
 
     pub(super) fn next_probe(&self) -> Option<Instant> {
-        let may_ask = self.status.server == ServerState::Running && !self.probe.is_asking && self.is_probed();
+        let runs = matches!(self.status.server, ServerState::Running | ServerState::Stopping);
+        let has_server =
+            self.status.server_pid.is_some() && self.term.as_ref().is_some_and(|term| term.server.is_some());
+        let may_ask = runs && has_server && !self.probe.is_asking && self.is_probed();
         may_ask.then(|| self.probe.answered.map_or(self.begun, |answered| answered + PERIOD))
     }
 
