@@ -243,3 +243,8 @@ class FailingSites(SiteCase):
         run(QUORATE, "switch", near.volume)
         print(f"measured: a switch of {time.monotonic() - begun:.1f} s")
         self.write([far], "CREATE TABLE t ()")
+
+    def test_a_server_that_is_locked_out_of_its_directory_gets_it_back(self):
+        near, far = self.pair()
+        run("runuser", "-u", "postgres", "--", "chmod", "0", near.facts["data"])
+        self.write([near, far], "CREATE TABLE t ()")

@@ -6,6 +6,7 @@ use crate::cluster::history::{FoundHistory, ServerHistory};
 use crate::cluster::isolation::forwarder::PortForwarder;
 use crate::cluster::login::setup::LoginSetup;
 use crate::cluster::replica;
+use crate::cluster::server::child::output;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::{Launch, ServerRole};
 use crate::cluster::server::port::ReservedPort;
@@ -13,6 +14,7 @@ use crate::cluster::server::site::Site;
 use crate::cluster::server::{copies, mariadb_versions, options, outside, private, records};
 use crate::context::{note, warn};
 use quorate::Store;
+use std::process::Command;
 
 /// After a crash the server replays the log since its last checkpoint, while clients wait. These keep that log short.
 const POSTGRES_DEFAULTS: [&str; 4] = [
@@ -52,6 +54,9 @@ impl Preparation<'_> {
                  instead",
             );
         }
+        // The mode is part of the data, so it would lock out the servers of all sites.
+        let repair = "-maxdepth 0 ! -perm -u=rwx -exec chmod u+rwx {} +";
+        output(Command::new("find").arg(site.data(config.kind)).args(repair.split(' ')))?;
         launch.own_files(site)?;
         mariadb_versions::outdated(launch, store)?;
         let find = || FoundHistory::read(store, config.kind, config.notes.read()?);
