@@ -48,8 +48,8 @@ pub struct SiteWatch {
     primary_seen: Instant,
     /// The record as this process last stored it, and that time.
     stored: Option<(SiteRecord, Instant)>,
-    /// The time since which the bucket has had this site's error. An outage of the bucket can cause one that ends with it.
-    error_stored: Option<Instant>,
+    /// The time since which this site has had an error while the bucket worked. An outage can cause one that ends with it.
+    failing_since: Option<Instant>,
     /// The version of each record, and the time at which it was first read.
     seen: BTreeMap<Uuid, (u64, Instant)>,
     last_step: Instant,
@@ -71,7 +71,7 @@ impl SiteWatch {
             state_since: now,
             primary_seen: now,
             stored,
-            error_stored: None,
+            failing_since: None,
             seen,
             last_step: now,
             replacements,
@@ -84,7 +84,7 @@ impl SiteWatch {
         if (own.is_starting, own.error.is_some()) != (self.own.is_starting, self.own.error.is_some()) {
             self.state_since = now;
         }
-        self.error_stored.take_if(|_| own.error.is_none());
+        self.failing_since = own.error.as_ref().map(|_| self.failing_since.unwrap_or(now));
         if knows_primary || own.lsn != self.own.lsn {
             self.primary_seen = now;
         }
@@ -94,6 +94,7 @@ impl SiteWatch {
     /// The bucket has failed. The other sites may not have reached it either, so their silence counts from the next step.
     pub fn failed(&mut self) {
         self.seen.clear();
+        self.failing_since = None;
     }
 
     /// Takes the newest table. Returns the next version, if this site is to store one.
@@ -123,9 +124,6 @@ impl SiteWatch {
             self.stored.is_some() && before.of(self.own.volume).is_some_and(|old| old.process != self.process);
         self.replacements = if was_replaced { self.replacements + 1 } else { 0 };
         self.stored = Some((self.record(now), now));
-        if self.own.error.is_some() {
-            self.error_stored.get_or_insert(now);
-        }
     }
 
     fn observe(&mut self, now: Instant, table: &Sites) {
@@ -186,7 +184,7 @@ impl SiteWatch {
         seeded_bug!(UnreadySuccessor: is_ready = |_: &SiteRecord| true);
         let ready = || others().filter(|record| is_ready(record) && !table.is_paused);
         let is_marked = table.of(self.own.volume).is_some_and(|own| own.has_failed);
-        let must_give_way = is_marked && self.error_stored.is_some_and(|since| now - since >= FAILING_MAX);
+        let must_give_way = is_marked && self.failing_since.is_some_and(|since| now - since >= FAILING_MAX);
         seeded_bug!(FailingPrimaryStays: must_give_way = false);
         let relief = ready().filter(|record| must_give_way && !record.has_failed).min_by_key(|record| record.tier);
         let running = || others().filter(|record| record.is_running_standby());
