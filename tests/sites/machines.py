@@ -185,7 +185,7 @@ class Machine:
         self.disks = [Disk(home / f"{self.name}-disk{az}", in_memory) for az in range(3)]
         self.volume = ",".join(str(disk.data) for disk in self.disks)
         # Its own copy of the database server's binaries, if it runs one.
-        self.programs = home / f"{self.name}-programs/bin"
+        self.programs = home / f"{self.name}-programs"
         self.quorate: list[Word] = [QUORATE, "--allow-volatile", *flags]
         self.log = log
         self.processes: list[Process] = []

@@ -83,7 +83,7 @@ class Session:
 
 
 def copy_programs(to: Path) -> None:
-    """PostgreSQL finds no shared files near such a copy, and then uses those that it was built with."""
+    """The directory must not be named `bin`, or PostgreSQL looks for its libraries beside it."""
     installed = Path(subprocess.check_output(["pg_config", "--bindir"], text=True).strip())
     shutil.copytree(installed, to)
 

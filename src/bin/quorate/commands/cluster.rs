@@ -12,7 +12,7 @@ use std::path::PathBuf;
 #[derive(clap::Subcommand)]
 #[command(after_help = examples(&["quorate cluster status db", "quorate cluster restart db"]))]
 pub enum ClusterCommand {
-    /// Show the server, endpoints, replicas, failover candidates and sites
+    /// Show the server, endpoints, replicas, candidates and sites
     #[command(after_help = examples(&["quorate cluster status db"]))]
     Status {
         #[arg(help = VOLUME)]

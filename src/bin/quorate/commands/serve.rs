@@ -25,7 +25,7 @@ use std::time::Duration;
     "quorate serve db --engine postgres --port 5432 --reader-port 5433",
     "quorate serve db --readers 1..5 --sleep-after 10m",
     "quorate serve db --from s3://backups/db --reader-port 5433",
-    "quorate serve db --from s3://backups/db --create --engine postgres --key db.key",
+    "quorate serve db --from s3://backups/db --create --engine postgres",
     "quorate serve db -- -c shared_buffers=4GB",
 ]))]
 pub struct ServeArguments {

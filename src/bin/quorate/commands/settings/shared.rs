@@ -102,7 +102,9 @@ fn fits_this_machine(setting: Setting, text: &str) -> bool {
     match setting {
         // Without the setting, the OS user comes from the state's record.
         Setting::User => !text.is_empty() && rustix::process::geteuid().is_root(),
-        Setting::TlsCert | Setting::TlsKey => text.is_empty() || std::fs::File::open(text).is_ok(),
+        Setting::TlsCert | Setting::TlsKey => {
+            text.is_empty() || rustix::fs::access(text, rustix::fs::Access::READ_OK).is_ok()
+        }
         _ => true,
     }
 }
