@@ -14,6 +14,8 @@ from postgres import Postgres
 from programs import Node
 
 DAY = 86400
+# A site that has failed as the primary gets no offer until another has served for a minute, and has reported that (F15).
+STEADY_SECONDS = 75
 
 
 class Episode:
@@ -148,6 +150,8 @@ class Episode:
         self.primary = self.sites.primary()
 
     def gives_way(self, fault: Callable[[], None]) -> None:
+        if self.number > 1:
+            self.sites.wait(STEADY_SECONDS)
         self.await_ready_sites()
         since = time.monotonic()
         fault()
