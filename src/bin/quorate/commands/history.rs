@@ -73,7 +73,7 @@ pub fn snapshots(ctx: &Context, arguments: &SnapshotsArguments) -> Result<(), Cl
     Ok(())
 }
 
-/// Delete a snapshot, the states before rewinds, or the record of a site
+/// Delete a snapshot, the states before rewinds, or a lost site
 ///
 /// Space that only they used is reclaimed in the background.
 #[derive(clap::Args)]
