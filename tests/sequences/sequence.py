@@ -18,6 +18,12 @@ from world import World
 LASTING = {"no_primary", "volume_fenced", "standby_stopped", "backup_late", "backup_stopped", "backup_failing", "drill_failed", "verify_failed"}
 
 
+def is_lasting(condition):
+    """No repair brings back a bucket that has moved, as those of the stored volumes have."""
+    lacks_bucket = condition["name"] == "check_incomplete" and "the bucket cannot be checked" in condition["cause"]
+    return lacks_bucket or condition["name"] in LASTING
+
+
 def take(world, step):
     """Runs a step and the checks. Returns "done", "refused" or "killed", or None if the step is left out."""
     before = deepcopy(world.families) if step.kill else None
@@ -78,9 +84,9 @@ def end_well(world):
             if any(condition["name"] == "server_down" for condition in checks.conditions(world, family, fork)):
                 # A `serve` may have been killed, or may have failed to start.
                 world.shell.must(f"quorate settings {family.argument} served=off" + (f" --fork {fork}" if fork else ""))
-        if any(condition["name"] not in LASTING for condition in checks.conditions(world, family)):
+        if not all(is_lasting(condition) for condition in checks.conditions(world, family)):
             take(world, Step("repair", name))
-            left = [condition for condition in checks.conditions(world, family) if condition["name"] not in LASTING]
+            left = [condition for condition in checks.conditions(world, family) if not is_lasting(condition)]
             require(not left, "a condition outlasts the repair", left)
         world.shell.must(f"quorate verify {family.argument}" + "".join(f" --key {key}" for key in family.keys[:1]), is_check=True)
     world.checked.clear()
