@@ -228,7 +228,7 @@ impl Crashed {
     /// The calls of a writer that is never paused, and how often it makes each. All must be in [`LISTED`].
     fn calls(&self, has_fallocate: bool) -> BTreeMap<String, usize> {
         let (_dir, _child, lines) = self.start(Case { has_fallocate, ..Case::before("nothing") });
-        assert!(lines.contains(&"ended Ok(())".into()), "{:?}", lines.iter().find(|line| line.starts_with("ended")));
+        assert!(lines.contains(&"ended Ok(())".into()), "{:#?}", &lines[lines.len().saturating_sub(20)..]);
         let mut calls = BTreeMap::new();
         for call in lines.iter().filter_map(|line| line.strip_prefix("call ")) {
             let [_, kind, file] = call.split(' ').collect::<Vec<_>>()[..] else { panic!("{call}") };

@@ -108,15 +108,36 @@ impl Pause {
     }
 }
 
+/// The argument that has the flags, if the call opens a file.
+fn open_flags_at(number: libc::c_long) -> Option<usize> {
+    match number {
+        libc::SYS_openat => Some(2),
+        #[cfg(target_arch = "x86_64")]
+        libc::SYS_open => Some(1),
+        _ => None,
+    }
+}
+
+/// An open that neither creates nor truncates runs at once. The allocator reads a file in /proc while it holds a lock, and
+/// the deciding thread may be waiting for that lock.
 fn install_filter() -> OwnedFd {
     let instruction =
         |code: u32, skip_if_false, k| libc::sock_filter { code: code as u16, jt: 0, jf: skip_if_false, k };
-    let mut program = vec![instruction(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, 0, 0)];
+    let load = |offset: usize| instruction(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, 0, offset as u32);
+    let notify = instruction(libc::BPF_RET, 0, libc::SECCOMP_RET_USER_NOTIF);
+    let allow = instruction(libc::BPF_RET, 0, libc::SECCOMP_RET_ALLOW);
+    let changes = instruction(libc::BPF_JMP | libc::BPF_JSET | libc::BPF_K, 1, (libc::O_CREAT | libc::O_TRUNC) as u32);
+    let low_half = std::mem::offset_of!(libc::seccomp_data, args) + if cfg!(target_endian = "big") { 4 } else { 0 };
+    let mut program = vec![load(0)];
     for (number, ..) in CALLS.iter().chain(OLDER_CALLS) {
-        program.push(instruction(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, 1, *number as u32));
-        program.push(instruction(libc::BPF_RET, 0, libc::SECCOMP_RET_USER_NOTIF));
+        let decision = match open_flags_at(*number) {
+            Some(argument) => vec![load(low_half + 8 * argument), changes, notify, allow],
+            None => vec![notify],
+        };
+        program.push(instruction(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, decision.len() as u8, *number as u32));
+        program.extend(decision);
     }
-    program.push(instruction(libc::BPF_RET, 0, libc::SECCOMP_RET_ALLOW));
+    program.push(allow);
     let program = libc::sock_fprog { len: program.len() as u16, filter: program.as_mut_ptr() };
     // SAFETY: the kernel reads the program during the call, and returns a new descriptor that nothing else owns.
     unsafe {
@@ -151,16 +172,8 @@ fn answer(listener: &OwnedFd, id: u64, error: Option<i32>) {
 fn describe(call: &libc::seccomp_data, volume: &Path) -> Option<String> {
     let number = libc::c_long::from(call.nr);
     let (_, mut kind, target) = *CALLS.iter().chain(OLDER_CALLS).find(|known| known.0 == number)?;
-    let open_flags = match number {
-        libc::SYS_openat => Some(call.args[2]),
-        #[cfg(target_arch = "x86_64")]
-        libc::SYS_open => Some(call.args[1]),
-        _ => None,
-    };
-    match open_flags.map(|flags| flags as i32) {
-        Some(flags) if flags & libc::O_TRUNC != 0 => kind = "truncate",
-        Some(flags) if flags & libc::O_CREAT == 0 => return None,
-        _ => (),
+    if open_flags_at(number).is_some_and(|argument| call.args[argument] as i32 & libc::O_TRUNC != 0) {
+        kind = "truncate";
     }
     let of_descriptor = |argument: usize| std::fs::read_link(format!("/proc/self/fd/{}", call.args[argument] as i32));
     // SAFETY: the argument is a string in this process, and its thread waits in the call.
