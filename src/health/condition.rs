@@ -164,7 +164,7 @@ table! {
         "in each such database, run REINDEX on them, then ALTER COLLATION with REFRESH VERSION, or for its default collation ALTER DATABASE with REFRESH COLLATION VERSION";
     SiteNotReady, "site_not_ready", Warning, "another site is silent, cannot serve or could not take over, or failover is paused",
         "check that site, or run `quorate forget VOLUME --site NAME` if it is gone for good; after maintenance, run `quorate settings VOLUME failover=on`";
-    CheckIncomplete, "check_incomplete", Warning, "the check lacks the key or the bucket, so it may have missed a problem",
+    CheckIncomplete, "check_incomplete", Warning, "the check could not examine everything, so it may have missed a problem",
         "give the check the volume's key and access to its bucket";
     BackupGap, "backup_gap", Warning, "log was freed before it was shipped, so some past states cannot be restored",
         "keep the backup running, or raise its `--hold`; this clears when those states expire, or after `quorate backup run --anew`";

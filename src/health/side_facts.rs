@@ -60,6 +60,12 @@ pub(crate) fn of_unknown_forks() -> Condition {
     with_action(ConditionKind::CheckIncomplete, cause.into(), action)
 }
 
+/// The condition of forks that another process has kept locked for as long as a check waits.
+pub(crate) fn of_locked_forks(error: &crate::error::OpenError) -> Condition {
+    let action = "no fork of the volume can be opened until that process goes on or ends";
+    with_action(ConditionKind::CheckIncomplete, format!("the forks cannot be checked: {error}"), action)
+}
+
 /// The condition of a standby that has no files of forks that the backup includes.
 pub(crate) fn of_unfetched_forks(names: &[String]) -> Option<Condition> {
     let subject = match names {

@@ -20,9 +20,12 @@ use crate::volume::reader::Reader;
 use crate::volume::{Volume, side_files};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The most volumes in one walk. It also ends a circle of links.
 const RELATIVES_MAX: usize = 4096;
+/// How long a health check waits for a process that is creating, resetting or removing a fork.
+const CHECK_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// One volume of a [family](Volume::family).
 #[derive(Debug)]
@@ -63,6 +66,8 @@ struct Access {
     root: Option<Arc<Keyring>>,
     /// For the forks that `root` does not open, such as those of release 0.3.0.
     user_keys: Option<Keys>,
+    /// The walk leaves out forks that another process keeps locked, so that a health check answers in time.
+    is_check: bool,
 }
 
 impl Access {
@@ -70,7 +75,7 @@ impl Access {
     fn for_health(azs: &Azs, reads: &Reads, is_fork: bool) -> Access {
         let key_store = &reads.pages.reader.key_store;
         let root = if is_fork { reads.root_keyring() } else { key_store.ring() };
-        Access { options: check_options(azs), root, user_keys: key_store.user_keys.lock().clone() }
+        Access { options: check_options(azs), root, user_keys: key_store.user_keys.lock().clone(), is_check: true }
     }
 
     fn open(&self, at: &Placement) -> Result<ReadOnlyVolume, OpenError> {
@@ -105,7 +110,17 @@ impl Volume {
     /// # Ok(()) }
     /// ```
     pub fn family(at: impl Into<Placement>, options: &Options) -> Vec<Relative> {
-        walk(at.into(), &Access { options: options.clone().caretaker(true), root: None, user_keys: None }, None)
+        let access = Access { options: options.clone().caretaker(true), root: None, user_keys: None, is_check: false };
+        walk(at.into(), &access, None)
+    }
+
+    /// Fails if `at` is a fork whose open would wait for a process that is changing the forks of one of its parents. With
+    /// `waits`, that process gets as much time as in a health check.
+    #[doc(hidden)]
+    pub fn check_parents_unlocked(at: &Placement, waits: bool) -> Result<(), OpenError> {
+        let timeout = if waits { CHECK_WAIT_MAX } else { Duration::ZERO };
+        let mut parents = std::iter::successors(az_paths(at).ok(), fork_places::parent_of).skip(1);
+        parents.try_for_each(|parent| fork_places::wait_for_change(&parent, timeout))
     }
 
     /// Makes the place for the slots of the fork `name`, which may be `PARENT/NAME`, in a new directory of its parent.
@@ -245,9 +260,13 @@ impl Relative {
 
     /// Returns its forks, and notes the unfinished ones.
     fn forks(&mut self, access: &Access, known: Option<Kin>) -> Result<Vec<Relative>, OpenError> {
-        let names = fork_places::names_at(&az_paths(&self.placement)?)?;
+        let azs = az_paths(&self.placement)?;
+        let names = fork_places::names_at(&azs)?;
         if names.is_empty() {
             return Ok(Vec::new());
+        }
+        if access.is_check {
+            fork_places::wait_for_change(&azs, CHECK_WAIT_MAX)?;
         }
         let held = match known {
             Some(kin) => kin.forks,
@@ -288,7 +307,11 @@ impl Relative {
             }
             vec![condition]
         });
-        let all = in_order(own.into_iter().chain(self.forks_unknown.iter().map(unreadable)));
+        let of_forks = match &self.forks_unknown {
+            Some(e) if fork_places::is_busy(e) => Some(side_facts::of_locked_forks(e)),
+            error => error.as_ref().map(unreadable),
+        };
+        let all = in_order(own.into_iter().chain(of_forks));
         all.into_iter().filter_map(|condition| relatives::taken_over(&self.relation, condition)).collect()
     }
 }

@@ -207,6 +207,29 @@ fn only_the_command_asks_a_remote_bucket_for_a_promoted_standby() {
     assert!(health.conditions.is_empty() && health.backup.unwrap().is_role_unknown);
 }
 
+/// An open would wait for a minute.
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn the_check_names_a_process_that_is_frozen_while_it_changes_a_fork() {
+    let (_dir, at) = site();
+    let a = &at("a");
+    ok(&["fork", a, "trial"]);
+    ok(&["fork", a, "other"]);
+    // This is what such a process leaves in a reset.
+    let frozen = fs::File::open(at("a/az-0")).unwrap();
+    frozen.lock().unwrap();
+    fs::create_dir(at("a/az-0/forks/.new-trial")).unwrap();
+    let begun = std::time::Instant::now();
+    for (flags, status) in [(&["--check"][..], 1), (&[], 0), (&["--fork", "trial", "--check"], 2)] {
+        let ran = run(&[&["info", a], flags].concat());
+        let words = Vec::from_iter(ran.out.split_whitespace()).join(" ");
+        assert!(ran.code == status && words.contains("resetting or removing a fork"), "{flags:?}: {words}");
+    }
+    assert!(begun.elapsed().as_secs() < 60);
+    frozen.unlock().unwrap();
+    becomes_well(a);
+}
+
 #[test]
 fn a_fork_of_a_replaced_primary_fails_the_check() {
     let (_dir, at) = site();

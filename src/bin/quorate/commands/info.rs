@@ -16,7 +16,7 @@ use crate::input::misnamed;
 use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
-use quorate::{Health, OpenError, Reader, Relation, SlotHealth, Volume};
+use quorate::{ConditionKind, Health, OpenError, Reader, Relation, SlotHealth, Volume};
 use serde_json::{Value, json};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -42,6 +42,7 @@ pub fn run(ctx: &Context, arguments: &InfoArguments) -> Result<(), CliError> {
     if check {
         return check::run(ctx, path);
     }
+    Volume::check_parents_unlocked(&path.0, true)?;
     match Volume::open_read_only(path.0.clone(), &ctx.options)
         .map(|reader| crate::input::unsettled::choose(ctx, reader))
     {
@@ -65,8 +66,12 @@ fn health(ctx: &Context, path: &VolumePath, reader: &Reader) -> Health {
     ties::add_conditions(reader, Relation::Itself, &mut health);
     #[cfg(feature = "mount")]
     ties::add_lack_of_space(ctx, path, reader, &mut health);
-    // The health already reports forks that cannot be listed or opened.
+    // The health already reports forks that cannot be listed or opened, and has waited for those that are locked.
+    let is_incomplete = health.conditions.iter().any(|it| it.kind() == Some(ConditionKind::CheckIncomplete));
     for (name, fork) in family::forks(&ctx.options, path).unwrap_or_default() {
+        if is_incomplete && Volume::check_parents_unlocked(&fork.0, false).is_err() {
+            continue;
+        }
         if let Ok(reader) = ctx.open_reader(&fork) {
             ties::add_conditions(&reader, Relation::Fork(name), &mut health);
         }

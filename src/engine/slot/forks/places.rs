@@ -24,6 +24,13 @@ const AZS_NEEDED: usize = 2;
 /// How long the creation or removal of a fork waits for another one.
 const TURN_MAX: Duration = Duration::from_secs(60);
 
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "another process is creating, resetting or removing a fork; try again, and if that process is stopped or hung, resume or \
+     end it (`lslocks` shows it)"
+)]
+struct ForksBusy;
+
 /// The number that stands for a fork. These bits of its identity are random.
 fn number_of(id: Uuid) -> i64 {
     (id.as_u64_pair().1 & ((1 << 62) - 1)) as i64
@@ -87,8 +94,7 @@ impl DirectoryLocks {
                 match e {
                     TryLockError::WouldBlock if clock::since(begun) < most => clock::sleep(Duration::from_millis(10)),
                     TryLockError::WouldBlock => {
-                        let why = "another process has been busy with a fork for a minute; stop it, or try again";
-                        return Err(io_at(az)(io::Error::new(io::ErrorKind::TimedOut, why)));
+                        return Err(io_at(az)(io::Error::new(io::ErrorKind::TimedOut, ForksBusy)));
                     }
                     TryLockError::Error(e) => return Err(io_at(az)(e)),
                 }
@@ -111,6 +117,22 @@ impl Drop for DirectoryLocks {
             let _ = directory.unlock();
         }
     }
+}
+
+/// Fails if a process is still changing the forks of the volume in these AZs after `timeout`. No fork can be opened meanwhile.
+pub(crate) fn wait_for_change(parent: &[PathBuf; 3], timeout: Duration) -> Result<(), OpenError> {
+    let (readable, _) = with_short_timeout(|| each_az(parent.each_ref().map(Some), |az| fs::read_dir(az).is_ok()));
+    let azs = [0, 1, 2].map(|az| (readable[az] == Some(true)).then(|| &parent[az]));
+    match DirectoryLocks::in_turn(azs, File::try_lock_shared, timeout) {
+        Err(e) if is_busy(&e) => Err(e),
+        // The open that follows reports a disk that fails.
+        _ => Ok(()),
+    }
+}
+
+/// Whether the error is that of a wait for another process's change of a fork.
+pub(crate) fn is_busy(error: &OpenError) -> bool {
+    matches!(error, OpenError::Io { source, .. } if source.get_ref().is_some_and(|cause| cause.is::<ForksBusy>()))
 }
 
 /// Those of the forks that no process uses. None of them if too few AZs answer.

@@ -5,7 +5,7 @@ use crate::cli_error::CliError;
 use crate::context::Context;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
-use quorate::{Condition, ConditionKind, Health, Relation, Severity};
+use quorate::{Condition, ConditionKind, Health, Relation, Severity, Volume};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -16,7 +16,10 @@ const RECHECK_AFTER: Duration = Duration::from_secs(1);
 
 /// `quorate info --check`.
 pub fn run(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
-    let read = || ctx.open_reader(path).map(|reader| super::health(ctx, path, &reader));
+    let read = || {
+        Volume::check_parents_unlocked(&path.0, true)?;
+        ctx.open_reader(path).map(|reader| super::health(ctx, path, &reader))
+    };
     let mut health = read();
     if health.iter().flat_map(|health| &health.conditions).any(|it| it.kind() == Some(ConditionKind::ServerDown)) {
         std::thread::sleep(RECHECK_AFTER);
