@@ -25,6 +25,9 @@ const STARVED_MAX: Duration = Duration::from_secs(2);
 /// How long a close codes cold log.
 const CODING_MAX: Duration = Duration::from_secs(1);
 
+/// The steps that a close takes without a pause. Most closes need fewer.
+const QUICK_STEPS: u64 = 1000;
+
 /// A close under way.
 pub(crate) struct Closing {
     deadline: Duration,
@@ -252,13 +255,18 @@ impl Writer {
     }
 
     fn finish_closing(&self, mut closing: Closing) -> Result<(), CloseError> {
+        let mut steps = 0;
         loop {
-            let turn = self.progress.turn();
+            let mut turn = self.progress.turn();
             if let Some(result) = closing.step(self) {
                 return result;
             }
-            // The step itself moves the turn, and a bucket may take long.
-            let turn = if self.backup.mode().lease().is_some() { self.progress.turn() } else { turn };
+            // Each step moves the turn, so a wait for the earlier turn returns at once. That would keep a core busy while
+            // a bucket or a slow disk answers.
+            steps += 1;
+            if steps > QUICK_STEPS || self.backup.mode().lease().is_some() {
+                turn = self.progress.turn();
+            }
             self.wait_for_progress(turn, Duration::from_millis(2));
         }
     }
