@@ -7,6 +7,7 @@ import subprocess
 import threading
 from contextlib import closing, suppress
 from pathlib import Path
+from unittest import mock
 
 import psycopg2
 import pytest
@@ -271,6 +272,42 @@ class Imports(ImportCase):
         self.assertEqual(importer.wait(PATIENCE), 0, importer.log())
         shutil.rmtree(source[0])
         self.assertEqual(self.serve(volume, "mariadb").sql("SELECT * FROM d.t"), "7")
+
+    @pytest.mark.long
+    def test_a_key_elsewhere_moves_only_into_an_encrypted_volume(self):
+        start, client, source = self.old_mysql("mariadb")
+        keys = self.dir / "keys"
+        keys.write_text(f"1;{'ab' * 16}\n")
+        with open(self.dir / "my.cnf", "a") as options:
+            options.write(f"plugin-load-add=file_key_management\nloose_file_key_management_filename={keys}\n")
+        old = start()
+        run(*client, "CREATE DATABASE d; CREATE TABLE d.t ENCRYPTED=YES SELECT 7")
+        plain = self.volume(self.open_directory("plain"))
+        self.assertIn("has the keys of encrypted tables", run(QUORATE, "cluster", "import", plain, *source, status=1))
+        run(QUORATE, "settings", plain, "outside-files=ignore")
+        run(QUORATE, "cluster", "import", plain, *source, "--dry-run")
+        run(QUORATE, "key", "new", self.dir / "key")
+        self.enterContext(mock.patch.dict(os.environ, QUORATE_KEY_FILE=str(self.dir / "key")))
+        volume = self.volume()
+        importer = self.spawn(volume, "mariadb", [QUORATE, "cluster", "import", volume, *source])
+        importer.logged("Shut down the old server")
+        self.stop(old)
+        self.assertEqual(importer.wait(PATIENCE), 0, importer.log())
+        keys.unlink()
+        self.assertEqual(self.serve(volume, "mariadb").sql("SELECT * FROM d.t"), "7")
+
+    @pytest.mark.long
+    def test_a_copied_directory_gets_its_own_settings_and_not_those_of_its_last_start(self):
+        self.old_postgres()
+        self.control("stop")
+        copy = self.dir / "copy"
+        run("cp", "-a", self.data, copy)
+        run("cp", "-a", self.etc / "pg_hba.conf", self.etc / "pg_ident.conf", copy)
+        (copy / "postgresql.conf").write_text("work_mem = 9MB\n")
+        self.assertIn(str(self.etc), (copy / "postmaster.opts").read_text())
+        volume = self.volume()
+        run(QUORATE, "cluster", "import", volume, copy)
+        self.assertEqual(self.serve(volume, password=False).sql("SHOW work_mem"), "9MB")
 
     def check_logs_elsewhere(self, engine, connect, gtids, *options):
         far = self.open_directory("far")

@@ -110,6 +110,8 @@ pub struct DatabaseImport<'a> {
     pub rehearsal: Option<ImportRehearsal<'a>>,
     /// The import ends after its rehearsal, and keeps nothing.
     pub is_dry_run: bool,
+    /// The user looks after the files that the server needs outside the volume.
+    pub ignores_outside_files: bool,
 }
 
 impl DatabaseImport<'_> {

@@ -4,7 +4,7 @@
 use super::copier::Copier;
 use super::copy::CopyPass;
 use super::mysql_files::check_complete;
-use super::mysql_options::{ImportedOptions, take_over, without_old_settings};
+use super::mysql_options::{ImportedOptions, OutsideKeyFile, take_over, without_old_settings};
 use super::{DOWN_MIN, DatabaseImport, SourceFacts, SourceState};
 use crate::cluster::error::{ClusterError, at_path};
 use crate::cluster::server::child::output_unless;
@@ -13,7 +13,6 @@ use crate::cluster::server::programs::Programs;
 use crate::context::{note, warn};
 use rustix::fs::{FlockOperation, fcntl_lock};
 use rustix::process::{Flock, FlockType, fcntl_getlk};
-use std::ffi::OsString;
 use std::fs::File;
 use std::io::ErrorKind;
 use std::path::Path;
@@ -65,11 +64,16 @@ pub fn copy(import: &DatabaseImport<'_>, data: &Path, kind: &'static ServerKind)
     let locks = ServerLocks::open(data)?;
     let server = locks.holder()?;
     check_complete(data, kind.engine)?;
-    let ImportedOptions { words: options, binary_log } =
-        take_over(import.account, &programs, kind.engine, data, server.and_then(|lock| lock.pid))?;
+    let mut imported = take_over(import.account, &programs, kind.engine, data, server.and_then(|lock| lock.pid))?;
+    let key_files = key_files_to_copy(import, &mut imported)?;
+    let ImportedOptions { words: options, binary_log } = imported;
+    let rehearse = |state| {
+        copy_key_files(import, data, &key_files)?;
+        import.rehearse(&options, state)
+    };
     let mut copier = Copier::start(import.account, data, &import.data())?;
     if server.is_some() {
-        let rehearsal = rehearse_while_running(import, &mut copier, &options)?;
+        let rehearsal = rehearse_while_running(import, &mut copier, &|| rehearse(SourceState::Writing))?;
         if import.is_dry_run {
             return Ok(SourceFacts { options, was_running: true });
         }
@@ -80,8 +84,37 @@ pub fn copy(import: &DatabaseImport<'_>, data: &Path, kind: &'static ServerKind)
     locks.keep_server_out()?;
     copier.pass(CopyPass::Last, import.is_stopped)?;
     binary_log.map_or(Ok(()), |log| copy_binary_log(import, data, &log))?;
-    import.rehearse(&options, SourceState::Stopped)?;
+    rehearse(SourceState::Stopped)?;
     Ok(SourceFacts { options, was_running: server.is_some() })
+}
+
+/// A restore or another site cannot read encrypted tables without their keys, so the keys move into the volume. That is refused
+/// for a volume without encryption, where they would lie in plain text beside the tables.
+fn key_files_to_copy(
+    import: &DatabaseImport<'_>,
+    imported: &mut ImportedOptions,
+) -> Result<Vec<OutsideKeyFile>, ClusterError> {
+    if import.ignores_outside_files {
+        return Ok(Vec::new());
+    }
+    let files = imported.take_key_files();
+    match files.first() {
+        Some(file) if import.store.volume().own_health().sealing.is_none() => Err(ClusterError::new(format!(
+            "{}: has the keys of encrypted tables, which backups and other sites would lack. Import into an encrypted \
+             volume, which then stores them; or set outside-files=ignore, and keep that file at each site yourself",
+            file.path.display()
+        ))),
+        _ => Ok(files),
+    }
+}
+
+fn copy_key_files(import: &DatabaseImport<'_>, data: &Path, files: &[OutsideKeyFile]) -> Result<(), ClusterError> {
+    for file in files {
+        let mut install = import.account.command(Path::new("install"));
+        install.arg("-Tm600").arg(data.join(&file.path)).arg(import.data().join(&file.copy));
+        output_unless(&mut install, import.is_stopped)?;
+    }
+    Ok(())
 }
 
 /// Copies the newest file of a binary log that the passes have not covered. The new server continues its numbers and GTIDs, so
@@ -107,14 +140,14 @@ fn copy_binary_log(import: &DatabaseImport<'_>, data: &Path, log: &Path) -> Resu
 fn rehearse_while_running(
     import: &DatabaseImport<'_>,
     copier: &mut Copier,
-    options: &[OsString],
+    rehearse: &dyn Fn() -> Result<(), ClusterError>,
 ) -> Result<Duration, ClusterError> {
     copier.pass(CopyPass::Live, import.is_stopped)?;
     let mut failures = Vec::new();
     loop {
         copier.pass(CopyPass::Live, import.is_stopped)?;
         let begun = Instant::now();
-        match import.rehearse(options, SourceState::Writing) {
+        match rehearse() {
             Err(e) if failures.len() < 2 && failures.last() != Some(&e.message) => failures.push(e.message),
             result => return result.map(|()| begun.elapsed()),
         }

@@ -35,6 +35,8 @@ const OF_OLD_PLACE: [&str; 16] = [
 ];
 /// Beginnings of the options that suit the old file system, or risk commits. On a volume a kill loses what is not flushed.
 const OF_OLD_DISKS: [&str; 4] = ["innodb-flush-", "innodb-doublewrite", "innodb-use-native-aio", "sync-binlog"];
+/// The options that name a file with the keys of encrypted tables.
+const KEY_FILES: [&str; 3] = ["file-key-management-filename", "keyring-file-data", "keyring-encrypted-file-data"];
 /// Where the packages have the data.
 const USUAL_DIRECTORY: &str = "/var/lib/mysql";
 
@@ -43,6 +45,32 @@ pub struct ImportedOptions {
     pub words: Vec<OsString>,
     /// The old binary log, if its option had a path. The new server has a log of that name in its own directory.
     pub binary_log: Option<PathBuf>,
+}
+
+/// A file with the keys of encrypted tables that lies outside the data directory.
+pub struct OutsideKeyFile {
+    pub path: PathBuf,
+    /// The path of its copy, relative to the new data directory.
+    pub copy: String,
+}
+
+impl ImportedOptions {
+    /// Makes the options name copies of the key files that lie outside the data directory. The caller makes those copies.
+    pub fn take_key_files(&mut self) -> Vec<OutsideKeyFile> {
+        let mut files = Vec::new();
+        let mut words = Vec::new();
+        for option in options::parse(&self.words) {
+            if KEY_FILES.contains(&&*option.name) && !named_paths(&option.words).is_empty() {
+                let copy = format!("./quorate.{}", option.name);
+                words.push(format!("--{}={copy}", option.name).into());
+                files.push(OutsideKeyFile { path: option.value.into(), copy });
+            } else {
+                words.extend(option.words);
+            }
+        }
+        self.words = words;
+        files
+    }
 }
 
 /// Chooses the options for the new server, and names the others. `server` is the old server, if it runs.

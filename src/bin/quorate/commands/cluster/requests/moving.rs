@@ -63,6 +63,7 @@ pub fn import(ctx: &Context, arguments: &ImportDatabaseArguments) -> Result<(), 
         kind,
         rehearsal: if flags.no_rehearsal { None } else { Some(&rehearsal) },
         is_dry_run: flags.dry_run,
+        ignores_outside_files: planned.ignores_outside_files(),
     };
     let imported = import.run(&source).and(site.unmount());
     drop(store);
