@@ -76,6 +76,24 @@ fn a_switch_is_good_for_one_promotion() {
     write_shipped(&unaware.promote(Some(switch("b"))).unwrap(), 1);
 }
 
+/// `quorate serve` stops its database server in the same hook.
+#[test]
+fn a_switch_by_the_library_first_lets_the_writer_stop_its_server() {
+    let site = Site::new(121);
+    let volume = site.create("a");
+    let switch = || quorate::backup::switch_over(site.dir("a"), &site.backup(), &site.options());
+    volume.before_hand_over(|| Err("the server does not stop".into()));
+    assert!(switch().unwrap_err().to_string().contains("the server does not stop"));
+    write(&volume, 1);
+    let server = std::sync::Mutex::new(Some(volume.clone()));
+    volume.before_hand_over(move || {
+        write(&server.lock().unwrap().take().unwrap(), 2);
+        Ok(Box::new(()))
+    });
+    let end = switch().unwrap();
+    assert_eq!(number(&standby(&site, "b").promote(Some(end)).unwrap().view()), 2);
+}
+
 #[test]
 fn a_dead_promotion_holds_up_another_one_only_for_a_while() {
     let site = Site::new(122);

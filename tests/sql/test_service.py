@@ -71,6 +71,15 @@ class ServiceTest(ClusterCase):
         self.assertEqual(check(volume)["check"], "OK")
 
     @pytest.mark.long
+    def test_the_first_start_with_a_backup_does_not_call_it_stopped(self):
+        volume = self.volume()
+        run(QUORATE, "settings", volume, f"backup=file://{self.dir}/bucket", "backup-rpo=1s")
+        serve = self.serve(volume, "postgres", *SMALL)
+        self.assertNotIn("backup_stopped", conditions(volume))
+        until_ok(volume)
+        self.assertEqual(warnings(serve), [])
+
+    @pytest.mark.long
     def test_a_killed_serve_is_critical_without_the_key_and_not_in_copies(self):
         volume = self.served_volume()
         key = self.dir / "key"
