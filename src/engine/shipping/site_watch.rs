@@ -19,9 +19,12 @@ const PERIOD: Duration = Duration::from_secs(10);
 const START_MAX: Duration = Duration::from_secs(30);
 /// A primary gives way after it could not serve for this long.
 const FAILING_MAX: Duration = Duration::from_secs(5);
-/// The marks of failed sites end once a primary has served for the first time, or has failed for the second.
+/// The marks of failed sites end once a primary has served for this long.
 const STEADY_AFTER: Duration = Duration::from_secs(60);
-const RETRY_FAILED_AFTER: Duration = Duration::from_secs(3600);
+/// The marks also end once a primary has been unable to serve for this long, because another site may have recovered.
+const RETRY_FAILED_AFTER: Duration = Duration::from_secs(180);
+/// A copy of the volume on another machine would replace this site's record within this time.
+const UNCONTESTED_AFTER: Duration = Duration::from_secs(3);
 
 /// The conclusions of one site.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -30,6 +33,8 @@ pub struct SiteFindings {
     pub of_others: Option<String>,
     /// Why this site could not take over, beyond what it knew itself.
     pub of_own: Option<String>,
+    /// The site has finished its start, and has found no other machine that runs a copy of its volume.
+    pub has_started: bool,
     pub is_paused: bool,
     /// Another machine runs a copy of this volume, so this one must not take over.
     pub is_duplicate: bool,
@@ -55,7 +60,10 @@ pub struct SiteWatch {
     last_step: Instant,
     /// How often in a row another process has replaced this site's record.
     replacements: u32,
+    /// The time since which the table has had the record of this process.
+    uncontested_since: Option<Instant>,
     duplicate_of: Option<String>,
+    has_started: bool,
 }
 
 fn period(table: &Sites) -> Duration {
@@ -75,7 +83,9 @@ impl SiteWatch {
             seen,
             last_step: now,
             replacements,
+            uncontested_since: None,
             duplicate_of,
+            has_started: false,
         }
     }
 
@@ -105,6 +115,8 @@ impl SiteWatch {
         let own = self.record(now);
         let is_same = |old: &SiteRecord| *old == SiteRecord { lsn: old.lsn, ..own.clone() };
         let is_current = self.stored.as_ref().is_some_and(|(old, at)| is_same(old) && now - *at < period(table));
+        // Two standbys with one identity replace each other's record in each turn, until one of them stays out.
+        let is_current = is_current && (own.is_primary || !self.is_replaced_in(table));
         let is_alone = own.is_primary && table.records.is_empty();
         if is_alone || self.duplicate_of.is_some() || is_current && next == *table {
             return None;
@@ -120,10 +132,15 @@ impl SiteWatch {
 
     /// The table that the last step returned is in the bucket. `now` is the time of that step.
     pub fn stored(&mut self, now: Instant, before: &Sites) {
-        let was_replaced =
-            self.stored.is_some() && before.of(self.own.volume).is_some_and(|old| old.process != self.process);
+        let was_replaced = self.stored.is_some() && self.is_replaced_in(before);
         self.replacements = if was_replaced { self.replacements + 1 } else { 0 };
+        self.uncontested_since.get_or_insert(now);
         self.stored = Some((self.record(now), now));
+    }
+
+    /// Whether another process has written this volume's record.
+    fn is_replaced_in(&self, table: &Sites) -> bool {
+        table.of(self.own.volume).is_some_and(|record| record.process != self.process)
     }
 
     fn observe(&mut self, now: Instant, table: &Sites) {
@@ -135,9 +152,15 @@ impl SiteWatch {
         for record in &table.records {
             self.seen.entry(record.volume).or_insert((record.version, now));
         }
+        if self.is_replaced_in(table) {
+            self.uncontested_since = None;
+        }
+        let is_uncontested = self.uncontested_since.is_some_and(|since| now - since >= UNCONTESTED_AFTER);
+        self.has_started |= is_uncontested && !self.own.is_starting;
         // One replacement may be the last write of the process that ran here before.
         let other = table.of(self.own.volume).filter(|other| other.process != self.process && !other.is_silent);
-        let is_preferred = |other: &&SiteRecord| other.is_primary || other.process < self.process;
+        let rank = |record: &SiteRecord| (record.tier.unwrap_or(u8::MAX), record.process);
+        let is_preferred = |other: &&SiteRecord| other.is_primary || rank(other) < rank(&self.own);
         let other = other.filter(|_| self.replacements > 0 && !self.own.is_primary).filter(is_preferred);
         seeded_bug!(DuplicateUnnoticed: other = None);
         if let Some(other) = other {
@@ -194,6 +217,7 @@ impl SiteWatch {
             is_duplicate: duplicate.is_some(),
             // A standby that only reads needs no right to write.
             of_own: duplicate.or(unreported.or(self.late_start(now)).filter(|_| self.own.tier.is_some())),
+            has_started: self.has_started,
             is_paused: table.is_paused,
             relief: relief.map(|record| record.volume),
         }
@@ -311,6 +335,11 @@ mod tests {
     fn one_of_two_copies_stays_out_and_a_restart_is_no_copy() {
         let copies = run(25, |_, site| Some(well(site.min(1))));
         assert_eq!(copies.map(|findings| findings.is_duplicate), [false, false, true]);
+        for second in 0..8 {
+            let early = run(second, |_, site| Some(SiteRecord { tier: Some(9 - site as u8), ..well(site.min(1)) }));
+            assert_eq!([early[1].has_started, early[2].has_started], [false, second >= 4], "at {second}");
+            assert_eq!(early[1].is_duplicate, second >= 2, "at {second}");
+        }
         let restarted = run(40, |second, site| [true, second <= 10, second >= 9][site].then(|| well(site.min(1))));
         assert_eq!(restarted.map(|findings| findings.is_duplicate), [false; 3]);
     }

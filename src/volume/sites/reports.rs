@@ -56,7 +56,19 @@ impl SiteReports {
             (ConditionKind::SiteNotReady, self.findings.of_others.as_ref()),
         ];
         let own = own.into_iter().filter_map(|(kind, cause)| Some(Condition::new(kind, cause?)));
-        self.reported.iter().cloned().chain(own).collect()
+        self.reported.iter().cloned().chain(own).chain(self.condition_of_start()).collect()
+    }
+
+    /// Keeps the check from saying OK before a site has found out whether it could take over.
+    fn condition_of_start(&self) -> Option<Condition> {
+        let is_known = self.findings.has_started || self.findings.of_own.is_some() || self.why_blocked().is_some();
+        // A server's site gets its tier only after its rehearsal has begun.
+        if is_known || !self.is_site || self.tier.is_none() && !self.is_rehearsing {
+            return None;
+        }
+        let cause = "the standby is starting, and does not know yet whether it could take over";
+        let action = "check again in a few seconds".into();
+        Some(Condition { action, ..Condition::new(ConditionKind::CheckIncomplete, cause) })
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::first::is_blank;
 use super::keeper::SiteKeeper;
-use super::reports::SiteContext;
+use super::reports::{SiteContext, SiteReports};
 use super::standby::{Signal, StandbyHealth};
 use crate::base::clock;
 use crate::base::locks::{Condvar, Mutex};
@@ -116,7 +116,8 @@ impl Site {
         let at = at.into();
         let shared =
             Arc::new(SharedSite { at, context: Arc::default(), state: Mutex::default(), changed: Condvar::new() });
-        shared.context.reports.lock().is_site = true;
+        // The caller has yet to set a tier, so the site counts as starting until this returns.
+        *shared.context.reports.lock() = SiteReports { is_site: true, is_rehearsing: true, ..SiteReports::default() };
         let options = Options { tier: None, keeps_acknowledged: true, ..options.clone() };
         let mut keeper = SiteKeeper::new(shared.clone(), bucket, options.clone());
         let begun = clock::now();
@@ -137,6 +138,7 @@ impl Site {
             break;
         }
         let pause = keeper.turn();
+        shared.context.reports.lock().is_rehearsing = false;
         let thread = panics::spawn("quorate-site", None, move || keeper.run(pause));
         let thread = thread.map_err(OpenError::no_thread)?;
         Ok(Site { shared, thread: Some(thread), process: std::process::id() })

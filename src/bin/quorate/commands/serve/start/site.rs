@@ -58,7 +58,7 @@ fn try_start(ctx: &Context, path: &VolumePath, url: &str) -> Result<Result<Site,
     }
     let bucket = backup::bucket(url)?;
     let options = ctx.options.clone().poll(POLL.0, POLL.1).on_event(crate::output::events::log);
-    Ok(Site::start(path.0.clone(), bucket, &options))
+    Ok(Site::start(path.0.clone(), bucket, &options).inspect(|site| site.set_rehearsing(true)))
 }
 
 /// Lets an asynchronous primary find out whether it was replaced while it was down. It must also start without its bucket, and
