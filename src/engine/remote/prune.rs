@@ -76,7 +76,8 @@ pub fn delete(calls: &Calls, line: &Line, needed: &Needed, spared: PieceName) ->
             return Ok(true);
         };
         let span = line.spans.iter().find(|span| span.term == name.term && (span.from..span.to).contains(&name.from));
-        let stops_owner = line.must_be_closed && !is_end_marker && len == MARK.len() as u64;
+        // Without the mark that closes its term, a paused owner could create that name again (I73).
+        let stops_owner = !is_end_marker && len == MARK.len() as u64;
         seeded_bug!(ClosingMarkDeleted: stops_owner = false);
         let is_needed = match span {
             None if stops_owner => true,

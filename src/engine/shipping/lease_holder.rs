@@ -76,6 +76,7 @@ impl HolderState {
             HolderEvent::Turn { term: Some(term), .. } => HolderAction::Renew(term),
             HolderEvent::Turn { term: None, .. } => HolderAction::Wait { next },
             HolderEvent::Renewed => {
+                assert!(since_offer >= OFFER_TIME, "F14: the lease would be renewed while an offer stands");
                 let begun = self.turn_began;
                 seeded_bug!(LeaseFromAnswer: begun = now);
                 assert!(begun <= now, "F6: a lease would begin after its renewal");

@@ -7,6 +7,7 @@ mod free_space;
 mod pace;
 mod presence;
 mod promotions;
+mod rivals;
 mod stage;
 mod synchronous;
 mod term;
@@ -16,7 +17,7 @@ pub use term::first_line;
 use crate::base::backoff::Backoff;
 use crate::base::clock;
 use crate::base::lsn::Lsn;
-use crate::base::time::{NEVER, micros_of};
+use crate::base::time::{NEVER, micros_of, wall_now};
 use crate::config::backup::Backup;
 use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::format::backup_note::BackupNote;
@@ -61,7 +62,7 @@ pub struct Shipper<'a> {
     stage: ShipperStage,
     pace: Pace,
     chores: chores::Chores,
-    rivals: term::Rivals,
+    rivals: rivals::Rivals,
     promotions: promotions::PromotionWatch,
     cutter: Cutter,
     /// The backup's age at a moment of this process.
@@ -87,7 +88,7 @@ impl<'a> Shipper<'a> {
             forks: Default::default(),
             note,
             stage: ShipperStage::Detached,
-            pace: Pace::new(now),
+            pace: Pace::new(now, wall_now()),
             chores: Default::default(),
             rivals: Default::default(),
             promotions: promotions::PromotionWatch::new(),
@@ -351,7 +352,8 @@ impl<'a> Shipper<'a> {
     /// Confirms the pieces that have arrived, and tells the writer.
     fn count(&mut self) -> Outcome<()> {
         let Some(term) = self.stage.term().filter(|term| term.unconfirmed.is_some()) else { return Ok(()) };
-        let checks_fence = term.owner.needs_fence_check(self.trusts_lease());
+        let (now, wall) = (clock::now(), wall_now());
+        let checks_fence = term.owner.needs_fence_check(self.trusts_lease() && !self.pace.may_be_resumed(now, wall));
         if checks_fence {
             term.owner.check_fence()?;
             self.promotions.checked = clock::now();
@@ -367,6 +369,7 @@ impl<'a> Shipper<'a> {
             term.confirm(checks_fence);
         }
         self.acknowledge(check);
+        self.pace.confirmed_at = (now, wall);
         self.pace.is_failing = false;
         self.note.trouble = self.chores.error();
         self.tell();
@@ -388,7 +391,7 @@ impl<'a> Shipper<'a> {
             (self.note.position, self.note.shipped) = (position.end, position.whole);
         }
         self.note.acknowledged = self.noted_acknowledged();
-        self.note.told_us = micros_of(crate::base::time::wall_now()).max(self.note.told_us + 1);
+        self.note.told_us = micros_of(wall_now()).max(self.note.told_us + 1);
         if let Err(e) = self.origin.tell(&self.note, is_own)
             && !std::mem::replace(&mut self.cannot_tell, true)
         {

@@ -278,6 +278,8 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
             }
             former_writer::check_held(azs, &self.log, has_more || !local.is_recovered, options)?;
             self.log.newest_whole()?;
+            let is_automatic = options.keeps_acknowledged && !local.geometry.is_fork;
+            assert!(!is_automatic || is_given_up || is_replaced, "F10: a primary would discard its log by itself");
             let may_discard = (is_given_up || is_replaced) && !options.keeps_acknowledged;
             former_writer::give_up(azs, &self.log.calls.0, may_discard, options)?;
             self.mirror.shipped = note.map_or(Lsn::MAX, |n| n.shipped.min(end_of_term(&self.log.spans, n.term)));

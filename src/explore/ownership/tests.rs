@@ -103,18 +103,17 @@ fn seeded_bugs_that_need_a_long_search_are_found() {
     assert_found(Bug::PollWithoutFenceCheck, Actors { owner: part(2, 1), prunes: 1, ..twins }, PARTED, CHANGED);
 }
 
-/// Both limits are on the protocol page.
+/// The explorer has no clocks, so its twin is a machine that was resumed with both of them standing still (F13).
 #[test]
 #[ignore = "slow: .ci/tests runs it"]
-fn a_replaced_owner_is_misled_only_after_the_name_of_its_next_object_was_pruned() {
-    let cached = Actors { standby: some(0, 1), misses: 1, ..owner(1, 0) };
-    assert!(run(cached, START).exhausted);
+fn pruning_misleads_no_replaced_owner_but_a_twin_without_clocks() {
+    let cached = Actors { standby: some(1, 3), misses: 1, prunes: 1, ..owner(1, 0) };
+    let report = run(cached, START);
+    assert!(report.exhausted, "{report:#?}");
     let twins = Actors { twin: some(1, 0), is_synchronous: true, ..owner(2, 1) };
     assert!(run(twins, PARTED).exhausted);
-    for (limits, prefix) in [(Actors { standby: some(1, 3), ..cached }, START), (twins, PARTED)] {
-        let (way, promise) = run(Actors { prunes: 1, ..limits }, prefix).broken.unwrap();
-        assert!(promise == FORKED && way.iter().any(|step| step.contains("removes log/1/20")), "{promise}: {way:#?}");
-    }
+    let (way, promise) = run(Actors { prunes: 1, ..twins }, PARTED).broken.unwrap();
+    assert!(promise == FORKED && way.iter().any(|step| step.contains("removes log/1/20")), "{promise}: {way:#?}");
 }
 
 #[test]

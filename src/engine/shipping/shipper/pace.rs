@@ -6,7 +6,7 @@ use crate::engine::remote::piece::LOG_MAX;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::origin::Order;
 use crate::error::RemoteError;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 /// Replacing a bucket interrupts the uploads for at least this long.
 pub const PAUSE: Duration = Duration::from_millis(250);
@@ -31,12 +31,15 @@ pub struct Pace {
     pub line_checked: Instant,
     /// A turn has failed, and no fence check was clear since.
     pub is_failing: bool,
+    /// The monotonic clock and the wall clock at the last confirmation of a log object.
+    pub confirmed_at: (Instant, SystemTime),
 }
 
 impl Pace {
-    pub fn new(now: Instant) -> Pace {
+    pub fn new(now: Instant, wall: SystemTime) -> Pace {
+        let confirmed_at = (now, wall);
         let (upload, unshipped_since, unmarked, is_failing) = Default::default();
-        Pace { upload, unshipped_since, unmarked, presence_checked: now, line_checked: now, is_failing }
+        Pace { upload, unshipped_since, unmarked, presence_checked: now, line_checked: now, is_failing, confirmed_at }
     }
 
     /// `backlog` has the bytes that are not sent. It is none if all log is confirmed.
@@ -71,6 +74,13 @@ impl Pace {
         }
     }
 
+    /// Whether the wall clock has run ahead of the monotonic one, as in a machine that is resumed from a snapshot. Its lease
+    /// then seems valid, although the name of its next log object may have been used and pruned (F13).
+    pub fn may_be_resumed(&self, now: Instant, wall: SystemTime) -> bool {
+        let (then, wall_then) = self.confirmed_at;
+        wall > wall_then + (now - then) + SECOND
+    }
+
     pub fn uploaded(&mut self, now: Instant, took: Duration) {
         self.unmarked = Some(now);
         self.upload = took.max((self.upload * 7 + took) / 8);
@@ -99,12 +109,24 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     #[test]
+    fn a_wall_clock_that_runs_ahead_means_that_the_machine_may_have_been_resumed() {
+        let start = Instant::now();
+        let wall = SystemTime::UNIX_EPOCH;
+        let pace = Pace::new(start, wall);
+        for (monotonic, by_wall, is_resumed) in [(5, 5, false), (9000, 9900, false), (9000, 0, false), (5, 1100, true)]
+        {
+            assert_eq!(pace.may_be_resumed(start + monotonic * MS, wall + by_wall * MS), is_resumed, "{by_wall}");
+        }
+    }
+
+    #[test]
     fn an_upload_begins_early_enough_for_the_objective() {
         let start = Instant::now();
         for (rpo, upload, due) in
             [(1000, 10, 500), (1000, 300, 400), (1000, 900, 250), (10_000, 50, 9000), (60_000, 2000, 56_000)]
         {
-            let pace = Pace { upload: upload * MS, unshipped_since: Some(start), ..Pace::new(start) };
+            let pace =
+                Pace { upload: upload * MS, unshipped_since: Some(start), ..Pace::new(start, SystemTime::UNIX_EPOCH) };
             for (time, backlog, is_awaited, step) in [
                 (0, Some(1), false, Wait(100 * MS)),
                 (0, Some(1), true, ShipAll),
@@ -120,7 +142,7 @@ mod tests {
                 );
             }
         }
-        assert_eq!(Pace::new(start).step(start, SECOND, Some(1), false), ShipAll);
+        assert_eq!(Pace::new(start, SystemTime::UNIX_EPOCH).step(start, SECOND, Some(1), false), ShipAll);
     }
 
     #[test]
@@ -131,7 +153,7 @@ mod tests {
         for (last, time, is_failing, count) in
             [(0, 249, false, 0), (0, 250, false, 2), (0, 1, true, 2), (900, 999, false, 0), (900, 1000, false, 1)]
         {
-            let mut pace = Pace { is_failing, ..Pace::new(start) };
+            let mut pace = Pace { is_failing, ..Pace::new(start, SystemTime::UNIX_EPOCH) };
             pace.uploaded(start + last * MS, MS);
             assert_eq!(pace.pieces_to_check(start + time * MS, pieces), pieces[..count], "{last}, {time}");
             assert_eq!(pace.until_end_marker(start + time * MS, SECOND), Some((2000 + last - time) * MS));

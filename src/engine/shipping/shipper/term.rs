@@ -1,5 +1,6 @@
 //! How a shipper gets a term, and when it gives way to another process.
 
+use super::rivals::{Contender, RivalStep, Terms};
 use super::stage::ShipperStage;
 use super::{RETRY, SECOND, Shipper};
 use crate::base::backoff::Backoff;
@@ -7,7 +8,7 @@ use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::engine::format::superblock::Geometry;
 use crate::engine::remote::log::{self, RemoteLog};
-use crate::engine::remote::objects::{CLAIMS, Claim, KEEP, LINES, Line, PieceName, Purpose};
+use crate::engine::remote::objects::{CLAIMS, KEEP, LINES, Line, PieceName, Purpose};
 use crate::engine::remote::owner::{self, Claimed, Owner};
 use crate::engine::remote::piece::{PieceHeader, Position};
 use crate::engine::remote::prune;
@@ -16,27 +17,12 @@ use crate::engine::shipping::cutter::Cutter;
 use crate::engine::shipping::origin::Order;
 use crate::engine::shipping::{Outcome, wall_seconds};
 use crate::error::RemoteError;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The horizon moves once in this many seconds, or four times within the time to keep if that is shorter.
 const PRUNE_EVERY: u64 = 24 * 3600;
 /// The longest wait for a backup that is run once, before this one takes the term back.
 const PASSING_MAX: Duration = Duration::from_secs(2);
-
-/// A shipper's knowledge of other processes that want the backup.
-#[derive(Default)]
-pub(super) struct Rivals {
-    /// The terms above this one are those of others. None before this process has claimed one.
-    own_up_to: Option<u64>,
-    /// The last claim that was waited for, and since when. An error of the bucket does not begin the wait again.
-    awaited: Option<(u64, Instant)>,
-}
-
-impl Rivals {
-    pub fn outbid(&mut self, term: u64) {
-        self.own_up_to = Some(term - 1);
-    }
-}
 
 /// The line of a new backup.
 pub fn first_line(geometry: Geometry) -> Line {
@@ -236,60 +222,42 @@ impl Shipper<'_> {
             if self.lease().is_some() && highest == self.note.term && written == highest {
                 return Ok(highest);
             }
-            let is_rivals = |term| self.rivals.own_up_to.is_some_and(|own| term > own);
-            let is_pending = highest > written && self.rivals.own_up_to != Some(highest);
-            let claim = if is_rivals(written) || is_pending { owner::read_claim(&self.calls, highest)? } else { None };
-            // A cache may still hide a claim that the list has shown.
-            let claim = claim.or_else(|| is_pending.then(|| Claim { purpose: Purpose::Promote, ..Claim::unknown() }));
-            // A writer that was overtaken may still have claimed the backup.
-            let (volume, epoch) = (self.origin.reader().volume(), self.origin.reader().history().last().epoch);
-            // Nor does one that needs a term give way to another backup of its volume.
-            let first_rival = epoch + u64::from(self.must_own().is_some());
-            let is_stale = |claim: &Claim| claim.volume == volume && claim.epoch < first_rival && !claim.promotes();
-            let claim = claim.filter(|claim| !is_stale(claim));
-            // A backup that goes on must outlast one that is run once beside it.
-            let is_passing =
-                |claim: &Claim| claim.purpose == Purpose::ShipOnce && claim.volume == volume && !self.backup.is_brief;
-            let judged = self.footing();
-            if let Some(claim) = claim.as_ref().filter(|claim| is_rivals(written) && !is_passing(claim))
-                && !matches!(
-                    &judged,
-                    Err(super::BackupError::Remote(RemoteError::Fenced { .. } | RemoteError::Unavailable { .. }))
-                )
-                && !claim.promotes()
-            {
-                self.stage.give_up();
-                return Err(
-                    RemoteError::Outbid { bucket: self.calls.name(), term: highest, by: claim.by.clone() }.into()
-                );
-            } else if !is_pending || !claim.as_ref().is_some_and(|claim| claim.promotes()) {
-                judged?;
-            } else if let Err(e @ super::BackupError::Remote(RemoteError::Fenced { .. })) = judged {
-                return Err(e);
+            let terms = Terms { claimed: highest, with_lineage: written };
+            let claim =
+                if self.rivals.must_read_claim(terms) { owner::read_claim(&self.calls, highest)? } else { None };
+            let judged = self.footing().map(drop);
+            match self.rivals.step(clock::now(), &self.contender(), terms, claim, judged.as_ref().err()) {
+                RivalStep::Claim => return Ok(highest),
+                RivalStep::Fail => return judged.map(|()| highest),
+                RivalStep::GiveUp { by } => {
+                    self.stage.give_up();
+                    return Err(RemoteError::Outbid { bucket: self.calls.name(), term: highest, by }.into());
+                }
+                RivalStep::Wait { by, .. } if self.origin.order() == Order::Quit => {
+                    return Err(RemoteError::Outbid { bucket: self.calls.name(), term: highest, by }.into());
+                }
+                RivalStep::Wait { left, is_promotion, .. } => {
+                    if is_promotion && !std::mem::replace(&mut self.note.is_paused, true) {
+                        self.tell();
+                    }
+                    clock::sleep(backoff.advance().min(left));
+                }
             }
-            let Some(claim) = claim.filter(|claim| is_pending && claim.promotes() || is_rivals(highest)) else {
-                return Ok(highest);
-            };
-            let known = self.rivals.awaited.filter(|(term, _)| *term == highest);
-            let (_, since) = *self.rivals.awaited.insert(known.unwrap_or((highest, clock::now())));
-            let most = if let Some(lease) = self.lease() {
-                lease.min(self.origin.options().stall_max / 2)
-            } else if claim.promotes() {
-                self.backup.promotion_wait(self.origin.options().stall_max)
-            } else if is_passing(&claim) {
-                PASSING_MAX.min(self.backup.rpo / 2)
-            } else {
-                self.backup.claim_wait
-            };
-            if clock::since(since) >= most || !is_pending && !is_passing(&claim) {
-                return Ok(highest);
-            } else if self.origin.order() == Order::Quit {
-                return Err(RemoteError::Outbid { bucket: self.calls.name(), term: highest, by: claim.by }.into());
-            }
-            if claim.promotes() && !std::mem::replace(&mut self.note.is_paused, true) {
-                self.tell();
-            }
-            clock::sleep(backoff.advance().min(most.saturating_sub(clock::since(since))));
+        }
+    }
+
+    fn contender(&self) -> Contender {
+        let reader = self.origin.reader();
+        let stall_max = self.origin.options().stall_max;
+        let synchronous_wait = self.lease().map(|lease| lease.min(stall_max / 2));
+        Contender {
+            volume: reader.volume(),
+            // A writer that needs a term does not give way to another backup of its own epoch.
+            first_rival_epoch: reader.history().last().epoch + u64::from(self.must_own().is_some()),
+            runs_once: self.backup.is_brief,
+            promotion_wait: synchronous_wait.unwrap_or(self.backup.promotion_wait(stall_max)),
+            single_run_wait: synchronous_wait.unwrap_or(PASSING_MAX.min(self.backup.rpo / 2)),
+            other_wait: synchronous_wait.unwrap_or(self.backup.claim_wait),
         }
     }
 }

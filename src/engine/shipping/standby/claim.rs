@@ -164,6 +164,8 @@ impl<M: StandbyVolume> Following<M> {
     /// Takes the name of the primary's next renewal. If the primary was faster, an automatic promotion gives up (F9).
     fn take_lease(&self, renewal: &Renewal, vacancy: Option<Vacancy>) -> Outcome<()> {
         let calls = &self.log.calls;
+        let is_next_term = vacancy.is_none_or(|vacancy| renewal.term == vacancy.claim + 1);
+        assert!(is_next_term, "F9: a standby would take the lease from a primary that it has not watched");
         seeded_bug!(LateRenewalIgnored: vacancy = None);
         let is_taken = match vacancy {
             // After a long pause of this process the name may be free again.

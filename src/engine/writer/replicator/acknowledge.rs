@@ -60,6 +60,9 @@ impl Replicator {
     #[cfg(feature = "backup")]
     pub fn counted(&mut self, shipped: Lsn, check: u64) {
         if let Some(bucket) = self.bucket.as_mut().filter(|_| !self.replicas.tickets.is_over()) {
+            let shown = self.replicas.tickets.vdl();
+            seeded_bug!(AckBeforeUpload: shown = Lsn::NONE);
+            assert!(shown <= bucket.shipped, "F3: readers would have seen log that the bucket lacks");
             bucket.shipped = bucket.shipped.max(shipped);
             bucket.check = bucket.check.max(check);
             self.replicas.tickets.confirm(bucket.check);

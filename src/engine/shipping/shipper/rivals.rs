@@ -1,0 +1,159 @@
+//! Decides what a shipper does about the claims of other processes before it claims a term. This file is pure.
+
+use crate::engine::remote::objects::{Claim, Purpose};
+use crate::engine::shipping::error::BackupError;
+use crate::error::RemoteError;
+use std::time::{Duration, Instant};
+use uuid::Uuid;
+
+/// The highest terms in the bucket.
+#[derive(Clone, Copy)]
+pub struct Terms {
+    pub claimed: u64,
+    pub with_lineage: u64,
+}
+
+/// The shipper that wants the next term.
+pub struct Contender {
+    pub volume: Uuid,
+    /// A backup of this volume with a lower epoch belongs to a writer that was replaced, and is ignored.
+    pub first_rival_epoch: u64,
+    pub runs_once: bool,
+    /// How long it waits for the lineage of a promotion, for a backup of its volume that runs once, and for other claims.
+    pub promotion_wait: Duration,
+    pub single_run_wait: Duration,
+    pub other_wait: Duration,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum RivalStep {
+    Claim,
+    /// Return the error with which the bucket's log was refused.
+    Fail,
+    /// Another backup has taken over, so this one ends.
+    GiveUp {
+        by: String,
+    },
+    Wait {
+        left: Duration,
+        is_promotion: bool,
+        by: String,
+    },
+}
+
+/// A shipper's knowledge of other processes that want the backup.
+#[derive(Default)]
+pub struct Rivals {
+    /// The terms above this one belong to other processes. None before this process has claimed a term.
+    pub own_up_to: Option<u64>,
+    /// The last claim that was waited for, and since when. An error of the bucket does not restart the wait.
+    awaited: Option<(u64, Instant)>,
+}
+
+impl Rivals {
+    pub fn outbid(&mut self, term: u64) {
+        self.own_up_to = Some(term - 1);
+    }
+
+    fn is_rivals(&self, term: u64) -> bool {
+        self.own_up_to.is_some_and(|own| term > own)
+    }
+
+    /// Whether another process has claimed a term and not written its lineage.
+    fn is_pending(&self, terms: Terms) -> bool {
+        terms.claimed > terms.with_lineage && self.own_up_to != Some(terms.claimed)
+    }
+
+    pub fn must_read_claim(&self, terms: Terms) -> bool {
+        self.is_rivals(terms.with_lineage) || self.is_pending(terms)
+    }
+
+    /// `claim` is the highest claim, if it had to be read. `refusal` is why the volume may not continue the bucket's log.
+    pub fn step(
+        &mut self,
+        now: Instant,
+        own: &Contender,
+        terms: Terms,
+        claim: Option<Claim>,
+        refusal: Option<&BackupError>,
+    ) -> RivalStep {
+        let is_pending = self.is_pending(terms);
+        // A cache may still hide a claim that the list has shown.
+        let claim = claim.or_else(|| is_pending.then(|| Claim { purpose: Purpose::Promote, ..Claim::unknown() }));
+        let is_stale = |it: &Claim| it.volume == own.volume && it.epoch < own.first_rival_epoch && !it.promotes();
+        let Some(claim) = claim.filter(|claim| !is_stale(claim)) else {
+            return if refusal.is_some() { RivalStep::Fail } else { RivalStep::Claim };
+        };
+        let is_promotion = claim.promotes();
+        let is_pending_promotion = is_pending && is_promotion;
+        // A backup that keeps running must outlast one that is run once beside it.
+        let is_single_run = claim.purpose == Purpose::ShipOnce && claim.volume == own.volume && !own.runs_once;
+        let has_taken_over = self.is_rivals(terms.with_lineage) && !is_single_run && !is_promotion;
+        match refusal {
+            Some(BackupError::Remote(RemoteError::Fenced { .. })) => return RivalStep::Fail,
+            Some(BackupError::Remote(RemoteError::Unavailable { .. })) if has_taken_over => return RivalStep::Fail,
+            _ if has_taken_over => return RivalStep::GiveUp { by: claim.by },
+            Some(_) if !is_pending_promotion => return RivalStep::Fail,
+            _ => (),
+        }
+        if !is_pending_promotion && !self.is_rivals(terms.claimed) {
+            return RivalStep::Claim;
+        }
+        let known = self.awaited.filter(|(term, _)| *term == terms.claimed);
+        let (_, since) = *self.awaited.insert(known.unwrap_or((terms.claimed, now)));
+        let timeout = match (is_promotion, is_single_run) {
+            _ if !is_pending && !is_single_run => Duration::ZERO,
+            (true, _) => own.promotion_wait,
+            (_, true) => own.single_run_wait,
+            _ => own.other_wait,
+        };
+        match timeout.saturating_sub(now - since) {
+            Duration::ZERO => RivalStep::Claim,
+            left => RivalStep::Wait { left, is_promotion, by: claim.by },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::lsn::Lsn;
+    use Purpose::{Promote, Ship, ShipOnce};
+
+    #[test]
+    fn a_shipper_waits_for_pending_claims_and_ends_after_another_backup() {
+        let seconds = Duration::from_secs;
+        let own = Contender {
+            volume: Uuid::max(),
+            first_rival_epoch: 5,
+            runs_once: false,
+            promotion_wait: seconds(60),
+            single_run_wait: seconds(2),
+            other_wait: seconds(10),
+        };
+        let wait = |left, is_promotion| RivalStep::Wait { left: seconds(left), is_promotion, by: "it".into() };
+        let fenced = BackupError::from(RemoteError::Fenced { bucket: String::new(), shipped: Lsn::NONE });
+        let vanished = BackupError::from(RemoteError::Vanished { bucket: String::new(), shipped: Lsn::NONE });
+        // The shipper has owned term 1, and term 2 is claimed with this purpose and epoch.
+        for (purpose, epoch, with_lineage, refusal, waited, step) in [
+            (Promote, 5, 1, None, 0, wait(60, true)),
+            (Promote, 5, 1, Some(&vanished), 59, wait(1, true)),
+            (Promote, 5, 1, None, 60, RivalStep::Claim),
+            (Promote, 5, 2, Some(&fenced), 0, RivalStep::Fail),
+            (Ship, 5, 1, None, 4, wait(6, false)),
+            (Ship, 5, 1, Some(&vanished), 0, RivalStep::Fail),
+            (Ship, 5, 2, None, 0, RivalStep::GiveUp { by: "it".into() }),
+            (Ship, 4, 2, None, 0, RivalStep::Claim),
+            (ShipOnce, 5, 2, None, 1, wait(1, false)),
+            (ShipOnce, 5, 2, None, 2, RivalStep::Claim),
+        ] {
+            let start = Instant::now();
+            let mut rivals = Rivals { own_up_to: Some(1), awaited: Some((2, start)) };
+            let terms = Terms { claimed: 2, with_lineage };
+            assert!(rivals.must_read_claim(terms));
+            let claim = Claim { volume: own.volume, epoch, purpose, by: "it".into(), ..Claim::unknown() };
+            let found = rivals.step(start + seconds(waited), &own, terms, Some(claim), refusal);
+            assert_eq!(found, step, "epoch {epoch}, lineage {with_lineage}, after {waited} s");
+        }
+    }
+}
