@@ -8,7 +8,7 @@ use crate::engine::writer::wake::SOON;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often a checkpoint that waits is looked at.
+/// How often a waiting checkpoint is polled.
 const CHECKPOINT: Duration = Duration::from_millis(2);
 /// A volume is idle if nothing is due for this long.
 const IDLE_MIN: Duration = Duration::from_secs(5);
@@ -31,14 +31,14 @@ pub(super) fn run(w: &Writer, surroundings: &Surroundings) {
 }
 
 impl Writer {
-    /// One turn of the background thread: does what is due. Returns how long until the next turn; none if nothing waits
-    /// for time to pass.
+    /// Runs one turn of the background thread, which does all work that is due. Returns the time until the next turn,
+    /// or `None` if no timer is pending.
     pub fn housekeep(&self) -> Option<Duration> {
         let now = self.clock.now();
         let (next_tick, busy) = {
             let mut engine = self.replication.lock();
             self.replication.hand_over_bad_copies(&mut engine);
-            // An idle volume makes no fence checks, and a watch must learn that it has ended.
+            // An idle volume makes no fence checks by itself, but watches must learn that the writer is fenced.
             if self.notices.is_used() && !self.tickets.is_over() && engine.has_seen_claim() {
                 engine.want_fence_check();
             }
@@ -62,7 +62,7 @@ impl Writer {
         let reclaim = self.cleaner.run(now);
         let scrub = self.replication.lock().pace_scrub(self.clock.wall_us(), self.options.scrub_period);
         let mut due = vec![merge, next_tick.map(|t| t.saturating_sub(now)), scrub];
-        // Commits that no thread waits for are left to this one, so it runs often while commits are made.
+        // The background thread sends the commits that no thread waits for, so it runs often while commits are made.
         due.push(self.appender.append_idle_filler(now).map(|d| d.min(SOON)));
         due.push(reclaim);
         due.push(self.replication.coding_due_in(now));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// A source of time.
 pub(crate) trait VolumeClock: Send + Sync {
-    /// The time since some moment of the process. It never goes back.
+    /// The monotonic time since an arbitrary moment in this process.
     fn now(&self) -> Duration;
     /// The wall clock in microseconds since 1970. It may jump.
     fn wall_us(&self) -> u64;
@@ -31,9 +31,9 @@ impl VolumeClock for SystemClock {
     }
 }
 
-/// Stands in for threads in a simulated volume: where a call would wait for a thread it lets the simulated world go on.
+/// Replaces threads in a simulated volume: a call that would wait for another thread advances the simulation instead.
 #[cfg(feature = "sim")]
 pub(crate) trait Driver: Send + Sync {
-    /// Lets the simulated world go on by one step.
+    /// Advances the simulation by one step.
     fn step(&self);
 }

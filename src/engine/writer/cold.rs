@@ -1,4 +1,4 @@
-//! Chooses the form of cold log, and waits for it. The replicator does the work.
+//! Turns erasure coding of cold log on or off, and waits for the conversion. The replicator does the work.
 
 use crate::base::cold::Cold;
 use crate::base::lsn::{Lsn, Slot};
@@ -18,10 +18,10 @@ use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The space that must stay free on a disk after it has got full copies.
+/// The space that must stay free on a disk after its fragments are converted back to full copies.
 const LEFT_FREE: u64 = 16 << 20;
 
-/// The form of cold log.
+/// Controls whether cold log is stored as full copies or as fragments.
 pub(crate) struct ColdForm {
     core: Arc<WriterCore>,
     replication: Arc<Replication>,
@@ -33,14 +33,14 @@ impl ColdForm {
         ColdForm { core, replication, checkpointer }
     }
 
-    /// Stores the choice in the superblocks.
+    /// Stores the erasure coding setting in the superblocks.
     pub fn set(&self, wanted: Cold) -> Result<(), ColdError> {
         self.core.check_open()?;
         let is_new = self.replication.lock().cold().wanted != wanted;
         self.replication.lock().set_cold(wanted);
         self.replication.poll();
         if is_new {
-            // Its manifest tells restores and standbys of the choice.
+            // The checkpoint's manifest carries the setting to restores and standbys.
             self.checkpointer.begin();
         }
         self.core.background.wake_now();
@@ -57,13 +57,13 @@ impl ColdForm {
         is_stored.then_some(()).ok_or_else(|| ColdError::Stuck("fewer than four slots can be written".into()))
     }
 
-    /// Gives the log below `to` the chosen form, for at most `most`. Returns whether it has it.
+    /// Converts the log below `to` to the configured form, waiting for at most `most`. Returns whether it is converted.
     pub fn wait(&self, to: Lsn, most: Duration) -> Result<bool, ColdError> {
         let deadline = self.core.clock.now().saturating_add(most);
         self.core.check_open()?;
         let redo = || self.checkpointer.redo();
         let is_wanted = self.replication.lock().cold().wanted != Cold::Off;
-        // Without the key there is no checkpoint.
+        // Without the encryption key, no checkpoint can advance the redo point.
         let to = if is_wanted && !self.core.key_store().is_locked() { to } else { redo() }.floor(STRIPE);
         self.replication.lock().code_soon(to);
         loop {
@@ -113,7 +113,7 @@ impl OpenVolume {
         without.map_or(Ok(()), |slot| Err(ColdError::NoHoles(self.slot_path(slot))))
     }
 
-    /// Going back must not fill the disks, because commits would fail then.
+    /// Checks that converting fragments back to full copies will not fill the disks, which would make commits fail.
     fn check_space_for_copies(&self) -> Result<(), ColdError> {
         let log = bytes_in(self.writer.replicator().kept(), Lsn::NONE, self.writer.log_buffer.tail());
         let live = self.writer.replicator().quorum().live();

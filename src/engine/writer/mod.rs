@@ -1,19 +1,21 @@
-//! One open volume that takes writes: its parts, and how they are connected.
+//! The writer: a volume that is open for writing. This module lists its parts and connects them.
 //!
-//! | part | changes |
+//! To follow a commit, read the opening comments of `commit`, `append` and `replicator`, in that order.
+//!
+//! | part | responsible for |
 //! |---|---|
 //! | [`Committer`] | which commits are admitted, and when |
 //! | [`Cleaner`] | which extents are emptied |
 //! | [`BackupWatch`] | the lag of the backup, and the log that is kept for it |
 //! | [`Checkpointer`] | the page table, and the redo point |
-//! | [`TailMerge`] | what an open left to be merged |
+//! | [`TailMerge`] | merging the tail files that opens have left |
 //! | [`Appender`] | page ids, and the end of the log |
 //! | [`Replication`] | what each slot has, and VDL |
 //! | [`Timeline`] | past states that are kept |
 //!
-//! A part has private state. It holds the [`WriterCore`], which all share, and the peers that it calls. Those are made
-//! before it in [`Writer::new`], so calls go only down this table. No part can reach the [`Writer`]: only opening,
-//! closing and the background thread, which drive all parts, take it.
+//! Each part keeps its state private. It holds the shared [`WriterCore`] and the peers that it calls. [`Writer::new`]
+//! creates those peers first, so calls only go down this table. No part can reach the [`Writer`]: only opening, closing
+//! and the background thread take it, because they drive all parts.
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
@@ -120,14 +122,14 @@ pub(crate) struct WriterParts {
     pub pacer: Arc<Pacer>,
     pub next_page: u64,
     pub pages: u64,
-    /// The redo point of the manifest that superblocks name.
+    /// The redo point of the manifest that the superblocks reference.
     pub redo: Lsn,
     pub retention: Retention,
-    /// The newest state's manifest is not the one that superblocks name.
+    /// The superblocks do not reference the manifest of the newest state yet.
     pub unnamed: bool,
-    /// The lowest and the highest wall clock of the MTRs since the newest checkpoint.
+    /// The earliest and latest wall-clock times of the MTRs since the newest checkpoint.
     pub stamps: (u64, u64),
-    /// The volume's own clock, microseconds.
+    /// The time on the volume's monotonic clock, in microseconds.
     pub age_us: u64,
     pub clock: Arc<dyn VolumeClock>,
     /// The addresses between the log's end and the new epoch's start, if there is anything to merge.
@@ -238,7 +240,7 @@ impl Writer {
         }
     }
 
-    /// Makes this volume read from the state that it began with.
+    /// Sets the parent's state from which a fork reads the pages that it has not written. None if there is no parent.
     pub fn begin_with_base(&self, base: Option<Arc<ForkBase>>) {
         if let Some(base) = &base {
             self.appender.mark_used(crate::base::lsn::PageId(base.marks().end - 1));
@@ -275,7 +277,7 @@ impl Writer {
         let left = || deadline.saturating_sub(self.clock.now());
         self.replication.done_as_writer(most, || {
             let is_whole = self.replication.wait_repaired(most);
-            // Damage that nothing needs ends when its log is freed.
+            // Damage that no page needs disappears when the cleaner frees that log.
             self.cleaner.wait_for_damaged(left()) && (is_whole || self.replication.wait_repaired(left()))
         })
     }

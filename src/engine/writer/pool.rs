@@ -1,4 +1,4 @@
-//! Threads for work that may block, and that a task therefore must not do itself.
+//! A thread pool for blocking work, which an async task must not do itself.
 
 use crate::base::locks::{Condvar, Mutex};
 use crate::engine::disk::limits::start_thread;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// A thread ends after this time without work.
 const IDLE_MAX: Duration = Duration::from_secs(2);
-/// As large as that of a thread of the standard library, because the work may be the user's code.
+/// The stack size of a pool thread. It equals the standard library's default, because jobs may run the user's code.
 const STACK: usize = 2 << 20;
 
 /// Work for a [`Pool`]. It must not panic.
@@ -27,7 +27,7 @@ pub(crate) struct Pool {
 
 #[derive(Default)]
 struct PoolState {
-    /// The jobs that have not begun, by their numbers.
+    /// The jobs that have not started, by job number.
     queue: BTreeMap<u64, PoolJob>,
     next: u64,
     threads: usize,
@@ -40,7 +40,7 @@ impl Pool {
         Arc::new(Pool { name, threads_max, opener: Opener::new(), state: Mutex::default(), arrived: Condvar::new() })
     }
 
-    /// False in a forked child, which has none of the threads and must make no other call.
+    /// False in a forked child process, which has none of the pool's threads and must not use the pool.
     pub fn is_here(&self) -> bool {
         self.opener.is_here()
     }
@@ -54,7 +54,7 @@ impl Pool {
             match start_thread(self.name, STACK, Duration::ZERO, move || pool.serve()) {
                 Ok(_) => state.threads += 1,
                 Err(none) if state.threads == 0 => return Err(none.into()),
-                // The other threads come to it.
+                // The existing threads will run the job.
                 Err(_) => (),
             }
         }
@@ -65,7 +65,7 @@ impl Pool {
         Ok(number)
     }
 
-    /// Takes a job back, unless it has begun.
+    /// Removes a job from the queue, unless it has started.
     pub fn withdraw(&self, number: u64) -> Option<PoolJob> {
         self.state.lock().queue.remove(&number)
     }

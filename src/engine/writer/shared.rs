@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// The state that all parts of a writer share. It leads to none of them.
+/// The state that all parts of a writer share. It holds no reference to any of the parts.
 pub(crate) struct WriterCore {
     pub geometry: Geometry,
     /// This writer's epoch.
@@ -34,12 +34,12 @@ pub(crate) struct WriterCore {
     /// Commits that wait for VDL.
     pub tickets: Arc<CommitTickets>,
     pub pacer: Arc<Pacer>,
-    /// Tells waiting threads that something moved.
+    /// Wakes threads that wait for space, a job or a checkpoint.
     pub progress: Progress,
     pub background: BackgroundWaker,
-    /// Commits wait while it is set, for a hand-over. They read it under the append lock.
+    /// Set during a handover to make commits wait. Commits read the flag under the append lock.
     gate: AtomicBool,
-    /// None on real disks, where threads bring what is waited for.
+    /// The simulator's driver. None on real disks, where threads do the work.
     #[cfg(feature = "sim")]
     driver: Option<Arc<dyn Driver>>,
 }
@@ -64,7 +64,7 @@ impl WriterCore {
         }
     }
 
-    /// How much background work with this lag may append now.
+    /// How much background work may append now, given its `lag` as the pacer defines it.
     pub fn pace(&self, lag: f64) -> Pace {
         self.pacer.pace(lag, self.tickets.vdl(), self.clock.now())
     }
@@ -77,7 +77,7 @@ impl WriterCore {
         self.gate.store(is_closed, Ordering::SeqCst);
     }
 
-    /// Lets a simulated world go on by one step. False on real disks, where threads do the work.
+    /// Advances the simulation by one step. Returns false on real disks, where threads do the work.
     #[cfg(feature = "sim")]
     pub fn drive(&self) -> bool {
         self.driver.as_ref().map(|driver| driver.step()).is_some()
@@ -96,8 +96,8 @@ impl WriterCore {
         false
     }
 
-    /// Waits until something moves after `turn`, for at most `most`. In a simulated volume it may return early: callers
-    /// look again.
+    /// Waits for progress after `turn` was read, for at most `most`. In a simulated volume it may return early, so
+    /// callers must recheck their condition.
     pub fn wait_for_progress(&self, turn: u64, most: Duration) {
         if !self.drive() {
             self.progress.wait(turn, most);
@@ -125,12 +125,12 @@ impl WriterCore {
         self.reads.read(page, || if self.tickets.is_over() { self.tickets.vdl() } else { self.log_buffer.published() })
     }
 
-    /// The time until which a call waits for its checkpoint.
+    /// The deadline for a call that waits for its checkpoint.
     pub fn history_deadline(&self) -> Duration {
         self.clock.now().saturating_add(self.options.stall_max)
     }
 
-    /// The bytes of memory that ring, cache, overlay and write buffer take, and the most that they may take.
+    /// The current and the maximum memory use, in bytes, of the ring, cache, overlay and write buffers.
     pub fn memory(&self) -> (u64, u64) {
         let map = self.reads.pages.map();
         let layers = map.current.bytes() + map.frozen.as_ref().map_or(0, |l| l.bytes());
@@ -140,9 +140,9 @@ impl WriterCore {
         let cache = self.reads.pages.cache_max();
         // Two layers, versions for views, and pending changes of the page table.
         let overlay = 4 * self.options.overlay_bytes;
-        // Those of the newest state, of the past state that was read last, and of all other states.
+        // One write buffer each for the newest state, the past state that was read last, and all other states together.
         let write_buffers = 3 * self.options.write_buffer();
-        // Those of leaves, and those of sorted runs.
+        // The Bloom filters of leaves and of sorted runs.
         let key_filters = self.options.write_buffer() / 2 + cache / 4;
         (used, ring + cache + write_buffers + key_filters + overlay)
     }
@@ -151,7 +151,7 @@ impl WriterCore {
         &self.reads.pages.reader.key_store
     }
 
-    /// A named fork is opened with the same key as its parent, so its keys may not change alone.
+    /// Fails in a fork. A named fork is opened with its parent's key, so its keys may not change independently.
     pub fn check_keys_may_change(&self) -> Result<(), KeyError> {
         if self.geometry.is_fork {
             return Err(KeyError::OF_FORK);

@@ -1,8 +1,8 @@
-//! Commits wait here until VDL reaches them: threads sleep, async tasks leave a waker, and each is woken once, in LSN
-//! order. A commit that appends nothing moves no VDL, so it also waits for a fence check of its own (I79).
+//! Commits wait here until VDL reaches them. Threads sleep and async tasks leave a waker. Each waiter is woken once, in
+//! LSN order. An empty commit does not advance VDL, so it also waits for a later fence check (I79).
 //!
-//! On a synchronous volume the VDL here ends where the bucket's log does. A fence check then counts once the shipper has
-//! confirmed it, by a later one in the bucket.
+//! With synchronous commit, the VDL in this module stops at the end of the bucket's log. A local fence check then takes
+//! effect only once the shipper has confirmed it by a later request to the bucket.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{EpochNumber, Lsn};
@@ -15,16 +15,17 @@ use std::task::Waker;
 /// The commits of one open volume that wait for VDL.
 pub struct CommitTickets {
     vdl: AtomicU64,
-    /// The state has a reason why it ended. Read often, so it needs no lock.
+    /// Whether `TicketState::ended` is set. This copy is read often, and needs no lock.
     over: AtomicBool,
     state: Mutex<TicketState>,
-    /// The number of the last fence check that has begun. They are numbered from 1 on, and one runs at a time.
+    /// The number of the last fence check that has begun. Checks are numbered from 1, and only one runs at a time.
     check_begun: AtomicU64,
-    /// The number of the last one that was clear.
+    /// The number of the last fence check that was clear.
     check_clear: AtomicU64,
-    /// The highest number that a commit has waited for.
+    /// The highest fence check number that a commit has waited for.
     check_wanted: AtomicU64,
-    /// The number of the last one that needs no more confirmation, and the highest that a commit wants confirmed.
+    /// The number of the last fence check that needs no further confirmation by the bucket. The next field has the
+    /// highest number that a commit wants confirmed.
     confirmed: AtomicU64,
     confirmation_wanted: AtomicU64,
     thread_waits: AtomicU64,
@@ -41,11 +42,11 @@ pub struct WaitCounts {
 /// The condition on which a commit is acknowledged.
 #[derive(Clone, Copy, Debug)]
 pub struct Awaited {
-    /// VDL has reached this address.
+    /// The address that VDL must reach.
     pub end: Lsn,
-    /// The fence check with this number, or a later one, was clear. 0 if the check that moves VDL is enough.
+    /// The fence check with this number, or a later one, must be clear. 0 if the check that advances VDL is enough.
     pub check: u64,
-    /// That check is confirmed, too.
+    /// The bucket must also confirm the fence check `check`.
     pub is_confirmed: bool,
 }
 
@@ -78,7 +79,7 @@ impl CommitTickets {
         }
     }
 
-    /// VDL, as far as commits were told.
+    /// The VDL up to which commits have been acknowledged.
     pub fn vdl(&self) -> Lsn {
         Lsn(self.vdl.load(Ordering::Acquire))
     }
@@ -116,8 +117,8 @@ impl CommitTickets {
         self.vdl() >= awaited.end && self.is_checked(awaited)
     }
 
-    /// Asks for the fence check that a commit lacks, and returns whether it lacks one. The check that moves VDL is
-    /// usually late enough, so nothing is asked for before that.
+    /// Requests the fence check that a commit still needs, and returns whether it needs one. The check that advances
+    /// VDL is usually late enough, so nothing is requested before VDL has reached the commit.
     pub fn ask_for_check(&self, awaited: Awaited) -> bool {
         if self.is_checked(awaited) || self.vdl() < awaited.end {
             return false;
@@ -126,7 +127,8 @@ impl CommitTickets {
         if awaited.is_confirmed {
             self.confirmation_wanted.fetch_max(awaited.check, Ordering::SeqCst);
         }
-        // Either this sees the result of a check that ends now, or `check_is_clear` sees the request.
+        // Recheck after the request: either this thread sees a concurrent check end, or `check_is_clear` sees the
+        // request.
         !self.is_checked(awaited)
     }
 
@@ -136,12 +138,12 @@ impl CommitTickets {
         (self.check_wanted.load(Ordering::SeqCst) > clear && !self.is_over()).then_some(clear)
     }
 
-    /// A fence check begins. It has read nothing yet.
+    /// Numbers a new fence check. Call this before the check reads any claim.
     pub fn check_begins(&self) {
         self.check_begun.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// The fence check that began last was clear: wakes all that wait for a check.
+    /// Records that the latest fence check was clear, and wakes all waiters that need a check.
     pub fn check_is_clear(&self) {
         let before = self.check_clear.swap(self.check_begun.load(Ordering::SeqCst), Ordering::SeqCst);
         if self.check_wanted.load(Ordering::SeqCst) > before {
@@ -159,7 +161,7 @@ impl CommitTickets {
         self.check_begun.load(Ordering::SeqCst)
     }
 
-    /// The checks up to this number need no more confirmation, and later ones do.
+    /// Marks the fence checks up to this number as confirmed. Later checks still need the bucket's confirmation.
     pub fn confirm(&self, check: u64) {
         self.confirmed.store(check, Ordering::SeqCst);
         self.wake_after_check();
@@ -186,9 +188,9 @@ impl CommitTickets {
         }
     }
 
-    /// Wakes `waiter` when VDL reaches the commit or the volume ends. If only a fence check is missing it asks for one,
-    /// and the next clear one wakes the waiter. Returns the key for [`CommitTickets::forget`]; none if the commit is
-    /// decided.
+    /// Wakes `waiter` when VDL reaches the commit or the volume ends. If only a fence check is missing, this requests
+    /// one, and the next clear check wakes the waiter. Returns the key for [`CommitTickets::forget`], or `None` if the
+    /// commit's outcome is already known.
     pub fn register(&self, awaited: impl Into<Awaited>, waiter: Waiter) -> Option<(Lsn, u64)> {
         let awaited = awaited.into();
         let mut state = self.state.lock();
@@ -205,7 +207,7 @@ impl CommitTickets {
         Some(key)
     }
 
-    /// A thread of the program is about to wait for a commit.
+    /// Counts one wait for a commit by an application thread.
     pub fn count_thread_wait(&self) {
         self.thread_waits.fetch_add(1, Ordering::SeqCst);
     }
@@ -215,19 +217,19 @@ impl CommitTickets {
         WaitCounts { threads: self.thread_waits.load(Ordering::SeqCst), tasks: self.task_waits.load(Ordering::SeqCst) }
     }
 
-    /// Wakes the thread that waits for the newest commit, before that is decided.
+    /// Wakes the thread that waits for the newest commit, without acknowledging the commit.
     pub fn wake_newest_thread(&self) {
         if let Some(Waiter::Thread(parked)) = self.state.lock().waiters.values().next_back() {
             parked.unpark();
         }
     }
 
-    /// The waiter is not to be woken any more.
+    /// Unregisters a waiter.
     pub fn forget(&self, key: (Lsn, u64)) {
         self.state.lock().waiters.remove(&key);
     }
 
-    /// VDL has moved: wakes all that wait for it, in LSN order.
+    /// Advances VDL, and wakes the waiters that it has reached in LSN order.
     pub fn advance(&self, vdl: Lsn) {
         let mut woken = Vec::new();
         {
@@ -243,7 +245,7 @@ impl CommitTickets {
         woken.into_iter().for_each(Waiter::wake);
     }
 
-    /// No more commits will be acknowledged: wakes all. The first reason stays.
+    /// Stops acknowledging commits, and wakes all waiters. If called again, it keeps the first reason.
     pub fn end(&self, why: EndReason) {
         let woken = {
             let mut state = self.state.lock();
@@ -254,7 +256,7 @@ impl CommitTickets {
         woken.into_values().for_each(Waiter::wake);
     }
 
-    /// A commit is waited for.
+    /// Whether any thread or task waits for a commit.
     pub fn any(&self) -> bool {
         self.waiting() > 0
     }
@@ -270,7 +272,7 @@ impl CommitTickets {
 pub enum CommitStatus {
     Durable,
     Waiting,
-    /// This handle will not acknowledge it any more.
+    /// This handle will never acknowledge the commit.
     Ended(EndReason),
 }
 
@@ -305,7 +307,7 @@ impl Waiter {
     fn wake(self) {
         match self {
             Waiter::Thread(parked) => parked.unpark(),
-            // The waker is an executor's code. Its panic must not end the thread that takes in completions.
+            // The waker is the executor's code. Its panic must not end the thread that processes completions.
             Waiter::Task(waker) => {
                 let _ = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| waker.wake()));
             }

@@ -1,6 +1,5 @@
-//! Two ways to wait for something that other threads do: [`BackgroundWaker`] lets the background thread sleep, and
-//! [`Progress`] lets callers wait until something moves. Both cost next to nothing while nobody sleeps, and miss
-//! nothing.
+//! Two ways to wait for other threads: [`BackgroundWaker`] lets the background thread sleep, and [`Progress`] lets
+//! callers wait for any change. Both are cheap while nobody sleeps, and never lose a wake-up.
 
 use crate::base::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::base::sync::{Condvar, Mutex};
@@ -14,7 +13,7 @@ pub(crate) struct BackgroundWaker {
     condition: Condvar,
     /// Counts calls of [`BackgroundWaker::wake`], so that one during a turn of the thread is not missed.
     begun: AtomicU64,
-    /// The thread sleeps for longer than [`SOON`], and new work must wake it.
+    /// The background thread is sleeping for longer than [`SOON`], so new work must wake it.
     sleeps_long: AtomicBool,
 }
 
@@ -30,7 +29,7 @@ impl BackgroundWaker {
         BackgroundWaker { state, condition, begun: AtomicU64::new(0), sleeps_long: AtomicBool::new(false) }
     }
 
-    /// There is work from now on, and the thread is to see it within [`SOON`].
+    /// Announces new work, which the background thread will see within [`SOON`].
     pub fn wake(&self) {
         self.begun.fetch_add(1, Ordering::SeqCst);
         if self.sleeps_long.load(Ordering::SeqCst) {
@@ -38,36 +37,37 @@ impl BackgroundWaker {
         }
     }
 
-    /// There is work that the thread is to do now.
+    /// Wakes the background thread immediately.
     pub fn wake_now(&self) {
         self.state.lock().work = true;
         self.condition.notify_one();
     }
 
-    /// Ends the thread after its present turn.
+    /// Ends the background thread after its current turn.
     pub fn stop(&self) {
         let mut state = self.state.lock();
         (state.stop, state.work) = (true, true);
         self.condition.notify_one();
     }
 
-    /// The thread reads this before a turn, and hands it to [`BackgroundWaker::sleep`] after the turn.
+    /// The wake-up counter. The background thread reads it before a turn, and passes it to [`BackgroundWaker::sleep`]
+    /// afterward.
     pub fn begun(&self) -> u64 {
         self.begun.load(Ordering::SeqCst)
     }
 
-    /// Sleeps until woken, for `most` at most, and for [`SOON`] at most if work began during the turn. False: the
-    /// thread is to end.
+    /// Sleeps until woken, for at most `most`, or for at most [`SOON`] if work arrived during the turn. Returns false
+    /// if the background thread must end.
     pub fn sleep(&self, most: Option<Duration>, begun: u64) -> bool {
         let mut state = self.state.lock();
         self.sleeps_long.store(most.is_none_or(|most| most > SOON), Ordering::SeqCst);
-        // This writes the counter, as `wake` does, so that one of the two comes first: either the new work is seen
-        // here, or `wake` sees that the thread sleeps.
+        // Write the counter, as `wake` does, to order the two calls: either `sleep` sees the new work, or `wake` sees
+        // that the thread sleeps.
         let missed = self.begun.fetch_add(0, Ordering::SeqCst) != begun;
         let most = if missed { Some(most.map_or(SOON, |most| most.min(SOON))) } else { most };
         if !state.work {
             match most {
-                // loom knows no time: a short sleep is over at once.
+                // loom has no clock, so a short sleep ends immediately.
                 Some(most) if cfg!(quorate_loom) && most <= SOON => (),
                 Some(most) => {
                     self.condition.wait_for(&mut state, most);
@@ -81,9 +81,9 @@ impl BackgroundWaker {
     }
 }
 
-/// Tells waiting callers that something moved: space, a job, a checkpoint.
+/// Tells waiting callers about progress, such as new space or the end of a job or checkpoint.
 pub(crate) struct Progress {
-    /// Counts moves, whether a caller waits or not, so that a move just before a wait is seen.
+    /// Counts calls of `moved` even if no caller waits, so that progress just before a wait is not missed.
     turn: AtomicU64,
     waiting: AtomicU64,
     lock: Mutex<()>,
@@ -96,17 +96,17 @@ impl Progress {
         Progress { turn: AtomicU64::new(0), waiting: AtomicU64::new(0), lock, condition }
     }
 
-    /// A caller reads this before it checks whether it has to wait.
+    /// The progress counter. A caller reads it before checking whether it has to wait.
     pub fn turn(&self) -> u64 {
         self.turn.load(Ordering::SeqCst)
     }
 
-    /// Waits until something has moved since `turn` was read, and for `most` at most.
+    /// Waits for progress since `turn` was read, for at most `most`.
     pub fn wait(&self, turn: u64, most: Duration) {
         let mut guard = self.lock.lock();
         self.waiting.fetch_add(1, Ordering::SeqCst);
-        // This writes the counter, so that one of the two comes first: either the move is seen here, or `moved` sees
-        // that a caller waits.
+        // Write the counter to order this call and `moved`: either `wait` sees the progress, or `moved` sees the
+        // waiter.
         if self.turn.fetch_add(0, Ordering::SeqCst) == turn {
             self.condition.wait_for(&mut guard, most);
         }
@@ -116,7 +116,7 @@ impl Progress {
     pub fn moved(&self) {
         self.turn.fetch_add(1, Ordering::SeqCst);
         if self.waiting.load(Ordering::SeqCst) > 0 {
-            // Once this has the lock, the caller that counted itself is asleep.
+            // A waiter holds the lock until it sleeps, so taking the lock ensures that it gets the notification.
             drop(self.lock.lock());
             self.condition.notify_all();
         }

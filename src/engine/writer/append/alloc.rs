@@ -1,21 +1,20 @@
-//! Gives out page ids. An id is given out again after its page was freed, or when the MTR that took it ends without
-//! using it.
+//! Allocates page ids. An id is reused after its page was freed, or when the MTR that took it ends without using it.
 //!
-//! The page table is the truth: an empty entry is a free id. This is a cache of free ids, so that most need no search
-//! there.
+//! The page table is authoritative: an empty entry is a free id. This module caches free ids, so that most allocations
+//! need no search of the table.
 
 use crate::base::lsn::PageId;
 use crate::error::WriteError;
 
-/// Free ids that are remembered. Others are found again by a scan of the table.
+/// The maximum number of cached free ids. Others are found again by a scan of the page table.
 const FREE_MAX: usize = 64 << 10;
 
 #[derive(Debug, Default)]
 pub struct Alloc {
-    /// This id and all higher ones were never given out.
+    /// The lowest id above all ids that were ever allocated.
     next: u64,
     free: Vec<PageId>,
-    /// Counts rewinds. An id that was taken before one may be a page of the state after it.
+    /// Counts rewinds. An id that was taken before a rewind may be in use in the restored state.
     timeline: u64,
 }
 
@@ -36,7 +35,7 @@ impl Alloc {
         Ok(PageId(self.next - 1))
     }
 
-    /// The ids are free, because an MTR of `timeline` did not use them or freed their pages.
+    /// Releases ids that an MTR did not use, or whose pages it freed. They are ignored if `timeline` predates a rewind.
     pub fn give_back(&mut self, ids: impl IntoIterator<Item = PageId>, timeline: u64) {
         for id in ids {
             if self.free.len() < FREE_MAX && timeline == self.timeline {
@@ -45,12 +44,12 @@ impl Alloc {
         }
     }
 
-    /// A page was written whose id the caller chose.
+    /// Marks a page id as used that the caller chose itself.
     pub fn is_used(&mut self, id: PageId) {
         self.next = self.next.max(id.0 + 1);
     }
 
-    /// The volume was rewound, and free ids may be pages again. Ids that were given out before stay taken.
+    /// Forgets the free ids, which may be in use again after a rewind. Ids that were allocated earlier stay taken.
     pub fn reset_after_rewind(&mut self) {
         self.free.clear();
         self.timeline += 1;

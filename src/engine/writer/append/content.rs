@@ -27,11 +27,11 @@ pub(crate) enum ChangeKind {
     Put(Bytes),
     Patch {
         patch: Patch,
-        /// The page after all changes of the MTR up to this one, if the caller knows it.
+        /// The page's contents after this change and all earlier ones of the MTR, if the caller knows them.
         after: Option<KnownPage>,
     },
     Free,
-    /// An image or a delta that the cleaner relocates. Its payload is packed already.
+    /// An image or a delta that the cleaner relocates. Its payload is already compressed.
     Packed(RecordKind, Patch),
 }
 
@@ -44,7 +44,7 @@ impl ChangeKind {
         }
     }
 
-    /// The same change with a packed payload, if that is shorter.
+    /// Returns this change with a compressed payload, if that is shorter.
     pub fn packed(self) -> ChangeKind {
         match (pack::pack(self.payload()), self) {
             (Some(payload), ChangeKind::Put(_)) => {
@@ -61,30 +61,32 @@ impl ChangeKind {
 /// The contents of a page that a caller has changed in its own memory.
 #[derive(Clone, Debug)]
 pub(crate) struct KnownPage {
-    /// The version that it has read and changed.
+    /// The page version that the caller has read and changed.
     pub seen: Lsn,
     pub bytes: Bytes,
 }
 
-/// An MTR that detaches pages changes at most this many bytes. A longer one does other things, too.
+/// An MTR that detaches pages counts as freeing space only up to this many bytes. A longer one does other work too.
 const DETACHING_MAX: usize = 128 << 10;
 
-/// With [`ReserveUse::IfFreeingMuch`] an MTR frees this many times as much as it writes.
+/// With [`ReserveUse::IfFreeingMuch`], an MTR must free this many times as much as it writes.
 const FREEING_MUCH: usize = 16;
 
-/// When an MTR gets the reserve of a full volume.
+/// When an MTR may use the reserve of a full volume.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum ReserveUse {
-    /// If it frees more than it writes, or detaches pages.
+    /// If the MTR frees more than it writes, or detaches pages.
     #[default]
     IfFreeing,
-    /// The same, but it must free far more. Its pages lie all over the log, so the cleaner would get little back.
+    /// Like `IfFreeing`, but the MTR must free far more. Its pages are scattered over the log, so the cleaner would get
+    /// little back.
     IfFreeingMuch,
-    /// The same, and otherwise it gets the part of the reserve that is kept for merges.
+    /// Like `IfFreeingMuch`. An MTR that frees too little gets the part of the reserve that is kept for merges.
     Merge,
-    /// It lists removed keys. It leaves the space that rewrites and frees need.
+    /// The MTR lists removed keys. It must leave the space that rewriting and freeing pages need.
     Removal,
-    /// It empties a unit of the log, and leaves so many bytes to the cleaner for the rest of that.
+    /// The MTR empties a unit of the log, and leaves `for_cleaner` bytes for the cleaner to relocate the rest of the
+    /// unit.
     Rewrite { for_cleaner: u32 },
 }
 
@@ -93,31 +95,32 @@ pub(crate) enum ReserveUse {
 pub(crate) struct MtrContent {
     pub changes: Vec<MtrChange>,
     pub expected: Vec<(PageId, Lsn)>,
-    /// Pages with a single change that was made without reading them: see [`overwrite`](super::overwrite).
-    /// True for one that a redo log has left.
+    /// Pages with a single change that was made without reading them: see [`overwrite`](super::overwrite). The value is
+    /// true if a database's redo log has moved on to its next page.
     pub unread: BTreeMap<PageId, bool>,
     /// Pages that the cleaner relocates without a change. Empty for users' MTRs.
     pub moved: HashMap<PageId, RelocatedPage>,
-    /// The cleaner empties more than a frame: such an MTR leaves the space that is needed to empty one frame.
+    /// The cleaner is emptying more than a frame, so this MTR must leave the space that emptying one frame needs.
     pub wide: bool,
-    /// The MTR detaches pages: nothing leads to them afterwards, so that later MTRs can free them.
+    /// The MTR detaches pages: nothing references them afterward, so later MTRs can free them.
     pub detaches: bool,
     pub reserve: ReserveUse,
-    /// Its pages are written in small parts and seldom read, so they are folded only where they must be.
+    /// The MTR's pages are written in small parts and seldom read, so they are folded only when necessary.
     pub never_folds: bool,
-    /// Each image is a whole allocation, and will be read soon. It is cached as it is, and logged without its zeros.
+    /// Each image owns its whole allocation and will be read soon. It is cached without a copy, and logged without
+    /// zeros.
     pub hands_over_images: bool,
-    /// It has writes that were answered already, and space was set aside for them.
+    /// The MTR contains writes that a mount has already acknowledged, and space was set aside for them.
     pub uses_set_aside: bool,
-    /// Its images are unchanged pages of a fork's parent, and keep their version.
+    /// The MTR's images are unchanged pages of a fork's parent, and keep their version.
     pub copies_inherited: bool,
     /// How often the volume had been rewound when the MTR began.
     pub timeline: u64,
-    /// See [`MtrContent::packed`]. It is kept while the MTR waits for space.
+    /// The result of [`MtrContent::packed`], cached while the MTR waits for space.
     pub packed: OnceLock<Vec<Option<Bytes>>>,
 }
 
-/// A page that is relocated, and stays the same version.
+/// A page that is relocated without changing its version.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RelocatedPage {
     /// The version that the new records stand for.
@@ -142,8 +145,8 @@ pub(crate) struct ChainDepths {
 }
 
 impl MtrContent {
-    /// The chains of all pages that the MTR patches and does not free. They are ordered, so that a repeated run reads
-    /// pages in the same order.
+    /// The chain depths of all pages that the MTR patches and does not free. The map is ordered, so that a repeated
+    /// simulation reads pages in the same order.
     pub fn depths(&self) -> BTreeMap<PageId, ChainDepths> {
         let mut all: BTreeMap<PageId, ChainDepths> = BTreeMap::new();
         for change in &self.changes {
@@ -165,7 +168,8 @@ impl MtrContent {
         all
     }
 
-    /// The MTR frees space: it frees pages, and writes less than they hold. Or it detaches pages that later ones free.
+    /// Whether the MTR frees space: it frees more bytes of pages than it writes, or detaches pages for later MTRs to
+    /// free.
     pub fn frees_space(&self, page_size: usize) -> bool {
         if self.detaches && self.bytes() <= DETACHING_MAX {
             return true;
@@ -176,7 +180,7 @@ impl MtrContent {
             ReserveUse::Removal | ReserveUse::Rewrite { .. } => return true,
         };
         let made = self.changes.iter().filter(|c| c.fresh).count();
-        // Without changes it takes no log either, as long as no page is made.
+        // Newly allocated pages offset the freed ones, even if they have no payload.
         let freed = self.freed().len().saturating_sub(made) * page_size;
         self.bytes() * factor < freed
     }
@@ -186,8 +190,8 @@ impl MtrContent {
         self.changes.iter().map(|c| c.what.payload().len()).sum()
     }
 
-    /// The packed payload of each change, or an empty list. An MTR near the limit of its length is not packed, so that
-    /// the limit does not depend on the contents.
+    /// The compressed payload of each change, or an empty list. An MTR near the maximum length is not compressed, so
+    /// that the limit does not depend on the contents.
     pub fn packed(&self, pack: impl Fn(&[u8]) -> Option<Bytes>) -> &[Option<Bytes>] {
         let plain = self.bytes() + 128 * self.changes.len();
         if plain < pack::LEN_MIN || plain as u64 > format::MTR_MAX / 16 * 15 || !self.moved.is_empty() {
@@ -196,13 +200,13 @@ impl MtrContent {
         self.all_packed(pack)
     }
 
-    /// The same for an MTR that is known to be short enough once it is packed.
+    /// Like `packed`, for an MTR that is known to be short enough once it is compressed.
     pub fn all_packed(&self, pack: impl Fn(&[u8]) -> Option<Bytes>) -> &[Option<Bytes>] {
         let packed = |c: &MtrChange| if self.unread.contains_key(&c.page) { None } else { pack(c.what.payload()) };
         self.packed.get_or_init(|| self.changes.iter().map(packed).collect())
     }
 
-    /// The same where only images are packed, and only by leaving out their longest run of zeros.
+    /// Like `packed`, but only images are shortened, and only by omitting their longest run of zeros.
     pub fn without_zeros(&self) -> &[Option<Bytes>] {
         let packed =
             |c: &MtrChange| if let ChangeKind::Put(image) = &c.what { pack::without_zeros(image) } else { None };

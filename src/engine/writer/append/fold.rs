@@ -1,5 +1,6 @@
-//! Keeps the chains of pages short. A page with too many deltas is *folded*: it gets one delta that contains all since
-//! its image, or a new image if that delta would be long. Such an image is logged without its longest run of zeros.
+//! Keeps chains short. A page's *chain* is its image and the deltas above it. A page with too many deltas is *folded*:
+//! it gets one delta with all changes since its image, or a new image if that delta would be long. Such an image is
+//! logged without its longest run of zeros.
 
 use crate::base::lsn::{Lsn, PageId, format};
 use crate::engine::format::patch::Patch;
@@ -16,7 +17,8 @@ use bytes::{Bytes, BytesMut};
 
 /// A cached page whose chain has this many deltas above its image is folded.
 const DEPTH_TARGET: u8 = 8;
-/// The same, for deltas so small that this many take at most three quarters of an image. Inserts into tables are.
+/// Replaces `DEPTH_TARGET` for deltas so small that this many take at most three quarters of an image, such as inserts
+/// into tables.
 ///
 /// With 8, commits of 16 threads on RAM disks are about a sixth slower. With 30 they are a little faster, but a cold
 /// page takes 31 reads.
@@ -32,8 +34,7 @@ pub fn depth_target(page_size: u64, delta: usize) -> u8 {
 pub const DEPTH_MAX: u8 = 32;
 const _: () = assert!(crate::engine::page::cache::CHAIN_MAX >= DEPTH_MAX as usize);
 
-/// The most bytes of images that an MTR gets only because the pages are cached, so that small patches to many pages
-/// still fit an MTR.
+/// The maximum bytes of optional folds in one MTR, so that small patches to many cached pages still fit into an MTR.
 const FOLDED_MAX: u64 = format::MTR_MAX / 4;
 
 /// A page after all changes of an MTR, which is logged as one record in place of them.
@@ -43,7 +44,7 @@ pub struct Folded {
     /// The page, if all of it is known.
     pub page: Option<Bytes>,
     pub record: FoldedRecord,
-    /// The record's payload, if it packs.
+    /// The record's compressed payload, if compression shortens it.
     pub packed: Option<Bytes>,
     pub summary: Option<Box<CachedPage<PageSummary>>>,
 }
@@ -51,7 +52,7 @@ pub struct Folded {
 /// The record that stands for all changes of a page.
 pub enum FoldedRecord {
     Image(Bytes),
-    /// A delta above the image at `base`, which stays.
+    /// A cumulative delta above the existing image at `base`.
     Merged {
         base: Lsn,
         patch: Patch,
@@ -75,7 +76,7 @@ impl Folded {
         Folded { over, packed, page, record, summary: None }
     }
 
-    /// Whether it was made from this version of the page.
+    /// Whether the fold was computed from the page version `before`.
     pub fn is_over(&self, before: Option<PageHead>) -> bool {
         self.over.is_none_or(|lsn| before.is_some_and(|h| h.lsn == lsn))
     }
@@ -114,7 +115,7 @@ pub fn fold(
         } else {
             let Some(head) = head else { continue };
             if must && head.lsn >= core.log_buffer.published() {
-                // Another thread has reserved this record and not encoded it yet: it cannot be read anywhere.
+                // Another thread has reserved the page's newest record but not encoded it, so it cannot be read yet.
                 return Err(AppendError::Again);
             }
             let cached = core.reads.pages.cached(head.lsn);
@@ -135,7 +136,7 @@ pub fn fold(
     Ok(all)
 }
 
-/// The record in place of a change that was made without reading its page.
+/// Chooses a shorter record for a change that was made without reading its page.
 fn shortened(
     core: &WriterCore,
     packer: &Packer,
@@ -161,7 +162,8 @@ fn shortened(
     Some(Folded { summary: summary.map(Box::new), ..Folded::new(core, packer, over, page, record) })
 }
 
-/// Reads the true page, and panics unless the record does to it what the change does. Simulated faults may fail the read.
+/// Reads the actual page, and panics unless the record has the same effect as the change. Simulated faults may fail the
+/// read.
 #[cfg(feature = "sim")]
 fn assert_same(pages: &crate::engine::page::cache::Pages, change: &MtrChange, head: PageHead, record: &FoldedRecord) {
     let patched = |below: PageHead, patch: &Patch| {
@@ -182,7 +184,7 @@ fn assert_same(pages: &crate::engine::page::cache::Pages, change: &MtrChange, he
     assert!(logged.zip(written).is_none_or(|(a, b)| a == b), "the record of page {} loses a change", change.page);
 }
 
-/// The image below a cached version, and one delta from there to the page after the MTR. None if that is too long.
+/// One cumulative delta from the cached page's image to its contents after the MTR. None if that delta is too long.
 fn merged_delta(before: &CachedPage, content: &MtrContent, page: PageId, after: &[u8]) -> Option<FoldedRecord> {
     let mut changed = before.changed;
     for change in content.changes.iter().filter(|c| c.page == page) {

@@ -1,4 +1,11 @@
-//! Appends MTRs, fillers and records of the page table to the log in memory. Nothing here waits.
+//! Appends MTRs, fillers and page table records to the in-memory log. Nothing here waits.
+//!
+//! An append has two phases. `Appender::prepare` plans the records and reserves their addresses under the append lock.
+//! `Appender::finish` encodes and publishes them outside the lock. Every prepared MTR must be finished, because no
+//! later record can be published before it.
+//!
+//! The other modules decide what is logged: `fold` keeps a page's chain of deltas short, `overwrite` shortens writes to
+//! pages that were not read, and `packer` decides what is compressed. `pacer` limits background work.
 
 pub(crate) mod alloc;
 pub(crate) mod content;
@@ -48,13 +55,13 @@ pub(crate) struct Appender {
     /// A filler proves that everything below this address was durable.
     filler_covers: AtomicU64,
     packer: Packer,
-    /// The key that records are sealed with. It is read and changed under the append lock.
+    /// The key that encrypts records. It is read and changed under the append lock.
     sealer: ArcSwapOption<Sealer>,
     recently_dead: RecentlyDead,
     /// No space can be gained by relocating pages, so MTRs that only free pages may use the cleaner's space.
     exhausted: AtomicBool,
-    /// Space up to this address may come from the reserve. Ordinary MTRs need some beyond it, which a slot allocates only
-    /// beside a whole reserve.
+    /// Space up to this address may come from the reserve. Ordinary MTRs need space beyond it, which a slot allocates
+    /// only once its reserve is refilled.
     lent_to: AtomicU64,
 }
 
@@ -99,17 +106,17 @@ impl Appender {
         self.last_commit_us.store(now.as_micros() as u64, Ordering::Relaxed);
     }
 
-    /// Whether payloads are packed.
+    /// Whether payloads are compressed.
     pub fn packs(&self) -> bool {
         self.packer.packs(&self.core)
     }
 
-    /// A payload in the shortest form that the volume allows. None if that is the plain one.
+    /// Returns a payload in the shortest encoding that the volume allows, or `None` if the plain encoding is shortest.
     pub fn shortest(&self, plain: &[u8]) -> Option<Bytes> {
         self.packs().then(|| pack::pack(plain)).flatten().or_else(|| pack::without_zeros(plain))
     }
 
-    /// The slots are asked for space up to `end`, also from their reserve.
+    /// Records that space up to `end` was requested from the slots and may come from their reserve.
     pub fn note_lent(&self, end: Lsn) {
         self.lent_to.fetch_max(end.ceil(SPACE_LEAST).0, Ordering::Relaxed);
     }
@@ -119,12 +126,12 @@ impl Appender {
         self.packer.make_default();
     }
 
-    /// Seals the records from the log's end on with another key.
+    /// Switches the encryption key for all records from the current end of the log on.
     pub fn set_sealer(&self, _append: &AppendGuard<'_>, sealer: Arc<Sealer>) {
         self.sealer.store(Some(sealer));
     }
 
-    /// Notes that the cleaner can gain nothing. Returns whether that was known.
+    /// Records that the cleaner can reclaim nothing more. Returns whether that was already recorded.
     pub fn mark_exhausted(&self) -> bool {
         self.exhausted.swap(true, Ordering::Relaxed)
     }
@@ -142,7 +149,7 @@ impl Appender {
                 let end = self.finish(prepared);
                 self.filler_covers.store(end.0, Ordering::Relaxed);
                 self.replication.poll();
-                // Two slots may get it later.
+                // With `stagger`, two slots get the filler later, which needs the background thread.
                 self.core.background.wake();
                 Ok(end)
             }
@@ -151,7 +158,7 @@ impl Appender {
         }
     }
 
-    /// Appends a filler with `len` zeros, and returns its end. If there is no space it asks for some, and returns none.
+    /// Appends a filler of `len` zeros and returns its end, or `None` if that fails. Missing space is requested.
     pub fn append_padding(&self, len: usize) -> Option<Lsn> {
         let prepared = self.prepare_table(vec![(RecordFields::filler(), vec![0; len].into())]);
         if let Err(AppendError::Space(end)) = prepared {
@@ -163,8 +170,9 @@ impl Appender {
         end
     }
 
-    /// Appends a filler once the log has been idle for `idle_after`: it records that the last commit was durable, as
-    /// later records do for the other commits. Returns the time until then, or `None` if no filler is needed.
+    /// Appends a filler once the log has been idle for `idle_after`. The filler proves that the last commit was
+    /// durable, as later records do for the other commits (I7). Returns the time until the filler is due, or `None` if
+    /// none is needed.
     pub fn append_idle_filler(&self, now: Duration) -> Option<Duration> {
         let (vdl, appended) = (self.core.tickets.vdl(), self.appended());
         if self.filler_covers.load(Ordering::Relaxed) >= appended.0 {
@@ -198,7 +206,7 @@ impl Appender {
         self.alloc.lock().give_back(pages, timeline);
     }
 
-    /// A page was written whose id the caller chose.
+    /// Marks a page id as used that the caller chose itself.
     pub fn mark_used(&self, page: PageId) {
         self.alloc.lock().is_used(page);
     }
@@ -241,7 +249,7 @@ impl Appender {
         self.recently_dead.take()
     }
 
-    /// A number that grows when log may have died: by appended bytes and freed pages.
+    /// A counter that grows whenever log may have become dead: the end of the log plus the bytes of all freed pages.
     pub fn progress(&self) -> u64 {
         self.core.log_buffer.tail().0
             + self.freed_pages.load(Ordering::Relaxed) * u64::from(self.core.geometry.page_size)

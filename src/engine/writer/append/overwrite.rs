@@ -1,7 +1,7 @@
 //! Chooses the record for a page that is overwritten without being read.
 //!
-//! The MTR has the write as it came, which is always right. A shorter record stands in for it if the cache or a
-//! [summary](PageSummary) tells what it changes.
+//! The MTR holds the original write, which is always correct. A shorter record replaces it if the cache or a
+//! [summary](PageSummary) shows which bytes it changes.
 
 use crate::base::difference;
 use crate::base::lsn::Lsn;
@@ -13,18 +13,19 @@ use crate::engine::page::summaries::PageSummary;
 use crate::engine::writer::append::fold::{DEPTH_MAX, FoldedRecord, depth_target};
 use bytes::Bytes;
 
-/// A record, and what is remembered of the page after it.
+/// The record to log, and the summary to cache for the new page version.
 pub struct Overwrite {
     pub record: FoldedRecord,
     pub summary: Option<CachedPage<PageSummary>>,
 }
 
-/// The most bytes of a merged delta that is logged again at each write. Beyond that new images take less log.
+/// The maximum size of a cumulative delta that is logged again at each write. Beyond it, new images take less log.
 const fn repeated_max(page_size: usize) -> usize {
     page_size / 4
 }
 
-/// For a write of the whole page. `digest` is that of the new version, and the other two are of the old one.
+/// Chooses the record for a write of a whole page. `digest` describes the new version, and `cached` and `summary` the
+/// old one.
 pub fn of_page(
     new: &Bytes,
     digest: Option<Digest>,
@@ -44,7 +45,7 @@ pub fn of_page(
     Overwrite { record, summary: digest.map(|digest| chain.with(PageSummary::Digest { digest, folds_left })) }
 }
 
-/// The record for these changes, which are added to the chain. None if an image is better.
+/// Chooses a delta for the changed `ranges`, and adds them to `chain`. None if an image is better.
 fn delta(chain: &mut KnownChain, new: &[u8], ranges: &[(usize, usize)], must_fold: bool) -> Option<FoldedRecord> {
     let bytes: usize = ranges.iter().map(|(from, to)| to - from).sum();
     if bytes == 0 {
@@ -60,8 +61,9 @@ fn delta(chain: &mut KnownChain, new: &[u8], ranges: &[(usize, usize)], must_fol
     is_short.then(|| Some(FoldedRecord::Merged { base: chain.base, patch: chain.changed.patch(new)? }))?
 }
 
-/// For a write of one range to a page of a redo log. When the log has left the page, that becomes an image, so that the
-/// next round begins with a short chain. None if the page is not written from front to back, or must be read after all.
+/// Chooses the record for a write of one range to a page of a database's redo log. The last write to the page is logged
+/// as an image, so that the redo log's next cycle starts with a short chain. None if the page is not written
+/// sequentially, or must be read after all.
 pub fn of_redo(
     write: &Patch,
     is_last: bool,
@@ -91,7 +93,7 @@ pub fn of_redo(
     let record = match head.depth {
         depth if depth + 1 < DEPTH_MAX => FoldedRecord::Delta(patch_of(&new, &ranges)?),
         _ if chain.base.is_none() => return None,
-        // All deltas since the image lie within these bytes.
+        // All deltas since the image lie within the bytes of `new`.
         _ => FoldedRecord::Merged { base: chain.base, patch: Patch::one(0, &new) },
     };
     chain.changed.add(write, page_size);

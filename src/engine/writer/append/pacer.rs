@@ -1,12 +1,12 @@
 //! One budget for all background work: merges, freeing, cleaning, checkpoints and zeroing.
 //!
-//! There is one log, so a commit waits for all that was appended before it. While commits are made, background work therefore
-//! appends only in proportion to them, and in small steps. Each step is written together with the next commit. Zeros
-//! take the same disks' time, so a byte of zeros costs as much of the budget as a byte of log.
+//! There is only one log, so a commit waits for everything that was appended before it. While commits are made,
+//! background work therefore appends only in proportion to them, and in small steps. Each step is written together with
+//! the next commit. Zeroing takes time on the same disks, so a byte of zeros costs as much budget as a byte of log.
 //!
-//! Each kind of work states its *lag*: 0 if it has plenty of time, and 1 shortly before commits would have to wait for it. The
-//! higher the lag, the more bytes it gets for each byte that is committed. So it settles at the pace that keeps up, and need not
-//! know that pace. With a lag of 1, or without commits, it runs at full speed.
+//! Each kind of work states its *lag*: 0 if it has plenty of time, and 1 shortly before commits would have to wait for
+//! it. The higher its lag, the more bytes the work gets for each committed byte. It thus settles at the pace that keeps
+//! up, without having to know that pace. With a lag of 1, or without commits, it runs at full speed.
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, format};
@@ -14,19 +14,19 @@ use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Work runs at full speed this long after the last commit, if that is durable.
+/// Background work runs at full speed once this time has passed since the last commit, and that commit is durable.
 const QUIET: Duration = Duration::from_millis(5);
 /// Work that has used up the budget asks again after this time.
 pub(crate) const PAUSE: Duration = Duration::from_millis(1);
-/// The lag of work that no commit waits for: freeing pages, and merging sorted runs or a journal beside direct commits. If this
-/// pace lets the store's debt exceed its bound, commits do the rest themselves.
+/// The lag of work that no commit waits for: freeing pages, and merging sorted runs or a journal during direct commits.
+/// If this pace lets the store's debt exceed its bound, commits do the rest themselves.
 pub(crate) const LAG_WITHOUT_DEADLINE: f64 = 0.6;
-/// The least and the most bytes of a step. A smaller one would log mostly its own bookkeeping.
+/// The minimum and maximum bytes of a step. A smaller step would log mostly its own bookkeeping.
 const STEP_MIN: f64 = (16 << 10) as f64;
 const STEP_MAX: f64 = (128 << 10) as f64;
-/// The budget keeps at most so many committed bytes, so that no burst follows a time without work.
+/// The maximum of committed bytes that the budget saves up, so that no burst follows a period without background work.
 const SAVED_MAX: f64 = (32 << 10) as f64;
-/// Few commits leave the disks idle, so they count as so many bytes a second at least.
+/// The minimum rate at which the budget grows, in bytes per second, because rare commits leave the disks idle.
 const RATE_MIN: f64 = 4e6;
 /// The bytes of work for each committed byte, at a lag of 0 and of 1.
 const SHARE_MIN: f64 = 0.25;
@@ -36,7 +36,7 @@ thread_local! {
     static IS_BACKGROUND_THREAD: Cell<bool> = const { Cell::new(false) };
 }
 
-/// This thread's commits are background work. They add nothing to the budget, and no group is held for them.
+/// Marks this thread's commits as background work. They add nothing to the budget, and no group is held for them.
 pub(crate) fn mark_background_thread() {
     IS_BACKGROUND_THREAD.set(true);
 }
@@ -50,14 +50,14 @@ pub(crate) fn is_background_thread() -> bool {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Pace {
     FullSpeed,
-    /// About so many bytes.
+    /// About this many bytes.
     Step(usize),
     /// Nothing for a [`PAUSE`].
     Wait,
 }
 
 impl Pace {
-    /// The bytes of the next step, if one at full speed has `usual`.
+    /// The bytes of the next step. `usual` is the size of a step at full speed.
     pub fn limit(self, usual: usize) -> usize {
         match self {
             Pace::FullSpeed => usual,
@@ -71,12 +71,12 @@ fn share(lag: f64) -> f64 {
     SHARE_MIN * (SHARE_MAX / SHARE_MIN).powf(lag.clamp(0.0, 1.0))
 }
 
-/// The committed bytes for which no work was done yet. Pure.
+/// The committed bytes that background work has not used up yet. It uses no clock or I/O.
 #[derive(Default)]
 struct Budget {
     /// Negative after a step that was larger than the budget.
     left: f64,
-    /// The sum of all commits and the time, at the last call of [`Budget::earn`].
+    /// The total of committed bytes, and the time, at the last call of [`Budget::earn`].
     committed: u64,
     at: Duration,
 }
@@ -104,16 +104,16 @@ impl Budget {
 
 #[derive(Default)]
 pub(crate) struct Pacer {
-    /// The end and the time of the last commit that was no background work.
+    /// The end and the time of the last foreground commit.
     commit_end: AtomicU64,
     commit_us: AtomicU64,
-    /// The bytes of all such commits, with the padding before them.
+    /// The bytes of all foreground commits, including the padding before them.
     committed: AtomicU64,
     budget: Mutex<Budget>,
 }
 
 impl Pacer {
-    /// The calling thread has appended this range.
+    /// Records a commit that the calling thread has appended, unless that is a background thread.
     #[inline]
     pub fn note_commit(&self, begin: Lsn, end: Lsn, now: Duration) {
         if is_background_thread() {
@@ -142,7 +142,7 @@ impl Pacer {
         budget.pace(lag)
     }
 
-    /// Work with this lag has appended so many bytes in a [`Pace::Step`].
+    /// Charges the budget for the `bytes` that work with this lag has appended in a [`Pace::Step`].
     pub fn spend(&self, bytes: u64, lag: f64) {
         self.budget.lock().spend(bytes, lag);
     }

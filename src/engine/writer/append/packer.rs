@@ -1,7 +1,7 @@
-//! Decides which payloads are packed.
+//! Decides which payloads are compressed (*packed*).
 //!
-//! [`Options::pack`](crate::Options::pack) has all of them tried, or none. Without it a store packs by default. That
-//! must cost little on data that does not pack, so it tries fewer payloads after each miss.
+//! If [`Options::pack`](crate::Options::pack) is set, all payloads are tried, or none. If it is not set, a store
+//! compresses by default. That must cost little on incompressible data, so fewer payloads are tried after each miss.
 
 use crate::engine::format::pack;
 use crate::engine::writer::shared::WriterCore;
@@ -11,26 +11,27 @@ use std::sync::atomic::{AtomicBool, AtomicU32};
 
 /// Misses in a row after which the next payload is still tried.
 const FREE_MISSES: u32 = 4;
-/// The most payloads between two tries. The period is a prime, so that the tries do not keep to one page of like MTRs.
+/// The most payloads skipped between two tries. The period is prime, so that in a series of similar MTRs the tries do
+/// not always hit the same page.
 const SKIPPED_MAX: u32 = 30;
 
-/// Packing by default. Threads may overwrite each other's counts, which only moves the next try.
+/// The state of compression by default. Threads may overwrite each other's counts, which only shifts the next try.
 #[derive(Default)]
 pub(crate) struct Packer {
     is_default: AtomicBool,
-    /// Tries in a row that were not worth their time.
+    /// Consecutive attempts at compression that saved too little.
     misses: AtomicU32,
-    /// Payloads before the next try.
+    /// The number of payloads to skip before the next attempt.
     to_skip: AtomicU32,
 }
 
 impl Packer {
-    /// From now on payloads are packed, unless the options forbid it or the volume has a key.
+    /// Turns compression on, unless the options forbid it or the volume is encrypted.
     pub fn make_default(&self) {
         self.is_default.store(true, Relaxed);
     }
 
-    /// A payload that is skipped still loses its zeros.
+    /// Compresses a payload, or skips it after recent misses. A skipped payload is still logged without its zeros.
     fn pack_or_skip(&self, plain: &[u8]) -> Option<Bytes> {
         if plain.len() < pack::LEN_MIN {
             return None;
@@ -47,13 +48,13 @@ impl Packer {
         packed
     }
 
-    /// Whether payloads are packed.
+    /// Whether payloads are compressed.
     pub fn packs(&self, core: &WriterCore) -> bool {
-        // The length of a packed page would tell something of encrypted contents. An open volume can get a key.
+        // A compressed page's length would leak information about encrypted contents. An open volume can get a key.
         core.options.pack.unwrap_or_else(|| self.is_default.load(Relaxed) && core.key_store().ring().is_none())
     }
 
-    /// The packed payload, in a volume that [packs](Self::packs).
+    /// Compresses a payload. Call it only in a volume that [packs](Self::packs).
     pub fn pack(&self, core: &WriterCore, plain: &[u8]) -> Option<Bytes> {
         if core.options.pack == Some(true) { pack::pack(plain) } else { self.pack_or_skip(plain) }
     }

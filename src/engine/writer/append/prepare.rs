@@ -1,7 +1,7 @@
 //! Turns an MTR into log records: plans them against the pages' newest versions, gives them addresses, encodes and
 //! publishes them.
 //!
-//! Nothing here waits; a commit does, and plans again after it.
+//! Nothing here waits. On an `AppendError`, the caller waits and plans the MTR again.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId, format};
@@ -29,16 +29,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// Space ahead of the log that all MTRs leave to checkpoints, so that a full volume of moderate size can still write
-/// its last one.
+/// its last checkpoint.
 pub(crate) const TABLE_SPACE: u64 = 256 << 10;
-/// Space that MTRs that only free pages leave to the cleaner as long as it can free space: enough to relocate the pages
-/// of a frame.
+/// Space for the cleaner to relocate the pages of one frame. MTRs that only free pages leave it alone as long as the
+/// cleaner can reclaim anything.
 const RELOCATION_SPACE: u64 = format::FRAME + (128 << 10);
-/// Space that other MTRs leave to those that only free pages.
+/// Space that is reserved for MTRs that only free pages.
 const FREEING_SPACE: u64 = 512 << 10;
 
-/// The space ahead of the log that an ordinary MTR leaves to all others. It is less in a young volume, which has little
-/// to relocate.
+/// The space ahead of the log that an ordinary MTR must leave for checkpoints, relocation and freeing. It is smaller in
+/// a young volume, which has little to relocate.
 pub(crate) fn reserved_space(log: &LogBuffer, tail: Lsn) -> u64 {
     TABLE_SPACE + (log.written_below(tail) / 4).min(RELOCATION_SPACE + FREEING_SPACE)
 }
@@ -51,7 +51,7 @@ struct PlannedRecord {
     packed: Option<Bytes>,
     /// The page after this record, if that is known without applying it.
     after: Option<Bytes>,
-    /// The number of steps of the page's chain that a delta names.
+    /// How many addresses of earlier records in the page's chain (*steps*) a delta lists.
     steps: usize,
     summary: Option<Box<CachedPage<PageSummary>>>,
 }
@@ -64,7 +64,8 @@ impl PlannedRecord {
         PlannedRecord { fields, payload, packed, after: None, steps: 0, summary: None }
     }
 
-    /// `steps` are those below the page's newest record.
+    /// Plans the record of a folded page. `steps` is the number of known chain addresses below the page's newest
+    /// record.
     fn folded(page: PageId, folded: &Folded, steps: usize) -> Option<PlannedRecord> {
         let of = |kind, patch| PlannedRecord::of_page(page, kind, patch, folded.packed.clone());
         let record = match &folded.record {
@@ -89,10 +90,10 @@ impl PlannedRecord {
 /// A map over the few pages of one MTR.
 pub(crate) type ByPage<T> = HashMap<PageId, T, foldhash::fast::FixedState>;
 
-/// The steps down the chains of cached pages, each from the page's newest record.
+/// For cached pages: the newest record, and the addresses of the chain below it.
 type KnownSteps = ByPage<(Lsn, ChainSteps)>;
 
-/// The steps from the record `head` of a page, if they are known.
+/// The addresses of the page's chain below the record `head`, if they are known.
 fn steps_below(known: &KnownSteps, page: PageId, head: Option<PageHead>) -> ChainSteps {
     let same = known.get(&page).filter(|(lsn, _)| head.is_some_and(|h| h.lsn == *lsn));
     same.map_or(ChainSteps::NONE, |(_, steps)| *steps)
@@ -142,7 +143,7 @@ impl PreparedMtr {
 /// Why an MTR was not appended.
 #[derive(Debug)]
 pub(crate) enum AppendError {
-    /// The ring is full: VDL must move first.
+    /// The ring is full: VDL must advance first.
     RingFull,
     /// The slots must allocate space first, up to this address.
     Space(Lsn),
@@ -181,8 +182,8 @@ impl Appender {
         Ok(())
     }
 
-    /// The newest records of the expected pages, which may stand for the version that was seen, if the page was
-    /// relocated. A page that changed is a conflict.
+    /// Returns the newest record of each expected page. It may be a relocated copy of the expected version. A page that
+    /// has changed is a conflict.
     fn expected_heads(
         &self,
         content: &MtrContent,
@@ -206,8 +207,8 @@ impl Appender {
         Ok(good)
     }
 
-    /// The newest version of a page, under the append lock: from the overlay, or else `in_table`, which the page table
-    /// said before.
+    /// The newest version of a page, under the append lock. It comes from the overlay, or else from `in_table`, the
+    /// result of the earlier lookup.
     fn newest(map: &PageIndex, page: PageId, in_table: Option<PageHead>) -> Option<PageHead> {
         let layers = [Some(&map.current), map.frozen.as_ref()];
         match layers.into_iter().flatten().find_map(|l| l.newest(page)) {
@@ -250,7 +251,7 @@ impl Appender {
             false => &[],
         };
         let steps = known_steps(&self.core, content, &heads, &folds);
-        // A volume that has ended reports that, and not what its last state would give.
+        // If the volume has ended, report that instead of a conflict with its last state.
         self.core.check_open()?;
         let expected = self.expected_heads(content, &heads)?;
 
@@ -291,12 +292,13 @@ impl Appender {
             _ if !frees_space => reserved.max(self.lent_to.load(Ordering::Relaxed).saturating_sub(tail.0)),
             ReserveUse::Removal => reserved - (reserved - TABLE_SPACE).min(FREEING_SPACE) / 2,
             ReserveUse::Rewrite { for_cleaner } => TABLE_SPACE + u64::from(for_cleaner),
-            // If nothing can be relocated any more, frees may use the cleaner's share.
+            // If nothing can be relocated any more, MTRs that free pages may use the cleaner's space.
             _ if !content.wide && (!content.moved.is_empty() || exhausted) => TABLE_SPACE,
             _ => TABLE_SPACE + (reserved - TABLE_SPACE).min(RELOCATION_SPACE),
         };
         let leaves = match content.uses_set_aside {
-            // The headroom and the limit were checked when its space was set aside. Others may have used them since.
+            // The headroom and the limit were checked when the space was set aside. Other MTRs may have used them up
+            // since.
             true => Headroom { uses_set_aside: true, ..Headroom::NONE },
             false => Headroom { bytes, limited: !frees_space, uses_set_aside: false },
         };
@@ -328,7 +330,7 @@ impl Appender {
         };
         let mut reserved = append.reserve_below(&planned.iter().enumerate().map(length).collect::<Vec<_>>(), leaves);
         if matches!(reserved, Err(ReserveError::TooLarge)) {
-            // Without steps it may be short enough, and reading its pages only takes longer.
+            // Without the lists of chain addresses the MTR may fit. Omitting them only slows down reads.
             planned.iter_mut().for_each(|p| p.steps = 0);
             reserved = append.reserve_below(&planned.iter().enumerate().map(length).collect::<Vec<_>>(), leaves);
         }
@@ -339,8 +341,8 @@ impl Appender {
             ReserveError::TooLarge => WriteError::MtrTooLarge { most: format::MTR_MAX }.into(),
             ReserveError::Shut => WriteError::Closed.into(),
         })?;
-        // For each page: its newest record, its head after that with the steps down its chain, and its position in
-        // `changed`.
+        // For each page: the address of its newest record, its resulting head, the addresses of its chain, and its
+        // index in `changed`.
         let mut newest: ByPage<(Lsn, Option<PageHead>, ChainSteps, Option<usize>)> = ByPage::default();
         let mut changed: Vec<ChangedPage> = Vec::new();
         for (i, p) in planned.iter_mut().enumerate() {
@@ -364,7 +366,7 @@ impl Appender {
                 }
                 (None, None) => (),
             }
-            // A merged delta has its image already.
+            // A cumulative delta already links to its image.
             let before = if fields.prev.is_none() { before } else { Some(PageHead::image(fields.prev)) };
             fields.prev = before.map_or(Lsn::NONE, |h| h.lsn);
             let head = match (fields.kind, before) {
@@ -431,7 +433,8 @@ impl Appender {
                 }),
             }
         }
-        // Before the records can be read, so that a thread that reads them and then calls `sync` waits for them.
+        // Advance `end` before publishing, so that a thread that reads the records and then calls `sync` waits for
+        // them.
         self.end.fetch_max(end.0, Ordering::SeqCst);
         for (p, (lsn, ..)) in planned.iter().zip(&reservation.records) {
             if let Some(new) =
@@ -442,7 +445,8 @@ impl Appender {
             if let Some(summary) = &p.summary {
                 let pages = &self.core.reads.pages;
                 let summary = summary.clone().ending_at(*lsn, &p.fields);
-                // Bytes give shorter deltas than digests.
+                // Cache the page itself if possible, because comparing bytes gives shorter deltas than comparing
+                // digests.
                 if let Some(new) = p.after.as_ref().filter(|_| pages.has_room()) {
                     pages.keep(*lsn, summary.with(new.clone().into()));
                 }
@@ -498,7 +502,7 @@ fn after_record(before: CachedPage, record: &PlannedRecord, lsn: Lsn, page_size:
     CachedPage { contents, original_lsn: Lsn::NONE, base, depth, steps, changed }
 }
 
-/// The steps down the chains of the pages to which the MTR adds deltas, as far as the cache knows them.
+/// The chain addresses of the pages to which the MTR adds deltas, as far as the cache knows them.
 fn known_steps(
     core: &WriterCore,
     content: &MtrContent,
@@ -525,8 +529,8 @@ fn known_steps(
     known
 }
 
-/// The records that an MTR needs, without addresses. `heads` has the pages' newest records, `folds` those that are
-/// logged as one record.
+/// Plans the records of an MTR, without addresses. `heads` has each page's newest record, and `folds` has the pages
+/// whose changes are logged as a single record.
 fn plan_records(
     content: &MtrContent,
     heads: &ByPage<Option<PageHead>>,
@@ -536,8 +540,8 @@ fn plan_records(
     packed: &[Option<Bytes>],
 ) -> Result<Vec<PlannedRecord>, AppendError> {
     let mut planned = Vec::with_capacity(content.changes.len());
-    // The depth of each page's newest record within the MTR, and the number of steps down its chain that are known;
-    // none if the MTR freed the page.
+    // For each page: the depth of its newest record in this MTR, and the number of known chain addresses. None if the
+    // MTR has freed the page.
     let mut made: ByPage<Option<(u8, usize)>> = ByPage::default();
     for (i, change) in content.changes.iter().enumerate() {
         let before = heads.get(&change.page).copied().flatten();
@@ -564,7 +568,7 @@ fn plan_records(
             ChangeKind::Patch { patch, .. } => (RecordKind::Delta, patch.clone()),
             ChangeKind::Packed(kind, patch) => (*kind, patch.clone()),
         };
-        // A page that is not cached, or has more deltas than a record names, has fewer known steps than deltas.
+        // Fewer addresses than deltas are known if the page is not cached, or has more deltas than a record can list.
         let steps = if kind == RecordKind::Delta && known == usize::from(depth) { known } else { 0 };
         let after = match kind {
             RecordKind::Image => Some((0, 0)),

@@ -9,8 +9,8 @@ use crate::engine::writer::append::prepare::ByPage;
 /// The most dead images that wait to be counted; more are dropped.
 const DIED_MAX: usize = 16 << 10;
 
-/// Page images that commits replaced or freed since the cleaner looked last. They keep the estimates current between
-/// two samples. Estimates only rank extents, so some may be missing.
+/// Page images that commits have replaced or freed since the cleaner last took the list. They keep its estimates
+/// current between samples. Estimates only rank extents, so the list may be incomplete.
 #[derive(Default)]
 pub struct RecentlyDead(Mutex<Vec<Lsn>>);
 
@@ -29,8 +29,8 @@ impl RecentlyDead {
         let mut died = self.0.lock();
         for (head, is_freed) in heads.take(DIED_MAX - died.len()) {
             let image = if head.depth == 0 { Some(head.lsn) } else { Some(head.base).filter(|base| !base.is_none()) };
-            // A page is freed without being read, so its image may not be known. That of a journal's page is near its
-            // deltas.
+            // A page is freed without being read, so its image may be unknown. Use its newest record then: the image of
+            // a journal page lies near its deltas.
             died.extend(image.or(is_freed.then_some(head.lsn)));
         }
     }

@@ -1,4 +1,4 @@
-//! Decides whether an append goes on, waits, or is refused. The committer does the waiting.
+//! Decides whether an append proceeds, waits or is refused. The committer does the waiting.
 
 use crate::base::lsn::Lsn;
 use crate::base::printable::readable;
@@ -23,13 +23,13 @@ pub(super) enum AppendVerdict {
 /// What an append waits for.
 #[derive(Clone, Copy)]
 pub(super) enum AppendWait {
-    /// The log would grow faster than space is reclaimed.
+    /// The write throttle is on: the log would grow faster than space is reclaimed.
     Credit,
     /// The backup is late, or a standby is being promoted.
     Backup,
-    /// The ring would drop what a slow slot lacks.
+    /// The ring would drop log that a slow slot has not written yet.
     SlowSlot,
-    /// The checkpoint under way should end first, because the overlay takes memory.
+    /// The overlay is full, so the running checkpoint should end first.
     Overlay,
     /// An earlier MTR is not published yet.
     Publication,
@@ -54,8 +54,8 @@ impl AppendWait {
     }
 }
 
-/// What an append without space needs of the slots and the cleaner. Their answers depend on the requests before, so
-/// they cannot be gathered ahead.
+/// What an append that lacks space needs from the slots and the cleaner. The answers depend on earlier requests, so
+/// they cannot be collected in advance.
 pub(super) trait SpaceSupply {
     /// Fails if the volume takes no writes.
     fn check_writable(&self) -> Result<(), WriteError>;
@@ -69,7 +69,7 @@ pub(super) trait SpaceSupply {
     fn request_free_space(&self);
     /// Whether requested space may still be reclaimed.
     fn may_reclaim(&self) -> bool;
-    /// Notes that the cleaner can gain nothing. Returns whether that was known.
+    /// Records that the cleaner can reclaim nothing more. Returns whether that was already recorded.
     fn mark_exhausted(&self) -> bool;
     /// The error for a log that has reached its limit.
     fn volume_full(&self) -> WriteError;
@@ -110,7 +110,7 @@ impl<'a> AppendAdmission<'a> {
         }
     }
 
-    /// The first reason to wait before an attempt. Every commit passes here.
+    /// The first reason to wait before an attempt to append. This is on the path of every commit.
     #[inline(always)]
     pub fn must_wait(
         &self,
@@ -122,7 +122,7 @@ impl<'a> AppendAdmission<'a> {
         if throttle.is_on() && self.core.clock.now() < self.begun + CREDIT_WAIT {
             return Some(AppendWait::Credit);
         }
-        // A late backup holds only new writes, and not those that were answered before.
+        // A late backup delays only new writes, not queued writes that a mount has already acknowledged.
         if backup.holds_commits() && (!self.content.uses_set_aside || backup.is_paused()) {
             return Some(AppendWait::Backup);
         }
@@ -132,7 +132,7 @@ impl<'a> AppendAdmission<'a> {
         self.core.overlay_is_full().then_some(AppendWait::Overlay)
     }
 
-    /// Whether the append may wait again if the reason lasts.
+    /// Decides after a wait whether the append keeps waiting, proceeds or is refused.
     pub fn after_wait(&self, reason: AppendWait, backup: &BackupWatch) -> AppendVerdict {
         match reason {
             // After `stall_max` the append goes on without the checkpoint.
@@ -174,7 +174,7 @@ impl<'a> AppendAdmission<'a> {
             self.log_is_full = true;
             return self.without_space(1, supply);
         }
-        // The cleaner may have freed space and ended since the attempt.
+        // Try once more: the cleaner may have freed space and stopped since the last attempt.
         if std::mem::replace(&mut self.is_last_try, true) {
             return AppendVerdict::Refuse(supply.volume_full());
         }
@@ -193,7 +193,7 @@ impl<'a> AppendAdmission<'a> {
         self.without_space(self.missing(end).max(1), supply)
     }
 
-    /// `needed` bytes of space are missing; 0 if only the ring is full.
+    /// Decides for an append that lacks `needed` bytes of space. `needed` is 0 if only the ring is full.
     fn without_space(&self, needed: u64, supply: &impl SpaceSupply) -> AppendVerdict {
         if let Err(e) = supply.check_writable() {
             return AppendVerdict::Refuse(e);
@@ -204,7 +204,7 @@ impl<'a> AppendAdmission<'a> {
         if self.log_is_full {
             return AppendVerdict::Refuse(supply.volume_full());
         }
-        // Disks that are gone or hang allocate no space either.
+        // Missing or hung disks also fail to allocate, so report `OutOfSpace` only with evidence of a full disk.
         if needed > 0 && (self.requested_space || supply.has_full_disk()) {
             return AppendVerdict::Refuse(WriteError::OutOfSpace { needed });
         }

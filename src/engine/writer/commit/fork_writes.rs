@@ -1,5 +1,5 @@
-//! Appends an MTR to a fork. The first change of a page of the parent is logged as the whole page, and a page of the
-//! parent that is freed gets its mark.
+//! Appends an MTR to a fork. The first change to a page inherited from the parent is logged as a full image. Freeing an
+//! inherited page sets its *mark*, which hides the parent's version.
 
 use crate::base::lsn::{Lsn, PageId, format};
 use crate::engine::format::patch::Patch;
@@ -11,17 +11,17 @@ use crate::error::{ReadError, WriteError};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most bytes that a record takes beside its payload.
+/// The maximum overhead of a record, in bytes beyond its payload.
 const RECORD: usize = 128;
-/// If the whole pages would make an MTR longer, they are copied ahead of it.
+/// If full images would make an MTR longer than this, the inherited pages are copied by separate MTRs first.
 const INLINE_MAX: usize = format::MTR_MAX as usize / 8 * 7;
-/// The bytes of pages that one MTR copies ahead.
+/// The maximum bytes of inherited pages that one MTR of `copy_ahead` copies.
 const COPIED_MAX: usize = 1 << 20;
 
 /// What an MTR does to a page of the parent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum FirstChange {
-    /// It only expects its version.
+    /// The MTR only checks the page's version.
     Expected,
     Patched,
     Replaced,
@@ -34,7 +34,7 @@ type FirstChanges = BTreeMap<PageId, FirstChange>;
 pub(super) fn append(committer: &Committer, content: &MtrContent) -> Result<Lsn, WriteError> {
     committer.core.check_open()?;
     let base = committer.core.reads.needed_base()?.ok_or(ReadError::ParentGone)?;
-    // Two MTRs must not both make the first record of a page.
+    // Two MTRs must not both write a page's first record in the fork.
     let alone = committer.first_writes.lock();
     let mut first = first_changes(&committer.core, &base, content)?;
     let marked = unmarked(&committer.core, &base, content)?;
@@ -49,7 +49,7 @@ pub(super) fn append(committer: &Committer, content: &MtrContent) -> Result<Lsn,
     let mut own = with_whole_pages(&committer.core, &base, content, &first)?;
     let marks = add_marks(&committer.core, &base, &marked, &mut own)?;
     let end = committer.append_admitted(&own)?;
-    // The caller counts a page of the parent as freed, too.
+    // The caller counts a freed inherited page like any other, so count the page as allocated here.
     let made = first.values().filter(|change| **change != FirstChange::Expected).count();
     committer.appender.count_made(made + marks);
     Ok(end)
@@ -57,11 +57,11 @@ pub(super) fn append(committer: &Committer, content: &MtrContent) -> Result<Lsn,
 
 fn has_record(core: &WriterCore, page: PageId) -> Result<bool, ReadError> {
     let check = || core.reads.pages.newest(page, || Lsn::MAX).map(|head| head.is_some());
-    // A checkpoint may have freed the node that the first lookup was led to.
+    // Retry once: a checkpoint may have freed the page table node that the first lookup reached.
     check().or_else(|_| check())
 }
 
-/// The pages of the parent that the MTR names, and that the fork has neither written nor freed.
+/// The parent's pages that the MTR changes or expects, and that the fork has neither written nor freed.
 fn first_changes(core: &WriterCore, base: &ForkBase, content: &MtrContent) -> Result<FirstChanges, WriteError> {
     let is_inherited = |page| -> Result<bool, ReadError> {
         let is_old = base.mark_of(page).is_some() && !has_record(core, page)?;
@@ -93,7 +93,7 @@ fn first_changes(core: &WriterCore, base: &ForkBase, content: &MtrContent) -> Re
     Ok(first)
 }
 
-/// The freed pages that would be read from the parent again without a mark.
+/// The pages that the MTR frees and that need a mark, because reads would otherwise fall through to the parent.
 fn unmarked(core: &WriterCore, base: &ForkBase, content: &MtrContent) -> Result<BTreeSet<PageId>, ReadError> {
     let mut all = BTreeSet::new();
     for change in content.changes.iter().filter(|change| matches!(change.what, ChangeKind::Free)) {
@@ -147,7 +147,7 @@ fn with_whole_pages(
     let mut own = MtrContent {
         changes: content.changes.iter().filter(|change| !first.contains_key(&change.page)).cloned().collect(),
         expected: content.expected.iter().filter(|(page, _)| !first.contains_key(page)).copied().collect(),
-        // A full fork takes a removal, although the parent's pages give it no space.
+        // A full fork must accept a removal, although freeing inherited pages gains no space.
         detaches: content.frees_space(page_size),
         unread: content.unread.clone(),
         reserve: content.reserve,

@@ -1,5 +1,33 @@
-//! Appends the MTRs of commits. If an MTR cannot be appended at once this waits for the reason to pass: a full ring,
-//! missing space, a checkpoint, a rewind.
+//! The commit path: how an MTR gets from its caller into the log, and when it is acknowledged.
+//!
+//! Many threads commit at once. Each runs steps 1 to 4 itself, and only step 3 is serialized.
+//!
+//! 1. **Admit** (`admission`). The commit waits for the write throttle, a late backup, a slow slot or a full overlay.
+//! 2. **Plan** (`Appender::prepare`). It looks up each page's newest record and chooses the records to log.
+//! 3. **Reserve** (also `prepare`). Under the append lock it rechecks the expected page versions, reserves its
+//!    addresses and enters the new versions in the overlay. The addresses fix the commit order.
+//! 4. **Encode** (`Appender::finish`). Outside the lock it encodes the records into the ring. A record is *published*,
+//!    which allows reading and writing it, once all earlier records are encoded too.
+//! 5. **Write** (`replicator`). When four slots are idle, the records appended so far are closed as a group and sent to
+//!    the slots. Commits that arrive meanwhile join the next group, which gives group commit without a timer.
+//! 6. **Acknowledge** (`replicator`, `tickets`). Once four slots have the group and a later fence check is clear, VDL
+//!    advances and the waiting commits are woken in LSN order.
+//!
+//! `Committer::append` returns after step 4, so the MTR is not durable yet. The caller waits for step 6 separately.
+//!
+//! The appender never waits. If the ring is full, space is missing, or a rewind or handover is under way, it fails
+//! before reserving anything. The committer then waits and starts over at step 1. After `stall_max` it refuses the
+//! commit, except that a full overlay only delays it.
+//!
+//! # Why it is safe
+//!
+//! - An attempt that fails leaves nothing in the log, and an MTR that has its addresses is always encoded.
+//! - Threads may finish encoding in any order, but records are published and written in address order. So an
+//!   acknowledged commit implies all earlier ones (S4).
+//! - VDL stops only at the end of an MTR that four slots have (I1). Recovery reads at least three slots, so it finds
+//!   the MTR (S1), and it discards an incomplete one (S3).
+//! - The fence check starts after the fourth copy is durable (I2). Either it sees a successor's claim, or the successor
+//!   reads the log later and finds the commit (I8). An empty commit waits for such a check too (I79).
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
@@ -27,9 +55,9 @@ pub(crate) struct Committer {
     cleaner: Arc<Cleaner>,
     backup: Arc<BackupWatch>,
     commit_timer: Arc<CommitTimer>,
-    /// Commits that waited until the slots had allocated space.
+    /// The number of commits that had to wait for the slots to allocate space.
     space_waits: AtomicU64,
-    /// In a fork: it is held while an MTR is appended that changes pages of the parent.
+    /// In a fork, serializes the MTRs that change pages inherited from the parent.
     first_writes: Mutex<()>,
 }
 
@@ -54,14 +82,14 @@ impl Committer {
         }
     }
 
-    /// Appends an MTR, and waits for what that needs. Returns the MTR's end. Writing it to the slots is begun by
+    /// Appends an MTR, waiting under backpressure, and returns its end. The write to the slots is started by
     /// [`Committer::send`], by a wait for the commit, or by the background thread within 20 ms.
     #[inline]
     pub fn append(&self, content: &MtrContent) -> Result<Lsn, WriteError> {
         if self.core.geometry.is_fork { fork_writes::append(self, content) } else { self.append_admitted(content) }
     }
 
-    /// Begins to write what is appended.
+    /// Starts writing the appended log to the slots, unless it should join a later group.
     pub fn send(&self) {
         if self.replication.sends_at_once(self.appender.last_commit_us()) || self.core.is_driven() {
             self.replication.poll_soon();
@@ -69,7 +97,7 @@ impl Committer {
         self.core.drive();
     }
 
-    /// The commits that waited until the slots had allocated space.
+    /// The number of commits that had to wait for the slots to allocate space.
     pub fn space_waits(&self) -> u64 {
         self.space_waits.load(Ordering::Relaxed)
     }
@@ -119,7 +147,7 @@ impl Committer {
         }
     }
 
-    /// Wakes the thread that can end the reason, and waits once.
+    /// Wakes the thread that can resolve `reason`, and waits once.
     fn wait(&self, reason: AppendWait, turn: u64) -> Result<(), WriteError> {
         match reason {
             AppendWait::Credit | AppendWait::Pause | AppendWait::Ring | AppendWait::Space => {
@@ -136,7 +164,7 @@ impl Committer {
             _ => self.core.wait_for_progress(turn, reason.longest()),
         }
         match reason {
-            // The admission has checked before these waits.
+            // `AppendAdmission` has already checked that the volume is writable before these two waits.
             AppendWait::Ring | AppendWait::Space => Ok(()),
             _ => self.core.check_open(),
         }
