@@ -1,17 +1,17 @@
-//! The coding of cold log, as the other parts see it: its progress, its troubles, and holding it still.
+//! The other parts' interface to the erasure coding of cold log: its progress, its errors, and pausing it.
 
 use crate::base::lsn::Lsn;
 use crate::engine::writer::replication::Replication;
 use crate::engine::writer::replicator::Replicator;
 use std::time::Duration;
 
-/// A trouble is told once no stripe has changed its form for this time. Most end sooner by themselves.
+/// A coding problem is reported once no stripe has been converted for this time. Most resolve themselves sooner.
 const STUCK_AFTER: Duration = Duration::from_secs(5);
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// How long a clone waits for a swap to end, and a change of the form for the last two superblocks.
+/// How long a clone waits for a swap to end, and how long a new coding setting waits for the last two superblocks.
 pub(crate) const SLOW_SLOTS_MAX: Duration = Duration::from_secs(2);
 
-/// No stripe changes its form until this is dropped.
+/// Pauses erasure coding: no stripe is converted until this is dropped.
 pub(crate) struct CodingHold<'a>(&'a Replication);
 
 impl Drop for CodingHold<'_> {
@@ -35,7 +35,7 @@ impl Replication {
         }
     }
 
-    /// The work that is left until the log below `to` has the chosen form. Commits beside it add none.
+    /// The bytes that must still be converted below `to`. Concurrent commits do not add to them.
     pub fn bytes_to_code(&self, to: Lsn) -> u64 {
         self.lock().bytes_to_code(to)
     }
@@ -52,7 +52,7 @@ impl Replication {
         engine.has_stripe_to_code() || engine.needs_checkpoint_to_code()
     }
 
-    /// None if a slot does not end its swap in time.
+    /// Pauses erasure coding. Returns `None` if a slot does not finish its swap in time.
     pub fn hold_coding(&self) -> Option<CodingHold<'_>> {
         self.lock().hold_coding(true);
         let hold = CodingHold(self);

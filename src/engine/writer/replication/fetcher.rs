@@ -1,4 +1,4 @@
-//! The thread that reads frames from the bucket for repair, where no slot has a group. That is how a restored volume
+//! The thread that fetches frames from the bucket for repair when no slot has a group. This is how a restored volume
 //! gets the rest of its log.
 
 use crate::engine::disk::limits::{PATIENCE, start_thread};
@@ -14,7 +14,7 @@ use crossbeam_channel::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// Without a request for this time the pieces are dropped, and frames that met an outage are tried again.
+/// After this time without a request, cached log objects are dropped, and frames that failed in an outage are retried.
 const REST_AFTER: Duration = Duration::from_secs(5);
 
 /// Starts the thread. It ends with the writer.
@@ -68,7 +68,7 @@ fn fetch(
     geometry: &Geometry,
     copy: &mut SlotCopy,
 ) -> Result<(), RemoteError> {
-    // Reading ahead pays only while all is missing.
+    // Reading ahead pays only during a restore, when all log is missing.
     let until = part.entries.last().filter(|_| fallback.has_upstream()).map_or(part.to, |entry| entry.end);
     let mut from = part.from;
     while let Some(one) = part_at(&part.entries, from, part.to, 1) {

@@ -1,5 +1,5 @@
-//! Runs the replicator. Committing threads, threads that report completions and the background thread all do: whichever
-//! holds its lock.
+//! Runs the replicator, which has no thread of its own. Whichever thread holds its lock runs it: a committing thread, a
+//! thread that reports completions, or the background thread.
 
 pub(crate) mod coding;
 pub(crate) mod fetcher;
@@ -30,27 +30,29 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// How often a waiting thread runs the replicator: nothing reports that time has passed.
+/// How often a waiting thread runs the replicator, because nothing else drives its timers.
 pub(crate) const AGAIN: Duration = Duration::from_millis(100);
 
-/// The shortest sleep of the thread that ends a hold. Another thread may have the replicator's lock when the time has come.
+/// The minimum sleep of the thread that times a group's hold. Another thread may have the replicator's lock when the
+/// hold ends.
 const HOLD_SLEEP_MIN: Duration = Duration::from_micros(100);
 
 /// Repairs and scrubs the named forks of a volume, which the engine cannot open itself.
 pub(crate) trait ForkUpkeep: Send + Sync {
-    /// Soon looks for forks that lack copies, or whose scrub is due.
+    /// Schedules a search for forks that lack copies, or whose scrub is due.
     fn check(self: Arc<Self>);
 
     /// Starts a scrub of all forks.
     fn scrub(self: Arc<Self>);
 
-    /// Waits for that scrub for at most `most`. True if it has left all forks complete, or none was started.
+    /// Waits for the scrub of the forks, for at most `most`. True if it has left all forks complete, or none was
+    /// started.
     fn wait_scrubbed(&self, most: Duration) -> bool;
 
     /// Why a scrub that is due or was requested cannot be done.
     fn failure(&self) -> Option<String>;
 
-    /// Ends the work for good, and closes the fork that is open.
+    /// Stops repairing and scrubbing permanently, and closes the fork that is open.
     fn stop(&self);
 }
 
@@ -61,15 +63,15 @@ pub(crate) struct Replication {
     notices: Arc<Notices>,
     commit_timer: Arc<CommitTimer>,
     replicator: Mutex<Replicator>,
-    /// A thread has something for the replicator and did not wait for its lock.
+    /// A thread has asked for a poll without waiting for the replicator's lock.
     requested: AtomicBool,
     /// Four slots had nothing to write when the replicator ran last: an append can be sent off at once.
     idle: AtomicBool,
     /// Before this time, in microseconds, an append is not sent off although the slots are idle.
     gathers_until_us: AtomicU64,
-    /// The end of the open group's hold in microseconds, or 0.
+    /// The time until which the open group is held for returning threads, in microseconds, or 0.
     holds_until_us: AtomicU64,
-    /// The same for the hold that a waiting thread will end. One thread is enough, and the others sleep on.
+    /// The value of `holds_until_us` for which a waiting thread has set a timer. One timer is enough.
     timed_hold_us: AtomicU64,
     slow: SlowSlots,
     /// The volume has ended, and versions above VDL are hidden.
@@ -83,11 +85,11 @@ pub(crate) struct Replication {
     kept: RwLock<Vec<EpochEntry>>,
     /// Runs the replicator for tasks.
     poller: Arc<Pool>,
-    /// Why the bucket did not give the last frame that repair asked for.
+    /// The error of the last fetch from the bucket for repair, if it failed.
     fetch_trouble: Mutex<Option<String>>,
 }
 
-/// The replicator, locked. A request that came meanwhile is served when this is dropped.
+/// The locked replicator. Dropping the guard runs any poll that was requested meanwhile.
 pub(crate) struct ReplicatorGuard<'a> {
     replication: &'a Replication,
     replicator: Option<crate::base::locks::MutexGuard<'a, Replicator>>,
@@ -168,9 +170,9 @@ impl Replication {
         }
     }
 
-    /// Runs the replicator, or lets the thread that has the lock do it. If committing threads waited for the lock, each
-    /// would find its commit acknowledged and the other threads' next commits not begun: no commits would share a
-    /// group.
+    /// Runs the replicator, or leaves that to the thread that holds its lock. If committing threads waited for the
+    /// lock, each would get it only after its commit was acknowledged and before the other threads' next commits began,
+    /// so no commits would share a group.
     pub fn poll_soon(&self) {
         self.requested.store(true, Ordering::SeqCst);
         while self.requested.load(Ordering::SeqCst) {
@@ -191,7 +193,7 @@ impl Replication {
         if self.holds_until_us.load(Ordering::Relaxed) != held {
             self.holds_until_us.store(held, Ordering::SeqCst);
             if held != 0 {
-                // A thread that waits already must learn when to end the hold.
+                // A thread that is already waiting must set a timer for the end of the hold.
                 self.core.tickets.wake_newest_thread();
             }
         }
@@ -232,12 +234,13 @@ impl Replication {
         self.core.progress.moved();
     }
 
-    /// The volume turned read-only at VDL: a later recovery may drop newer versions, so no read may see them.
+    /// Hides all page versions above VDL after the volume has become read-only, because a later recovery may discard
+    /// them.
     pub fn hide_above_vdl(&self) {
         let _append = self.core.log_buffer.lock();
         let map = self.core.reads.pages.map();
         let vdl = self.core.tickets.vdl();
-        // A view of a newer state loses versions: its reads fail from now on.
+        // Revoke the views above VDL, which are about to lose versions.
         let views = self.core.reads.views.lock().oldest();
         views.iter().filter(|view| view.lsn() > vdl).for_each(|view| self.core.reads.revoke(view));
         map.current.hide_from(vdl);
@@ -246,8 +249,9 @@ impl Replication {
         }
     }
 
-    /// Delivers events to the user's callback. No lock is held, because the callback may call the volume, and may even
-    /// wait for a commit: so a thread that reports completions must not do this. False if another thread is delivering.
+    /// Delivers events to the user's callback. Returns false if another thread is delivering. The callback may call the
+    /// volume and even wait for a commit, so the replicator is not locked, and a thread that reports completions must
+    /// not call this.
     pub fn deliver_events(&self) -> bool {
         let Some(_one) = self.delivering.try_lock() else { return false };
         loop {
@@ -266,7 +270,7 @@ impl Replication {
         }
     }
 
-    /// Only the first call has an effect.
+    /// Sets the object that repairs and scrubs the named forks. Only the first call has an effect.
     pub fn set_fork_upkeep(&self, upkeep: Arc<dyn ForkUpkeep>) {
         self.fork_upkeep.get_or_init(|| upkeep);
     }
@@ -285,7 +289,7 @@ impl Replication {
         loop {
             let turn = self.core.progress.turn();
             let healed = self.lock().repair_outcome();
-            // The caller's events are delivered before this returns.
+            // Deliver the events of the repair before returning.
             if let Some(whole) = healed.filter(|_| self.deliver_events()) {
                 return whole;
             }
@@ -321,7 +325,7 @@ impl Replication {
         let deadline = self.core.clock.now().saturating_add(most);
         let parked = Arc::new(Parked::new());
         let mut ticked = self.core.clock.now();
-        // Nothing else notices in time that one of the first four slots is late.
+        // With `stagger`, wake up early: nothing else notices in time that one of the first four slots is late.
         let mut backoff = Backoff::new(if self.core.options.stagger { LATE } else { AGAIN }, AGAIN);
         let mut timed_hold_us = 0;
         loop {
@@ -331,15 +335,15 @@ impl Replication {
             let now = self.core.clock.now();
             if self.core.tickets.has_reached(awaited) || self.core.tickets.is_over() || now >= deadline {
                 if timed_hold_us != 0 && self.holds_until_us.load(Ordering::SeqCst) == timed_hold_us {
-                    // Another thread must end the hold.
+                    // This thread was timing the group's hold, so another waiter must take that over.
                     self.timed_hold_us.store(0, Ordering::SeqCst);
                     self.core.tickets.wake_newest_thread();
                 }
                 return;
             }
             if now >= ticked + AGAIN {
-                // The background thread may be in the user's callback, which may be what waits here. Slots must still
-                // rejoin, and stalls end.
+                // The background thread may be in the user's callback, possibly waiting right here. Slots must still
+                // rejoin, and stalls must still time out.
                 ticked = now;
                 if let Some(mut replicator) = self.replicator.try_lock() {
                     replicator.tick(now);
@@ -369,7 +373,7 @@ impl Replication {
         self.lock().freed().clone()
     }
 
-    /// A named manifest frees these ranges.
+    /// Applies the freed ranges of a manifest that four superblocks reference.
     pub fn apply_freed(&self, freed: &FreedRanges) {
         let mut replicator = self.lock();
         replicator.set_freed(freed.clone());
@@ -417,14 +421,15 @@ impl Replication {
         self.poll();
     }
 
-    /// Calls `work`, which may write nothing. Its success counts only if no other writer has taken over (I79).
+    /// Calls `work`, which might write nothing and so pass no fence check. Its success counts only if no other writer
+    /// has taken over (I79).
     pub fn done_as_writer(&self, most: Duration, work: impl FnOnce() -> bool) -> bool {
         let deadline = self.core.clock.now().saturating_add(most);
         self.core.reads.is_here() && work() && self.is_still_writer(deadline.saturating_sub(self.core.clock.now()))
     }
 
-    /// Has another thread run the replicator, which checks the fence and begins writes. A task must not wait for that,
-    /// nor for the background thread, which may be reading a disk.
+    /// Has another thread run the replicator, which checks the fence and starts writes. An async task must not wait for
+    /// the replicator, nor for the background thread, which may be reading a disk.
     pub fn poll_elsewhere(self: &Arc<Self>) {
         if self.core.is_driven() {
             return self.poll_soon();
@@ -453,7 +458,7 @@ impl Replication {
         &self.slow
     }
 
-    /// The board on which the members see the log. The first call makes it.
+    /// The shared log tail, from which members read. The first call creates it.
     pub fn board(&self, make: impl FnOnce() -> Arc<Board>) -> Arc<Board> {
         let mut replicator = self.lock();
         self.members.board(|| {
@@ -464,7 +469,7 @@ impl Replication {
         })
     }
 
-    /// Why the bucket did not give the last frame that repair asked for.
+    /// The error of the last fetch from the bucket for repair, if it failed.
     pub fn fetch_trouble(&self) -> Option<String> {
         self.fetch_trouble.lock().clone()
     }

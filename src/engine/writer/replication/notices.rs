@@ -1,5 +1,5 @@
-//! Wakes those who wait for a newer durable state. They are kept apart from commits, because a commit that is waited
-//! for keeps the background thread awake, and ends the gathering of a group.
+//! Wakes watches and members that wait for a newer durable state. They are kept separate from commits, because a
+//! waiting commit keeps the background thread awake, and makes the open group be sent early.
 
 use crate::base::lsn::Lsn;
 use crate::engine::writer::shared::WriterCore;
@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Waker;
 
 pub(crate) struct Notices {
-    /// Set by the first waiter. Until then a commit only reads this.
+    /// Set by the first waiter. Until then, a commit only has to read this flag.
     is_used: AtomicBool,
-    /// Its VDL may lag behind that of the commits.
+    /// The waiters. The VDL in here may lag behind that of the commits.
     waiting: CommitTickets,
 }
 
@@ -23,8 +23,8 @@ impl Notices {
         self.is_used.load(Ordering::SeqCst)
     }
 
-    /// Wakes `waker` when VDL reaches `lsn` or the volume ends. The caller must look at both again after this call.
-    /// Returns the key for [`Notices::forget`].
+    /// Wakes `waker` when VDL reaches `lsn` or the volume ends. The caller must recheck both conditions after this
+    /// call. Returns the key for [`Notices::forget`].
     pub fn register(&self, core: &WriterCore, lsn: Lsn, waker: Waker) -> Option<(Lsn, u64)> {
         if !self.is_used.swap(true, Ordering::SeqCst) {
             core.background.wake_now();
@@ -36,7 +36,7 @@ impl Notices {
         self.waiting.forget(key);
     }
 
-    /// VDL may have moved, or the volume may have ended.
+    /// Wakes the waiters if VDL has advanced or the volume has ended.
     pub fn announce(&self, commits: &CommitTickets) {
         if !self.is_used() {
             return;

@@ -1,5 +1,5 @@
-//! Appends wait a little for slots that are slow and get on. Otherwise the ring would drop what they lack, and a large
-//! import would leave stretches to be repaired on healthy disks.
+//! Appends wait briefly for slots that are slow but make progress. Otherwise the ring would drop log that those slots
+//! still need, and a large import would leave gaps to repair on healthy disks.
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, format};
@@ -11,9 +11,9 @@ use std::time::Duration;
 /// this time, and one that writes less than 20 MiB a second falls behind.
 const WAIT_MAX: Duration = Duration::from_millis(50);
 
-/// The slot that lacks most of the log, and how long appends have waited for it.
+/// The slot that is furthest behind, and how long appends have waited for it.
 pub struct SlowSlots {
-    /// The begin of the frame that the slot writes next.
+    /// The start of the frame that the slowest slot writes next.
     frame: AtomicU64,
     /// The frame that appends waited for last, and since when.
     waited: Mutex<(u64, Duration)>,
@@ -24,13 +24,13 @@ impl SlowSlots {
         SlowSlots { frame: AtomicU64::new(u64::MAX), waited: Mutex::new((u64::MAX, Duration::ZERO)) }
     }
 
-    /// The lowest address that a slot has still to write; the highest address if no slot lacks anything.
+    /// Sets the lowest address that a slot has yet to write, or `Lsn::MAX` if no slot has anything left.
     pub fn set(&self, lowest: Lsn) {
         self.frame.store(lowest.floor(format::FRAME).0, Ordering::Relaxed);
     }
 
-    /// Whether an append up to `end` has to wait, because its last frame, or the next one, would take the place of the
-    /// frame that the slot writes.
+    /// Whether an append up to `end` has to wait, because its last frame or the next one would overwrite the ring's
+    /// frame that the slowest slot is writing.
     pub fn must_wait(&self, end: Lsn, now: Duration) -> bool {
         let frame = self.frame.load(Ordering::Relaxed);
         if end.0 < frame.saturating_add(ring::SPAN - format::FRAME) {

@@ -1,6 +1,6 @@
-//! Tells the rest of the writer how far commits are acknowledged: up to VDL, and on a synchronous volume no further than
-//! the bucket's log. Tickets, views, members and checkpoints know only this address. So none of them can show or build on
-//! log that a fail-over would discard.
+//! Tells the rest of the writer how far commits are acknowledged: up to VDL, and with synchronous commit no further
+//! than the bucket's log. Tickets, views, members and checkpoints know only this address, so none of them can show or
+//! build on log that a failover would discard.
 
 use super::Replicator;
 #[cfg(feature = "backup")]
@@ -19,7 +19,7 @@ use crate::engine::writer::tickets::{CommitTickets, EndReason};
 use std::time::Duration;
 
 pub(super) struct BucketWait {
-    /// The newest state that counts in the bucket, or that was acknowledged before the wait began.
+    /// The newest state that is confirmed in the bucket, or that was acknowledged before synchronous commit began.
     shipped: Lsn,
     /// The newest local fence check that the bucket has confirmed.
     #[cfg_attr(not(feature = "backup"), allow(dead_code, reason = "only a shipper confirms"))]
@@ -41,7 +41,7 @@ impl Replicator {
         let durable = replicas.quorum.vdl();
         let vdl = self.bucket.as_ref().map_or(durable, |bucket| bucket.shipped.min(durable));
         seeded_bug!(AckBeforeUpload: vdl = durable);
-        // Members can see a commit before anybody is told of it.
+        // Publish to the members before any commit is acknowledged (I68).
         if let Some((board, posted)) = &mut self.board {
             let vcl = replicas.quorum.vcl();
             // SAFETY: VCL covers only groups that this replicator has taken.
@@ -56,7 +56,8 @@ impl Replicator {
         replicas.tickets.advance(vdl);
     }
 
-    /// The state `shipped` counts, by a request to the bucket that began after the local one with the number `check`.
+    /// Records that the bucket has confirmed the state `shipped`, by a request that began after the local fence check
+    /// with the number `check`.
     #[cfg(feature = "backup")]
     pub fn counted(&mut self, shipped: Lsn, check: u64) {
         if let Some(bucket) = self.bucket.as_mut().filter(|_| !self.replicas.tickets.is_over()) {
@@ -74,12 +75,12 @@ impl Replicator {
         self.replicas.slots[0].superblock.commit
     }
 
-    /// Set if the superblocks say that commits wait for the bucket.
+    /// The lease period. It is set if the superblocks say that commits wait for the bucket.
     pub fn lease(&self) -> Option<Duration> {
         self.commit_setting().lease
     }
 
-    /// Begins to write the mode to the superblocks.
+    /// Starts writing the commit mode to the superblocks.
     #[cfg(feature = "backup")]
     pub fn store_lease(&mut self, lease: Option<Duration>, is_forced: bool) {
         let setting = CommitSetting { lease, is_forced, changes: self.commit_setting().changes.saturating_add(1) };
@@ -95,7 +96,7 @@ impl Replicator {
         self.replicas.which(has_it).and(self.replicas.quorum.live()).len() >= WRITE_QUORUM
     }
 
-    /// Lets commits follow the mode that is stored.
+    /// Applies the stored commit mode to commits.
     #[cfg(feature = "backup")]
     pub fn apply_lease(&mut self) {
         let tickets = &self.replicas.tickets;
@@ -108,7 +109,7 @@ impl Replicator {
         self.board.iter().for_each(|(board, _)| board.set_synchronous(self.bucket.is_some()));
     }
 
-    /// Whether commits get through well enough for a lease. A large one may take longer than that on its way to the bucket.
+    /// Whether commits succeed well enough to renew the lease. Uploading a large commit may take longer than the lease.
     #[cfg(feature = "backup")]
     pub fn deserves(&self, lease: Duration) -> bool {
         let has_slots = self.replicas.quorum.live().len() >= WRITE_QUORUM && self.stall.lasted() < lease;

@@ -1,5 +1,6 @@
-//! Gives cold log the form that was chosen, one stripe at a time. [`CodingPass`] decides which stripe is next, and
-//! [`CodingTask`] what the slots do for it. Coding and repair take turns, because each would misread the other's work.
+//! Converts cold log between full copies and fragments, one stripe at a time. [`CodingPass`] picks the next stripe, and
+//! [`CodingTask`] decides what the slots do for it. Coding and repair take turns, because each would misread the
+//! other's work.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::cold::Cold;
@@ -19,11 +20,11 @@ use crate::health::{Away, Gap};
 use std::io;
 use std::time::Duration;
 
-/// A slot that takes longer to answer ends the task.
+/// A coding task ends if a slot takes longer than this to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// With less free space on a disk all settled log is coded at full speed.
+/// If a disk has less free space than this, all cold log is erasure coded at full speed.
 const FREE_LEAST: u64 = 256 << 20;
-/// The pause in which a slot gets a newer superblock.
+/// How long coding pauses while a slot gets a newer superblock.
 const SUPERBLOCK_PAUSE: Duration = Duration::from_millis(20);
 /// How often the background thread polls while there is work. Workers that end a task set no timer.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -32,13 +33,13 @@ pub struct Coding {
     pub(super) pass: CodingPass,
     age: LogAge,
     running: Option<RunningTask>,
-    /// No task begins before.
+    /// No coding task starts before this time.
     ready_at: Duration,
-    /// The number of those who need the files as they are, such as a clone that shares them.
+    /// The number of callers that need the files to stay unchanged, such as a clone that shares them.
     holds: usize,
-    /// The last answer of the pass.
+    /// The last result of `CodingPass::next`.
     step: PassStep,
-    /// The last trouble, and the time since which no stripe has changed its form.
+    /// The last reason why coding is stuck, and the time since which no stripe has been converted.
     trouble: Option<(CodingTrouble, Duration)>,
     /// The close waits for coding.
     in_close: bool,
@@ -71,7 +72,7 @@ impl Coding {
         self.running.as_ref().is_some_and(|running| running.unfenced.is_some())
     }
 
-    /// The fence check was clear.
+    /// Sends the job that has waited for a fence check. Call this only after a clear check.
     pub fn write(&mut self, replicas: &mut ReplicaSet) {
         if let Some(running) = &mut self.running
             && let Some((slots, job)) = running.unfenced.take()
@@ -87,7 +88,7 @@ impl Coding {
         }
     }
 
-    /// The task works on a stripe of which a part was freed meanwhile.
+    /// Whether the running task works on a stripe that has been partly freed.
     pub fn works_in(&self, freed: &FreedRanges) -> bool {
         self.running.as_ref().is_some_and(|running| freed.touches(running.task.at, running.task.at + STRIPE))
     }
@@ -106,18 +107,18 @@ impl ReplicaSet {
         self.slots[0].superblock.cold
     }
 
-    /// The redo point of the manifest that superblocks name, or are about to name.
+    /// The redo point of the manifest that the superblocks reference, or are about to reference.
     pub fn redo(&self) -> Lsn {
         self.slots[0].superblock.redo
     }
 
-    /// Slots that are full swap, too, because that frees space.
+    /// The slots that can swap a stripe. Full slots are included, because swapping frees space.
     fn able_to_swap(&self) -> SlotSet {
         let is_full = |slot: Slot| self.quorum.away(slot) == Some(Away::Full) && !self[slot].may_be_stale;
         self.quorum.live().union(Slot::ALL.into_iter().filter(|slot| is_full(*slot)).collect())
     }
 
-    /// Whether the slot may lack something of a stretch, or has still to write it.
+    /// Whether the slot may be missing part of a range, or has yet to write it.
     fn lacks(&self, slot: Slot, stretch: Gap) -> bool {
         let touches = |gap: &Gap| gap.from.max(stretch.from) < gap.to.min(stretch.to);
         touches(&self.unchecked)
@@ -138,7 +139,8 @@ impl ReplicaSet {
 }
 
 impl Replicator {
-    /// Takes coding as far as nothing has to be waited for, and tells repair whether it must wait. True if it moved.
+    /// Advances erasure coding as far as possible without waiting, and tells repair whether it must wait. Returns true
+    /// if coding made progress.
     pub(super) fn go_on_with_coding(&mut self) -> bool {
         let Replicator { coding, replicas, repair, punching, .. } = self;
         let now = replicas.now;
@@ -192,7 +194,7 @@ impl Replicator {
         }
         let has_work = matches!(coding.step, PassStep::Survey { .. } | PassStep::Swap(_) | PassStep::WentBack);
         let may_begin = coding.holds == 0 && now >= coding.ready_at && (!replicas.closing || coding.in_close);
-        // Missing copies come first, unless they need the space.
+        // Filling gaps comes first, unless repair needs the space that coding frees.
         repair.waits_for_coding = has_work && may_begin && (is_urgent || !repair.is_filling_gaps(replicas));
         if !repair.waits_for_coding || repair.is_running() {
             return false;
@@ -242,14 +244,14 @@ impl Replicator {
         coding.running = None;
     }
 
-    /// Drops the task. A swap may end between any two slots.
+    /// Drops the running task. A swap may safely stop with only some slots converted.
     pub(super) fn stop_coding(&mut self) {
         self.coding.running = None;
         self.repair.waits_for_coding = false;
         self.fence.forget_coding();
     }
 
-    /// A slot has failed a job. Returns whether its disk is to blame.
+    /// Handles a failed coding job. Returns whether the slot's disk is at fault.
     pub(super) fn coding_failed(&mut self, slot: Slot, e: &io::Error) -> bool {
         self.coding.answered(slot, Err(e));
         !is_out_of_space(e) && !matches!(e.kind(), io::ErrorKind::Unsupported | io::ErrorKind::OutOfMemory)
@@ -282,7 +284,7 @@ impl Replicator {
         }
     }
 
-    /// Whether four superblocks have the setting, and whether those of all live slots have.
+    /// Returns whether four superblocks have the erasure coding setting, and whether all live slots have it.
     pub fn has_stored_cold(&self) -> (bool, bool) {
         let has_it = |replica: &Replica| replica.cold_sent == self.cold() && !replica.has_job(JobKind::WriteSuperblock);
         let live = self.replicas.quorum.live();
@@ -290,7 +292,7 @@ impl Replicator {
         (stored.len() >= WRITE_QUORUM, stored == live)
     }
 
-    /// The log below `to` is coded without waiting for its age.
+    /// Has the log below `to` erasure coded regardless of its age.
     pub fn code_soon(&mut self, to: Lsn) {
         self.coding.age.hurry(to);
     }
@@ -300,12 +302,12 @@ impl Replicator {
         self.cold().is_on() && !matches!(self.coding.step, PassStep::Done | PassStep::Stuck(_))
     }
 
-    /// The same, and it waits for nothing that may need space itself.
+    /// Like `is_coding`, but only for coding into fragments that waits for nothing that may itself need space.
     pub fn has_stripe_to_code(&self) -> bool {
         self.is_coding() && self.coding.step != PassStep::Wait && !self.cold().goes_back()
     }
 
-    /// All stripes below `to` have the chosen form, as far as they are due.
+    /// Whether all stripes below `to` that are due have the configured form.
     pub fn has_coded(&self, to: Lsn) -> bool {
         let is_done = self.coding.step == PassStep::Done || self.coding.pass.is_past(to);
         !self.cold().is_on() || is_done && !self.cold().goes_back()
@@ -329,7 +331,7 @@ impl Replicator {
         self.coding.pass.coded_below
     }
 
-    /// The bytes of settled log below `to` that may have the wrong form.
+    /// The bytes of cold log below `to` that may still have to be converted.
     pub fn bytes_to_code(&self, to: Lsn) -> u64 {
         let settled = if self.cold().is_on() { self.replicas.redo().min(to).floor(STRIPE) } else { Lsn::NONE };
         self.coding.pass.bytes_left(&self.replicas.kept, settled)
@@ -340,12 +342,12 @@ impl Replicator {
         self.coding.trouble.clone()
     }
 
-    /// No task begins while there is a hold.
+    /// Adds or removes a hold. No coding task starts while a hold exists.
     pub fn hold_coding(&mut self, holds: bool) {
         self.coding.holds = if holds { self.coding.holds + 1 } else { self.coding.holds - 1 };
     }
 
-    /// Codes all settled log during the close, at most until this time. Returns whether that goes on.
+    /// Erasure codes all cold log during a close, at most until `until`. Returns whether coding continues.
     pub fn code_in_close(&mut self, now: Duration, until: Duration) -> bool {
         self.coding.in_close = self.cold().is_on() && self.coding.holds == 0 && now < until;
         if self.coding.in_close {
@@ -365,7 +367,7 @@ impl Replicator {
         self.coding.running.is_some() || self.replicas.which(|replica| replica.has_job(JobKind::Coding)).len() > 0
     }
 
-    /// When coding has something to do next; none if nothing waits for time.
+    /// When coding is due next, or `None` if no timer is pending.
     pub fn coding_due(&self) -> Option<Duration> {
         let now = self.replicas.now;
         match self.is_coding() {

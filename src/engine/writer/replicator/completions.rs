@@ -1,5 +1,5 @@
-//! Takes in what the slots have done: log writes, jobs, fence checks. A failure makes a slot unavailable, or is tried
-//! again.
+//! Processes the completions of log writes, jobs and fence checks. After a failure, the slot becomes unavailable or the
+//! job is retried.
 
 use crate::base::lsn::{Lsn, Slot};
 use crate::base::spans;
@@ -14,7 +14,7 @@ use crate::health::event::Event;
 use std::io;
 
 impl Replicator {
-    /// True if there were any.
+    /// Processes all pending completions. Returns true if there were any.
     pub(super) fn take_completions(&mut self) -> bool {
         let mut completions = std::mem::take(&mut self.completions);
         self.replicas.disk.reap(&mut completions);
@@ -92,7 +92,7 @@ impl Replicator {
     }
 
     fn job_failed(&mut self, slot: Slot, kind: JobKind, e: &io::Error) {
-        // The slot is not at fault, and the others would get the same bytes.
+        // An undecodable superblock is a bug, not a fault of the slot: the other slots would get the same bytes (I83).
         if let Some(defect) = e.get_ref().and_then(|e| e.downcast_ref::<Undecodable>()) {
             self.replicas.tickets.end(EndReason::Stalled(defect.to_string()));
         }
@@ -105,7 +105,7 @@ impl Replicator {
                 }
                 self.replicas[slot].full = true;
             }
-            // Its space stays taken.
+            // The preallocated space just stays allocated.
             JobKind::GiveBack => return,
             JobKind::ReadPart => return self.repair.part_read(slot, Lsn::NONE, None, now),
             JobKind::Punch => return self.punching.ended(slot, false, &mut self.replicas),
@@ -117,7 +117,7 @@ impl Replicator {
             }
             JobKind::Repair => {
                 self.repair.written(slot, None, &mut self.replicas);
-                // A slot may have space for the log, and none for what it lacks.
+                // A slot may have space for new log, but none for filling its gaps.
                 if is_full {
                     return self.repair.no_space(slot, now);
                 }
@@ -148,7 +148,8 @@ impl Replicator {
                 }
             }
             JobKind::RemoveOldEpochs => self.replicas[slot].has_old_epochs = true,
-            // Checks wait until all live slots have merged their tail files, so a slot that cannot must not stay live.
+            // Repair checks wait until all live slots have merged their tail files, so a slot that cannot must not stay
+            // live.
             JobKind::Merge if !is_full => self.mark_unavailable(slot, why),
             JobKind::Merge | JobKind::Reserve => (),
         }
@@ -157,7 +158,7 @@ impl Replicator {
     }
 }
 
-/// An error of the device as a reason to be unavailable.
+/// Maps a device error to the reason why the slot is unavailable.
 fn unavailable_by(e: &io::Error) -> Away {
     match e.kind() {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Away::Full,
@@ -165,7 +166,7 @@ fn unavailable_by(e: &io::Error) -> Away {
     }
 }
 
-/// A missing directory is named as a reader names it.
+/// Describes an error. A missing directory gets the same text as in a reader.
 fn fault_text(e: &io::Error) -> String {
     let is_missing = e.kind() == io::ErrorKind::NotFound && e.get_ref().is_none() && e.raw_os_error().is_none();
     if is_missing { SlotFault::Missing.to_string() } else { e.to_string() }

@@ -1,4 +1,4 @@
-//! Drills: slots are left out for a time, although nothing is wrong with them.
+//! Drills (fault injection): healthy slots are taken out of the quorum for a while.
 
 use crate::base::lsn::{Slot, SlotSet};
 use crate::engine::quorum::WRITE_QUORUM;
@@ -38,7 +38,7 @@ impl Replicator {
         }
     }
 
-    /// The limit of scripted writers is longer than any drill.
+    /// Changes `stall_max` for tests, because scripted writers have a limit that is longer than any drill.
     #[cfg(all(test, feature = "sim"))]
     pub fn set_stall_max(&mut self, max: Duration) {
         self.stall = super::stall::StallWatch::new(max);

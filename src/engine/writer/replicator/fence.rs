@@ -12,20 +12,20 @@ use std::time::Duration;
 /// Actions that wait for a fence check that begins after they were requested.
 #[derive(Default)]
 pub struct FencedActions {
-    /// These slots rejoin. An overtaken writer could format a slot that its successor has claimed, and then count it as
-    /// a voter.
+    /// The slots to rejoin. Without the check, a replaced writer could format a slot that its successor has claimed,
+    /// and then count it as a voter.
     pub rejoin: SlotSet,
-    /// Tail files are merged, and this unused range of addresses is freed.
+    /// Merge the tail files, and punch this unused range of addresses.
     pub merge: Option<(Lsn, Lsn)>,
-    /// Missing data is written to slots.
+    /// Write missing data to slots.
     pub repair: bool,
-    /// The slots of one AZ swap a stripe.
+    /// Swap a stripe on the slots of one AZ.
     pub coding: bool,
-    /// These slots lose their join points.
+    /// The slots whose join points are removed.
     pub end_join: SlotSet,
-    /// Freed ranges are punched.
+    /// Punch freed ranges.
     pub punch: bool,
-    /// Only the check itself is wanted.
+    /// Run a fence check without any action.
     pub check: bool,
 }
 
@@ -41,28 +41,28 @@ impl FencedActions {
     }
 }
 
-/// The result of a check, with the position to which VCL may move if it is clear.
+/// The result of a fence check, with the address to which VCL may advance if the check is clear.
 pub type CheckResult = (Lsn, FenceCheck);
 
-/// At most one check runs at a time.
+/// The state of fence checks. At most one check runs at a time.
 #[derive(Default)]
 pub struct FenceChecks {
-    /// For the next check.
+    /// The actions that wait for the next check.
     pub waiting: FencedActions,
-    /// For the check that runs now.
+    /// The actions that wait for the running check.
     in_check: FencedActions,
     /// The disk runs a check, and reports its result as a completion.
     on_disk: bool,
     query: Option<SlotQuery>,
-    /// The last check was not answered by three voters: no other one begins before this time.
+    /// No check starts before this time. It is set when fewer than three voters have answered the last check.
     not_before: Duration,
 }
 
-/// A check that asks the slots' workers, because a slot that hangs must not hold it up.
+/// A fence check that reads the claims on the slots' workers, so that a hung slot cannot block it.
 struct SlotQuery {
     next_vcl: Lsn,
     claims: [Option<u64>; SLOTS],
-    /// Slots that were asked for this check. The answer to an earlier one may be older than the quorum.
+    /// The slots that were asked for this check. An answer to an earlier check may predate the fourth copy (I2).
     asked: SlotSet,
 }
 
@@ -71,7 +71,7 @@ impl FenceChecks {
         self.on_disk || self.query.is_some()
     }
 
-    /// An action or a commit without changes waits for a check.
+    /// Whether an action or an empty commit waits for a fence check.
     fn is_wanted(&self, replicas: &ReplicaSet) -> bool {
         self.waiting.any() || replicas.tickets.wants_check_after().is_some()
     }
@@ -102,17 +102,17 @@ impl FenceChecks {
         }
     }
 
-    /// The disk's check has ended.
+    /// Records that the `WriterDisk` has finished its fence check.
     pub fn disk_answered(&mut self) {
         self.on_disk = false;
     }
 
-    /// A check was clear: its actions can be carried out.
+    /// Takes the actions that have waited for the running check. Call this only if the check was clear.
     pub fn take_checked(&mut self) -> FencedActions {
         std::mem::take(&mut self.in_check)
     }
 
-    /// More ranges were freed. A check that runs now began too early for them.
+    /// Defers punching to the next fence check, because the running check began before more ranges were freed.
     pub fn check_punch_again(&mut self) {
         let began_before = self.in_check.punch;
         seeded_bug!(PunchByOldFence: began_before = false);
@@ -121,7 +121,7 @@ impl FenceChecks {
         }
     }
 
-    /// A check that runs now began too early for the next swap.
+    /// Keeps the running fence check from allowing the next swap, for which it began too early.
     pub fn forget_coding(&mut self) {
         self.in_check.coding = false;
     }
@@ -134,7 +134,7 @@ impl FenceChecks {
         }
     }
 
-    /// A slot's worker has read the highest claim; 0: there is none. Returns the result once it is certain.
+    /// Records the highest claim that a slot's worker has read, or 0 for none. Returns the result once it is certain.
     pub fn claim_read(&mut self, slot: Slot, claim: u64, replicas: &mut ReplicaSet) -> Option<CheckResult> {
         let query = self.query.as_mut()?;
         let is_old = !query.asked.contains(slot);
@@ -165,14 +165,14 @@ impl FenceChecks {
         }
     }
 
-    /// When a check can begin that is waited for.
+    /// When the next fence check can start, if anything waits for one.
     pub fn due(&self, replicas: &ReplicaSet) -> Option<Duration> {
         let is_wanted = replicas.quorum.wants_fence_check().is_some() || self.is_wanted(replicas);
         (is_wanted && self.query.is_none()).then_some(self.not_before)
     }
 }
 
-/// Moves VCL and VDL before the check, which gates the acknowledgement alone.
+/// A seeded bug: advances VCL and VDL before the fence check, which then delays only the acknowledgment.
 #[cfg(quorate_bugs)]
 fn advance_unchecked(replicas: &mut ReplicaSet) {
     let next_vcl = replicas.quorum.wants_fence_check().unwrap_or(replicas.quorum.vcl());

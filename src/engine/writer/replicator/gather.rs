@@ -1,27 +1,29 @@
 //! Decides how long an open group gathers commits although the slots are idle.
 //!
-//! A program with many commits in flight sends a burst after each acknowledgement. If the first commit of the burst
-//! went alone, all others would wait for its trip to the disks.
+//! A *trip* is the time from sending a group until four slots have it. A program with many commits in flight sends a
+//! burst after each acknowledgment. If the first commit of the burst went alone, all others would wait for its trip.
 //!
-//! Threads that each wait for their commit do the same, and would split into two groups that take turns. Every commit would then
-//! take two trips. So on slow disks a group is *held* until the threads that the last one has acknowledged are back.
+//! Threads that each wait for their commit also come back in bursts, and would split into two groups that take turns.
+//! Every commit would then take two trips. So on slow disks a group is *held* until the threads that were just
+//! acknowledged are back.
 //!
-//! A group with only background work would cost the next commit a trip, too. So it waits for that commit.
+//! A group with only background work would also cost the next commit a trip, so it waits for that commit.
 
 use crate::engine::writer::tickets::WaitCounts;
 use std::time::Duration;
 
-/// With a shorter trip it is better to write while the program makes its next commits.
+/// Groups gather only if a round trip takes this long. Otherwise it is better to write while the program makes its next
+/// commits.
 const TRIP_MIN: Duration = Duration::from_micros(200);
 /// The longest time for which a group gathers.
 const GATHER_MAX: Duration = Duration::from_millis(5);
 /// The number of MTRs in the last two groups that makes a burst.
 const BURST: u64 = 8;
-/// With a shorter trip the threads take as long to come back as a second trip would.
+/// Groups are held only if a round trip takes this long. Otherwise the threads' return takes as long as a second trip.
 const HOLD_TRIP_MIN: Duration = Duration::from_micros(500);
 /// The most groups that are sent without a hold after a hold for which the threads did not come back.
 const SKIPPED_MAX: u32 = 128;
-/// After a group with a commit, background work waits this long for the next one.
+/// After a group with a commit, background work waits this long for the next commit.
 const BACKGROUND_WAIT: Duration = Duration::from_millis(2);
 
 #[derive(Default)]
@@ -30,29 +32,30 @@ pub struct Gathering {
     sent: Option<Duration>,
     /// The mean time from sending a group until four slots have it.
     trip: Duration,
-    /// The number of MTRs that were appended when each of the last two groups was sent.
+    /// The total number of MTRs at the times when the last two groups were sent.
     counts: [u64; 2],
     until: Duration,
-    /// The waits when the last group was sent, and the threads that had begun to wait for it.
+    /// The wait counts when the last group was sent. The next field counts the threads that waited for that group.
     waits: WaitCounts,
     threads: u64,
     hold: Option<Hold>,
-    /// The groups that are not held after the last futile hold, and those of them that are left.
+    /// How many groups are sent without a hold after the last futile hold. The next field counts them down.
     skipped: u32,
     skips_left: u32,
-    /// The last group that was sent has more than background work.
+    /// The last group that was sent contains a foreground commit.
     has_commits: bool,
     background_until: Duration,
 }
 
 struct Hold {
-    /// The number of thread waits when the hold began. It ends when as many threads are back as the last group had.
+    /// The count of thread waits when the hold began. The hold ends when as many threads are back as the last group
+    /// had.
     from: u64,
     until: Duration,
 }
 
 impl Gathering {
-    /// A group is sent. `mtrs` counts all MTRs so far.
+    /// Records that a group is sent. `mtrs` is the total number of MTRs so far.
     pub fn sent(&mut self, now: Duration, mtrs: u64, waits: WaitCounts) {
         (self.sent, self.until, self.counts) = (Some(now), Duration::ZERO, [self.counts[1], mtrs]);
         self.hold = None;
@@ -60,7 +63,7 @@ impl Gathering {
         self.waits = waits;
     }
 
-    /// Tells whether the group that is sent has more than background work.
+    /// Records whether the group that is being sent contains a foreground commit.
     pub fn note_commits(&mut self, has_commits: bool) {
         self.has_commits = has_commits;
     }
@@ -70,7 +73,7 @@ impl Gathering {
         self.background_until
     }
 
-    /// Four slots have nothing left to write.
+    /// Call this when four slots are idle. It measures the round trip, and decides how long the open group waits.
     pub fn idle(&mut self, now: Duration, mtrs: impl FnOnce() -> u64, waits: impl FnOnce() -> WaitCounts) {
         let Some(sent) = self.sent.take() else { return };
         self.background_until = if self.has_commits { now + BACKGROUND_WAIT } else { Duration::ZERO };
@@ -93,7 +96,8 @@ impl Gathering {
         }
     }
 
-    /// Whether the open group waits for threads to come back. A task that waits ends that, because it has no timer.
+    /// Whether the open group waits for threads to come back. A waiting async task ends the hold, because it has no
+    /// timer.
     #[inline]
     pub fn holds(&mut self, now: Duration, waits: impl FnOnce() -> WaitCounts) -> bool {
         let Some(hold) = &self.hold else { return false };

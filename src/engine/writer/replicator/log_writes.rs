@@ -33,7 +33,7 @@ impl Replicator {
                 self.leave_behind(slot);
                 continue;
             };
-            // The next write could tear this one's last sector (I84). The group that fills it is on its way.
+            // The next write could tear this write's last sector (I84), so wait for the group that fills the sector.
             if with_large_sectors.contains(slot)
                 && !to.0.is_multiple_of(format::BLOCK_MIN)
                 && !self.replicas.log.is_shut()
@@ -43,7 +43,7 @@ impl Replicator {
             match self.replicas.log.ring.get(from) {
                 Some(frame) => {
                     assert!(to <= self.replicas.log.published(), "only encoded records are written");
-                    // The next epoch begins above this limit.
+                    // The next epoch starts above VCL + LAL (I5, I25).
                     assert!(to <= self.replicas.quorum.vcl() + format::LAL, "no write passes the limit ahead of VCL");
                     self.replicas.quorum.submitted(slot, from, to);
                     spans::sent(to);
@@ -51,7 +51,7 @@ impl Replicator {
                         self.replicas.quorum.is_zeroed(slot, from, to) && to <= self.zeroing.durable_to(slot);
                     self.replicas.disk.write(LogWrite { slot, from, to, frame, is_over_zeros });
                 }
-                // The ring has dropped what the slot needs next.
+                // The ring has dropped the log that the slot needs next.
                 None => {
                     self.mark_unavailable(slot, Away::Behind);
                     self.replicas[slot].retry_at = self.replicas.now;
@@ -61,7 +61,8 @@ impl Replicator {
         closed
     }
 
-    /// Uses a volume's small blocks only while all live slots have small sectors. Returns those that have larger ones.
+    /// Uses a volume's small blocks only while all live slots have small sectors. Returns the slots with larger
+    /// sectors.
     fn follow_sectors(&self) -> SlotSet {
         let ReplicaSet { geometry, quorum, disk, log, .. } = &self.replicas;
         if !geometry.has_small_blocks() {
@@ -103,14 +104,15 @@ impl Replicator {
         self.gathering.holds_until()
     }
 
-    /// Before this time only a wait sends the open group.
+    /// Before this time, the open group is sent only if a thread or task waits for a commit.
     pub fn gathers_until(&self) -> std::time::Duration {
         self.gathering.until()
     }
 
-    /// A slot that takes no write, because one hangs or its disk is full, becomes unavailable when the ring has dropped
-    /// what it lacks. A full one does so at a close already, so that the volume closes clean without it. It also
-    /// does once log ahead of it is freed: it could not punch before writing that log, or write it before punching.
+    /// Makes a slot unavailable that takes no writes, because a write hangs or its disk is full, once the ring has
+    /// dropped the log that it needs. A full slot also becomes unavailable at a close, so that the close is clean
+    /// without it, and once log ahead of its cursor is freed: it could neither punch before writing that log, nor write
+    /// before punching.
     fn leave_behind(&mut self, slot: Slot) {
         let (replicas, vcl) = (&self.replicas, self.replicas.quorum.vcl());
         let Some(cursor) = replicas.quorum.cursor(slot).filter(|cursor| *cursor < vcl) else { return };

@@ -1,4 +1,4 @@
-//! Merges tail files, in which openers kept the copied end of the log, into the segments.
+//! Merges tail files, into which openers have copied the end of the log, into the segments.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SlotSet};
@@ -8,8 +8,8 @@ use crate::engine::writer::replicator::replica::ReplicaSet;
 use std::time::Duration;
 
 impl Replicator {
-    /// Every earlier process is gone: after a fence check live slots merge their tail files, and free the `unused`
-    /// addresses. True once all six slots have done it.
+    /// Has the live slots merge their tail files and punch the `unused` addresses, after a fence check. Call this only
+    /// when every earlier writer is gone (I31). Returns true once all six slots are done.
     pub fn merge(&mut self, unused: (Lsn, Lsn), now: Duration) -> bool {
         if !self.replicas.are_all_merged() {
             self.fence.waiting.merge = Some(unused);
@@ -25,11 +25,11 @@ impl ReplicaSet {
         self.which(|replica| replica.merged) == SlotSet::ALL
     }
 
-    /// The fence check was clear.
+    /// Sends the merge jobs to the live slots. Call this only after a clear fence check.
     pub fn merge_tails(&mut self, unused: (Lsn, Lsn)) {
         for slot in self.quorum.live().minus(self.which(|replica| replica.merged)).iter() {
             let (geometry, history) = (self.geometry, self.history.clone());
-            // Late writes are waited for wherever the slot may lack something.
+            // The job waits for late writes wherever the slot may have a gap.
             let possible_gaps = self.quorum.gaps(slot).iter().copied().chain([self.unchecked]).collect();
             seeded_bug!(DrainTailAlone: possible_gaps = Vec::new());
             self.give(slot, Job::Merge { geometry, history, unused, possible_gaps });

@@ -1,9 +1,34 @@
-//! Replicates the log to six slots: sends what was appended, turns completions into VCL and VDL, and keeps the slots
-//! able to take more. It never blocks.
+//! Replicates the log to the six slots, turns their completions into VCL and VDL, and keeps them able to take more.
 //!
-//! Everything happens in [`Replicator::poll`], which a committing thread, a slot's worker, the background thread or the
-//! simulator calls under the replicator's lock. Each part owns its state in a file of its own; the driver here says in
-//! which order they act.
+//! The replicator is a state machine that never blocks and has no thread. It submits writes and jobs to a `WriterDisk`
+//! and handles their completions later. A committing thread, a slot's worker, the background thread or the simulator
+//! calls [`Replicator::poll`] under the replicator's lock. Each part keeps its state in a file of its own, and `poll`
+//! repeats these steps until nothing changes:
+//!
+//! 1. `completions` applies finished writes and jobs. A successful log write advances its slot's cursor.
+//! 2. `fence` starts a fence check if four cursors are beyond VCL, or if something else waits for a check. A clear
+//!    result runs the actions that waited for it, advances VCL and VDL, and wakes commits (`acknowledge`).
+//! 3. `log_writes` closes the open group if four slots are idle, unless `gather` waits for more commits. Each slot gets
+//!    one write at a time, from its cursor to the last closed group in that frame. A slow slot simply gets longer
+//!    writes.
+//! 4. Once the log needs nothing more, `coding`, `repair` and `superblocks` take their turn.
+//!
+//! Finally, `space` allocates ahead of the log, and `zeroing` zeroes the allocated space.
+//!
+//! A slot is *live* or *unavailable*. It becomes unavailable if its I/O fails, its files disappear, or the ring has
+//! dropped log that it still needs. After a pause it rejoins at VDL (`rejoin`), and repair fills the gap. If commits
+//! wait and VCL stands still for `stall_max`, the volume becomes read-only (`stall`).
+//!
+//! # Why it is safe
+//!
+//! - VCL is the fourth-highest cursor, so any three slots include a copy of every acknowledged commit (I1).
+//! - VCL and VDL advance only after a clear fence check that started once four slots had the data (I2). Rejoining,
+//!   merging tail files, repairing and punching also wait for a check (I11). A replaced writer thus finds its
+//!   successor's claim before it acknowledges or frees anything that the successor does not know about.
+//! - A write contains only closed groups, whose bytes never change (I3), and ends at or below VCL + LAL (I5). A write
+//!   that lands late is therefore harmless, and stays below the next epoch (I25).
+//! - A rejoining slot's earlier acknowledgments are not trusted: whatever is not read back from it is a gap (I28, I30).
+//! - Before a destructive job reaches a slot, `job_bounds` asserts that its range is allowed.
 
 mod acknowledge;
 mod coding;
@@ -56,7 +81,7 @@ use crate::health::event::{Event, Events};
 use std::time::Duration;
 
 pub struct Replicator {
-    /// Nothing uses the volume, so it ends when a slot goes away: the volume may be being removed.
+    /// Set while nothing uses the volume. Losing a slot then ends the writer, because the volume may be being deleted.
     pub ends_at_a_loss: bool,
     replicas: ReplicaSet,
     fence: FenceChecks,
@@ -73,11 +98,11 @@ pub struct Replicator {
     stall: StallWatch,
     /// Set while commits wait for the bucket.
     bucket: Option<acknowledge::BucketWait>,
-    /// The board, from the first member on, and the end of the log on it.
+    /// The shared log tail, once a member has joined, and the end of the log that was copied to it.
     board: Option<(Arc<Board>, Lsn)>,
-    /// The slots of a drill, and its end.
+    /// The slots that a drill has taken out, and the time at which the drill ends.
     drill: Option<(SlotSet, Duration)>,
-    /// Empty between two polls; kept for its memory.
+    /// A buffer that is empty between polls, and is kept to reuse its allocation.
     completions: Vec<Completion>,
 }
 
@@ -88,10 +113,10 @@ pub struct ReplicatorParts {
     pub tickets: Arc<CommitTickets>,
     pub pacer: Arc<Pacer>,
     pub disk: Box<dyn WriterDisk>,
-    /// The newest one of each slot.
+    /// The newest superblock of each slot.
     pub superblocks: [Superblock; SLOTS],
     pub history: EpochHistory,
-    /// Ranges of the log that the named manifest freed.
+    /// The ranges of the log that the referenced manifest has freed.
     pub freed: FreedRanges,
     /// The epoch of this writer.
     pub epoch: u64,
@@ -145,8 +170,8 @@ impl Replicator {
         }
     }
 
-    /// Takes in completions, and begins everything that can begin now. True if a group that is closed now would be
-    /// written at once, because four slots have nothing left to write.
+    /// Processes completions, and starts everything that can start now. Returns true if four slots are idle, so that a
+    /// group that is closed now would be written at once.
     pub fn poll(&mut self, now: Duration) -> bool {
         self.replicas.now = now;
         loop {
@@ -191,7 +216,7 @@ impl Replicator {
         is_idle
     }
 
-    /// Time has passed: unavailable slots are tried again, and a stall that lasts too long ends the volume.
+    /// Handles timers: retries unavailable slots, and ends the volume if a stall lasts too long.
     pub fn tick(&mut self, now: Duration) {
         self.watch_drill(now);
         self.replicas.disk.read_events();
@@ -222,7 +247,7 @@ impl Replicator {
         }
     }
 
-    /// When [`Replicator::tick`] has something to do next; none if nothing waits for time.
+    /// When [`Replicator::tick`] is due next, or `None` if no timer is pending.
     pub fn next_tick(&self) -> Option<Duration> {
         let replicas = &self.replicas;
         let retries = Slot::ALL.into_iter().filter_map(|slot| replicas.retry_due(slot));
@@ -239,14 +264,14 @@ impl Replicator {
         retries.chain(others.into_iter().flatten()).chain(repair.into_iter().flatten()).min()
     }
 
-    /// From now on the durable log is copied to the board.
+    /// Starts copying the durable log to the shared log tail.
     pub fn post_to(&mut self, board: Arc<Board>) {
         board.set_vdl(self.replicas.tickets.vdl());
         board.set_synchronous(self.bucket.is_some());
         self.board = Some((board, self.replicas.quorum.vcl()));
     }
 
-    /// The next poll checks the fence, although nothing is written.
+    /// Makes the next poll run a fence check even if nothing was written.
     pub fn want_fence_check(&mut self) {
         self.fence.waiting.check = true;
     }
@@ -266,12 +291,12 @@ impl Replicator {
         self.replicas.disk.close_idle_files();
     }
 
-    /// From now on repair asks for groups that no slot has by this channel.
+    /// Sets the channel on which repair requests groups from the bucket when no slot has them.
     pub fn fetch_by(&mut self, fetcher: crossbeam_channel::Sender<LogPart>) {
         self.repair.fetcher = Some(fetcher);
     }
 
-    /// The answer to such a request.
+    /// Passes the groups that were fetched from the bucket to repair.
     pub fn fetched(&mut self, from: Lsn, copy: SlotCopy) {
         self.repair.fetched(from, copy);
     }
@@ -280,12 +305,12 @@ impl Replicator {
         self.repair.try_all_again();
     }
 
-    /// The bucket from which log has still to come.
+    /// The bucket from which a restore still has to fetch log.
     pub fn upstream(&self) -> Option<crate::health::Upstream> {
         self.replicas[Slot(0)].superblock.upstream.clone().filter(|_| self.replicas.needs_upstream())
     }
 
-    /// The upstream has another URL. Repair tries again what it has given up.
+    /// Changes the URL of the bucket that is being restored, and retries the repairs that have failed.
     #[cfg(feature = "backup")]
     pub fn upstream_moved(&mut self, url: &str) {
         for upstream in self.replicas.slots.iter_mut().filter_map(|replica| replica.superblock.upstream.as_mut()) {
@@ -338,14 +363,15 @@ impl Replicator {
         }
     }
 
-    /// Takes repair, and the superblocks that tell of it, as far as nothing has to be waited for. True if repair moved.
+    /// Advances repair, erasure coding and superblock updates as far as possible without waiting. Returns true if
+    /// repair or coding made progress.
     fn go_on_with_repair(&mut self) -> bool {
         if self.replicas.tickets.is_over() {
             return false;
         }
         let has_coded = self.replicas.cold().is_on() && self.go_on_with_coding();
         let moved = self.repair.step(&mut self.replicas, &mut self.superblocks) || has_coded;
-        // A check that came to nothing is requested again.
+        // Request a fence check again if the last one ended without a result.
         if !self.fence.is_running() {
             self.fence.waiting.repair |= self.repair.needs_fence_check();
             self.fence.waiting.coding |= self.coding.needs_fence_check();
@@ -358,7 +384,8 @@ impl Replicator {
         moved
     }
 
-    /// Slots punch freed ranges, unless repair works there: it would find them missing, and copy them again.
+    /// Starts punching freed ranges, unless repair or erasure coding works in one. Repair would find the range missing
+    /// and copy it again.
     fn punch_now(&mut self) {
         if !self.repair.works_in(&self.replicas.freed) && !self.coding.works_in(&self.replicas.freed) {
             self.punching.begin(&mut self.replicas);

@@ -1,9 +1,9 @@
 //! Punches freed ranges of the log on the slots, and removes segments of which nothing is left.
 //!
-//! A slot punches a range only after four superblocks name the manifest that freed it, and after a fence check that
-//! began later: an opener that claims later reads that manifest, and one that claimed before may still need what an
-//! older manifest points to. The addresses of a freed range are never used again, so a slot may punch it late, twice,
-//! or in a later process.
+//! A slot punches a range only after four superblocks reference the manifest that freed it, and after a later fence
+//! check (I41). An opener that claims afterward reads that manifest. One that claimed earlier may still need what an
+//! older manifest points to, and the check detects it. Addresses are never reused, so a slot may punch late, twice, or
+//! in a later process (I43).
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SLOTS, Slot};
@@ -26,10 +26,10 @@ pub struct Punching {
 struct SlotPunching {
     /// Ranges that this process's manifests freed, and that the slot has not punched yet.
     pending: Vec<LogRange>,
-    /// The slot may not have punched what was freed earlier, because a process died over it or the slot was
-    /// unavailable. All that was ever freed is punched again.
+    /// The slot may not have punched ranges that were freed earlier, because a process died while punching or the slot
+    /// was unavailable. All freed ranges are then punched again.
     may_have_missed: bool,
-    /// The slot's worker is punching these.
+    /// The ranges that the slot's worker is punching.
     in_work: Vec<LogRange>,
     retry_at: Duration,
 }
@@ -49,19 +49,20 @@ impl Punching {
         self.punchable.ranges().last().map_or(Lsn::NONE, |range| range.to)
     }
 
-    /// No view can read these ranges any more. They are punched together with what lies between epochs beside them.
+    /// Adds freed ranges that no view can read any more. Adjacent unused addresses between epochs are punched with
+    /// them.
     pub fn add(&mut self, ranges: &[LogRange], history: &EpochHistory) {
         let before = self.punchable.clone();
         ranges.iter().for_each(|range| self.punchable.add(*range));
         self.punchable.absorb(history);
-        // Only the new ranges: the others may be most of all addresses.
+        // Queue only the new ranges, because the earlier ones may cover most of the address space.
         let new: Vec<LogRange> = self.punchable.ranges().iter().flat_map(|range| before.lacks(*range)).collect();
         for slot in &mut self.slots {
             slot.pending.extend(&new);
         }
     }
 
-    /// The slot may not have punched what was freed meanwhile.
+    /// Makes the slot punch all freed ranges again, because it may have missed some.
     pub fn may_have_missed(&mut self, slot: Slot) {
         self.slots[slot.index()].may_have_missed = true;
     }
@@ -85,17 +86,17 @@ impl Punching {
 
     /// The slot has ranges to punch, and can do it now.
     pub fn can_punch(&self, slot: Slot, replicas: &ReplicaSet, now: Duration) -> bool {
-        // Log writes that the slot is yet to get there would take the space again.
+        // Log writes that the slot has yet to get in the range would allocate the space again.
         let end = self.end();
         seeded_bug!(PunchAhead: end = Lsn::NONE);
         let is_written = replicas.quorum.cursor(slot).is_some_and(|cursor| end <= cursor);
-        // And so would writes of an earlier process, or the merging of a tail file.
+        // Late writes of an earlier process, or merging a tail file, would also allocate the space again.
         let is_quiet = replicas.drained || replicas[slot].merged;
         let is_idle = !replicas[slot].has_job(JobKind::Punch) && now >= self.slots[slot.index()].retry_at;
         is_written && is_quiet && is_idle && self.has_work(slot)
     }
 
-    /// The fence check was clear: slots punch what they can.
+    /// Starts a punch job on each slot that can punch. Call this only after a clear fence check.
     pub fn begin(&mut self, replicas: &mut ReplicaSet) {
         for slot in Slot::ALL {
             if !self.can_punch(slot, replicas, replicas.now) {
@@ -111,7 +112,7 @@ impl Punching {
         replicas.disk.submit();
     }
 
-    /// The slot has punched its ranges, or could not.
+    /// Handles the end of a punch job. After a failure, its ranges are retried later.
     pub fn ended(&mut self, slot: Slot, punched: bool, replicas: &mut ReplicaSet) {
         let work = &mut self.slots[slot.index()];
         let ranges = std::mem::take(&mut work.in_work);

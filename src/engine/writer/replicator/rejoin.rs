@@ -15,17 +15,17 @@ use crate::health::Away;
 use crate::health::event::Event;
 use std::time::Duration;
 
-/// The pause after the first failure. It is doubled after each further one.
+/// The retry delay after a slot's first failure. It doubles after each further failure.
 pub const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 pub const BACKOFF: Backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
 /// The longest pause for a slot whose directory is gone, so that a blank disk in its place is found within seconds.
 const PAUSE_ABSENT_MAX: Duration = Duration::from_secs(2);
-/// A slot that was live for this number of pauses begins with the first pause again.
+/// A slot that has stayed live for this many times its retry delay gets the shortest delay again.
 const STEADY_PAUSES: u32 = 10;
 
 impl Replicator {
-    /// The slot takes no log writes until it rejoins.
+    /// Makes a slot unavailable, so that it gets no log writes until it rejoins.
     pub(super) fn mark_unavailable(&mut self, slot: Slot, why: Away) {
         let is_replaced = why == Away::Absent;
         seeded_bug!(SwappedNames: is_replaced = false);
@@ -41,14 +41,14 @@ impl Replicator {
         }
     }
 
-    /// The quorum state has marked the slot unavailable: the other parts follow.
+    /// Updates the other parts of the replicator after `QuorumState` has marked the slot unavailable.
     pub(super) fn became_unavailable(&mut self, slot: Slot, why: Away) {
         self.repair.forget_copies(slot);
         if why != Away::Full {
             self.stop_coding();
         }
         let replicas = &mut self.replicas;
-        // The unchecked stretch is checked on the other slots meanwhile, so this one may lack something there.
+        // The unchecked range is compared without this slot meanwhile, so it becomes a possible gap of this slot.
         replicas.quorum.mark_possible_gap(slot, replicas.unchecked);
         let now = replicas.now;
         let replica = &mut replicas[slot];
@@ -62,7 +62,7 @@ impl Replicator {
         replicas.publish_space();
     }
 
-    /// The slot's worker has made it ready to rejoin.
+    /// Makes a slot live again after its worker has finished the rejoin job.
     pub(super) fn ready_to_rejoin(&mut self, slot: Slot, found: Rejoined) {
         let now = self.replicas.now;
         let is_outdated = std::mem::take(&mut self.replicas[slot].rejoin_outdated);
@@ -95,7 +95,7 @@ impl Replicator {
         self.replicas.publish_space();
     }
 
-    /// Tells of a slot that went on apart, once for each time that it is found. Other faults are not reported.
+    /// Reports a diverged slot as an event, once each time that it is found. Other faults are not reported.
     pub fn found_apart(&mut self, slot: Slot, fault: &SlotFault) {
         let text = Some(fault.to_string());
         if let SlotFault::Apart { epoch, .. } = fault
@@ -106,8 +106,8 @@ impl Replicator {
         }
     }
 
-    /// Takes the slot out of the quorum while its directory is replaced. Fails with the other live slots if they are
-    /// too few without it; then nothing has happened.
+    /// Takes the slot out of the quorum while its directory is replaced. If too few live slots would remain, this
+    /// changes nothing and returns them as the error.
     pub fn begin_replacement(&mut self, slot: Slot, now: Duration) -> Result<(), SlotSet> {
         let others = self.replicas.quorum.live().without(slot);
         if others.len() < WRITE_QUORUM {
@@ -120,7 +120,7 @@ impl Replicator {
         Ok(())
     }
 
-    /// The slot's directory has been replaced, or not. The slot is tried at once.
+    /// Ends a replacement, whether it succeeded or not, and retries the slot at once.
     pub fn end_replacement(&mut self, slot: Slot, now: Duration) {
         self.replicas[slot].in_replacement = false;
         self.replicas[slot].backoff.reset();
@@ -129,14 +129,14 @@ impl Replicator {
 }
 
 impl ReplicaSet {
-    /// The slot's directory may be another one from now on.
+    /// Records that the slot's directory may have been replaced, which invalidates a running rejoin job.
     pub fn directory_changed(&mut self, slot: Slot, now: Duration) {
         let replica = &mut self[slot];
         replica.retry_at = now;
         replica.rejoin_outdated |= replica.has_job(JobKind::Rejoin);
     }
 
-    /// The slot is tried again after a pause that grows.
+    /// Schedules the slot's next retry, with exponential backoff.
     pub fn retry_later(&mut self, slot: Slot, now: Duration) {
         let is_absent = self.quorum.away(slot) == Some(Away::Absent);
         let replica = &mut self[slot];
@@ -144,11 +144,11 @@ impl ReplicaSet {
         replica.backoff.set_limit(if is_absent { PAUSE_ABSENT_MAX } else { PAUSE_MAX });
     }
 
-    /// The slot is to be tried now.
+    /// Whether an unavailable slot should try to rejoin now.
     pub fn is_due_to_rejoin(&self, slot: Slot, now: Duration) -> bool {
         let replica = &self[slot];
         let is_idle = !replica.has_job(JobKind::Rejoin) && !replica.has_job(JobKind::WriteSuperblock);
-        // A close does without a full slot.
+        // A close does not wait for a full slot.
         let is_given_up = self.closing && replica.full;
         let is_due = now >= replica.retry_at && !self.tickets.is_over();
         is_idle && is_due && !is_given_up && !replica.in_replacement && self.quorum.rejoin_read(slot).is_some()
@@ -161,7 +161,8 @@ impl ReplicaSet {
         (waits && !replica.in_replacement).then_some(replica.retry_at)
     }
 
-    /// The fence check was clear: the slot gets the newest decision, and its groups are read back.
+    /// Starts a rejoin job, which gives the slot the newest superblock and reads its groups back. Call this only after
+    /// a clear fence check.
     pub fn begin_rejoin(&mut self, slot: Slot, scrub: ScrubMark) {
         let Some(read) = self.quorum.rejoin_read(slot) else { return };
         if self.tickets.is_over() || self[slot].in_replacement {
@@ -176,8 +177,8 @@ impl ReplicaSet {
         self.give(slot, Job::Rejoin { read, superblock: Box::new(superblock), stale, kept });
     }
 
-    /// Slots that can lose their join points: they have no gap, and nothing of an earlier process can spoil what was
-    /// copied. From then on the absence of a record on them counts as a vote.
+    /// The slots whose join points can be removed: they have no gap, and no late write of an earlier process can damage
+    /// the repaired log. From then on, a record's absence from such a slot counts as a vote (I35).
     pub fn with_needless_join_point(&self) -> SlotSet {
         if !self.unchecked.is_empty() || self.closing || !self.is_quiet() {
             return SlotSet::NONE;
@@ -194,7 +195,7 @@ impl ReplicaSet {
         is_whole && self.quorum.live().contains(slot) && !self[slot].has_job(JobKind::WriteSuperblock)
     }
 
-    /// The fence check was clear: the slot gets a superblock without a join point.
+    /// Writes a superblock without a join point to the slot. Call this only after a clear fence check.
     pub fn end_join(&mut self, slot: Slot, scrub: ScrubMark) {
         if self.can_end_join(slot) {
             self[slot].join_ends = true;
@@ -202,7 +203,7 @@ impl ReplicaSet {
         }
     }
 
-    /// A superblock of the slot was written.
+    /// Completes the removal of the slot's join point, if the superblock that was just written removed it.
     pub fn superblock_written(&mut self, slot: Slot) {
         if std::mem::take(&mut self[slot].join_ends) {
             self[slot].superblock.join = Join::Full;

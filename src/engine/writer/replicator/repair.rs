@@ -1,5 +1,6 @@
-//! Carries out repair jobs: slots' workers read a part of the log, the copies are judged here, and after a fence check
-//! workers write what is missing. [`RepairScheduler`] decides what is next, and [`judge`] which copy is right.
+//! Runs repair jobs: the slots' workers read a part of the log, the copies are compared here, and after a fence check
+//! the workers write what is missing. [`RepairScheduler`] picks the next job, and [`judge`] decides which copy is
+//! right.
 
 mod progress;
 mod stripes;
@@ -28,41 +29,41 @@ use std::time::Duration;
 
 /// A slot that takes longer to answer is left out of the job.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// The same for a bucket. Its calls end by themselves long before.
+/// The timeout for fetching from a bucket. The bucket's own requests time out long before.
 const FETCH_MAX: Duration = Duration::from_secs(600);
 /// The pause before a slot that could not be read is read again.
 const UNREADABLE_PAUSE: Duration = Duration::from_secs(2);
-/// The pause before a slot without space for what it lacks is repaired again.
+/// The delay before repair retries a slot that had no space to fill its gaps.
 const NO_SPACE_PAUSE: Duration = Duration::from_secs(5);
 
 pub struct Repair {
     scheduler: RepairScheduler,
-    /// It is only reported, and decides nothing here.
+    /// The damage that was found. It is only reported, and does not influence repair.
     damage: KnownDamage,
-    /// The job whose part is being read, while the one before is written.
+    /// The job whose part of the log is being read, while the previous job is being written.
     reading: Option<RunningJob>,
     writing: Option<RunningJob>,
     /// `writing` waits for a fence check.
     needs_fence_check: bool,
     slots: [SlotPauses; SLOTS],
-    /// When repair began, if it goes on.
+    /// When the current repair began. None while repair is idle.
     begun_at: Option<Duration>,
     /// Bytes that were to be compared when repair began last.
     bytes_at_begin: u64,
-    /// No job could begin when one was looked for last, though all live slots were free.
+    /// The last search for a job found none, although all live slots were free.
     stuck: bool,
-    /// Takes the parts that are to be read from a bucket.
+    /// Receives the parts of the log that must be fetched from a bucket.
     pub fetcher: Option<crossbeam_channel::Sender<LogPart>>,
-    /// It is coding's turn, so no job begins.
+    /// Erasure coding has its turn, so no repair job starts.
     pub waits_for_coding: bool,
-    /// The lowest stripe that a repair has left in the wrong form, until coding takes note of it.
+    /// The lowest stripe that a repair has left in the wrong form, until erasure coding picks it up.
     pub unswapped: Option<Lsn>,
 }
 
-/// How a job stands with the bucket.
+/// The state of a repair job's request to the bucket.
 enum Fetching {
     Unasked,
-    /// For the part that begins here.
+    /// The part of the log that starts at this address was requested.
     Asked(Lsn),
     Answered(SlotCopy),
 }
@@ -71,9 +72,9 @@ enum Fetching {
 struct SlotPauses {
     /// The slot could not be read, and is not read before this time.
     unreadable_until: Duration,
-    /// The slot has no space for what it lacks, and gets nothing before this time.
+    /// The slot had no space to fill its gaps, and is not repaired before this time.
     no_space_until: Duration,
-    /// No write has succeeded since one found no space.
+    /// No repair write has succeeded since the last one failed for lack of space.
     is_full: bool,
 }
 
@@ -87,7 +88,7 @@ struct RunningJob {
     copies: [Option<SlotCopy>; SLOTS],
     verdict: Verdict,
     fetching: Fetching,
-    /// It comes first where the log may have fragments.
+    /// The search for a stripe's fragments, which comes first where the log may be erasure coded.
     search: Option<Box<StripeSearch>>,
     /// The stripe that the search has found.
     stripe: Option<Arc<SolvedStripe>>,
@@ -114,7 +115,7 @@ impl Repair {
         }
     }
 
-    /// Goes on as far as nothing has to be waited for. True if something moved.
+    /// Advances repair as far as possible without waiting. Returns true if it made progress.
     pub fn step(&mut self, replicas: &mut ReplicaSet, superblocks: &mut Superblocks) -> bool {
         self.scheduler.saw_tail(replicas.log.tail(), replicas.now);
         let mut moved = self.give_up_waiting(replicas);
@@ -129,7 +130,7 @@ impl Repair {
             self.judge(replicas, superblocks);
             moved = true;
         }
-        // While commits are made the next part is not read beside the writing.
+        // While commits are made, the next part is not read until the previous one is written.
         let gives_way = self.scheduler.gives_way(replicas.now) && self.writing.is_some();
         if self.reading.is_none() && replicas.may_repair() && !gives_way && !self.waits_for_coding {
             moved |= self.begin_next(replicas, superblocks);
@@ -137,7 +138,7 @@ impl Repair {
         moved
     }
 
-    /// Something is to be written, and a fence check must come first.
+    /// Whether a repair job waits for a fence check before it writes.
     pub fn needs_fence_check(&self) -> bool {
         self.needs_fence_check
     }
@@ -149,7 +150,7 @@ impl Repair {
             !replicas[*slot].has_job(JobKind::ReadPart) && now >= self.slots[slot.index()].unreadable_until
         };
         let able: SlotSet = live.iter().filter(is_free).collect();
-        // Every commit comes by here, so the common case ends early.
+        // This is on the path of every commit, so return early in the common case.
         if !self.has_work(replicas) {
             (self.begun_at, self.stuck) = (None, able == live);
             return false;
@@ -158,7 +159,7 @@ impl Repair {
         let inputs = RepairInputs {
             history: &replicas.kept,
             writer: &replicas.quorum,
-            // Nothing is checked while a write of an earlier process can still land there.
+            // The unchecked range is not compared while a write of an earlier process can still land there.
             unchecked: if replicas.is_quiet() { replicas.unchecked } else { Gap::NONE },
             able,
             with_space: able.iter().filter(has_space).collect(),
@@ -204,7 +205,7 @@ impl Repair {
         true
     }
 
-    /// A slot has read the part that begins at `from`, or could not read it.
+    /// Records a slot's copy of the part that starts at `from`. `copy` is `None` if the read failed.
     pub fn part_read(&mut self, slot: Slot, from: Lsn, copy: Option<SlotCopy>, now: Duration) {
         if copy.is_none() {
             self.slots[slot.index()].unreadable_until = now + UNREADABLE_PAUSE;
@@ -220,7 +221,7 @@ impl Repair {
         }
     }
 
-    /// The bucket has these groups of the part that begins at `from`.
+    /// Records the groups that the bucket has for the part that starts at `from`.
     pub fn fetched(&mut self, from: Lsn, copy: SlotCopy) {
         if let Some(running) =
             self.reading.as_mut().filter(|running| matches!(running.fetching, Fetching::Asked(at) if at == from))
@@ -237,7 +238,7 @@ impl Repair {
         }
         let job = &running.job;
         let verdict = judge::judge(&job.part, &running.copies, &job.limits);
-        // A slot that was read as a source may lack something itself.
+        // A slot that was read as a source may have a gap itself.
         let others_lack = verdict.to_repair().minus(job.targets).len() > 0;
         let lacks = !verdict.is_complete() || job.why == RepairReason::Gap && others_lack;
         let is_idle = |slot: &Slot| !replicas[*slot].has_job(JobKind::ReadPart);
@@ -267,7 +268,7 @@ impl Repair {
         seeded_bug!(RepairUnfenced: self.write(replicas));
     }
 
-    /// The fence check was clear: slots that are still live get what they lack.
+    /// Writes the missing data to the slots that are still live. Call this only after a clear fence check.
     pub fn write(&mut self, replicas: &mut ReplicaSet) {
         if !std::mem::take(&mut self.needs_fence_check) {
             return;
@@ -292,7 +293,7 @@ impl Repair {
         running.until = replicas.now + ANSWER_MAX;
     }
 
-    /// The slot has got what it lacked; none: it could not be written.
+    /// Records the bytes that a repair has written to the slot. `bytes` is `None` if the write failed.
     pub fn written(&mut self, slot: Slot, bytes: Option<u64>, replicas: &mut ReplicaSet) {
         let Some(running) = self.writing.as_mut().filter(|running| running.waiting.contains(slot)) else { return };
         running.waiting = running.waiting.without(slot);
@@ -304,13 +305,13 @@ impl Repair {
         }
     }
 
-    /// The slot has no space for what it lacks.
+    /// Pauses the repair of a slot that has no space to fill its gaps.
     pub fn no_space(&mut self, slot: Slot, now: Duration) {
         self.slots[slot.index()].no_space_until = now + NO_SPACE_PAUSE;
         self.slots[slot.index()].is_full = true;
     }
 
-    /// The job whose data was written has ended.
+    /// Records the results of the job in `writing`, which has ended.
     fn finish(&mut self, replicas: &mut ReplicaSet, superblocks: &mut Superblocks) {
         let Some(running) = self.writing.take() else { return };
         let job = &running.job;
@@ -324,7 +325,7 @@ impl Repair {
         let answers = running.copies.iter().flatten().count();
         self.damage.compared(compared, &running.verdict, answers, job.why == RepairReason::Scrub);
         let is_complete = running.verdict.is_complete();
-        // If the part was freed during the job, only a scrub would remove its mark again.
+        // If the part was freed during the job, do not mark it unrepairable: only a scrub would remove the mark.
         let is_kept = || part_at(&replicas.kept, job.part.from, job.part.to, 1).is_some();
         if !is_complete && is_kept() {
             // A slot that did not answer may have a good copy.
@@ -346,7 +347,7 @@ impl Repair {
         self.scheduler.ended(job, replicas.now);
     }
 
-    /// The slot became unavailable. Earlier reads of it say nothing about the directory that rejoins in its place.
+    /// Discards the copies that were read from a slot that became unavailable. It may rejoin with another directory.
     pub fn forget_copies(&mut self, slot: Slot) {
         seeded_bug!(CopiesKeptOnLeave: return);
         for running in self.running_mut() {
@@ -356,7 +357,7 @@ impl Repair {
         }
     }
 
-    /// Slots that are unavailable, or do not answer in time, are not waited for.
+    /// Stops waiting for slots that are unavailable or do not answer in time.
     fn give_up_waiting(&mut self, replicas: &ReplicaSet) -> bool {
         let mut moved = false;
         for running in self.running_mut() {
@@ -372,12 +373,12 @@ impl Repair {
         moved
     }
 
-    /// Parts without a good copy in reach are tried again, because a slot rejoined or space was freed.
+    /// Retries the parts that had no reachable good copy, because a slot has rejoined or space was freed.
     pub fn try_all_again(&mut self) {
         self.scheduler.retry_unrepairable();
     }
 
-    /// A job reads or writes a part of the freed ranges: it began before they were freed.
+    /// Whether a running job touches the freed ranges, because it began before they were freed.
     pub fn works_in(&self, freed: &FreedRanges) -> bool {
         self.running().any(|running| match running.search.is_some() || running.stripe.is_some() {
             true => freed.touches(running.job.part.from.floor(STRIPE), running.job.part.to.ceil(STRIPE)),
@@ -415,17 +416,17 @@ impl RunningJob {
         }
     }
 
-    /// Records that the slot has everything of the stretch, or may lack something. `is_complete`: each group has a good
-    /// copy.
+    /// Records that the slot has all of the job's range, or may have a gap there. `is_complete` means that every group
+    /// has a good copy.
     fn record(&self, slot: Slot, is_complete: bool, replicas: &mut ReplicaSet, superblocks: &mut Superblocks) {
         let job = &self.job;
         let has_failed = self.failed.contains(slot);
-        // The slot was live all the time, was read, and has everything now.
+        // The slot counts as repaired only if it stayed live throughout and was read (I34).
         let was_read = self.copies[slot.index()].is_some() && replicas.quorum.live().contains(slot);
         let is_whole = is_complete && was_read && !has_failed;
         seeded_bug!(SilenceFills: is_whole = is_complete && was_read);
-        // Nothing was compared beyond the slot's limit. A slot that was unavailable had none: all that it has now may
-        // be bad.
+        // Nothing was compared beyond the slot's limit. A slot that was unavailable had no limit, and all of its log
+        // may be bad.
         let limit = Some(job.limits[slot.index()]).filter(|limit| !limit.is_none());
         seeded_bug!(AwayForgotten: limit = Some(job.limits[slot.index()]));
         let to = job.stretch.to.min(limit.or(replicas.quorum.cursor(slot)).unwrap_or(Lsn::MAX));
@@ -435,7 +436,7 @@ impl RunningJob {
         if is_whole && counts {
             repaired(slot, Gap { from: job.stretch.from, to }, replicas, superblocks);
         } else if matches!(job.why, RepairReason::Check | RepairReason::Scrub) && !is_whole {
-            // The other slots were compared without this one, so it is to be read for itself.
+            // The other slots were compared without this slot, so a possible gap makes repair read it separately.
             let was_asked = self.asked.contains(slot);
             seeded_bug!(ScrubForgets: was_asked = true);
             if job.why == RepairReason::Check || has_failed || !was_asked {
@@ -445,10 +446,10 @@ impl RunningJob {
     }
 }
 
-/// The slot has everything of a stretch.
+/// Records that the slot has all log in `gap`.
 fn repaired(slot: Slot, gap: Gap, replicas: &mut ReplicaSet, superblocks: &mut Superblocks) {
-    // A late write of an earlier process may meet a power cut, and ruin what was copied. The stretch is read once more
-    // when no such write can come.
+    // A power cut during an earlier process's late write may destroy the repaired copy. The range is therefore checked
+    // again once no such write can land (I34).
     if !replicas.is_quiet() && replicas.quorum.past_gaps(slot).touches(gap.from, gap.to) {
         replicas.unchecked = replicas.unchecked.hull(gap);
     }

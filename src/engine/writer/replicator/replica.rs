@@ -26,40 +26,40 @@ use std::time::Duration;
 
 /// One slot. Its cursor, its gaps, and why it is unavailable are in [`QuorumState`].
 pub struct Replica {
-    /// The slot's next superblock, as far as it is the slot's own: see [`ReplicaSet::superblock`].
+    /// The slot-specific part of the slot's next superblock: see [`ReplicaSet::superblock`].
     pub superblock: Superblock,
-    /// The setting in the last superblock that its worker was given.
+    /// The erasure coding setting in the last superblock that was sent to the slot's worker.
     pub cold_sent: ColdSetting,
     pub commit_sent: CommitSetting,
     /// Kinds of jobs that the slot's worker has not finished.
     jobs: [bool; JobKind::COUNT],
-    /// The last error of its disk since the slot rejoined.
+    /// The last disk error since the slot rejoined.
     pub fault: Option<String>,
     /// The last allocation found no space.
     pub full: bool,
-    /// It was full, has punched holes since, and no allocation has shown yet whether they help.
+    /// The slot was full and has punched holes since, but no allocation has shown yet whether that has helped.
     pub may_be_full: bool,
-    /// Bytes of space that one job allocates at most. They shrink on a disk that fills up, so that its last space is
-    /// used, too.
+    /// The maximum bytes that one job allocates. It shrinks as the disk fills up, so that the last free space is used
+    /// too.
     pub allocation: u64,
-    /// Its tail files are merged into the segments.
+    /// The slot's tail files are merged into the segments.
     pub merged: bool,
     /// Obsolete claims and superblocks could not be removed. They are removed after the next superblock is written.
     pub has_old_epochs: bool,
-    /// It failed or was lost, and may rejoin with an older state.
+    /// The slot has failed or was lost, and may rejoin with an older state.
     pub may_be_stale: bool,
-    /// Its directory is being replaced, and it does not rejoin meanwhile.
+    /// The slot's directory is being replaced, so the slot must not rejoin.
     pub in_replacement: bool,
-    /// Its directory was replaced while its worker was rejoining the old one, whose result does not count.
+    /// The slot's directory was replaced during a rejoin job, so that job's result is ignored.
     pub rejoin_outdated: bool,
-    /// It could not rejoin since it became unavailable.
+    /// An attempt to rejoin has failed since the slot became unavailable.
     pub rejoin_failed: bool,
-    /// It is blank because its disk is not mounted.
+    /// The slot is blank because its disk is not mounted.
     pub not_mounted: bool,
-    /// The superblock that is being written removes its join point.
+    /// The superblock that is being written removes the slot's join point.
     pub join_ends: bool,
     pub retry_at: Duration,
-    /// The pauses after failures.
+    /// The retry delays after failures.
     pub backoff: Backoff,
     pub rejoined_at: Option<Duration>,
 }
@@ -102,7 +102,7 @@ impl Replica {
         self.jobs[kind as usize] = false;
     }
 
-    /// A job is outstanding that may free space.
+    /// Whether the slot has an outstanding job other than repair. Such a job may free space.
     pub fn has_job_beside_repair(&self) -> bool {
         let mut jobs = self.jobs;
         (jobs[JobKind::ReadPart as usize], jobs[JobKind::Repair as usize]) = (false, false);
@@ -110,7 +110,7 @@ impl Replica {
     }
 }
 
-/// All six slots, and what concerns them together.
+/// All six slots, and the state that they share.
 pub struct ReplicaSet {
     pub slots: [Replica; SLOTS],
     pub quorum: QuorumState,
@@ -122,15 +122,15 @@ pub struct ReplicaSet {
     /// This writer's epoch.
     pub epoch: u64,
     pub history: EpochHistory,
-    /// Ranges of the log that the newest named manifest freed.
+    /// The ranges of the log that the newest referenced manifest has freed.
     pub freed: FreedRanges,
     /// The history without the freed ranges.
     pub kept: Vec<EpochEntry>,
-    /// No slot was compared here since a writer died.
+    /// The range in which the slots have not been compared since a writer crashed.
     pub unchecked: Gap,
-    /// Where the slots lie; for unavailable ones, where they lay.
+    /// The location of each slot. For an unavailable slot it is the last known location.
     pub mounts: SlotMounts,
-    /// No write of an earlier process can land any more, and its tail files are merged on every slot.
+    /// No write of an earlier process can land any more, and the tail files are merged on every slot.
     pub drained: bool,
     /// The volume is closing: nothing is begun that a close would have to wait for.
     pub closing: bool,
@@ -158,7 +158,7 @@ impl ReplicaSet {
         }
     }
 
-    /// The slot's next superblock: its own part, and the gaps of all slots. `scrub`: how far the scrub is.
+    /// The slot's next superblock: its own fields, and the gaps of all slots. `scrub` is the scrub's position.
     pub fn superblock(&self, slot: Slot, scrub: ScrubMark) -> Superblock {
         let own = &self[slot].superblock;
         let gaps_of = |s: Slot| self.quorum.gaps_below(s, own.redo).into_iter().map(move |gap| (s, gap));
@@ -169,12 +169,12 @@ impl ReplicaSet {
         Superblock { gaps, unchecked, scrub, history, mounts, upstream, ..own.clone() }
     }
 
-    /// Fewer than four slots have all of the earlier log.
+    /// Whether fewer than four slots are free of gaps, so that a restore still needs its bucket.
     pub fn needs_upstream(&self) -> bool {
         Slot::ALL.into_iter().filter(|slot| self.quorum.past_gaps(*slot).is_empty()).count() < WRITE_QUORUM
     }
 
-    /// Repair may begin something.
+    /// Whether repair may start a job.
     pub fn may_repair(&self) -> bool {
         !self.closing || self.filling
     }
@@ -195,7 +195,7 @@ impl ReplicaSet {
         self.quorum.gaps(slot).iter().map(|gap| freed::bytes_in(&self.kept, gap.from, gap.to)).sum()
     }
 
-    /// Slots that have lost their directories, or files of log that hold something.
+    /// The slots that have lost their directory, or a file with log that is still needed.
     pub fn lost(&mut self) -> SlotSet {
         let (kept, pg_size) = (&self.kept, self.geometry.pg_size);
         let cold = self.cold();
@@ -207,7 +207,7 @@ impl ReplicaSet {
         self.disk.lost(&is_needed)
     }
 
-    /// Appends may go as far as four live slots have space.
+    /// Tells the log buffer how far appends may go: as far as four live slots have space.
     pub fn publish_space(&self) {
         self.log.set_space(self.quorum.space());
     }

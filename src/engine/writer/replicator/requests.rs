@@ -49,15 +49,14 @@ impl Replicator {
         Slot::ALL.into_iter().filter(is_last).collect()
     }
 
-    /// The address from which on a slot has still to write the log; the highest one if no slot lacks anything. Full
-    /// slots do not count.
+    /// The lowest cursor of the slots that have log left to write, or `Lsn::MAX` if none has. Full slots are ignored.
     pub fn lowest_cursor(&self) -> Lsn {
         let (quorum, replicas) = (&self.replicas.quorum, &self.replicas);
         let cursors = Slot::ALL.into_iter().filter(|slot| !replicas[*slot].full).filter_map(|slot| quorum.cursor(slot));
         cursors.filter(|cursor| *cursor < quorum.closed_end()).min().unwrap_or(Lsn::MAX)
     }
 
-    /// A log write is on its way.
+    /// Whether a log write is in flight.
     pub fn is_busy(&self) -> bool {
         Slot::ALL.iter().any(|slot| self.replicas.quorum.busy(*slot).is_some())
     }
@@ -72,12 +71,12 @@ impl Replicator {
         self.replicas.is_quiet()
     }
 
-    /// `drained`: the open found nothing to merge, and no write of an earlier process can land.
+    /// Sets `drained`, which means that the open found nothing to merge and no write of an earlier process can land.
     pub fn set_drained(&mut self, drained: bool) {
         self.replicas.drained = drained;
     }
 
-    /// Events since the last call of [`Replicator::take_events`].
+    /// Whether there are new events since the last call of [`Replicator::take_events`].
     pub fn has_events(&self) -> bool {
         self.replicas.events.any()
     }
@@ -89,13 +88,14 @@ impl Replicator {
 
 /// Space ahead of the log.
 impl Replicator {
-    /// An append needs space up to `end`. `urgent`: it frees space, or is a part of a checkpoint. False: fewer than
-    /// four slots can have it.
+    /// Requests space up to `end` for an append. `urgent` means that the append frees space or belongs to a checkpoint.
+    /// Returns false if fewer than four slots can allocate it.
     pub fn want_space(&mut self, end: Lsn, urgent: bool, now: Duration) -> bool {
         self.space.want(end, if urgent { SpaceNeed::Upkeep } else { SpaceNeed::Commit }, &mut self.replicas, now)
     }
 
-    /// The same for relocated pages and checkpoints, for which a volume with fragments has a part of its reserve.
+    /// Like `want_space`, for relocated pages and checkpoints. An erasure-coded volume keeps part of its reserve for
+    /// them.
     pub fn want_space_to_reclaim(&mut self, end: Lsn, urgent: bool, now: Duration) -> bool {
         match urgent && self.cold().is_on() {
             true => self.space.want(end, SpaceNeed::Reclaim, &mut self.replicas, now),
@@ -103,12 +103,12 @@ impl Replicator {
         }
     }
 
-    /// The same for log that has a part of the reserve to itself.
+    /// Like `want_space`, for log that has its own part of the reserve.
     pub fn want_space_for(&mut self, need: SpaceNeed, end: Lsn, now: Duration) -> bool {
         self.space.want(end, need, &mut self.replicas, now)
     }
 
-    /// A commit cannot be appended yet. If lost slots are the cause, that is a stall, too.
+    /// Records that a commit waits for space. If lost slots are the cause, the wait counts as a stall.
     pub fn commit_waits_for_space(&mut self) {
         self.stall.has_unappended = self.lacks_slots();
     }
@@ -118,7 +118,7 @@ impl Replicator {
         self.replicas.quorum.live().len() < WRITE_QUORUM && !self.has_full_disk()
     }
 
-    /// Space up to `end` would be of use, but nothing waits for it.
+    /// Suggests allocating space up to `end`, although nothing waits for it.
     #[cfg(feature = "mount")]
     pub fn offer_space(&mut self, end: Lsn, now: Duration) {
         self.space.offer(end, &mut self.replicas, now);
@@ -151,30 +151,29 @@ impl Replicator {
 
 /// Superblocks.
 impl Replicator {
-    /// Four live slots are not writing an older version, so a round can succeed.
+    /// Whether a superblock round can succeed, because four live slots are not busy writing an older version.
     pub fn can_begin_round(&self) -> bool {
         let writing = self.replicas.which(|replica| replica.has_job(JobKind::WriteSuperblock));
         self.replicas.quorum.live().minus(writing).len() >= WRITE_QUORUM
     }
 
-    /// Begins to write a new superblock version to every live slot. `manifest`: where a checkpoint's manifest lies, and
-    /// where redo begins with it. `clean`: where the log ends after a clean close.
+    /// Starts a *round*, which writes a new superblock version to every live slot. `manifest` has the address and the
+    /// redo point of a checkpoint's manifest. `clean` is the end of the log at a clean close.
     pub fn begin_round(&mut self, manifest: Option<(Lsn, Lsn)>, clean: Option<Lsn>) {
         self.superblocks.begin_round(&mut self.replicas, manifest, clean, self.repair.scrub_mark());
     }
 
-    /// No write of the log that was appended so far is put off any more. The next poll begins those that were.
+    /// Stops deferring writes of the log that was appended so far. The next poll starts the deferred writes.
     pub fn hurry(&mut self) {
         self.stagger.iter_mut().for_each(|stagger| stagger.hurry(self.replicas.log.tail()));
     }
 
-    /// True once four slots have the round's version, false if they cannot have it any more, none while the round is
-    /// open.
+    /// True once four slots have the round's superblock, false if that is impossible, and `None` until it is decided.
     pub fn round(&self) -> Option<bool> {
         self.superblocks.round()
     }
 
-    /// The clone is whole: from the next round on, superblocks no longer call it unfinished.
+    /// Marks a clone as complete: from the next round on, its superblocks do not have the unfinished mark.
     pub fn finish_clone(&mut self) {
         self.replicas.slots.iter_mut().for_each(|replica| replica.superblock.unfinished = false);
     }
@@ -184,7 +183,7 @@ impl Replicator {
         self.replicas.writes_superblocks()
     }
 
-    /// The newest manifest's address, and the address where redo begins with it.
+    /// The address and the redo point of the newest manifest.
     pub fn manifest(&self) -> (Lsn, Lsn) {
         let superblock = &self.replicas.slots[0].superblock;
         (superblock.manifest, superblock.redo)
@@ -195,8 +194,8 @@ impl Replicator {
         self.superblocks.remove_old_epochs(below, &mut self.replicas);
     }
 
-    /// The base of a clone that shares this volume's segments: `vdl`, and the slots that have everything below.
-    /// Returns their superblocks for the `volume`.
+    /// The starting point of a reflink clone with the id `volume`. Returns `vdl`, and the clone's first superblock for
+    /// each slot that has all log below `vdl`.
     pub fn clone_base(&self, volume: Uuid, vdl: Lsn) -> (Lsn, Vec<Superblock>) {
         let (replicas, quorum) = (&self.replicas, &self.replicas.quorum);
         let has_all = |slot: &Slot| {
@@ -217,7 +216,7 @@ impl Replicator {
         &self.replicas.history
     }
 
-    /// The ranges that the newest named manifest freed.
+    /// The ranges that the newest referenced manifest has freed.
     pub fn freed(&self) -> &FreedRanges {
         &self.replicas.freed
     }
@@ -233,14 +232,14 @@ impl Replicator {
         self.punching.punchable()
     }
 
-    /// Four superblocks name a manifest that freed these ranges. From now on they are neither compared nor copied.
+    /// Sets the ranges that are freed by a manifest that four superblocks reference. Repair ignores them from then on.
     pub fn set_freed(&mut self, freed: FreedRanges) {
         self.replicas.kept = freed.kept(&self.replicas.history);
         self.replicas.freed = freed;
         self.repair.try_all_again();
     }
 
-    /// No view can read these freed ranges any more: the slots are to punch them.
+    /// Queues freed ranges for punching. No view may be able to read them any more.
     pub fn punch_later(&mut self, ranges: &[LogRange]) {
         if !ranges.is_empty() {
             self.punching.add(ranges, &self.replicas.history);
@@ -258,7 +257,7 @@ impl Replicator {
         self.punching.has_new_ranges(&self.replicas)
     }
 
-    /// The slot may not have punched what was freed earlier.
+    /// Makes the slot punch all freed ranges again.
     #[cfg(test)]
     pub fn punch_all_again(&mut self, slot: Slot) {
         self.punching.may_have_missed(slot);
@@ -269,7 +268,7 @@ impl Replicator {
         Slot::ALL.into_iter().any(|slot| self.punching.can_punch(slot, &self.replicas, now))
     }
 
-    /// Slots punch what they can, after a fence check.
+    /// Requests a fence check, after which the slots punch what they can.
     pub fn punch(&mut self, now: Duration) {
         if self.can_punch(now) {
             seeded_bug!(PunchUnfenced: return self.punch_now());
@@ -287,7 +286,7 @@ impl Replicator {
 
 /// Repair.
 impl Replicator {
-    /// A reader met a bad copy.
+    /// Schedules the repair of a bad copy that a reader has found.
     pub fn report_bad_copy(&mut self, lsn: Lsn) {
         self.repair.report_bad_copy(lsn, &mut self.replicas);
     }
@@ -297,13 +296,12 @@ impl Replicator {
         self.repair.scrub_now(&self.replicas, &mut self.superblocks, wall_us);
     }
 
-    /// Lets the scrub go on if it is behind its pace, one round in each `period`. Returns how long until it is to be
-    /// asked again.
+    /// Advances the scrub if it is behind its schedule of one pass per `period`. Returns the time until the next call.
     pub fn pace_scrub(&mut self, wall_us: u64, period: Duration) -> Option<Duration> {
         self.repair.pace_scrub(&self.replicas, &mut self.superblocks, wall_us, period)
     }
 
-    /// Only bad copies that readers meet are repaired during a pause.
+    /// Pauses or resumes repair. During a pause, only the bad copies that readers find are repaired.
     pub fn pause_repair(&mut self, paused: bool) {
         self.repair.pause(paused);
     }
@@ -316,13 +314,13 @@ impl Replicator {
         self.repair.health(&self.replicas)
     }
 
-    /// True once nothing is left to be repaired on all slots in reach; false if what is left has no good copy in reach.
-    /// None while repair goes on, or a slot became unavailable and was not tried again yet.
+    /// True once all reachable slots are repaired, and false if the remaining gaps have no reachable good copy. None
+    /// while repair continues, or while a slot that became unavailable has not been retried yet.
     pub fn repair_outcome(&self) -> Option<bool> {
         self.repair.outcome(&self.replicas, &self.superblocks)
     }
 
-    /// The next writer will have something to merge or to compare, and no slot has a job of this one any more.
+    /// Whether the next writer will have something to merge or compare, while this writer has no job outstanding.
     pub fn leaves_work(&self) -> bool {
         let replicas = &self.replicas;
         let has_gaps = Slot::ALL.iter().any(|slot| !replicas.quorum.gaps(*slot).is_empty());
@@ -344,22 +342,22 @@ impl Replicator {
         self.replicas.closing = true;
     }
 
-    /// Live slots give back the space ahead of the log, which is shut and durable.
+    /// Has the live slots release their preallocated space. Appends must have stopped, and the log must be durable.
     pub fn give_back_space(&mut self) {
         self.replicas.give_back_space();
     }
 
-    /// A slot is still giving back space.
+    /// Whether a slot is still releasing preallocated space.
     pub fn gives_back_space(&self) -> bool {
         self.replicas.which(|replica| replica.has_job(JobKind::GiveBack)).len() > 0
     }
 
-    /// Whether repair goes on during the close, or ends.
+    /// Sets whether repair continues during the close.
     pub fn fill_gaps(&mut self, fill: bool) {
         self.replicas.filling = fill;
     }
 
-    /// Bytes of log that slots lack and can get soon: those that take writes, and those that were too slow for a while.
+    /// The bytes of gaps that can be filled soon: those of live slots, and of slots that only fell behind for a while.
     pub fn bytes_to_fill(&self) -> u64 {
         let (replicas, quorum) = (&self.replicas, &self.replicas.quorum);
         if self.repair.is_paused() {
@@ -370,8 +368,8 @@ impl Replicator {
         able.map(|slot| replicas.bytes_lacking(slot)).sum()
     }
 
-    /// Every live slot has everything, including what is reserved and not filled yet, and no slot has a write
-    /// or a swap outstanding.
+    /// Whether every live slot has the entire log, including records that are reserved but not encoded yet, and no slot
+    /// has a write or a swap outstanding.
     pub fn is_clean(&self) -> bool {
         let (quorum, log) = (&self.replicas.quorum, &self.replicas.log);
         quorum.is_clean() && !log.has_open_group() && log.tail() == quorum.closed_end() && !self.has_coding_task()

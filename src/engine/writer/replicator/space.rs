@@ -13,49 +13,49 @@ use crate::engine::writer::replicator::Replicator;
 use crate::engine::writer::replicator::replica::ReplicaSet;
 use std::time::Duration;
 
-/// The first step, and the least that a slot is asked for.
+/// The first allocation step, and the minimum that a slot is asked for.
 const ALLOCATION_MIN: u64 = SPACE_LEAST;
-/// The step of a slot that is full. The other slot of its disk may need the rest.
+/// The allocation step of a full slot. The other slot on its disk may need the rest.
 const LAST_STEP: u64 = format::BLOCK_MAX;
 /// A close leaves this much for the first commits of the next writer, so that they need not wait for space.
 const FIRST_COMMITS: u64 = 64 << 10;
-/// The largest step.
+/// The largest allocation step.
 pub const ALLOCATION_MAX: u64 = format::EXTENT;
-/// The largest step of a writer that has written less than that.
+/// A new writer's allocation steps are limited to the bytes that it has written, or to this size if that is larger.
 const YOUNG_STEP: u64 = 4 << 20;
-/// Space that is only of use is not taken from a disk with less free.
+/// Optional space is not allocated on a disk with fewer free bytes than this.
 #[cfg(feature = "mount")]
 const SPARED: u64 = 64 << 20;
 /// The step is doubled if the space that it gave is used up within this time.
 const STEP_TIME_MIN: Duration = Duration::from_secs(1);
 
 pub struct SpaceAhead {
-    /// Every slot is to have space up to here.
+    /// The address up to which every slot should have space.
     target: Lsn,
     step: u64,
     step_max: u64,
     /// When the target was moved last.
     moved_at: Duration,
-    /// Log that frees space needs space up to here. On a full disk it gets the reserve's.
+    /// Log that frees space needs space up to this address. On a full disk, the space comes from the reserve.
     urgent: Lsn,
-    /// The same for log that gets more of the reserve: see [`SpaceNeed::Reclaim`].
+    /// Like `urgent`, for log that may use more of the reserve: see [`SpaceNeed::Reclaim`].
     reclaiming: Lsn,
-    /// The same for log that gets less of it: see [`SpaceNeed::Removal`].
+    /// Like `urgent`, for log that may use less of the reserve: see [`SpaceNeed::Removal`].
     removing: Lsn,
-    /// The same for [`SpaceNeed::Merge`].
+    /// Like `urgent`, for [`SpaceNeed::Merge`].
     merging: Lsn,
     /// The size that the reserve's part for removals should have, once a store has set it.
     for_removals: Option<u64>,
-    /// The same for the part for merges. It is allocated only once the other size is known, too.
+    /// The size that the reserve's part for merges should have. It is allocated only once `for_removals` is set.
     for_merges: u64,
-    /// The bytes that this part is for: the inserts of the largest journal, and the entries of all sorted runs.
+    /// The inputs of `for_merges`: the bytes of inserts in the largest journal, and the bytes of all sorted runs.
     inserted: u64,
     in_runs: u64,
-    /// The slots whose reserve still has to get these sizes.
+    /// The slots whose reserve still has to be resized.
     to_resize: SlotSet,
-    /// The need of each slot's last job.
+    /// The priority of each slot's last allocation job.
     asked: [SpaceNeed; SLOTS],
-    /// The highest need for which each slot has no space, if it is full.
+    /// For each full slot, the highest priority for which it has no space.
     spent: [SpaceNeed; SLOTS],
 }
 
@@ -85,12 +85,12 @@ impl SpaceAhead {
         if replicas.tickets.is_over() {
             return;
         }
-        // Users leave some of the space to appends that free some.
+        // Ordinary commits leave some of the space to appends that free space.
         let tail = replicas.log.tail() + reserved_space(&replicas.log, replicas.log.tail());
-        // A clean close gives back only what no successor can write to, so no slot goes further.
+        // A clean close releases only space that no successor can write to, so no slot allocates beyond that.
         let most = reach(replicas.log.tail());
         if replicas.log.tail() <= replicas.quorum.begin() {
-            // The last close has left this much, so a writer that only reads takes no space, and gives none back.
+            // The last close has left this much, so a writer that only reads neither allocates nor releases space.
             self.target = self.target.max((tail + FIRST_COMMITS).ceil(ALLOCATION_MIN).min(most));
         } else if !replicas.closing && tail + self.step / 2 >= self.target && self.target < most {
             if self.target > replicas.quorum.begin() && now < self.moved_at + STEP_TIME_MIN {
@@ -143,7 +143,7 @@ impl SpaceAhead {
         }
     }
 
-    /// An append needs space up to `end`. False: fewer than four slots can have it.
+    /// Requests space up to `end` for an append. Returns false if fewer than four slots can allocate it.
     pub fn want(&mut self, end: Lsn, need: SpaceNeed, replicas: &mut ReplicaSet, now: Duration) -> bool {
         match need {
             SpaceNeed::Commit => (),
@@ -153,8 +153,8 @@ impl SpaceAhead {
             SpaceNeed::Reclaim | SpaceNeed::Swap => self.reclaiming = self.reclaiming.max(end),
         }
         if end > self.target {
-            // Allocation was too slow, and the next appends are not to wait as well. But slots whose disks fill up
-            // share what space is left.
+            // Allocation was too slow, so double the step to spare the next appends a wait. If a disk is filling up,
+            // keep the step, because its slots share the remaining space.
             if replicas.which(|replica| replica.allocation == ALLOCATION_MAX) == SlotSet::ALL {
                 self.step = (self.step * 2).min(self.step_max);
             }
@@ -170,9 +170,8 @@ impl SpaceAhead {
         live.iter().filter(can_have).count() >= WRITE_QUORUM || live.len() < WRITE_QUORUM
     }
 
-    /// Space up to `end` would be of use. The slots get it if none of their disks is short of space: after a kill
-    /// the next writer could not use it. They get it in small steps, so that no slot takes the last of a quota from the
-    /// others.
+    /// Allocates optional space up to `end`, but only if no disk is short of space: after a kill, the next writer could
+    /// not use it. The steps are small, so that no slot takes the rest of a quota from the others.
     #[cfg(feature = "mount")]
     pub fn offer(&mut self, end: Lsn, replicas: &mut ReplicaSet, now: Duration) {
         let tail = replicas.log.tail();
@@ -188,15 +187,15 @@ impl SpaceAhead {
         }
     }
 
-    /// The slots that users are told are full. One that is asked again counts until it has got space.
+    /// The slots that are reported as full. A slot that is being retried stays in the set until it has got space.
     pub fn seen_full(&self, replicas: &ReplicaSet) -> SlotSet {
         let is_asked_again =
             |slot: Slot| replicas[slot].may_be_full && replicas.quorum.allocated_to(slot) < self.target;
         Slot::ALL.into_iter().filter(|slot| replicas[*slot].full || is_asked_again(*slot)).collect()
     }
 
-    /// A slot's disk had less space than it was asked for. It is asked again for half, and no slot goes further ahead
-    /// than all can. False: there is no less to ask for, and the slot is full.
+    /// Halves a slot's allocation step after its disk has refused the last one, and lowers the target of all slots to
+    /// match. Returns false if the step is already minimal, which means that the slot is full.
     pub fn ask_for_less(&mut self, slot: Slot, replicas: &mut ReplicaSet) -> bool {
         let allocation = &mut replicas[slot].allocation;
         if *allocation <= ALLOCATION_MIN {
@@ -217,7 +216,7 @@ impl Replicator {
         room::spare_bytes(quorum.live().iter().map(|slot| (slot.index(), disk.free_bytes(slot))), mounts)
     }
 
-    /// Sizes the reserve for a store whose keys would take so many bytes of log to remove.
+    /// Sizes the reserve for a store that would need `bytes` of log to remove all its keys.
     pub fn reserve_for_removals(&mut self, bytes: u64, now: Duration) {
         let log_bytes = bytes_in(&self.replicas.kept, Lsn::NONE, self.replicas.log.tail());
         let size = Some(reserve::removals_size(bytes, log_bytes));
@@ -229,13 +228,13 @@ impl Replicator {
         self.replicas.disk.submit();
     }
 
-    /// Sizes the reserve for a store whose largest journal has so many bytes of inserts.
+    /// Sizes the reserve for a store whose largest journal has `inserted` bytes of inserts.
     pub fn reserve_for_merges(&mut self, inserted: u64, now: Duration) {
         self.space.inserted = inserted;
         self.resize_part_for_merges(now);
     }
 
-    /// Sizes the reserve for a store whose sorted runs have so many bytes.
+    /// Sizes the reserve for a store whose sorted runs have `bytes` in total.
     pub fn reserve_for_runs(&mut self, bytes: u64, now: Duration) {
         self.space.in_runs = bytes;
         self.resize_part_for_merges(now);
@@ -262,8 +261,9 @@ impl Replicator {
 }
 
 impl ReplicaSet {
-    /// The log is shut, and all of it is durable: live slots give back the space ahead of it, but for what the next
-    /// writer needs to free space on a full disk. A writer that overtakes this one begins further up.
+    /// Has the live slots release their preallocated space, except for what the next writer needs to free space on a
+    /// full disk. Appends must have stopped, and the log must be durable. A writer that takes over starts above the
+    /// released range.
     pub fn give_back_space(&mut self) {
         let end = self.log.tail();
         let from = (end + reserved_space(&self.log, end) + FIRST_COMMITS).ceil(ALLOCATION_MIN);
@@ -277,7 +277,7 @@ impl ReplicaSet {
         self.disk.submit();
     }
 
-    /// The slot has punched holes, so its disk may have space again. Both slots of the disk are asked at once.
+    /// Records that the slot has freed space, so that both slots of its AZ retry allocating at once.
     pub fn gave_space_back(&mut self, slot: Slot) {
         for beside in self.quorum.live().iter().filter(|other| other.az() == slot.az()) {
             let replica = &mut self[beside];
@@ -285,7 +285,7 @@ impl ReplicaSet {
         }
     }
 
-    /// The slot has space up to `to`.
+    /// Records that the slot has allocated space up to `to`.
     pub fn allocated(&mut self, slot: Slot, to: Lsn) {
         let replica = &mut self[slot];
         replica.full = false;

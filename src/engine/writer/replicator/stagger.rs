@@ -1,7 +1,7 @@
 //! Decides which slots get a small group later, together with the next ones.
 //!
-//! A commit needs four slots. Writes to the other two compete with those four for processors and, on one disk, for the
-//! disk. So these two get several small groups in one write. They get them at once if one of the four is late.
+//! A commit needs four slots. Writes to the other two compete with those four for processors, and for the disk if they
+//! share one. So the other two get several small groups in one write, or get them at once if one of the four is late.
 
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::base::sort::sort_few_by_key;
@@ -10,37 +10,37 @@ use crate::engine::quorum::cursors::QuorumState;
 use std::cmp::Reverse;
 use std::time::Duration;
 
-/// A slot that lacks this many bytes is written at once.
+/// A slot that is this many bytes behind is written at once.
 const LAG_BYTES: u64 = 64 << 10;
-/// The longest time for which writes are put off.
+/// The longest time for which writes are deferred.
 const LAG_MAX: Duration = Duration::from_millis(10);
 /// The time after which a group that four slots do not have yet goes to all slots.
 pub const LATE: Duration = Duration::from_millis(1);
 
 #[derive(Default)]
 pub struct Stagger {
-    /// For each AZ, the number of its last write among all that have ended.
+    /// For each AZ, the sequence number of its last completed write. A lower number means that the AZ finished earlier.
     ended: [u64; SLOTS / 2],
-    /// Since when writes are put off.
+    /// Since when writes have been deferred.
     since: Option<Duration>,
-    /// The end of the closed log, and since when it lies there.
+    /// The end of the last closed group, and the time at which it was first seen.
     closed: (Lsn, Duration),
-    /// The log below this address is not put off.
+    /// Writes of the log below this address are not deferred.
     urgent: Lsn,
 }
 
 impl Stagger {
-    /// A log write to the slot has ended.
+    /// Records that a log write to the slot has ended.
     pub fn wrote(&mut self, slot: Slot) {
         self.ended[slot.az()] = self.ended.iter().max().map_or(0, |last| last + 1);
     }
 
-    /// All slots are to get the log below `end` without a delay.
+    /// Stops deferring writes of the log below `end`.
     pub fn hurry(&mut self, end: Lsn) {
         self.urgent = self.urgent.max(end);
     }
 
-    /// The slots whose next write is put off. The `occupied` ones have other work, so they may be slow.
+    /// The slots whose next write is deferred. The `occupied` slots have other work, so they may be slow.
     pub fn put_off(&mut self, quorum: &QuorumState, occupied: SlotSet, now: Duration) -> SlotSet {
         let end = quorum.closed_end();
         if self.closed.0 != end {
@@ -72,7 +72,7 @@ impl Stagger {
         slots
     }
 
-    /// When the writes that are put off must begin.
+    /// When the deferred writes must start.
     pub fn due(&self, quorum: &QuorumState) -> Option<Duration> {
         let late = if quorum.wants_group() { Duration::MAX } else { self.closed.1 + LATE };
         self.since.map(|since| late.min(since + LAG_MAX))

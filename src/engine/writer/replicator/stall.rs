@@ -1,24 +1,25 @@
-//! Finds a stall: commits wait, and VCL stands still, or no fence check is clear, for longer than the user allows.
+//! Detects a stall: commits wait for longer than `stall_max` while VCL stands still or no fence check is clear.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use std::time::Duration;
 
-/// The longest stall is measured in this number of steps.
+/// The stall timeout is measured in this many steps.
 const STEPS: u32 = 16;
 
 pub struct StallWatch {
     max: Duration,
     stall: Option<Stall>,
-    /// A commit has got no space, because slots are lost. It counts as a byte behind the log's tail until they are back.
+    /// A commit got no space because slots are lost. Until they are back, it counts as one byte beyond the end of the
+    /// log.
     pub has_unappended: bool,
 }
 
 struct Stall {
     /// VCL, and the last clear fence check if commits wait for nothing but another one.
     at: (Lsn, Option<u64>),
-    /// How long it stands there. A process that was stopped adds one step, because it may have missed the end of the
-    /// stall.
+    /// How long the stall has lasted. Time in which the process was stopped counts as one step, because the process may
+    /// have missed the end of the stall.
     lasted: Duration,
     seen_at: Duration,
 }
@@ -28,10 +29,10 @@ impl StallWatch {
         StallWatch { max, stall: None, has_unappended: false }
     }
 
-    /// True if VCL stands still for too long below the log's `tail`. Hung slots do not indicate a stall: they stay
-    /// live as long as the ring holds what they lack.
+    /// Returns true if VCL has stood still below the log's `tail` for too long. Slot states would not show a stall,
+    /// because a hung slot stays live as long as the ring holds the log that it needs.
     ///
-    /// Also true if a commit waits too long for the fence check after the one with the number `check`.
+    /// Also returns true if a commit has waited too long for the fence check after number `check`.
     pub fn lasts_too_long(&mut self, vcl: Lsn, tail: Lsn, check: Option<u64>, now: Duration) -> bool {
         let at = (vcl, check.filter(|_| vcl >= tail));
         if vcl >= tail && check.is_none() {
@@ -50,7 +51,7 @@ impl StallWatch {
         stall.lasted >= self.max
     }
 
-    /// When a stall is to be looked at again.
+    /// When a stall must be checked again.
     pub fn due(&self) -> Option<Duration> {
         self.stall.as_ref().map(|stall| stall.seen_at + self.max / STEPS)
     }

@@ -1,5 +1,5 @@
-//! Writes superblocks: rounds that all live slots take part in, and updates when gaps have changed. The scrub has them
-//! checked.
+//! Writes superblocks. A *round* writes a new manifest address or the clean mark to all live slots, and succeeds with
+//! four. An *update* records changed gaps. The scrub also has the superblocks checked here.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, Slot, SlotSet};
@@ -9,7 +9,7 @@ use crate::engine::slot::job::{Job, JobKind};
 use crate::engine::writer::replicator::replica::ReplicaSet;
 use std::time::Duration;
 
-/// The least time between two updates.
+/// The minimum time between two superblock updates.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 /// Superblocks are updated after this number of bytes was repaired.
 const UPDATE_BYTES: u64 = 1 << 30;
@@ -22,8 +22,8 @@ pub struct Superblocks {
     pub obsolete_below: u64,
     /// Gaps, or the scrub's progress, are not in the superblocks yet.
     outdated: bool,
-    /// Slots whose slow or deferred writes the last round has listed as a gap. An update follows these writes, or other
-    /// processes would take the copies for incomplete until the next checkpoint.
+    /// The slots whose slow or deferred writes the last round has listed as a gap. An update follows once they catch
+    /// up. Otherwise other processes would consider the copies incomplete until the next checkpoint.
     behind: SlotSet,
     updated_at: Duration,
     /// Slots that get a superblock as soon as they can, because coding waits for it.
@@ -34,14 +34,15 @@ pub struct Superblocks {
     to_check: SlotSet,
 }
 
-/// A superblock version with a checkpoint's manifest, or with the clean mark.
+/// The progress of writing one superblock version, with a checkpoint's manifest or the clean mark, to the live slots.
 struct SuperblockRound {
     waiting: SlotSet,
     written: SlotSet,
 }
 
 impl Superblocks {
-    /// Begins to write a new version to every live slot. `manifest`: where it lies, and where redo begins with it.
+    /// Starts writing a new superblock version to every live slot. `manifest` has the manifest's address and redo
+    /// point.
     pub fn begin_round(
         &mut self,
         replicas: &mut ReplicaSet,
@@ -67,8 +68,7 @@ impl Superblocks {
         replicas.disk.submit();
     }
 
-    /// True once four slots have the round's version, false if they cannot have it any more, none while the round is
-    /// open.
+    /// True once four slots have the round's superblock, false if that is impossible, and `None` until it is decided.
     pub fn round(&self) -> Option<bool> {
         let round = self.round.as_ref()?;
         if round.written.len() >= WRITE_QUORUM {
@@ -78,14 +78,14 @@ impl Superblocks {
         }
     }
 
-    /// The slot's directory has been replaced. Its superblock may have gone into the old one, so it does not count.
+    /// Removes a replaced slot from the round, because its superblock may have been written to the old directory.
     pub fn leave_round(&mut self, slot: Slot) {
         if let Some(round) = &mut self.round {
             (round.waiting, round.written) = (round.waiting.without(slot), round.written.without(slot));
         }
     }
 
-    /// A slot's superblock was written, or could not be.
+    /// Handles the end of a slot's superblock write, whether it succeeded or not.
     pub fn ended(&mut self, slot: Slot, written: bool, replicas: &mut ReplicaSet) {
         if let Some(round) = self.round.as_mut().filter(|round| round.waiting.contains(slot)) {
             round.waiting = round.waiting.without(slot);
@@ -115,7 +115,7 @@ impl Superblocks {
         replicas.give(slot, Job::RemoveOldEpochs { below: self.obsolete_below });
     }
 
-    /// Superblocks do not tell of the newest gaps.
+    /// Schedules an update, because the superblocks do not list the newest gaps.
     pub fn are_outdated(&mut self) {
         self.outdated = true;
     }
@@ -155,12 +155,12 @@ impl Superblocks {
         }
     }
 
-    /// A scrub has begun: it checks superblocks and claims, too.
+    /// Schedules a check of all superblocks and claims, at the start of a scrub.
     pub fn check_all(&mut self) {
         self.to_check = SlotSet::ALL;
     }
 
-    /// Has superblocks checked that the scrub has not checked yet.
+    /// Starts the superblock checks that the scrub still needs.
     pub fn check(&mut self, replicas: &mut ReplicaSet, scrub: ScrubMark) {
         if replicas.closing || self.to_check == SlotSet::NONE {
             return;
@@ -175,7 +175,7 @@ impl Superblocks {
         }
     }
 
-    /// All superblocks in reach tell of the newest gaps, and the scrub has checked them.
+    /// Whether all reachable superblocks list the newest gaps, and the scrub has checked them.
     pub fn are_settled(&self, replicas: &ReplicaSet) -> bool {
         let in_check = replicas.which(|replica| replica.has_job(JobKind::CheckSuperblock));
         let are_checked = self.to_check.union(in_check).and(replicas.quorum.live()).len() == 0;
@@ -190,14 +190,14 @@ impl Superblocks {
 }
 
 impl ReplicaSet {
-    /// The live slots that are still to be written below the redo point.
+    /// The live slots whose cursor is below the redo point.
     fn behind_redo(&self) -> SlotSet {
         let is_behind =
             |slot: &Slot| self.quorum.cursor(*slot).is_some_and(|cursor| cursor < self[*slot].superblock.redo);
         Slot::ALL.into_iter().filter(is_behind).collect()
     }
 
-    /// Writes the slot's next superblock. `whole`: the slot loses its join point.
+    /// Writes the slot's next superblock. With `whole`, that superblock has no join point.
     pub fn write_superblock(&mut self, slot: Slot, scrub: ScrubMark, whole: bool) {
         let superblock = Box::new(self.superblock(slot, scrub));
         self[slot].cold_sent = superblock.cold;

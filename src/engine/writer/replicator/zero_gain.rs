@@ -1,23 +1,25 @@
-//! Finds out whether zeros speed up the present workload on these disks. Pure.
+//! Finds out whether zeroing ahead speeds up the current workload on these disks. It uses no clock or I/O.
 //!
-//! Zeros spare a group the file system's journal, and double its bytes. For a small group that always pays. For one of 20 KiB it
-//! is three times as fast where each write takes long, and slower where bytes are the limit. No setting of a disk tells which, so
-//! the writer now and then tries the other way for a few groups, and compares their trips.
+//! Zeroing spares a group the file system's journal, but doubles the bytes written. For a small group that always pays.
+//! A group of 20 KiB becomes three times as fast where each write takes long, and slower where bandwidth is the limit.
+//! No disk setting tells which applies, so the writer occasionally tries the other way for a few groups, and compares
+//! their round trips.
 
 use std::time::Duration;
 
-/// Groups below this mean size always get zeros.
+/// Space is always zeroed while the mean group is smaller than this.
 const SMALL_GROUP: u64 = 8 << 10;
-/// The groups before the first trial, and the fewest and the most between later ones. Trials with the same result get rarer.
+/// The number of groups before the first trial. The next two constants bound the number between later trials, which get
+/// rarer while their result stays the same.
 const FIRST_INTERVAL: u32 = 1024;
 const INTERVAL_MIN: u32 = 8192;
 const INTERVAL_MAX: u32 = 8 * INTERVAL_MIN;
-/// The groups of a trial without zeros. It ends after the smaller number if they are clearly slower.
+/// The number of groups in a trial without zeros. The trial ends after `GROUPS_IF_SLOWER` if they are clearly slower.
 const GROUPS_WITHOUT: u32 = 64;
 const GROUPS_IF_SLOWER: u32 = 8;
-/// The groups of a trial with zeros. As many before them do not count, because the zeros must first get ahead.
+/// The number of groups in a trial with zeros. As many are skipped first, because the zeros must get ahead of the log.
 const GROUPS_WITH: u32 = 256;
-/// A longer trip counts as this one, because a disk has stalled.
+/// Round trips are capped at this time, because a longer one means that a disk has stalled.
 const TRIP_MAX: Duration = Duration::from_millis(50);
 
 /// The space that a group was written to.
@@ -25,7 +27,7 @@ const TRIP_MAX: Duration = Duration::from_millis(50);
 pub enum GroupSpace {
     Zeroed,
     Unwritten,
-    /// The slots differ.
+    /// Some slots were zeroed there, but fewer than four.
     Mixed,
 }
 
@@ -87,7 +89,7 @@ impl ZeroGain {
         matches!(self.stage, Stage::With | Stage::TryingWith)
     }
 
-    /// A group of so many bytes is sent. Returns whether its trip must be [reported](Self::record).
+    /// Counts a group of `bytes` that is being sent. Returns whether its round trip must be [reported](Self::record).
     #[inline]
     pub fn counts_group(&mut self, bytes: u64) -> bool {
         self.mean_group = (31 * self.mean_group + bytes) / 32;
@@ -127,7 +129,8 @@ impl ZeroGain {
     }
 
     fn decide(&mut self, before: Stage) {
-        // Trips of groups of other sizes show nothing. Zeros stay then, because a mistake costs less that way.
+        // Round trips of groups of different sizes are not comparable. Keep zeroing then, because that mistake costs
+        // less.
         let are_alike = (0.5..=2.0).contains(&(self.with.mean_bytes() / self.without.mean_bytes()));
         let gains = self.with.mean_seconds() < 0.95 * self.without.mean_seconds();
         self.stage = if gains || !are_alike { Stage::With } else { Stage::Without };

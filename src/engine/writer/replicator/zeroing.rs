@@ -4,16 +4,17 @@
 //! must be in its journal before the write counts as durable. A small commit then takes up to five times as long.
 //!
 //! Zeroing is a second, different write to a block, so [`QuorumState`](crate::engine::quorum::cursors::QuorumState)
-//! decides where it is allowed: see the protocol page of the manual. It writes as many bytes again, so a bulk load,
-//! which is limited by bytes, gets none. A burst, such as a database's checkpoint, is not a bulk load. Groups of medium
-//! size get zeros only while [trials](super::zero_gain) show a gain.
+//! decides where it is allowed (I6). It doubles the bytes written, so it is skipped for a bulk load, which is limited
+//! by bandwidth. A burst, such as a database's checkpoint, is not a bulk load. Groups of medium size get zeros only
+//! while [trials](super::zero_gain) show a gain.
 //!
 //! The [pacer](crate::engine::writer::append::pacer) decides how fast the zeros advance, from the budget that all background
 //! work shares. This module decides how far, and cuts that range into jobs.
 //!
-//! On a disk with a cache, a commit's flush waits for all zeros in that cache. Slots that share their flushes therefore get
-//! small pieces in step with the log, and a flush of their own only once in a while. Other slots get larger, durable jobs.
-//! So do all slots with `stagger`: frequent pieces would keep changing the first four, which would then need three flushes.
+//! On a disk with a cache, a commit's flush waits for all zeros in that cache. Slots that share their flushes are
+//! therefore zeroed in small pieces, in step with the log, and flush them only once in a while. Other slots get larger,
+//! durable jobs. So do all slots with `stagger`: frequent pieces would keep changing which four slots are fastest, and
+//! those would then need three flushes.
 //!
 //! Other ways do not pay:
 //!
@@ -36,25 +37,28 @@ use crate::engine::writer::replicator::zero_gain::{GroupSpace, ZeroGain};
 use std::io;
 use std::time::Duration;
 
-/// A log that goes on to grow faster, in bytes a second, is a bulk load.
+/// A log that keeps growing faster than this, in bytes per second, is a bulk load.
 const GROWTH_MAX: u64 = 48 << 20;
-/// So is one with longer groups on average. Their zeros would take longer than the file system's journal.
+/// A log whose groups are longer than this on average is a bulk load. Zeroing would take longer than the file system's
+/// journal.
 const GROUP_MAX: u64 = 96 << 10;
-/// The bytes by which a burst may exceed these two.
+/// The bytes by which a burst may exceed `GROWTH_MAX` and `GROUP_MAX` without counting as a bulk load.
 const BURST: u64 = 8 << 20;
-/// A writer with fewer groups and less than a quarter of a chunk zeroes nothing: that would take longer than its commits.
+/// A writer zeroes nothing until it has written this many groups or a quarter of a chunk. Zeroing would take longer
+/// than its commits.
 const GROUPS_LEAST: u64 = 8;
-/// The zeroed space is to last for this time.
+/// Space is zeroed for about this much time of log growth.
 const LEAD_TIME: Duration = Duration::from_secs(1);
 /// The fewest and the most chunks that are kept zeroed.
 const LEAD_CHUNKS: (u64, u64) = (2, 32);
-/// The pacer is asked after so many bytes of log, which saves most small commits the call.
+/// The pacer is asked only after this many bytes of log, which saves most small commits the call.
 const ASK_EVERY: u64 = 16 << 10;
 /// The most chunks of one job.
 const JOB_CHUNKS: u64 = 4;
-/// The pieces of one chunk. Smaller ones slow down the median commit, because more commits meet one. Larger ones raise the p99.
+/// The number of pieces in which a chunk is zeroed. Smaller pieces slow down the median commit, because more commits
+/// meet one. Larger pieces raise the p99.
 const PIECES: u64 = 2;
-/// An AZ that takes longer holds up the next one no more.
+/// AZs take turns zeroing, but an AZ waits for another's job for at most this time.
 const TURN: Duration = Duration::from_millis(30);
 
 pub struct Zeroing {
@@ -66,7 +70,8 @@ pub struct Zeroing {
     target: Target,
     growth: Growth,
     gain: ZeroGain,
-    /// The group in flight, if its trip is measured: its bytes, its space, and when it was sent.
+    /// The group in flight, if its round trip is measured: its bytes, whether its space was zeroed, and when it was
+    /// sent.
     timed: Option<(u64, GroupSpace, Duration)>,
 }
 
@@ -74,11 +79,11 @@ pub struct Zeroing {
 struct SlotZeroing {
     /// The slot cannot be zeroed, or has no space for it.
     refused: bool,
-    /// When its last job began.
+    /// When the slot's last zeroing job began.
     begun: Duration,
-    /// All of its zeros below this address are durable.
+    /// All of the slot's zeros below this address are durable.
     durable_to: Lsn,
-    /// The same once its job has ended.
+    /// The value that `durable_to` gets when the running job succeeds.
     flushing_to: Lsn,
 }
 
@@ -90,7 +95,8 @@ impl SlotZeroing {
         self.flushing_to = if flushes { to } else { self.durable_to };
     }
 
-    /// Whether a piece that ends at `to` is flushed. A flush covers one segment, so the last piece of each is.
+    /// Whether a piece of zeros that ends at `to` needs a flush. A flush covers one segment, so each segment's last
+    /// piece does.
     fn must_flush(&self, to: Lsn, tail: Lsn, lead: u64, pg_size: u64) -> bool {
         let is_needed = self.durable_to < tail + lead / 3;
         let is_worth = to >= self.durable_to.max(tail) + lead / 3;
@@ -108,7 +114,8 @@ struct Target {
 }
 
 impl Target {
-    /// Stays about `lead` bytes ahead of the log's tail. The lag is 0 with an eighth more, and 1 with an eighth less.
+    /// Keeps the target about `lead` bytes ahead of the log's tail. The pacer's lag is 0 at an eighth more, and 1 at an
+    /// eighth less.
     fn advance(&mut self, tail: Lsn, lead: u64, vdl: Lsn, pacer: &Pacer, now: Duration) {
         if tail < self.ask_at_tail && now < self.ask_at {
             return;
@@ -117,13 +124,13 @@ impl Target {
         self.ask_at = now + PAUSE;
         self.address = self.address.max(tail + lead * 7 / 8);
         let missing = (tail + lead * 9 / 8).0.saturating_sub(self.address.0);
-        // The lag stays below 1, because the zeros never fall further behind than this.
+        // The lag stays below 1, because the target never falls more than an eighth of `lead` behind.
         let lag = (4.0 * missing as f64 / lead as f64).min(0.99);
         let bytes = match pacer.pace(lag, vdl, now) {
             // One slow commit looks like a pause, and a burst of zeros would make the next one slow, too.
             Pace::FullSpeed | Pace::Wait => 0,
             Pace::Step(bytes) => {
-                // Zeros ask first after each commit, so they leave half to the other work.
+                // Zeroing asks the pacer first after each commit, so it leaves half of the budget to other work.
                 let bytes = missing.min(bytes as u64 / 2);
                 pacer.spend(bytes, lag);
                 bytes
@@ -138,7 +145,8 @@ impl Target {
 struct Growth {
     groups: u64,
     last_at: Duration,
-    /// The bytes beyond [`GROWTH_MAX`], and those beyond [`GROUP_MAX`]. Log below these limits takes them off again.
+    /// The bytes written in excess of [`GROWTH_MAX`], and of [`GROUP_MAX`]. Log below these limits reduces the excess
+    /// again.
     excess: [u64; 2],
     /// The bytes of the last period of [`LEAD_TIME`], and of the present one.
     periods: [u64; 2],
@@ -183,12 +191,12 @@ impl Zeroing {
         }
     }
 
-    /// A group of so many bytes was closed.
+    /// Counts a closed group of `bytes`.
     pub fn count_group(&mut self, bytes: u64, now: Duration) {
         self.growth.count(bytes, now);
     }
 
-    /// This range of the log is sent to idle slots.
+    /// Starts timing a group that is sent to idle slots, if `ZeroGain` needs its round trip.
     #[inline]
     pub fn sent(&mut self, from: Lsn, to: Lsn, quorum: &QuorumState, now: Duration) {
         if !self.gain.counts_group(to - from) {
@@ -202,7 +210,7 @@ impl Zeroing {
         self.timed = Some((to - from, space, now));
     }
 
-    /// Four slots have nothing left to write.
+    /// Ends the timing of the group in flight. Call this when four slots are idle.
     #[inline]
     pub fn idle(&mut self, now: Duration) {
         if let Some((bytes, space, sent)) = self.timed.take() {
@@ -222,7 +230,7 @@ impl Zeroing {
         let lead = self.growth.lead(self.chunk);
         self.target.advance(tail, lead, replicas.tickets.vdl(), pacer, now);
         let wanted = self.target.address;
-        // Every commit comes by here, and most find enough zeros.
+        // This is on the path of every commit, and most commits find enough zeroed space.
         if Slot::ALL.into_iter().all(|slot| replicas.quorum.zeroed_to(slot) >= wanted) {
             return;
         }
@@ -236,7 +244,7 @@ impl Zeroing {
                 continue;
             }
             let in_pieces = !self.is_staggered && replicas.disk.shares_flushes(slot);
-            // The other two AZs are enough for a commit. A slot that hangs is not waited for.
+            // One AZ zeroes at a time, because the other two are enough for a commit. A hung slot is not waited for.
             let has_turn = |s: &Slot| replicas.quorum.is_zeroing(*s) && now < self.slots[s.index()].begun + TURN;
             if !in_pieces && Slot::ALL.iter().any(|s| s.az() != slot.az() && has_turn(s)) {
                 continue;
@@ -261,7 +269,8 @@ impl Zeroing {
     ) -> Option<(Lsn, Lsn)> {
         let zeroed_to = replicas.quorum.zeroed_to(slot);
         let block = replicas.geometry.block();
-        // After a gap it begins a little ahead, so that the next log writes do not wait for it.
+        // If the log has overtaken the zeros, start a little ahead, so that the next log writes do not wait for the
+        // job.
         let from = if zeroed_to > tail { zeroed_to } else { (tail + self.chunk / 16).ceil(block) };
         let allocated = replicas.quorum.allocated_to(slot).floor(self.chunk);
         let mut to = (from + 1).ceil(JOB_CHUNKS * self.chunk).min(allocated);
@@ -276,14 +285,14 @@ impl Zeroing {
         } else {
             to = to.min(wanted.ceil(self.chunk));
         }
-        // An open knows an older copy of a segment by the hole at its end, so that goes last.
+        // An open recognizes an outdated copy of a segment by the hole at its end, so the last chunk is zeroed late.
         if to.0.is_multiple_of(replicas.geometry.pg_size) && to > tail + (LEAD_CHUNKS.0 + 1) * self.chunk {
             to = Lsn(to.0 - self.chunk);
         }
         replicas.quorum.next_zeroing(slot, from, to)
     }
 
-    /// The slot's job has succeeded.
+    /// Records that the slot's zeroing job has succeeded.
     pub fn ended(&mut self, slot: Slot, replicas: &mut ReplicaSet) {
         replicas.quorum.zeroed(slot, true);
         let own = &mut self.slots[slot.index()];
@@ -296,7 +305,7 @@ impl Zeroing {
         self.slots[slot.index()].durable_to
     }
 
-    /// A slot was not zeroed. True if its disk has failed.
+    /// Handles a failed zeroing job. Returns true if the slot's disk has failed.
     pub fn failed(&mut self, slot: Slot, e: &io::Error, replicas: &mut ReplicaSet) -> bool {
         replicas.quorum.zeroed(slot, false);
         match e.kind() {

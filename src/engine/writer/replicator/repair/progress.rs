@@ -13,13 +13,13 @@ use crate::health::{Gap, RepairHealth};
 use std::time::Duration;
 
 impl Repair {
-    /// A reader met a bad copy.
+    /// Schedules the repair of a bad copy that a reader has found.
     pub fn report_bad_copy(&mut self, lsn: Lsn, replicas: &mut ReplicaSet) {
         self.scheduler.report_bad_copy(lsn);
         replicas.events.push(Event::BadCopy { lsn });
     }
 
-    /// Only bad copies that readers meet are repaired during a pause.
+    /// Pauses or resumes repair. During a pause, only the bad copies that readers find are repaired.
     pub fn pause(&mut self, paused: bool) {
         self.scheduler.paused = paused;
     }
@@ -39,8 +39,7 @@ impl Repair {
         superblocks.check_all();
     }
 
-    /// Lets the scrub go on if it is behind its pace, one round in each `period`. Returns how long until it is to be
-    /// asked again.
+    /// Advances the scrub if it is behind its schedule of one pass per `period`. Returns the time until the next call.
     pub fn pace_scrub(
         &mut self,
         replicas: &ReplicaSet,
@@ -67,22 +66,22 @@ impl Repair {
         self.scheduler.has_bad_copies() || !self.scheduler.paused && (has_gaps || can_check || is_scrubbing)
     }
 
-    /// A slot has had no space for what it lacks.
+    /// Whether a slot has recently had no space to fill its gaps.
     pub fn lacks_space(&self, now: Duration) -> bool {
         self.slots.iter().any(|slot| now < slot.no_space_until)
     }
 
-    /// The slot lacks log, and has no space for it.
+    /// Whether the slot has a gap and no space to fill it.
     pub fn is_full(&self, slot: Slot, replicas: &ReplicaSet) -> bool {
         self.slots[slot.index()].is_full && !replicas.quorum.past_gaps(slot).is_empty()
     }
 
-    /// Coding has freed space.
+    /// Resumes the repair of full slots after erasure coding has freed space.
     pub fn has_space_again(&mut self) {
         self.slots.iter_mut().for_each(|slot| slot.no_space_until = Duration::ZERO);
     }
 
-    /// Nothing is known that keeps the gaps of live slots from being filled.
+    /// Whether the gaps of live slots can be filled, as far as is known.
     pub fn can_fill_gaps(&self, now: Duration) -> bool {
         !self.scheduler.paused && !self.lacks_space(now) && self.scheduler.unrepairable() == 0
     }
@@ -98,7 +97,7 @@ impl Repair {
         self.scheduler.pause_after(took, now)
     }
 
-    /// When repair has something to do next; none if nothing waits for time.
+    /// When repair is due next, or `None` if no timer is pending.
     pub fn due(&self, replicas: &ReplicaSet) -> Option<Duration> {
         let answers = self.running().map(|running| running.until).min();
         if !self.has_work(replicas) {
@@ -148,8 +147,8 @@ impl Repair {
         }
     }
 
-    /// True once nothing is left to be repaired on all slots in reach; false if what is left has no good copy in reach.
-    /// None while repair goes on, or a slot became unavailable and was not tried again yet.
+    /// True once all reachable slots are repaired, and false if the remaining gaps have no reachable good copy. None
+    /// while repair continues, or while a slot that became unavailable has not been retried yet.
     pub fn outcome(&self, replicas: &ReplicaSet, superblocks: &Superblocks) -> Option<bool> {
         let live = replicas.quorum.live();
         let scheduler = &self.scheduler;

@@ -1,5 +1,5 @@
-//! Repairs a stripe of which a slot has a fragment: it is put together as a whole, and each slot compares its own part
-//! with that (K10).
+//! Repairs a stripe for which some slot has a fragment: the whole stripe is decoded, and each slot compares its own
+//! part with the result (K10).
 
 use crate::base::lsn::{Slot, SlotSet, format};
 use crate::engine::format::stripe::STRIPE;
@@ -13,7 +13,7 @@ use crate::engine::slot::job::{Job, JobKind};
 use crate::engine::writer::replicator::repair::{ANSWER_MAX, FETCH_MAX, Fetching, Repair, RunningJob};
 use crate::engine::writer::replicator::replica::ReplicaSet;
 
-/// The search for the job's first stripe, if that may have fragments. The job then ends with the stripe.
+/// Prepares the search for the job's first stripe, if that stripe may have fragments. The job is then limited to it.
 pub(super) fn search_for(job: &mut RepairJob, replicas: &ReplicaSet) -> Option<Box<StripeSearch>> {
     let code = replicas.cold().present.code()?;
     let at = job.part.from.floor(STRIPE);
@@ -29,7 +29,8 @@ pub(super) fn search_for(job: &mut RepairJob, replicas: &ReplicaSet) -> Option<B
 }
 
 impl Repair {
-    /// All slots have answered the search's last step. False if it must wait for the job before it.
+    /// Takes the search's next step, once all slots have answered the last. Returns false if it must wait for the
+    /// previous job.
     pub(super) fn go_on_with_search(&mut self, replicas: &mut ReplicaSet) -> bool {
         let Some(running) = &mut self.reading else { return false };
         let Some(search) = &mut running.search else { return false };
@@ -70,7 +71,7 @@ impl Repair {
         }
         running.job.part.to = stripe.spec.end();
         running.job.stretch.to = stripe.spec.end();
-        // A stripe that is not complete was read on all slots.
+        // An incomplete stripe was read on all slots, so all of them count as asked.
         running.asked = if stripe.is_complete() { running.job.targets } else { able };
         running.copies = Slot::ALL.map(|slot| running.asked.and(able).contains(slot).then(SlotCopy::new));
         running.verdict.nowhere.clone_from(&stripe.nowhere);
