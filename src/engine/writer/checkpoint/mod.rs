@@ -1,4 +1,33 @@
-//! Decides when a checkpoint begins, drives the one under way beside commits, and lets callers wait for one.
+//! The writer's checkpoints. A checkpoint moves the overlay into the page table and advances the redo point, where
+//! recovery starts replaying. It is also how log is freed and how snapshots, the history window and rewinds take
+//! effect.
+//!
+//! A checkpoint is due after `checkpoint_bytes` of log, when the overlay is half full, or after about 256 opens. The
+//! cleaner and users can also ask for one. At most one runs at a time. The background thread drives it in small steps
+//! (`steps`) that share the pacer's budget, while commits continue:
+//!
+//! 1. **Freeze.** Under the append lock, the open group is closed and its end becomes the new redo point. The overlay's
+//!    current layer is frozen, and commits go to a new layer. Reads consult both.
+//! 2. **Write the page table.** Changed nodes, and nodes in ranges that the cleaner has emptied, are appended as
+//!    ordinary MTRs. If too many leaves have changed, only those with the most changes are written. The other changes
+//!    stay in memory, and are logged as a compact list called a *run*.
+//! 3. **Append the manifest,** which has the table's root, the redo point, the freed ranges and the retained past
+//!    states.
+//! 4. **Reference the manifest.** Once VDL has passed it, its address is written to the superblocks of all live slots.
+//!    In the code, a manifest that the superblocks reference is *named*.
+//! 5. **Finish.** When four superblocks have the address, the new page table replaces the old one and the frozen layer.
+//!    The freed ranges go to the cleaner, which has them punched.
+//!
+//! # Why it is safe
+//!
+//! - Nodes are appended and never overwritten. After a crash before step 3 is durable, recovery replays from the
+//!   previous redo point, and the new nodes are merely dead log.
+//! - Superblocks reference only a durable manifest (I38), and the redo point is the start of a group, where a scan can
+//!   begin (I39). Any three slots include one of the four superblocks, so every later open finds the manifest.
+//! - After a crash between steps 3 and 5, the opener continues from the newest manifest in the log. It keeps the ranges
+//!   that only an unreferenced manifest frees, because another opener may still use the older one (I40, I41).
+//! - Each record is decoded before it is appended. If that fails, the writer stops instead of replicating an unreadable
+//!   manifest (I83).
 
 #[cfg(test)]
 mod cost;
@@ -37,20 +66,20 @@ struct FrozenLayer {
     layer: Arc<Layer>,
     /// The page index, with a new, empty layer for later changes.
     map: PageIndex,
-    /// The lowest and the highest wall clock of the MTRs since the checkpoint before.
+    /// The earliest and latest wall-clock times of the MTRs since the previous checkpoint.
     stamps: (u64, u64),
 }
 
-/// The manifest that the superblocks name at an open.
+/// The manifest that the superblocks reference when the volume is opened.
 pub(crate) struct LastManifest {
     pub redo: Lsn,
     pub pages: u64,
-    /// The newest state has another manifest, which no superblock names.
+    /// The newest state has a later manifest, which no superblock references.
     pub unnamed: bool,
     pub keys: Option<KeyList>,
 }
 
-/// The checkpoint under way, and what the last one left.
+/// The running checkpoint, and the results of the last one.
 pub(crate) struct Checkpointer {
     core: Arc<WriterCore>,
     replication: Arc<Replication>,
@@ -63,13 +92,14 @@ pub(crate) struct Checkpointer {
     redo: AtomicU64,
     /// Pages that existed as of the newest manifest.
     pages: AtomicU64,
-    /// The open continued from a rewind that no superblock names: only the log has it until a checkpoint ends.
+    /// The open continued from a manifest, such as a rewind's, that no superblock references. The next checkpoint
+    /// clears this.
     unnamed: AtomicBool,
     /// Steps that failed because a node of the page table could not be read.
     errors: AtomicU64,
     /// Until this time, in microseconds, a caller waits for a checkpoint.
     awaited_until_us: AtomicU64,
-    /// The keys in the named manifest.
+    /// The keys in the referenced manifest.
     named_keys: Mutex<Option<KeyList>>,
 }
 
@@ -110,7 +140,7 @@ impl Checkpointer {
         self.pages.load(Ordering::Relaxed)
     }
 
-    /// Whether the named manifest has these keys.
+    /// Whether the referenced manifest has these keys.
     pub fn has_named(&self, keys: &KeyList) -> bool {
         self.named_keys.lock().as_ref() == Some(keys)
     }
@@ -120,7 +150,7 @@ impl Checkpointer {
         self.running.lock()
     }
 
-    /// Makes this the checkpoint under way, also in place of a rewind that waits to be named.
+    /// Makes `checkpoint` the running one, even in place of a rewind whose manifest is not referenced yet.
     #[cfg(all(test, feature = "sim"))]
     pub fn replace_running(&self, checkpoint: Checkpoint) {
         *self.running.lock() = Some(checkpoint);
@@ -135,7 +165,7 @@ impl Checkpointer {
     pub fn has_work(&self) -> bool {
         let map = self.core.reads.pages.map();
         let under_way = self.running.lock().is_some();
-        // An open after a clean end does not scan the log, so it would miss a rewind that no superblock names yet.
+        // An open after a clean close does not scan the log, so it would miss a rewind that no superblock references.
         let unnamed = self.unnamed.load(Ordering::SeqCst);
         seeded_bug!(RewindUnnamed: unnamed = false);
         under_way || unnamed || map.frozen.is_some() || map.current.pages() > 0 || self.has_many_epochs()
@@ -154,7 +184,7 @@ impl Checkpointer {
         let mut running = self.running.lock();
         let Some(checkpoint) = running.as_mut() else { return false };
         let lag = self.lag();
-        // The number of steps is bounded: the next turn of the background thread goes on.
+        // The number of steps is bounded. The background thread's next turn continues the checkpoint.
         for _ in 0..512 {
             let pace = self.core.pace(lag);
             if pace == Pace::Wait {
@@ -197,7 +227,7 @@ impl Checkpointer {
         (log as f64 / (2.0 * self.core.options.checkpoint_bytes as f64)).max(if is_awaited { 0.95 } else { 0.6 })
     }
 
-    /// Enough has changed since the last checkpoint.
+    /// Whether enough has changed since the last checkpoint to start another.
     pub fn is_due(&self) -> bool {
         if self.core.tickets.is_over() || self.core.reads.closed.load(Ordering::SeqCst) {
             return false;
@@ -209,8 +239,8 @@ impl Checkpointer {
             || self.has_many_epochs()
     }
 
-    /// More epochs have begun since the redo point than a superblock should list. After a checkpoint its manifest lists
-    /// them.
+    /// Whether more epochs have begun since the redo point than a superblock should list. A checkpoint moves them to
+    /// its manifest.
     fn has_many_epochs(&self) -> bool {
         let entries = self.replication.lock().history().since(self.redo()).len();
         entries > crate::engine::format::superblock::ENTRIES_MAX / 2
@@ -230,7 +260,7 @@ impl Checkpointer {
         Some(self.replace_layer(&map, append.tail()))
     }
 
-    /// Under the append lock.
+    /// Replaces the overlay's current layer with an empty one. The caller holds the append lock.
     fn replace_layer(&self, map: &PageIndex, redo: Lsn) -> FrozenLayer {
         let layer = map.current.clone();
         let next = PageIndex { current: Arc::new(Layer::new()), frozen: Some(layer.clone()), ..map.clone() };
@@ -254,8 +284,8 @@ impl Checkpointer {
         Ok(running.as_ref().map(|_| map.generation))
     }
 
-    /// Takes a checkpoint with a change of the retention, and waits for its end. Its manifest is then as durable as a
-    /// commit.
+    /// Takes a checkpoint that changes which past states are retained, and waits for its end. Its manifest is then as
+    /// durable as a commit.
     pub fn take_with(&self, change: RetentionChange, deadline: Duration) -> Result<(), HistoryError> {
         let (mut change, mut before) = (Some(change), None);
         let taken = self.wait(deadline, || {
@@ -300,7 +330,8 @@ impl Checkpointer {
         }
     }
 
-    /// Makes an older state the newest one. Returns the address of the present state, from which that can be restored.
+    /// Makes an older state the current one. Returns the address of the replaced state, with which the rewind can be
+    /// undone.
     pub fn rewind(&self, view: ReadPoint, lsn: Lsn, deadline: Duration) -> Result<Lsn, HistoryError> {
         let mut rewind = Rewind::begin(self, view, lsn)?;
         self.wait(deadline, || rewind.step(self)).map_err(|e| match rewind.give_up(self) {

@@ -1,8 +1,12 @@
 //! A rewind: makes an older state the newest one again.
 //!
-//! A rewind is a checkpoint of the older state, made from that state's base and the log since. Its manifest is an
-//! ordinary MTR: an open that finds it in the log forgets the changes before it. Snapshots and the history window are
-//! changed by checkpoints as well ([`RetentionChange`]).
+//! A rewind is a checkpoint of the older state, built from that state's base checkpoint and the log since. Its manifest
+//! is an ordinary MTR, so it is atomic: an open that finds it in the log discards the changes before it (I46).
+//! Snapshots and the history window are changed by checkpoints as well ([`RetentionChange`]).
+//!
+//! A rewind first stops all other page changes and waits until the log is durable. It then pins the current state with
+//! one checkpoint, so that it can be undone, and writes the older state with a second. It can be canceled until the
+//! second manifest is in the log (I47).
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
@@ -31,7 +35,7 @@ enum RewindPhase {
 }
 
 impl Rewind {
-    /// Starts a rewind. From here on nothing else is appended, until the rewind has ended or is given up.
+    /// Starts a rewind. No other page change is appended until the rewind has ended or is canceled.
     pub fn begin(owner: &Checkpointer, view: ReadPoint, lsn: Lsn) -> Result<Rewind, HistoryError> {
         let append = owner.core.log_buffer.lock();
         owner.core.check_open()?;
@@ -74,7 +78,7 @@ impl Rewind {
                     let (undo, map) = (*undo, self.view.layers().ok_or(ReadError::ReadPointGone(self.lsn))?);
                     // No other checkpoint can end, and free log, while this closure runs.
                     let begin = || {
-                        // Nothing is freed of a state that is kept. Of another one a part may be gone.
+                        // Nothing of a retained state is freed, but part of any other state may be gone.
                         let kept = owner.timeline.retention().can_restore(map.redo, self.lsn);
                         if !kept && owner.cleaner_state.lock().freed_since(map.generation) {
                             return Err(HistoryError::GivenBack(self.lsn));
@@ -87,23 +91,23 @@ impl Rewind {
                     }
                 }
                 RewindPhase::Rewind(_, Some(before)) if generation == *before => return Ok(None),
-                // The new index can be seen a moment before the new timeline, and an MTR that began in between would
-                // fail.
+                // The new page index becomes visible a moment before the new timeline, and an MTR that began in between
+                // would fail.
                 RewindPhase::Rewind(..) if owner.timeline.is_on() => return Ok(None),
                 RewindPhase::Rewind(undo, _) => return Ok(Some(*undo)),
             }
         }
     }
 
-    /// Gives the rewind up, so that others can append again. False if its manifest is already in the log: it takes
-    /// effect once that is durable.
+    /// Cancels the rewind, so that commits can continue. Returns false if its manifest is already in the log: the
+    /// rewind then takes effect once the manifest is durable.
     pub fn give_up(&self, owner: &Checkpointer) -> bool {
         let mut running = owner.running.lock();
         if owner.timeline.end() > self.before {
             return false;
         }
-        // Only the rewind's own checkpoint is dropped. One of an earlier rewind may be in the log, and must still be
-        // named.
+        // Drop only this rewind's checkpoint. An earlier rewind's manifest may be in the log, and must still be
+        // referenced.
         let began = matches!(self.phase, RewindPhase::Rewind(_, Some(_)));
         seeded_bug!(GiveUpForgets: began = true);
         if began && running.as_ref().is_some_and(Checkpoint::rewinds) {

@@ -1,8 +1,8 @@
 //! A checkpoint: writes the changes since the last one into the page table, and then a manifest with the table's root.
 //!
-//! It runs in steps beside commits. Each step appends some nodes as an ordinary MTR. A crash in between costs only the
-//! space of these nodes, because no manifest names them. The checkpoint has ended when four superblocks name its
-//! manifest, which must lie below VDL.
+//! A checkpoint runs in steps while commits continue. Each step appends some nodes as an ordinary MTR. A crash in
+//! between costs only the space of these nodes, because no manifest references them. The checkpoint is complete when
+//! four superblocks reference its manifest, which must lie below VDL.
 //!
 //! Leaves with few changes are not written: their changes go into a run, see [`pending`].
 
@@ -31,7 +31,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Leaves that one step appends. These 64 KiB are the most that a commit behind them waits for.
+/// The number of leaves that one step appends. A commit that follows them waits for at most these 64 KiB.
 const LEAVES: usize = 4;
 
 /// A checkpoint under way.
@@ -48,16 +48,16 @@ pub struct Checkpoint {
     done: usize,
     /// Ranges that the cleaner emptied of pages. Table nodes that lie there are relocated by this checkpoint.
     victims: Vec<LogRange>,
-    /// Ranges that this checkpoint frees: of these and earlier ones, those that no past state needs.
+    /// The ranges that this checkpoint frees: all emptied ranges, new or earlier, that no past state needs.
     gives_back: Vec<LogRange>,
     freed: FreedRanges,
-    /// The retention after this checkpoint, as its manifest will say it.
+    /// The past states that are retained after this checkpoint, as its manifest will list them.
     past: Retention,
     wall_us: u64,
     age_us: u64,
     /// The state that a rewind restores; 0 for an ordinary checkpoint.
     rewound: Lsn,
-    /// The rewound state is the newest one already.
+    /// The rewind has already made the older state the current one.
     taken_up: bool,
     /// Leaves that lie in an emptied range, in order.
     moving: Vec<u64>,
@@ -65,23 +65,24 @@ pub struct Checkpoint {
     root: TableRoot,
     /// The run's records.
     parts: Vec<CheckpointRecord>,
-    /// The run replaces all older ones.
+    /// This checkpoint's run of page table changes replaces all older runs.
     anew: bool,
     /// Upper nodes with new leaves, which must be written.
     uppers: BTreeMap<u64, Vec<u64>>,
     pages: u64,
     next_page: u64,
     phase: CheckpointPhase,
-    /// The keys that its manifest lists.
+    /// The keys that the checkpoint's manifest lists.
     keys: Option<KeyList>,
 }
 
 enum CheckpointPhase {
-    /// Looks for table nodes in emptied ranges. The number of upper nodes that were searched.
+    /// Searches for page table nodes in emptied ranges. The value counts the upper nodes that were searched.
     Victims(usize),
     Leaves,
     Uppers,
-    /// After the leaves, because a run overrides leaves at lower addresses only.
+    /// Appends the run of pending changes. It comes after the leaves, because a run overrides only leaves at lower
+    /// addresses.
     Run,
     Manifest,
     /// The manifest was appended at `at`, and is durable once VDL reaches `end`.
@@ -89,7 +90,7 @@ enum CheckpointPhase {
         at: Lsn,
         end: Lsn,
     },
-    /// Superblocks are being written that name the manifest.
+    /// Superblocks that reference the manifest are being written.
     Naming {
         at: Lsn,
     },
@@ -106,7 +107,7 @@ pub enum CheckpointStep {
 }
 
 impl Checkpoint {
-    /// Freezes the layer. None if there is nothing to write, or one is under way.
+    /// Starts a checkpoint by freezing the overlay's current layer. None if a layer is frozen already.
     pub fn begin(owner: &Checkpointer) -> Option<Checkpoint> {
         match Checkpoint::begin_with(owner, None) {
             Ok(checkpoint) => checkpoint,
@@ -114,7 +115,7 @@ impl Checkpoint {
         }
     }
 
-    /// Begins a checkpoint that also changes the retention.
+    /// Starts a checkpoint that also changes which past states are retained.
     pub fn begin_with(
         owner: &Checkpointer,
         ask: impl Into<Option<RetentionChange>>,
@@ -220,8 +221,8 @@ impl Checkpoint {
         !self.rewound.is_none()
     }
 
-    /// Does a bounded part of the work. A record that cannot be decoded is not appended, and ends the volume: the last
-    /// manifest and the log behind it have every acknowledged commit.
+    /// Does a bounded part of the work. A record that cannot be decoded is not appended, and ends the volume (I83). The
+    /// last manifest and the log after it still have every acknowledged commit.
     pub fn step(&mut self, owner: &Checkpointer) -> Result<CheckpointStep, WriteError> {
         let step = self.next_step(owner);
         if let Err(WriteError::Undecodable(e)) = step {
@@ -266,7 +267,7 @@ impl Checkpoint {
                         self.end(owner);
                         Ok(CheckpointStep::Done)
                     }
-                    // Fewer than four slots took it: try again, when slots may have rejoined.
+                    // Fewer than four slots have written the superblock. Try again, because slots may have rejoined.
                     Some(false) => {
                         self.begin_naming(owner, at);
                         Ok(CheckpointStep::Wait)
@@ -276,7 +277,7 @@ impl Checkpoint {
         }
     }
 
-    /// Begins to write superblocks that name the manifest at `at`. False if the slots cannot take them now.
+    /// Starts writing superblocks that reference the manifest at `at`. Returns false if too few slots are ready.
     fn begin_naming(&self, owner: &Checkpointer, at: Lsn) -> bool {
         let mut replicator = owner.replication.lock();
         if !replicator.can_begin_round() {
@@ -326,7 +327,7 @@ impl Checkpoint {
         let (options, root) = (&owner.core.options, &self.root);
         let (cheap, most) = (options.checkpoint_bytes / options.leaves_share, options.overlay_bytes);
         let mut choice = pending::leaves_to_write(&root.pending, &self.changes, &self.moving, cheap, most);
-        // If a record of a run lies in an emptied range all runs are replaced, because a single record does not tell
+        // If a run's record lies in an emptied range, all runs are replaced, because a single record does not show
         // which leaves still need it.
         let within = |lsn: &Lsn| self.victims.iter().any(|r| r.from <= *lsn && *lsn < r.to);
         let in_victims = root.runs.iter().any(within);
@@ -346,7 +347,7 @@ impl Checkpoint {
         let pages = &owner.core.reads.pages;
         let mut records = Vec::new();
         let mut made: Vec<(u64, Bytes)> = Vec::new();
-        // Stored only after the append has succeeded, so that a refused append leaves the checkpoint as it was.
+        // The counters are stored only after the append has succeeded, so that a refused append changes nothing.
         let (mut done, mut count) = (self.done, self.pages);
         while let Some(leaf) = self.choice.leaves.get(done).copied()
             && made.len() < LEAVES
@@ -436,10 +437,11 @@ impl Checkpoint {
     }
 
     fn manifest(&mut self, owner: &Checkpointer) -> Result<CheckpointStep, WriteError> {
-        // The superblocks would list log that is put off as a gap of its slots.
+        // Start the deferred writes, or the superblocks would list that log as a gap of its slots.
         owner.replication.lock().hurry();
         let history = owner.replication.lock().history().clone();
-        // Epochs are dropped by what earlier manifests freed: what this one frees counts once four superblocks name it.
+        // Only ranges that earlier manifests freed let epochs be dropped. This manifest's ranges count once four
+        // superblocks reference it.
         let history = owner.replication.freed().listed_epochs(&history, self.redo, owner.core.options.epochs_told);
         let mut past = self.past.clone();
         past.bases.pop();
@@ -472,7 +474,7 @@ impl Checkpoint {
         Ok(CheckpointStep::More)
     }
 
-    /// The retention after this checkpoint, if the checkpoint frees anything.
+    /// The past states that are retained after this checkpoint, or `None` if the checkpoint frees nothing.
     pub fn gives_back(&self) -> Option<&Retention> {
         (!self.gives_back.is_empty()).then_some(&self.past)
     }
@@ -491,8 +493,8 @@ impl Checkpoint {
         owner.pages.store(self.pages, Ordering::Relaxed);
         drop(append);
         owner.named_keys.lock().clone_from(&self.keys);
-        // Four superblocks name the manifest, so no later open reads what it frees. In this process only holders of the
-        // old page index may.
+        // Four superblocks reference the manifest, so no later open reads the ranges that it frees. In this process,
+        // only holders of the old page index may still read them.
         owner.cleaner_state.lock().confirm_cleaned(&self.victims);
         if !self.gives_back.is_empty() {
             owner.members.freed(map.generation + 1, self.redo, owner.core.clock.now());
@@ -503,9 +505,9 @@ impl Checkpoint {
         }
     }
 
-    /// Replaces the page index by one with the new root. Under the append lock.
+    /// Replaces the page index with one that has the new root. The caller holds the append lock.
     fn replace(&self, owner: &Checkpointer, map: &PageIndex, current: Arc<Layer>) {
-        // The retention changes with the page index, so that both belong to one timeline.
+        // The retained past states change together with the page index, so that both belong to the same timeline.
         owner.timeline.set_retention(self.past.clone());
         owner.core.reads.pages.set_map(PageIndex {
             current,
@@ -520,7 +522,7 @@ impl Checkpoint {
 
     /// Makes the older state the newest one.
     fn take_up(&mut self, owner: &Checkpointer) {
-        // The cleaner's knowledge was about the state before.
+        // Reset the cleaner too, because its knowledge describes the state before the rewind.
         let mut reclaim = owner.cleaner_state.lock();
         let append = owner.core.log_buffer.lock();
         let map = owner.core.reads.pages.map();
@@ -556,7 +558,7 @@ fn append(owner: &Checkpointer, records: Vec<CheckpointRecord>) -> Result<Option
             // The replicator is not run yet, so that the nodes and the manifest of a small table share a log group.
             Ok(Some((lsns, owner.appender.finish(prepared))))
         }
-        // The page table may pass the log's limit, so `Full` means no more than a full ring.
+        // Page table records may exceed the log's limit, so `Full` is handled like a full ring.
         Err(AppendError::RingFull | AppendError::Again | AppendError::Paused | AppendError::Full) => {
             owner.replication.poll();
             Ok(None)
@@ -569,7 +571,7 @@ fn append(owner: &Checkpointer, records: Vec<CheckpointRecord>) -> Result<Option
     }
 }
 
-/// Panics if an open could not go on from a manifest that the writer of `epoch` is about to append.
+/// Panics if an open could not continue from a manifest that the writer of `epoch` is about to append.
 fn assert_can_be_opened(manifest: &Manifest, epoch: u64) {
     let Manifest { redo, history, root, freed, .. } = manifest;
     let starts_group = redo.0.is_multiple_of(format::SMALL_BLOCK);

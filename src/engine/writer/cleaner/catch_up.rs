@@ -9,17 +9,17 @@ use std::time::Duration;
 
 /// How long a close reclaims space first, if far too much log is kept.
 const CATCH_UP: Duration = Duration::from_secs(1);
-/// The same, after it waited for writes of a killed process and has to check the slots.
+/// Replaces `CATCH_UP` if the close has waited for a killed process's writes, and must compare the slots.
 const CATCH_UP_CHECKED: Duration = Duration::from_secs(5);
-/// The same at an open, after a process that was killed.
+/// How long an open reclaims space after a process was killed.
 const CATCH_UP_OPEN: Duration = Duration::from_millis(500);
-/// The dead log that such an open leaves alone, and so does the close of a process that lived only shortly.
+/// The bytes of dead log that are tolerated by an open after a kill, and by the close of a short-lived process.
 const DEAD_LEFT: u64 = format::EXTENT / 4;
 
 impl Cleaner {
-    /// Reclaims space before an open after a kill returns, if far too much log is kept. A process that is killed
-    /// early never comes to its close, nor does the background thread get far beside its commits. A store only takes
-    /// the checkpoint here, and leaves the rest to its first commit.
+    /// Reclaims space before an open after a kill returns, if far too much log is kept. A process that is killed early
+    /// never reaches its close, and its background thread gets little done. A store only takes the checkpoint here, and
+    /// leaves the rest to its first commit.
     pub fn catch_up_at_open(&self) {
         let begun = self.core.clock.now();
         if !self.core.options.reclaim || self.tail_merge.settles_in(begun).is_some() {
@@ -56,18 +56,18 @@ impl Cleaner {
         }
     }
 
-    /// Reclaims space before a close, if the log is far too large. Otherwise processes that run only shortly would
-    /// leave more and more log, because they end before the background thread has found anything. Writes of a killed
-    /// process are waited for only if the log is twice as large as that.
+    /// Reclaims space before a close, if the log is far too large. Otherwise a series of short-lived processes would
+    /// leave more and more log, because each ends before the background thread has found anything. The close waits for
+    /// a killed process's writes only if the log is twice that large.
     pub fn catch_up(&self, most: Duration) {
-        // Each open adds a piece to the log, even without a commit.
+        // Each open adds an epoch to the log, even without a commit.
         if self.only_reads() && !self.has_many_pieces(self.replication.lock().kept()) {
             return;
         }
         let begun = self.core.clock.now();
         let quiet = self.replication.lock().is_quiet();
         let settled = quiet || self.tail_merge.settles_in(begun).is_none();
-        // This may be one of many short lives.
+        // This process may be one of many short-lived ones.
         let is_short = begun < self.core.opened_at + self.core.options.merge_after;
         let is_strict = is_short || self.state.lock().has_waited();
         let keeps = || is_strict && settled && self.keeps_dead_log() || self.keeps_too_much(1);
@@ -100,7 +100,7 @@ impl Cleaner {
         }
     }
 
-    /// More log is kept than the cleaner leaves beside commits, even if all pages are live, and [`DEAD_LEFT`] more.
+    /// Whether the log exceeds the cleaner's usual target by more than [`DEAD_LEFT`], even if all pages are live.
     fn keeps_dead_log(&self) -> bool {
         let (kept, redo) = {
             let engine = self.replication.lock();

@@ -20,8 +20,8 @@ pub(super) struct LiveChain {
     pub(super) records: Vec<(Lsn, OwnedRecord)>,
 }
 
-/// The page is known to have nothing in the extent, without a read. In a mostly dead extent that is true for most
-/// pages.
+/// Whether the page is known to have no live record in the extent, without reading its records. In a mostly dead extent
+/// that is true for most pages.
 pub(super) fn has_left(pages: &Pages, page: PageId, extent: LogRange) -> bool {
     let head = pages.newest(page, || Lsn::MAX);
     head.is_ok_and(|head| head.is_none_or(|head| clears(pages, pages.with_cached_depth(head), extent)))
@@ -83,7 +83,8 @@ pub(super) fn chain(
         if !fields.base.is_none() {
             base = fields.base;
         }
-        // The rest of the chain lies above the extent; or nothing lies in it, and the rest lies below.
+        // Stop early if the rest of the chain lies above the extent, or if no record so far lies in it and the rest
+        // lies below.
         let over = !base.is_none() && base >= extent.to;
         let under = !any && fields.prev < extent.from && !base.is_none() && base < extent.from;
         // If the image lies in the extent the deltas do not matter.
@@ -100,7 +101,7 @@ pub(super) fn chain(
     }
 }
 
-/// It is known without a read that nothing of the page lies in the extent.
+/// Whether the page's head and the cache prove that none of its records lies in the extent.
 fn clears(pages: &Pages, head: PageHead, extent: LogRange) -> bool {
     let outside = |lsn: Lsn| lsn < extent.from || extent.to <= lsn;
     let all_steps = || pages.known_chain(head.lsn).filter(|chain| chain.steps.len() == usize::from(head.depth));

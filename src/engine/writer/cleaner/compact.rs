@@ -7,10 +7,10 @@ use crate::engine::writer::cold::ColdForm;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A call within this time after one that ran out of time goes on with its work.
+/// A `compact` call resumes the work of a call that timed out at most this long ago.
 const RESUMED_WITHIN: Duration = Duration::from_secs(2);
 
-/// The work that a call has left.
+/// The work that a timed-out `compact` call has left.
 pub(super) struct Unfinished {
     /// The end of the log at the first call.
     begun: Lsn,
@@ -21,13 +21,13 @@ pub(super) struct Unfinished {
 #[derive(Clone, Copy)]
 enum CompactStage {
     Freeing,
-    /// It waits for this redo point, because only log below it can be freed.
+    /// Compaction waits for this redo point, because only log below it can be freed.
     Checkpoint(Lsn),
     Cleaning,
 }
 
-/// Frees some pages that the structure in the volume does not use any more. Returns whether it has. It is given the end
-/// of the log before the first step, so that later commits do not keep it going.
+/// Frees some pages that the store in the volume does not use any more, and returns whether it has freed any. It gets
+/// the end of the log before the first step, so that later commits do not keep it going.
 pub(crate) type UnusedPagesStep = Arc<dyn Fn(Lsn, FreeingFor) -> bool + Send + Sync>;
 
 /// Why unused pages are freed.
@@ -44,13 +44,13 @@ impl Cleaner {
         *self.free_step.lock() = step;
     }
 
-    /// Has the structure in the volume free its unused pages before a close, for `most` and one step. Until then they
-    /// count as live. Returns false if the time was too short.
+    /// Has the store in the volume free its unused pages before a close, for at most `most` plus one step. Until they
+    /// are freed, they count as live. Returns false on a timeout.
     pub fn free_unused(&self, most: Duration) -> bool {
         self.only_reads() || self.free_unused_while(self.appender.appended(), FreeingFor::Close, most, || true)
     }
 
-    /// The same for work that has begun at an address, as long as `is_needed` holds.
+    /// Like `free_unused`, for work that began when the log ended at `begun`. It stops once `is_needed` returns false.
     pub fn free_unused_while(
         &self,
         begun: Lsn,
@@ -98,7 +98,7 @@ impl Cleaner {
                 self.puncher.punch(&mut self.state.lock(), self.core.clock.now());
                 if !self.is_requested() && !self.replication.lock().has_ranges_to_punch() {
                     let is_coded = self.replication.lock().cold().is_on();
-                    // A condition tells of coding that is stuck.
+                    // Stuck erasure coding is reported by a condition, so it is not waited for.
                     if !is_coded || !matches!(cold.wait(begun, Duration::ZERO), Ok(false)) {
                         return true;
                     }

@@ -20,7 +20,7 @@ impl Cleaner {
     pub(super) fn next_damaged(&self, r: &CleanerState) -> Option<LogRange> {
         let engine = self.replication.lock();
         let damage = engine.damage().no_copy;
-        // The bucket of a restore may have it.
+        // During a restore, the bucket may still have the missing log.
         if damage.is_empty() || engine.upstream().is_some() {
             return None;
         }
@@ -29,7 +29,8 @@ impl Cleaner {
         let is_coded = engine.cold().is_on();
         let has_all_slots = engine.quorum().live() == SlotSet::ALL;
         drop(engine);
-        // While any damage matters the volume is not well, and each attempt would read the whole page table.
+        // Do not retry while a page still needs the damaged range: the volume stays damaged anyway, and each attempt
+        // reads the whole page table.
         let is_needed = match r.damage {
             DamageWork::Tried { run, needed_by } => {
                 needed_by.is_none_or(|page| !has_left(&self.core.reads.pages, page, run))
@@ -44,7 +45,7 @@ impl Cleaner {
         let held_from = self.backup.held_from(&kept, false);
         let freed = self.replication.freed();
         damage.into_iter().find_map(|gap| {
-            // No backup can ship lost log, so it is not kept for one.
+            // No backup can ship lost log, so such log is not kept for the backup.
             let is_lost_to_backup = has_all_slots && gap.to > held_from;
             let may = |run: &LogRange| {
                 let is_done = done.iter().any(|done| done.from < run.to && run.from < done.to);
@@ -94,7 +95,7 @@ impl Cleaner {
         if damage.is_empty() || !self.core.options.reclaim {
             return false;
         }
-        // A checkpoint moves ranges from one list to the next while it ends.
+        // Keep checkpoints from ending, because one that ends moves ranges from one list to the next.
         let _no_checkpoint = self.checkpointer.running();
         let r = self.state.lock();
         let waits = |gap: &Gap| r.queue.waiting().any(|run| run.from < gap.to && gap.from < run.to);
@@ -105,7 +106,7 @@ impl Cleaner {
 }
 
 impl CleanerState {
-    /// A page with records in the range cannot be read.
+    /// Records that a page with records in `range` cannot be read.
     pub(super) fn page_is_unreadable(&mut self, page: PageId, range: LogRange) {
         self.unreadable.insert(range.from);
         if let DamageWork::Tried { run, needed_by } = &mut self.damage

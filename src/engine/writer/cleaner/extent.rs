@@ -25,9 +25,9 @@ use crate::error::{ReadError, WriteError};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-/// Bytes of pages in one MTR.
+/// The bytes of pages that one relocation MTR holds.
 const BATCH_BYTES: usize = 512 << 10;
-/// The same where space may be short.
+/// Replaces `BATCH_BYTES` when space may be short.
 const BATCH_LOW_SPACE: usize = 128 << 10;
 /// Pages that one step looks up for each reading thread: many, so that the threads do not wait long for the slowest
 /// read.
@@ -37,7 +37,7 @@ const PLANNED_BYTES: usize = 2 << 20;
 /// The most pages of an extent that are remembered as looked up.
 const SEEN_MAX: usize = 128 << 10;
 
-/// The extent that is being cleaned. It may also be a single frame.
+/// The state of cleaning one extent, or a smaller unit such as a frame.
 pub(super) struct ExtentCleaner {
     pub(super) run: LogRange,
     /// The estimated dead share, in 1/256.
@@ -48,7 +48,7 @@ pub(super) struct ExtentCleaner {
     part: Option<ReadPart>,
     /// Leaves of the page table that are still to be searched, because a part cannot be read.
     leaves: Vec<u64>,
-    /// Pages of that part, or of a leaf, that are still to be looked up.
+    /// The pages of the last part or leaf that are still to be looked up.
     pages: Vec<PageId>,
     /// Pages that were looked up.
     seen: HashSet<PageId>,
@@ -57,7 +57,7 @@ pub(super) struct ExtentCleaner {
     batch: RelocationBatch,
     /// There is space for everything that must be relocated.
     fits: bool,
-    /// It is a frame; or a stripe on full disks.
+    /// The range is a frame, or a stripe on full disks. Nothing is relocated until all its live pages are known.
     low_space: bool,
     purpose: Purpose,
 }
@@ -67,7 +67,7 @@ enum Purpose {
     Space,
     /// The extent is cleaned even if that takes more space than it frees.
     Damage,
-    /// The extent reaches above the redo point. Its pages are only read, to see whether one needs its damage.
+    /// The extent reaches above the redo point. Its pages are only read, to find out whether any needs the damaged log.
     Trial,
 }
 
@@ -94,8 +94,8 @@ impl ExtentCleaner {
         self.purpose != Purpose::Space
     }
 
-    /// The log that the planned pages take, roughly, and the most that they take beyond it, because blocks at the end
-    /// of an MTR are not full.
+    /// Returns about how much log the planned pages need, and a margin for the partly filled block at the end of each
+    /// MTR.
     fn needs(&self, block: u64) -> (u64, u64) {
         let of = |p: &PlannedPage| p.bytes as u64 + p.changes.len() as u64 * (record::HEADER as u64 + 32);
         let bytes = self.planned.iter().map(|(_, planned)| of(planned)).sum::<u64>();
@@ -158,7 +158,7 @@ enum Fits {
     /// The slots are allocating space.
     Later,
     No,
-    /// More of it is live than was estimated, so cleaning it gains nothing.
+    /// More of the range is live than was estimated, so cleaning it gains nothing.
     Worthless,
 }
 
@@ -174,7 +174,7 @@ impl Relocator {
         Relocator { core, replication, appender }
     }
 
-    /// Begins with a range that has no good copy. None if the page table cannot be read.
+    /// Starts cleaning a range that has no good copy. None if the page table cannot be read.
     pub(super) fn of_damaged(&self, run: LogRange, redo: Lsn) -> Option<ExtentCleaner> {
         let leaves = self.all_leaves(run).ok()?;
         let purpose = if run.to <= redo { Purpose::Damage } else { Purpose::Trial };
@@ -190,7 +190,7 @@ impl Relocator {
     ) -> Result<CleanerStep, WriteError> {
         let low_space = e.low_space;
         let most = if low_space { BATCH_LOW_SPACE } else { r.step_bytes.unwrap_or(BATCH_BYTES).max(1) };
-        // A frame that is cleaned in part frees nothing, so nothing is relocated before everything is known to fit.
+        // A partly cleaned frame frees nothing, so nothing is relocated until everything is known to fit.
         let gathers = low_space && !(e.pages.is_empty() && e.parts.is_empty() && e.leaves.is_empty());
         if !gathers && e.purpose == Purpose::Trial {
             r.damage = DamageWork::AboveRedo(e.run);
@@ -281,7 +281,7 @@ impl Relocator {
         let few = PAGES_A_READER * self.core.options.reclaim_readers;
         let now = (bytes / self.core.geometry.page_size as usize).clamp(1, few).min(e.pages.len());
         let pages = e.pages.split_off(e.pages.len() - now);
-        // Packed pages stay packed, because cleaning must not take more space than it frees.
+        // Compressed pages stay compressed, because cleaning must not take more space than it frees.
         let packs = self.appender.packs() || e.part.iter().flat_map(|part| &part.records).any(|r| r.fields.packed);
         let plan = |page: &PageId| match self.plan(*page, e.run, e.part.as_ref()) {
             Ok(RelocationPlan::Move(planned)) if packs => Ok(RelocationPlan::Move(planned.packed())),
@@ -307,7 +307,7 @@ impl Relocator {
     fn read_part(&self, r: &mut CleanerState, throttle: &WriteThrottle, mut e: ExtentCleaner) -> CleanerStep {
         if let Some(leaf) = e.leaves.pop() {
             e.pages = self.pages_of_leaf(leaf, e.run);
-            // Those that a part has named are planned already.
+            // Skip the pages that were already planned from a readable part of the log.
             let planned: HashSet<PageId> = e.planned.iter().map(|(page, _)| *page).collect();
             e.pages.retain(|page| !planned.contains(page));
             r.extent = Some(e);
@@ -323,7 +323,7 @@ impl Relocator {
         };
         let reader = &self.core.reads.pages.reader;
         let Ok(part) = reader.part(from, to) else {
-            // A restore is about to fetch the part. Otherwise only the page table tells what is live there.
+            // A restore is about to fetch the part. Otherwise only the page table shows what is live there.
             match (!reader.is_restoring()).then(|| self.all_leaves(e.run)) {
                 Some(Ok(leaves)) => r.extent = Some(ExtentCleaner { leaves, parts: Vec::new(), part: None, ..e }),
                 _ => drop(r.unreadable.insert(e.run.from)),
@@ -366,8 +366,8 @@ impl Relocator {
                 r.unreadable.insert(e.run.from);
                 return Fits::Worthless;
             }
-            // The reserve is enough for a stripe. It is taken batch by batch, because commits would use space that is
-            // ahead.
+            // The reserve is enough for a stripe. It is released batch by batch, because commits would use any space
+            // that is allocated ahead.
             return Fits::Yes;
         }
         let log_buffer = self.core.log_buffer.lock();
@@ -381,17 +381,17 @@ impl Relocator {
         }
     }
 
-    /// There is no space for the pages that must be relocated.
+    /// Decides what to do when there is no space for the pages that must be relocated.
     fn no_space(&self, r: &mut CleanerState, e: ExtentCleaner) -> CleanerStep {
-        // Space that is already on its way is waited for.
+        // Wait for space that is about to be freed or punched.
         let needs_checkpoint = r.queue.waiting().next().is_some() || r.queue.held() > 0;
         if needs_checkpoint || self.replication.lock().has_new_ranges_to_punch() {
             r.extent = Some(e);
             // Checkpoints use up the reserve, and do not help a slow disk punch.
             return if needs_checkpoint { CleanerStep::Checkpoint } else { CleanerStep::Wait };
         }
-        // Pages that were relocated already stay where they are. Next a single frame is tried, which needs less; if
-        // this was one, another frame.
+        // Pages that were already relocated stay where they are. Next, try a single frame, which needs less space, or
+        // another frame if this range was one.
         if e.low_space {
             r.unreadable.insert(e.run.from);
         }
@@ -415,7 +415,7 @@ impl Relocator {
                 let bytes = self.core.reads.pages.read_uncached(page, head, at_hand)?;
                 let what = if bytes.iter().all(|b| *b == 0) { ChangeKind::Zero } else { ChangeKind::Put(bytes) };
                 let planned = PlannedPage { head, original_lsn, base: None, changes: vec![what], bytes: page_size };
-                // Without a part only its own record tells whether the page is packed.
+                // If the log was not read, only the image's own record shows whether the page is compressed.
                 let record = || self.core.reads.pages.record(page, image_at, record::HEADER);
                 let packs = part.is_none() && !self.appender.packs() && record().is_ok_and(|r| r.fields.packed);
                 Ok(RelocationPlan::Move(if packs { planned.packed() } else { planned }))

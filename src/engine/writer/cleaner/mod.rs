@@ -1,8 +1,31 @@
-//! The cleaner reclaims space in small steps beside commits: it samples extents, relocates the live pages of the one
-//! that is most worth it, and the next checkpoint frees that extent.
+//! The cleaner returns dead log to the file system. It runs on the background thread, in bounded steps that never wait
+//! for commits, space or checkpoints, and it shares the pacer's budget.
 //!
-//! A step never waits. A crash costs only the log that relocated pages took: pages are unchanged, and only a manifest
-//! frees an extent.
+//! Log below the redo point is cleaned one *unit* at a time. The unit is an extent, or less in a small volume. When
+//! space is short it is a frame, or a stripe if the log is erasure coded. A unit passes through these states:
+//!
+//! 1. **Sampled** (`sampling`). Its live share is estimated from one frame, and from the images that commits replace.
+//! 2. **Being cleaned** (`extent`). While the log exceeds about 1.2 times the live data, `choice::choose` picks the
+//!    unit that gains most for its cost. The unit is read, and each page in it is looked up. A page whose image is
+//!    there is appended as a new image. A page with only deltas there has its deltas appended again.
+//! 3. **Cleaned.** No current page needs the unit. It waits in a queue for a checkpoint.
+//! 4. **Freed.** A checkpoint has relocated the unit's page table nodes, and its manifest lists the range as free. If a
+//!    past state needs the unit, the manifest retains it instead (I45).
+//! 5. **Punched** (`puncher`). Once no view or member needs the range, the replicator punches it on each slot.
+//!
+//! The later a unit is cleaned, the less of it is live. Cleaning is therefore deferred while commits run and the disks
+//! have space, within an allowance that the code calls `room`. If the log exceeds 1.3 times the live data plus
+//! `Space::reserve`, `throttle` slows appends to just below the rate of cleaning. The same steps serve requests for
+//! space (`requests`, `compact`), damaged log (`damage`) and re-encryption (`reseal`).
+//!
+//! # Why it is safe
+//!
+//! - Samples only choose a unit. What is dead is decided by looking up every page in it (I44).
+//! - A relocation is an ordinary MTR that expects the page's current version and keeps its contents. If a commit
+//!   changes the page first, the relocation fails and the page is looked up again (I44).
+//! - Only a manifest frees log, and its redo point is above the relocated records. Punching also waits for four
+//!   superblocks, for older views and for a fence check (I41).
+//! - The cleaner's state is only in memory. A crash loses just the work on units that no manifest lists yet.
 
 use self::throttle::UNLIMITED;
 use crate::base::bugs::seeded_bug;
@@ -55,27 +78,28 @@ pub(super) mod throttle;
 const LEAST_DEAD_ASKED: u64 = 32;
 /// While the cleaner waits for something, it rests this many times as long as its step took.
 const REST: u32 = 3;
-/// A longer step earns no more rest: a disk has hung, or the process was stopped.
+/// The rest is computed from at most this step time. A longer step means that a disk hung or the process was stopped.
 const TOOK_MAX: Duration = Duration::from_millis(200);
-/// Cleaning that was put off begins this long after the last commit.
+/// Deferred cleaning starts this long after the last commit.
 const PATIENCE: Duration = Duration::from_millis(500);
-/// The same for a log that has grown into its room. That is much work, which a short pause must not begin.
+/// Replaces `PATIENCE` once the log uses its allowance for deferred cleaning. That is much work, which a short pause
+/// between commits must not trigger.
 const PATIENCE_WITH_ROOM: Duration = Duration::from_secs(30);
 /// The longest time for which log is left alone because its pages are about to be freed.
 const SPARED_MAX: Duration = Duration::from_secs(120);
 /// The pause after a step that failed, or that waits for something that may take long.
 const AGAIN: Duration = Duration::from_secs(1);
-/// The most cleaned extents that wait for a checkpoint; fewer if an eighth of what is live is less.
+/// The most cleaned extents that wait for a checkpoint. The limit is lower if an eighth of the live data is smaller.
 const CLEANED_MAX: u64 = 8;
-/// The same for a small volume, which is cleaned in smaller units than extents.
+/// Replaces `CLEANED_MAX` in a small volume, which is cleaned in smaller units than extents.
 const CLEANED_SMALL: u64 = 4;
-/// The log that a page's deltas take beside its image, roughly.
+/// A rough estimate of the bytes that a page's deltas add to its image.
 const CHAIN: u64 = 512;
-/// Samples that are taken before the most dead extent of those known is cleaned.
+/// The number of samples after which an extent is chosen, even if more samples are due.
 const SAMPLES_MIN: usize = 16;
-/// The most steps of one turn.
+/// The most steps that one call of `Cleaner::run` takes.
 const STEPS: usize = 16;
-/// The time after which a turn ends.
+/// `Cleaner::run` starts no further step after this time.
 const TURN: Duration = Duration::from_millis(5);
 /// With nothing to do, the cleaner checks again after 1/`IDLE` of an extent was appended.
 const IDLE: u64 = 16;
@@ -84,7 +108,7 @@ const SETTLING: Duration = Duration::from_millis(5);
 /// How long a volume without space is cleaned frame by frame.
 const LOW_SPACE_FOR: Duration = Duration::from_secs(10);
 
-/// A lag that is 0 while all of `at_first` is left, and 1 when a quarter of it is.
+/// The pacer's lag for a shrinking margin: 0 while all of `at_first` is left, and 1 when a quarter of it is left.
 fn lag_at(left: f64, at_first: u64) -> f64 {
     (1.0 - left / at_first as f64) / 0.75
 }
@@ -95,7 +119,7 @@ enum CleanerStep {
     More,
     /// The next step has to wait: for VDL, space, or another thread.
     Wait,
-    /// Writes of an earlier process may still land. That ends within seconds, and a caller waits for space.
+    /// Writes of an earlier process may still land, or tail files are being merged. The wait ends within seconds.
     Settling,
     /// The next step has to wait for something that may take long.
     Later,
@@ -136,7 +160,7 @@ pub(crate) struct Cleaner {
     unfinished: Mutex<Option<compact::Unfinished>>,
     /// See [`Cleaner::free_unused`].
     free_step: Mutex<Option<compact::UnusedPagesStep>>,
-    /// See [`Cleaner::spare_from`], and the time until which that holds.
+    /// The address from [`Cleaner::spare_from`], and the time at which it expires.
     spared: Mutex<Option<(Lsn, Duration)>>,
     /// See [`Cleaner::lag_of_spared`].
     spared_lag: Mutex<f64>,
@@ -170,18 +194,19 @@ impl Cleaner {
         &self.throttle
     }
 
-    /// Many pages above this address are about to be freed, as those of a journal are. Relocating them would be in
-    /// vain, so that log is cleaned only if space is short.
+    /// Announces that many pages above this address are about to be freed, such as a journal's. Relocating them would
+    /// be wasted work, so that log is cleaned only if space is short.
     pub fn spare_from(&self, from: Option<Lsn>, now: Duration) {
         *self.spared.lock() = from.map(|from| (from, now + SPARED_MAX));
     }
 
-    /// The lag of the work that frees the spared pages, for the pacer. It is 1 a little before the cleaner must relocate them.
+    /// The pacer's lag for the work that frees the pages announced by `spare_from`. It reaches 1 shortly before the
+    /// cleaner must relocate them.
     pub fn lag_of_spared(&self) -> f64 {
         *self.spared_lag.lock()
     }
 
-    /// The log is spared only while it is well within its bound.
+    /// The address above which log is left alone for `spare_from`. None unless the log is well within its bound.
     fn spared_now(&self, r: &CleanerState, now: Duration) -> Option<Lsn> {
         let (from, until) = (*self.spared.lock())?;
         let left = self.below_bound(r).saturating_sub(self.unit(r));
@@ -190,7 +215,7 @@ impl Cleaner {
         (now < until && !r.is_last_chance && left > 0).then_some(from)
     }
 
-    /// One turn. Returns how long until the next one; none if there is nothing to do.
+    /// Runs the cleaner for one turn. Returns the time until the next turn, or `None` if there is nothing to do.
     pub fn run(&self, now: Duration) -> Option<Duration> {
         if !self.core.options.reclaim || self.core.tickets.is_over() || self.core.reads.closed.load(Ordering::SeqCst) {
             return None;
@@ -266,7 +291,7 @@ impl Cleaner {
         lag_at(left as f64, self.left_at_first(r)).max(if is_awaited { 0.9 } else { 0.25 })
     }
 
-    /// About the log that is left until the bound when cleaning begins.
+    /// About how many bytes the log is below the throttle's bound when cleaning starts.
     fn left_at_first(&self, r: &CleanerState) -> u64 {
         self.reserve(r) - r.room + r.estimate.live / 10
     }
@@ -274,7 +299,7 @@ impl Cleaner {
     /// Does a bounded part of the work: counts dead images, cleans the extent at hand, takes a sample, or chooses the
     /// next extent.
     fn step(&self, r: &mut CleanerState) -> Result<CleanerStep, WriteError> {
-        // In this order, so that all deaths below the progress are counted when nothing is found.
+        // Read `progress` before counting dead images, so that an idle result covers all that died up to that value.
         let progress = self.appender.progress();
         self.count_recently_dead(r, self.low_space_unit());
         let spared = r.spared.filter(|_| !r.requested && r.reseal_below.is_none()).unwrap_or(Lsn::MAX);
@@ -282,7 +307,7 @@ impl Cleaner {
             return self.relocator.clean(r, &self.throttle, extent);
         }
         let low_space = self.core.clock.now() < r.low_space_until || self.replication.lock().is_short_of_space();
-        // Relocated pages are full copies, so the space that coding makes is needed first.
+        // Relocated pages are stored as full copies, so first wait for the space that erasure coding frees.
         if low_space && self.replication.coding_frees_space() {
             return Ok(CleanerStep::Wait);
         }
@@ -297,8 +322,8 @@ impl Cleaner {
             let replicator = self.replication.lock();
             (replicator.kept().to_vec(), replicator.manifest().1, replicator.is_quiet())
         };
-        // Writes of an earlier process may still land, and tail files are not segments. Once that process is gone this
-        // takes seconds; until then nothing tells how long.
+        // Writes of an earlier process may still land, and tail files are not merged yet. Once that process is gone,
+        // the wait takes seconds. Until then its length is unknown.
         if !quiet {
             let merging = self.tail_merge.settles_in(self.core.clock.now()).is_none();
             let settling = merging || r.requested && self.tail_merge.earlier().are_gone();
@@ -325,8 +350,8 @@ impl Cleaner {
         let Some((more, sum)) = self.sample_next(r, &extents, &kept, unsampled, unit) else {
             return Ok(CleanerStep::More);
         };
-        // A limit counts extents, so cleaning smaller units would not help. And a new estimate knows nothing about what
-        // is live.
+        // Keep the unit if the volume has a size limit, which counts whole extents, or while samples are due, because a
+        // new estimate knows nothing about what is live.
         if !low_space && !more && self.core.options.extents_max() == format::EXTENTS_MAX {
             let better = liveness::cleaning_unit(unit, r.estimate.live, self.core.options.reclaim_unit);
             if better != unit {
@@ -412,14 +437,15 @@ impl Cleaner {
         }
     }
 
-    /// Whether commits are being made, and the log's bound has space for a full queue of cleaned units.
+    /// Whether cleaning may be deferred: commits are running, and a full queue of cleaned units fits below the log's
+    /// bound.
     fn can_wait(&self, r: &CleanerState) -> bool {
         let unit = self.unit(r);
         let queue = Self::cleaned_max(unit, r.estimate.live) * unit;
         !r.requested && self.patience(r).is_some() && self.below_bound(r) > queue
     }
 
-    /// The time for which cleaning may still be put off; none once commits have paused.
+    /// How much longer cleaning may be deferred. None once commits have paused.
     fn patience(&self, r: &CleanerState) -> Option<Duration> {
         if self.only_reads() {
             return Some(PATIENCE_WITH_ROOM);
@@ -429,12 +455,14 @@ impl Cleaner {
         (Duration::from_micros(last) + patience).checked_sub(self.core.clock.now())
     }
 
-    /// Whether the volume is open as a store that has committed nothing. It leaves freeing and cleaning to one that does.
+    /// Whether the volume is open as a store that has committed nothing. Such a store leaves freeing and cleaning to a
+    /// process that commits.
     fn only_reads(&self) -> bool {
         self.appender.last_commit_us() == 0 && (self.core.options.is_store || self.free_step.lock().is_some())
     }
 
-    /// See [`room::room`]. A volume with a limit gets none.
+    /// The allowance for deferred cleaning: see [`room::room`]. A volume with a size limit or `eager_reclaim` gets
+    /// none.
     fn room(&self, live: u64) -> u64 {
         let options = &self.core.options;
         if options.eager_reclaim || options.extents_max() < format::EXTENTS_MAX {
@@ -446,7 +474,8 @@ impl Cleaner {
     /// Counts images that commits replaced or freed since the last step.
     fn count_recently_dead(&self, r: &mut CleanerState, low_space_unit: u64) {
         for image in self.appender.take_dead_images() {
-            // In the unit of cleaning, and in the frame, because a full volume is cleaned frame by frame.
+            // Count the image both for its unit of cleaning and for its frame, because a full volume is cleaned by
+            // frames.
             let (extent, frame) = (image.floor(self.unit(r)), image.floor(low_space_unit));
             r.liveness.died(extent, u64::from(self.core.geometry.page_size));
             if frame != extent {
@@ -466,8 +495,8 @@ impl Cleaner {
         unit: u64,
     ) -> Option<(bool, LivenessSum)> {
         let progress = self.appender.progress();
-        // At most one image and its deltas can be live for each page that existed at the redo point. It is not known
-        // how many pending changes made a page, but how many page ids there are.
+        // At most one image and its deltas can be live for each page that existed at the redo point. How many pending
+        // changes created a page is unknown, but the number of page ids bounds it.
         let pages = self.pages_bound();
         let count = |liveness: &Liveness| {
             let sum = liveness.sum(extents);
@@ -483,11 +512,11 @@ impl Cleaner {
         }
         let more = r.liveness.due(extents, live, progress).is_some();
         let (sum, estimate) = count(&r.liveness);
-        // The log is larger than twice what can be live, and the samples do not tell where: it grows faster than it is
-        // sampled.
+        // Sampling lags if the log is over twice what can be live and samples are still due: the log grows faster than
+        // it is sampled.
         r.sampling_lags = more && estimate.kept > 2 * pages + unit + r.room;
-        // With all samples the best extent is known. But if sampling lags they never all are, so each sample counts
-        // then.
+        // Usually wait for more samples, which find a better extent. If sampling lags, it never finishes, so act on
+        // each sample.
         if more && r.samples < if r.sampling_lags { 1 } else { SAMPLES_MIN } {
             return None;
         }
@@ -551,7 +580,7 @@ impl Cleaner {
         pages.min(self.appender.next_page())
     }
 
-    /// The log is in too many pieces: each epoch leaves one, however short it was.
+    /// Whether the log consists of too many separate ranges. Each epoch adds one, however short it was.
     fn has_many_pieces(&self, kept: &[EpochEntry]) -> bool {
         kept.len() > self.core.options.epochs_told
     }

@@ -19,7 +19,7 @@ pub(super) struct Puncher {
     core: Arc<WriterCore>,
     replication: Arc<Replication>,
     members: Arc<Members>,
-    /// The last writer was killed, or left something to compare.
+    /// The last writer was killed, or left log that must be compared between the slots.
     follows_unclean: bool,
 }
 
@@ -39,7 +39,7 @@ impl Puncher {
         let waits_for_views = r.queue.held() > 0;
         seeded_bug!(PunchUnderView: waits_for_views = false);
         let of_members = match self.members.oldest_held(&self.core, now) {
-            // Slots punch all that earlier writers have freed together with the rest.
+            // A member holds log that earlier writers freed. Punch nothing, because the slots would punch that log too.
             Some(0) if !r.requested => return Some(AGAIN),
             held => held.map(|generation| generation.saturating_sub(1)),
         };
@@ -55,7 +55,7 @@ impl Puncher {
         if !engine.has_ranges_to_punch() {
             return (r.queue.held() > 0).then_some(AGAIN);
         }
-        // After a clean end a process that runs only shortly does not punch what an earlier one may have left.
+        // After a clean close, a short-lived process does not punch again what an earlier process may have missed.
         let from = self.core.opened_at + self.core.options.merge_after;
         let follows_unclean = self.follows_unclean && engine.is_quiet();
         if now < from && !follows_unclean && !engine.has_new_ranges_to_punch() && !r.requested && !r.is_resealing {
@@ -71,7 +71,7 @@ impl Puncher {
         views.iter().filter_map(|view| view.map()).map(|map| map.generation).min()
     }
 
-    /// Space is short, so freed log is no longer kept for members. Returns whether any was.
+    /// Stops keeping freed log for members, because space is short. Returns whether any was kept.
     pub fn end_member_holds(&self) -> bool {
         let ended = self.members.end_holds();
         ended.map(|lsn| self.replication.lock().report(Event::HoldEnded { lsn })).is_some()

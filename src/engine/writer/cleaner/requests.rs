@@ -6,19 +6,21 @@ use crate::engine::cleaner::choice::LEAST_DEAD;
 use crate::engine::writer::cleaner::Cleaner;
 use std::time::Duration;
 
-/// After a request that found nothing to reclaim, a new one counts only if this many bytes have died since.
+/// After a request that found nothing to reclaim, another is accepted only once the appender's `progress` has grown by
+/// this many bytes.
 const WORTH_ASKING: u64 = 256 << 10;
 
-/// Turns for which a writer without space waits for a checkpoint. Only a checkpoint frees log above the redo point, and
-/// log that the history window no longer keeps.
+/// The number of cleaner turns for which a writer without space waits for a checkpoint. Only a checkpoint frees log
+/// above the redo point, or log that has left the history window.
 const CHECKPOINT_TURNS: u32 = 200;
 /// A writer without space waits for a checkpoint only if this much log lies above the redo point.
 const WORTH_A_CHECKPOINT: u64 = format::EXTENT;
-/// The same on full disks, which are cleaned frame by frame. Small ones may hold less than an extent.
+/// Replaces `WORTH_A_CHECKPOINT` on full disks, which are cleaned frame by frame. Small disks may hold less than an
+/// extent.
 const WORTH_A_CHECKPOINT_LOW_SPACE: u64 = 4 * format::FRAME;
 
 impl Cleaner {
-    /// A writer has no space: requests some, unless the last request found nothing and little has died since.
+    /// Requests space for a commit that has none, unless the last request found nothing and little has changed since.
     pub fn request_free_space(&self) {
         self.views.drop_shared();
         if self.puncher.end_member_holds() {
@@ -37,8 +39,8 @@ impl Cleaner {
             reclaim.request(LEAST_DEAD);
             let above = self.appender.appended().0.saturating_sub(self.checkpointer.redo().0);
             let held = u64::from(!self.timeline.retention().retained.is_empty());
-            // A checkpoint takes some of the space that a close needs, so there is a second one only after something
-            // was freed.
+            // A checkpoint takes some of the space that a close needs, so a second one is requested only after
+            // something was freed.
             let once = reclaim.checkpoints_asked_at.is_none_or(|at| at < reclaim.freed_bytes);
             if once && (above > worth || held > 0) {
                 reclaim.checkpoints_asked_at = Some(reclaim.freed_bytes);

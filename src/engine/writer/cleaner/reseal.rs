@@ -1,4 +1,4 @@
-//! Rewrites the log that older keys have sealed: the cleaner empties all of it, however much is live.
+//! Re-encrypts the log that was written with older keys: the cleaner empties all of it, however much is live.
 
 mod pace;
 
@@ -11,7 +11,7 @@ use crate::engine::writer::cleaner::state::CleanerState;
 use crate::error::{HistoryError, KeyError};
 use std::time::Duration;
 
-/// The bytes of one filler on the way to a frame's end.
+/// The size of each filler that pads the log to the end of a frame.
 const PADDING: usize = 60 << 10;
 
 /// The first frames below `below` that hold log and lie in none of the ranges `done`. They lie in one unit of cleaning.
@@ -30,7 +30,7 @@ fn first_left(kept: &[EpochEntry], mut done: Vec<LogRange>, below: Lsn, unit: u6
 }
 
 impl Cleaner {
-    /// The next range that a reseal must clean.
+    /// The next range that re-encryption must clean.
     pub(super) fn next_old(&self, r: &CleanerState, kept: &[EpochEntry], unit: u64) -> Option<LogRange> {
         self.first_old(r, kept, r.reseal_below, unit)
     }
@@ -82,7 +82,7 @@ impl Cleaner {
         Ok(self.reseal_step(limit) && limit == below)
     }
 
-    /// Appends fillers until the log reaches an address. Returns false if it takes none now.
+    /// Appends fillers until the log reaches `end`. Returns false if a filler cannot be appended now.
     pub(super) fn pad_to(&self, end: Lsn) -> bool {
         while self.core.log_buffer.tail() < end {
             if self.appender.append_padding(PADDING).is_none() {
@@ -111,7 +111,7 @@ impl Cleaner {
 
     /// Whether all log below `below` is punched, or kept for past states.
     fn is_freed_below(&self, below: Lsn) -> bool {
-        // A checkpoint moves ranges from one list to the next while it ends.
+        // Keep checkpoints from ending, because one that ends moves ranges from one list to the next.
         let no_checkpoint = self.checkpointer.running();
         let r = self.state.lock();
         let (kept, punches) = {

@@ -1,5 +1,5 @@
-//! Lets the structure in a full volume gain space that only it can see: it rewrites the pages of one unit of the log with
-//! fewer bytes, and then the cleaner frees that unit.
+//! Lets the store in a full volume gain space that only it can see: the store rewrites the pages of one unit of the log
+//! with fewer bytes, and the cleaner then frees that unit.
 
 use super::LOW_SPACE_FOR;
 use crate::base::lsn::{Lsn, PageId, format};
@@ -14,19 +14,19 @@ use crate::engine::writer::cleaner::sampling::is_of_page;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// About the bytes that a record takes beside its payload.
+/// The approximate overhead of a record, in bytes beyond its payload.
 pub(crate) const BESIDE_PAYLOAD: u64 = 100;
 /// A view that has been open for this time is not expected to end soon.
 const VIEW_IS_OLD: Duration = Duration::from_secs(1);
-/// The time in which a watch moves its view on.
+/// The time within which a watch replaces its view with a newer one.
 const VIEW_MOVES: Duration = Duration::from_millis(100);
 
 /// The live records in a unit of the log.
 pub(crate) struct UnitContents {
     pub run: LogRange,
-    /// The space that it gives back, in bytes of new log.
+    /// The space that freeing the unit gains, in bytes of new log.
     pub frees: u64,
-    /// The pages that need a new image before it can be freed.
+    /// The pages that need a new image before the unit can be freed.
     pub images: Vec<PageId>,
     /// The log that the deltas of other pages need.
     pub delta_bytes: u64,
@@ -43,7 +43,7 @@ pub(crate) enum LogHolder {
 }
 
 impl Cleaner {
-    /// The units that may be freed, oldest first. A limit of the log counts larger ones than full disks do.
+    /// The units that may be freed, oldest first. They are larger at the log's size limit than on full disks.
     pub fn units(&self, is_at_limit: bool) -> Vec<LogRange> {
         let unit = if is_at_limit { self.unit(&self.state.lock()) } else { self.low_space_unit() };
         let kept = self.replication.lock().kept().to_vec();
@@ -64,7 +64,7 @@ impl Cleaner {
         Some(if head.depth == 0 || head.base.is_none() { head.lsn } else { head.base })
     }
 
-    /// Reads a unit. None if it is gone or damaged: the failed read reports that.
+    /// Lists the live records of a unit. None if the unit is gone or damaged, which the failed read reports.
     pub fn contents_of(&self, run: LogRange) -> Option<UnitContents> {
         let kept = self.replication.lock().kept().to_vec();
         let reader = &self.core.reads.pages.reader;
@@ -137,7 +137,7 @@ impl Cleaner {
         let has_ended = self.wait_until(self.step_max(), || {
             if self.views_hold_log() {
                 renew_view();
-                // Other threads end their views soon, unless they are the user's.
+                // Other threads drop their views soon, unless the views belong to the user.
                 is_kept = !self.wait_until(VIEW_MOVES, || !self.views_hold_log());
             }
             is_kept || !self.may_reclaim()
@@ -145,7 +145,8 @@ impl Cleaner {
         has_ended && !is_kept
     }
 
-    /// Waits until the cleaner needs no space for itself. Returns false if it still does, or if views would keep a unit.
+    /// Waits until the cleaner needs no space for itself. Returns false if it still does, or if views would pin a freed
+    /// unit.
     pub fn is_ready_for_rewrite(&self) -> bool {
         self.wait_until(self.step_max(), || !self.may_reclaim()) && self.wait_until(VIEW_MOVES, || !self.has_old_view())
     }

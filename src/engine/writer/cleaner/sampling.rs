@@ -32,7 +32,7 @@ pub(super) fn in_parallel<T: Sync, R: Send>(readers: usize, items: &[T], f: impl
     };
     let mut all = std::thread::scope(|scope| {
         let name = || std::thread::Builder::new().name("quorate-reclaim".into());
-        // If no thread can be started the others do the work, this one among them.
+        // If a thread cannot be started, the others do its work, including the calling thread.
         let start = |_| name().spawn_scoped(scope, work).ok();
         let threads: Vec<_> = (1..readers.min(items.len())).filter_map(start).collect();
         let mut all = work();
@@ -69,7 +69,7 @@ pub(super) fn sample(core: &WriterCore, kept: &[EpochEntry], stock: ExtentUsage,
         live += if found.is_some_and(|f| holds(f.chain)) { r.len } else { 0 };
     }
     let pages = of_pages.iter().map(|r| r.len).sum::<u64>();
-    // Deltas die with their image. A page of a journal has all of its bytes in them.
+    // Deltas die with their image, so they count toward its length. A journal page has all its bytes in deltas.
     let images = || of_pages.iter().filter(|r| r.fields.kind == RecordKind::Image);
     let with_image: HashSet<u64> = images().map(|r| r.fields.page).collect();
     let chains = of_pages.iter().filter(|r| with_image.contains(&r.fields.page)).map(|r| r.len).sum::<u64>();

@@ -13,7 +13,7 @@ use std::time::Duration;
 pub(super) enum DamageWork {
     #[default]
     Open,
-    /// The range is being cleaned, or could not be. It is tried again on request, or when this page has left it.
+    /// The range is being cleaned, or could not be. It is retried on request, or once the page `needed_by` has left it.
     Tried { run: LogRange, needed_by: Option<PageId> },
     /// No page needs the damage in the range, but only log below the redo point can be cleaned.
     AboveRedo(LogRange),
@@ -27,49 +27,51 @@ pub struct CleanerState {
     pub(super) extent: Option<ExtentCleaner>,
     /// Cleaned ranges that wait for a checkpoint, and freed ones that wait for views.
     pub(super) queue: CleanedQueue,
-    /// Extents that could not be read in part: they are left alone.
+    /// Extents that are skipped, because they could not be read, or could not be relocated with the space available.
     pub(super) unreadable: BTreeSet<Lsn>,
     pub(super) damage: DamageWork,
     /// A caller waits for space.
     pub(super) requested: bool,
     /// The request is for extents of which at least 1/`least_dead` is dead.
     pub(super) least_dead: u64,
-    /// The request is only for extents below this address. Relocated pages lie behind it, and their padding may be
+    /// The request is only for extents below this address. Relocated pages lie above it, and their padding may be
     /// enough dead space to have them relocated again and again.
     pub(super) requested_below: Lsn,
-    /// The request is worth checkpoints until the redo point reaches this address, for `checkpoint_turns` more turns.
+    /// For the current request, the cleaner asks for checkpoints until the redo point reaches this address, but for at
+    /// most `checkpoint_turns` more turns.
     pub(super) redo_wanted: Lsn,
     pub(super) checkpoint_turns: u32,
-    /// The value of `freed_bytes` when such checkpoints were last requested.
+    /// The value of `freed_bytes` when `redo_wanted` was last set.
     pub(super) checkpoints_asked_at: Option<u64>,
     /// There was no space to relocate the pages of an extent. Until this time single frames are cleaned, which need
     /// little.
     pub(super) low_space_until: Duration,
-    /// Nothing can be reclaimed before something else happens.
+    /// The last step failed, or waits for something that may take long.
     pub(super) stuck: bool,
-    /// The cleaner's `progress` when it got stuck.
+    /// The appender's `progress` when the cleaner got stuck.
     pub(super) stuck_at: u64,
-    /// No step before this time.
+    /// The cleaner takes no step before this time.
     pub(super) rests_until: Duration,
     /// The bytes that the present turn may relocate, unless it runs at full speed.
     pub(super) step_bytes: Option<usize>,
-    /// The `progress` at which there was nothing to do.
+    /// The appender's `progress` when the cleaner last found nothing to do.
     pub(super) idle_at: Option<u64>,
-    /// An extent would be cleaned if no commits were made. They make more of it dead, so that less is relocated later.
+    /// Cleaning is due, but deferred while commits run. They make more of the extent dead, so less must be relocated
+    /// later.
     pub(super) put_off: bool,
-    /// See [`room`](crate::engine::cleaner::room::room).
+    /// The allowance for deferred cleaning, in bytes: see [`room`](crate::engine::cleaner::room::room).
     pub(super) room: u64,
-    /// The log has grown into that room.
+    /// The log has grown into the allowance for deferred cleaning.
     pub(super) uses_room: bool,
     /// Log above this address is left alone: see [`spare_from`](super::Cleaner::spare_from).
     pub(super) spared: Option<Lsn>,
-    /// The volume is about to close, so nothing is put off.
+    /// The volume is about to close or is catching up, so cleaning is not deferred.
     pub(super) is_last_chance: bool,
-    /// The `progress` at which a request found nothing to reclaim.
+    /// The appender's `progress` when a request last found nothing to reclaim.
     pub(super) nothing_at: Option<u64>,
-    /// All log below this address is cleaned, because older keys have sealed it.
+    /// All log below this address must be cleaned, because it is encrypted with older keys.
     pub(super) reseal_below: Lsn,
-    /// A caller waits until that log is punched.
+    /// A caller waits until the log with older keys is punched.
     pub(super) is_resealing: bool,
     /// The unit of cleaning: see [`cleaning_unit`](crate::engine::cleaner::liveness::cleaning_unit).
     pub(super) unit: u64,
@@ -90,7 +92,7 @@ pub struct CleanerState {
 }
 
 impl CleanerState {
-    /// Requests space: every extent is cleaned of which at least 1/`least_dead` is dead, however little is dead in all.
+    /// Requests space: every extent that is at least 1/`least_dead` dead is cleaned, however little is dead in total.
     pub(super) fn request(&mut self, least_dead: u64) {
         (self.requested, self.least_dead, self.redo_wanted) = (true, least_dead, Lsn::NONE);
         (self.stuck, self.rests_until) = (false, Duration::ZERO);
@@ -119,7 +121,7 @@ impl CleanerState {
         self.queue.ready(redo)
     }
 
-    /// A named manifest says that these ranges are cleaned.
+    /// Removes ranges from the queue once a referenced manifest lists them as cleaned.
     pub fn confirm_cleaned(&mut self, runs: &[LogRange]) {
         self.queue.confirm_cleaned(runs);
     }
@@ -139,7 +141,7 @@ impl CleanerState {
         (self.idle_at, self.nothing_at) = (None, None);
     }
 
-    /// A named manifest frees these ranges. Page indexes from this generation on do not need them.
+    /// Records ranges that a referenced manifest has freed. Page indexes from `generation` on do not need them.
     pub fn mark_freed(&mut self, runs: &[LogRange], freed: &FreedRanges, generation: u64) {
         self.freed_bytes += runs.iter().map(|r| r.to - r.from).sum::<u64>();
         self.queue.mark_freed(runs, generation);

@@ -12,7 +12,8 @@ use std::collections::BTreeSet;
 impl Relocator {
     /// The numbers of all leaves that have a page now. A page that is made later has no record in older log.
     ///
-    /// It fails if a node in the range is lost, because the checkpoint that frees the range must relocate it.
+    /// Fails if a page table node in the range is lost, because the checkpoint that frees the range must relocate that
+    /// node.
     pub(super) fn all_leaves(&self, run: LogRange) -> Result<Vec<u64>, ReadError> {
         let pages = &self.core.reads.pages;
         let map = pages.map();
@@ -36,7 +37,7 @@ impl Relocator {
         Ok(leaves.into_iter().collect())
     }
 
-    /// The pages of a leaf that may have a record in the range. One that cannot be looked up is among them.
+    /// The pages of a leaf that may have a record in the range, including pages whose lookup fails.
     pub(super) fn pages_of_leaf(&self, leaf: u64, run: LogRange) -> Vec<PageId> {
         let is_older = |page| {
             self.core

@@ -7,20 +7,20 @@ use crate::engine::writer::cleaner::state::CleanerState;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
-/// Appends are slowed down when the log takes more than this share of what is live, plus the reserve.
+/// Appends are slowed down when the log exceeds the live data times this ratio, plus `Space::reserve`.
 const BEHIND_PER_LIVE: (u64, u64) = (13, 10);
 /// The most bytes that appends may save up, and the most that they may overdraw.
 const CREDIT_MAX: i64 = 16 << 20;
 const CREDIT_MIN: i64 = -(4 << 20);
-/// Appends are not limited.
+/// The credit that leaves appends unlimited.
 pub(super) const UNLIMITED: i64 = i64::MAX / 2;
 /// The share of reclaimed space that appends may use. With the rest the cleaner catches up.
 pub(super) const GAINED: (u64, u64) = (7, 8);
 /// The longest that one append waits for credit.
 pub const CREDIT_WAIT: Duration = Duration::from_millis(100);
 
-/// While reclaiming lags behind, appends may write only as much as it gains. Before that they may write what is left
-/// until it lags, so that they cannot run away while the cleaner waits for a disk.
+/// While reclaiming lags behind, appends may write only as much as the cleaner gains. Before that, they may write only
+/// up to the log's bound, so that they cannot run away while the cleaner waits for a disk.
 pub struct WriteThrottle {
     behind: AtomicBool,
     credit: AtomicI64,
@@ -33,18 +33,18 @@ impl Default for WriteThrottle {
 }
 
 impl WriteThrottle {
-    /// Appends must wait.
+    /// Whether appends must wait.
     pub fn is_on(&self) -> bool {
         self.credit.load(Ordering::Relaxed) < 0
     }
 
-    /// An append used `bytes` of the credit.
+    /// Charges an append of `bytes` to the credit.
     pub fn appended(&self, bytes: u64) {
         let less = |c: i64| Some((c - bytes as i64).max(CREDIT_MIN));
         let _ = self.credit.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
     }
 
-    /// The cleaner gained `bytes`.
+    /// Adds `bytes` that the cleaner has gained to the credit.
     pub(super) fn credit(&self, bytes: u64) {
         if self.behind.load(Ordering::Relaxed) {
             let more = |c: i64| Some((c + bytes as i64).min(CREDIT_MAX));
@@ -64,8 +64,7 @@ impl WriteThrottle {
 }
 
 impl Cleaner {
-    /// The bytes that may be appended until the log takes more than it should. Unlimited if nothing is under way that
-    /// makes it smaller.
+    /// The bytes that may be appended until the log reaches its bound. Unlimited if no cleaning is under way.
     pub(super) fn left_until_behind(&self, r: &CleanerState) -> i64 {
         let under_way = r.sampling_lags || r.extent.is_some() || r.queue.waiting().next().is_some();
         if r.estimate.kept == 0 || !under_way {
@@ -76,10 +75,10 @@ impl Cleaner {
 
     /// The bytes by which the log is smaller than it may be.
     pub(super) fn below_bound(&self, r: &CleanerState) -> u64 {
-        // Appends do not wait for log that only views keep,
+        // Appends do not wait for freed log that only views still need.
         let all = freed::bytes_in(self.replication.lock().kept(), Lsn::NONE, self.core.log_buffer.tail());
         let (of, per) = BEHIND_PER_LIVE;
-        // nor for log that past states or the backup keep.
+        // Appends do not wait for log that past states or the backup need.
         let held = self.timeline.retention().retained_bytes();
         (r.estimate.live / per * of + self.reserve(r) + r.unshipped + held.window + held.pins).saturating_sub(all)
     }

@@ -1,5 +1,5 @@
-//! Keeps a reseal within the free space of the disks. It gathers the facts for [`ResealWork`], and releases the old log
-//! to the cleaner a step at a time.
+//! Keeps re-encryption within the free space of the disks. It gathers the facts for [`ResealWork`], and releases the
+//! old log to the cleaner a step at a time.
 
 use super::Cleaner;
 use crate::base::lsn::{Lsn, Slot, format};
@@ -12,12 +12,12 @@ use crate::error::HistoryError;
 use crate::health::Away;
 use std::os::unix::fs::MetadataExt;
 
-/// A file system with slots that are written.
+/// A file system that holds live or full slots.
 struct Disk {
     device: u64,
     slots: Vec<Slot>,
     free: u64,
-    /// The least space that one of its slots has ahead of the log.
+    /// The smallest preallocated space among the file system's slots.
     ahead: u64,
 }
 
@@ -28,7 +28,8 @@ impl Disk {
 }
 
 impl Cleaner {
-    /// The address up to which old log may be cleaned now. It fails only while no space is on its way.
+    /// The address up to which log with old keys may be cleaned now. Fails only if space is short and none is being
+    /// freed.
     pub(super) fn reseal_limit(&self, below: Lsn, azs: &Azs) -> Result<Lsn, HistoryError> {
         let limit = self.state.lock().reseal_below;
         let kept = self.replication.lock().kept().to_vec();
@@ -52,7 +53,8 @@ impl Cleaner {
         Ok(if is_at_rest { end } else { end.min(limit) })
     }
 
-    /// Whether stripes are being coded. That frees space, so it does not wait for their age.
+    /// Has all cold log erasure coded regardless of its age, because that frees space. Returns whether coding is under
+    /// way.
     fn codes_settled_log(&self) -> bool {
         let redo = self.checkpointer.redo();
         if !self.replication.lock().codes_new_log() {
@@ -81,7 +83,8 @@ impl Cleaner {
         ResealWork { left, growth, has_fragments: cold.is_on() }
     }
 
-    /// Space ahead of the log does not count if `is_blocked`, because the cleaner reseals nothing on full slots.
+    /// Lists the file systems of the slots. With `is_blocked`, preallocated space does not count, because the cleaner
+    /// re-encrypts nothing on full slots.
     fn disks(&self, azs: &Azs, is_blocked: bool) -> Vec<Disk> {
         let mut disks: Vec<Disk> = Vec::new();
         for slot in Slot::ALL {
@@ -111,7 +114,7 @@ impl Cleaner {
         disks
     }
 
-    /// Space that becomes free goes to the reserves and to missing copies first.
+    /// The error for a disk without enough space. The amount includes reserves and gaps, which get freed space first.
     fn no_room(&self, disk: &Disk, work: &ResealWork, kept: &[EpochEntry], azs: &Azs) -> HistoryError {
         let tail = self.core.log_buffer.tail();
         let for_fragments = if work.has_fragments { reserve::cold_size(bytes_in(kept, Lsn::NONE, tail)) } else { 0 };
