@@ -1,4 +1,4 @@
-//! Makes the parts of a writer from the result of an open. Real disks and the simulator share this.
+//! Builds the parts of a writer from the result of an open, both for real disks and for the simulator.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
@@ -64,8 +64,8 @@ pub(crate) fn build(
         Some(superblock) => superblock.clone(),
         None => Superblock { slot, ..any.clone() },
     });
-    // A slot that was not reached may have tail files as well. And if there are possible gaps, writes of earlier
-    // processes may still be in flight.
+    // An unreachable slot may have tail files too. And if there are possible gaps, writes of earlier processes may
+    // still be in flight.
     let doubts = !any.gaps.is_empty() || !any.unchecked.is_empty();
     seeded_bug!(QuietAfterClean: doubts = false);
     let (tails, all_seen) = (recovered.survey.has_tails(), recovered.survey.ours() == SlotSet::ALL);

@@ -1,18 +1,18 @@
-//! A close waits for copies that lack something, so that a clean close leaves six whole ones: a slot that was too slow
-//! for a large import gets the rest from the others.
+//! A close waits for slots with gaps, so that a clean close leaves six complete copies. For example, a slot that was
+//! too slow for a large import gets the rest from the others.
 
 use crate::base::bugs::seeded_bug;
 use crate::engine::writer::replication::Replication;
 use crate::engine::writer::shared::WriterCore;
 use std::time::Duration;
 
-/// A slot that gets nothing for this time is not waited for: it may hang.
+/// The close stops waiting if repair makes no progress for this time, because a slot may hang.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// The wait of one close.
+/// The state of a close's wait for complete copies.
 pub(super) struct CopiesWait {
     until: Duration,
-    /// The bytes that slots lacked when they changed last, and when that was.
+    /// The bytes that the slots were missing when that number last changed, and the time of the change.
     last: (u64, Duration),
 }
 
@@ -23,7 +23,7 @@ impl CopiesWait {
         CopiesWait { until: now + most, last: (u64::MAX, now) }
     }
 
-    /// Lets repair go on. True once every slot that takes writes has everything, or cannot have it in time.
+    /// Lets repair continue. Returns true once every writable slot is complete, or cannot become complete in time.
     pub fn is_over(&mut self, core: &WriterCore, replication: &Replication) -> bool {
         seeded_bug!(CloseForgets: return true);
         let now = core.clock.now();
@@ -32,7 +32,7 @@ impl CopiesWait {
         if lacks != self.last.0 {
             self.last = (lacks, now);
         }
-        // A new disk may take hours, and the next writer goes on with it.
+        // Filling a new disk may take hours, so that is left to the next writer.
         let takes = lacks.checked_div(replicator.repair_health().bytes_per_second).unwrap_or(0);
         let is_hopeless = now.saturating_add(Duration::from_secs(takes)) > self.until || now >= self.last.1 + PATIENCE;
         let is_over = lacks == 0 || now >= self.until || is_hopeless;

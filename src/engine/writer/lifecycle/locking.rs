@@ -1,4 +1,4 @@
-//! The locks of an open for writing: which processes it gives way to, and when an heir must not go on.
+//! The locks of an open for writing: which processes it yields to, and when a failover candidate (*heir*) must give up.
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::SlotSet;
@@ -18,7 +18,7 @@ use crate::health::Holder;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-/// Overrules every writer.
+/// The value of `OpenMode::overrules` that ignores the locks of all writers.
 pub const BY_FORCE: u64 = u64::MAX;
 
 /// The kind of an open for writing.
@@ -28,26 +28,26 @@ pub(crate) struct OpenMode<'a> {
     pub overrules: u64,
     /// The volume is an unfinished clone, or a standby that is being promoted.
     pub is_clone: bool,
-    /// Data keys that the process has already.
+    /// Data keys that the process already has.
     pub keys: Option<&'a crate::engine::seal::key_store::KeyStore>,
     /// The state that a fork inherits, if its parent cannot be opened yet.
     pub base: Option<&'a Arc<ForkBase>>,
-    /// The member that opens, and the AZs as it has found them.
+    /// The failover candidate that is opening the volume, and the AZs as it found them earlier.
     pub heir: Option<(&'a Follower, &'a Azs)>,
-    /// The keys that a volume gets if its creation was cut short before it had any.
+    /// The keys that a volume gets if its creation was interrupted before it had any.
     pub first_keys: Option<&'a crate::config::keys::Keys>,
     /// No claim is made after this time.
     pub claim_by: Option<SystemTime>,
-    /// Without these steps a synchronous volume is refused.
+    /// The backup's steps for opening a volume with synchronous commit. Without them, such a volume is refused.
     pub synchronous: Option<SynchronousOpen>,
 }
 
 /// The steps that the open of a synchronous volume leaves to the backup.
 #[derive(Clone, Copy)]
 pub(crate) struct SynchronousOpen {
-    /// Before the claim of an epoch, with the newest superblock.
+    /// Runs before the epoch is claimed, and gets the newest superblock.
     pub check: fn(&Azs, &Superblock, &Options) -> Result<(), OpenError>,
-    /// Before anything waits for a commit.
+    /// Runs after the open, before anything waits for a commit.
     pub start: fn(&OpenVolume) -> Result<(), OpenError>,
 }
 
@@ -78,7 +78,8 @@ impl Locking<'_> {
                     let why = "a fast failover needs a slot that the last writer has written";
                     return Err(OpenError::of_kind(ErrorKind::Retry, why));
                 }
-                // The writer before an heir has hardly ended yet. The merge of tail files asks again.
+                // In a fast failover, the previous writer has hardly ended yet. The merge of tail files checks again
+                // later.
                 if !short_timeout::is_on() && earlier_writes::have_ended(&self.reached, previous, *epoch, whole) {
                     Locks::tell_quiet(locks);
                 }
@@ -113,7 +114,7 @@ impl Locking<'_> {
         self.leave_out(silent);
         if overrules != BY_FORCE {
             locks::give_way(&self.reached, epoch, overrules)?;
-            // A claim that fails would fence the writer for nothing.
+            // A claim that fails would fence the running writer for nothing.
             if heir.is_some() && overrules > 0 && taken.azs().len() < 2 {
                 let why = "the failover candidate cannot create its lock file in two of the directories";
                 return Err(OpenError::of_kind(ErrorKind::Unavailable, why));

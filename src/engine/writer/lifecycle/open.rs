@@ -49,15 +49,15 @@ pub(crate) struct OpenVolume {
     memory: Option<temporary::MemoryParts>,
     closing: AtomicBool,
     pub(crate) member_server: Arc<MemberServer>,
-    /// See [`OpenVolume::retire`]. It is locked during a hand-over.
+    /// Whether [`OpenVolume::retire`] has run. The mutex is held during a handover.
     retired: Mutex<bool>,
     io: &'static str,
     recovery_bytes: u64,
-    /// The structure that is kept in the volume's pages: a second handle of it must be the same one.
+    /// The store that is kept in the volume's pages. A second handle to it must share the same instance.
     pub structure: Mutex<Option<Weak<dyn Any + Send + Sync>>>,
     /// The directory at which the volume's files are mounted.
     pub mounted: Mutex<Option<std::path::PathBuf>>,
-    /// The conditions of its parents and its named forks.
+    /// The conditions of the volume's parents and named forks.
     pub relatives: Arc<RelativesSurvey>,
     /// See [`OpenVolume::commit_queued`].
     pub queued: Mutex<Option<Arc<CommitQueued>>>,
@@ -78,7 +78,7 @@ struct RealParts {
     replacing: Mutex<()>,
     /// Dropping this stops the thread that watches the directories.
     listener: Arc<Mutex<Option<Subscription>>>,
-    /// The end of the background thread.
+    /// Signals the end of the background thread.
     background: WorkEnd,
 }
 
@@ -123,7 +123,7 @@ impl OpenVolume {
             return Err(fence.fenced().into());
         }
         if let Some((_, known)) = mode.heir {
-            // In haste an AZ may just have been slow.
+            // With the short timeouts of a failover, a silent AZ may just have been slow, so reuse its earlier probe.
             azs.silent.iter().for_each(|slot| azs.probes[slot.az()].clone_from(&known.probes[slot.az()]));
         } else {
             read_keys::check_root(&azs, options)?;
@@ -139,7 +139,7 @@ impl OpenVolume {
             None => open::open(&*workers, lock),
         };
         let opened = opened.map_err(|e| explain(e, &azs, options))?;
-        // An heir leaves reclaiming to its background thread.
+        // A failover candidate leaves reclaiming to its background thread.
         let follows_kill = !opened.recovered.clean && heir.is_none();
         let Some((_, locks)) = locking.taken else { unreachable!("an open that succeeds has called for its lock") };
         if opened.geometry.is_fork && options.backup.is_some() {
@@ -155,14 +155,15 @@ impl OpenVolume {
         let w = &*handle.writer;
         if w.backup.mode().lease().is_some() {
             let started = mode.synchronous_steps().map_err(OpenError::from).and_then(|steps| (steps.start)(&handle));
-            // A clean mark would make readers show log that the bucket lacks.
+            // If synchronous commit cannot start, end the volume: a clean mark would make readers show log that the
+            // bucket lacks.
             started.inspect_err(|e| w.tickets.end(EndReason::Stalled(e.to_string())))?;
         }
         if w.key_store().list().is_some_and(|list| list.newest_from() == Lsn::MAX) && !w.key_store().is_locked() {
             let ended = w.checkpointer.wait(w.history_deadline(), || Ok((!w.keys.step()).then_some(())));
             ended.map_err(|e| OpenError::failed("an interrupted key change could not be finished", e))?;
         }
-        // An heir has read the root's keys long ago.
+        // A failover candidate read the root volume's keys long ago, so they may be out of date.
         if heir.is_none() && w.keys.lacks_keys_of_root() {
             w.keys
                 .take_key_of_root()
@@ -190,14 +191,14 @@ impl OpenVolume {
         set.map_err(|e| OpenError::failed("the history window could not be set", e))
     }
 
-    /// The same for the form of cold log.
+    /// Applies the erasure coding setting of the options, if the volume has another one.
     fn set_cold_of(&self, options: &Options) -> Result<(), OpenError> {
         let wanted =
             options.cold.filter(|cold| !self.is_temporary() && *cold != self.writer.replicator().cold().wanted);
         wanted.map_or(Ok(()), |cold| self.set_cold(cold)).map_err(refused_cold)
     }
 
-    /// Takes the form of the volume that this one is made from, if the file systems allow it.
+    /// Adopts the erasure coding setting of the volume that this one is made from, if the file systems allow it.
     pub fn inherit_cold(&self, form: Cold) -> Result<(), OpenError> {
         let wanted = if self.check_holes(form).is_ok() { form } else { Cold::Off };
         self.set_cold_of(&Options::default().cold(wanted))
@@ -232,12 +233,12 @@ impl OpenVolume {
         }
     }
 
-    /// It is gone after its close.
+    /// Whether the volume is deleted when it is closed.
     pub fn is_temporary(&self) -> bool {
         self.memory.is_some()
     }
 
-    /// The directories in which its scratch forks have their files. None if they are in memory.
+    /// The directories in which the volume's scratch forks keep their files. Empty if the files are in memory.
     pub fn scratch_directories(&self) -> Vec<std::path::PathBuf> {
         let Some(azs) = self.azs() else {
             let slots = self.memory.iter().flat_map(|memory| &memory.slots.files);
@@ -248,7 +249,7 @@ impl OpenVolume {
         with_slot.map(|az| azs.paths[az].clone()).collect()
     }
 
-    /// Its directories; none if the disks are simulated, or the volume is temporary.
+    /// The volume's directories. None if the disks are simulated, or the volume is temporary.
     pub fn azs(&self) -> Option<&Azs> {
         self.real.as_ref().map(|real| &real.azs)
     }
@@ -308,11 +309,11 @@ impl OpenVolume {
         old
     }
 
-    /// Lets other processes ask this one, unless [`Options::door`] is off. A volume works without a control socket as well.
+    /// Opens the control socket for other processes, unless [`Options::door`] is off. A volume also works without one.
     pub fn open_control_socket(&self, answer: impl Fn(&str) -> Result<String, String> + Send + Sync + 'static) {
         let Some(real) = self.real.as_ref().filter(|_| self.writer.options.door) else { return };
         let (epoch, mode) = (self.writer.epoch, real.azs.file_mode);
-        // An AZ without a lock may be a mount point without its disk, where nothing may be made.
+        // An AZ without a lock file may be a mount point without its disk, where nothing may be created.
         let azs = real.az_files.locks.lock().azs();
         let azs = real.azs.present().map(|az| az.filter(|az| azs.contains(az)));
         let (sockets, _) = each_az(azs, move |az| control_socket::listen(az, epoch, mode));
@@ -340,7 +341,7 @@ impl OpenVolume {
         }
     }
 
-    /// Appends the writes that a mount has answered from its queue.
+    /// Appends the queued writes that a mount has already acknowledged.
     pub fn commit_queued(&self) -> Result<(), WriteError> {
         let commit = self.writer.reads.is_here().then(|| self.queued.lock().clone());
         commit.flatten().map_or(Ok(()), |commit| commit())

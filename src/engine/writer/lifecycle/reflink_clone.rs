@@ -1,6 +1,6 @@
-//! Clones that share blocks with their origin: they get superblocks as if an open had ended the log there, and segments
-//! are reflinked. Then the clone is opened, and rewound to the view's state. Until its last step every clone is marked
-//! as unfinished.
+//! Reflink clones, which share blocks with their origin. A clone gets superblocks as if an open had ended the log at
+//! VDL, and reflinks of the segments (I48). It is then opened and rewound to the view's state. Until its last step,
+//! every clone is marked as unfinished (I49).
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SLOTS, Slot};
@@ -45,7 +45,7 @@ pub(crate) struct CloneBase {
 }
 
 impl CloneBase {
-    /// The view was not revoked, so nothing was freed that the clone needs.
+    /// Whether the view that pins the log is still valid, so that nothing that the clone needs was freed.
     pub fn is_held(&self) -> bool {
         let held = self.held.as_ref().is_some_and(|view| view.layers().is_some());
         seeded_bug!(CloneSharesHole: held = true);
@@ -54,8 +54,8 @@ impl CloneBase {
 }
 
 impl Writer {
-    /// The base of a clone of the state at `at`, which may become durable only now. None if fewer than four slots have
-    /// everything after a second.
+    /// The starting point for a clone of the state at `at`. It waits until that state is durable on all slots. None if
+    /// fewer than four slots are complete after a second.
     pub fn beginning(&self, volume: Uuid, at: Lsn) -> Option<CloneBase> {
         let until = self.clock.now() + BEHIND_MAX;
         loop {
@@ -72,18 +72,18 @@ impl Writer {
         }
     }
 
-    /// The base of a clone, with the slots that have everything now.
+    /// The starting point for a clone, with the slots that are complete now.
     pub fn beginning_now(&self, volume: Uuid) -> CloneBase {
-        // Before the manifest is looked up, so that log which a later one frees is kept.
+        // Take the view before looking up the manifest, so that log which a later manifest frees is kept.
         let held = Some(self.view());
         seeded_bug!(CloneSharesHole: held = None);
         let (end, superblocks) = self.replication.lock().clone_base(volume, self.tickets.vdl());
         CloneBase { end, superblocks, held }
     }
 
-    /// The clone's log has everything that the view's state is made from. The manifest that the clone starts with may
-    /// have freed log that only the view keeps here, even if not all superblocks name that manifest yet. It has freed
-    /// nothing that the retention keeps.
+    /// Whether the clone's log has everything that the state at `at` needs. The clone's first manifest may have freed
+    /// log that only a view keeps in the origin, even if not all superblocks reference that manifest yet. It has freed
+    /// nothing that a retained past state needs.
     pub fn is_in(&self, beginning: &CloneBase, map: &PageIndex, at: Lsn) -> bool {
         if at > beginning.end {
             return false;
@@ -96,9 +96,9 @@ impl Writer {
         }
     }
 
-    /// Whether nothing was freed while the segments were shared. The view keeps log from being freed, unless it was
-    /// revoked, and unless another writer took over, which does not know this view. A filler that is acknowledged now
-    /// proves that no writer did.
+    /// Whether nothing was freed while the segments were being shared. The view keeps log from being freed, unless it
+    /// was revoked or another writer, which does not know the view, has taken over. A filler that is acknowledged now
+    /// proves that no writer has taken over.
     fn was_there(&self, beginning: &CloneBase) -> bool {
         let still = |end| {
             self.replication.wait_decided(end, STILL_MAX);
@@ -113,7 +113,7 @@ impl Writer {
         self.reads.view_of(map, at, self.clock.now())
     }
 
-    /// Takes the mark away from a clone that is whole now. Once this returns, four superblocks have no mark.
+    /// Removes the unfinished mark from a complete clone. Once this returns, four superblocks have no mark.
     pub fn finish_clone(&self) -> Result<(), HistoryError> {
         self.replicator().finish_clone();
         let window = self.timeline.retention().window;
@@ -142,7 +142,8 @@ impl OpenVolume {
         options.check()?;
         fork_places::check_outside(to)?;
         let volume = new_id()?;
-        // From before its superblocks are made, so that the clone gets no fragment above its redo point.
+        // Pause erasure coding before the superblocks are built, so that the clone gets no fragment above its redo
+        // point.
         let Some(no_swaps) = self.writer.replication.hold_coding() else { return Ok(None) };
         let Some(beginning) = self.writer.beginning(volume, view.lsn()) else { return Ok(None) };
         if !view.layers().is_some_and(|map| self.writer.is_in(&beginning, &map, view.lsn())) {
@@ -150,7 +151,7 @@ impl OpenVolume {
         }
         let (azs, locks) = new_directories(to, options, self.writer.epoch + 1, true)?;
         let remove = || azs.remove(to).map_err(|(path, source)| OpenError::Io { path, source });
-        // First of all, because of the mark.
+        // Write the superblocks first, because they mark the clone as unfinished.
         name(&azs, options, &beginning.superblocks)?;
         let pg_size = self.writer.geometry.pg_size;
         let mut shared = true;
@@ -179,8 +180,8 @@ impl OpenVolume {
                 clone.writer.finish_clone()?;
                 Ok(Some(clone))
             }
-            // The clone freed log that only that state needs. A volume does that ten seconds after it was opened at the
-            // earliest, so this is rare.
+            // The view was revoked, or the clone has freed log that only the view's state needs. A volume frees log ten
+            // seconds after its open at the earliest, so this is rare.
             Ok(()) | Err(HistoryError::GivenBack(_)) => {
                 drop(clone);
                 remove()?;

@@ -1,9 +1,10 @@
-//! Changes the keys of an open volume, in steps that a crash may cut anywhere (I66: see the protocol page).
+//! Changes the keys of an open volume, in steps that a crash may interrupt anywhere (I66).
 //!
-//! 1. A manifest with the new keyring is named. It is sealed with the old data key, so both keyrings open it.
-//! 2. A filler is acknowledged. So no other writer has claimed the volume, and each later one finds that manifest.
-//! 3. The new data key is used from the log's end on.
-//! 4. Another manifest records that address. After it the old key no longer counts.
+//! 1. The superblocks reference a manifest with the new keyring. It is encrypted with the old data key, so both
+//!    keyrings open it.
+//! 2. A filler is acknowledged. So no other writer has claimed the volume, and every later writer finds that manifest.
+//! 3. The new data key is used from the end of the log on.
+//! 4. Another manifest records that address. The old key is valid only below it.
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
@@ -25,11 +26,11 @@ use std::sync::atomic::Ordering;
 
 /// The keys with which a writer starts.
 pub(crate) struct KeysAtOpen {
-    /// The key that records are sealed with.
+    /// The key that encrypts records.
     pub sealer: Option<Sealer>,
-    /// The keys in the named manifest.
+    /// The keys in the referenced manifest.
     pub named: Option<KeyList>,
-    /// The new key of a change that was cut.
+    /// The new key of an interrupted key change.
     pub next: Option<Sealer>,
 }
 
@@ -45,12 +46,12 @@ pub(crate) struct WriterKeys {
 
 struct RekeyUnderWay {
     sealer: Arc<Sealer>,
-    /// The end of the filler of step 2.
+    /// The end of the filler whose acknowledgment allows using the new key.
     filler: Option<Lsn>,
 }
 
 impl KeysAtOpen {
-    /// A change that was cut begins again at step 1. `sealer` is of the newest key.
+    /// `sealer` has the newest key. An interrupted key change starts over by writing a manifest with the new keyring.
     pub fn new(key_store: &KeyStore, sealer: Option<Sealer>) -> KeysAtOpen {
         let (mut sealer, mut named, mut next) = (sealer, key_store.list(), None);
         if let Some(ring) = key_store.ring()
@@ -66,7 +67,7 @@ impl KeysAtOpen {
 }
 
 impl WriterKeys {
-    /// `next` is the new key of a change that was cut.
+    /// `next` is the new key of an interrupted key change.
     pub fn new(
         core: Arc<WriterCore>,
         replication: Arc<Replication>,
@@ -79,7 +80,7 @@ impl WriterKeys {
         WriterKeys { core, replication, appender, timeline, checkpointer, change: Mutex::new(change) }
     }
 
-    /// Begins a change. False if another one is under way.
+    /// Starts a key change. Returns false if another one is under way.
     pub fn begin(&self, new: &Keyring) -> Result<bool, KeyError> {
         self.core.key_store().check_key()?;
         let mut change = self.change.lock();
@@ -91,7 +92,8 @@ impl WriterKeys {
         if present.as_ref().is_some_and(|present| present.newest.key() == new.newest.key()) {
             return Ok(true);
         }
-        // No checkpoint can begin to pin a fork until the key store has the new keys.
+        // Hold the checkpoint lock, so that no checkpoint starts pinning a fork until the key store has the new keys
+        // (I99).
         let _running = self.checkpointer.running();
         let ring = new.clone().after(present.as_deref(), self.replication.kept_from(), self.core.geometry.is_fork)?;
         *change = Some(RekeyUnderWay { sealer: Arc::new(Sealer::begin(&ring, self.core.epoch)?), filler: None });
@@ -158,7 +160,7 @@ impl WriterKeys {
         let deadline = self.core.history_deadline();
         self.checkpointer.wait(deadline, || Ok(self.begin(ring)?.then_some(())))?;
         let ended = self.checkpointer.wait(deadline, || Ok((!self.step()).then_some(())));
-        // A close ends the steps, too.
+        // `step` also reports the end when the volume is closed, so check for that.
         let ended = ended.and_then(|()| Ok(self.core.check_open()?)).map_err(HistoryError::after_begin);
         self.replication.record(
             Action::KeyChanged,

@@ -11,10 +11,10 @@ use crate::engine::writer::shared::WriterCore;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The longest pause between two questions while a writer waits for space: nothing can be reclaimed before the tail
-/// files are merged.
+/// The longest polling interval while a writer waits for space, because nothing can be reclaimed before the tail files
+/// are merged.
 const MERGE_ASKED: Duration = Duration::from_secs(1);
-/// The pause before the second question after earlier writes. Each later pause is twice as long.
+/// The first interval for polling whether earlier writes have ended. Each later interval is twice as long.
 const ASK_AGAIN: Duration = Duration::from_millis(10);
 
 /// Tail files and unused addresses that an open left.
@@ -26,15 +26,15 @@ pub(crate) struct TailMerge {
     range: Mutex<Option<(Lsn, Lsn)>>,
     earlier: Box<dyn EarlierWriters>,
     late: Mutex<LateWrites>,
-    /// The last writer was killed, or left something to compare.
+    /// The last writer was killed, or left log that must be compared between the slots.
     follows_unclean: bool,
 }
 
 /// Writes that earlier processes may still have in flight, as far as they are known.
 struct LateWrites {
-    /// When no earlier process was left for the first time, as far as this one has seen.
+    /// When this process first saw that all earlier writers were gone.
     gone_since: Option<Duration>,
-    /// None can land any more.
+    /// No write of an earlier process can land any more.
     ended: bool,
     ask_at: Duration,
     backoff: Backoff,
@@ -64,8 +64,8 @@ impl TailMerge {
     /// None if no write of an earlier process can land any more. Otherwise returns how long until it is worth asking
     /// again.
     ///
-    /// Where the locks do not tell, this takes [`Options::merge_after`](crate::Options) from the moment on when no
-    /// earlier process was left, also for a writer without space.
+    /// If the lock files prove nothing, the wait lasts for [`Options::merge_after`](crate::Options) after all earlier
+    /// processes are gone, even for a writer without space.
     pub fn settles_in(&self, now: Duration) -> Option<Duration> {
         let mut late = self.late.lock();
         if late.ended {
@@ -89,7 +89,7 @@ impl TailMerge {
         if late.ended {
             return None;
         }
-        // The cleaner asks under its own lock.
+        // Use `try_lock`, because the cleaner calls this while it holds its own lock.
         let asked =
             self.core.options.reclaim && self.cleaner_state.try_lock().is_none_or(|cleaner| cleaner.is_requested());
         let most = if asked { MERGE_ASKED.min(self.core.options.merge_after) } else { self.core.options.merge_after };
@@ -123,7 +123,7 @@ impl TailMerge {
         &*self.earlier
     }
 
-    /// The last writer was killed, or left something to compare.
+    /// The last writer was killed, or left log that must be compared between the slots.
     pub fn follows_unclean(&self) -> bool {
         self.follows_unclean
     }

@@ -1,5 +1,8 @@
-//! Gives the volume to an heir. Commits wait at a gate, and the heir claims the volume only when all earlier ones are
-//! durable. So no commit has an unknown outcome.
+//! Hands the volume over to a failover candidate (*heir*), so that no commit has an unknown outcome (I72).
+//!
+//! The writer picks a candidate that answers a ping, and closes a *gate* at which new commits wait. Once all earlier
+//! commits are acknowledged, it tells the candidate to claim the volume. The handover has succeeded when the writer's
+//! own fence check finds that claim. If the handover fails and the writer is not fenced, the gate opens again.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::sort::sort_few_by_key;
@@ -12,10 +15,10 @@ use crate::error::HandOverError;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The longest wait for the slots behind the quorum. The heir copies what they lack.
+/// The longest wait for the slots that lag behind the quorum. The candidate copies the log that they miss.
 const STRAGGLERS: Duration = Duration::from_millis(5);
 
-/// Returns the heir's epoch. `to` is its process, if it must be a certain one.
+/// Hands the volume over, and returns the new writer's epoch. `to` restricts the candidates to one process.
 pub(crate) fn hand_over(
     core: &WriterCore,
     replication: &Replication,
@@ -24,21 +27,22 @@ pub(crate) fn hand_over(
     most: Duration,
 ) -> Result<u64, HandOverError> {
     core.check_open()?;
-    // Commits at the gate must not run out of time.
+    // Commits that wait at the gate must not time out.
     let deadline = core.clock.now() + most.min(core.options.stall_max / 2).min(Duration::from_secs(3600));
     let heir = ready_heir(core, member_server, to, deadline)?;
     core.set_gate(true);
     seeded_bug!(GateOpen: core.set_gate(false));
     let result = behind_gate(core, replication, &heir, deadline);
     replication.check_fence();
-    // Only the claim counts, and not the word of a member.
+    // Only a claim on the slots proves the handover. The member's answer is not enough.
     let result = result.and_then(|epoch| wait(core, deadline, || core.tickets.is_over().then_some(epoch)));
     core.set_gate(core.tickets.is_over());
     replication.notify();
     result
 }
 
-/// The heir with the lowest tier that answers. Of equal ones it is the last to have joined, which is the new binary.
+/// The responding candidate with the lowest tier. Within a tier, the last to have joined wins, because in an upgrade it
+/// runs the new binary.
 fn ready_heir(
     core: &WriterCore,
     member_server: &MemberServer,
@@ -54,7 +58,7 @@ fn ready_heir(
     for (i, heir) in heirs.iter().enumerate() {
         heir.heard.lock().answer = None;
         send_message(&heir.socket, &MemberMessage::Ping);
-        // After a quarter of the time that is left the next one is asked as well.
+        // After a quarter of the remaining time, the next candidate is asked as well.
         let until = if i + 1 < heirs.len() { (core.clock.now() * 3 + deadline) / 4 } else { deadline };
         let is_ready =
             |connection: &&Arc<Connection>| connection.heard.lock().answer.take() == Some(MemberMessage::Pong);
@@ -71,18 +75,18 @@ fn behind_gate(
     heir: &Connection,
     deadline: Duration,
 ) -> Result<u64, HandOverError> {
-    // This takes the append lock, so each commit that has passed the gate lies below.
+    // `tail` takes the append lock, so every commit that has passed the gate lies below the result.
     let tail = core.log_buffer.tail();
     wait(core, deadline, || (core.log_buffer.published() >= tail).then_some(()))?;
     replication.lock().hurry();
     replication.poll();
     wait(core, deadline, || (core.tickets.is_over() || replication.lock().quorum().vcl() >= tail).then_some(()))?;
-    // On a synchronous volume they are still to be shipped.
+    // With synchronous commit, the durable commits must also be shipped.
     let durable = replication.lock().quorum().vdl();
     wait(core, deadline, || (core.tickets.is_over() || core.tickets.vdl() >= durable).then_some(()))?;
     core.check_open()?;
     drop(wait(core, core.clock.now() + STRAGGLERS, || (!replication.lock().is_busy()).then_some(())));
-    // The other half is for a claim that is under way.
+    // The candidate must start its claim within half of the remaining time, which leaves the rest for finishing it.
     let for_claim = deadline.saturating_sub(core.clock.now()) / 2;
     send_message(&heir.socket, &MemberMessage::Take(core.clock.wall_us() + for_claim.as_micros() as u64));
     wait(core, deadline, || match heir.heard.lock().answer.take()? {

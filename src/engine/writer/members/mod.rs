@@ -1,4 +1,4 @@
-//! The writer's side of its members: the board, and their holds.
+//! The writer's side of its members: the shared log tail, and the *holds* by which members keep freed log readable.
 
 pub(crate) mod hand_over;
 pub(crate) mod server;
@@ -17,22 +17,22 @@ use std::time::Duration;
 #[derive(Default)]
 pub(crate) struct Members {
     board: OnceLock<Arc<Board>>,
-    /// The value of the bell for which sleepers were last woken.
+    /// The value of the shared log tail's wake-up counter for which members were last woken.
     announced: AtomicU64,
     /// Called when the volume ends.
     on_end: OnceLock<Box<dyn Fn() + Send + Sync>>,
-    /// By the number of the member.
+    /// The hold of each member, by member number.
     holds: Mutex<BTreeMap<u64, Hold>>,
     held: Mutex<HeldCheckpoints>,
 }
 
 impl Members {
-    /// The writer's board. The first call makes it.
+    /// The writer's shared log tail. The first call creates it.
     pub fn board(&self, make: impl FnOnce() -> Arc<Board>) -> Arc<Board> {
         self.board.get_or_init(make).clone()
     }
 
-    /// Has `call` run when the volume ends. Only the first one is kept.
+    /// Sets the function that is called when the volume ends. Only the first function is kept.
     pub fn on_end(&self, call: impl Fn() + Send + Sync + 'static) {
         self.on_end.get_or_init(|| Box::new(call));
     }
@@ -56,7 +56,7 @@ impl Members {
         self.on_end.get().inspect(|call| call());
     }
 
-    /// A checkpoint has freed log. Generation 0 stands for the checkpoints of earlier writers.
+    /// Records that a checkpoint has freed log. Generation 0 stands for the checkpoints of earlier writers.
     pub fn freed(&self, generation: u64, redo: Lsn, now: Duration) {
         if generation == 0 || self.board.get().is_some() {
             self.held.lock().add(generation, redo, now);
@@ -69,7 +69,7 @@ impl Members {
         self.held.lock().oldest(&holds, now, core.options.view_time)
     }
 
-    /// Space is short. Returns the address from which log was held, if any was.
+    /// Ends all holds, because space is short. Returns the address from which log was held, if any was.
     pub fn end_holds(&self) -> Option<Lsn> {
         self.held.lock().end()
     }

@@ -1,5 +1,5 @@
-//! The connections of a writer's members, and the thread that answers them. It runs from the first member on. It
-//! touches no file, so a kill ends it at once, and that stops the board's liveness futex.
+//! The connections of a writer's members, and the thread that answers them. The thread starts with the first member. It
+//! touches no file, so a kill ends it at once, which signals the liveness futex in the shared log tail.
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
@@ -23,7 +23,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// Further members follow the files.
+/// The most members that a writer serves. Further members follow the files instead.
 const MEMBERS_MAX: usize = 15;
 /// A member that sends more messages in a second loses its connection.
 const MESSAGES_MAX: u32 = 1000;
@@ -33,12 +33,13 @@ pub(crate) struct MemberServer(Mutex<ServerState>, OnceLock<WorkEnd>);
 
 #[derive(Default)]
 struct ServerState {
-    /// The board's memory, and the thread's alarm.
+    /// The memory of the shared log tail, and the alarm that wakes the server's thread.
     running: Option<(OwnedFd, Arc<Alarm>)>,
     is_stopped: bool,
     connections: Vec<Arc<Connection>>,
     admitted: u64,
-    /// The processes of heirs that have gone without a word. Each heir that joins replaces one.
+    /// The process ids of failover candidates that have exited without notice. Each candidate that joins removes one
+    /// entry.
     heirs_dead: Vec<u32>,
 }
 
@@ -62,20 +63,22 @@ pub(crate) struct Connection {
 pub(crate) struct Heard {
     seen: Lsn,
     pub stuck: Option<Stuck>,
-    /// A member that reads fragments says so before its first hold. None until it has sent one of the two.
+    /// Whether the member can read fragments, which it announces before its first hold. None until either message
+    /// arrives.
     reads_fragments: Option<bool>,
     /// The last answer in a hand-over.
     pub answer: Option<MemberMessage>,
-    /// For an heir that has not taken its leave: the longest pause between two of its messages.
+    /// The longest allowed pause between two messages of a failover candidate. None once it has announced that it
+    /// leaves.
     pause_max: Option<Duration>,
     /// The time of the last message.
     at: Duration,
-    /// A second of the volume's clock, and the messages in it.
+    /// The current second on the volume's clock, and the number of messages received in it.
     rate: (u64, u32),
 }
 
 impl MemberServer {
-    /// Answers a hello, and keeps the connection.
+    /// Answers a member's hello message, and keeps the connection.
     pub fn admit(self: &Arc<Self>, peers: &ServerPeers, socket: &OwnedFd, hello: &str) -> io::Result<()> {
         let Some(MemberMessage::Hello { volume, tier, address }) = MemberMessage::decode(hello) else {
             return Err(io::Error::other("it runs a release with a different shared memory layout"));
@@ -118,7 +121,7 @@ impl MemberServer {
                 guard.run(|| member_server.serve(&peers, &alarm));
             });
         })?;
-        // No member may get the board before it can show that this process was killed.
+        // No member may get the shared log tail before its liveness futex can show that this process was killed.
         let _disconnected = started.recv();
         self.1.get_or_init(|| end);
         peers.replication.board(|| board);
@@ -132,7 +135,8 @@ impl MemberServer {
                 let has_died = connection.heard.lock().pause_max.is_some();
                 let mut state = self.0.lock();
                 state.connections.retain(|other| other.number != connection.number);
-                // Each was admitted, and a later one would have replaced it, so these are at most `MEMBERS_MAX`.
+                // Each dead candidate was once admitted, and each new one removes an entry, so there are at most
+                // `MEMBERS_MAX`.
                 state.heirs_dead.extend(has_died.then_some(connection.info.pid));
                 drop(state);
                 peers.members.holds.lock().remove(&connection.number);
@@ -153,7 +157,7 @@ impl MemberServer {
             .any(|connection| connection.info.tier.is_some() && connection.heard.lock().stuck.is_none())
     }
 
-    /// The process of a member whose release knows no fragments.
+    /// The process id of a member whose release cannot read fragments.
     pub fn member_without_fragments(&self) -> Option<u32> {
         self.connections()
             .iter()
@@ -170,7 +174,7 @@ impl MemberServer {
         self.connections().iter().map(info).collect()
     }
 
-    /// The processes of members that are stopped, and of heirs that have been silent for too long.
+    /// The process ids of members that are stopped, and of failover candidates that have been silent for too long.
     pub fn silent(&self, now: Duration) -> Vec<u32> {
         let is_overdue = |heard: &Heard| heard.pause_max.is_some_and(|most| now.saturating_sub(heard.at) > most);
         let is_silent =
@@ -182,7 +186,8 @@ impl MemberServer {
         self.0.lock().heirs_dead.clone()
     }
 
-    /// The end of the thread, if there is one. A connection that it holds keeps the disk with the socket busy.
+    /// Signals the end of the server's thread, if there is one. While it holds a connection, the socket's disk stays
+    /// busy.
     pub fn end(&self) -> Option<WorkEnd> {
         self.1.get().cloned()
     }
@@ -206,7 +211,7 @@ impl Connection {
                     heard.seen = seen;
                     heard.reads_fragments.get_or_insert(false);
                     if heard.stuck.is_some() != stuck.is_some() {
-                        // It tells of the condition.
+                        // The background thread reports the changed condition.
                         peers.core.background.wake();
                     }
                     heard.stuck = stuck;
@@ -217,7 +222,7 @@ impl Connection {
                     peers.core.background.wake_now();
                 }
                 MemberMessage::Ping => {
-                    // A writer whose replicator hangs gives no answer.
+                    // Take the replicator's lock first, so that a writer whose replicator hangs does not answer.
                     drop(peers.replication.lock());
                     send_message(&self.socket, &MemberMessage::Pong);
                 }

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The most marks. With one more, every two become one.
+/// The most entries in `Lag::marks`. Beyond that, they are merged in pairs.
 const MARKS_MAX: usize = 1024;
 #[cfg(feature = "backup")]
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -34,9 +34,9 @@ pub(crate) struct BackupWatch {
     replication: Arc<Replication>,
     checkpointer: Arc<Checkpointer>,
     state: Mutex<WatchState>,
-    /// Commits wait while it is set.
+    /// Set while commits must wait for the backup.
     gate: AtomicBool,
-    /// Moves with each note, and when the shipper is wanted.
+    /// Signaled by each note, and when a caller needs the shipper.
     bell: Progress,
     /// A caller waits until the log up to here is shipped.
     wanted: AtomicU64,
@@ -47,15 +47,16 @@ pub(crate) struct BackupWatch {
 #[derive(Default)]
 struct WatchState {
     note: Option<BackupNote>,
-    /// The position from which log is held, and the most bytes. It is known before the cleaner's first step.
+    /// The address from which log is kept for the backup, and the most bytes to keep. It is set before the cleaner's
+    /// first step.
     hold: Option<(Lsn, u64)>,
     lag: Lag,
     is_late: bool,
-    /// The position from which the last event said that log is not held.
+    /// The backup position for which `BackupHoldEnded` was last reported.
     unheld: Option<Lsn>,
-    /// Set if the shipper runs in this process: its result, once it has ended.
+    /// None unless the shipper runs in this process. The inner value is the shipper's result, once it has ended.
     shipper: Option<Option<Result<(), RemoteError>>>,
-    /// The number of that shipper. Earlier ones are to end.
+    /// The number of the current shipper. Shippers with lower numbers must end.
     #[cfg(feature = "backup")]
     shipper_number: u64,
 }
@@ -63,7 +64,7 @@ struct WatchState {
 /// The times at which the log that is not shipped became durable.
 #[derive(Default)]
 struct Lag {
-    /// Each mark has the end of some log, its age when it was first seen, and that time.
+    /// Each entry has the end of a range of log, the range's age when it was first seen, and the time when it was seen.
     marks: VecDeque<(Lsn, Duration, Duration)>,
     seen: Lsn,
 }
@@ -105,13 +106,14 @@ impl BackupWatch {
         BackupWatch { mode, core, replication, checkpointer, state, gate, bell: Progress::new(), wanted, is_closing }
     }
 
-    /// Holds log by the note that the open has found. A writer without a control socket gets no later one.
+    /// Keeps log for the backup according to the note that the open has found. A writer without a control socket gets
+    /// no later note.
     pub fn hold_at_open(&self, options: &Options, found: Option<&BackupNote>) {
         let own = options.backup.as_ref().map(|backup| BackupNote::of(backup, found));
         self.state.lock().hold = own.as_ref().or(found).map(|note| (note.position, note.hold));
     }
 
-    /// Takes a note; none if the backup was ended for good.
+    /// Applies a new backup note. `None` means that the backup was stopped permanently.
     pub fn set(&self, note: Option<BackupNote>) {
         let (vdl, history) = (self.core.tickets.vdl(), self.core.reads.pages.reader.history());
         if let Some(fence) = note.as_ref().filter(|note| note.is_fenced && !self.core.tickets.is_over()) {
@@ -136,7 +138,7 @@ impl BackupWatch {
         let fence = state.note.as_ref().filter(|before| before.is_fenced).map(|before| before.is_paused);
         state.hold = note.as_ref().map(|note| (note.position, note.hold));
         state.note = note.map(|note| match fence {
-            // Only a fence replaces a fence.
+            // Once the volume is fenced, a note that is not fenced cannot clear that.
             Some(is_paused) if !note.is_fenced => BackupNote { is_fenced: true, is_paused, ..note },
             _ => note,
         });
@@ -150,7 +152,8 @@ impl BackupWatch {
         self.core.background.wake_now();
     }
 
-    /// Notes new commits, and whether the backup is late. Returns the time until it would be, or until the lease ends.
+    /// Records new commits, and updates whether the backup is late. Returns the time until it would be late, or until
+    /// the lease ends.
     pub fn turn(&self, now: Duration) -> Option<Duration> {
         let mut state = self.state.lock();
         let WatchState { note: Some(note), lag, is_late, .. } = &mut *state else {
@@ -235,7 +238,8 @@ impl BackupWatch {
         })
     }
 
-    /// Has the shipper of this process ship the rest, and end. If it was outbid, another one must have shipped all.
+    /// Has this process's shipper ship the remaining log and end. If it has lost the bucket to another shipper, that
+    /// one must have shipped everything.
     pub fn finish(&self, most: Duration) -> Result<(), RemoteError> {
         self.is_closing.store(true, Ordering::SeqCst);
         self.bell.moved();
@@ -271,13 +275,13 @@ impl BackupWatch {
 
 /// The calls of a shipper in this process.
 impl BackupWatch {
-    /// Moves with each note, and when the shipper is wanted.
+    /// Signaled by each note, and when a caller needs the shipper.
     #[cfg(feature = "backup")]
     pub fn bell(&self) -> &Progress {
         &self.bell
     }
 
-    /// Returns the shipper's number.
+    /// Registers a new shipper in this process, and returns its number.
     #[cfg(feature = "backup")]
     pub fn shipper_begins(&self) -> u64 {
         let mut state = self.state.lock();
@@ -295,7 +299,7 @@ impl BackupWatch {
         let mut state = self.state.lock();
         state.shipper = None;
         state.shipper_number += 1;
-        // Nothing would end a pause any more.
+        // Without a shipper, nothing would ever end a pause of commits.
         state.note.iter_mut().filter(|note| !note.is_fenced).for_each(|note| note.is_paused = false);
         drop(state);
         self.turn(self.core.clock.now());
@@ -309,7 +313,7 @@ impl BackupWatch {
         let goal = self.mode.durable();
         let position = || self.note().map(|note| note.position.min(goal));
         let mut last = (position(), self.core.clock.now());
-        // The claim of a standby that has died holds a writer up for one lease.
+        // A dead standby's claim delays a writer for one lease period.
         let most = self.core.options.stall_max.saturating_add(self.mode.lease().unwrap_or_default());
         loop {
             let turn = self.core.progress.turn();

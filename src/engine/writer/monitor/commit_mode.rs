@@ -23,10 +23,10 @@ pub(crate) struct CommitMode {
     state: Mutex<ModeState>,
 }
 
-/// The settings that the bucket's line is to have.
+/// The settings that the bucket's lineage should have.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct LinePlan {
-    /// It rises with each change.
+    /// The plan's version, which rises with each change.
     pub number: u64,
     pub lease: Option<Duration>,
     pub keep: Option<Duration>,
@@ -35,27 +35,28 @@ pub(crate) struct LinePlan {
 #[derive(Default)]
 #[cfg_attr(not(feature = "backup"), allow(dead_code, reason = "only a shipper reads most fields"))]
 struct ModeState {
-    /// Set while commits wait for the bucket.
+    /// The lease period. It is set while commits wait for the bucket.
     lease: Option<Duration>,
     plan: LinePlan,
-    /// The number of the last plan that a line of this writer has fulfilled.
+    /// The number of the last plan that a confirmed lineage of this writer has fulfilled.
     fulfilled: Option<u64>,
     /// The last term that this writer has owned.
     term: Option<u64>,
     /// The end of the lease by [`lease_time`]. None before the first renewal.
     expiry: Option<Duration>,
-    /// It stands in until then, if this writer has switched the mode on. Standbys count from the line, which comes later.
+    /// Stands in for `expiry` until the first renewal, if this writer has enabled synchronous commit. Standbys count
+    /// from the lineage, which is written later.
     first_expiry: Option<Duration>,
     /// A renewal has found a claim that the shipper may not know.
     is_in_doubt: bool,
-    /// The time of the last offer. No renewal that began before it counts.
+    /// When the primary last offered its role. Renewals that began earlier are ignored.
     offered: Duration,
     succession: Succession,
     /// The callers that were waiting at the last acknowledgement, and its time.
     last_group: (usize, Duration),
 }
 
-/// The facts by which a primary gives way to another site.
+/// The facts that decide whether a primary offers its role to another site.
 #[derive(Default)]
 #[cfg_attr(not(feature = "backup"), allow(dead_code, reason = "only a shipper's threads read them"))]
 pub(crate) struct Succession {
@@ -80,7 +81,7 @@ impl CommitMode {
         self.core.progress.moved();
     }
 
-    /// Set while commits wait for the bucket.
+    /// The lease period. It is set while commits wait for the bucket.
     pub fn lease(&self) -> Option<Duration> {
         self.state.lock().lease
     }
@@ -109,7 +110,7 @@ impl CommitMode {
         }
         self.change(|state| {
             state.lease = lease;
-            // Standbys go by the newest renewal, also if that is the shorter one.
+            // Standbys go by the newest renewal, even if its lease is shorter.
             state.expiry = state.expiry.zip(lease).map(|(expiry, lease)| expiry.min(lease_time() + lease));
             state.first_expiry =
                 lease.map(|lease| state.first_expiry.unwrap_or(Duration::MAX).min(lease_time() + lease));
@@ -136,7 +137,8 @@ impl CommitMode {
         });
     }
 
-    /// A line with these settings counts, and the bucket has all that this writer has shown or could show.
+    /// Records that a lineage with these settings is confirmed, and that the bucket has everything that this writer has
+    /// shown or could show.
     #[cfg(feature = "backup")]
     pub fn fulfil(&self, plan: LinePlan) {
         let mut state = self.state.lock();
@@ -162,7 +164,7 @@ impl CommitMode {
         if self.lease().is_some() { self.replication.lock().quorum().vdl() } else { self.core.tickets.vdl() }
     }
 
-    /// The end of the acknowledged commits, or the begin of the epoch.
+    /// The end of the acknowledged commits, or the start of the epoch if there are none.
     #[cfg(feature = "backup")]
     pub fn acknowledged(&self) -> Lsn {
         self.core.tickets.vdl()
@@ -171,7 +173,7 @@ impl CommitMode {
     /// Call this before a request to the bucket, and pass its result to [`CommitMode::counted`].
     #[cfg(feature = "backup")]
     pub fn begin_check(&self) -> u64 {
-        // Commits without changes that wait by now need no check of their own.
+        // This fence check also serves the empty commits that are already waiting.
         self.replication.check_fence();
         self.core.tickets.last_check()
     }
@@ -189,7 +191,7 @@ impl CommitMode {
         self.replication.notify();
     }
 
-    /// Fresh reads or commits without changes wait for the bucket.
+    /// Whether fresh reads or empty commits wait for the bucket.
     #[cfg(feature = "backup")]
     pub fn wants_confirmation(&self) -> bool {
         self.lease().is_some() && self.core.tickets.wants_confirmation_after().is_some()
@@ -200,14 +202,14 @@ impl CommitMode {
         self.lease().is_some() && self.state.lock().is_in_doubt
     }
 
-    /// The caller checks the fence if this is true.
+    /// Returns and clears the flag that a renewal has found a claim. If it was set, the caller must check the fence.
     #[cfg(feature = "backup")]
     pub fn take_doubt(&self) -> bool {
         std::mem::take(&mut self.state.lock().is_in_doubt)
     }
 
-    /// Waits for the next commits of the callers that the last upload has woken, until `most` after it. Otherwise they would
-    /// form two groups that take turns, and each commit would wait for two uploads.
+    /// Waits for the next commits of the callers that the last upload has woken, until `most` after that upload.
+    /// Otherwise the callers would form two groups that take turns, and each commit would wait for two uploads.
     #[cfg(feature = "backup")]
     pub fn gather(&self, most: Duration) {
         let (callers, since) = self.state.lock().last_group;
@@ -231,7 +233,7 @@ impl CommitMode {
 
 /// The lease.
 impl CommitMode {
-    /// The term in which it is to be renewed. None while no commit gets through, so that a standby takes over.
+    /// The term in which the lease should be renewed. None while commits are failing, so that a standby takes over.
     #[cfg(feature = "backup")]
     pub fn term_to_renew(&self, lease: Duration) -> Option<u64> {
         let works = !self.core.tickets.is_over() && self.replication.lock().deserves(lease);
@@ -239,7 +241,7 @@ impl CommitMode {
         state.term.filter(|_| works && state.fulfilled.is_some())
     }
 
-    /// A renewal for `lease` counts. It began at this [`lease_time`].
+    /// Records a successful renewal for the period `lease`. `begun` is the [`lease_time`] at which it began.
     #[cfg(feature = "backup")]
     pub fn renewed(&self, begun: Duration, lease: Duration) {
         self.change(|state| {
@@ -247,12 +249,12 @@ impl CommitMode {
                 state.expiry = state.lease.map(|now| begun + lease.min(now));
             }
         });
-        // It watches the end of the lease, for the condition.
+        // The background thread watches for the end of the lease, to report the condition.
         self.core.background.wake();
     }
 
-    /// Ends the lease for an offer, and returns its term. None while the mode changes, because that term's line may allow
-    /// local commits (F11).
+    /// Ends the lease before the primary offers its role, and returns its term. None while the commit mode is changing,
+    /// because that term's lineage may allow local commits (F11).
     #[cfg(feature = "backup")]
     pub fn end_lease(&self) -> Option<u64> {
         let mut state = self.state.lock();

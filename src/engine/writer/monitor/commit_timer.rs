@@ -11,9 +11,9 @@ use std::time::Duration;
 #[derive(Default)]
 pub(crate) struct CommitTimer {
     count: AtomicU64,
-    /// The first address of the commit that is timed, or 0. It changes under the lock.
+    /// The first address of the commit that is being timed, or 0. It changes only under the lock of `state`.
     timed: AtomicU64,
-    /// The time of its call, and the results.
+    /// When the timed commit was called, and the times measured so far.
     state: Mutex<(Duration, CommitTimes)>,
 }
 

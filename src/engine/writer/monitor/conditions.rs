@@ -1,5 +1,5 @@
-//! The conditions of a writer: it gathers the facts of its parts, takes their reports, and tells each change as an
-//! event.
+//! The conditions of a writer. This module gathers facts and reports from the writer's parts, and delivers each change
+//! as an event.
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, Slot};
@@ -27,9 +27,9 @@ use std::time::Duration;
 
 /// The background thread checks at most this often, and not at all while the volume is idle.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// A commit that was refused for lack of space counts for this time, and for the shorter one once the log has grown.
+/// How long a commit that was refused for lack of space is reported. The shorter time applies once the log has grown.
 const REFUSAL_COUNTS: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(5));
-/// The background thread hangs if one turn takes longer.
+/// The background thread counts as hung if one turn takes longer than this.
 const TURN_MAX: Duration = Duration::from_secs(60);
 
 pub(crate) struct ConditionWatch {
@@ -38,24 +38,24 @@ pub(crate) struct ConditionWatch {
     appender: Arc<Appender>,
     timeline: Arc<Timeline>,
     backup: Arc<BackupWatch>,
-    /// No other lock is taken under this one, so any thread may report.
+    /// No other lock is taken under this one, so any thread may report a condition.
     reports: Mutex<PartReports>,
-    /// It is held for a whole check, so that an older check never replaces a newer one.
+    /// This lock is held for a whole check, so that an older check never replaces a newer one.
     checks: Mutex<ConditionChecks>,
-    /// It is held while the files are written. No other lock is held then, and no commit needs it.
+    /// This lock is held while the damage files are written. No other lock is held then, and no commit needs it.
     damage: Mutex<DamageFiles>,
-    /// The findings of `verify` were read, and no other process has asked since.
+    /// The findings of `verify` were read, and no other process has asked for the conditions since.
     knows_findings: AtomicBool,
 }
 
 #[derive(Default)]
 struct PartReports {
     conditions: BTreeMap<ConditionKind, Condition>,
-    /// The error of the last commit that found no space, its time, and the end of the log then.
+    /// The last commit that was refused for lack of space: its error, its time, and the end of the log at that time.
     refusal: Option<(String, Duration, Lsn)>,
     /// The time at which the background thread began its present turn.
     turn_began: Option<Duration>,
-    /// A report has changed since the last check. It may be the last news of a process that is about to end.
+    /// A report has changed since the last check. It is delivered at once, because the process may be about to end.
     is_new: bool,
 }
 
@@ -64,7 +64,8 @@ struct ConditionChecks {
     list: ConditionList,
     /// The time of the last check of the background thread.
     at: Option<Duration>,
-    /// The parts that were behind at the last check, each with its place and the time since which it stands there.
+    /// The slots or members that were behind at the last check, each with its LSN and the time since which it has not
+    /// moved.
     behind: BTreeMap<Laggard, (Lsn, Duration)>,
     /// A condition may begin or end only because time passes.
     is_timed: bool,
@@ -73,7 +74,7 @@ struct ConditionChecks {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Laggard {
     Slots,
-    /// By its place in the list, and its process.
+    /// A member, identified by its index in the list and its process id.
     Member(usize, u32),
 }
 
@@ -98,12 +99,12 @@ impl ConditionWatch {
         ConditionWatch { core, replication, appender, timeline, backup, reports, checks, damage, knows_findings }
     }
 
-    /// A part says that a condition holds, or with no `cause` that it does not.
+    /// Reports that a condition holds, or with no `cause` that it does not.
     pub fn report(&self, kind: ConditionKind, cause: Option<String>) {
         self.set(kind, cause.map(|cause| Condition::new(kind, cause)));
     }
 
-    /// The same, for a condition that may have begun earlier.
+    /// Like `report`, for a condition that may have begun earlier.
     fn set(&self, kind: ConditionKind, condition: Option<Condition>) {
         let holds = condition.is_some();
         let before = match condition {
@@ -122,7 +123,7 @@ impl ConditionWatch {
         self.checks.lock().list.now()
     }
 
-    /// A commit has failed.
+    /// Records a failed commit, if it failed for lack of space.
     #[cold]
     pub fn commit_failed(&self, error: &WriteError) {
         if matches!(error, WriteError::OutOfSpace { .. } | WriteError::VolumeFull { .. }) {
@@ -134,13 +135,14 @@ impl ConditionWatch {
         }
     }
 
-    /// Runs a turn of the background thread, and then checks if that is due. Returns the time until the next turn.
+    /// Runs a turn of the background thread, and then checks the conditions if that is due. Returns the time until the
+    /// next turn.
     pub fn after_turn(&self, turn: impl FnOnce() -> Option<Duration>, surroundings: &Surroundings) -> Option<Duration> {
         self.reports.lock().turn_began = Some(self.core.clock.now());
         let next_turn = turn();
         let mut reports = self.reports.lock();
         reports.turn_began = None;
-        // The end of the volume is told at once, because a close may follow.
+        // The end of the volume is reported at once, because a close may follow.
         let is_urgent = std::mem::take(&mut reports.is_new) || self.core.tickets.is_over();
         drop(reports);
         let now = self.core.clock.now();
@@ -167,7 +169,7 @@ impl ConditionWatch {
         let mut damage = engine.damage();
         let live = engine.quorum().live();
         if engine.upstream().is_some() {
-            // The bucket may have it. The conditions of a restore report that.
+            // The bucket may still have the missing log, which the conditions of a restore report.
             damage.no_copy.clear();
         }
         drop(engine);
@@ -179,7 +181,7 @@ impl ConditionWatch {
         }
     }
 
-    /// The same as [`check`](Self::check) for another process, which may have recorded or ended a finding.
+    /// Runs [`check`](Self::check) for another process, which may have recorded or cleared a finding of `verify`.
     pub fn check_for_other(&self, surroundings: &Surroundings) -> Vec<Condition> {
         self.knows_findings.store(false, Ordering::SeqCst);
         self.check(surroundings)
@@ -271,7 +273,7 @@ impl ConditionWatch {
             upstream: engine.upstream(),
             ..Facts::default()
         };
-        // The health counts all that were ever found.
+        // `repair_health` counts all differences that were ever found, but only the current ones matter here.
         facts.repair.differences = engine.damage().differing.len() as u64;
         let vcl = engine.quorum().vcl();
         let kept = engine.kept().to_vec();

@@ -38,9 +38,9 @@ pub(crate) struct ForkHolds {
 
 #[derive(Default)]
 struct HoldsState {
-    /// The scratch forks of this handle.
+    /// The ids of the scratch forks that this handle has open.
     own: Vec<Uuid>,
-    /// Scratch forks that have ended, and wait for a checkpoint of their own.
+    /// Scratch forks that have ended, and wait for the checkpoint that drops their pins.
     ended: Vec<Uuid>,
     next_check: Duration,
 }
@@ -49,7 +49,7 @@ struct HoldsState {
 struct OwnFork {
     id: Uuid,
     holds: Weak<ForkHolds>,
-    /// They tell other processes.
+    /// The directory locks, which show other processes that the fork is in use.
     locks: Option<DirectoryLocks>,
 }
 
@@ -84,7 +84,7 @@ impl ForkHolds {
         }
     }
 
-    /// Begins a checkpoint that releases the states of ended forks. For the background thread.
+    /// Starts a checkpoint that drops the pins of ended scratch forks. The background thread calls this.
     pub fn sweep(&self, azs: Option<&Azs>) {
         let now = self.core.clock.now();
         let mut state = self.state.lock();
@@ -112,7 +112,8 @@ impl ForkHolds {
 }
 
 impl OpenVolume {
-    /// Pins a state for a fork: the newest one, unless another is given. A named fork was made under `data_key`.
+    /// Pins `state` for a fork, or else the newest state. `data_key` is the number of the key that a named fork was
+    /// built with.
     pub fn hold_fork(
         &self,
         fork: ForkPin,
@@ -130,7 +131,8 @@ impl OpenVolume {
             w.checkpoint_with(change, w.history_deadline())
         };
         let held = match hold() {
-            // The request of a creation that was killed has got its pin meanwhile.
+            // A late request from a killed creation has pinned the same name meanwhile, so try again to replace that
+            // pin.
             Err(HistoryError::Exists(_)) => hold(),
             held => held,
         };
@@ -142,8 +144,8 @@ impl OpenVolume {
         held
     }
 
-    /// The pins of this name from before a reset, or that killed creations have left. Only a process that is still at work
-    /// may replace them, because a late request would take the pin of a fork that was made since.
+    /// The earlier pins with this fork's name, from before a reset or from killed creations. Only a process that is
+    /// still running may replace them, because a late request would remove the pin of a fork that was created since.
     fn replaced_by(&self, fork: &ForkPin) -> Result<Vec<Uuid>, HistoryError> {
         let Some(name) = &fork.name else { return Ok(Vec::new()) };
         let named: Vec<(Uuid, String)> = self.writer.timeline.retention().named_forks().collect();
@@ -174,7 +176,7 @@ impl OpenVolume {
         drop(fork_list_files::write(azs, forks));
     }
 
-    /// The same, except for a volume that has neither a key nor forks.
+    /// Calls `copy_fork_list`, unless the volume has neither a key nor named forks.
     pub fn copy_fork_list_if_needed(&self) {
         let has_forks = self.writer.timeline.retention().named_forks().next().is_some();
         if has_forks || self.writer.key_store().list().is_some() {

@@ -1,4 +1,4 @@
-//! Past states: which are kept, who pins them, and how one becomes the newest again.
+//! Past states: which are retained, who pins them, and how a rewind makes one of them current.
 
 pub(crate) mod fork_holds;
 pub(crate) mod retention_change;

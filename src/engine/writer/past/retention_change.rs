@@ -1,4 +1,4 @@
-//! The changes of the retention that a checkpoint can make: snapshots, the history window, and the pins of forks.
+//! The changes to the retained past states that a checkpoint can make: snapshots, the history window, and pins.
 
 use crate::base::lsn::Lsn;
 use crate::base::time::micros_of;
@@ -9,18 +9,18 @@ use crate::engine::snapshots::find::FoundState;
 use crate::error::HistoryError;
 use uuid::Uuid;
 
-/// A change of the retention that a checkpoint's manifest makes.
+/// A change to the retained past states, which takes effect with a checkpoint's manifest.
 pub(crate) enum RetentionChange {
     Snapshot(String),
     Forget(String),
     Window(Window),
     /// Pins the present state, because the volume is about to be rewound.
     Undo,
-    /// Drops the states before rewinds.
+    /// Drops the states that were pinned to undo rewinds.
     ForgetRewinds,
     /// Drops all past states: a clone does not keep those of its origin.
     Alone(Window),
-    /// Pins a past state for a fork, or else the present one. It releases the states of `ended` forks on the way.
+    /// Pins a past state for a fork, or else the current state. It also drops the pins of the `ended` forks.
     HoldFork {
         fork: ForkPin,
         state: Option<FoundState>,
@@ -56,7 +56,7 @@ impl RetentionChange {
             }
             RetentionChange::ForgetRewinds => past.pins.retain(|p| !p.is_undo()),
             RetentionChange::Window(window) => {
-                // With more bytes it grows like a window that was just set.
+                // A window with a higher byte limit starts growing again, like one that was just set.
                 past.cut_short &= window.bytes <= past.window.bytes;
                 past.window = window;
             }
@@ -77,7 +77,7 @@ impl RetentionChange {
             }
             RetentionChange::ReleaseForks(ids) => past.release_forks(&ids),
             RetentionChange::Undo => {
-                // An older state before a rewind may be dropped for this one; a snapshot may not.
+                // To make space for this pin, the oldest pin of an earlier rewind may be dropped, but never a snapshot.
                 if past.pins.len() >= PINS_MAX {
                     let first = past.pins.iter().position(Pin::is_undo);
                     past.pins.remove(first.ok_or(HistoryError::TooMany(PINS_MAX))?);

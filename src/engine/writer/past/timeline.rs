@@ -8,7 +8,7 @@ use crate::engine::writer::shared::WriterCore;
 use crate::error::WriteError;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// The retention, and the state of rewinds.
+/// The retained past states, and the state of rewinds.
 pub(crate) struct Timeline {
     /// Past states that are kept.
     retention: Mutex<Retention>,
@@ -20,12 +20,13 @@ pub(crate) struct Timeline {
     taken: AtomicBool,
     /// The end of the log when the rewind started.
     from: AtomicU64,
-    /// The end of the last rewind's manifest, once that is in the log. From then on that rewind cannot be given up.
+    /// The end of the last rewind's manifest, once it is in the log. From then on, that rewind cannot be canceled.
     end: AtomicU64,
-    /// The lowest and the highest wall clock of MTRs since the newest checkpoint began. Changed under the append lock.
+    /// The earliest and latest wall-clock times of MTRs since the newest checkpoint began. They change under the append
+    /// lock.
     low: AtomicU64,
     high: AtomicU64,
-    /// The volume's own clock when it was opened, microseconds.
+    /// The time on the volume's monotonic clock at the open, in microseconds.
     age_us: u64,
 }
 
@@ -46,7 +47,8 @@ impl Timeline {
         }
     }
 
-    /// Starts a rewind: from here on only it appends. False if another one is under way. Under the append lock.
+    /// Starts a rewind, which pauses all other page changes. Returns false if another rewind is under way. The caller
+    /// holds the append lock.
     pub fn start_rewind(&self, tail: Lsn) -> bool {
         if self.taken.swap(true, Ordering::SeqCst) {
             return false;
@@ -61,7 +63,7 @@ impl Timeline {
         Lsn(self.from.load(Ordering::SeqCst))
     }
 
-    /// Others append again.
+    /// Ends a rewind, so that commits can append again.
     pub fn end_rewind(&self) {
         self.on.store(false, Ordering::SeqCst);
         self.taken.store(false, Ordering::SeqCst);
@@ -75,7 +77,7 @@ impl Timeline {
         self.timeline.load(Ordering::SeqCst)
     }
 
-    /// Fails if an MTR of `timeline` may not be appended now. Under the append lock.
+    /// Fails if an MTR of `timeline` may not be appended now. The caller holds the append lock.
     pub fn check(&self, timeline: u64) -> Result<(), AppendError> {
         if self.timeline() != timeline {
             return Err(WriteError::Rewound.into());
@@ -83,29 +85,29 @@ impl Timeline {
         if self.is_on() { Err(AppendError::Paused) } else { Ok(()) }
     }
 
-    /// The same for MTRs that relocate pages: they change nothing, so their timeline does not matter.
+    /// Like `check`, for MTRs that relocate pages. They change no contents, so their timeline does not matter.
     pub fn check_move(&self) -> Result<(), AppendError> {
         if self.is_on() { Err(AppendError::Paused) } else { Ok(()) }
     }
 
-    /// An MTR was committed at this time of the wall clock.
+    /// Records the wall-clock time of an MTR.
     pub fn stamped(&self, wall_us: u64) {
         self.low.fetch_min(wall_us, Ordering::Relaxed);
         self.high.fetch_max(wall_us, Ordering::Relaxed);
     }
 
-    /// The lowest and the highest wall clock since the last call. Under the append lock.
+    /// The earliest and latest wall-clock times of MTRs since the last call. The caller holds the append lock.
     pub fn take_stamps(&self) -> (u64, u64) {
         (self.low.swap(u64::MAX, Ordering::Relaxed), self.high.swap(0, Ordering::Relaxed))
     }
 
-    /// While the volume is being rewound readers still see the state before the rewind: limits `at` to its end. Under
-    /// the append lock.
+    /// During a rewind, limits `at` to the end of the state before it, which readers still see. The caller holds the
+    /// append lock.
     pub fn cap(&self, at: Lsn) -> Lsn {
         if self.is_on() { at.min(Lsn(self.from.load(Ordering::SeqCst))) } else { at }
     }
 
-    /// The rewind's manifest is in the log, and ends at `end`.
+    /// Records that the rewind's manifest is in the log, and ends at `end`.
     pub fn appended(&self, end: Lsn) {
         self.end.store(end.0, Ordering::SeqCst);
     }
@@ -115,7 +117,7 @@ impl Timeline {
         Some(Lsn(self.end.load(Ordering::SeqCst))).filter(|end| !end.is_none())
     }
 
-    /// The rewind is done: the older state is the newest one now. Under the append lock.
+    /// Starts a new timeline once a rewind has taken effect. The caller holds the append lock.
     pub fn reset_after_rewind(&self) {
         self.timeline.fetch_add(1, Ordering::SeqCst);
         self.end_rewind();
@@ -132,7 +134,7 @@ impl Timeline {
         self.retention.lock()
     }
 
-    /// A checkpoint has changed the retention. Under the append lock.
+    /// Replaces the retained past states after a checkpoint. The caller holds the append lock.
     pub fn set_retention(&self, retention: Retention) {
         *self.retention.lock() = retention;
     }

@@ -19,18 +19,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// The longest time for which readers share a view, or a hundredth of the age at which views are revoked.
+/// The longest time for which readers share a view. The limit is a hundredth of `view_time` if that is shorter.
 const SHARED_MAX: Duration = Duration::from_millis(100);
 
 /// The states for which readers share a view.
 #[derive(Clone, Copy)]
 pub(crate) enum SharedState {
     Durable,
-    /// It may not be durable yet.
+    /// The newest published state, which may not be durable yet.
     Newest,
 }
 
-/// A view that readers share until there is a newer state, in the form that they have given it.
+/// A view that readers share until there is a newer state, with the data that they have derived from it.
 pub(crate) struct SharedView {
     pub since: Duration,
     pub view: ReadPoint,
@@ -44,7 +44,7 @@ pub(crate) struct WriterViews {
     cleaner_state: Arc<Mutex<CleanerState>>,
     /// Views were taken: the background thread wakes when one may have been kept for too long.
     taken: AtomicBool,
-    /// One for each [`SharedState`].
+    /// The shared view for each [`SharedState`].
     shared: [ArcSwapOption<SharedView>; 2],
 }
 
@@ -62,7 +62,7 @@ impl WriterViews {
     pub fn newest(&self, appender: &Appender) -> ReadPoint {
         self.pin(|append| match self.core.tickets.is_over() {
             true => append.vdl(),
-            // A volume that ends from now on revokes the view, because that takes the append lock as well.
+            // If the volume ends after this check, it revokes the view, because revoking also takes the append lock.
             false => appender.appended().min(self.core.log_buffer.published()),
         })
     }
@@ -71,14 +71,14 @@ impl WriterViews {
     fn pin(&self, at: impl FnOnce(&AppendGuard<'_>) -> Lsn) -> ReadPoint {
         let now = self.core.clock.now();
         if !self.core.reads.is_here() {
-            // Its reads tell that this process was forked.
+            // In a forked child process, return a view whose reads fail with `Forked`.
             return self.core.reads.view_at(Lsn::NONE, now);
         }
         // Under the append lock no version is dropped between reading the address and pinning it.
         let append = self.core.log_buffer.lock();
         let view = self.core.reads.view_at(self.timeline.cap(at(&append)), now);
         drop(append);
-        // From the first view on the background thread watches them.
+        // The background thread enforces the limits of views from the first view on.
         if !self.taken.swap(true, Ordering::SeqCst) {
             self.core.background.wake_now();
         }
@@ -95,7 +95,7 @@ impl WriterViews {
         let held = self.view();
         let (past, generation, durable) = {
             let append = self.core.log_buffer.lock();
-            // Under the append lock all three belong to one timeline.
+            // Under the append lock, the retained states, the generation and VDL all belong to the same timeline.
             let durable = self.timeline.cap(append.vdl());
             (self.timeline.retention().clone(), self.core.reads.pages.map().generation, durable)
         };
@@ -175,7 +175,7 @@ impl WriterViews {
         let (old, views): (Vec<_>, Vec<_>) =
             views.into_iter().partition(|view| now.saturating_sub(view.since()) >= self.core.options.view_time);
         old.iter().for_each(|view| self.core.reads.revoke(view));
-        // One view at a time: only the next turn shows how much log this one kept.
+        // Revoke one view at a time, because only the next turn shows how much log it has kept.
         if self.cleaner_state.lock().held_by_views() > self.core.options.view_bytes
             && let Some(oldest) = views.first()
         {

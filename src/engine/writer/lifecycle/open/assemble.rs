@@ -45,7 +45,7 @@ impl OpenVolume {
                 writer.background.wake_now();
             }
         };
-        // It is set only once, because the workers belong to this volume.
+        // The callback is set only once, because the workers belong to this volume.
         let _ = workers.limits().bell.set(Box::new(ring.clone()));
         // From here on inotify reports every claim. Reading the claims once more finds those made before.
         let watch = DirectoryWatch::begin(opened.number, |slot| azs.slot(slot), workers.limits().clone(), ring);
@@ -76,7 +76,8 @@ impl OpenVolume {
         if is_heir {
             writer.members.freed(0, writer.checkpointer.redo(), writer.opened_at);
         }
-        // Repair can begin once another thread reaches the writer. Without the fetcher it would give a part up.
+        // Start the fetcher before another thread can reach the writer and run repair, which would otherwise give up on
+        // log that no slot has.
         if workers.fallback.exists() {
             let started =
                 crate::engine::writer::replication::fetcher::start(&writer.replication, workers.fallback.clone());
@@ -95,7 +96,7 @@ impl OpenVolume {
         writer.replicator().remove_old_epochs(obsolete);
         {
             let mut locks = az_files.locks.lock();
-            // The lock of the last writer may still have to tell that its writes have ended.
+            // Keep the last writer's lock file while it may still be needed to show that its writes have ended.
             let kept = (!locks.is_quiet()).then_some(previous);
             locks.remove_old(number, kept);
         }

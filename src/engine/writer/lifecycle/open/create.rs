@@ -38,7 +38,7 @@ impl OpenVolume {
         options: &Options,
         backup: Option<&Backup>,
     ) -> Result<OpenVolume, OpenError> {
-        // The creation refuses directories that hold a volume for that reason, whatever the bucket holds.
+        // Directories that already hold a volume are refused for that reason, whatever the bucket holds.
         let is_occupied = backup.is_some() && new_place::answers(at)? && new_place::judge(at)? == PlaceVerdict::Open;
         if !is_occupied {
             existing_backup::check_none(backup, None)?;
@@ -59,7 +59,7 @@ impl OpenVolume {
         Ok(fork)
     }
 
-    /// Appends a filler, so that a backup has a state of a fork without commits. A close makes it durable.
+    /// Appends a filler, so that even a fork without commits has a state to back up. A close makes the filler durable.
     pub fn append_first_state(&self) -> Result<(), OpenError> {
         let w = &self.writer;
         let appended = w.checkpointer.wait(w.history_deadline(), || Ok(w.appender.append_padding(0)));
@@ -97,7 +97,8 @@ impl OpenVolume {
         let locks = Mutex::new(locks);
         let create = if clone { open::create_clone::<Workers> } else { open::create::<Workers> };
         let opened = create(&workers, geometry, Durability::Dsync)?;
-        // There was no earlier writer. It is told only now, so that the lock also proves that a volume was here.
+        // There was no earlier writer. The lock file says `quiet` only now, so that it also proves that a volume was
+        // here.
         Locks::tell_quiet(&locks);
         let volume = OpenVolume::assemble(opened, azs.clone(), workers, locks, options, false, None)?;
         if let Err(e) = volume.check_holes(options.cold.unwrap_or_default()) {

@@ -1,5 +1,5 @@
-//! Keeps an empty volume from starting beside a backup. A program whose disks were replaced would otherwise serve no data,
-//! and acknowledge commits that the bucket refuses.
+//! Keeps an empty volume from starting when its bucket holds a backup. A program whose disks were replaced would
+//! otherwise serve no data, and acknowledge commits that the bucket refuses.
 
 use crate::base::lsn::PageId;
 use crate::base::printable::PrintablePath;
@@ -51,15 +51,15 @@ fn check_reachable(bucket: &Bucket) -> Result<(), RemoteError> {
 }
 
 impl OpenVolume {
-    /// Applies the check of a creation to a volume that was created without its backup, and has had neither data nor a
-    /// backup since. Such a volume is usually made by the command before a program first opens it.
+    /// Runs `check_none` for a volume that was created without its backup, and has had neither data nor a backup since.
+    /// Such a volume is usually created by the `quorate` command before a program first opens it.
     pub(crate) fn check_first_use(&self) -> Result<(), OpenError> {
         let w = &self.writer;
         let had_backup = self.azs().is_some_and(|azs| azs.backup.note.is_some());
         if w.options.backup.is_none() || had_backup {
             return Ok(());
         }
-        // A root that cannot be read does not show that there are data.
+        // An unreadable page 0 does not prove that the volume has data.
         let has_root = || w.read_newest(PageId::ROOT).is_ok_and(|root| root.iter().any(|byte| *byte != 0));
         let is_empty = w.appender.next_page() <= 1 && !has_root();
         if is_empty { check_none(w.options.backup.as_ref(), Some(w.geometry.log)) } else { Ok(()) }

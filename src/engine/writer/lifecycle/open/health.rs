@@ -14,7 +14,7 @@ impl OpenVolume {
         if !writer.reads.is_here() {
             return Health::in_forked_child(writer.geometry.volume, writer.epoch);
         }
-        // It is not an open view once its readers have ended.
+        // Drop the shared views, so that they are not counted as open once their readers have ended.
         writer.views.drop_shared();
         let tail = writer.log_buffer.tail();
         let (log_bytes, log_bytes_max) = writer.replication.log_bytes(tail);

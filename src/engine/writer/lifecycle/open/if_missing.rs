@@ -1,4 +1,4 @@
-//! Creates a volume where there is none, or finishes a creation that was cut short.
+//! Creates a volume if there is none, or finishes an interrupted creation.
 
 use crate::base::lsn::{PageId, Slot};
 use crate::base::printable::PrintablePath;
@@ -13,8 +13,8 @@ use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{KeyError, OpenError, ReadError, SlotFault, SlotFaults};
 use std::path::{Path, PathBuf};
 
-/// Calls `open`. If that may have failed for lack of a volume, and one can be created, the new one goes to `created`.
-/// `backup` is the one that a new volume will get.
+/// Calls `open`. If that fails because there is no volume, this creates one where possible and passes it to `created`.
+/// `backup` is the backup that a new volume will get.
 pub(crate) fn open_or_create<T>(
     at: &Placement,
     options: &Options,
@@ -39,7 +39,7 @@ pub(crate) fn open_or_create<T>(
                 at.paths().iter().try_for_each(|path| new_place::sync_name(path).map_err(io_at(path)))?;
                 created(OpenVolume::create_for(at, options, backup).map_err(|e| explain_one_of_three(at, e))?)
             }
-            // Another process may have created it meanwhile.
+            // Another process may have created the volume meanwhile.
             PlaceVerdict::Open => match open() {
                 Err(OpenError::Key(KeyError::NotSealed)) => seal_if_new(at, options).and_then(|()| open()),
                 // The slots are links to directories that are empty or missing.
@@ -52,13 +52,13 @@ pub(crate) fn open_or_create<T>(
     })
 }
 
-/// Whether an open may fail in this way before a creation, or after one that was cut short.
+/// Whether this error of an open can mean that the volume was never created, or that its creation was interrupted.
 fn may_lack_volume(e: &OpenError) -> bool {
     use OpenError::{Key, Missing, NoVolume, Quorum};
     matches!(e, NoVolume(_) | Missing(_) | Quorum { .. } | Key(KeyError::NotSealed))
 }
 
-/// Refuses a missing path that names directories as the command does, with commas between them.
+/// Refuses a missing path that looks like the command line's comma-separated list of directories.
 fn check_is_no_list(path: &Path) -> Result<(), OpenError> {
     let commas = |path: &Path| path.to_string_lossy().matches(',').count();
     let existing = path.ancestors().find(|above| above.symlink_metadata().is_ok());
@@ -102,11 +102,11 @@ fn was_here(at: &Placement, azs: &[PathBuf; 3]) -> OpenError {
     OpenError::Quorum { what, slots }
 }
 
-/// Gives a plain volume the keys that its creation was about to write. Page 0 is written behind the keys, and before
-/// any handle is returned. So a volume without it has never had a commit.
+/// Gives an unencrypted volume the keys that its interrupted creation was about to write. Page 0 is written after the
+/// keys and before any handle is returned, so a volume without page 0 has never had a commit.
 fn seal_if_new(at: &Placement, options: &Options) -> Result<(), OpenError> {
     let plain = Options { keys: None, backup: None, door: false, ..options.clone() };
-    // Read-only, so that a plain volume with data is left as it is.
+    // Open read-only, so that an unencrypted volume with data is left unchanged.
     let root = reader::open(at, &plain)?.view().read(PageId::ROOT);
     if !matches!(root, Err(ReadError::NoSuchPage(_))) {
         return Ok(());

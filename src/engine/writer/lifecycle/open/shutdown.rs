@@ -16,7 +16,7 @@ impl OpenVolume {
     /// See [`Volume::close`](crate::Volume::close).
     pub fn close(&self, most: Duration) -> Result<(), CloseError> {
         if !self.writer.reads.is_here() {
-            // The volume is the parent's.
+            // In a forked child process, the volume belongs to the parent process.
             return Ok(());
         }
         self.leaving.fetch_add(1, Ordering::SeqCst);
@@ -33,7 +33,8 @@ impl OpenVolume {
             return if is_handed_over { queued } else { Err(CloseError::Closed) };
         }
         self.close_control_socket();
-        // Nobody can commit until the close has ended, and an heir merges, frees and codes beside its commits.
+        // Nobody can commit until the close has ended, so leave merging, freeing and erasure coding to the failover
+        // candidate, which does them while it commits.
         if self.member_server.has_heir() {
             self.writer.cleaner.set_free_step(None);
             self.writer.replicator().hold_coding(true);
@@ -79,12 +80,12 @@ impl OpenVolume {
     }
 
     fn close_control_socket(&self) {
-        // Not under the lock, because a request that is under way may close the volume as well.
+        // Drop the server outside the lock, because a running request may close the volume too.
         let server = self.real.as_ref().and_then(|real| real.az_files.server.lock().take());
         drop(server);
     }
 
-    /// Ends the threads, and gives up the locks. `is_quiet`: no write is in flight, and the next writer should know.
+    /// Ends the threads and releases the locks. `is_quiet` tells the next writer that no write is in flight.
     fn release(&self, is_quiet: bool) {
         self.writer.background.stop();
         self.writer.tickets.end(EndReason::Closed);
@@ -145,7 +146,8 @@ impl Drop for OpenVolume {
             self.free_disks(|| ());
         }
         if !self.writer.reads.is_here() {
-            // Only the copies of the locks' descriptors are closed. The rest may be locked by threads of the parent.
+            // In a forked child process, close only the inherited descriptors of the locks. The other state may have
+            // been locked by the parent's threads.
             let real = self.real.take();
             if let Some(mut locks) = real.as_ref().and_then(|real| real.az_files.locks.try_lock()) {
                 locks.release(false);

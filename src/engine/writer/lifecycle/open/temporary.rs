@@ -1,4 +1,4 @@
-//! Puts a temporary volume or a scratch fork together: the writer of every volume, over six slots that end with it.
+//! Assembles a temporary volume or a scratch fork: an ordinary writer over six slots that are deleted when it ends.
 
 use crate::base::clock;
 use crate::base::lsn::{SLOTS, Slot, format};
@@ -29,7 +29,7 @@ use uuid::Uuid;
 /// The parts that only a temporary volume has.
 pub(super) struct MemoryParts {
     pub slots: Arc<MemorySlots>,
-    /// The end of the background thread.
+    /// Signals the end of the background thread.
     background: WorkEnd,
 }
 
@@ -51,7 +51,7 @@ impl OpenVolume {
         OpenVolume::ending_with_process(new_id()?, None, &[], options)
     }
 
-    /// Opens a scratch fork, whose slots take turns in the directories. Without any they are in memory.
+    /// Opens a scratch fork, whose slots are spread over `directories`. Without directories, the slots are in memory.
     pub fn scratch_fork(
         id: Uuid,
         base: ForkBase,
@@ -68,7 +68,7 @@ impl OpenVolume {
         options: &Options,
     ) -> Result<OpenVolume, OpenError> {
         options.check()?;
-        // In memory the six copies take half of it at most, or the least that a log needs.
+        // In memory, the six copies take at most half of the memory limit, but each gets the minimum that a log needs.
         let in_memory = (memory::limit() / 2 / SLOTS as u64).max(2 * format::EXTENT);
         let most = if directories.is_empty() { options.max_bytes.min(in_memory) } else { options.max_bytes };
         let options = &options.clone().max_bytes(most).zero_ahead(false);
