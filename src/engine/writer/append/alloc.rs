@@ -1,12 +1,12 @@
 //! Allocates page ids. An id is reused after its page was freed, or when the MTR that took it ends without using it.
 //!
-//! The page table is authoritative: an empty entry is a free id. This module caches free ids, so that most allocations
-//! need no search of the table.
+//! Free ids are remembered only in memory. The page table is not searched for others, so an id that is forgotten at a
+//! close, a rewind or `FREE_MAX` is not allocated again.
 
 use crate::base::lsn::PageId;
 use crate::error::WriteError;
 
-/// The maximum number of cached free ids. Others are found again by a scan of the page table.
+/// The most free ids that are remembered.
 const FREE_MAX: usize = 64 << 10;
 
 #[derive(Debug, Default)]
