@@ -1,4 +1,4 @@
-//! Counters: values that many transactions raise without a conflict.
+//! Counters: values that many transactions can increment without a conflict.
 
 use crate::store::api::Store;
 use crate::store::api::write::WriteTable;
@@ -9,7 +9,7 @@ use crate::volume::commit::Commit;
 
 /// The integer types, which [`WriteTable::add`] can increment and decrement.
 pub trait Countable: Value {
-    /// The bytes of a value plus an amount. None if the type cannot hold that.
+    /// Adds an amount to an encoded value, and returns the encoded sum. `None` if the type cannot hold the sum.
     #[doc(hidden)]
     fn add_to(old: Option<&[u8]>, amount: i128) -> Result<Option<Vec<u8>>, StoreError>;
 }
@@ -49,7 +49,7 @@ impl<K: Key, V: Countable> WriteTable<'_, K, V> {
     fn add_encoded(&mut self, key: Vec<u8>, amount: i64) -> Result<(), StoreError> {
         let addition = Addition { amount: amount.into(), add_to: V::add_to };
         let sum = addition.sum(&self.name, &self.pages, self.get_unnoted(&key)?);
-        // The error tells something about the value.
+        // An overflow error reveals something about the value, so it counts as a read of the key.
         let sum = sum.inspect_err(|_| self.note_read(&key))?;
         let changes = self.changes_mut();
         let is_blind = changes.loaded.is_none() && changes.depends_on_stored(&key);
@@ -64,7 +64,7 @@ impl<K: Key, V: Countable> WriteTable<'_, K, V> {
 }
 
 impl Store {
-    /// Adds an amount to a key's value, in its own commit: see [`WriteTable::add`]. Any number of threads can do that
+    /// Adds an amount to a key's value, in its own commit: see [`WriteTable::add`]. Any number of threads can add
     /// concurrently without retries.
     ///
     /// ```

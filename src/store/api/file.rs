@@ -1,4 +1,4 @@
-//! Files: named byte objects, in directories by path.
+//! Files: named sequences of bytes, arranged in directories by their paths.
 
 use crate::base::lsn::PageId;
 use crate::store::api::read::{ReadTable, ReadTxn};
@@ -24,20 +24,21 @@ use std::time::Duration;
 type Names = ReadTable<(u64, &'static str), u64>;
 type Contents = ReadTable<u64, &'static [u8]>;
 
-/// Shorter contents are written with the commit, and not ahead of it.
+/// File contents shorter than this are written with the commit, instead of being staged ahead of it.
 pub(super) const SHORT: u64 = 64 << 10;
 
 /// A file's path and length.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FileInfo {
-    /// Its path.
+    /// The file's path.
     pub path: String,
-    /// Its length in bytes.
+    /// The file's length in bytes.
     pub len: u64,
 }
 
-/// The directory in which a path ends, if there is one, and the last name.
+/// Returns the number of a path's parent directory, and the path's last component. The number is `None` if that
+/// directory does not exist.
 fn find_directory<'p>(names: &Names, path: &'p str) -> Result<(Option<u64>, &'p str), StoreError> {
     let (above, name) = path.rsplit_once('/').map_or((None, path), |(above, name)| (Some(above), name));
     let mut number = TOP;
@@ -50,15 +51,15 @@ fn find_directory<'p>(names: &Names, path: &'p str) -> Result<(Option<u64>, &'p 
     Ok((Some(number), name))
 }
 
-/// The number of a file or directory.
+/// Looks up the number of the file or directory at a path.
 fn find(names: &Names, path: &str) -> Result<Option<u64>, StoreError> {
     let (directory, name) = find_directory(names, path)?;
     let Some(directory) = directory else { return Ok(None) };
     Ok(names.get((directory, name))?.map(|number| number.value()))
 }
 
-/// All files, in order of their paths. `names` gives the names in a directory with their numbers, and `len` the length
-/// of a file, if the number has one.
+/// Lists all files, sorted by path. `names` returns the names in a directory with their numbers. `len` returns a file's
+/// length, or `None` if the number is not a file's.
 fn list(
     names: impl Fn(u64) -> Result<Vec<(String, u64)>, StoreError>,
     len: impl Fn(u64) -> Result<Option<u64>, StoreError>,
@@ -91,7 +92,7 @@ fn list_tables(names: &Names, contents: &Contents) -> Result<Vec<FileInfo>, Stor
     list(below, |number| Ok(contents.get_stored(&own_key::<u64>(&number))?.map(|stored| blocks_of(stored).len)))
 }
 
-/// The same, but for what lies in pages that cannot be read.
+/// Like `list_tables`, but skips entries in unreadable pages, and passes their errors to `lost`.
 fn list_left(names: &Names, contents: &Contents, lost: OnLoss<'_>) -> Result<Vec<FileInfo>, StoreError> {
     let mut below = BTreeMap::<u64, Vec<(String, u64)>>::new();
     for (key, number) in
@@ -113,7 +114,7 @@ impl ReadTxn {
     fn file_tables(&self) -> Result<Option<(Names, Contents)>, StoreError> {
         match (self.open(NAMES), self.open(CONTENTS)) {
             (Ok(names), Ok(contents)) => Ok(Some((names, contents))),
-            // There never was a file.
+            // The store has never had a file in these tables.
             (Err(StoreError::NoSuchTable(_)), _) | (_, Err(StoreError::NoSuchTable(_))) => Ok(None),
             (Err(e), _) | (_, Err(e)) => Err(e),
         }
@@ -199,12 +200,12 @@ impl ReadTxn {
     }
 }
 
-/// The place of a file's contents.
+/// Where a `ReadFile`'s contents are stored.
 enum FileBytes {
     Blocks(Blocks),
-    /// A short value.
+    /// A short value that is held in memory.
     Inline(Bytes),
-    /// The file was not moved to the tables yet.
+    /// A file in the old format, which has not been moved into the file tables yet.
     Old(OldFile),
 }
 
@@ -216,9 +217,9 @@ pub struct ReadFile {
 }
 
 impl ReadFile {
-    /// A value. `pages` is the state that it lies in.
+    /// Opens a table's value as a file. `pages` is the state that contains the value.
     pub(in crate::store) fn of_value(pages: &TxnSnapshot, value: Stored) -> ReadFile {
-        // Nothing notes the pages, because a value that changes gets new ones, and its key was noted.
+        // The pages need not enter the read set: a value that changes gets new pages, and its key is in the read set.
         let state = || TxnSnapshot::new(pages.view.clone());
         let (pages, bytes) = match value {
             Stored::Inline(bytes) => (state(), FileBytes::Inline(bytes)),
@@ -228,7 +229,7 @@ impl ReadFile {
         ReadFile { pages, bytes, position: 0 }
     }
 
-    /// Its length in bytes.
+    /// The file's length in bytes.
     pub fn len(&self) -> u64 {
         match &self.bytes {
             FileBytes::Blocks(blocks) => blocks.len,
@@ -237,18 +238,18 @@ impl ReadFile {
         }
     }
 
-    /// Its state, and its block map if it has one.
+    /// The state that the file is read from, and the file's block map. `None` if the file has no block map.
     #[cfg(feature = "sqlite")]
     pub(in crate::store) fn blocks(&self) -> Option<(&TxnSnapshot, Blocks)> {
         if let FileBytes::Blocks(blocks) = self.bytes { Some((&self.pages, blocks)) } else { None }
     }
 
-    /// Whether it has no bytes.
+    /// Whether the file is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The page of each block, but for holes: `quorate bench` works on them.
+    /// The page of each of the file's blocks, without holes, for `quorate bench`.
     #[doc(hidden)]
     pub fn pages(&self) -> Result<Vec<PageId>, StoreError> {
         let FileBytes::Blocks(blocks) = self.bytes else { return Ok(Vec::new()) };
@@ -282,7 +283,7 @@ impl io::Read for ReadFile {
     }
 }
 
-/// A position that was moved.
+/// Computes the position after a seek in a file of `len` bytes.
 pub(super) fn sought(position: u64, len: u64, to: SeekFrom) -> io::Result<u64> {
     let position = match to {
         SeekFrom::Start(at) => Some(at),
@@ -308,7 +309,7 @@ impl WriteTxn {
         self.open(CONTENTS)
     }
 
-    /// The attributes of a file or directory, if it has some.
+    /// The attributes of a file or directory, if it has any.
     fn attributes(&self, number: u64) -> Result<Option<Attributes>, StoreError> {
         if !self.has_table(ATTRIBUTES.name())? {
             return Ok(None);
@@ -316,7 +317,7 @@ impl WriteTxn {
         Ok(self.open(ATTRIBUTES)?.get(number)?.map(|record| Attributes::of(record.value())))
     }
 
-    /// A file loses a name. Returns whether it has another one. If not, it loses its attributes.
+    /// Drops one hard link of a file, and returns whether another remains. The file's attributes go with its last link.
     fn remove_link(&self, number: u64) -> Result<bool, StoreError> {
         let Some(old) = self.attributes(number)?.filter(|old| !old.is_directory()) else { return Ok(false) };
         match old.links {
@@ -326,13 +327,13 @@ impl WriteTxn {
         Ok(old.links > 1)
     }
 
-    /// The number that the last name of a path leads to. It is made if there is none, and so are the directories above.
+    /// Returns the number of the file or directory at a path, and creates any components of the path that are missing.
     fn make_path(&self, path: &str) -> Result<u64, StoreError> {
         let mut names = self.names()?;
         let mut number = TOP;
         for name in path.split('/') {
             let next = names.get((number, name))?.map(|next| next.value());
-            // `number` is the name before this one.
+            // Here `number` is still the parent of `name`.
             if self.attributes(number)?.is_some_and(|above| !above.is_directory() && !above.is_file()) {
                 return Err(StoreError::NotAFile(path.into()));
             }
@@ -361,7 +362,7 @@ impl WriteTxn {
         self.file_by_number(number, path)
     }
 
-    /// The same, for a file whose number is known. `path` names it in errors.
+    /// Opens a file by its number, creating it if it does not exist. `path` is only used in errors.
     pub(in crate::store) fn file_by_number(&self, number: u64, path: &str) -> Result<WriteFile<'_>, StoreError> {
         let mut contents = self.contents()?;
         let changes = self.files.lock().get_mut(&number).map(Option::take);
@@ -413,13 +414,13 @@ impl WriteTxn {
         Ok(true)
     }
 
-    /// Removes the last name of a path if nothing is there or below, and then the directories above it.
+    /// Removes the last component of a path if it has no contents or children, and then each parent that became empty.
     fn remove_names(&self, mut path: &str) -> Result<(), StoreError> {
         let (mut names, contents) = (self.names()?, self.contents()?);
         loop {
             let (Some(directory), name) = find_directory(&names, path)? else { return Ok(()) };
             let Some(number) = names.get((directory, name))?.map(|number| number.value()) else { return Ok(()) };
-            // A directory with attributes was made for its own sake.
+            // A directory with attributes was created explicitly, so it stays even when empty.
             if contents.contains(number)?
                 || names.prefix((number,)).next().is_some()
                 || self.attributes(number)?.is_some()
@@ -498,18 +499,18 @@ pub struct WriteFile<'t> {
 }
 
 impl WriteFile<'_> {
-    /// The state that has the contents.
+    /// The state to read the file's contents from.
     fn pages(&self) -> TxnSnapshot {
-        // Contents that were written ahead are newer than the state that the transaction reads.
+        // Staged contents are newer than the state that the transaction reads.
         if self.changes.is_new() { self.txn.staged_pages() } else { self.txn.all_pages() }
     }
 
-    /// Its length in bytes.
+    /// The file's length in bytes.
     pub fn len(&self) -> u64 {
         self.changes.len()
     }
 
-    /// Whether it has no bytes.
+    /// Whether the file is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -531,7 +532,7 @@ impl WriteFile<'_> {
         self.changes.write_at(&pages, offset, bytes, |memory| self.txn.take_memory(memory))
     }
 
-    /// Calls `change`, which takes no more memory than before.
+    /// Applies a change that needs no additional memory, and updates the transaction's memory count.
     fn shrink(&mut self, change: impl FnOnce(&mut FileChanges) -> Result<(), StoreError>) -> Result<(), StoreError> {
         let page_size = self.txn.page_size();
         let before = self.changes.memory(page_size);
@@ -539,8 +540,8 @@ impl WriteFile<'_> {
         self.txn.take_memory(self.changes.memory(page_size) - before)
     }
 
-    /// Replaces the contents with everything read from `from`, and returns their length. They may be of any length, because
-    /// they are written ahead of the commit, in bounded memory.
+    /// Replaces the contents with everything read from `from`, and returns the new length. The contents may be of any
+    /// length, because they are written ahead of the commit, in bounded memory.
     ///
     /// # Errors
     /// [`StoreError::Other`] if `from` fails, or the volume cannot be written.

@@ -17,9 +17,9 @@ use std::collections::BTreeMap;
 use std::io::{self, Read, SeekFrom};
 use std::time::Duration;
 
-/// The most bytes that one call of [`io::Write::write`] takes.
+/// The maximum number of bytes that one call of [`io::Write::write`] accepts.
 const WRITE_MAX: usize = 4 << 20;
-/// Other commits to files wait at most this long for the commit of contents that are written already.
+/// How long other commits to files wait, at most, for `replace_file` to commit its staged contents.
 const RESERVED: Duration = Duration::from_secs(10);
 
 /// A file, for reading and writing outside a transaction. It reads the newest state, and each write is a commit.
@@ -67,8 +67,8 @@ impl Store {
         })
     }
 
-    /// Replaces the contents of a file with everything read from `from`, creating the file if needed. Returns their length,
-    /// and the ticket of the commit.
+    /// Replaces the contents of a file with everything read from `from`, creating the file if needed. Returns the new
+    /// length, and the ticket of the commit.
     ///
     /// The contents are written before the transaction begins, so the transaction does not prevent a nearly full volume from
     /// freeing space for them.
@@ -86,7 +86,7 @@ impl Store {
         inner.freeing.free_before_growing();
         let mut staged = inner.stager.begin(catalogue, || inner.volume.begin())?;
         let contents = staged.contents(begin.as_slice().chain(from))?;
-        // Others wait, so that the contents need not be written again after a conflict.
+        // Reserve the file tables, because a conflict would mean writing the contents again.
         let tables = TableScope::of([NAMES.name(), CONTENTS.name(), ATTRIBUTES.name()]);
         let txn = WriteTxn::begin(self, Some(inner.locks.take_turn(tables, TurnKind::Reserved(RESERVED))?))?;
         txn.keep(staged);
@@ -96,7 +96,7 @@ impl Store {
 }
 
 impl File {
-    /// The newest contents.
+    /// Opens the file's contents in the newest state.
     fn newest(&self) -> Result<ReadFile, StoreError> {
         let state = TxnSnapshot::new(self.store.volume().newest());
         let catalogue = Catalogue::find(&state)?.ok_or(StoreError::FileIsGone)?;
@@ -104,7 +104,7 @@ impl File {
         Ok(ReadFile::of_value(&state, Stored::Overflow { len, root }))
     }
 
-    /// Its length in bytes.
+    /// The file's length in bytes.
     ///
     /// # Errors
     /// [`StoreError::FileIsGone`], or the volume cannot be read.
@@ -112,7 +112,7 @@ impl File {
         Ok(self.newest()?.len())
     }
 
-    /// Whether it has no bytes.
+    /// Whether the file is empty.
     ///
     /// # Errors
     /// The errors of [`len`](File::len).

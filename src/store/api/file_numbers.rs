@@ -7,12 +7,13 @@ use crate::store::error::StoreError;
 use std::sync::atomic::{AtomicU64, Ordering};
 use uuid::Uuid;
 
-/// The numbers that are tried for one new file. Even the second is hardly ever needed.
+/// How many numbers are tried for one new file. Even a second try is hardly ever needed.
 const TRIES: usize = 64;
 
 /// Chooses the numbers of new files and directories. It draws no random numbers, so that a simulated run can be repeated.
 pub(crate) struct FileNumbers {
-    /// From the volume's identity. A fork or a clone has the files of its origin, and its LSNs may begin again.
+    /// Derived from the volume's identity, because a fork or clone inherits its origin's files and its LSNs may
+    /// restart.
     salt: u64,
     count: AtomicU64,
 }
@@ -23,7 +24,7 @@ impl FileNumbers {
         FileNumbers { salt: mix(high) ^ low, count: AtomicU64::new(0) }
     }
 
-    /// A number that `state` does not use. Transactions that run at the same time get different ones.
+    /// Returns a file number that `state` does not use. Concurrent transactions get different numbers.
     pub fn unused_in(&self, state: &ReadTxn) -> Result<u64, StoreError> {
         for _ in 0..TRIES {
             let count = self.count.fetch_add(1, Ordering::Relaxed);
@@ -32,18 +33,18 @@ impl FileNumbers {
                 return Ok(number);
             }
         }
-        // The transaction can be run again, and gets other numbers then.
+        // A conflict lets the transaction retry with other numbers.
         Err(StoreError::Conflict)
     }
 }
 
-/// Maps different inputs to different outputs.
+/// Scrambles the bits of a number. Different inputs give different outputs.
 fn mix(input: u64) -> u64 {
     let mixed = input.wrapping_mul(0x9E37_79B9_7F4A_7C15);
     (mixed ^ mixed >> 32).wrapping_mul(0xD6E8_FEB8_6659_FD93)
 }
 
-/// A file has contents, and a directory has entries or attributes.
+/// Whether a number belongs to a file, which has contents, or to a directory, which has entries or attributes.
 fn is_used(state: &ReadTxn, number: u64) -> Result<bool, StoreError> {
     Ok(number == TOP
         || state.open_or_empty(CONTENTS)?.contains(number)?
@@ -51,7 +52,7 @@ fn is_used(state: &ReadTxn, number: u64) -> Result<bool, StoreError> {
         || state.open_or_empty(NAMES)?.prefix((number,)).next().transpose()?.is_some())
 }
 
-/// Fails if a number has more names than hard links. It takes 8 bytes of memory for each name.
+/// Fails if a file number has more names than its link count. The check needs 8 bytes of memory per name.
 pub(super) fn check(state: &ReadTxn) -> Result<(), StoreError> {
     let names = state.open_or_empty(NAMES)?;
     let attributes = state.open_or_empty(ATTRIBUTES)?;
@@ -66,7 +67,7 @@ pub(super) fn check(state: &ReadTxn) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// The first and the last name of a number.
+/// The first and the last name that refer to a file number.
 fn two_names(state: &ReadTxn, number: u64) -> Result<Box<[String; 2]>, StoreError> {
     let mut found = Box::<[String; 2]>::default();
     let mut at = 0;

@@ -7,9 +7,9 @@ use crate::store::api::Store;
 use crate::store::error::StoreError;
 
 impl Store {
-    /// A writable store that begins with this one's newest state, and copies nothing. It is gone once it is closed or
-    /// dropped, or the process exits. [`Volume::scratch_fork`](crate::Volume::scratch_fork) has the details, and can also
-    /// fork past states.
+    /// Creates a writable store that starts from this store's newest state, without copying anything. The fork is gone
+    /// once it is closed or dropped, or the process exits. [`Volume::scratch_fork`](crate::Volume::scratch_fork) has
+    /// the details, and can also fork past states.
     ///
     /// ```
     /// use quorate::{Options, Store, Table};

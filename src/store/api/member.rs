@@ -33,11 +33,11 @@ use std::time::Duration;
 pub struct StoreMember(pub(in crate::store) Arc<JoinedStore>);
 
 pub(crate) struct JoinedStore {
-    /// It is kept between calls, so that it goes on freeing pages.
+    /// The store, while this member is the writer. It is kept between calls so that it continues to free pages.
     store: Mutex<Option<Store>>,
     member: Member,
     pub watches: Arc<WatchHub>,
-    /// For [`StoreMember::run`].
+    /// The threads for [`StoreMember::run`].
     pub pool: Arc<Pool>,
 }
 
@@ -71,7 +71,7 @@ impl StoreMember {
         &self.0.member
     }
 
-    /// Reads [`Member::view`].
+    /// Begins a read transaction on [`Member::view`].
     ///
     /// # Errors
     /// The errors of [`ReadTxn::of`], and [`ReadError::Stuck`](crate::ReadError::Stuck).
@@ -79,8 +79,8 @@ impl StoreMember {
         ReadTxn::of(self.member().view())
     }
 
-    /// Reads [`Member::view_visible`]. Unlike [`read`](StoreMember::read) it has the last acknowledged commits even after the
-    /// writer was killed and slots were lost.
+    /// Begins a read transaction on [`Member::view_visible`]. Unlike [`read`](StoreMember::read), it sees the last
+    /// acknowledged commits even after the writer was killed and slots were lost.
     ///
     /// # Errors
     /// The errors of [`Member::view_visible`] and [`ReadTxn::of`].
@@ -88,7 +88,7 @@ impl StoreMember {
         ReadTxn::of(self.member().view_visible()?)
     }
 
-    /// Reads [`Member::view_at_least`].
+    /// Begins a read transaction on [`Member::view_at_least`].
     ///
     /// # Errors
     /// [`StoreError::Follow`].
@@ -96,7 +96,7 @@ impl StoreMember {
         ReadTxn::of(self.member().view_at_least(lsn, most)?)
     }
 
-    /// Reads [`Member::view_fresh`].
+    /// Begins a read transaction on [`Member::view_fresh`].
     ///
     /// # Errors
     /// [`StoreError::Follow`].
@@ -104,7 +104,7 @@ impl StoreMember {
         ReadTxn::of(self.member().view_fresh(most)?)
     }
 
-    /// The store, if this member writes it.
+    /// Returns the store for writing, if this member is the writer.
     ///
     /// # Errors
     /// [`StoreError::NotHere`] reports where the writer is.
@@ -112,12 +112,12 @@ impl StoreMember {
         self.wait_writer(Duration::ZERO)
     }
 
-    /// Waits until this member writes the store.
+    /// Waits until this member is the writer, and returns the store.
     ///
     /// # Errors
-    /// [`StoreError::NotHere`] after `most`.
+    /// [`StoreError::NotHere`] once the timeout `most` has passed.
     pub fn wait_writer(&self, most: Duration) -> Result<Store, StoreError> {
-        // In a forked child the lock may be held for ever.
+        // Only try the store's lock on an error, because in a forked child process it may be held forever.
         let volume =
             self.member().wait_writer(most).inspect_err(|_| drop(self.0.store.try_lock().map(|mut s| s.take())))?;
         let mut kept = self.0.store.lock();

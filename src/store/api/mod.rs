@@ -77,7 +77,7 @@ use std::sync::Arc;
 /// ```
 #[derive(Clone)]
 pub struct Store {
-    /// Dropped before the volume.
+    /// Declared first, so that the store's threads are stopped before the volume is dropped.
     pub(super) _handles: Arc<Handles>,
     pub(crate) inner: Arc<OpenStore>,
 }
@@ -99,9 +99,9 @@ impl Store {
         Store::over(opening::open_with(Volume::open, at.into(), options)?)
     }
 
-    /// Opens the store in a volume that is already open. The caller must not change its pages; a second store over it is the
-    /// same one. Files that `quorate import` stored before there were tables are moved into them, without a copy of their
-    /// contents.
+    /// Opens the store in a volume that is already open. The caller must not change the volume's pages. A second call
+    /// for the same volume returns the same store. Files that `quorate import` stored before tables existed are moved
+    /// into the file tables, without copying their contents.
     ///
     /// # Errors
     /// [`StoreError::NoStore`] if the volume holds another program's pages.
@@ -109,11 +109,11 @@ impl Store {
         let store = Store::unopened(volume);
         let inner = &store.inner;
         let catalogue = inner.catalogue()?;
-        // A store with a damaged catalogue still opens.
+        // A store with a damaged catalog still opens.
         if inner.volume.may_pack() && matches!(catalogue.packs(&TxnSnapshot::new(inner.volume.newest())), Ok(true)) {
             inner.volume.pack_by_default();
         }
-        // The health of the volume asks it for the debt.
+        // Create the buffer registry, which the volume's health report asks for the debt.
         BufferRegistry::of(&inner.volume.newest());
         // The first commit takes on the work that an earlier process has left.
         if let Ok([oldest, ..]) = catalogue.journals(&TxnSnapshot::new(inner.volume.newest())).as_deref() {
@@ -134,7 +134,7 @@ impl Store {
         }
     }
 
-    /// A store whose catalogue was not looked for yet.
+    /// Creates a store handle without looking for the catalog.
     pub(super) fn unopened(volume: Volume) -> Store {
         let inner = OpenStore::of(&volume);
         Store { _handles: Handles::of(&inner), inner }
@@ -158,7 +158,7 @@ impl Store {
         Ok(ReadTxn { snapshot: self.inner.volume.shared_state(TxnSnapshot::of_tables)? })
     }
 
-    /// The value of a key in the newest durable state. A table that was never written has none.
+    /// The value of a key in the newest durable state. A table that was never written is empty.
     ///
     /// To read your own write, [wait](Commit::wait) for it first, or use [`no_wait`](Store::no_wait). For several keys of one
     /// state, call [`read`](Store::read).
@@ -173,8 +173,8 @@ impl Store {
         self.read()?.table_or_empty(table)?.get(key)
     }
 
-    /// The entries within a range of keys in the newest durable state, or all for `..`. A table that was never written
-    /// has none.
+    /// The entries within a range of keys in the newest durable state, or all entries for `..`. A table that was never
+    /// written is empty.
     ///
     /// # Errors
     /// [`StoreError::OtherTypes`], or the catalog cannot be read.
@@ -206,8 +206,8 @@ impl Store {
     /// Begins a transaction that never conflicts, because no other commit is made until it ends. It waits for exclusive
     /// transactions that began earlier. Readers are not blocked.
     ///
-    /// Keep it short, and make no other commit from within it: that would wait for this one. A call that has waited for
-    /// [`Options::stall_max`] fails with [`StoreError::Busy`].
+    /// Keep the transaction short, and make no other commit from within it, because that commit would wait for the
+    /// transaction. A call that has waited for [`Options::stall_max`] fails with [`StoreError::Busy`].
     ///
     /// ```
     /// # use quorate::{Store, Table};
@@ -234,8 +234,8 @@ impl Store {
     /// returns [`StoreError::Conflict`]. Returns the result of `transaction`, and the ticket of its commit. Nothing is
     /// written if `transaction` returns another error.
     ///
-    /// After conflicts, other commits to the tables that it uses wait for it, so even a long one eventually succeeds.
-    /// [The manual](crate::manual::tables) has the bounds.
+    /// After conflicts, the transaction reserves the tables that it uses, and other commits to them wait. So even a
+    /// long transaction eventually succeeds. [The manual](crate::manual::tables) has the bounds.
     ///
     /// For `?` on errors of your own, call [`try_update`](Store::try_update).
     ///
@@ -266,7 +266,7 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// The errors of `transaction` as they are, and those of [`WriteTxn::commit`].
+    /// The errors of `transaction`, unchanged, and those of [`WriteTxn::commit`].
     pub fn try_update<R, E: From<StoreError>>(
         &self,
         transaction: impl FnMut(&WriteTxn) -> Result<R, E>,
@@ -314,7 +314,7 @@ impl Store {
         }
         let ((), commit) = self.update(|txn| match &value {
             Some(value) => txn.table(table)?.put(key.clone(), value.clone()),
-            // No table has a longer key.
+            // A key longer than the maximum cannot exist, so there is nothing to remove.
             None if key.len() > self.key_max() => txn.table(table).map(drop),
             None => txn.table(table)?.set(key.clone(), None),
         })?;
@@ -391,13 +391,14 @@ impl Store {
         merged
     }
 
-    /// Lets small tables have sorted runs, for the torture test. It lasts while this store is open.
+    /// Allows sorted runs in small tables until the store is closed, for the torture test.
     #[doc(hidden)]
     pub fn make_runs_eagerly(&self) {
         self.inner.merger.is_eager.store(true, std::sync::atomic::Ordering::Relaxed);
     }
 
-    /// Counts all tables of format 2, for `quorate compact`. A store that earlier releases can still read is left as it is.
+    /// Counts the entries of all tables in format 2, for `quorate compact`. A store that earlier releases can still
+    /// read is left unchanged.
     #[doc(hidden)]
     pub fn count_tables(&self) -> Result<(), StoreError> {
         self.inner.recounter.count_all(self.inner.catalogue()?)
@@ -409,9 +410,9 @@ impl Store {
         self.inner.freeing.pages() * self.volume().page_size() as u64
     }
 
-    /// Closes the volume: see [`Volume::close`]. First it does what [`wait_freed`](Store::wait_freed) does, for half of
-    /// [`Options::stall_max`] at most. The next process that commits does the rest. All of this work is left to that one if
-    /// this process has committed nothing, or if a [failover candidate](Options::heir) is waiting.
+    /// Closes the volume: see [`Volume::close`]. It first does the work of [`wait_freed`](Store::wait_freed), for at
+    /// most half of [`Options::stall_max`]. The next process that commits does the rest. That process gets all of the
+    /// work if this one has committed nothing, or if a [failover candidate](Options::heir) is waiting.
     ///
     /// Buffered inserts that are scattered over a large table are left to the next writer, too. Until it has merged them, the
     /// first read and each `len` take longer. Call `wait_freed` first if only readers follow.

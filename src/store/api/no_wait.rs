@@ -22,9 +22,9 @@ use crate::volume::commit::Commit;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
-/// **A crash may take back what this handle has written or read**, until a later [`sync`](Self::sync) has succeeded. It takes
-/// back only whole commits, and only the last ones, so the store returns to a state that it once had. Wait for `sync` before
-/// you tell anyone outside the process that a write has happened.
+/// **A crash may undo what this handle has written or read**, until a later [`sync`](Self::sync) has succeeded. A crash
+/// undoes only whole commits, and only the last ones, so the store returns to a state that it once had. Wait for `sync`
+/// before you tell anyone outside the process that a write has happened.
 ///
 /// Once the volume has failed, was taken over or is closed, reads and writes fail. So do the reads of an open transaction whose
 /// state did not become durable. No read falls back to an older state. A takeover is noticed at the next commit, and on Linux
@@ -50,10 +50,10 @@ impl NoWaitStore {
         &self.0
     }
 
-    /// Reads the newest state. It has every commit that any handle has made before this call.
+    /// Reads the newest state, which includes every commit that any handle made before this call.
     ///
     /// # Errors
-    /// [`StoreError::Write`] if the volume takes no more commits, or the catalog cannot be read.
+    /// [`StoreError::Write`] if the volume accepts no more commits, or the catalog cannot be read.
     pub fn read(&self) -> Result<ReadTxn, StoreError> {
         Ok(ReadTxn { snapshot: self.0.volume().shared_newest_state(TxnSnapshot::of_tables)? })
     }
@@ -126,7 +126,7 @@ impl NoWaitStore {
         self.0.try_update(transaction).map(|(result, _)| result)
     }
 
-    /// A ticket that resolves when all commits so far are acknowledged. They are written whether or not you ask for one.
+    /// A ticket that resolves when all commits so far are acknowledged. Commits are written even without this call.
     #[doc(alias = "flush", alias = "persist")]
     pub fn sync(&self) -> Commit {
         self.0.volume().sync()

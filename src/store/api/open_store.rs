@@ -1,4 +1,4 @@
-//! Connects the parts of an open store, and ends their threads with its last handle.
+//! Connects the parts of an open store, and stops their threads when the store's last handle is dropped.
 
 use crate::base::clock;
 use crate::base::lsn::PageId;
@@ -25,12 +25,13 @@ use crossbeam_channel::Receiver;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// Dropping a store waits this long for a step that is under way.
+/// How long dropping a store waits for its background threads to finish their current step.
 const END_MAX: Duration = Duration::from_secs(1);
 
-/// The parts that all handles of a store share. Each part has only the peers that it needs, and none can reach this list.
+/// The parts that all handles of a store share. Each part holds only the other parts that it needs, and none can reach
+/// this struct.
 ///
-/// They are dropped from the top down. The volume closes with `locks`, which is the last part that has it.
+/// The fields are dropped in order. The volume closes when `locks` is dropped, which is the last part that holds it.
 pub(crate) struct OpenStore {
     pub volume: Volume,
     pub committer: Committer,
@@ -42,7 +43,7 @@ pub(crate) struct OpenStore {
     pub lifetime: Arc<Lifetime>,
     pub(super) numbers: FileNumbers,
     pub(super) watches: Arc<WatchHub>,
-    /// For [`Store::run`](super::Store::run).
+    /// The threads for [`Store::run`](super::Store::run).
     pub(super) pool: Arc<Pool>,
     /// The files that redb has open, by number.
     #[cfg(feature = "redb")]
@@ -50,9 +51,9 @@ pub(crate) struct OpenStore {
 }
 
 impl OpenStore {
-    /// The store that is open on a volume, or else a new one.
+    /// Returns the store that is already open on a volume, or creates one.
     pub fn of(volume: &Volume) -> Arc<OpenStore> {
-        // Two stores with locks of their own would damage the tables. The last one may still free pages.
+        // Two stores with separate locks would corrupt the tables. An earlier store may still be freeing pages.
         let mut structure = volume.structure().lock();
         let open = structure.as_ref().and_then(Weak::upgrade).and_then(|open| open.downcast().ok());
         open.unwrap_or_else(|| {
@@ -112,7 +113,7 @@ impl OpenStore {
         }
     }
 
-    /// The catalogue of the newest state. It is made if the volume is blank, or has files that are not in tables yet.
+    /// Returns the catalog of the newest state. Creates it if the volume is blank or has only files in the old format.
     pub fn catalogue(&self) -> Result<Catalogue, StoreError> {
         let find = || Catalogue::find(&Edit::new(&self.volume, self.volume.begin()));
         if let Some(catalogue) = find()? {
@@ -140,13 +141,13 @@ impl OpenStore {
         if self.volume.may_pack() {
             catalogue.set_packs(&mut edit)?;
         }
-        // A commit that is built on it comes later in the log.
+        // No need to wait: any commit that depends on the new catalog comes later in the log.
         drop(edit.finish().commit().map_err(of_commit)?);
         Ok(catalogue)
     }
 }
 
-/// All handles of an open store. When the last one is dropped the threads end, so that the volume closes at once.
+/// Shared by all handles of an open store. Dropping the last one stops the threads, so the volume closes at once.
 pub(crate) struct Handles(Weak<OpenStore>);
 
 impl Handles {
@@ -159,12 +160,12 @@ impl Drop for Handles {
     fn drop(&mut self) {
         let Some(store) = self.0.upgrade().filter(|store| store.volume.is_here()) else { return };
         let deadline = clock::now() + END_MAX;
-        // A thread that takes longer closes the volume itself.
+        // A thread that misses the deadline closes the volume itself when it ends.
         let wait = |ended: Option<Receiver<()>>| _ = ended.map(|ended| ended.recv_deadline(deadline));
         wait(store.merger.end());
         wait(store.freeing.take_ended());
         wait(store.recounter.take_ended());
-        // Nothing would end it while the volume stays open.
+        // Clear `MergeStuck`, because nothing else would if the volume stays open.
         store.volume.report(ConditionKind::MergeStuck, None);
     }
 }

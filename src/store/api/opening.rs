@@ -1,4 +1,4 @@
-//! The short ways to a store.
+//! Convenient ways to open a store: create it if it is missing, or keep it in memory.
 
 use crate::config::options::Options;
 use crate::config::placement::Placement;
@@ -18,12 +18,12 @@ pub(super) fn open_with<V>(
     at: Placement,
     options: &Options,
 ) -> Result<V, OpenError> {
-    // A store that cannot be read reports that, and does not pass for an empty one.
+    // An unreadable store must not be taken for an empty one. The open reports its error.
     check_first_backup(&at, options, |view| matches!(has_data(view), Ok(false)))?;
     open(at, &options.of_store())
 }
 
-/// Whether a table has an entry, or a file a byte.
+/// Whether any table or file is not empty.
 fn has_data(view: View) -> Result<bool, StoreError> {
     let txn = ReadTxn::of(view)?;
     for info in txn.tables()? {
@@ -56,8 +56,8 @@ impl Store {
     /// # Ok(()) }
     /// ```
     ///
-    /// It never creates a store over a damaged one, among other files, or where it can tell that a disk is not mounted.
-    /// [`Volume::open_or_create`] lists the cases, and what it cannot know.
+    /// This call never creates a store over a damaged one, among other files, or where it can tell that a disk is not
+    /// mounted. [`Volume::open_or_create`] lists these cases, and the ones that cannot be detected.
     ///
     /// # Errors
     /// The errors of [`Volume::open_or_create`], or [`StoreError::NoStore`] if the volume holds another program's pages.

@@ -17,10 +17,10 @@ use std::marker::PhantomData;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// The place of an iterator in a table. After an error it has no more entries, because the error would come for ever.
+/// An iterator's position in a table. The cursor yields nothing after an error, which would otherwise repeat forever.
 pub(super) struct EntryCursor {
     entries: Merged,
-    /// The reason why it could not begin, until that was returned.
+    /// The error from creating the cursor, until the iterator has returned it.
     refused: Option<Box<StoreError>>,
 }
 
@@ -32,13 +32,13 @@ impl EntryCursor {
         }
     }
 
-    /// Ends the entries.
+    /// Ends the iteration.
     #[cold]
     pub fn stop(&mut self) {
         self.entries = Merged::default();
     }
 
-    /// The result of `read` for the next entry at one end.
+    /// Advances one end of the cursor, and returns the result of `read` for the entry there.
     #[inline]
     pub fn step<T>(
         &mut self,
@@ -63,7 +63,7 @@ impl EntryCursor {
 pub struct Range<'t, K, V> {
     pages: Cow<'t, TxnSnapshot>,
     changes: Cow<'t, Option<Arc<TableChanges>>>,
-    /// Of an owned iterator: a state that has the values which were written ahead. The newest state may not, once the
+    /// For an owned iterator: a state that contains the staged values. The newest state may lack them once the
     /// transaction has ended.
     staged: Option<TxnSnapshot>,
     cursor: EntryCursor,
@@ -93,8 +93,8 @@ impl<'t, K: Key, V: Value> Range<'t, K, V> {
         Range::within(table, bounds)
     }
 
-    /// Ends the borrow of a [`WriteTable`](crate::WriteTable), so that the table can change while this is read. The
-    /// iterator shows the entries as they are now.
+    /// Ends the borrow of a [`WriteTable`](crate::WriteTable), so that the table can change during the iteration. The
+    /// iterator shows the entries as they were at this call.
     pub fn into_owned(self) -> Range<'static, K, V> {
         Range {
             staged: self.staged.or_else(|| self.changes.as_deref()?.staged_pages()),
@@ -171,7 +171,7 @@ impl<'t, K: Key, V: Value> Range<'t, K, V> {
     }
 }
 
-/// The bytes of a value. One that was written ahead is read from `staged`, if that is given.
+/// Reads a value's bytes. A staged value is read from the state `staged`, if one is given.
 fn fetch_beside(pages: &TxnSnapshot, staged: Option<&TxnSnapshot>, value: Stored) -> Result<Bytes, StoreError> {
     match (value, staged) {
         (Stored::Staged(value), Some(staged)) => value.blocks.read_whole(staged),

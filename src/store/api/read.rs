@@ -53,7 +53,7 @@ pub struct TableInfo {
 }
 
 impl TableInfo {
-    /// All tables but the store's own.
+    /// Describes the given tables, leaving out the store's internal ones.
     pub(in crate::store) fn all(tables: impl IntoIterator<Item = (String, [String; 2])>) -> Vec<TableInfo> {
         let users = tables.into_iter().filter(|(name, _)| is_users(name));
         users.map(|(name, [key_type, value_type])| TableInfo { name, key_type, value_type }).collect()
@@ -82,18 +82,19 @@ impl ReadTxn {
         self.snapshot.debt()
     }
 
-    /// Whether pages of removed tables, ranges, values or files wait to be freed, or a journal to be merged.
+    /// Whether any pages of removed tables, ranges, values or files are waiting to be freed, or any journal to be
+    /// merged.
     #[doc(hidden)]
     pub fn has_unfreed_pages(&self) -> Result<bool, StoreError> {
         self.unfreed_pages().map(|(has_parts, journal)| has_parts || journal.is_some())
     }
 
-    /// The first of these, and the number of the oldest journal, for `quorate compact`.
+    /// Whether any pages are waiting to be freed, and the number of the oldest unmerged journal, for `quorate compact`.
     #[doc(hidden)]
     pub fn unfreed_pages(&self) -> Result<(bool, Option<u64>), StoreError> {
         let Some(catalogue) = self.snapshot.catalogue()? else { return Ok((false, None)) };
         let oldest = catalogue.journals(&self.snapshot)?.first().map(|journal| journal.number);
-        // A sorted run stands for its journal.
+        // A sorted run counts as the journal that it came from.
         let oldest = catalogue.all_runs(&self.snapshot)?.iter().map(|run| run.id.journal).chain(oldest).min();
         Ok((!catalogue.detached(&self.snapshot, 1)?.is_empty(), oldest))
     }
@@ -112,8 +113,9 @@ impl ReadTxn {
         Ok(TableInfo::all(all.map(|(name, entry)| (name, entry.types))))
     }
 
-    /// The same state for a rescue, without the pages of the write buffer's journal that are lost: see
-    /// [`StoreError::JournalLost`]. `lost` is given the error of each. If it is not called, nothing is missing.
+    /// Opens this state for a rescue, skipping the lost pages of the write buffer's journal: see
+    /// [`StoreError::JournalLost`]. `lost` is given the error of each lost page. If `lost` is not called, nothing is
+    /// missing.
     ///
     /// Otherwise this is **not a state that any commit produced**. Any key of any table may be missing, have an older value,
     /// or be there although it was removed, and a transaction may be partly visible.
@@ -150,7 +152,7 @@ impl ReadTxn {
         self.open_or_empty(table)
     }
 
-    /// The same, for the store's own tables, too.
+    /// Like `table_or_empty`, but also opens the store's internal tables.
     pub(super) fn open_or_empty<K: Key, V: Value>(
         &self,
         table: Table<'_, K, V>,
@@ -161,7 +163,7 @@ impl ReadTxn {
         }
     }
 
-    /// Opens a table that exists, also one of the store's own.
+    /// Like `table`, but also opens the store's internal tables.
     pub(in crate::store) fn open<K: Key, V: Value>(
         &self,
         table: Table<'_, K, V>,
@@ -198,9 +200,9 @@ impl std::fmt::Debug for ReadTxn {
 /// ```
 pub struct ReadTable<K, V> {
     pub(in crate::store) pages: TxnSnapshot,
-    /// None for a table that the transaction has made, or that was never written.
+    /// `None` for a table that the transaction has created, or that was never written.
     pub(in crate::store) stored: Option<StoredTable>,
-    /// Of the transaction. None for a reader. Iterators share them, and a change copies them if one still does.
+    /// A write transaction's changes to the table, or `None` for a reader. Shared with iterators, and copied on write.
     pub(in crate::store) changes: Option<Arc<TableChanges>>,
     types: PhantomData<fn() -> (K, V)>,
 }
@@ -213,7 +215,7 @@ pub struct Held<T: Value> {
 }
 
 impl<T: Value> Held<T> {
-    /// Fails if the bytes are not of the type.
+    /// Fails if the bytes do not decode as `T`.
     #[inline]
     fn new(bytes: SmallBytes, is_key: bool) -> Result<Held<T>, StoreError> {
         let held = Held { bytes, is_key, types: PhantomData };
@@ -225,7 +227,7 @@ impl<T: Value> Held<T> {
         decode::<T>(&self.bytes, self.is_key)
     }
 
-    /// A value.
+    /// Holds the bytes of a value, after checking that they decode as `T`.
     pub(in crate::store) fn of_bytes(value: Bytes) -> Result<Held<T>, StoreError> {
         Held::new(SmallBytes::Long(value), false)
     }
@@ -277,7 +279,7 @@ impl<K: Key, V: Value> ReadTable<K, V> {
         ReadTable { pages, stored, changes: changes.map(Arc::new), types: PhantomData }
     }
 
-    /// The transaction depends on a key's value.
+    /// Adds a key to the transaction's read set, unless the transaction's own changes determine its value.
     pub(super) fn note_read(&self, key: &[u8]) {
         if let Some(changes) = &self.changes
             && let Some(reads) = &changes.reads
@@ -287,7 +289,7 @@ impl<K: Key, V: Value> ReadTable<K, V> {
         }
     }
 
-    /// The transaction depends on all entries.
+    /// Adds the whole table to the transaction's read set.
     pub(super) fn note_all_read(&self) {
         self.changes.iter().flat_map(|changes| &changes.reads).for_each(|reads| reads.note_all());
     }
@@ -347,9 +349,9 @@ impl<K: Key, V: Value> ReadTable<K, V> {
         self.iter().keys()
     }
 
-    /// The entries whose keys are in a range, in order. The iterator has two ends: `rev` gives the last one first.
+    /// The entries whose keys are in a range, in order. The iterator is double-ended: `rev` starts with the last entry.
     ///
-    /// It takes any `RangeBounds`. For `..` and `&a..&b`, from which the compiler cannot infer `B`, call
+    /// This method takes any `RangeBounds`. For `..` and `&a..&b`, from which the compiler cannot infer `B`, call
     /// [`iter_in`](Self::iter_in).
     pub fn range<'k, B>(
         &self,
@@ -379,8 +381,8 @@ impl<K: Key, V: Value> ReadTable<K, V> {
         Range::all(self).next_back().transpose()
     }
 
-    /// The number of entries. The store keeps a count, so only the leaves of keys that were written recently are read. During
-    /// many random inserts into a large table these may be half of its keys.
+    /// The number of entries. The store keeps a count, so it reads only the leaves of recently written keys. During
+    /// many random inserts into a large table, up to half of the table's keys may count as recent.
     ///
     /// # Errors
     /// The table cannot be read.

@@ -12,7 +12,7 @@ fn failed(e: impl Into<io::Error>) -> BackendError {
 }
 
 impl File {
-    /// Fails if another database writes to the file, because two would corrupt it. `writes` claims the file.
+    /// Fails if another database writes to the file, because two would corrupt it. With `writes`, also claims the file.
     fn check_sole_writer(&self, writes: bool) -> Result<(), BackendError> {
         let mut writers = self.store.inner.databases.lock();
         match writers.get(&self.number).filter(|writer| writer.strong_count() > 0) {
@@ -50,10 +50,11 @@ impl File {
 /// # Ok(()) }
 /// ```
 ///
-/// Writes are applied in their order, also after a crash. While a database is open for writing, its file cannot be opened again.
+/// Writes are applied in order, even across a crash. While a database is open for writing, its file cannot be opened
+/// again.
 impl StorageBackend for File {
     fn len(&self) -> Result<u64, BackendError> {
-        // redb calls this first when it opens a database.
+        // redb calls `len` first when it opens a database.
         self.check_sole_writer(false)?;
         File::len(self).map_err(failed)
     }

@@ -1,4 +1,4 @@
-//! Calls that may block, as futures: a pool of threads runs them.
+//! Futures for blocking calls, which a thread pool runs.
 
 use crate::base::locks::Mutex;
 use crate::config::options::Options;
@@ -13,10 +13,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-/// The most closures of one store, or of one member, that run at a time.
+/// The maximum number of closures that one store or member runs concurrently.
 const THREADS_MAX: usize = 16;
 
-/// The pool of a store or a member.
+/// Creates the thread pool of a store or a member.
 pub(crate) fn pool() -> Arc<Pool> {
     Pool::new("quorate-run", THREADS_MAX)
 }
@@ -28,8 +28,8 @@ impl Store {
     /// The threads start on demand, and exit after two seconds without work. Return a [`Commit`](crate::Commit) and await it
     /// outside the closure: that takes no thread.
     ///
-    /// If the future is dropped before the closure has begun, it never runs. Otherwise it runs to completion, and its commits
-    /// stand.
+    /// If the future is dropped before the closure has begun, the closure never runs. Otherwise it runs to completion,
+    /// and its commits are kept.
     ///
     /// ```
     /// # use quorate::{Store, Table};
@@ -57,9 +57,10 @@ impl Store {
         RunFuture::new(&self.inner.pool, &self._handles, self.clone(), work)
     }
 
-    /// [`open`](Store::open) on a thread of its own, so that the task that awaits it never blocks.
+    /// Runs [`open`](Store::open) on its own thread, so that the task that awaits it never blocks.
     ///
-    /// If the future is dropped, an open that has begun goes on, and the store is closed again. Until then it is locked.
+    /// If the future is dropped, an open that has begun continues, and then the store is closed again. The store is
+    /// locked until then.
     ///
     /// # Errors
     /// The errors of `open`, and [`StoreError::NoThread`].
@@ -67,7 +68,7 @@ impl Store {
         open_elsewhere(Store::open, at.into(), options.clone())
     }
 
-    /// [`open_or_create`](Store::open_or_create) in the way of [`open_async`](Store::open_async).
+    /// Runs [`open_or_create`](Store::open_or_create) on its own thread, like [`open_async`](Store::open_async).
     ///
     /// ```
     /// # use quorate::{Options, Store};
@@ -86,14 +87,14 @@ impl Store {
         open_elsewhere(Store::open_or_create, at.into(), options.clone())
     }
 
-    /// [`close`](Store::close) on a thread of its own, so that the task that awaits it never blocks.
+    /// Runs [`close`](Store::close) on its own thread, so that the task that awaits it never blocks.
     ///
-    /// If the future is dropped, a close that has begun goes on. Until it has ended the store is locked.
+    /// If the future is dropped, a close that has begun continues. The store is locked until the close has ended.
     ///
     /// # Errors
     /// The errors of `close`, and [`StoreError::NoThread`].
     pub fn close_async(self) -> RunFuture<()> {
-        // The store's own pool may be full of closures that wait for the close.
+        // Use a new pool, because the store's own may be full of closures that wait for the close.
         RunFuture::new(&pool(), &self._handles.clone(), self, |store| store.clone().close())
     }
 }
@@ -107,7 +108,7 @@ fn open_elsewhere(
 }
 
 impl StoreMember {
-    /// See [`Store::run`].
+    /// Runs a closure on another thread: see [`Store::run`].
     ///
     /// # Errors
     /// The errors of the closure, and [`StoreError::NoThread`].
@@ -125,14 +126,14 @@ pub struct RunFuture<R> {
     pool: Arc<Pool>,
     stage: RunStage,
     outcome: Arc<Mutex<RunOutcome<R>>>,
-    /// The job's handle is the last one, so dropping it closes the store.
+    /// Tells whether the job holds the store's last handle, so that dropping the job would close the store.
     has_last_handle: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
 enum RunStage {
-    /// The lock only makes the future `Sync`.
+    /// The job has not been submitted yet. The lock only makes the future `Sync`.
     New(Mutex<PoolJob>),
-    /// The pool has it under this number.
+    /// The job was submitted to the pool under this number.
     Submitted(u64),
     Done,
 }
@@ -143,7 +144,7 @@ struct RunOutcome<R> {
 }
 
 impl<R: Send + 'static> RunFuture<R> {
-    /// `count` is shared by all clones of `handle`.
+    /// `count` is an `Arc` that all clones of `handle` share, so its strong count is the number of handles.
     fn new<H: Send + 'static>(
         pool: &Arc<Pool>,
         count: &Arc<impl Send + Sync + 'static>,
@@ -154,7 +155,7 @@ impl<R: Send + 'static> RunFuture<R> {
         let shared = outcome.clone();
         let job = move || {
             let result = catch_unwind(AssertUnwindSafe(|| work(&handle)));
-            // The task may drop its own handle next, and open the store again.
+            // Drop the handle before waking the task, which may then drop its own handle and reopen the store.
             drop(handle);
             let mut outcome = shared.lock();
             outcome.result = Some(result);
@@ -205,7 +206,8 @@ impl<R> Drop for RunFuture<R> {
             RunStage::Done => None,
         };
         if let Some(job) = job.filter(|_| (self.has_last_handle)()) {
-            // A close writes to the disks. If there is no thread for it, it happens here.
+            // Drop the job on the pool, because closing the store writes to the disks. Without a thread, it is dropped
+            // here.
             drop(self.pool.submit(Box::new(move || drop(catch_unwind(AssertUnwindSafe(|| drop(job)))))));
         }
     }

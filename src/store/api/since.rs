@@ -28,7 +28,7 @@ use std::sync::Arc;
 
 /// An entry that differs between two states.
 pub struct Change<K: Value, V: Value> {
-    /// Its key.
+    /// The entry's key.
     pub key: Held<K>,
     /// The old value, or `None` if the entry was added.
     pub old: Option<Held<V>>,
@@ -58,10 +58,10 @@ impl EncodedChange {
     }
 }
 
-/// [`find_table`] for some types.
+/// [`find_table`], instantiated for one key type and value type.
 pub(crate) type TableFinder = fn(&ReadTxn, &str) -> Result<Option<StoredTable>, StoreError>;
 
-/// A table that must have these types. None if there is no such table.
+/// Looks up a table and checks its types. `None` if there is no such table.
 pub(crate) fn find_table<K: Key, V: Value>(txn: &ReadTxn, name: &str) -> Result<Option<StoredTable>, StoreError> {
     match txn.table(Table::<K, V>::new(name)) {
         Ok(ReadTable { stored, .. }) => Ok(stored),
@@ -70,20 +70,20 @@ pub(crate) fn find_table<K: Key, V: Value>(txn: &ReadTxn, name: &str) -> Result<
     }
 }
 
-/// Two states, of which any number of tables and ranges can be compared.
+/// A pair of states, in which any number of tables and ranges can be compared.
 pub(crate) struct Comparison {
     old: TxnSnapshot,
     new: TxnSnapshot,
-    /// The pages that differ, once they were needed.
+    /// The pages that differ between the two states, computed on first use.
     pages: Option<Arc<BTreeSet<PageId>>>,
-    /// The [buffered keys](buffered_keys) of the tables that were compared, by their numbers in both states. Those of the whole
-    /// table are sorted for its second range, so that no further range passes over all entries.
+    /// The [buffered keys](buffered_keys) of each compared table, by the table's numbers in both states. A table's
+    /// second comparison sorts and caches all of them, so that later ranges need not scan the whole write buffer.
     buffered: BTreeMap<[Option<u32>; 2], Option<Vec<Vec<u8>>>>,
 }
 
 /// A table in the older and in the newer state.
 type TablePair = (Option<StoredTable>, Option<StoredTable>);
-/// The numbers of tables whose entries may differ, and the names that lead to other trees.
+/// The numbers of the tables whose entries may differ, and the table names whose catalog entries differ.
 type ChangedTables = (BTreeSet<u32>, Vec<String>);
 
 impl Comparison {
@@ -121,7 +121,8 @@ impl Comparison {
         Ok(entries)
     }
 
-    /// Calls `each` with the keys that may differ, in no order and perhaps twice, until it breaks. It reads no long value.
+    /// Calls `each` with the keys that may differ, until it breaks. Keys are unordered and may repeat. No long value is
+    /// read.
     pub fn visit_keys(
         &mut self,
         tables: TablePair,
@@ -138,12 +139,13 @@ impl Comparison {
         Ok(flow)
     }
 
-    /// The entries of a name in the older and in the newer state.
+    /// A table's catalog entries in the older and in the newer state.
     pub fn table_entries(&self, name: &str) -> Result<[Option<TableEntry>; 2], StoreError> {
         Ok([self.old.table(name)?.map(Cow::into_owned), self.new.table(name)?.map(Cow::into_owned)])
     }
 
-    /// None if finding them would take more than `most` reads of pages.
+    /// Finds the tables that may have changed. `None` if that would take more than `most` page reads, or if the states
+    /// do not share a catalog.
     pub fn changed_tables(&mut self, most: usize) -> Result<Option<ChangedTables>, StoreError> {
         let Some(catalogue) = self.new.catalogue()? else { return Ok(None) };
         let pages = self.pages()?;
@@ -154,7 +156,7 @@ impl Comparison {
         let new = self.new.layers()?.unwrap_or_default();
         let mut numbers = BTreeSet::new();
         numbers.extend(old.tables_beyond(&new).chain(new.tables_beyond(&old)));
-        // A run may have lost keys before it was freed.
+        // Compare the lists of sorted runs, because a run may have lost keys before it was freed.
         let old_runs = self.old.catalogue_of_runs()?.map_or(Ok(Vec::new()), |old| old.all_runs(&self.old))?;
         for runs in old_runs.chunk_by(|a, b| a.table == b.table) {
             if *self.new.runs(runs[0].table)? != *runs {
@@ -163,7 +165,7 @@ impl Comparison {
         }
         for page in pages.iter() {
             match self.new.read(*page) {
-                // Its parent has changed, too.
+                // The page was freed, so its parent has changed too and identifies the table.
                 Err(StoreError::Read(ReadError::NoSuchPage(_))) => (),
                 bytes => numbers.extend(Node::open(&bytes?).ok().map(|node| node.place().table)),
             }
@@ -214,7 +216,7 @@ impl Comparison {
 struct TableState {
     pages: TxnSnapshot,
     table: Option<StoredTable>,
-    /// They stay in memory until the comparison ends.
+    /// Keeps the write buffer's layers in memory until the comparison ends.
     layers: Arc<BufferLayers>,
     runs: Vec<SortedRun>,
 }
@@ -225,7 +227,7 @@ impl TableState {
         Ok(TableState { pages: pages.clone(), table, runs, layers: pages.layers()?.unwrap_or_default() })
     }
 
-    /// A key's value. `in_tree` is the one in the tree, if that is known.
+    /// Looks up a key's value. `in_tree` is the key's value in the tree, if that is already known.
     fn value(&self, key: &[u8], in_tree: Option<Option<Stored>>) -> Result<Option<Stored>, StoreError> {
         let Some(table) = self.table else { return Ok(None) };
         if let Some(value) = table.buffered(&self.pages, key)? {
@@ -236,7 +238,7 @@ impl TableState {
     }
 }
 
-/// The keys that may differ although the trees agree on them, in no order and perhaps twice.
+/// The buffered keys that may differ between two states even if the trees agree. They are unordered and may repeat.
 fn buffered_keys<'s>(old: &'s TableState, new: &'s TableState, keys: &KeySpan) -> impl Iterator<Item = &'s [u8]> {
     let sides = [(old.table, &old.layers), (new.table, &new.layers)];
     let pairs = [(sides[0], sides[1].1), (sides[1], sides[0].1)];
@@ -256,29 +258,29 @@ fn buffered_keys<'s>(old: &'s TableState, new: &'s TableState, keys: &KeySpan) -
 pub(crate) struct ChangedEntries {
     old: TableState,
     new: TableState,
-    /// The comparisons of the table's tree and then of each run, with the next key of each once it was found.
+    /// One comparison for the table's tree, then one for each tree of its sorted runs, each with its peeked next key.
     trees: Vec<(How, Option<diff::ChangedKey>)>,
     /// The next key in which the trees differ, once it was found.
     of_trees: Option<TreeChange>,
-    /// See [`buffered_keys`]. The highest one comes first.
+    /// The remaining [`buffered_keys`], in descending order.
     buffered: Vec<Vec<u8>>,
 }
 
 /// A key in which a tree or a run differs.
 struct TreeChange {
     key: Vec<u8>,
-    /// Its older and its newer value in the table's tree, if they are known.
+    /// The key's older and newer value in the table's tree, if they are known.
     in_tree: [Option<Option<Stored>>; 2],
 }
 
 enum How {
-    /// Both states have the tree.
+    /// Both states have the same tree, so only its changed pages are compared.
     Diff(Diff),
-    /// They have different trees, which are read whole.
+    /// The states have different trees, which are both scanned.
     Walk(Box<[StateEntries; 2]>),
 }
 
-/// The entries of one state, and the first one that is left.
+/// A scan of one state's tree, with its next entry peeked.
 struct StateEntries {
     entries: Option<Entries>,
     first: Option<OwnedEntry>,
@@ -293,7 +295,7 @@ impl StateEntries {
         Ok(walk)
     }
 
-    /// The first entry. The next one becomes the first.
+    /// Returns the peeked entry, and peeks the next one.
     fn take(&mut self, pages: &impl ReadPages) -> Result<Option<OwnedEntry>, StoreError> {
         let next = self.entries.as_mut().map_or(Ok(None), |entries| entries.next(pages))?;
         let next = next.map(|(key, value)| (key.to_vec(), value));
@@ -304,8 +306,8 @@ impl StateEntries {
 impl ReadTxn {
     /// The entries of a table that were added, changed or removed between an older state and this one.
     ///
-    /// Only the leaves of keys that were written or merged are read, and branches above them, unless the table was loaded or
-    /// recreated in between. To wait for changes, use [`Store::watch`](crate::Store::watch).
+    /// Only the leaves of keys that were written or merged are read, and the branches above them, unless the table was
+    /// loaded or recreated in between. To wait for changes, use [`Store::watch`](crate::Store::watch).
     ///
     /// ```
     /// # use quorate::{Store, Table};

@@ -17,7 +17,7 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct TableStats {
-    /// Entries.
+    /// The number of entries.
     pub entries: u64,
     /// Levels of the tree, from its root to its leaves.
     pub depth: u32,
@@ -27,16 +27,16 @@ pub struct TableStats {
     pub leaf_pages: u64,
     /// Pages of long values, which are outside the tree.
     pub overflow_pages: u64,
-    /// Bytes of all these pages. The volume keeps them six times.
+    /// Total bytes of the branch, leaf and overflow pages. The volume stores six copies of them.
     pub bytes: u64,
     /// Whether everything was counted within the time limit.
     pub is_complete: bool,
 }
 
 impl<K: Key, V: Value> ReadTable<K, V> {
-    /// Counts the entries and the pages of a table, and takes no longer than `time`. Changes that are not committed do not
-    /// count. Entries in the write buffer count, and take no pages of the table yet. The pages of its sorted runs count as
-    /// those of the tree.
+    /// Counts the entries and the pages of a table, and takes no longer than `time`. Uncommitted changes are not
+    /// counted. Entries in the write buffer are counted, but occupy no pages of the table yet. The pages of the table's
+    /// sorted runs are counted as pages of the tree.
     ///
     /// The first half of the time is for the pages of the tree, of which only the branches are read. The second half is
     /// for entries and long values, for which the leaves are read.
@@ -72,7 +72,7 @@ impl<K: Key, V: Value> ReadTable<K, V> {
         match buffered_growth(&self.pages, table, &ALL_KEYS, || is_over(1.0))? {
             Some(growth) => stats.entries = stats.entries.saturating_add_signed(growth),
             None => {
-                // Each buffered entry may remove one, and so may each of a run with removals.
+                // Keep a lower bound: each buffered entry may be a removal, as may each entry of a run with removals.
                 let layers = table.layers(&self.pages)?.unwrap_or_default();
                 let layers = layers.0.iter();
                 stats.entries = stats.entries.saturating_sub(layers.map(|layer| u64::from(layer.count)).sum());
@@ -86,7 +86,7 @@ impl<K: Key, V: Value> ReadTable<K, V> {
     }
 }
 
-/// `is_over` tells whether a share of the time is over.
+/// Counts a tree's pages and entries. `is_over` tells whether a given fraction of the time limit has passed.
 fn count(pages: &impl ReadPages, tree: Tree, is_over: impl Fn(f32) -> bool) -> Result<TableStats, StoreError> {
     let mut stats = TableStats { is_complete: true, ..TableStats::default() };
     let root = level(pages, tree.root)?;
@@ -116,7 +116,7 @@ fn count(pages: &impl ReadPages, tree: Tree, is_over: impl Fn(f32) -> bool) -> R
         let below = check::below(page, &bytes)?;
         stats.entries += below.entries;
         stats.overflow_pages += below.overflow.iter().map(|(len, _)| pages_of(pages.page_size(), *len)).sum::<u64>();
-        // The first child comes first.
+        // Push the children in reverse, so that they are visited in key order.
         left.extend(below.pages.into_iter().rev());
     }
     stats.bytes = (stats.branch_pages + stats.leaf_pages + stats.overflow_pages) * pages.page_size() as u64;

@@ -1,4 +1,4 @@
-//! Values of text and bytes as streams, for those that should not be in memory as a whole.
+//! Streams for text and byte values that are too large to hold in memory.
 
 use crate::base::locks::Mutex;
 use crate::config::options::{OnEvent, Options};
@@ -21,7 +21,7 @@ mod tests;
 
 /// Text and bytes: the values that can be read and written as a stream.
 pub trait StreamValue: Value {
-    /// The bytes must be UTF-8.
+    /// Whether the value's bytes must be UTF-8.
     #[doc(hidden)]
     const IS_TEXT: bool;
 }
@@ -117,8 +117,8 @@ impl<'t, K: Key, V: StreamValue> WriteTable<'t, K, V> {
 }
 
 /// A value that is being written: see [`WriteTable::insert_with`].
-// It must not implement `Drop`. Its borrow of the table would then last to the end of its scope, and a program that
-// commits within that scope would not compile.
+// `ValueWriter` must not implement `Drop`. Its borrow of the table would then last to the end of its scope, and a
+// program that commits within that scope would not compile.
 pub struct ValueWriter<'w, 't, K: Key, V: StreamValue> {
     table: &'w mut WriteTable<'t, K, V>,
     key: Vec<u8>,
@@ -129,13 +129,13 @@ pub struct ValueWriter<'w, 't, K: Key, V: StreamValue> {
     staged: Option<(StagedPages, Blocks)>,
     /// The last bytes of the value.
     part: Vec<u8>,
-    /// The kind and the text of the first error. A `BufWriter` that is dropped does not pass it on.
+    /// The kind and message of the first error. They are kept because a dropped `BufWriter` swallows errors.
     failure: Option<(io::ErrorKind, String)>,
-    /// None within `insert_with`, where a flush stores nothing.
+    /// `None` within `insert_with`, where a flush stores nothing.
     unflushed: Option<UnflushedBytes>,
 }
 
-/// Counts the bytes that were written since the last flush, and reports them if it is dropped with any.
+/// Counts the bytes written since the last flush. If it is dropped with a nonzero count, it reports them as discarded.
 struct UnflushedBytes {
     count: u64,
     table: String,
@@ -167,13 +167,13 @@ impl PageOwner for Arc<Mutex<StagedPages>> {
 }
 
 impl<K: Key, V: StreamValue> ValueWriter<'_, '_, K, V> {
-    /// Runs a change of the stream. After one has failed, all later ones fail.
+    /// Runs an operation on the stream. After one operation has failed, all later ones fail.
     fn change<R>(&mut self, change: impl FnOnce(&mut Self) -> Result<R, StoreError>) -> Result<R, StoreError> {
         if let Some((kind, cause)) = &self.failure {
             let why = format!("an earlier write to this value failed, so start a new one: {cause}");
             return Err(StoreError::Other(io::Error::new(*kind, why).into()));
         }
-        // This stays after a panic.
+        // Mark the stream as failed first, so that it stays failed if `change` panics.
         self.failure = Some((io::ErrorKind::Other, String::new()));
         let result = change(self);
         self.failure = result.as_ref().err().map(|e| (e.kind().into(), e.to_string()));
@@ -211,7 +211,7 @@ impl<K: Key, V: StreamValue> ValueWriter<'_, '_, K, V> {
         Ok(len)
     }
 
-    /// Gives the table all valid bytes so far. Returns the number of bytes that remain: those of an incomplete character.
+    /// Stores all valid bytes so far in the table. Returns the length of the incomplete character that remains, if any.
     fn store(&mut self) -> Result<usize, StoreError> {
         let len = self.valid_len()?;
         let remaining = self.part.len() - len;
@@ -233,7 +233,7 @@ impl<K: Key, V: StreamValue> ValueWriter<'_, '_, K, V> {
             return self.publish(&Arc::new(Mutex::new(staged)), blocks);
         };
         let Some(pages) = pages.upgrade() else { unreachable!("the borrowed table keeps the value") };
-        // The table gets each longer value at once, so that it owns all appended pages even after an error.
+        // Publish the value after each append, so that the table owns all appended pages even after an error.
         if let Some((staged, later)) = self.staged.take() {
             let mut buffer = vec![0; PART];
             let mut offset = 0;
@@ -259,11 +259,11 @@ impl<K: Key, V: StreamValue> ValueWriter<'_, '_, K, V> {
         Ok(())
     }
 
-    /// Stores the value under its key, and returns its length. Others see it when the transaction commits.
+    /// Stores the value under its key, and returns its length. Other transactions see it once this one commits.
     ///
     /// # Errors
-    /// [`StoreError::Decode`] if it should be text and is not UTF-8, an earlier write has failed, or the volume cannot be
-    /// written. The key then has its old value, or the bytes up to the last flush at least.
+    /// [`StoreError::Decode`] if the value should be text and is not UTF-8, an earlier write has failed, or the volume
+    /// cannot be written. The key then has its old value, or at least the bytes up to the last flush.
     pub fn finish(mut self) -> Result<u64, StoreError> {
         // The caller learns from the result whether bytes were lost.
         if let Some(unflushed) = &mut self.unflushed {

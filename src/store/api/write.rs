@@ -1,8 +1,8 @@
 //! Transactions that change tables.
 //!
-//! A transaction reads an unchanging state, the newest one when it began. It notes the keys and ranges that it reads, and keeps
-//! its changes in memory. It commits if no commit since its begin has written one of these keys. So transactions are
-//! serializable in the order of their commits, and writing a key that was not read conflicts with nobody.
+//! A transaction reads a fixed state, the newest one when it began. It records the keys and ranges that it reads, and
+//! keeps its changes in memory. It can commit if no other commit has written one of these keys since it began. So
+//! transactions are serializable in commit order, and writing a key without reading it never conflicts.
 
 mod extract;
 mod table;
@@ -35,15 +35,15 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// The most memory that the changes of a transaction take.
+/// The maximum memory for a transaction's changes, in bytes.
 const CHANGES_MAX: isize = 256 << 20;
 
 /// A write transaction: changes to tables and files that become visible together or not at all.
 ///
 /// Dropping it aborts the transaction. See [`Store::write`] and [`Store::update`].
 ///
-/// It cannot commit after a panic in code that one of its changes has called: a closure, an iterator, a reader, or the
-/// encoding of a key or value.
+/// The transaction cannot commit after a panic in code that one of its changes has called: a closure, an iterator, a
+/// reader, or the encoding of a key or value.
 ///
 /// ```
 /// # use quorate::Table;
@@ -59,30 +59,30 @@ const CHANGES_MAX: isize = 256 << 20;
 /// ```
 pub struct WriteTxn {
     store: Store,
-    /// See [`WriteTxn::renew_view`].
+    /// The state that the transaction reads. [`WriteTxn::renew_view`] may replace it.
     snapshot: Mutex<TxnSnapshot>,
     open: OpenTxn,
-    /// It keeps other commits waiting.
+    /// The turn of an exclusive transaction, or of one that has reserved tables. Other commits wait for it.
     turn: Option<HeldTurn>,
     seen: SeenPages,
     catalogue: Catalogue,
     mtr: Mtr,
     tables: Mutex<BTreeMap<String, OpenedTable>>,
-    /// All tables that there were, if the transaction has asked for them.
+    /// The catalog's list of tables, if the transaction has read it.
     listed: Mutex<Option<Vec<(String, TableEntry)>>>,
-    /// Files that were changed. None: a handle has it.
+    /// The changes of each opened file, by its number. `None` while a `WriteFile` holds them.
     pub(super) files: Mutex<BTreeMap<u64, Option<FileChanges>>>,
-    /// Threads that share the transaction open the tables of files one after the other.
+    /// Serializes access to the file tables among threads that share the transaction.
     pub(super) naming: ReentrantMutex<()>,
-    /// Memory that the notes of its reads take.
+    /// The memory that the read set occupies.
     noted: Arc<AtomicUsize>,
-    /// Parts that the commit leaves behind.
+    /// Trees and long values that the commit makes unreachable, and that must then be freed.
     pub(super) unused: Mutex<Vec<Part>>,
-    /// Pages that were written ahead of the commit. Each load has its own, so that one that fails leaves nothing.
+    /// Pages that were written ahead of the commit. Each load has its own set, so a failed load leaves nothing behind.
     staged: Mutex<Vec<StagedPages>>,
-    /// The state that has the tables which the transaction has loaded. All that it had read before was still the same.
+    /// A newer state that contains the trees that the transaction has loaded. Its earlier reads are still valid there.
     loaded: Mutex<Option<TxnSnapshot>>,
-    /// Memory that the changes take.
+    /// The memory that the changes occupy.
     bytes: AtomicIsize,
     /// See [`WriteTxn::frees_space`].
     frees_space: AtomicBool,
@@ -90,11 +90,11 @@ pub struct WriteTxn {
     is_poisoned: AtomicBool,
     /// See [`WriteTxn::has_met_conflict`].
     has_met_conflict: AtomicBool,
-    /// It is dropped last, after the views and the staged pages.
+    /// Declared last, so that it is dropped after the views and the staged pages.
     refusal_guard: OnceLock<RefusalGuard>,
 }
 
-/// Sets the flag when it is dropped.
+/// Sets a transaction's `is_poisoned` flag when dropped, which happens only in a panic.
 struct Poison<'t>(&'t AtomicBool);
 
 impl Drop for Poison<'_> {
@@ -107,7 +107,7 @@ impl WriteTxn {
     pub(in crate::store) fn begin(store: &Store, turn: Option<HeldTurn>) -> Result<WriteTxn, StoreError> {
         let inner = &store.inner;
         let catalogue = inner.catalogue()?;
-        // In this order a commit or a rewind in between is noticed.
+        // Register for conflicts and begin the MTR before taking the view, so a commit or rewind in between is noticed.
         let open = inner.committer.conflicts.begin();
         let mtr = inner.volume.begin();
         Ok(WriteTxn {
@@ -134,7 +134,7 @@ impl WriteTxn {
         })
     }
 
-    /// Runs a change that calls the user's code. After a panic in it the transaction cannot commit.
+    /// Runs a change that calls the user's code. If that code panics, the transaction cannot commit.
     #[inline]
     pub(super) fn guard<R>(&self, change: impl FnOnce() -> R) -> R {
         let poison = Poison(&self.is_poisoned);
@@ -157,7 +157,7 @@ impl WriteTxn {
         Ok(OpenedTable { before, now, reads, is_fixed: false })
     }
 
-    /// Calls `with` with a table that no handle has.
+    /// Calls `with` on the transaction's record of a table. Fails if a handle has the table open.
     fn with_table<R>(
         &self,
         name: &str,
@@ -174,7 +174,7 @@ impl WriteTxn {
         }
     }
 
-    /// Calls `with` with what a name leads to. The transaction conflicts with another one that changes that.
+    /// Calls `with` on the table that a name refers to. The transaction then conflicts with any that rebinds the name.
     fn with<R>(&self, name: &str, with: impl FnOnce(&mut Now) -> Result<R, StoreError>) -> Result<R, StoreError> {
         self.with_table(name, |table| {
             table.is_fixed = true;
@@ -196,7 +196,7 @@ impl WriteTxn {
         self.open(table)
     }
 
-    /// The same, for the store's own tables, too.
+    /// Like `table`, but also opens the store's internal tables.
     pub(in crate::store) fn open<K: Key, V: Value>(
         &self,
         table: Table<'_, K, V>,
@@ -209,7 +209,7 @@ impl WriteTxn {
             Ok(match std::mem::replace(&mut opened.now, Now::Open) {
                 Now::Changed(entry, types, changes) => (entry, types, changes),
                 _ if opened.is_fixed => (None, table.types(), TableChanges::default()),
-                // Another transaction may make it first.
+                // Record reads of the new table, because another transaction may create it first.
                 _ => (None, table.types(), TableChanges::noting(&opened.reads)),
             })
         })?;
@@ -221,8 +221,8 @@ impl WriteTxn {
         Ok(WriteTable { txn: self, name: name.into(), entry, types, read })
     }
 
-    /// Removes a table with everything that it holds. The time this takes does not depend on its size. Returns whether there
-    /// was one.
+    /// Removes a table with all its entries, in a time that does not depend on its size. Returns whether the table
+    /// existed.
     ///
     /// # Errors
     /// [`StoreError::TableIsOpen`].
@@ -230,7 +230,7 @@ impl WriteTxn {
         check_name(name)?;
         let removed = self.with(name, |now| Ok(std::mem::replace(now, Now::Missing)))?;
         let Now::Changed(entry, _, changes) = removed else { return Ok(false) };
-        // One that this transaction has loaded.
+        // A tree that this transaction has loaded is not in the catalog, so list it for freeing.
         let loaded = entry.filter(|_| changes.loaded.is_some());
         self.unused.lock().extend(loaded.map(|entry| Part::Tree(entry.root)));
         self.take_memory(-(changes.bytes() as isize))?;
@@ -264,7 +264,7 @@ impl WriteTxn {
     /// The catalog cannot be read, or a table is open.
     pub fn tables(&self) -> Result<Vec<TableInfo>, StoreError> {
         let before = self.catalogue.tables(&self.snapshot())?;
-        // A table that is made meanwhile is a conflict.
+        // Remember the list, so that a table created by another transaction causes a conflict.
         *self.listed.lock() = Some(before.clone());
         let mut all: BTreeMap<String, [String; 2]> =
             before.into_iter().map(|(name, entry)| (name, entry.types)).collect();
@@ -272,7 +272,7 @@ impl WriteTxn {
             match &table.now {
                 Now::Missing => drop(all.remove(name)),
                 Now::Open if is_users(name) => return Err(StoreError::TableIsOpen(name.clone())),
-                // Another thread works with files.
+                // Another thread has an internal file table open.
                 Now::Open => (),
                 Now::Changed(_, types, _) => drop(all.insert(name.clone(), types.clone())),
             }
@@ -289,21 +289,21 @@ impl WriteTxn {
         self.commit_keeping_set().0
     }
 
-    /// The same. The write set tells which tables it has used.
+    /// Like `commit`, but also returns the write set, which tells which tables the transaction used.
     pub(super) fn commit_keeping_set(self) -> (Result<Commit, StoreError>, WriteSet) {
         let is_poisoned = self.is_poisoned.load(Ordering::Relaxed);
         let store = self.store.clone();
         let (mut set, turn) = self.into_write_set();
         let commit = match set.is_empty() {
             _ if is_poisoned => Err(StoreError::Poisoned),
-            // It has read one state. Others see the same once that is durable.
+            // A read-only transaction writes nothing. Its ticket resolves once the state that it read is durable.
             true => Ok(store.inner.volume.commit_nothing()),
             false => store.inner.committer.commit(&mut set, turn),
         };
         (commit, set)
     }
 
-    /// Its views end here. They would keep a full volume from freeing space for the commit.
+    /// Ends the transaction's views, which would keep a full volume from freeing space for the commit.
     pub(super) fn into_write_set(self) -> (WriteSet, Option<HeldTurn>) {
         if let Some(guard) = self.refusal_guard.into_inner() {
             guard.dismiss();
@@ -324,7 +324,7 @@ impl WriteTxn {
         (set, self.turn)
     }
 
-    /// A number for a table that the transaction makes.
+    /// Allocates a number for a new table, in a separate commit.
     fn new_table_number(&self) -> Result<u32, StoreError> {
         let inner = &self.store.inner;
         let _trees = inner.locks.lock_trees()?;
@@ -334,8 +334,8 @@ impl WriteTxn {
         Ok(number)
     }
 
-    /// The newest state. Fails if another transaction has changed what this one has read: a tree that was loaded leads to long
-    /// values of the old one, whose pages may be others' then.
+    /// Returns the newest state, or fails if another transaction has changed what this one has read. A loaded tree
+    /// refers to the old tree's long values, whose pages may have been reused after such a change.
     fn newest_unchanged(&self) -> Result<TxnSnapshot, StoreError> {
         let inner = &self.store.inner;
         let newest = TxnSnapshot::of_tables(inner.volume.newest())?;
@@ -349,11 +349,11 @@ impl WriteTxn {
         checked.map(|()| newest)
     }
 
-    /// Moves the transaction to the newest state, so that its old view keeps no freed log. It does so only if no other
-    /// transaction has committed since its begin: then both states have the same tables and files.
+    /// Moves the transaction to the newest state, so that its old view pins no freed log. This happens only if no other
+    /// transaction has committed since this one began, so that both states have the same tables and files.
     fn renew_view(&self) -> Option<TxnSnapshot> {
         let inner = &self.store.inner;
-        // After an error the transaction keeps its view, and meets that error again.
+        // After an error the transaction keeps its view, and a later call hits the error again.
         let newest = TxnSnapshot::of_tables(inner.volume.newest()).ok()?;
         let state = inner.locks.lock_commits(&self.mtr).ok()?;
         let is_same = self.open.follows_last_commit();
@@ -366,7 +366,7 @@ impl WriteTxn {
         self.has_met_conflict.load(Ordering::Relaxed)
     }
 
-    /// Whether the catalogue led to this tree when the transaction began.
+    /// Whether the catalog referred to the tree with this root when the transaction began.
     fn is_named(&self, root: PageId) -> bool {
         self.tables.lock().values().any(|table| table.before.as_ref().is_some_and(|entry| entry.root == root))
     }
@@ -378,23 +378,23 @@ impl WriteTxn {
         inner.stager.begin_with_space(self.catalogue, &self.mtr)
     }
 
-    /// A later commit frees pages because of this one, so a full volume should take it.
+    /// Marks the transaction as one that lets a later commit free pages, so that a full volume should accept it.
     #[cfg(feature = "mount")]
     pub(in crate::store) fn frees_space(&self) {
         self.frees_space.store(true, Ordering::Relaxed);
     }
 
-    /// The commit needs the pages.
+    /// Keeps staged pages for the commit.
     pub(super) fn keep(&self, staged: StagedPages) {
         self.staged.lock().push(staged);
     }
 
-    /// A state that has the pages which were written ahead.
+    /// A state that contains the staged pages.
     pub(super) fn staged_pages(&self) -> TxnSnapshot {
         self.store.inner.stager.pages(self.mtr.timeline())
     }
 
-    /// The state that the transaction reads. The pages are noted, because the contents of files have no keys.
+    /// The state that the transaction reads, recording each page read, because file contents have no keys to record.
     pub(super) fn all_pages(&self) -> TxnSnapshot {
         self.snapshot.lock().noting(&self.seen)
     }
@@ -408,7 +408,7 @@ impl WriteTxn {
         self.store.volume().page_size()
     }
 
-    /// Asks for more memory for changes, or gives some back if `bytes` is negative.
+    /// Charges memory to the transaction's limit, or releases some if `bytes` is negative.
     pub(super) fn take_memory(&self, bytes: isize) -> Result<(), StoreError> {
         let take = |before: isize| {
             let all = before.saturating_add(bytes);

@@ -1,6 +1,6 @@
 //! Copies the tables of a redb database into a store.
 //!
-//! redb gives out the entries of a table only to a caller that names its types, so each table takes one call.
+//! redb returns a table's entries only to a caller that names its types, so each table needs its own call.
 
 use crate::store::api::write::WriteTxn;
 use crate::store::catalogue::check_name;
@@ -10,14 +10,14 @@ use redb::{MultimapTableDefinition, MultimapTableHandle, ReadTransaction, TableD
 use redb::{ReadableMultimapTable, ReadableTable};
 use std::borrow::Borrow;
 
-/// A key and a value, as the store keeps them.
+/// An encoded key and value.
 type ImportedEntry = Result<(Vec<u8>, Vec<u8>), StoreError>;
 
-/// A type that takes the Rust values which redb's type `Old` gives. As a bound of the calls themselves, this condition
-/// would keep the compiler from inferring their types.
+/// A type that accepts the Rust values of redb's type `Old`. This is a trait because the same bound on the import
+/// methods would keep the compiler from inferring their types.
 #[diagnostic::on_unimplemented(message = "a table of `{Self}` does not accept the values of redb's `{Old}`")]
 pub trait FromRedb<Old: redb::Value + 'static>: Value {
-    /// The same value.
+    /// Borrows a value of redb's type as a value of this type.
     fn of<'r, 'a>(old: &'r Old::SelfType<'a>) -> &'r Self::SelfType<'a>;
 }
 
@@ -31,11 +31,13 @@ where
 }
 
 impl WriteTxn {
-    /// Copies a table of a redb database into a new table. It may be larger than memory, as in
-    /// [`WriteTable::load`](crate::WriteTable::load). Tables that one transaction imports appear together, or not at all.
+    /// Copies a table of a redb database into a new table. The table may be larger than memory, as in
+    /// [`WriteTable::load`](crate::WriteTable::load). Tables that one transaction imports appear together, or not at
+    /// all.
     ///
-    /// `to` takes the Rust values that `from` gives, and keeps them in its own encoding and order. So a table of a redb
-    /// wrapper that gives a `User` can become one of `Json<User>`. The manual's page "Coming from redb" has an example.
+    /// `to` accepts the Rust values that `from` returns, and stores them in its own encoding and order. So a table
+    /// whose redb wrapper returns a `User` can become a table of `Json<User>`. The manual's page "Coming from redb" has
+    /// an example.
     ///
     /// # Errors
     /// [`StoreError::TableExists`]; [`StoreError::Encode`] if an entry cannot be stored, also for a key that is too long;
@@ -97,7 +99,7 @@ impl WriteTxn {
         self.import(name, to, entries)
     }
 
-    /// Makes the table, or leaves none.
+    /// Creates the table `to` and loads the entries. If that fails, the new table is removed.
     fn import<K: Key, V: Value>(
         &self,
         from: &str,

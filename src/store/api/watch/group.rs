@@ -1,5 +1,5 @@
-//! The watches that are at the newest state that the thread knows. They move on together, and the changed keys lead to those
-//! that they concern. So the others cost nothing.
+//! The group of watches that have caught up with the watch thread's newest state. They advance together: each changed
+//! key is looked up in an index of their ranges, so unaffected watches cost nothing.
 
 use crate::store::api::read::ReadTxn;
 use crate::store::api::since::Comparison;
@@ -11,12 +11,12 @@ use crate::store::tree::diff::KeySpan;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-/// With more changed keys than this for each watch of a table, it costs less if each watch compares its own range.
+/// Above this many changed keys per watch of a table, it is cheaper for each watch to compare its own range.
 const KEYS_A_WATCH: usize = 64;
 
-/// The watches of one name.
+/// The watches on one table name.
 struct WatchedTable {
-    /// The number of the table that has the name in the group's state.
+    /// The number of the table that has this name in the group's state.
     number: Option<u32>,
     ranges: RangeIndex,
     watches: BTreeSet<u64>,
@@ -27,7 +27,7 @@ pub(super) struct WatchGroup<H> {
     members: BTreeMap<u64, (Watched, H)>,
     tables: BTreeMap<String, WatchedTable>,
     names: BTreeMap<u32, String>,
-    /// The tables and the keys that were looked up.
+    /// How many tables and keys were looked up.
     #[cfg(test)]
     pub lookups: usize,
 }
@@ -47,7 +47,7 @@ impl<H> WatchGroup<H> {
         self.members.is_empty()
     }
 
-    /// Adds a watch that has reached the group's state, unless it is a member.
+    /// Adds a watch that has reached the group's state, unless it is already in the group.
     pub fn add(&mut self, number: u64, watched: &Watched, handle: H, state: &ReadTxn) -> Result<(), StoreError> {
         if self.members.contains_key(&number) {
             return Ok(());
@@ -81,7 +81,7 @@ impl<H> WatchGroup<H> {
         taken.extend(std::mem::take(&mut self.members).into_values().map(|(_, handle)| handle));
     }
 
-    /// Takes out the watches that may have changes between the group's state and a newer one. After an error any may.
+    /// Moves the watches that may be affected by a newer state into `taken`. After an error, any watch may be affected.
     pub fn take_concerned(&mut self, comparison: &mut Comparison, taken: &mut Vec<H>) -> Result<(), StoreError> {
         let names: BTreeSet<String> = match comparison.changed_tables(self.tables.len())? {
             Some((numbers, names)) => {
@@ -90,7 +90,7 @@ impl<H> WatchGroup<H> {
             None => self.tables.keys().cloned().collect(),
         };
         for name in names {
-            // Each watch meets an error of its own range again, and reports it.
+            // An error can be ignored here: a watch whose range is affected will hit it again, and report it.
             if !matches!(self.take_by_keys(comparison, &name, taken), Ok(ControlFlow::Continue(()))) {
                 let all = self.tables.get(&name).map(|table| table.watches.clone()).unwrap_or_default();
                 taken.extend(all.into_iter().filter_map(|number| self.remove(number)));
@@ -99,7 +99,8 @@ impl<H> WatchGroup<H> {
         Ok(())
     }
 
-    /// Takes out the watches of a table's changed keys. It breaks if the other watches must compare for themselves, too.
+    /// Moves the watches whose ranges contain a changed key of a table into `taken`. Returns `Break` if the table's
+    /// remaining watches must also compare their own ranges.
     fn take_by_keys(
         &mut self,
         comparison: &mut Comparison,
@@ -114,7 +115,7 @@ impl<H> WatchGroup<H> {
             self.lookups += 1;
         }
         let [old, new] = comparison.table_entries(name)?;
-        // Another table has got the name, and may have other types.
+        // The name refers to a different table, which may have different types.
         if old.as_ref().map(|entry| entry.number) != new.as_ref().map(|entry| entry.number) {
             return Ok(ControlFlow::Break(()));
         }

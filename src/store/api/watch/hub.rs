@@ -1,10 +1,11 @@
-//! The one thread that finds the changes for all watches of a store. It also moves on the watches that nobody waits for,
-//! so that they hold no old state.
+//! The single thread that finds the changes for all watches of a store. It also advances the watches that nobody is
+//! waiting on, so that they hold no old state.
 //!
-//! A watch either follows the [group](WatchGroup), or has a position of its own. It gets one when a commit concerns it, and gives
-//! it up when it has reached the group's state again. Only the watches with a position cost a round anything.
+//! A watch either follows the [group](WatchGroup), or has its own position. It gets a position when a commit affects
+//! it, and gives that up once it has reached the group's state again. In each round of the thread, only the watches
+//! with a position cause work.
 //!
-//! The order of locks: the group, a position, an inbox, and then the group's state or the hub's.
+//! Lock order: the group, a position, an inbox, and then the group's state or the hub's state.
 
 use crate::base::clock;
 use crate::base::locks::{Mutex, MutexGuard};
@@ -27,9 +28,9 @@ use std::time::Duration;
 
 /// The pause before the next round, if a newer state was durable and could not be read yet, as during a rewind.
 const AGAIN: Duration = Duration::from_millis(5);
-/// After a round the thread rests as long as the round took, and at most this long. So commits keep their processors.
+/// After a round, the thread sleeps as long as the round took, up to this limit, to leave the CPU to commits.
 const REST_MAX: Duration = Duration::from_millis(20);
-/// After a round that has concerned no watch it rests this many times as long.
+/// After a round that affected no watch, the thread sleeps for this multiple of the round's duration.
 const REST_IF_IDLE: u32 = 16;
 
 /// Lets a thread sleep until a waker wakes it.
@@ -44,15 +45,16 @@ impl Wake for Sleeper {
 /// The watches of one store or member.
 pub(crate) struct WatchHub {
     pub(super) feed: Feed,
-    /// Held for a round, so never taken by a user.
+    /// Locked for a whole round, so the methods of a watch never take this lock.
     group: Mutex<WatchGroup<Weak<Subscription>>>,
-    /// The state of the group, while it has members. It changes only after the watches that are concerned have left.
+    /// The state that the group has reached, while it has members. It changes only after the affected watches have
+    /// left.
     group_state: Mutex<Option<Arc<ReadTxn>>>,
-    /// The state at which a watch has begun since the last round.
+    /// The starting state of the newest watch created since the last round, which further new watches can share.
     last_base: Mutex<Weak<ReadTxn>>,
     state: Mutex<HubState>,
     sleeper: Arc<Sleeper>,
-    /// The steps that rounds have made for single watches.
+    /// How many times a round has advanced a watch individually.
     #[cfg(test)]
     steps: Mutex<usize>,
 }
@@ -61,9 +63,9 @@ pub(crate) struct WatchHub {
 struct HubState {
     /// The number of watches.
     count: usize,
-    /// Those that have a position.
+    /// The watches that have their own position.
     single: BTreeMap<u64, Weak<Subscription>>,
-    /// Those that were dropped since the last round. The group may still have them.
+    /// The watches that were dropped since the last round, and may still be in the group.
     dropped: Vec<u64>,
     next: u64,
     has_thread: bool,
@@ -71,27 +73,27 @@ struct HubState {
 
 /// The result of a round.
 struct RoundEnd {
-    /// An address that the watches have reached; none if all of them wait for their users.
+    /// An LSN that the watches have reached. `None` if all of them are waiting for their users.
     seen: Option<Lsn>,
-    /// No watch had to be moved by itself.
+    /// Whether no watch had to be advanced individually.
     was_idle: bool,
 }
 
-/// The part of a watch that its user and the thread share. The thread ends when the last one is dropped.
+/// The part of a watch that its user and the watch thread share. The thread ends with the last subscription.
 pub(super) struct Subscription {
     pub hub: Arc<WatchHub>,
     number: u64,
     watched: Watched,
-    /// None while it follows the group. Held while disks are read, so never taken by a future.
+    /// `None` while the watch follows the group. The lock is held during disk reads, so a future never takes it.
     position: Mutex<Option<WatchPosition>>,
     inbox: Mutex<Inbox>,
 }
 
 struct Inbox {
     unread: Unread,
-    /// It follows the unread changes.
+    /// An error to return after the unread changes.
     error: Option<StoreError>,
-    /// There was an error. The thread tries again only when the user waits again.
+    /// Set by an error. The thread retries the watch only when its user waits again.
     is_paused: bool,
     /// The watch has no position, and no changes up to the group's state but the unread ones.
     follows_group: bool,
@@ -112,7 +114,8 @@ impl WatchHub {
         })
     }
 
-    /// The newest state. Watches that begin together share it, because each open view costs the next one some time.
+    /// The newest state. Watches that start together share one view, because each open view slows down opening the
+    /// next.
     pub(super) fn newest(&self) -> Result<Arc<ReadTxn>, StoreError> {
         let view = self.feed.newest();
         let last = self.last_base.lock().upgrade();
@@ -125,7 +128,7 @@ impl WatchHub {
         Ok(new)
     }
 
-    /// Begins to find the changes after a state.
+    /// Registers a watch for the changes after the state `base`, and starts the watch thread if needed.
     pub(super) fn subscribe(
         self: &Arc<Self>,
         watched: Watched,
@@ -183,7 +186,7 @@ impl WatchHub {
 
     fn run(&self) {
         let waker = Waker::from(self.sleeper.clone());
-        // A round gives the watches a new view, before the old one is revoked for its age.
+        // Wake up in time for a round to give the watches a new view, before the old one is revoked for its age.
         let sleep_max = (self.feed.view_time() / 4).clamp(AGAIN, NEVER);
         let mut last = None;
         let mut has_slept = true;
@@ -204,7 +207,7 @@ impl WatchHub {
         }
     }
 
-    /// Moves the group on, and then each watch that has a position.
+    /// Advances the group, and then each watch that has its own position.
     fn round(&self) -> RoundEnd {
         let mut group = self.group.lock();
         *self.last_base.lock() = Weak::new();
@@ -232,7 +235,7 @@ impl WatchHub {
         RoundEnd { seen: any_goes_on.then_some(seen), was_idle: single.is_empty() }
     }
 
-    /// Brings the group to the round's state. The watches that this concerns stay behind, with positions of their own.
+    /// Advances the group to the round's state. The affected watches stay behind, and get their own positions.
     fn move_group(&self, group: &mut WatchGroup<Weak<Subscription>>, round: &mut WatchRound<'_>) {
         let Some(old) = self.group_state.lock().clone() else { return };
         let mut concerned = Vec::new();
@@ -242,19 +245,19 @@ impl WatchHub {
             if new.lsn() > old.lsn() && !group.is_empty() {
                 group.take_concerned(round.comparison(&old, &new), &mut concerned)?;
             }
-            // A view is revoked at a certain age, even if nothing has changed.
+            // Switch to the new view even if nothing has changed, because a view is revoked at a certain age.
             Ok::<_, StoreError>(if new.lsn() < old.lsn() { old.clone() } else { new })
         };
         let new = panics::caught(compare).ok().and_then(Result::ok);
         if new.is_none() {
-            // Each watch meets the error again, and gets past it or reports it.
+            // Dissolve the group: each watch then hits the error by itself, and recovers from it or reports it.
             group.take_all(&mut concerned);
         }
         concerned.iter().filter_map(Weak::upgrade).for_each(|watch| watch.leave_group(&mut watch.position.lock()));
         self.set_group_state(new.filter(|_| !group.is_empty()));
     }
 
-    /// The steps for single watches and the lookups of the group so far, if all watches follow it and it has reached an address.
+    /// The counts of individual steps and of group lookups, once all watches follow the group and it has reached `lsn`.
     #[cfg(test)]
     pub(super) fn work_at(&self, lsn: Lsn) -> Option<(usize, usize)> {
         let group = self.group.lock();
@@ -271,21 +274,21 @@ impl Inbox {
 }
 
 impl Subscription {
-    /// The inbox, which knows how far the group has come.
+    /// Locks the inbox, after updating it with the group's progress.
     fn inbox(&self) -> MutexGuard<'_, Inbox> {
         let mut inbox = self.inbox.lock();
         self.note_group_state(&mut inbox);
         inbox
     }
 
-    /// Returns the group's state, if the watch follows it.
+    /// If the watch follows the group, records the group's progress in the inbox and returns the group's state.
     fn note_group_state(&self, inbox: &mut Inbox) -> Option<Arc<ReadTxn>> {
         let state = inbox.follows_group.then(|| self.hub.group_state.lock().clone())??;
         inbox.unread.add(Vec::new(), Some(state.lsn()));
         Some(state)
     }
 
-    /// Takes the group's state as its own position, unless it has one.
+    /// If the watch follows the group, gives it its own position at the group's state.
     fn leave_group(self: &Arc<Self>, position: &mut Option<WatchPosition>) {
         let mut inbox = self.inbox.lock();
         let Some(state) = self.note_group_state(&mut inbox) else { return };
@@ -294,14 +297,14 @@ impl Subscription {
         self.hub.state.lock().single.insert(self.number, Arc::downgrade(self));
     }
 
-    /// Gives up its position, if that is the group's state or the group has none.
+    /// Moves the watch into the group, if its position is the group's state or the group has no state.
     fn join(self: &Arc<Self>, position: &mut Option<WatchPosition>, group: &mut WatchGroup<Weak<Subscription>>) {
         let Some(own) = position.as_ref().and_then(WatchPosition::reached) else { return };
         let state = self.hub.group_state.lock().clone().unwrap_or_else(|| own.clone());
         if state.lsn() != own.lsn() || self.inbox.lock().is_paused {
             return;
         }
-        // After an error it keeps its position, and its next step reports that.
+        // After an error the watch keeps its position, and its next step reports the error.
         if group.add(self.number, &self.watched, Arc::downgrade(self), &state).is_ok() {
             self.hub.set_group_state(Some(state));
             self.inbox.lock().follows_group = true;
@@ -324,8 +327,8 @@ impl Subscription {
         self.advance(&mut position, &mut round);
     }
 
-    /// Finds the changes up to the round's state, as far as there is space for them. It reads disks. Returns false if the watch
-    /// cannot go on before its user has taken changes or an error.
+    /// Finds the changes up to the round's state, as far as the inbox has space. May read from disk. Returns false if
+    /// the watch cannot continue until its user has taken changes or an error.
     fn advance(&self, position: &mut Option<WatchPosition>, round: &mut WatchRound<'_>) -> bool {
         let Some(position) = position else { return true };
         loop {
@@ -338,7 +341,7 @@ impl Subscription {
             let was_within_step = position.is_within_step();
             let step = position.step(round, free_space);
             let is_level = !was_within_step && !position.is_within_step();
-            // The last changes of a store that has ended come before its error.
+            // If the store has ended, deliver its last changes before the error.
             let end = round.feed_end().filter(|_| is_level);
             self.deliver(|inbox| match step {
                 Ok(step) => {
@@ -353,7 +356,7 @@ impl Subscription {
         }
     }
 
-    /// Changes the inbox, and wakes the user if it has something.
+    /// Updates the inbox, and wakes the user if a batch or an error is ready.
     fn deliver(&self, change: impl FnOnce(&mut Inbox)) {
         let mut inbox = self.inbox.lock();
         change(&mut inbox);
@@ -364,7 +367,7 @@ impl Subscription {
         drop(catch_unwind(AssertUnwindSafe(|| waker.map(Waker::wake))));
     }
 
-    /// Lets a watch whose error was returned try again. Returns whether it is one.
+    /// Unpauses a watch whose error has been returned to its user. Returns whether the watch was unpaused.
     pub fn resume(&self) -> bool {
         let mut inbox = self.inbox.lock();
         inbox.error.is_none() && std::mem::take(&mut inbox.is_paused)

@@ -52,9 +52,9 @@ use std::time::Duration;
 pub struct Watch<K, V> {
     subscription: Arc<Subscription>,
     watched: Watched,
-    /// The batch that could not be decoded. It is tried again, so that none is passed over.
+    /// A batch that could not be decoded. The next poll retries it, so that no batch is skipped.
     undecoded: Option<EncodedBatch>,
-    /// All changes up to here were returned. The subscription may know a later address.
+    /// All changes up to this LSN were returned to the user. The subscription may know a later LSN.
     reported: Lsn,
     types: PhantomData<fn() -> (K, V)>,
 }
@@ -62,7 +62,7 @@ pub struct Watch<K, V> {
 /// The changes that a [`Watch`] reports together. Iterate over them with a `for` loop.
 #[non_exhaustive]
 pub struct ChangeBatch<K: Value, V: Value> {
-    /// The changes, in key order. Only the batch after a partial one can have none.
+    /// The changes, in key order. Only a batch that follows a partial one can be empty.
     pub changes: Vec<Change<K, V>>,
     /// All changes up to this state were reported. [`Watch::since`] continues from it.
     pub lsn: Lsn,
@@ -70,7 +70,7 @@ pub struct ChangeBatch<K: Value, V: Value> {
     pub is_partial: bool,
 }
 
-/// The methods that make a watch.
+/// Defines the methods that create a watch, for `Store` and `StoreMember`.
 macro_rules! makers {
     () => {
         /// Watches a table from now on. A table that does not exist counts as empty.
@@ -81,7 +81,7 @@ macro_rules! makers {
             Watch::new(self.watches(), table, KeySpan::default())
         }
 
-        /// Watches the keys in a range. `key..=key` is a single one.
+        /// Watches the keys in a range. To watch a single key, pass `key..=key`.
         ///
         /// # Errors
         /// The errors of [`watch`](Self::watch).
@@ -164,7 +164,7 @@ impl<K: Key, V: Value> Watch<K, V> {
         Watch::after(hub, self.watched, Arc::new(base))
     }
 
-    /// All changes up to this state were reported. It also advances while nothing that is watched changes, so store it from
+    /// The LSN up to which all changes were reported. It also advances while no watched key changes, so store it from
     /// time to time even without a batch.
     pub fn lsn(&self) -> Lsn {
         let is_current = self.undecoded.is_none() && self.subscription.hub.feed.check_here().is_ok();
@@ -186,7 +186,8 @@ impl<K: Key, V: Value> Watch<K, V> {
         }
     }
 
-    /// Waits for at most `most`. Even a time of zero finds the changes that [`Store::read`] showed before the call.
+    /// Waits for changes, for at most `most`. Even a timeout of zero finds the changes that [`Store::read`] showed
+    /// before the call.
     ///
     /// # Errors
     /// The errors of [`Watch::wait`].
@@ -211,15 +212,15 @@ impl<K: Key, V: Value> Watch<K, V> {
         }
     }
 
-    /// The same as [`wait`](Watch::wait), as a future for any executor. It never blocks. It is safe to cancel, as in
-    /// `select!` or `timeout`: the changes stay for the next call.
+    /// Like [`wait`](Watch::wait), but returns a future for any executor, which never blocks. The future is safe to
+    /// cancel, as in `select!` or `timeout`: the changes stay for the next call.
     pub fn changed(&mut self) -> ChangedFuture<'_, K, V> {
         ChangedFuture(self)
     }
 
     fn poll(&mut self, waker: &Waker) -> Poll<Result<ChangeBatch<K, V>, StoreError>> {
         self.subscription.hub.feed.check_here()?;
-        // The batch stays in its place meanwhile, because the user's `decode` may panic.
+        // The batch stays in `undecoded` while it is decoded, because the user's `decode` may panic.
         let batch = match &mut self.undecoded {
             Some(batch) => batch,
             none => {

@@ -1,4 +1,4 @@
-//! The state up to which a watch has found the changes, and its step to a newer one.
+//! A watch's position: the state up to which it has found all changes, and how it advances to a newer one.
 
 use crate::base::lsn::Lsn;
 use crate::error::{HistoryError, ReadError};
@@ -11,10 +11,10 @@ use crate::volume::feed::{Feed, FeedEnd};
 use crate::volume::history::Point;
 use std::sync::Arc;
 
-/// A step is repeated this often if a view was revoked or closed under it.
+/// How many times a step is retried if one of its views is revoked or closed while it runs.
 const RETRIES: usize = 3;
 
-/// The entries that a watch is for.
+/// The table and the range of keys that a watch covers.
 #[derive(Clone)]
 pub(super) struct Watched {
     pub table: String,
@@ -22,10 +22,11 @@ pub(super) struct Watched {
     pub keys: KeySpan,
 }
 
-/// The work that all watches share in one step each: most are at the same state, and go to the same one.
+/// The newest state and the comparisons that all watches share in one round, since most advance between the same
+/// states.
 pub(super) struct WatchRound<'f> {
     feed: &'f Feed,
-    /// Whether later states could come, before `newest` was read.
+    /// Whether the feed could still deliver newer states, checked before `newest` is read.
     was_live: bool,
     newest: Option<Arc<ReadTxn>>,
     compared: Vec<Comparison>,
@@ -36,7 +37,7 @@ impl<'f> WatchRound<'f> {
         WatchRound { feed, was_live: feed.check_live().is_ok(), newest: None, compared: Vec::new() }
     }
 
-    /// The error for a watch that has reached this round's state, if that is the last one.
+    /// If the feed had ended before this round, the error for a watch that has reached the round's state.
     pub fn feed_end(&self) -> Option<StoreError> {
         if self.was_live { None } else { self.feed.check_live().err().map(StoreError::from) }
     }
@@ -67,22 +68,22 @@ pub(super) struct WatchPosition {
     watched: Watched,
     /// All changes up to this state were found.
     base: Arc<ReadTxn>,
-    /// The way to a newer state, if its changes did not fit into one step.
+    /// The unfinished advance to a newer state, if its changes did not fit into one step.
     rest: Option<RestOfStep>,
 }
 
 struct RestOfStep {
     target: Arc<ReadTxn>,
-    /// The keys below this one are done.
+    /// The first key that has not been compared yet.
     from: Vec<u8>,
-    /// The next change, and the later ones. None after an error.
+    /// The next change, and an iterator over the later ones. `None` after an error.
     entries: Option<(EncodedChange, ChangedEntries)>,
 }
 
 /// The result of a step.
 pub(super) struct WatchStep {
     pub changes: Vec<EncodedChange>,
-    /// None if more changes lie before the next state.
+    /// The LSN that the watch has reached, or `None` if more changes remain before the target state.
     pub reached: Option<Lsn>,
 }
 
@@ -95,13 +96,14 @@ impl From<FeedEnd> for StoreError {
     }
 }
 
-/// A past state for a watch.
+/// Opens the past state from which a watch starts or resumes.
 pub(super) fn state_at(feed: &Feed, point: &Point) -> Result<ReadTxn, StoreError> {
     let state = feed.at(point).map_err(StoreError::from).and_then(ReadTxn::of);
     let Point::Lsn(since) = *point else { return state };
     match state {
         Err(e) if is_gone(&e) => Err(StoreError::ChangesGone { since }),
-        // The log has lost that state. A watch from the one below it would leave the lost changes in the user's copy.
+        // The log has lost the requested state. Starting from the one before would leave lost changes in the user's
+        // copy.
         Ok(below) if below.snapshot().view.state().reads().pages.reader.history().is_skipped(since) => {
             Err(StoreError::ChangesGone { since })
         }
@@ -117,7 +119,7 @@ fn is_gone(e: &StoreError) -> bool {
     )
 }
 
-/// A view of the same state that can be read: this one, or a new one.
+/// Returns `state` if its view is still readable, or else a new view of the same state.
 fn renewed(feed: &Feed, state: &Arc<ReadTxn>) -> Result<Arc<ReadTxn>, StoreError> {
     let view = &state.snapshot().view;
     if view.state().map().is_ok() {
@@ -133,7 +135,7 @@ impl WatchPosition {
         WatchPosition { watched, base, rest: None }
     }
 
-    /// The state up to which it has found all changes, and none beyond.
+    /// The state up to which the watch has found all changes. `None` if it has also found some beyond that state.
     pub fn reached(&self) -> Option<&Arc<ReadTxn>> {
         self.rest.is_none().then_some(&self.base)
     }
@@ -142,7 +144,7 @@ impl WatchPosition {
         self.rest.is_some()
     }
 
-    /// Finds the next changes, until they have `free_space` bytes. After an error the position is where it was.
+    /// Finds the next changes, until they fill `free_space` bytes. An error leaves the position unchanged.
     pub fn step(&mut self, round: &mut WatchRound<'_>, free_space: usize) -> Result<WatchStep, StoreError> {
         let mut retries = 0;
         loop {
@@ -160,7 +162,7 @@ impl WatchPosition {
             }
             retries += 1;
             *round = WatchRound::new(round.feed);
-            // This brings a member that has stopped writing up to date, which the older states need as well.
+            // Asking for the newest view updates a member that has stopped writing, which older states also require.
             drop(round.feed.newest());
             self.base = renewed(round.feed, &self.base)?;
             if let Some(rest) = &mut self.rest {
@@ -172,7 +174,7 @@ impl WatchPosition {
     fn try_step(&mut self, round: &mut WatchRound<'_>, free_space: usize) -> Result<WatchStep, StoreError> {
         let target = self.rest.as_ref().map_or_else(|| round.newest(), |rest| Ok(rest.target.clone()))?;
         if target.lsn() <= self.base.lsn() {
-            // A view is revoked at a certain age, even if nothing has changed.
+            // Switch to the new view even if nothing has changed, because a view is revoked at a certain age.
             if target.lsn() == self.base.lsn() {
                 self.base = target;
             }

@@ -1,15 +1,15 @@
-//! The changes that a watch has found, and its user has not taken yet. Pure.
+//! The changes that a watch has found but its user has not taken yet. Pure.
 
 use crate::base::lsn::Lsn;
 use crate::store::api::since::EncodedChange;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// A watch takes no more changes once its unread ones have this many bytes.
+/// A watch stops collecting changes once its unread changes occupy this many bytes.
 pub(super) const UNREAD_MAX: usize = 4 << 20;
-/// The memory of a change beside its key and values.
+/// The memory that a change needs in addition to its key and values.
 const OVERHEAD: usize = 160;
-/// A value up to this length may be part of a page, all of which it would keep in memory.
+/// Values up to this length are copied, because they may be slices that would keep a whole page in memory.
 const COPIED_MAX: usize = 64 << 10;
 
 /// The old and the new value of each key.
@@ -18,11 +18,11 @@ pub(super) type ValuesByKey = BTreeMap<Vec<u8>, (Option<Bytes>, Option<Bytes>)>;
 pub(super) struct Unread {
     changes: ValuesByKey,
     bytes: usize,
-    /// All changes up to here were added.
+    /// All changes up to this LSN were added.
     found: Lsn,
     /// Some changes beyond `found` were added, too.
     is_partial: bool,
-    /// All changes up to here were taken.
+    /// All changes up to this LSN were taken by the user.
     taken: Lsn,
     /// The last batch that was taken was partial, so another one must follow, even an empty one.
     owes_rest: bool,
@@ -49,14 +49,14 @@ impl Unread {
         UNREAD_MAX.saturating_sub(self.bytes)
     }
 
-    /// Gives a change memory of its own, and returns its size.
+    /// Copies a change's short values out of their pages, and returns the change's size in memory.
     pub fn detach(change: &mut EncodedChange) -> usize {
         let values = change.old.iter_mut().chain(&mut change.new);
         values.filter(|value| value.len() <= COPIED_MAX).for_each(|value| *value = Bytes::copy_from_slice(value));
         size(&change.key, &change.old, &change.new)
     }
 
-    /// Adds changes. With `reached` they are the last ones up to that state.
+    /// Adds changes. If `reached` is given, they complete the changes up to that LSN.
     pub fn add(&mut self, changes: Vec<EncodedChange>, reached: Option<Lsn>) {
         if changes.is_empty() && reached.is_none() {
             return;
@@ -87,7 +87,7 @@ impl Unread {
         }
         self.bytes = 0;
         self.owes_rest = self.is_partial;
-        // A copy that has part of a later state is a copy of no state.
+        // A partial batch does not advance the LSN, because the user's copy then matches no state.
         if !self.is_partial {
             self.taken = self.found;
         }

@@ -32,8 +32,8 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         self.extract_in(keys, |key, value| !keep(key, value)).try_for_each(|entry| entry.map(drop))
     }
 
-    /// Removes and returns the entries for which `take` is true, while the iterator is read from either end. Entries that it
-    /// has not reached are kept.
+    /// Returns a double-ended iterator that removes and yields the entries for which `take` is true. Entries that the
+    /// iterator has not reached are kept.
     pub fn extract<F>(&mut self, take: F) -> Extract<'_, 't, K, V, F>
     where
         F: for<'v> FnMut(K::SelfType<'v>, V::SelfType<'v>) -> bool,

@@ -91,7 +91,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     pub(in crate::store) fn set(&mut self, key: Vec<u8>, value: Option<Stored>) -> Result<(), StoreError> {
         self.check_key(&key)?;
         let after = |len: u64| {
-            // After an error the next call of `len` counts anew, and meets it again.
+            // After an error the length is unknown, so the next call of `len` recounts and hits the error again.
             let was_there = self.get_unnoted(&key).ok()?.is_some();
             (len + u64::from(value.is_some())).checked_sub(was_there.into())
         };
@@ -107,12 +107,12 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         self.read.changes.as_ref()?.known_len()
     }
 
-    /// An iterator that shares them keeps them as they are.
+    /// The table's changes, for writing. They are copied first if an iterator shares them.
     pub(in crate::store) fn changes_mut(&mut self) -> &mut TableChanges {
         Arc::make_mut(self.read.changes.get_or_insert_default())
     }
 
-    /// Writes the bytes of a value. Long ones are written ahead, and take no memory.
+    /// Sets a key to an encoded value. A long value is staged ahead of the commit, so it occupies no memory.
     pub(in crate::store) fn put(&mut self, key: Vec<u8>, value: Bytes) -> Result<(), StoreError> {
         self.check_key(&key)?;
         if value.len() <= PART {
@@ -121,7 +121,8 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         let written = self.txn.begin_staging().and_then(|mut staged| Ok((staged.contents(&value[..])?, staged)));
         match written {
             Ok((blocks, staged)) => self.set_staged(key, staged, blocks),
-            // The transaction's own view keeps all log that was freed since it began. The commit has no view, and can use that.
+            // The transaction's view pins all log freed since it began. Keep the value in memory for the commit, which
+            // has no view and can use that space.
             Err(full) if full.is_full() && self.volume().cleaner().views_hold_log() => {
                 self.set(key, Some(Stored::Inline(value))).map_err(|_| full)
             }
@@ -129,10 +130,10 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         }
     }
 
-    /// Begins to write pages ahead whose size is not known, and that cannot be written a second time.
+    /// Begins to stage pages for data of unknown size that cannot be written a second time.
     pub(in crate::store) fn begin_staging(&mut self) -> Result<StagedPages, StoreError> {
         let txn = self.txn;
-        // A loaded tree has a view of its own.
+        // After a load, renewing the view would free nothing, because the loaded tree holds its own view.
         if txn.loaded.lock().is_none() {
             txn.store.inner.stager.reclaim_if_short(|| {
                 if let Some(newest) = txn.renew_view() {
@@ -143,7 +144,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         txn.begin_staging()
     }
 
-    /// Gives a key a value in staged pages. A change that is dropped gives them back.
+    /// Sets a key to a value in staged pages. The pages are freed if the change is dropped.
     pub(in crate::store) fn set_staged(
         &mut self,
         key: Vec<u8>,
@@ -156,7 +157,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         Ok(())
     }
 
-    /// All entries, in key order. To change the table meanwhile, call [`Range::into_owned`].
+    /// All entries, in key order. To change the table during the iteration, call [`Range::into_owned`].
     pub fn iter(&self) -> Range<'_, K, V> {
         Range::all(&self.read)
     }
@@ -199,7 +200,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         self.put(key, value)
     }
 
-    /// Removes a key, if it exists. It reads nothing.
+    /// Removes a key, if it exists. This does not count as a read of the key.
     ///
     /// # Errors
     /// [`StoreError::TooLarge`].
@@ -318,8 +319,8 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     /// Writes many entries, in any order, at the speed of the log. They need not fit in memory, because they are written
     /// ahead of the commit. If a key appears more than once, the last entry wins.
     ///
-    /// The table gets a new tree, so this is for loads that are large relative to the existing table. It counts as a read of
-    /// all keys, and as a write of the range from its lowest key to its highest.
+    /// The table gets a new tree, so this is for loads that are large relative to the existing table. A load counts as
+    /// a read of all keys, and as a write of the range from the lowest loaded key to the highest.
     ///
     /// # Errors
     /// [`StoreError::KeyTooLong`]; [`StoreError::Conflict`] if another transaction has changed what this one has read; or
@@ -352,8 +353,8 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         self.txn.guard(|| self.load_entries(entries.into_iter().map(encode), false)).map(drop)
     }
 
-    /// Like [`load`](Self::load), for `quorate load`, which refuses equal keys. Returns one that several entries have: then nothing was
-    /// loaded. The transaction has not changed the table before.
+    /// Like [`load`](Self::load), but refuses duplicate keys, for `quorate load`. If there are any, it returns one of
+    /// them and loads nothing. The transaction must not have changed the table before.
     #[doc(hidden)]
     pub fn load_distinct<'k, 'v>(
         &mut self,
@@ -378,7 +379,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         };
         self.note_all_read();
         let mut staged = self.begin_staging()?;
-        // Otherwise the entries that it has are loaded as well, and nothing is left of the old tree.
+        // Unless the old tree has all of the table's entries, they are loaded again and none of that tree is reused.
         let is_unchanged = self.changes_mut().is_empty() && self.merge_buffered()?;
         let mut load = Load::new(self.volume().clone(), &mut staged, number);
         if !is_unchanged {
@@ -417,20 +418,22 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
             true => Part::TreeAlone(tree.root),
             false => Part::Tree(tree.root),
         });
-        // A tree that the catalogue names is detached with its entry, unless its overflow values go on.
+        // The commit detaches the old tree if the catalog refers to it. List it here if not, or if its long values live
+        // on in the new tree.
         let is_named = self.entry.as_ref().is_some_and(|entry| self.txn.is_named(entry.root));
         self.txn.unused.lock().extend(unused.into_iter().chain(replaced.filter(|_| is_unchanged || !is_named)));
         self.txn.take_memory(-(self.changes_mut().bytes() as isize))?;
         self.entry = Some(TableEntry { number, root: tree.root, types: self.types.clone() });
         let stored = StoredTable { number, tree, is_buffered: false };
-        // Also a load of nothing gives the table a new tree, which other loads must notice.
+        // Even an empty load gives the table a new tree, so it must conflict with other loads.
         let keys = outermost.map_or(ALL_KEYS, |(first, last)| (first, Some(key_after(&last))));
         let changes = self.changes_mut().after_load(entries, keys);
         self.read = ReadTable::new(pages, Some(stored), Some(changes));
         Ok(None)
     }
 
-    /// Has the table's buffered entries merged, and goes on in the state after that. Returns whether its tree has all entries.
+    /// Merges the table's buffered entries, and continues in the resulting state. Returns whether the table's tree then
+    /// has all its entries.
     fn merge_buffered(&mut self) -> Result<bool, StoreError> {
         let Some(table) = self.stored else { return Ok(true) };
         if table.is_merged(&self.pages)? {
@@ -439,7 +442,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         let has_runs = !table.runs(&self.pages)?.is_empty();
         let depth = if has_runs { MergeDepth::IntoTrees } else { MergeDepth::OutOfJournals };
         match self.txn.store.inner.merger.merge_all(depth) {
-            // It may be another table's. The load reads all runs that are left of its own.
+            // The damage may be in another table's run. The load itself reads this table's remaining runs.
             Err(e) if has_runs && e.is_damage() => (),
             merged => merged?,
         }
