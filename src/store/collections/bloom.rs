@@ -1,10 +1,10 @@
 //! Bloom filters. Sorted runs store them, so the bits of a key are part of the format.
 
-/// With these about one new key in 400 seems to be there.
+/// Filter bytes per key. This gives about one false positive in 400 lookups.
 pub(crate) const BYTES_A_KEY: usize = 2;
 const PROBES: u64 = 4;
 
-/// The hash from which the bits of a key follow.
+/// The hash of a key, which determines the key's bits in a filter.
 #[derive(Clone, Copy)]
 pub(crate) struct BloomKey(u64);
 
@@ -22,7 +22,7 @@ impl BloomKey {
         BloomKey(mix(hash ^ rest.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte))))
     }
 
-    /// The bytes of a filter in which it sets a bit, and these bits.
+    /// The key's bits in a filter of `bytes` bytes, each as a byte index and a mask.
     fn probes(self, bytes: usize) -> impl Iterator<Item = (usize, u8)> {
         (0..PROBES).map(move |n| {
             let bit = (u64::from(self.0.wrapping_add(n * (self.0 >> 32)) as u32) * 8 * bytes as u64) >> 32;
@@ -30,7 +30,7 @@ impl BloomKey {
         })
     }
 
-    /// The filter has at least one byte.
+    /// Sets the key's bits in a filter, which must have at least one byte.
     pub fn add_to(self, filter: &mut [u8]) {
         self.probes(filter.len()).for_each(|(byte, bit)| filter[byte] |= bit);
     }

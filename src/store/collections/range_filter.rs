@@ -1,20 +1,20 @@
-//! Tells in a few steps that a key lies in none of many ranges. Pure.
+//! A filter that quickly rules out keys that lie in none of many ranges. Pure.
 
-/// A key as a number: the bytes after a prefix. A higher key never has a lower one.
+/// A key's first 16 bytes after the common prefix, as a number. A higher key never has a lower number.
 type KeyNumber = u128;
 
-/// It may take a key that is near a range for one within it, and never the other way round.
+/// An approximate set of ranges. A key near a range may give a false positive, but there are no false negatives.
 pub(super) struct RangeFilter {
-    /// The bytes with which all ranges begin.
+    /// The common prefix of the start keys of all ranges.
     prefix: Vec<u8>,
     /// The first and the last number of each span, in order. No two overlap.
     spans: Vec<(KeyNumber, KeyNumber)>,
-    /// The place of the last search. The keys of a commit ascend, so the next one is often near.
+    /// The index in `spans` of the last search. The keys of a commit ascend, so the next result is often nearby.
     near: usize,
 }
 
 impl RangeFilter {
-    /// The ranges are in order of their begins.
+    /// Builds a filter from ranges that are sorted by their start keys.
     pub fn new(ranges: &[(&[u8], Option<&[u8]>)]) -> RangeFilter {
         let [first, last] = [ranges.first(), ranges.last()].map(|range| range.map_or(&[][..], |range| range.0));
         let prefix = first.iter().zip(last).take_while(|(a, b)| a == b).map(|(byte, _)| *byte).collect();
@@ -43,7 +43,7 @@ impl RangeFilter {
         (first, to.map_or(KeyNumber::MAX, |to| self.number(to).max(first)))
     }
 
-    /// The last number of the span that has this one.
+    /// The last number of the span that contains `number`, if there is one.
     fn end_of_span(&mut self, number: KeyNumber) -> Option<KeyNumber> {
         let is_below = |at: usize| self.spans.get(at).is_some_and(|span| span.1 < number);
         let near = (self.near..self.near + 2).find(|at| !is_below(*at) && (*at == 0 || is_below(at - 1)));
@@ -55,7 +55,7 @@ impl RangeFilter {
         self.end_of_span(self.number(key)).is_some()
     }
 
-    /// Whether it may have every key of a range.
+    /// Whether the filter lets every key of a range pass.
     pub fn covers(&mut self, from: &[u8], to: Option<&[u8]>) -> bool {
         let (first, last) = self.span(from, to);
         self.end_of_span(first).is_some_and(|end| last <= end)

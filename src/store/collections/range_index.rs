@@ -1,16 +1,17 @@
-//! Numbered ranges of keys that may overlap, found by a key. Pure.
+//! An index of numbered, possibly overlapping key ranges, which finds a range that contains a given key. Pure.
 //!
-//! It is an interval tree: a treap in order of the ranges' begins, in which each node knows the highest end below it.
+//! The index is an interval tree: a treap ordered by start key, in which each node stores the highest end in its
+//! subtree.
 
 use crate::store::collections::range_filter::RangeFilter;
 use crate::store::collections::ranges::ByteRange;
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
-/// A search of the tree takes about as long as adding so many ranges to a filter.
+/// One search of the tree costs about as much as adding this many ranges to a filter.
 const RANGES_A_SEARCH: usize = 8;
 
-/// The first key behind a range.
+/// The exclusive end of a range.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum End {
     Key(Arc<[u8]>),
@@ -36,7 +37,7 @@ struct Node {
     from: Vec<u8>,
     number: u64,
     to: End,
-    /// The highest end of this node and those below it.
+    /// The highest range end in this node's subtree.
     reach: End,
     left: Link,
     right: Link,
@@ -47,12 +48,12 @@ impl Node {
         (&self.from, self.number)
     }
 
-    /// No node below it has a higher one. A hash keeps the tree low, in whatever order the ranges come.
+    /// The treap priority, which no descendant exceeds. A hash keeps the tree shallow for any order of insertion.
     fn priority(&self) -> u64 {
         foldhash::quality::FixedState::default().hash_one(self.number)
     }
 
-    /// The node after a change of its children.
+    /// Recomputes the node's `reach` after its children have changed.
     fn updated(mut self: Box<Node>) -> Link {
         let below = self.left.iter().chain(&self.right).map(|child| &child.reach);
         self.reach = below.fold(&self.to, Ord::max).clone();
@@ -60,7 +61,7 @@ impl Node {
     }
 }
 
-/// The nodes below a place in the order, and the others.
+/// Splits a tree into the nodes that sort before `at`, and the rest.
 fn split(link: Link, at: (&[u8], u64)) -> (Link, Link) {
     let Some(mut node) = link else { return (None, None) };
     if node.order() < at {
@@ -74,7 +75,7 @@ fn split(link: Link, at: (&[u8], u64)) -> (Link, Link) {
     }
 }
 
-/// All nodes of `low` come before those of `high`.
+/// Joins two trees. All nodes of `low` must sort before those of `high`.
 fn join(low: Link, high: Link) -> Link {
     match (low, high) {
         (Some(mut low), Some(high)) if low.priority() > high.priority() => {
@@ -89,7 +90,7 @@ fn join(low: Link, high: Link) -> Link {
     }
 }
 
-/// Adds the ranges in order.
+/// Appends a tree's ranges to `ranges`, in order.
 fn list<'n>(link: &'n Link, ranges: &mut Vec<(&'n [u8], Option<&'n [u8]>)>) {
     let Some(node) = link else { return };
     list(&node.left, ranges);
@@ -97,19 +98,19 @@ fn list<'n>(link: &'n Link, ranges: &mut Vec<(&'n [u8], Option<&'n [u8]>)>) {
     list(&node.right, ranges);
 }
 
-/// Each call takes a time that grows with the logarithm of the number of ranges, on average.
+/// An interval tree of key ranges. Each operation takes logarithmic time on average.
 #[derive(Default)]
 pub(crate) struct RangeIndex {
     root: Link,
     len: usize,
-    /// It has all ranges, and perhaps some that were removed.
+    /// A filter that covers all ranges, and perhaps some that were removed.
     filter: Option<RangeFilter>,
-    /// The searches of the tree that have found nothing since a filter was made. They pay for the next one.
+    /// Tree searches that found nothing since the last filter was built. Enough of them justify building a new one.
     misses: usize,
 }
 
 impl RangeIndex {
-    /// No other range has this number, which is below `u64::MAX`.
+    /// Adds a range. Its number must be unique, and below `u64::MAX`.
     pub fn insert(&mut self, (from, to): ByteRange, number: u64) {
         self.filter.take_if(|filter| !filter.covers(&from, to.as_deref()));
         self.len += 1;
@@ -119,7 +120,7 @@ impl RangeIndex {
         self.root = join(join(low, Some(Box::new(node))), high);
     }
 
-    /// Removes the range with this begin and this number.
+    /// Removes the range with this start key and this number.
     pub fn remove(&mut self, from: &[u8], number: u64) {
         let (low, rest) = split(self.root.take(), (from, number));
         let (removed, high) = split(rest, (from, number + 1));
@@ -127,7 +128,7 @@ impl RangeIndex {
         self.root = join(low, high);
     }
 
-    /// The number of one of the ranges that have this key.
+    /// The number of any one range that contains a key.
     pub fn find(&mut self, key: &[u8]) -> Option<u64> {
         if self.filter.as_mut().is_some_and(|filter| !filter.may_have(key)) {
             return None;
@@ -157,7 +158,7 @@ impl RangeIndex {
         }
     }
 
-    /// A range that has all others. None if there are none.
+    /// The smallest range that covers all ranges in the index. `None` if the index is empty.
     pub fn around_all(&self) -> Option<ByteRange> {
         let root = self.root.as_ref()?;
         let first = std::iter::successors(Some(root), |node| node.left.as_ref()).last()?;

@@ -4,12 +4,12 @@ use crate::store::collections::shared_map::SharedMap;
 use std::cmp::Ordering;
 use std::ops::Bound;
 
-/// A key range: from the first key on, up to and without the second. None is the end of the table.
+/// A key range: an inclusive start and an exclusive end. An end of `None` means the end of the table.
 pub(crate) type ByteRange = (Vec<u8>, Option<Vec<u8>>);
 
 pub(crate) const ALL_KEYS: ByteRange = (Vec::new(), None);
 
-/// The key that follows another one directly.
+/// The smallest key that is greater than `key`.
 pub(crate) fn key_after(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
 }
@@ -29,7 +29,7 @@ pub(crate) fn key_range((from, to): (Bound<Vec<u8>>, Bound<Vec<u8>>)) -> ByteRan
     (from, to)
 }
 
-/// The bounds of a range. An end before the begin becomes the begin, because a map would panic.
+/// Converts a range to bounds. An end before the start is raised to the start, because a map would panic.
 pub(crate) fn bounds((from, to): &ByteRange) -> (Bound<&[u8]>, Bound<&[u8]>) {
     (Bound::Included(from), to.as_ref().map_or(Bound::Unbounded, |to| Bound::Excluded(to.max(from))))
 }
@@ -42,7 +42,7 @@ pub(crate) fn contains((from, to): &ByteRange, key: &[u8]) -> bool {
     &from[..] <= key && to.as_deref().is_none_or(|to| key < to)
 }
 
-/// The shortest range that has two others.
+/// The smallest range that covers two ranges.
 pub(crate) fn around_both((from, to): ByteRange, (a, b): ByteRange) -> ByteRange {
     (from.min(a), to.zip(b).map(|(to, b)| to.max(b)))
 }
@@ -59,7 +59,7 @@ impl RangeEnd {
         if self == RangeEnd::Front { RangeEnd::Back } else { RangeEnd::Front }
     }
 
-    /// An order of keys as it is seen from this end: the lower one comes first.
+    /// Adapts a comparison of keys to iteration from this end, so that `Less` means "comes first".
     #[inline]
     pub fn order(self, order: Ordering) -> Ordering {
         if self == RangeEnd::Front { order } else { order.reverse() }
@@ -70,17 +70,17 @@ impl RangeEnd {
         if self == RangeEnd::Front { items.next() } else { items.next_back() }
     }
 
-    /// Whether a key is outside of a range that has this end at `edge`.
+    /// Whether a key lies outside a range whose bound at this end is `edge`.
     pub fn cuts_off(self, edge: &[u8], key: &[u8]) -> bool {
         (key < edge) == (self == RangeEnd::Front)
     }
 }
 
-/// Ranges that neither overlap nor touch, by their begins.
+/// A set of ranges that neither overlap nor touch, ordered by start key.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RangeSet(SharedMap<Option<Vec<u8>>>);
 
-/// The begin and the end of a range in a set.
+/// The start and the end of a range in a `RangeSet`.
 pub(crate) type RangeRef<'r> = (&'r Vec<u8>, &'r Option<Vec<u8>>);
 
 impl RangeSet {
@@ -96,12 +96,12 @@ impl RangeSet {
         self.0.iter()
     }
 
-    /// The ranges that begin within a bound, the last one first.
+    /// The ranges whose start keys are within an upper bound, in descending order.
     fn back_from(&self, bound: Bound<&[u8]>) -> impl Iterator<Item = RangeRef<'_>> {
         self.0.range((Bound::Unbounded, bound)).rev()
     }
 
-    /// The range that has this key.
+    /// The range that contains a key.
     #[inline]
     pub fn around(&self, key: &[u8]) -> Option<RangeRef<'_>> {
         if self.0.is_empty() {
@@ -110,7 +110,7 @@ impl RangeSet {
         self.back_from(Bound::Included(key)).next().filter(|(_, to)| to.as_deref().is_none_or(|to| key < to))
     }
 
-    /// The range that has the keys at one end of another range.
+    /// The range in the set that covers the front or the back end of the given range.
     pub fn at_end_of(&self, end: RangeEnd, (from, to): &ByteRange) -> Option<RangeRef<'_>> {
         if end == RangeEnd::Front {
             return self.around(from);
@@ -119,13 +119,13 @@ impl RangeSet {
         last.filter(|(_, own)| own.as_ref().is_none_or(|own| to.as_ref().is_some_and(|to| to <= own)))
     }
 
-    /// Whether it has a key of a range that is not empty.
+    /// Whether the set contains any key of a range, which must not be empty.
     pub fn overlaps(&self, (from, to): &ByteRange) -> bool {
         let last = self.back_from(to.as_deref().map_or(Bound::Unbounded, Bound::Excluded)).next();
         last.is_some_and(|(_, own)| own.as_ref().is_none_or(|own| from < own))
     }
 
-    /// The ranges that overlap or touch a range, and the one that all of them become together.
+    /// The set's ranges that overlap or touch `range`, and their union with it.
     pub fn joined(&self, range: &ByteRange) -> (Vec<ByteRange>, ByteRange) {
         let (from, to) = range;
         let before = self.back_from(to.as_deref().map_or(Bound::Unbounded, Bound::Included));
@@ -135,7 +135,7 @@ impl RangeSet {
         (old, joined)
     }
 
-    /// The parts of a range that it does not have.
+    /// The parts of a range that are not in the set.
     pub fn lacks_of(&self, range: &ByteRange) -> Vec<ByteRange> {
         let mut from = Some(range.0.clone());
         let mut parts = Vec::new();
@@ -155,7 +155,7 @@ impl RangeSet {
         }
     }
 
-    /// Takes one key out.
+    /// Removes one key from the set, splitting the range that contains it.
     pub fn remove(&mut self, key: &[u8]) {
         let Some((from, to)) = self.around(key).map(|(from, to)| (from.clone(), to.clone())) else { return };
         self.0.remove(&from);
@@ -164,7 +164,7 @@ impl RangeSet {
     }
 }
 
-/// The first eight bytes of a key, filled up with zeros. They decide most comparisons.
+/// The first eight bytes of a key as a number, padded with zeros. They decide most comparisons.
 #[inline]
 pub(crate) fn first_word(key: &[u8]) -> u64 {
     let padded = || std::array::from_fn(|at| key.get(at).copied().unwrap_or(0));

@@ -1,33 +1,33 @@
 //! An ordered map of byte keys whose clones share their nodes. Pure.
 //!
-//! A clone takes constant time, and a change beside it copies only the nodes on the way to its key. So an iterator can keep
-//! a transaction's changes as they were, while the transaction goes on.
+//! Cloning takes constant time, and a later change copies only the nodes on the path to its key. So an iterator can
+//! keep a snapshot of a transaction's changes while the transaction continues.
 
 use std::convert::Infallible;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// A node with so many entries is split. Nodes are not joined: one goes when it is empty.
+/// A node with this many entries is split. Nodes are never merged, only removed when they are empty.
 const FULL: usize = if cfg!(test) { 4 } else { 32 };
 
 type Pair<V> = (Vec<u8>, V);
 
-/// A B+tree.
+/// A copy-on-write B+ tree.
 #[derive(Clone, Debug)]
 pub(crate) struct SharedMap<V> {
     root: Option<Arc<MapNode<V>>>,
     len: usize,
 }
 
-/// It is never empty.
+/// A node of a `SharedMap`. No node is empty.
 #[derive(Clone, Debug)]
 enum MapNode<V> {
     Leaf(Vec<Pair<V>>),
-    /// Each child has its lowest possible key beside it. That of the first child is not used.
+    /// Each child is paired with its lowest possible key. The first child's key is not used.
     Branch(Vec<Pair<Arc<MapNode<V>>>>),
 }
 
-/// The child in which the keys end that are `low`.
+/// The index of the child in which the predicate `low` turns from true to false.
 fn child_at<C>(children: &[Pair<C>], low: impl Fn(&[u8]) -> bool) -> usize {
     children[1..].partition_point(|(first, _)| low(first))
 }
@@ -37,7 +37,7 @@ fn search<V>(entries: &[Pair<V>], key: &[u8]) -> Result<usize, usize> {
 }
 
 impl<V> MapNode<V> {
-    /// The first entry that is not `low`, and those behind it in its leaf.
+    /// The first entry for which `low` is false, and the entries after it in its leaf.
     fn above(&self, low: &impl Fn(&[u8]) -> bool) -> Option<&[Pair<V>]> {
         match self {
             MapNode::Leaf(entries) => {
@@ -49,7 +49,7 @@ impl<V> MapNode<V> {
         }
     }
 
-    /// The last entry that is `low`, and those before it in its leaf.
+    /// The last entry for which `low` is true, and the entries before it in its leaf.
     fn below(&self, low: &impl Fn(&[u8]) -> bool) -> Option<&[Pair<V>]> {
         match self {
             MapNode::Leaf(entries) => {
@@ -68,7 +68,7 @@ impl<V> MapNode<V> {
         }
     }
 
-    /// Takes the upper half out of a node that is full.
+    /// If the node is full, splits off its upper half and returns that with its first key.
     fn split(&mut self) -> Option<Pair<Arc<MapNode<V>>>> {
         match self {
             _ if self.len() < FULL => None,
@@ -83,7 +83,7 @@ impl<V> MapNode<V> {
 }
 
 impl<V: Clone> MapNode<V> {
-    /// Returns whether the key is new. The node may be full afterwards.
+    /// Inserts an entry, and returns whether its key is new. The node may be full afterwards.
     fn insert<E>(&mut self, new: Pair<V>, allow: impl FnOnce(&[u8], Option<&V>) -> Result<(), E>) -> Result<bool, E> {
         match self {
             MapNode::Leaf(entries) => {
@@ -107,7 +107,7 @@ impl<V: Clone> MapNode<V> {
         }
     }
 
-    /// The node may be empty afterwards.
+    /// Removes a key. The node may be empty afterwards.
     fn remove(&mut self, key: &[u8]) {
         match self {
             MapNode::Leaf(entries) => drop(search(entries, key).map(|at| entries.remove(at))),
@@ -177,7 +177,7 @@ impl<V: Clone> SharedMap<V> {
         let Ok(()) = self.insert_if(key, value, |_, _| Ok::<_, Infallible>(()));
     }
 
-    /// `allow` gets the key and its old value. If it fails, nothing has changed.
+    /// Inserts an entry if `allow`, which is given the key and its old value, succeeds. Otherwise the map is unchanged.
     pub fn insert_if<E>(
         &mut self,
         key: Vec<u8>,
@@ -209,10 +209,10 @@ impl<V: Clone> SharedMap<V> {
     }
 }
 
-/// Entries of a map in order, from both ends.
+/// A double-ended iterator over the entries of a `SharedMap`.
 pub(crate) struct MapEntries<'m, V>(Option<LeafEnds<'m, V>>);
 
-/// The first entry that is left begins `front`, and the last one ends `back`.
+/// The two ends of an iteration: `front` starts with the first remaining entry, and `back` ends with the last.
 struct LeafEnds<'m, V> {
     root: &'m MapNode<V>,
     front: &'m [Pair<V>],

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use std::ops::Deref;
 
-/// Up to this many bytes lie in the value itself. With them it takes 40 bytes, as little as without.
+/// Up to this many bytes are stored inline. `SmallBytes` then takes 40 bytes, no more than it would anyway.
 const SHORT_MAX: usize = 38;
 
-/// Bytes that do not change. Few are copied, because that is quicker than a reference count and an allocation.
+/// Immutable bytes. Short ones are copied inline, which is faster than a reference count and an allocation.
 #[derive(Clone)]
 pub(crate) enum SmallBytes {
     Short { len: u8, bytes: [u8; SHORT_MAX] },
@@ -14,7 +14,7 @@ pub(crate) enum SmallBytes {
 }
 
 impl SmallBytes {
-    /// Two parts in a row. `page` holds the second one.
+    /// Concatenates two slices. `second` must be a slice of `page`, so that it can be shared instead of copied.
     #[inline]
     pub fn joined(first: &[u8], second: &[u8], page: &Bytes) -> SmallBytes {
         let len = first.len() + second.len();

@@ -6,7 +6,7 @@ use crate::store::collections::ranges::ByteRange;
 #[derive(Clone, Default)]
 pub(crate) struct WrittenKeys {
     bytes: Vec<u8>,
-    /// The end of each key in `bytes`.
+    /// Each key's table number, and the offset in `bytes` at which the key ends.
     keys: Vec<(u32, u32)>,
     ranges: Vec<(u32, ByteRange)>,
 }
