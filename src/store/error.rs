@@ -36,22 +36,21 @@ pub enum StoreError {
     /// A fork could not be created, opened or removed.
     #[error(transparent)]
     Fork(Box<crate::error::ForkError>),
-    /// A page does not hold what should be there, although its checksum is right: another program has written it, or
-    /// this one has a bug.
+    /// A page has a valid checksum but invalid contents: another program has written it, or this one has a bug.
     #[error("page {page} is damaged: {what}; rewind to a state before the damage, or reload the table from a dump")]
     Damaged {
         /// The page.
         page: PageId,
-        /// The rule that it breaks.
+        /// The rule that the page breaks.
         what: &'static str,
     },
-    /// A page is in use, although no table or file leads to it.
+    /// A page is in use, although no table or file refers to it.
     #[error(
         "page {0} is in use, but no table or file refers to it: another program has written it, or it was lost; rewind to an earlier state, or reload the tables from a dump"
     )]
     Unreached(PageId),
-    /// Two names, given without their directories, lead to one file or directory, and are not hard links. Releases up to
-    /// 0.3.0 could cause this when they created a file in a fork or a clone.
+    /// Two names, given without their directories, refer to the same file or directory, and are not hard links.
+    /// Releases up to 0.3.0 could cause this when they created a file in a fork or a clone.
     #[error(
         "{:?} and {:?} are the same file or directory, so one has overwritten the other; rewind to a state before the newer one was created, or export the files, check them, and import them into a new volume",
         .0[0], .0[1]
@@ -72,9 +71,9 @@ pub enum StoreError {
     OtherTypes {
         /// The table's name.
         table: String,
-        /// The types of the keys and the values that it has.
+        /// The table's stored key type and value type.
         stored: [String; 2],
-        /// The types with which it was opened.
+        /// The key type and value type with which the table was opened.
         asked: [String; 2],
     },
     /// The key is longer than a quarter of a page.
@@ -82,7 +81,7 @@ pub enum StoreError {
         "a key is {len} bytes long, but the maximum for this volume's page size is {most}: shorten it, or use its hash as the key"
     )]
     KeyTooLong {
-        /// Its length.
+        /// The key's length in bytes.
         len: usize,
         /// The maximum length.
         most: usize,
@@ -90,7 +89,7 @@ pub enum StoreError {
     /// A file or value would exceed the maximum length.
     #[error("{len} bytes exceeds the maximum size of a file or value ({most}): split it")]
     TooLong {
-        /// The length that it would have.
+        /// The length that the file or value would have.
         len: u64,
         /// The maximum length.
         most: u64,
@@ -98,7 +97,7 @@ pub enum StoreError {
     /// A value does not fit into memory.
     #[error("a value of {len} bytes does not fit in memory: read it in parts with `ReadTable::reader`")]
     NoMemory {
-        /// Its length.
+        /// The value's length in bytes.
         len: u64,
     },
     /// The transaction read something that another one has changed since. Nothing was written.
@@ -113,7 +112,7 @@ pub enum StoreError {
         "the transaction changes more than {most} bytes of pages: split it, or load the entries with `Store::load`"
     )]
     TooLarge {
-        /// The limit.
+        /// The limit, in bytes.
         most: u64,
     },
     /// A write transaction has read more file data than can be checked for conflicts.
@@ -121,10 +120,10 @@ pub enum StoreError {
         "the transaction has read more than {most} pages: use `Store::read` for data that does not need to be current"
     )]
     ReadTooMuch {
-        /// The limit.
+        /// The limit, in pages.
         most: usize,
     },
-    /// Page 0 of the volume is another program's.
+    /// Page 0 of the volume belongs to another program.
     #[error("the volume holds the pages of another program, not tables: create a separate volume for tables")]
     NoStore,
     /// There is no such table.
@@ -145,7 +144,8 @@ pub enum StoreError {
     /// The transaction already has this file open.
     #[error("file {0:?} is already open in this transaction: drop the first handle before you open it again")]
     FileIsOpen(String),
-    /// A mount has created something else at this path, or a link or a special file above it.
+    /// The path is not a regular file, or one of its parents is a symbolic link or a special file. Only a mount creates
+    /// such entries.
     #[error(
         "{0:?} is a directory, or refers to a symbolic link or a special file: choose another name, or remove it through a mount"
     )]
@@ -176,7 +176,7 @@ pub enum StoreError {
          watch it from there; `Options::window` or a snapshot keeps such states"
     )]
     ChangesGone {
-        /// The state's address.
+        /// The LSN of that state.
         since: Lsn,
     },
     /// The call needs a thread, and none could be started. Nothing was done.
@@ -191,14 +191,14 @@ pub enum StoreError {
         /// How long the call waited without progress.
         waited: std::time::Duration,
     },
-    /// The type of a counter cannot hold its sum. Nothing of the call, or of the commit, was written.
+    /// A counter's type cannot hold its sum. The failed call or commit has written nothing.
     #[error("a sum in table {table:?} overflows its type: add or subtract less, or use a wider type")]
     Overflow {
         /// The table's name.
         table: String,
     },
-    /// A page of the write buffer's journal cannot be read, for this reason. There is no way to know which keys it had, so no
-    /// table can be read or written. Files are not affected. See
+    /// A page of the write buffer's journal cannot be read, for the enclosed reason. The keys on that page are unknown,
+    /// so no table can be read or written. Files are not affected. See
     /// [A lost journal](crate::manual::troubleshooting#a-lost-journal).
     #[error(
         "recent commits to tables cannot be read, because a page of their journal is lost ({0}): restore the backup, \
@@ -225,7 +225,7 @@ impl StoreError {
     /// it.
     pub fn kind(&self) -> ErrorKind {
         match self {
-            // A table or file leads to this page.
+            // A missing page is damage, because a table or file refers to it.
             Self::Read(ReadError::NoSuchPage(_)) | Self::Write(WriteError::NoSuchPage(_)) => ErrorKind::Damaged,
             Self::Open(e) => e.kind(),
             Self::Close(e) => e.kind(),
@@ -267,13 +267,13 @@ impl StoreError {
 }
 
 impl StoreError {
-    /// The error of a source of contents. That of a store stays what it is.
+    /// Converts an error from a caller's reader or closure. A wrapped `StoreError` is unwrapped.
     pub(crate) fn of_source(e: std::io::Error) -> StoreError {
         e.downcast().unwrap_or_else(|e| StoreError::Other(e.into()))
     }
 
-    /// The error for users, if a journal could not be read for this reason. A page is not lost while no slot can be read at
-    /// all: the next try may succeed.
+    /// Converts an error from reading a journal: damage becomes `JournalLost`. Other errors are kept, because a page is
+    /// not lost just because no slot can be read at all, and a retry may succeed.
     pub(crate) fn of_journal(e: StoreError) -> StoreError {
         if e.kind() == ErrorKind::Damaged { StoreError::JournalLost(Box::new(e)) } else { e }
     }
@@ -283,13 +283,13 @@ impl StoreError {
         matches!(self, Self::Write(WriteError::VolumeFull { .. } | WriteError::OutOfSpace { .. }))
     }
 
-    /// Whether the error concerns only a few pages, so that work on others can go on.
+    /// Whether the error concerns only a few pages, so that work on other pages can continue.
     pub(crate) fn is_damage(&self) -> bool {
         self.kind() == ErrorKind::Damaged || matches!(self, Self::Read(ReadError::Lost { .. }))
     }
 }
 
-/// Refuses a table that is stored with other types than those that are asked for.
+/// Fails if a table's stored types differ from the declared ones.
 pub(crate) fn check_types<K: Key, V: Value>(table: &Table<'_, K, V>, stored: &[String; 2]) -> Result<(), StoreError> {
     if table.has_types(stored) {
         return Ok(());

@@ -17,10 +17,10 @@ use std::ops::{self, Bound, RangeBounds};
 /// The argument is the table's type, or a reference to it.
 pub enum Exact {}
 
-/// The argument is another type of text or bytes than the table's.
+/// The argument is text or bytes, but not of the table's own type.
 pub enum Converted {}
 
-/// An argument that stands for a key or a value of type `T`.
+/// An argument that can be passed as a key or a value of type `T`.
 ///
 /// | Table type | Accepted arguments |
 /// |---|---|
@@ -48,7 +48,7 @@ impl<'a, T: Value, A: Borrow<T::SelfType<'a>>> AsValue<'a, T, Exact> for A {
 
 /// Like [`AsValue`], but a table that is declared with `String` or `Vec<u8>` takes only that type, or a reference to it.
 ///
-/// `&str` and `&[u8]` are stored in the same way, and a table that is declared with them takes every form.
+/// `&str` and `&[u8]` are stored like `String` and `Vec<u8>`, and a table that is declared with them takes every form.
 #[diagnostic::on_unimplemented(
     message = "the table has keys or values of the type `{T}`, and this call does not take `{Self}` for one",
     label = "pass a `{T}`, or a reference to one",
@@ -68,7 +68,8 @@ impl<'a, T: Value, A: Borrow<T::SelfType<'a>>> AsTableType<'a, T, Exact> for A {
     }
 }
 
-/// Any type. Read `impl Argument<Type: Bound>` as `impl Bound`: only in this form may the bound contain another `impl`.
+/// Implemented by every type. Read `impl Argument<Type: Bound>` as `impl Bound`. This form is needed because only here
+/// may the bound contain another `impl`.
 pub trait Argument {
     /// The type itself.
     type Type;
@@ -87,7 +88,7 @@ impl<A> Argument for A {
     }
 }
 
-/// The trait, the table's type, and the other types that stand for it.
+/// Implements `Converted` arguments. Each line has the trait, the table's type, and the other accepted types.
 macro_rules! converted {
     ($($form:ident for $table:ty: $($(const $len:ident in)? $argument:ty),*;)*) => {$($(
         impl<$(const $len: usize)?> $form<'_, $table, Converted> for $argument {
@@ -123,13 +124,13 @@ pub(crate) fn table_value_bytes<'v, V: Value, How>(
     encode_value_by::<V>(|to| AsTableType::encode_argument(Argument::itself(value), to))
 }
 
-/// The bytes of an argument as a key.
+/// Encodes an argument as a key.
 #[inline]
 pub(crate) fn key_bytes<'k, K: Key, How, A: AsValue<'k, K, How>>(key: &A) -> Result<Vec<u8>, EncodeError> {
     encode_key_by::<K>(|to| A::encode_argument(key, to))
 }
 
-/// The bytes of an argument as a value.
+/// Encodes an argument as a value.
 #[inline]
 pub(crate) fn value_bytes<'v, V: Value, How, A: AsValue<'v, V, How>>(value: &A) -> Result<Vec<u8>, EncodeError> {
     encode_value_by::<V>(|to| A::encode_argument(value, to))
@@ -170,7 +171,7 @@ impl<'k, K: Key, B: AsTableType<'k, K, How>, How, R: RangeBounds<B>> KeyBounds<'
 
 /// A range of keys of type `K`: `..`, `1..5`, `"a"..`, `..=&key`, or a pair of [`Bound`]s.
 ///
-/// Its bounds are arguments as [`AsValue`] lists them. Pass any other [`RangeBounds`] as
+/// The range's bounds can be any of the arguments that [`AsValue`] lists. Pass any other [`RangeBounds`] as
 /// `(keys.start_bound(), keys.end_bound())`. The compiler infers `How`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a range of keys of the type `{K}`",
@@ -203,7 +204,7 @@ ranges!((Bound<A>, Bound<A>));
 
 /// A type of values for which the closure of [`WriteTable::update`](crate::WriteTable::update) returns a `New`.
 ///
-/// That is the type itself if it borrows nothing, `String` for `&str`, and `Vec<u8>` for `&[u8]`.
+/// `New` is the value type itself if that borrows nothing, `String` for `&str`, and `Vec<u8>` for `&[u8]`.
 #[diagnostic::on_unimplemented(
     message = "the closure of `update` cannot return `{New}` for values of the type `{Self}`",
     note = "return a `String` for `&str`, and a `Vec<u8>` for `&[u8]`; open a table of tuples with `String` for `&str`"

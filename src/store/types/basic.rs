@@ -1,11 +1,11 @@
-//! Numbers, text and other types without parts.
+//! The encodings of numbers, text and other scalar types.
 
 use super::{DecodeError, Decoder, Encoder, Key, KeyPrefix, Value};
 use std::borrow::Cow;
 use std::time::{Duration, SystemTime};
 use uuid::Uuid;
 
-/// Types of a fixed length: their name, the array of bytes that keeps their order, and the way back.
+/// Implements fixed-length types. Each line has the type, its name, an order-preserving encoder, and the decoder.
 macro_rules! fixed {
     ($($type:ty, $name:expr, $encode:expr, $decode:expr;)*) => {$(
         impl Value for $type {
@@ -43,8 +43,7 @@ fixed! {
     SystemTime, "SystemTime", encode_time, decode_time;
 }
 
-/// Integers are written from the highest byte on. Those with a sign are moved up by half of their range, so that
-/// negative ones come first.
+/// Integers are big-endian. Signed integers are offset by half of their range, so that negative ones sort first.
 macro_rules! integers {
     ($($type:ident)*) => {
         fixed! {$(
@@ -57,8 +56,8 @@ macro_rules! integers {
 
 integers!(u16 u32 u64 u128 i8 i16 i32 i64 i128);
 
-/// The bits of a floating-point number are a sign and a size. Of negative numbers all bits are inverted, of others the
-/// sign, so that the bits are in the numbers' order.
+/// A floating-point number has a sign and a magnitude. To make the bytes sort like the numbers, all bits of a negative
+/// number are inverted, and only the sign bit of any other.
 macro_rules! floats {
     ($($type:ident $bits:ident)*) => {
         fixed! {$(
@@ -111,7 +110,7 @@ impl Key for u8 {}
 
 const NANOS: i128 = 1_000_000_000;
 
-/// Seconds since 1970, rounded down, and the nanoseconds that are left.
+/// Encodes a time as seconds since 1970, rounded down, followed by the remaining nanoseconds.
 fn encode_time(time: SystemTime) -> [u8; 12] {
     let nanos = match time.duration_since(SystemTime::UNIX_EPOCH) {
         Ok(after) => after.as_nanos() as i128,
@@ -138,8 +137,8 @@ fn decode_time(bytes: [u8; 12]) -> Result<SystemTime, DecodeError> {
     time.ok_or(DecodeError::new("the time is out of range"))
 }
 
-/// Text and bytes: the type, the type with a lifetime, their name, the type of their beginnings, and the way back from
-/// bytes.
+/// Implements text and byte types. Each line has the type, its `SelfType`, its name, the type of its key prefixes, and
+/// the decoder.
 macro_rules! variable {
     ($($type:ty, $self_type:ty, $name:literal, $prefix:ty, $decode:expr;)*) => {$(
         impl Value for $type {
@@ -169,7 +168,7 @@ macro_rules! variable {
     )*};
 }
 
-/// The type of the keys, and a further type of their beginnings.
+/// Implements further key prefixes. Each line has the key type and a type of its prefixes.
 macro_rules! prefixes {
     ($($type:ty, $prefix:ty;)*) => {$(
         impl KeyPrefix<$type> for $prefix {

@@ -1,14 +1,14 @@
-//! How parts of keys and values become bytes, and come back.
+//! How the parts of keys and values are encoded and decoded.
 //!
-//! Parts of a fixed length follow each other. Text and bytes have any length. If they are the last part, they are
-//! written as they are. If another part follows:
+//! Fixed-length parts are concatenated. Text and bytes have a variable length. As the last part they are written
+//! unchanged. If another part follows:
 //!
 //! - In a value their length comes first.
 //! - In a key they end with a 0, because a length would spoil the order. A 0 within them becomes `0101`, and a 1
 //!   becomes `0102`. Such a text cannot be borrowed from the key, so it is written once more, as it was, at the key's
 //!   end. Then the last part ends with a 0 as well, because the order must not depend on the copy behind it.
 //!
-//! A list of bytes is written like text. [`Encoder::list`] tells how others are.
+//! A list of bytes is encoded like text. For other lists, see [`Encoder::list`].
 
 use super::{Key, Value};
 use crate::error::ErrorKind;
@@ -55,17 +55,17 @@ impl EncodeError {
 /// Encodes one value: see [`Value::encode`].
 pub struct Encoder<'e> {
     bytes: &'e mut Encoded,
-    /// Nothing follows.
+    /// Whether this is the last part of the key or value.
     last: bool,
 }
 
 struct Encoded {
-    /// The bytes are a key, and keep its order.
+    /// Whether a key is being encoded, so that the bytes must preserve its order.
     is_key: bool,
     bytes: Vec<u8>,
-    /// Texts as they were before 0 and 1 were replaced. The first one comes last.
+    /// The unescaped copies of texts that contain a 0 or a 1, in reverse order. They are appended to the key.
     originals: Vec<u8>,
-    /// The first error. The bytes mean nothing then.
+    /// The first error. If there is one, `bytes` is meaningless.
     error: Option<EncodeError>,
 }
 
@@ -77,12 +77,12 @@ impl Encoder<'_> {
         self.bytes.error.get_or_insert(error);
     }
 
-    /// For a part of the value.
+    /// Returns an encoder for one part of the value. `last` tells whether that is the value's last part.
     pub(super) fn item(&mut self, last: bool) -> Encoder<'_> {
         Encoder { bytes: self.bytes, last: self.last && last }
     }
 
-    /// Writes a part whose length the type tells.
+    /// Writes a part whose length is fixed by its type.
     pub(super) fn fixed(self, bytes: &[u8]) {
         self.bytes.bytes.extend_from_slice(bytes);
     }
@@ -104,8 +104,8 @@ impl Encoder<'_> {
         }
     }
 
-    /// Writes a list. In a value the number of its items comes first. In a key a 1 comes before each item and a 0 behind
-    /// the last, so that a list comes before longer ones that begin like it.
+    /// Writes a list. In a value, the number of items comes first. In a key, a 1 precedes each item and a 0 follows the
+    /// last, so that a list sorts before longer lists that start with it.
     pub(super) fn list<T>(mut self, items: impl ExactSizeIterator<Item = T>, mut write: impl FnMut(T, Encoder<'_>)) {
         let (is_key, len) = (self.bytes.is_key, items.len());
         if !is_key {
@@ -126,7 +126,7 @@ impl Encoder<'_> {
     }
 }
 
-/// Seven bits a byte, the lowest first. The highest bit says that more follow.
+/// Writes a length as a varint: seven bits per byte, lowest first. The highest bit says that more bytes follow.
 fn write_length(to: &mut Vec<u8>, mut len: usize) {
     while len > 0x7f {
         to.push(len as u8 | 0x80);
@@ -135,7 +135,7 @@ fn write_length(to: &mut Vec<u8>, mut len: usize) {
     to.push(len as u8);
 }
 
-/// The bytes without any 0, in the same order as before.
+/// Escapes the bytes 0 and 1, so that the result contains no 0 and keeps its sort order.
 fn replaced(plain: &[u8]) -> impl Iterator<Item = u8> {
     plain.iter().flat_map(|&byte| {
         let (first, second) = if byte <= 1 { (1, Some(byte + 1)) } else { (byte, None) };
@@ -146,19 +146,19 @@ fn replaced(plain: &[u8]) -> impl Iterator<Item = u8> {
 /// Decodes one value: see [`Value::decode`].
 pub struct Decoder<'d, 'a> {
     rest: &'d mut Rest<'a>,
-    /// Nothing follows.
+    /// Whether this is the last part of the key or value.
     last: bool,
 }
 
 struct Rest<'a> {
     is_key: bool,
     bytes: &'a [u8],
-    /// Originals were taken from the end.
+    /// Whether the unescaped copy of a text has been taken from the end of the key.
     had_originals: bool,
 }
 
 impl<'a> Decoder<'_, 'a> {
-    /// For a part of the value.
+    /// Returns a decoder for one part of the value. `last` tells whether that is the value's last part.
     pub(super) fn item(&mut self, last: bool) -> Decoder<'_, 'a> {
         Decoder { rest: self.rest, last: self.last && last }
     }
@@ -179,7 +179,7 @@ impl<'a> Decoder<'_, 'a> {
         self.marked()
     }
 
-    /// Reads a part whose length or end is written with it.
+    /// Reads a part that has a length prefix (in a value) or a terminating 0 (in a key).
     fn marked(self) -> Result<&'a [u8], DecodeError> {
         let Rest { is_key, bytes, had_originals } = self.rest;
         if !*is_key {
@@ -238,12 +238,12 @@ impl<'a> Decoder<'_, 'a> {
     }
 }
 
-/// The most items that a list can have if they take no bytes.
+/// The maximum length of a list whose items occupy no bytes.
 const EMPTY_ITEMS_MAX: usize = 1 << 20;
 
 const ENDS_EARLY: DecodeError = DecodeError(Cow::Borrowed("the bytes end too early"));
 
-/// Takes a length from the beginning of the bytes.
+/// Reads a varint length from the front of `bytes`, and advances past it.
 fn length(bytes: &mut &[u8]) -> Result<usize, DecodeError> {
     let mut len = 0;
     for shift in (0..usize::BITS).step_by(7) {
@@ -257,7 +257,7 @@ fn length(bytes: &mut &[u8]) -> Result<usize, DecodeError> {
     Err(DecodeError::new("a length has too many bytes"))
 }
 
-/// The bytes that a function writes. If a part follows, they are its beginning only.
+/// Returns the bytes that `write` encodes. Unless `last` is set, they are only a prefix that more parts can follow.
 #[inline]
 pub(super) fn write(is_key: bool, last: bool, write: impl FnOnce(Encoder<'_>)) -> Result<Vec<u8>, EncodeError> {
     let (bytes, error) = write_all(is_key, last, write);
@@ -274,7 +274,7 @@ fn write_all(is_key: bool, last: bool, write: impl FnOnce(Encoder<'_>)) -> (Vec<
     (encoded.bytes, encoded.error)
 }
 
-/// Fails if the function leaves bytes over.
+/// Decodes bytes with `read`. Fails if any bytes are left over.
 #[inline]
 pub(super) fn read<'a, T>(
     bytes: &'a [u8],
@@ -286,13 +286,13 @@ pub(super) fn read<'a, T>(
     if rest.bytes.is_empty() { Ok(value) } else { Err(DecodeError::new("bytes are left over")) }
 }
 
-/// The key or the value that has these bytes.
+/// Decodes a key or a value.
 #[inline]
 pub(crate) fn decode<T: Value>(bytes: &[u8], is_key: bool) -> Result<T::SelfType<'_>, DecodeError> {
     read(bytes, is_key, T::decode).map_err(|e| not_of_type(e, bytes, &T::type_name()))
 }
 
-/// The most bytes of a key or value that an error shows.
+/// The maximum number of bytes of a key or value that an error message shows.
 const SHOWN_MAX: usize = 48;
 
 #[cold]
@@ -300,7 +300,7 @@ fn not_of_type(DecodeError(what): DecodeError, bytes: &[u8], name: &str) -> Deco
     let len = bytes.len();
     let shown = bytes[..len.min(SHOWN_MAX)].escape_ascii().to_string().replace("\\\"", "\"");
     let more = if len > SHOWN_MAX { "..." } else { "" };
-    // These names stay when the program's type changes.
+    // The names of the serde types stay the same when the program's type changes, so the advice differs.
     let advice = if name.contains(super::JSON) || name.contains("quorate::Postcard") {
         "read them with a matching type, or rewrite the entry: see \"Changing a type\" in the manual"
     } else {
@@ -314,13 +314,13 @@ fn not_stored(EncodeError(what): EncodeError, part: &str, name: &str) -> EncodeE
     EncodeError::new(format!("a {part} of type `{name}` cannot be stored: {what}"))
 }
 
-/// The bytes of a key that a function writes. They are in the same order as the keys.
+/// Encodes a key with the given function. Encoded keys sort like the keys themselves.
 #[inline]
 pub(super) fn encode_key_by<K: Key>(encode: impl FnOnce(Encoder<'_>)) -> Result<Vec<u8>, EncodeError> {
     write(true, true, encode).map_err(|e| not_stored(e, "key", &K::type_name()))
 }
 
-/// The bytes with which each key begins that is a tuple whose first parts are those of the tuple `P`.
+/// Encodes the prefix that is shared by all tuple keys whose leading elements are `parts`.
 pub(crate) fn encode_prefix<P: Key>(parts: &P::SelfType<'_>) -> Result<Vec<u8>, EncodeError> {
     write(true, false, |to| P::encode(parts, to)).map_err(|e| not_stored(e, "key", &P::type_name()))
 }
@@ -335,40 +335,38 @@ pub(crate) fn encode_pair<A: Key, B: Key>(a: &A::SelfType<'_>, b: &B::SelfType<'
     pair.map_err(|e| not_stored(e, "key", &<(A, B)>::type_name()))
 }
 
-/// The bytes of a key of the store's own. It is made of numbers and text, whose encoding cannot fail.
+/// Encodes a key of the store's internal tables. Such keys consist of numbers and text, so this cannot fail.
 pub(crate) fn own_key<K: Key>(key: &K::SelfType<'_>) -> Vec<u8> {
     write_all(true, true, |to| K::encode(key, to)).0
 }
 
-/// The same for a value.
+/// Like `own_key`, for a value.
 pub(crate) fn own_value<V: Value>(value: &V::SelfType<'_>) -> Vec<u8> {
     write_all(false, true, |to| V::encode(value, to)).0
 }
 
-/// The same for the first parts of a key.
+/// Like `own_key`, for the leading elements of a tuple key.
 pub(crate) fn own_prefix<P: Key>(parts: &P::SelfType<'_>) -> Vec<u8> {
     write_all(true, false, |to| P::encode(parts, to)).0
 }
 
-/// The first bytes behind all that begin with the prefix. None if nothing lies behind them.
+/// The smallest key above all keys that start with `prefix`. `None` if there is no such key.
 pub(crate) fn prefix_end(mut prefix: Vec<u8>) -> Option<Vec<u8>> {
     while prefix.pop_if(|byte| *byte == u8::MAX).is_some() {}
     *prefix.last_mut()? += 1;
     Some(prefix)
 }
 
-/// The key that has these bytes.
 pub(crate) fn decode_key<K: Key>(bytes: &[u8]) -> Result<K::SelfType<'_>, DecodeError> {
     decode::<K>(bytes, true)
 }
 
-/// The bytes of a value that a function writes.
+/// Encodes a value with the given function.
 #[inline]
 pub(crate) fn encode_value_by<V: Value>(encode: impl FnOnce(Encoder<'_>)) -> Result<Vec<u8>, EncodeError> {
     write(false, true, encode).map_err(|e| not_stored(e, "value", &V::type_name()))
 }
 
-/// The value that has these bytes.
 pub(crate) fn decode_value<V: Value>(bytes: &[u8]) -> Result<V::SelfType<'_>, DecodeError> {
     decode::<V>(bytes, false)
 }

@@ -3,7 +3,7 @@
 use super::{DecodeError, Decoder, EncodeError, Encoder, Key, KeyPrefix, Value, encode_prefix, own_prefix};
 use std::borrow::Cow;
 
-/// A 0 for `None`; a 1 and the value for `Some`.
+/// An `Option` is stored as a 0 for `None`, or as a 1 and the value for `Some`.
 impl<T: Value> Value for Option<T> {
     type SelfType<'a> = Option<T::SelfType<'a>>;
 
@@ -101,7 +101,7 @@ tuple!(A B C D E => F);
 tuple!(A B C D E F => G);
 tuple!(A B C D E F G => H);
 
-/// The first parts of a tuple, and those behind them.
+/// Implements `KeyPrefix` for tuples. Each line has the elements of the prefix, then the key's remaining elements.
 macro_rules! tuple_prefix {
     ($(($($first:ident)*) ($($other:ident)*))*) => {$(
         impl<'a, $($first: Key,)* $($other: Key,)*> KeyPrefix<($($first,)* $($other,)*)>

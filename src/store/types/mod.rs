@@ -1,4 +1,4 @@
-//! The types of keys and values, and tables that have them.
+//! The types of keys and values, and typed table declarations.
 
 mod arguments;
 mod basic;
@@ -83,8 +83,8 @@ pub trait Value: 'static {
     /// The type with references that live for `'a`: `&'a str` for `&str`, and the type itself if it has none.
     type SelfType<'a>;
 
-    /// The type name that is stored with a table. A table that is opened with a type of another name is refused, so the name
-    /// must stay the same for as long as the bytes mean the same. Begin it with the name of your program or crate.
+    /// The type name that is stored with a table. Opening the table with a type of another name fails, so the name must
+    /// stay the same for as long as the bytes keep their meaning. Start it with the name of your program or crate.
     fn type_name() -> Cow<'static, str>;
 
     /// Writes the value, or refuses it with [`Encoder::fail`].
@@ -93,7 +93,7 @@ pub trait Value: 'static {
     /// Reads what [`encode`](Self::encode) has written. Bytes that cannot be a value of the type are an error.
     fn decode<'a>(from: Decoder<'_, 'a>) -> Result<Self::SelfType<'a>, DecodeError>;
 
-    /// Writes an array. Only bytes have a quicker way than this one.
+    /// Writes an array. Only `u8` overrides this, with a faster version.
     #[doc(hidden)]
     fn encode_array(array: &[Self::SelfType<'_>], mut to: Encoder<'_>) {
         for (n, item) in (1..).zip(array) {
@@ -142,11 +142,11 @@ pub trait Key: Value {}
     note = "for keys that are tuples, pass the first elements as a tuple, as in `(\"Ada\",)`"
 )]
 pub trait KeyPrefix<K: Key> {
-    /// The bytes with which the keys begin, and no others.
+    /// The encoded prefix, with which exactly the matching keys begin.
     #[doc(hidden)]
     fn encode(&self) -> Vec<u8>;
 
-    /// The same, or the error of a part that cannot be encoded. Tables call this one.
+    /// Like `encode`, but fails if a part cannot be encoded. Tables call this method.
     #[doc(hidden)]
     fn try_encode(&self) -> Result<Vec<u8>, EncodeError> {
         Ok(self.encode())
@@ -189,7 +189,7 @@ impl<'a, K: Key, V: Value> Table<'a, K, V> {
         self.name
     }
 
-    /// The names of the types of keys and values, which the table keeps.
+    /// The type names of the keys and values, as they are stored with the table.
     pub(crate) fn types(&self) -> [String; 2] {
         match self.stored_types {
             Some(names) => names.map(String::from),
@@ -197,7 +197,7 @@ impl<'a, K: Key, V: Value> Table<'a, K, V> {
         }
     }
 
-    /// Whether its keys and values have the types with these names.
+    /// Whether the declared types match a table's stored type names.
     pub(crate) fn has_types(&self, stored: &[String; 2]) -> bool {
         match self.stored_types {
             Some(names) => *stored == names,

@@ -1,5 +1,5 @@
-//! Keys and values as JSON, by the names of their types. With it the command shows and changes the tables of any
-//! program.
+//! Converts keys and values to and from JSON, given only their type names. This lets the `quorate` command show and
+//! change the tables of any program.
 
 use super::coding::{read, write};
 use super::{DecodeError, Decoder, Encoder, JSON, Value};
@@ -11,12 +11,12 @@ use uuid::Uuid;
 
 /// A type that is known by its [`type_name`](Value::type_name).
 ///
-/// In JSON tuples, arrays and lists are arrays, and `()` and `None` are null. Numbers are numbers if other programs read them
-/// exactly, and may be given as text. Bytes are text of two hexadecimal digits each. Stored JSON is itself. All other
-/// types are text.
+/// In JSON, tuples, arrays and lists are arrays, and `()` and `None` are null. A number is a JSON number if other
+/// programs can read it exactly, and may also be given as a string. Bytes are a string with two hexadecimal digits per
+/// byte. Stored JSON is passed through. All other types are strings.
 pub struct NamedType(TypeNode);
 
-/// Longer arrays count as unknown types, so that a name cannot make the command hang.
+/// Longer arrays count as unknown types, so that a type name cannot make the command hang.
 const ARRAY_MAX: usize = 1 << 20;
 
 enum TypeNode {
@@ -30,10 +30,10 @@ enum TypeNode {
     Bytes(usize),
 }
 
-/// A type without parts.
+/// The JSON conversions of a scalar type.
 struct Single {
     decode: fn(Decoder<'_, '_>) -> Result<Json, DecodeError>,
-    /// Writes the value that a text stands for. Returns false if it stands for none.
+    /// Parses a text and encodes the value. Returns false if the text is not a value of the type.
     encode: fn(&str, Encoder<'_>) -> bool,
 }
 
@@ -52,7 +52,8 @@ macro_rules! single {
     };
 }
 
-/// The number in a text. None if it is too large, and would become infinity.
+/// Parses a floating-point number. `None` if the text is invalid, or is a number so large that it would become
+/// infinity.
 fn float<T: std::str::FromStr + Into<f64> + Copy>(text: &str) -> Option<T> {
     text.parse().ok().filter(|number: &T| (*number).into().is_finite() || !text.contains(char::is_numeric))
 }
@@ -90,13 +91,13 @@ fn text(value: impl ToString) -> Json {
     value.to_string().into()
 }
 
-/// Two hexadecimal digits for each byte.
+/// Formats bytes with two hexadecimal digits each.
 pub fn to_hex(bytes: &[u8]) -> String {
     let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
     digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])).collect()
 }
 
-/// The bytes that [`to_hex`] has written.
+/// Parses the output of [`to_hex`].
 pub fn from_hex(digits: &str) -> Option<Vec<u8>> {
     let (pairs, rest) = digits.as_bytes().as_chunks();
     let digit = |digit: u8| char::from(digit).to_digit(16);
@@ -105,13 +106,13 @@ pub fn from_hex(digits: &str) -> Option<Vec<u8>> {
 }
 
 impl NamedType {
-    /// `None` for the type of a program's own: only that program can read it.
+    /// Parses a type name. `None` for a program's own type, which only that program can read.
     pub fn new(name: &str) -> Option<NamedType> {
         let (node, rest) = parse(name)?;
         rest.is_empty().then_some(NamedType(node))
     }
 
-    /// Whether values have no parts, so that text can stand for them without quotes.
+    /// Whether the type is a scalar or bytes, so that its values can be given as text without quotes.
     pub fn is_single(&self) -> bool {
         matches!(self.0, TypeNode::Single(_) | TypeNode::Bytes(_))
     }
@@ -121,7 +122,7 @@ impl NamedType {
         self.0.has_json()
     }
 
-    /// The JSON of a key or value that is stored as these bytes.
+    /// Converts an encoded key or value to JSON.
     ///
     /// # Errors
     /// The bytes are not of the type.
@@ -129,10 +130,10 @@ impl NamedType {
         read(bytes, is_key, |from| self.0.decode(from))
     }
 
-    /// The bytes as which a key or value is stored.
+    /// Converts JSON to an encoded key or value.
     ///
     /// # Errors
-    /// The JSON does not stand for a value of the type. The message says which part of it does not.
+    /// The JSON is not a value of the type. The message says which part is wrong.
     pub fn from_json(&self, json: &str, is_key: bool) -> Result<Vec<u8>, String> {
         let mut result = Ok(());
         let bytes = write(is_key, true, |to| result = self.0.encode(json.trim_ascii(), to));
@@ -140,7 +141,7 @@ impl NamedType {
     }
 }
 
-/// Takes a type from the beginning of a text, and returns the rest.
+/// Parses a type at the start of a type name, and returns it with the rest of the name.
 fn parse(name: &str) -> Option<(TypeNode, &str)> {
     if let Some(rest) = name.strip_prefix("Option<") {
         let (node, rest) = parse(rest)?;
@@ -167,12 +168,12 @@ fn parse(name: &str) -> Option<(TypeNode, &str)> {
     }
     let end = if name.starts_with("[u8]") { 4 } else { name.find([',', ')', '>', ';', ']']).unwrap_or(name.len()) };
     let (name, rest) = name.split_at(end);
-    // A program may add a label of its own behind a space.
+    // A program may add its own label to the JSON type's name, after a space.
     let is_json = name.split(' ').next() == Some(JSON);
     Some((if is_json { TypeNode::Json } else { TypeNode::Single(single(name)?) }, rest))
 }
 
-/// The JSON without line breaks and tabs, or why the text is not JSON. Within its strings they are escaped.
+/// Validates JSON, and removes its line breaks and tabs. Strings are unaffected, because there these are escaped.
 fn one_line(text: &str) -> Result<String, String> {
     let json: &RawValue = serde_json::from_str(text).map_err(|e| format!("this is not valid JSON: {e}"))?;
     Ok(json.get().split(['\n', '\r', '\t']).map(str::trim_ascii_start).collect())
@@ -188,7 +189,7 @@ impl TypeNode {
         }
     }
 
-    /// Gives text, because a parsed value would round the long numbers of stored JSON.
+    /// Decodes a value to JSON text. A parsed JSON value would round the long numbers of stored JSON.
     fn decode(&self, mut from: Decoder<'_, '_>) -> Result<String, DecodeError> {
         let parts: Result<Vec<String>, DecodeError> = match self {
             TypeNode::Single(single) => return Ok((single.decode)(from)?.to_string()),

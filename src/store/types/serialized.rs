@@ -14,14 +14,14 @@ use serde::de::DeserializeOwned;
 use std::borrow::Cow;
 use std::marker::PhantomData;
 
-/// The most levels that a value can have. Each struct, list, map, variant and `Some` is one.
+/// The maximum nesting depth of a value. Each struct, list, map, variant and `Some` is one level.
 const LEVELS_MAX: u32 = 256;
 
 /// Stores a `T` as JSON, which the command can show, and which lets the type gain and lose fields.
 ///
-/// It only selects the encoding: a `Table<u64, Json<User>>` accepts and returns a plain `User`. A value that would not
-/// survive a round trip, such as NaN, is refused with [`StoreError::Encode`](crate::StoreError::Encode). The manual's page
-/// "Your own types" has examples, and says how a type may change.
+/// This type only selects the encoding: a `Table<u64, Json<User>>` accepts and returns a plain `User`. A value that
+/// would not survive a round trip, such as NaN, is refused with [`StoreError::Encode`](crate::StoreError::Encode). The
+/// manual's page "Your own types" has examples, and says how a type may change.
 ///
 /// ```
 /// # use quorate::{Json, Table};
@@ -40,9 +40,10 @@ pub struct Json<T>(PhantomData<fn() -> T>);
 
 /// Stores a `T` in the compact encoding of the `postcard` crate, which stores neither field names nor types.
 ///
-/// It only selects the encoding: a `Table<u64, Postcard<User>>` accepts and returns a plain `User`. A value that would not
-/// survive a round trip, such as an `untagged` enum, is refused with [`StoreError::Encode`](crate::StoreError::Encode). The
-/// manual's page "Your own types" has examples, and says how a type may change.
+/// This type only selects the encoding: a `Table<u64, Postcard<User>>` accepts and returns a plain `User`. A value that
+/// would not survive a round trip, such as an `untagged` enum, is refused with
+/// [`StoreError::Encode`](crate::StoreError::Encode). The manual's page "Your own types" has examples, and says how a
+/// type may change.
 pub struct Postcard<T>(PhantomData<fn() -> T>);
 
 impl<T: Serialize + DeserializeOwned + 'static> Value for Json<T> {
@@ -96,9 +97,9 @@ impl SerdeFormat {
         self.read(from.variable()?).map_err(not_read)
     }
 
-    /// The bytes of a value that comes back from them as it is.
+    /// Serializes a value, and checks that it survives a round trip.
     fn write_checked<T: Serialize + DeserializeOwned>(self, value: &T) -> Result<Vec<u8>, String> {
-        // This comes first, because it stops at a depth that the stack can take.
+        // Take the fingerprint first, because it rejects nesting that would overflow the stack.
         let before = fingerprint::of(value, self)?;
         let bytes = self.write(value)?;
         let again: T = self.read(&bytes).map_err(|why| format!("it cannot be read back: {why}; {}", self.remedy()))?;
@@ -136,7 +137,7 @@ impl SerdeFormat {
         }
     }
 
-    /// Fails if bytes are left over.
+    /// Deserializes a value. Fails if bytes are left over.
     fn read<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T, String> {
         match self {
             SerdeFormat::Json => serde_json::from_slice(bytes).map_err(|e| e.to_string()),

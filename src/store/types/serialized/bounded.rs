@@ -1,7 +1,7 @@
-//! Reads postcard within bounds.
+//! Deserializes postcard with limits on nesting and on the number of elements.
 //!
-//! Postcard has none of its own. A few bytes of another type can claim a list of 2^60 empty items, and many can nest a
-//! recursive type until the stack overflows.
+//! Postcard has no limits of its own. A few bytes of the wrong type can claim a list of 2^60 empty items, and a longer
+//! input can nest a recursive type until the stack overflows.
 
 use super::LEVELS_MAX;
 use serde::de::{self, DeserializeOwned, DeserializeSeed, Deserializer};
@@ -9,12 +9,12 @@ use serde::de::{EnumAccess, MapAccess, SeqAccess, VariantAccess, Visitor};
 use std::cell::Cell;
 use std::fmt;
 
-/// A value can have this many parts that take no bytes.
+/// The maximum number of zero-sized elements in a value.
 const EMPTY_PARTS_MAX: u64 = 1 << 20;
 
-/// The value that has exactly these bytes.
+/// Deserializes a value that must use up all of `bytes`.
 pub(super) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    // A byte lies within one part of each level.
+    // Each byte belongs to at most one element per nesting level, which bounds the number of non-empty elements.
     let parts = Cell::new(EMPTY_PARTS_MAX + bytes.len() as u64 * u64::from(LEVELS_MAX));
     let allowance = ReadAllowance { parts, exceeded: Cell::new(None) };
     let mut from = postcard::Deserializer::from_bytes(bytes);
@@ -38,13 +38,13 @@ fn explain(error: &postcard::Error) -> String {
 }
 
 struct ReadAllowance {
-    /// Parts that may still be read.
+    /// How many more elements may be read.
     parts: Cell<u64>,
-    /// The bound that has ended the read. Postcard's errors keep no text.
+    /// The message of the limit that stopped the read. It is kept here because postcard's errors drop their text.
     exceeded: Cell<Option<&'static str>>,
 }
 
-/// Stands between postcard and a type, in each of serde's roles, and counts levels and parts.
+/// Wraps each of serde's deserialization traits between postcard and the target type, to count levels and elements.
 struct Bounded<'a, X> {
     inner: X,
     level: u32,
@@ -128,7 +128,7 @@ macro_rules! one_level_down {
     )*};
 }
 
-/// Postcard calls no other methods for the types with parts.
+/// Postcard calls only these visitor methods for compound types.
 impl<'de, X: Visitor<'de>> Visitor<'de> for Bounded<'_, X> {
     type Value = X::Value;
 
@@ -174,13 +174,13 @@ impl<'de, X: SeqAccess<'de>> SeqAccess<'de> for Bounded<'_, X> {
         self.inner.next_element_seed(seed)
     }
 
-    /// Postcard gives none if a list claims more items than there are bytes.
+    /// Postcard gives no size hint if a list claims more items than there are bytes, so its hint is safe to pass on.
     fn size_hint(&self) -> Option<usize> {
         self.inner.size_hint()
     }
 }
 
-/// It gives no hint of the size, because postcard would pass on any length that a map claims.
+/// Maps give no size hint, because postcard would pass on any length that the input claims.
 impl<'de, X: MapAccess<'de>> MapAccess<'de> for Bounded<'_, X> {
     type Error = X::Error;
 

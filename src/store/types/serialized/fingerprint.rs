@@ -1,7 +1,7 @@
-//! A hash of all that a value shows to serde, to compare two values of a type that need not be `PartialEq`.
+//! A hash of everything that a value passes to serde, to compare two values whose type need not be `PartialEq`.
 //!
-//! The order within lists and maps does not count, because two equal hash sets have different ones. Fingerprints are
-//! never stored.
+//! The order within lists and maps is ignored, because two equal hash sets may iterate in different orders.
+//! Fingerprints are never stored.
 
 use super::{LEVELS_MAX, SerdeFormat};
 use serde::ser::{self, Serialize, Serializer};
@@ -35,7 +35,7 @@ struct Fingerprinter {
 }
 
 impl Fingerprinter {
-    /// Begins a value with parts.
+    /// Begins hashing a compound value, one nesting level deeper.
     fn parts(self, kind: impl Hash) -> Result<HashedParts, Unstorable> {
         if self.level == LEVELS_MAX {
             return Err(Unstorable(format!("it has more than {LEVELS_MAX} levels; store its parts in a flat list")));
@@ -142,7 +142,7 @@ impl Serializer for Fingerprinter {
 struct HashedParts {
     each: Fingerprinter,
     hash: u64,
-    /// Of the key of a map whose value comes next.
+    /// The fingerprint of the map key whose value comes next.
     key: u64,
 }
 
