@@ -13,13 +13,13 @@ use {
     std::time::Duration,
 };
 
-/// The methods are those of [`Volume`], and fail with the caller's error type `E`.
+/// A volume's writer in any process. The methods are those of [`Volume`], and fail with the caller's error type `E`.
 pub enum AnyWriter<'a, E> {
     /// This process has opened the volume.
     Here(&'a Volume),
-    /// Another process has.
+    /// Another process has opened the volume.
     Elsewhere {
-        /// Takes the requests.
+        /// Sends requests to that process.
         writer: RunningWriter,
         /// Opens the volume's newest state.
         #[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only the command asks for the health"))]
@@ -47,7 +47,7 @@ impl<E: From<HistoryError> + From<AskError>> AnyWriter<'_, E> {
     }
 }
 
-/// The methods that wait return whether the work is done, and the volume's health.
+/// Methods for the `quorate` command. Those that wait return whether the work is done, and the volume's health.
 #[cfg(feature = "cli")]
 #[allow(missing_docs, clippy::missing_errors_doc, reason = "`Volume` documents them")]
 impl<E: From<HistoryError> + From<AskError> + From<ColdError>> AnyWriter<'_, E> {
@@ -98,7 +98,7 @@ impl<E: From<HistoryError> + From<AskError> + From<ColdError>> AnyWriter<'_, E> 
         }
     }
 
-    /// The health of another process's volume lacks what only the writer knows.
+    /// The volume's health. If another process is the writer, it lacks what only that process knows.
     pub fn health(&self) -> Result<Health, E> {
         match self {
             AnyWriter::Here(volume) => Ok(volume.own_health()),
@@ -123,7 +123,7 @@ impl<E: From<HistoryError> + From<AskError> + From<ColdError>> AnyWriter<'_, E> 
         if !writer.wait_repaired(most, &mut health)? {
             return Ok((false, health));
         }
-        // The faults that were read before the wait may be repaired now.
+        // Read the health again, because the faults seen before the wait may have been repaired.
         let mut health = self.health()?;
         Ok((writer.wait_repaired(most, &mut health)?, health))
     }
@@ -138,7 +138,8 @@ impl<E: From<HistoryError> + From<AskError> + From<ColdError>> AnyWriter<'_, E> 
         }
     }
 
-    /// Another process is waited for only up to the end of the log in `health`, because it may go on writing.
+    /// Waits for the conversion of cold log. Another process may keep writing, so for it the wait covers only the log
+    /// up to the end recorded in `health`.
     pub fn wait_cold(&self, most: Duration, mut health: Health) -> Result<(bool, Health), E> {
         let writer = match self {
             AnyWriter::Here(volume) => return Ok((volume.wait_cold(most)?, volume.own_health())),
@@ -146,7 +147,7 @@ impl<E: From<HistoryError> + From<AskError> + From<ColdError>> AnyWriter<'_, E> 
         };
         let is_done = writer.wait_cold(most, &mut health)?;
         if !is_done {
-            // Coding waits for missing copies, and would seem to stand still.
+            // Erasure coding waits for missing copies and would look stalled, so report the repair's progress too.
             writer.wait_repaired(Duration::ZERO, &mut health)?;
         }
         Ok((is_done, health))

@@ -1,20 +1,20 @@
-//! The breaks in a volume's history, for programs whose data other systems follow.
+//! Breaks in a volume's history (rewinds and promotions), for programs whose data other systems replicate.
 
 use super::Volume;
 use crate::base::states::HistoryBreak;
 use crate::engine::slot::side::break_files;
 
 impl Volume {
-    /// The newest break of each kind, oldest first. Their numbers only increase, even across a rewind. So a program that
-    /// stores the last number with its data can tell at startup whether that data was rewound.
+    /// The newest break of each kind with its number, oldest first. The numbers only increase, even across a rewind. So
+    /// a program that stores the last number with its data can tell at startup whether that data was rewound.
     ///
-    /// A break is recorded just after its event, so a crash or full disks can leave it out. [`history`](Volume::history) has such
-    /// a rewind, too. Forks, clones and restored volumes begin without breaks.
+    /// A break is recorded just after its event, so it can be missing after a crash or on full disks.
+    /// [`history`](Volume::history) still shows such a rewind. Forks, clones and restored volumes begin without breaks.
     pub fn history_breaks(&self) -> Vec<(u64, HistoryBreak)> {
         self.handle.azs().map(|azs| break_files::read(azs, self.handle.writer.geometry.volume)).unwrap_or_default()
     }
 
-    /// The event has happened, so a failure must not look as if it had not.
+    /// Records a break. Errors are ignored, because the event has already happened and must not appear to have failed.
     pub(crate) fn record_break(&self, kind: HistoryBreak) {
         let _ = self.handle.azs().map(|azs| break_files::add(azs, self.handle.writer.geometry.volume, kind));
     }

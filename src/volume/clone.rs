@@ -11,21 +11,22 @@ use crate::error::{HistoryError, KeyError};
 use crate::volume::Volume;
 use crate::volume::view::View;
 
-/// Bytes of pages that one MTR copies.
+/// How many bytes of pages one MTR copies.
 const BATCH_BYTES: usize = 1 << 20;
 
 impl View {
     /// Creates a new volume in empty directories with the pages of this view, under the same IDs, and opens it. The two
     /// volumes are independent of each other. Snapshots and earlier states are not cloned.
     ///
-    /// If each directory of the clone is on the same xfs or btrfs file system as the origin's, the files share their blocks
-    /// (`FICLONE`): the clone then takes moments and almost no space, regardless of the volume's size. Otherwise all pages
-    /// are read, and written six times. That is also done for views of a [`Reader`](crate::Reader), and while fewer than four
-    /// slots have all of the log.
+    /// If each directory of the clone is on the same xfs or btrfs file system as the origin's, the files share their
+    /// blocks (`FICLONE`): the clone then takes moments and almost no space, regardless of the volume's size. Otherwise
+    /// all pages are read, and written six times. Pages are also copied for views of a [`Reader`](crate::Reader), and
+    /// while fewer than four slots have all of the log.
     ///
-    /// The clone has the origin's page size, regardless of `options`. A clone that shares blocks has the origin's protection
-    /// group size as well. The clone of an encrypted volume is encrypted: with the keys in `options`, or else with those of
-    /// this handle. It shares blocks only if these are keys of the origin. It has no backup until it is opened with one.
+    /// The clone has the origin's page size, regardless of `options`. A clone that shares blocks has the origin's
+    /// protection group size as well. The clone of an encrypted volume is encrypted: with the keys in `options`, or
+    /// else with those of this handle. It shares blocks only if its keys are among the origin's. It has no backup until
+    /// it is opened with one.
     ///
     /// ```
     /// # use quorate::{Options, PageId, Volume};
@@ -60,7 +61,7 @@ impl View {
         self.copy_to(&to, &self.options_of_clone(options)?)
     }
 
-    /// A clone has the page size and the blocks of its origin, and its keys unless it is given others.
+    /// The options for a clone: the origin's page size and block size, and the origin's keys unless `options` has some.
     fn options_of_clone(&self, options: &Options) -> Result<Options, KeyError> {
         let key_store = &self.state().reads().pages.reader.key_store;
         key_store.check_key()?;
@@ -77,7 +78,7 @@ impl View {
     pub fn share_to(&self, to: impl Into<Placement>, options: &Options) -> Result<Option<Volume>, HistoryError> {
         self.state().reads().check_here()?;
         let Some(origin) = self.origin() else { return Ok(None) };
-        // Shared blocks stay sealed as they are, so a clone with other keys is a copy.
+        // Shared blocks keep their encryption, so a clone with other keys must be a copy.
         let Ok(options) = self.options_of_clone(options) else { return Ok(None) };
         let list = origin.writer.key_store().list();
         let opens =
@@ -90,7 +91,7 @@ impl View {
         Ok(clone.map(Volume::from).inspect(|clone| self.record(clone)))
     }
 
-    /// The origin's audit trail gets the line, or else the clone's.
+    /// Records the cloning in the origin's audit trail, or in the clone's if the origin has none.
     fn record(&self, clone: &Volume) {
         let origin = self.origin().filter(|origin| origin.writer.options.audit.is_some());
         let subject = format!("LSN {} to volume {}", self.lsn(), clone.handle.writer.geometry.volume);

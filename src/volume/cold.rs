@@ -34,8 +34,9 @@ impl Volume {
         self.handle.set_cold(cold)
     }
 
-    /// Converts all existing log to the chosen form regardless of its age, and waits for at most `most`. Returns whether the
-    /// conversion is complete. The last 8 MiB stay in copies. [`Health::cold`](crate::Health::cold) reports the progress.
+    /// Converts all existing log to the chosen form regardless of its age, and waits until that is done or the timeout
+    /// `most` has passed. Returns whether the conversion is complete. The last 8 MiB remain full copies.
+    /// [`Health::cold`](crate::Health::cold) reports the progress.
     ///
     /// # Errors
     /// [`ColdError::Stuck`] if the work has made no progress for five seconds; or the volume does not accept writes.

@@ -17,8 +17,8 @@ use std::time::Duration;
 /// A ticket for a commit, which you can wait for or await. It resolves when the commit is acknowledged: four of the six slots
 /// have it, and no other writer has taken over. On a [synchronous](crate::manual::synchronous) volume the bucket has it, too.
 ///
-/// A commit that changes nothing writes nothing. Its ticket resolves when all earlier commits are acknowledged, and the
-/// slots have shown after the call that no other writer has taken over.
+/// A commit that changes nothing writes nothing. Its ticket resolves when all earlier commits are acknowledged, and a
+/// fence check that started after the call has shown that no other writer has taken over.
 ///
 /// Tickets resolve in the order of the log. Dropping a ticket does not affect its commit.
 ///
@@ -37,21 +37,21 @@ use std::time::Duration;
 pub struct Commit {
     writer: Arc<Writer>,
     awaited: Awaited,
-    /// It stands for a commit that changed nothing, so no outcome is in doubt if it fails.
+    /// Whether the commit changed nothing, so that no outcome is in doubt if the ticket fails.
     is_empty: bool,
     key: Option<(Lsn, u64)>,
     marks: spans::Marks,
 }
 
 impl Commit {
-    /// A ticket for the MTR that the caller has just appended below `end`.
+    /// A ticket for the MTR that the caller has just appended, which ends at `end`.
     pub(crate) fn new(writer: Arc<Writer>, end: Lsn) -> Commit {
         Commit { writer, awaited: end.into(), is_empty: false, key: None, marks: spans::Marks::of_append() }
     }
 
     /// A ticket for everything that was appended so far.
     pub(crate) fn of_all(writer: Arc<Writer>) -> Commit {
-        // A handle that has closed the volume was its writer to the end, and has only its own commits to tell of.
+        // A handle that closed the volume was its writer to the end, so its own commits need no further fence check.
         let is_closed = writer.reads.is_here() && writer.tickets.ended() == Some(EndReason::Closed);
         let mut commit = Commit::empty(writer);
         commit.is_empty = false;
@@ -63,21 +63,23 @@ impl Commit {
 
     /// A ticket for a commit that changes nothing in the newest state.
     pub(crate) fn empty(writer: Arc<Writer>) -> Commit {
-        // In this order the check that acknowledges a later MTR is late enough for this ticket.
+        // Read the check number before the end of the log, so that the fence check that acknowledges a later MTR also
+        // satisfies this ticket.
         let check = writer.tickets.next_check();
         let awaited = Awaited { end: writer.appended(), check, is_confirmed: true };
         seeded_bug!(ConfirmationSkipped: awaited = Awaited { is_confirmed: false, ..awaited });
         Commit { writer, awaited, is_empty: true, key: None, marks: spans::Marks::of_append() }
     }
 
-    /// The same for the state below `end`.
+    /// Like `empty`, but waits only for the log below `end`.
     pub(crate) fn empty_at(writer: Arc<Writer>, end: Lsn) -> Commit {
         let mut commit = Commit::empty(writer);
         commit.awaited.end = end;
         commit
     }
 
-    /// It promises only that the writes stay, as `fsync` does. So it sends no request to a bucket that has them all.
+    /// Makes the ticket promise only durability, like `fsync`. It then sends no request to a bucket that already has
+    /// all the writes.
     #[cfg(any(feature = "sqlite", feature = "mount"))]
     pub(crate) fn only_durable(mut self) -> Commit {
         self.awaited.is_confirmed = false;
@@ -96,21 +98,21 @@ impl Commit {
         CommitId { lsn: self.lsn(), epoch: self.writer.epoch }
     }
 
-    /// The same as [`id`](Commit::id).
+    /// An alias for [`id`](Commit::id).
     pub fn unknown(&self) -> CommitId {
         self.id()
     }
 
-    /// Begins to write what is appended to the slots, after an [`append`](crate::Mtr::append). If neither this is
-    /// called nor the commit waited for, the write begins within 20 ms.
+    /// Starts writing the appended log to the slots, after an [`append`](crate::Mtr::append). Without this call or a
+    /// wait for the commit, the write starts within 20 ms.
     pub(crate) fn send(&self) {
         if self.writer.reads.is_here() {
             self.writer.send();
         }
     }
 
-    /// Makes this step of background work the one `in_flight`. At full speed it is sent, and the step before it is waited for.
-    /// Otherwise it is written with the next commit.
+    /// Stores this ticket of a background step in `in_flight`. At full speed, also sends the step and waits for the
+    /// previous one. Otherwise the step is written with the next commit.
     pub(crate) fn follow(self, in_flight: &mut Option<Commit>, pace: Pace) -> Result<(), WriteError> {
         if pace != Pace::FullSpeed {
             *in_flight = Some(self);
@@ -134,10 +136,10 @@ impl Commit {
         }
     }
 
-    /// Waits for at most `most`. Returns whether the commit is acknowledged.
+    /// Waits until the commit is acknowledged or the timeout `most` has passed. Returns whether it is acknowledged.
     ///
     /// # Errors
-    /// As [`Commit::wait`].
+    /// The errors of [`Commit::wait`].
     pub fn wait_for(&self, most: Duration) -> Result<bool, WriteError> {
         self.check_here()?;
         if !most.is_zero() && !self.writer.tickets.has_reached(self.awaited) && !is_background_thread() {
@@ -146,7 +148,8 @@ impl Commit {
         self.wait_uncounted(most)
     }
 
-    /// Like [`wait`](Self::wait), but no group is held for this thread to come back. A database forms its own groups.
+    /// Like [`wait`](Self::wait), but no group is held open for this thread's next commit. A database forms its own
+    /// groups.
     #[cfg(any(feature = "mount", feature = "sqlite"))]
     pub(crate) fn wait_without_hold(&self) -> Result<(), WriteError> {
         self.check_here()?;
@@ -176,7 +179,7 @@ impl Commit {
         self.writer.backup.wait_shipped(self.lsn(), left).map_err(WriteError::NotShipped)
     }
 
-    /// The result, once there is one.
+    /// The commit's outcome, or `None` while it is pending.
     fn decided(&self) -> Option<Result<bool, WriteError>> {
         match self.writer.tickets.status(self.awaited) {
             CommitStatus::Durable => Some(Ok(true)),
@@ -190,7 +193,8 @@ impl Commit {
     }
 
     fn failure(&self, ended: &EndReason) -> WriteError {
-        // The thread that has ended the volume may not have come so far. No read may see a commit after its failure is known.
+        // No read may see a commit after its failure is reported. The thread that ended the volume may not have hidden
+        // the commit yet, so do that here.
         self.writer.replication.hide_above_vdl();
         let is_certain = self.is_empty || self.writer.tickets.vdl() >= self.lsn();
         let refusal = self.writer.check_open().err().filter(|_| is_certain);

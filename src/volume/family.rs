@@ -1,4 +1,5 @@
-//! The one walk over a volume's family: its parents, itself, and its named forks with theirs. Checks and upkeep take it.
+//! The single traversal of a volume's family, used by checks and maintenance. The family consists of the volume's
+//! parents, the volume itself, and its named forks, recursively.
 
 use crate::base::states::Relation;
 use crate::config::keys::Keys;
@@ -22,7 +23,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The most volumes in one walk. It also ends a circle of links.
+/// The maximum number of volumes in one walk. The limit also stops a cycle of links.
 const RELATIVES_MAX: usize = 4096;
 /// How long a health check waits for a process that is creating, resetting or removing a fork.
 const CHECK_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -31,21 +32,21 @@ const CHECK_WAIT_MAX: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Relative {
-    /// How it is related to the volume that was named.
+    /// How this volume is related to the one whose family was requested.
     pub relation: Relation,
-    /// Its directories.
+    /// The volume's directories.
     pub placement: Placement,
-    /// Its forks that have a directory and cannot be opened, because it does not hold their states.
+    /// The names of forks that have a directory but cannot be opened, because this volume does not retain their states.
     pub unfinished: Vec<String>,
-    /// Why its forks are missing from the list, if they are.
+    /// The error that kept this volume's forks out of the list, if there was one.
     pub forks_unknown: Option<OpenError>,
 }
 
-/// The facts about a family that only an open volume has.
+/// The facts about a volume's family that can be learned only by opening the volume.
 #[derive(Clone)]
 struct Kin {
     is_fork: bool,
-    /// The named forks whose states it holds. None without its key.
+    /// The named forks whose states the volume retains. `None` if the volume was opened without its key.
     forks: Option<Vec<String>>,
 }
 
@@ -59,19 +60,19 @@ impl Kin {
     }
 }
 
-/// The options and keys with which a walk opens volumes. The list of an encrypted volume's forks needs its key.
+/// The options and keys with which a walk opens volumes. Listing an encrypted volume's forks requires its key.
 struct Access {
     options: Options,
     /// The data keys of the family's root. They open its forks without a call to a key provider.
     root: Option<Arc<Keyring>>,
-    /// For the forks that `root` does not open, such as those of release 0.3.0.
+    /// User keys for the forks that `root` does not open, such as those of release 0.3.0.
     user_keys: Option<Keys>,
     /// The walk leaves out forks that another process keeps locked, so that a health check answers in time.
     is_check: bool,
 }
 
 impl Access {
-    /// With the keys of the open volume in `azs`, if it has any.
+    /// The access for a health check, with the keys of the open volume in `azs`, if it has any.
     fn for_health(azs: &Azs, reads: &Reads, is_fork: bool) -> Access {
         let key_store = &reads.pages.reader.key_store;
         let root = if is_fork { reads.root_keyring() } else { key_store.ring() };
@@ -92,10 +93,12 @@ impl Access {
 }
 
 impl Volume {
-    /// The family of the volume at `at`: its parents if it is a fork, itself, and its named forks with theirs. Each
-    /// parent comes before its forks. The other forks of its parents are not among them, nor are forks without files.
+    /// The family of the volume at `at`: its parents if it is a fork, the volume itself, and its named forks,
+    /// recursively. Each parent comes before its forks. The parents' other forks are not included, nor are forks
+    /// without files.
     ///
-    /// Any of them may be open, or damaged. Without its key, the unfinished forks of an encrypted volume are listed, too.
+    /// Any of these volumes may be open, or damaged. Without an encrypted volume's key, its unfinished forks are listed
+    /// too.
     ///
     /// ```
     /// # use quorate::{Options, Volume};
@@ -123,7 +126,8 @@ impl Volume {
         parents.try_for_each(|parent| fork_places::wait_for_change(&parent, timeout))
     }
 
-    /// Makes the place for the slots of the fork `name`, which may be `PARENT/NAME`, in a new directory of its parent.
+    /// Creates the directory for the slots of the fork `name` in a new directory of its parent. `name` may be
+    /// `PARENT/NAME`.
     #[doc(hidden)]
     pub fn make_fork_directory(parent: &Path, name: &str) -> Result<PathBuf, ForkError> {
         name.split('/').try_fold(parent.to_path_buf(), |parent, name| {
@@ -152,7 +156,7 @@ impl Volume {
 
 impl Reader {
     pub(super) fn add_relatives(&self, health: &mut Health) {
-        // A child of the process that has opened the volume knows no slots.
+        // In a forked child process, the health lists no slots.
         if let Some(azs) = self.inner.azs().filter(|_| !health.slots.is_empty()) {
             let access = Access::for_health(azs, self.inner.view().reads(), self.is_fork());
             relatives::add(&mut health.conditions, survey(azs, &access, Kin::of(&self.inner)));
@@ -160,7 +164,7 @@ impl Reader {
         }
     }
 
-    /// The condition of this volume's forks that have no files, or of a list of forks that is missing.
+    /// The condition that reports this volume's forks without files, or that its list of forks is missing.
     #[doc(hidden)]
     pub fn condition_of_missing_forks(&self) -> Option<Condition> {
         let azs = self.inner.azs()?;
@@ -175,7 +179,7 @@ impl Reader {
     }
 }
 
-/// Makes the advised commands name the forks that they are for.
+/// Adds the fork's name to the commands that the conditions recommend.
 fn name_forks(conditions: &mut [Condition], azs: &Azs, is_fork: bool) {
     let places = std::iter::successors(is_fork.then(|| azs.paths.clone()), fork_places::parent_of);
     let mut own =
@@ -185,13 +189,14 @@ fn name_forks(conditions: &mut [Condition], azs: &Azs, is_fork: bool) {
     conditions.iter_mut().for_each(|condition| relatives::name_fork(condition, &own));
 }
 
-/// `known` saves an open of the volume at `at`. Another volume is opened only if its directories suggest a relative.
+/// Lists the family of the volume at `at`. `known` avoids opening that volume. Other volumes are opened only if their
+/// directories suggest that they have a relative.
 fn walk(at: Placement, access: &Access, known: Option<Kin>) -> Vec<Relative> {
     let mut all = Vec::new();
     let mut below = at.clone();
     let mut is_fork = known.as_ref().map(|kin| kin.is_fork);
     while let Some(parent) = az_paths(&below).ok().and_then(|azs| fork_places::parent_of(&azs)) {
-        // Of a volume that cannot be opened only the place is known.
+        // A volume that cannot be opened is assumed to be a fork, because it is located where a fork would be.
         let read = || open_without_parent(&below, &access.options).map_or(true, |volume| volume.geometry().is_fork);
         if !is_fork.take().unwrap_or_else(read) {
             break;
@@ -217,8 +222,8 @@ fn walk(at: Placement, access: &Access, known: Option<Kin>) -> Vec<Relative> {
     all
 }
 
-/// Runs `work` on the named forks below the volume at `at`, parents first. Returns those that failed, by their names. The
-/// name is `*` if the volume's own forks cannot be listed.
+/// Runs `work` on all named forks below the volume at `at`, parents first. Returns the name and error of each fork that
+/// failed. The name is `*` if the volume's own forks cannot be listed.
 pub(super) fn on_forks(
     at: &Placement,
     options: &Options,
@@ -232,8 +237,8 @@ pub(super) fn on_forks(
 }
 
 impl Relative {
-    /// Runs `work` on each volume of a family, also after a failure, and returns those that failed. A volume whose forks
-    /// cannot be listed has failed, because the work does not reach them.
+    /// Runs `work` on each volume of a family, continuing after errors, and returns the volumes that failed. A volume
+    /// whose forks cannot be listed counts as failed, because the work cannot reach those forks.
     #[doc(hidden)]
     pub fn for_each<E: From<OpenError>>(
         family: Vec<Relative>,
@@ -247,7 +252,7 @@ impl Relative {
         failures
     }
 
-    /// The volume itself and its forks.
+    /// Removes the parents from a family, leaving the volume itself and its forks.
     #[doc(hidden)]
     pub fn without_parents(mut family: Vec<Relative>) -> Vec<Relative> {
         family.retain(|relative| !matches!(relative.relation, Relation::Parent(_)));
@@ -258,7 +263,7 @@ impl Relative {
         Relative { relation, placement, unfinished: Vec::new(), forks_unknown: None }
     }
 
-    /// Returns its forks, and notes the unfinished ones.
+    /// Returns this volume's forks, and records the unfinished ones in `unfinished`.
     fn forks(&mut self, access: &Access, known: Option<Kin>) -> Result<Vec<Relative>, OpenError> {
         let azs = az_paths(&self.placement)?;
         let names = fork_places::names_at(&azs)?;
@@ -289,7 +294,7 @@ impl Relative {
         let unreadable = |e: &OpenError| Condition::new(ConditionKind::VolumeUnreadable, e);
         let own = match &self.relation {
             Relation::Itself => Ok(Vec::new()),
-            // Its settings and its other forks are of no concern here, so it needs no key.
+            // A parent's settings and other forks do not matter here, so it is opened without a key.
             Relation::Parent(_) => open_without_parent(&self.placement, &access.options)
                 .map(|inner| Reader { inner }.health_of_log().conditions),
             _ => access.open(&self.placement).map(|inner| Reader { inner }.own_health().conditions),
@@ -327,7 +332,7 @@ fn survey(azs: &Azs, access: &Access, kin: Kin) -> Vec<Condition> {
         found.extend(forks.iter().filter_map(of_keys));
     }
     if found.iter().any(|condition| matches!(condition.relation, Relation::Fork(_))) {
-        // A fork that was removed meanwhile looks like one that has lost its slots.
+        // Walk again, because a fork that was removed meanwhile looks like one that has lost its slots.
         let now = walk(at, access, None);
         if now.iter().all(|relative| relative.forks_unknown.is_none()) {
             found.retain(|condition| now.iter().any(|relative| relative.relation == condition.relation));

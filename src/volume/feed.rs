@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-/// A source of states. It keeps neither the volume open nor the membership alive.
+/// A source of a volume's durable states. A feed keeps neither the volume open nor the membership alive.
 pub(crate) enum Feed {
     Writer(Arc<Writer>),
     Member(Arc<Membership>),
@@ -32,7 +32,7 @@ impl Volume {
 }
 
 impl Feed {
-    /// Fails in a forked child.
+    /// Fails in a forked child process.
     pub fn check_here(&self) -> Result<(), ReadError> {
         match self {
             Feed::Writer(writer) => writer.reads.check_here(),
@@ -79,16 +79,16 @@ impl Feed {
         }
     }
 
-    /// The state of a view of this feed, if the member took the view as the writer and has closed that volume since.
-    /// The pages are where they were, and the member reads them as a follower.
+    /// Reopens a view that this member took as the writer, if it has closed the volume since. The pages have not moved,
+    /// so the member can read them as a follower.
     pub fn after_close(&self, view: &View) -> Option<View> {
         let Feed::Member(member) = self else { return None };
         let index = view.state().layers().filter(|_| view.state().reads().check_open().is_err())?;
         Some(View::new(member.follower.reads.view_of(index, view.lsn(), member.now())))
     }
 
-    /// Calls `sleep`, unless there is a state above `after`, or the feed has ended. Meanwhile either wakes `waker`.
-    /// Returns whether it has slept.
+    /// Calls `sleep`, unless there is a state above `after` or the feed has ended. If either happens during the sleep,
+    /// `waker` is woken. Returns whether `sleep` was called.
     pub fn sleep(&self, after: Lsn, waker: &Waker, sleep: impl FnOnce()) -> bool {
         let next = Lsn(after.0.saturating_add(1));
         match self {

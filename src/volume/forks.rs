@@ -1,4 +1,4 @@
-//! Forks: writable volumes that read a state of their parent for all that they have not written.
+//! Forks: writable volumes that read every page they have not written from a state of their parent.
 
 mod builder;
 pub(super) mod keys;
@@ -29,8 +29,9 @@ impl Volume {
     /// Opens a scratch fork of a kept state, or of the newest one: a writable volume that copies nothing, and is gone once it
     /// is closed or its process exits. It costs a checkpoint of this volume, regardless of the size of the data.
     ///
-    /// Its writes go to six unnamed files in this volume's directories. If this volume is encrypted, they are encrypted with
-    /// a key that only this process knows. It reads everything else through this handle, which must stay open.
+    /// The fork's writes go to six unnamed files in this volume's directories. If this volume is encrypted, they are
+    /// encrypted with a key that only this process knows. The fork reads everything else through this handle, which
+    /// must stay open.
     ///
     /// ```
     /// # use quorate::{Options, PageId, Volume};
@@ -84,9 +85,9 @@ impl Volume {
         Parent::Writer(self).create(name, at, true)
     }
 
-    /// Opens a named fork of this volume for writing. If `options` have no keys, those of this handle are used. They may name
-    /// this volume's backup, which includes its forks, but no other. A fork's commits never wait for the bucket, even if this
-    /// volume's commits are synchronous. The fork does not need this handle.
+    /// Opens a named fork of this volume for writing. If `options` has no keys, those of this handle are used.
+    /// `options` may name this volume's backup, which includes its forks, but no other backup. A fork's commits never
+    /// wait for the bucket, even if this volume's commits are synchronous. The fork does not need this handle.
     ///
     /// # Errors
     /// [`ForkError::Missing`], and the errors of [`Volume::open`].
@@ -107,7 +108,7 @@ impl Volume {
         Ok(Volume::open(at, &Options { keys, backup, ..options.clone() })?)
     }
 
-    /// Whether the backup in this bucket is that of this volume, or of its root.
+    /// Whether `bucket` holds the backup of this volume, or of its root.
     fn is_backed_up_to(&self, bucket: &str) -> bool {
         let writer = &self.handle.writer;
         let given = writer.options.backup.as_ref().map(|backup| backup.bucket.name());
@@ -139,7 +140,7 @@ impl Volume {
         self.handle.writer.geometry.is_fork
     }
 
-    /// Why the parent does not hold the state of this scratch fork: see [`Reader::scratch_fork`]. `None` if it does.
+    /// Why the parent does not retain the state of this scratch fork: see [`Reader::scratch_fork`]. `None` if it does.
     pub fn why_unheld(&self) -> Option<String> {
         self.handle.writer.reads.base()?.unheld.clone()
     }
@@ -166,9 +167,10 @@ impl Reader {
     /// Like [`Volume::scratch_fork`], alongside a writer or without one. `options` need the keys of the volume. The fork does
     /// not need this reader.
     ///
-    /// The writer is asked to hold the state. If there is none, the volume is briefly opened for writing. Where neither
-    /// works, as on a standby, the fork is opened anyway, and [`Volume::why_unheld`] reports the cause. Its reads then fail
-    /// with [`ReadError::ParentGone`](crate::ReadError::ParentGone) once a writer has freed what they need.
+    /// The writer is asked to retain the state. If there is no writer, the volume is briefly opened for writing. Where
+    /// neither works, as on a standby, the fork is opened anyway, and [`Volume::why_unheld`] reports the cause. The
+    /// fork's reads then fail with [`ReadError::ParentGone`](crate::ReadError::ParentGone) once a writer has freed what
+    /// they need.
     ///
     /// # Errors
     /// The errors of [`Reader::find`]; no file can be created in the volume's directories.
@@ -226,7 +228,8 @@ impl Reader {
         Parent::Reader(self, options).remove(name)
     }
 
-    /// The named forks, and the scratch forks that are in use, oldest first. It is empty without a key.
+    /// The named forks, and the scratch forks that are in use, oldest first. Without an encrypted volume's key, the
+    /// list is empty.
     pub fn forks(&self) -> Vec<Fork> {
         let (past, azs) = (self.inner.past(), self.inner.azs());
         let scratch = past.forks().filter(|(fork, _)| fork.name.is_none()).map(|(fork, _)| fork.id).collect();

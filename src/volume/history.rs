@@ -1,4 +1,4 @@
-//! Past states: snapshots, views of any time in the history window, and going back.
+//! Past states: snapshots, views of any time in the history window, and rewinds.
 
 use crate::base::lsn::Lsn;
 use crate::base::states::{Backtrack, Clock, Moment, PastCheckpoint, Snapshot};
@@ -31,11 +31,11 @@ use std::time::{Duration, SystemTime};
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Point {
-    /// The state that ends at an address, or at the last MTR before it.
+    /// The state that ends at this LSN, or at the last MTR before it.
     Lsn(Lsn),
-    /// The state after the last MTR that was committed at or before a wall-clock time. An MTR is skipped if an earlier one,
-    /// also of that time or before it, is more than a day newer: its clock was wrong. [`Moment::clock`] reports whether the
-    /// order of the times is ambiguous.
+    /// The state after the last MTR that was committed at or before a wall-clock time. An MTR is skipped, as having a
+    /// wrong clock, if an earlier MTR in the log is stamped more than a day later and still not after the requested
+    /// time. [`Moment::clock`] reports whether the order of the times is ambiguous.
     Time(SystemTime),
     /// A snapshot's state.
     Snapshot(String),
@@ -140,7 +140,7 @@ impl Volume {
         writer.checkpoint_with(RetentionChange::Forget(name.into()), writer.history_deadline())
     }
 
-    /// The same as [`delete_snapshot`](Volume::delete_snapshot).
+    /// An alias for [`delete_snapshot`](Volume::delete_snapshot).
     ///
     /// # Errors
     /// The errors of [`delete_snapshot`](Volume::delete_snapshot).
@@ -195,9 +195,9 @@ impl Volume {
     /// Rewinds the volume: a past state becomes the newest one again. The time this takes does not depend on the volume's
     /// size. The later states are not lost: rewinding to [`Backtrack::undo`] restores them.
     ///
-    /// MTRs that were begun before fail with [`WriteError::Rewound`](crate::WriteError::Rewound). Commits wait while the
-    /// volume is being rewound. Views and snapshots do not change. Page IDs that were allocated since are not allocated
-    /// again.
+    /// MTRs that were begun before the rewind fail with [`WriteError::Rewound`](crate::WriteError::Rewound). Commits
+    /// wait while the volume is being rewound. Views and snapshots do not change. Page IDs that were allocated since
+    /// the past state are not allocated again.
     ///
     /// # Errors
     /// The errors of [`Volume::find`]; [`HistoryError::GivenBack`] if only a view kept the state, and part of it was freed;

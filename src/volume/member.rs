@@ -54,7 +54,7 @@ const LEASE_POLL: Duration = Duration::from_millis(20);
 
 struct Joined {
     membership: Arc<Membership>,
-    /// The last view of unsettled commits, with the end of the log that it was made for.
+    /// The cached view of the unsettled commits, with the end of the log at which it was taken.
     visible: Mutex<Option<(Lsn, View)>>,
     #[cfg(feature = "backup")]
     site: arc_swap::ArcSwapOption<Site>,
@@ -87,7 +87,7 @@ impl Volume {
         Volume::join_here(at, options)
     }
 
-    /// Joins the directories as they are.
+    /// Joins the volume in these directories, without asking the bucket for the machine's role.
     pub(super) fn join_here(at: Placement, options: &Options) -> Result<Member, OpenError> {
         Volume::settle_reset(&at, options)?;
         if options.tier.is_some() {
@@ -102,9 +102,9 @@ impl Volume {
         })))
     }
 
-    /// Hands the volume over to the failover candidate with the lowest tier, and returns its epoch. Commits wait meanwhile,
-    /// and then get [`WriteError::Moved`](crate::WriteError::Moved). It takes at most `most`, and no more than half of
-    /// [`Options::stall_max`].
+    /// Hands the volume over to the failover candidate with the lowest tier, and returns the new writer's epoch.
+    /// Commits wait meanwhile, and then get [`WriteError::Moved`](crate::WriteError::Moved). The handover takes at most
+    /// `most`, and no more than half of [`Options::stall_max`].
     ///
     /// # Errors
     /// [`HandOverError`]. Unless the failover candidate has claimed the volume, this handle continues writing.
@@ -112,8 +112,8 @@ impl Volume {
         self.handle.hand_over(None, most)
     }
 
-    /// Has `prepare` called when another process asks for a handover, or is about to fence this one. Its result is dropped after
-    /// that has succeeded or failed. Its error refuses the request.
+    /// Registers `prepare`, which is called when another process asks for a handover or is about to fence this one. The
+    /// value that it returns is dropped once that attempt has succeeded or failed. If it fails, the request is refused.
     #[doc(hidden)]
     pub fn before_hand_over(&self, prepare: impl Fn() -> Result<Box<dyn Send>, String> + Send + Sync + 'static) {
         *self.handle.before_hand_over.lock() = Some(Arc::new(prepare));
@@ -151,20 +151,20 @@ impl Member {
         View::new(self.inner().last_view())
     }
 
-    /// The commits that [`view`](Member::view) is missing, although they may have been acknowledged. There are some if the
-    /// member has joined after the writer was killed and slots were lost: see [`Reader`].
+    /// The commits that [`view`](Member::view) is missing, although they may have been acknowledged. This happens if
+    /// the member joined after the writer was killed and slots were lost: see [`Reader`].
     pub fn unsettled(&self) -> Option<Unsettled> {
         self.inner().unsettled()
     }
 
-    /// The same as [`view`](Member::view), but with the [`unsettled`](Member::unsettled) commits. A later view is missing
-    /// them if the next writer discards them.
+    /// Like [`view`](Member::view), but includes the [`unsettled`](Member::unsettled) commits. Later views lack these
+    /// commits if the next writer discards them.
     ///
     /// # Errors
     /// The errors of [`Member::reader`].
     pub fn view_visible(&self) -> Result<View, OpenError> {
         let Some(unsettled) = self.unsettled() else {
-            // In a forked child the lock may be held for ever.
+            // Only try the lock, because in a forked child process it may be held forever.
             drop(self.0.visible.try_lock().and_then(|mut kept| kept.take()));
             return Ok(self.view());
         };
@@ -187,8 +187,9 @@ impl Member {
         Ok(self.view())
     }
 
-    /// A view with every commit that any writer has acknowledged before this call. It lists the slots' directories, and
-    /// during a failover it waits for the new writer. On a synchronous volume the writer also asks the bucket.
+    /// A view with every commit that any writer has acknowledged before this call. The call lists the slots'
+    /// directories, and during a failover it waits for the new writer. On a synchronous volume the writer also asks the
+    /// bucket.
     ///
     /// # Errors
     /// [`FollowError::Late`] after `most`, and [`FollowError::NoBoard`]. A member that is stuck fails immediately.
@@ -198,19 +199,19 @@ impl Member {
         let fresh = || Ok(self.inner().fresh()?.filter(|_| !self.inner().is_unread_after_kill()));
         let lsn = self.inner().wait(most.saturating_sub(clock::since(begun)), fresh)?;
         let view = self.view_at_least(lsn, most.saturating_sub(clock::since(begun)))?;
-        // Otherwise a later fresh view of another member could be older than this one.
+        // Wait for the shared log tail, or another member's later fresh view could be older than this one.
         self.inner().wait_for_board(view.lsn(), most.saturating_sub(clock::since(begun)))?;
         Ok(view)
     }
 
-    /// Waits until a writer of this machine has found in the bucket that no standby has replaced it.
+    /// Waits until this machine's writer has confirmed in the bucket that no standby has replaced it.
     fn wait_for_confirmation(&self, most: Duration) -> Result<(), FollowError> {
         let m = self.inner();
         let begun = clock::now();
         loop {
             let seen = m.known()?;
             let left = most.min(NEVER).saturating_sub(clock::since(begun));
-            // After an error the next writer is asked.
+            // After an error the loop retries, with the next writer if there is one.
             let is_confirmed = match m.writer() {
                 Ok(own) if own.writer.backup.mode().lease().is_none() => true,
                 Ok(handle) => Volume { handle }.confirm().wait_for(left).unwrap_or(false),
@@ -238,7 +239,7 @@ impl Member {
         }
     }
 
-    /// See [`Volume::view_at`].
+    /// A view of a past state: see [`Volume::view_at`].
     ///
     /// # Errors
     /// The state is not kept, or the member is stuck.
@@ -246,7 +247,7 @@ impl Member {
         view_at(self.inner(), &point.into())
     }
 
-    /// See [`Volume::snapshots`]. A member that has left or is stuck has none.
+    /// The snapshots: see [`Volume::snapshots`]. The list is empty if the member has left or is stuck.
     pub fn snapshots(&self) -> Vec<Snapshot> {
         match self.inner().source() {
             _ if self.inner().stuck().is_some() => Vec::new(),
@@ -268,7 +269,8 @@ impl Member {
         News::new(self.0.membership.clone(), after)
     }
 
-    /// Has an heir read what its first commit would need, unless it writes already. Its thread goes on with that.
+    /// Makes a failover candidate preload what its first commit would need, unless it is already the writer. The
+    /// member's thread then keeps that data current.
     pub(crate) fn follow_structure(&self) {
         if self.inner().own_writer().is_none() {
             self.inner().follow_structure();
@@ -279,7 +281,8 @@ impl Member {
         Feed::Member(self.0.membership.clone())
     }
 
-    /// The volume, if this member writes it. After a failover that handle does not accept writes: call this again.
+    /// The volume, if this member is the writer. After a failover the returned handle accepts no writes: call this
+    /// again.
     ///
     /// # Errors
     /// [`NotHere`] reports where the writer is.
@@ -287,7 +290,7 @@ impl Member {
         match self.inner().writer() {
             Ok(own) if own.writer.backup.mode().has_lost_lease() => Err(NotHere::NoLease),
             Ok(handle) => Ok(Volume { handle }),
-            // The process that holds a standby only follows the bucket.
+            // At a standby site, the process that holds the volume only follows the bucket, so report the primary.
             #[cfg(feature = "backup")]
             Err(NotHere::Elsewhere { epoch, address }) => {
                 let site = self.site().filter(|site| site.role != SiteRole::Primary);
@@ -299,7 +302,7 @@ impl Member {
         }
     }
 
-    /// Waits until this member writes the volume.
+    /// Waits until this member is the writer, and returns the volume.
     ///
     /// # Errors
     /// [`NotHere`] after `most`.
@@ -322,7 +325,7 @@ impl Member {
         self.inner().promote().map(|handle| Volume { handle })
     }
 
-    /// Whether a commit of any process is in the log. Waits until the next writer has decided it.
+    /// Whether a commit of any process is in the log. If that is undecided, waits until the next writer has decided it.
     ///
     /// # Errors
     /// [`ReadError::NotKnownYet`] after `most`, [`ReadError::Forgotten`] and [`ReadError::Stuck`].
@@ -347,8 +350,8 @@ impl Member {
         health
     }
 
-    /// Ends the membership for all clones. If this member writes the volume, it closes it, and a failover candidate takes
-    /// over: one on this machine, or with synchronous commit one at a ready site.
+    /// Ends the membership for all clones of this handle. If this member is the writer, it closes the volume, and a
+    /// failover candidate takes over: one on this machine, or with synchronous commit one at a ready site.
     ///
     /// # Errors
     /// The errors of [`Volume::close`].
@@ -379,7 +382,7 @@ impl Member {
         Some((epoch, format!("{volume} {epoch}"), self.inner().azs.paths.clone()))
     }
 
-    /// Reaches every acknowledged commit. Returns whether the writer marks the commits of SQLite.
+    /// Catches up with every acknowledged commit. Returns whether the writer marks SQLite's commits.
     #[cfg(feature = "sqlite")]
     pub(crate) fn reach_acknowledged(&self) -> Result<bool, FollowError> {
         self.inner().reach_acknowledged(Duration::from_secs(2))?;
@@ -414,13 +417,13 @@ impl std::fmt::Debug for Member {
     }
 }
 
-/// The notification returned by [`Member::news`]. Wait for it, or await it on any runtime. Its result is the newest state's
-/// address.
+/// The notification returned by [`Member::news`]. Wait for it, or await it on any runtime. Its result is the LSN of the
+/// newest state.
 #[must_use = "a notice does nothing unless it is waited for"]
 pub struct News {
     member: Arc<Membership>,
     key: (Lsn, u64),
-    /// Its place among the writer's notices, while the member is the writer.
+    /// The notification's registration with the writer, while this member is the writer.
     ticket: Option<(Arc<Writer>, (Lsn, u64))>,
 }
 
@@ -431,21 +434,21 @@ impl News {
         News { member, key, ticket: None }
     }
 
-    /// The newest state that is known without reading the log, if that is the awaited one or later.
+    /// The newest LSN that is known without reading the log, if it has reached the awaited one.
     fn arrived(&self) -> Result<Option<Lsn>, FollowError> {
         Ok(Some(self.member.known()?).filter(|known| *known >= self.key.0))
     }
 
-    /// Waits for the state.
+    /// Waits for a newer state, and returns its LSN.
     ///
     /// # Errors
-    /// [`FollowError::Closed`] and [`FollowError::Diverged`]: it will never come. [`ReadError::Stuck`]: it comes only when
-    /// the cause is fixed.
+    /// [`FollowError::Closed`] and [`FollowError::Diverged`]: no newer state will ever come. [`ReadError::Stuck`]: one
+    /// comes only when the cause is fixed.
     pub fn wait(&self) -> Result<Lsn, FollowError> {
         self.wait_for(NEVER)
     }
 
-    /// Waits for at most `most`.
+    /// Waits for a newer state until the timeout `most` has passed.
     ///
     /// # Errors
     /// The errors of [`News::wait`], and [`FollowError::Late`].

@@ -1,4 +1,5 @@
-//! The public face of the engine: thin types that callers hold.
+//! The public API of the engine: `Volume`, `Reader`, `Member`, their MTRs and views, and the operations that span
+//! several volumes or processes, such as forks, requests and sites.
 
 pub mod any_writer;
 mod breaks;
@@ -54,9 +55,9 @@ use std::sync::{Arc, Weak};
 /// Clones of this handle share the open volume. Dropping the last one closes it within a second; call
 /// [`close`](Volume::close) to learn whether that succeeded.
 ///
-/// Open the volume after a `fork`, not before: in a forked child calls on the parent's handles fail with
-/// [`ReadError::Forked`] or [`WriteError::Forked`](crate::WriteError::Forked), those that return no error do nothing, and the
-/// parent is unaffected. Closing or dropping a handle there leaves the parent's volume open.
+/// Open the volume after the `fork` system call, not before. In a forked child, calls on the parent's handles fail with
+/// [`ReadError::Forked`] or [`WriteError::Forked`](crate::WriteError::Forked), calls that return no error do nothing,
+/// and the parent is unaffected. Closing or dropping a handle in the child leaves the parent's volume open.
 ///
 /// ```
 /// use quorate::{Options, PageId, Volume};
@@ -165,12 +166,12 @@ impl Volume {
         self.handle.writer.geometry.page_size as usize
     }
 
-    /// The structure that is kept in the pages: see [`OpenVolume::structure`].
+    /// The store that is open on this volume, if any: see [`OpenVolume::structure`].
     pub(crate) fn structure(&self) -> &Mutex<Option<Weak<dyn Any + Send + Sync>>> {
         &self.handle.structure
     }
 
-    /// The pages that were allocated since the volume was opened, less those that were freed.
+    /// The number of pages allocated since the volume was opened, minus the number freed.
     pub(crate) fn pages_gained(&self) -> i64 {
         self.handle.writer.appender.pages_gained()
     }
@@ -186,12 +187,12 @@ impl Volume {
         &self.handle.mounted
     }
 
-    /// The slots are in memory.
+    /// Whether the slots are in memory.
     pub(crate) fn is_in_memory(&self) -> bool {
         self.handle.is_temporary() && self.handle.scratch_directories().is_empty()
     }
 
-    /// The directories on disks in which temporary files can lie.
+    /// The directories on disk that can hold temporary files.
     pub(crate) fn directories_for_scratch(&self) -> Vec<std::path::PathBuf> {
         self.handle.scratch_directories()
     }
@@ -200,7 +201,7 @@ impl Volume {
         self.handle.writer.key_store().list().is_some()
     }
 
-    /// The volume is simulated, and has no threads.
+    /// Whether the volume is driven by the simulator, and so has no threads.
     pub(crate) fn is_driven(&self) -> bool {
         self.handle.writer.is_driven()
     }
@@ -211,7 +212,8 @@ impl Volume {
         View::of_volume(self.handle.writer.view(), &self.handle)
     }
 
-    /// The result of `make` for a view of the newest durable state. Callers share it until there is a newer state.
+    /// Calls `make` with a view of the newest durable state. Callers share the cached result until there is a newer
+    /// state.
     pub(crate) fn shared_state<T: Any + Clone + Send + Sync, E>(
         &self,
         make: impl FnOnce(View) -> Result<T, E>,
@@ -219,7 +221,7 @@ impl Volume {
         self.share(SharedState::Durable, self.handle.writer.log_buffer.vdl(), || self.view(), make)
     }
 
-    /// The same for a view of everything that was appended so far. Fails once the volume has ended.
+    /// Like `shared_state`, for a view of everything appended so far. Fails once the volume accepts no more writes.
     pub(crate) fn shared_newest_state<T: Any + Clone + Send + Sync, E: From<WriteError>>(
         &self,
         make: impl FnOnce(View) -> Result<T, E>,
@@ -228,19 +230,20 @@ impl Volume {
         let least = writer.appended();
         seeded_bug!(NewestStateStale: least = writer.log_buffer.vdl());
         let view = || {
-            // An idle writer makes no fence check. Shared views expire, so this looks for a successor at intervals.
+            // An idle writer makes no fence checks. Shared views expire, so checking here finds a successor
+            // periodically.
             if writer.views.shared(SharedState::Newest).is_none() && writer.reads.is_here() && self.may_be_replaced() {
                 writer.replication.is_still_writer(std::time::Duration::ZERO);
             }
             self.newest()
         };
         let state = self.share(SharedState::Newest, least, view, make);
-        // This comes last, because a view that is taken after the end shows only the durable state.
+        // Check last, because a view taken after the volume has stopped shows only the durable state.
         writer.check_open()?;
         state
     }
 
-    /// The shared result of `make` if its view reaches `least`, or else a new one.
+    /// Returns the cached result of `make` if its view has reached `least`. Otherwise computes and caches a new one.
     #[inline]
     fn share<T: Any + Clone + Send + Sync, E>(
         &self,
@@ -276,17 +279,18 @@ impl Volume {
         self.handle.writer.appended()
     }
 
-    /// False if it was opened with `pack(false)`.
+    /// Whether pages may be compressed. False if the volume was opened with `pack(false)`.
     pub(crate) fn may_pack(&self) -> bool {
         self.handle.writer.options.pack != Some(false)
     }
 
-    /// Packs pages from now on, unless the options forbid it or the volume has a key.
+    /// Compresses pages from this call on, unless the options forbid it or the volume is encrypted.
     pub(crate) fn pack_by_default(&self) {
         self.handle.writer.appender.pack_by_default();
     }
 
-    /// The pages of journals lie above this address, and will be freed soon. None if there are none.
+    /// Tells the cleaner that journal pages lie above this LSN, and will be freed soon. `None` if there are no
+    /// journals.
     pub(crate) fn expect_frees_from(&self, from: Option<Lsn>) {
         let writer = &self.handle.writer;
         writer.cleaner.spare_from(from, writer.clock.now());
@@ -306,7 +310,7 @@ impl Volume {
     }
 
     /// A view of everything that was appended so far, which may not be durable yet. It includes the caller's own last
-    /// commit. If the volume ends before the state is durable the view is revoked.
+    /// commit. The view is revoked if the volume stops before that state is durable.
     pub(crate) fn newest(&self) -> View {
         View::of_volume(self.handle.writer.newest_view(), &self.handle)
     }
@@ -327,7 +331,7 @@ impl Volume {
         Commit::empty_at(writer.clone(), writer.tickets.vdl())
     }
 
-    /// Whether the handle has ended, or another process has begun to take over. It waits for no disk.
+    /// Whether this handle has stopped writing, or another process has begun to take over. Does not wait for a disk.
     #[doc(hidden)]
     pub fn may_be_replaced(&self) -> bool {
         let writer = &self.handle.writer;
@@ -335,7 +339,7 @@ impl Volume {
         !self.is_here() || writer.tickets.is_over() || writer.replicator().has_seen_claim()
     }
 
-    /// Finds out whether another writer has taken over, before a call that writes no log. The handle ends if so.
+    /// Checks whether another writer has taken over, and stops this handle if so. For calls that write no log.
     fn notice_successor(&self) {
         let writer = &self.handle.writer;
         if writer.reads.is_here() && !writer.tickets.is_over() && writer.replicator().has_seen_claim() {
@@ -369,9 +373,9 @@ impl Volume {
 
     /// Reports the state of the copies, the log, repair and memory.
     ///
-    /// Its conditions include those of the volume's [family](Volume::family), as last checked by a background thread. A call
-    /// starts that thread if its result is older than 20 times its duration, clamped to between 1 s and 60 s. It then waits
-    /// for up to 1 s, and a later call gets the result of a check that takes longer.
+    /// The conditions include those of the volume's [family](Volume::family), as last checked by a background thread. A
+    /// call starts a new check if the last result is older than 20 times that check's duration, clamped to between 1 s
+    /// and 60 s. The call then waits for up to 1 s. If the check takes longer, a later call gets its result.
     pub fn health(&self) -> Health {
         let mut health = self.own_health();
         health.debt = self.debt();
@@ -410,9 +414,9 @@ impl Volume {
     /// Starts a scrub in the background: it compares all six copies of everything, and repairs missing and damaged data. See
     /// [`Health::repair`]. A scrub also starts automatically once per [`Options::scrub_period`].
     ///
-    /// Both include the named forks and theirs, and need no key. A closed fork is opened for it, and is closed again as soon
-    /// as somebody else wants it. An open one is scrubbed by its own writer. [`wait_repaired`](Volume::wait_repaired) waits
-    /// for all of them.
+    /// Both kinds of scrub include the named forks, recursively, and need no key. A closed fork is opened for the
+    /// scrub, and is closed again as soon as someone else wants it. An open fork is scrubbed by its own writer.
+    /// [`wait_repaired`](Volume::wait_repaired) waits for all forks.
     pub fn scrub(&self) {
         self.scrub_own();
         self.scrub_forks();
@@ -428,7 +432,7 @@ impl Volume {
         self.is_here() && self.handle.writer.replication.fork_upkeep().is_none_or(|forks| forks.wait_scrubbed(most))
     }
 
-    /// Does what [`Volume::scrub`] does, without the forks.
+    /// Like [`Volume::scrub`], but without the forks.
     #[doc(hidden)]
     pub fn scrub_own(&self) {
         let writer = &self.handle.writer;
@@ -436,7 +440,7 @@ impl Volume {
             return;
         }
         side_files::fill_live_slots(&self.handle);
-        // After a failure the marks stay, and the next call tries again.
+        // Finish the removal of forks. After a failure the removal marks stay, and the next scrub tries again.
         drop(self.handle.azs().map(engine::slot::fork_removal::finish));
         writer.replicator().scrub_now(writer.clock.wall_us());
         writer.poll();
@@ -455,17 +459,18 @@ impl Volume {
         }
     }
 
-    /// False in a forked child, where a thread of the parent may have held any lock.
+    /// Whether this is the process that opened the volume. In a forked child, any lock may be held by a vanished
+    /// thread.
     pub(crate) fn is_here(&self) -> bool {
         self.handle.writer.reads.is_here()
     }
 
-    /// Waits until there is nothing left to repair, check or scrub, but at most `most`. Returns whether every reachable slot
-    /// is complete. Data without a good copy on a reachable slot is not waited for: see
+    /// Waits until there is nothing left to repair, check or scrub, or the timeout `most` has passed. Returns whether
+    /// every reachable slot is complete. The call does not wait for data without a good copy on a reachable slot: see
     /// [`RepairHealth::unmendable`](crate::RepairHealth::unmendable).
     ///
-    /// After [`scrub`](Volume::scrub) the named forks count, too. The result is false for as long as one of them is damaged
-    /// or cannot be scrubbed, and [`health`](Volume::health) names that fork.
+    /// After [`scrub`](Volume::scrub), the wait includes the named forks. The result is false for as long as one of
+    /// them is damaged or cannot be scrubbed, and [`health`](Volume::health) names that fork.
     pub fn wait_repaired(&self, most: std::time::Duration) -> bool {
         let clock = &self.handle.writer.clock;
         let deadline = clock.now().saturating_add(most);
@@ -498,8 +503,8 @@ impl Volume {
     ///
     /// # Errors
     /// [`HistoryError::Key`] if a key cannot be used: then nothing has changed. After another error, or a crash, either
-    /// the old keys or the new ones open the volume: keep both until a call has succeeded.
-    /// After [`HistoryError::Forks`] the new ones do.
+    /// the old keys or the new ones open the volume: keep both until a call has succeeded. After
+    /// [`HistoryError::Forks`], the new keys open it.
     pub fn rekey(&self, keys: Keys) -> Result<(), HistoryError> {
         self.rekey_family(&keys)
     }
@@ -509,7 +514,8 @@ impl Volume {
     /// snapshots and the history window keep their part of the old log until they end. So do forks: see
     /// [`Sealing::held_by_forks`](crate::Sealing::held_by_forks).
     ///
-    /// Then it re-encrypts the named forks' own writes. One that is closed is opened, and may take ten seconds beyond `most`.
+    /// The call then re-encrypts what the named forks have written. A closed fork is opened for that, and may take ten
+    /// seconds beyond `most`.
     ///
     /// # Errors
     /// The volume is not encrypted, or cannot be written. [`HistoryError::NoRoom`] reports how much space is needed.

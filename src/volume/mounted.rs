@@ -1,4 +1,4 @@
-//! The calls for a mount that answers writes before it appends them.
+//! Methods for a mount, which queues writes and answers them before it appends them to the log.
 
 use crate::engine::writer::append::prepare::reserved_space;
 use crate::error::WriteError;
@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl super::Volume {
-    /// Keeps so many more bytes of allocated log from all appends but those of
-    /// [`Mtr::uses_set_aside`](super::mtr::Mtr::uses_set_aside). If four slots do not have them, it returns false, and
-    /// asks them for more. It waits for no disk.
+    /// Sets aside `bytes` more of the allocated log for MTRs that call
+    /// [`Mtr::uses_set_aside`](super::mtr::Mtr::uses_set_aside). If four slots do not have that much allocated, returns
+    /// false and asks them to allocate more. Does not wait for a disk.
     pub(crate) fn set_aside(&self, bytes: u64) -> bool {
         let w = &self.handle.writer;
         let mut append = w.log_buffer.lock();
@@ -20,21 +20,22 @@ impl super::Volume {
         false
     }
 
-    /// Lets all appends have bytes again that were set aside.
+    /// Makes bytes that were set aside available to all appends again.
     pub(crate) fn release_set_aside(&self, bytes: u64) {
         if self.is_here() {
             self.handle.writer.log_buffer.release_set_aside(bytes);
         }
     }
 
-    /// False while a backup holds commits, during a hand-over, from a close on, and once the volume has ended.
+    /// Whether a mount may queue writes. False while a backup holds back commits, during a handover, once a close has
+    /// begun, and once the volume accepts no more writes.
     pub(crate) fn may_queue(&self) -> bool {
-        // In this order, because a hand-over has ended the volume before it stops counting.
+        // Read `leaving` first, because a handover stops the volume before it decrements that counter.
         let stays = self.handle.leaving.load(Ordering::SeqCst) == 0;
         stays && self.takes_writes() && !self.handle.writer.backup.holds_commits()
     }
 
-    /// Has a snapshot, a hand-over and a close call `commit` first.
+    /// Registers `commit`, which commits the queued writes before each snapshot, handover or close.
     pub(crate) fn commit_first_with(&self, commit: impl Fn() -> Result<(), WriteError> + Send + Sync + 'static) {
         *self.handle.queued.lock() = Some(Arc::new(commit));
     }

@@ -1,4 +1,4 @@
-//! Mini-transactions: changes to pages that are applied all or none.
+//! Mini-transactions: changes to pages that are applied atomically.
 
 use crate::base::lsn::{Lsn, PageId, SLOTS, Slot};
 use crate::base::page::Page;
@@ -38,20 +38,20 @@ use std::sync::Arc;
 pub struct Mtr {
     writer: Arc<Writer>,
     content: MtrContent,
-    /// Page ids that were allocated, and whether their pages were changed since.
+    /// The page IDs that this MTR has allocated, and whether each page has been changed since.
     allocated: BTreeMap<PageId, bool>,
-    /// The first invalid call.
+    /// The error of the first invalid call.
     wrong: Option<WriteError>,
 }
 
 impl super::Volume {
-    /// Has `compact` and `close` call `step` until it returns false. It commits an MTR that frees unused pages, and is
-    /// given the end of the log before the first step.
+    /// Registers `step`, which `compact` and `close` call until it returns false. Each call commits an MTR that frees
+    /// unused pages. Its first argument is where the log ended before the first call.
     pub(crate) fn free_unused_with(&self, step: impl Fn(Lsn, FreeingFor) -> bool + Send + Sync + 'static) {
         self.handle.writer.cleaner.set_free_step(Some(Arc::new(step)));
     }
 
-    /// Whether the log can probably grow by so many bytes: within its limit, and on four slots. It waits for no disk.
+    /// Whether the log can probably grow by `bytes`, within its size limit and on four slots. Does not wait for a disk.
     pub(crate) fn has_space_for(&self, bytes: u64) -> bool {
         let w = &self.handle.writer;
         let tail = w.log_buffer.tail();
@@ -70,30 +70,31 @@ impl super::Volume {
         held + bytes <= most && with_space >= WRITE_QUORUM.min(live.len())
     }
 
-    /// Sizes the slots' reserve for a structure whose keys would take so many bytes of log to remove.
+    /// Sizes the slots' reserve for a store whose keys would take `bytes` of log to remove.
     pub(crate) fn reserve_for_removals(&self, bytes: u64) {
         let w = &self.handle.writer;
         w.replicator().reserve_for_removals(bytes, w.clock.now());
     }
 
-    /// Sizes the slots' reserve for a structure that must merge so many bytes of inserts before it can free them.
+    /// Sizes the slots' reserve for a store that must merge `inserted` bytes of inserts before it can free them.
     pub(crate) fn reserve_for_merges(&self, inserted: u64) {
         let w = &self.handle.writer;
         w.replicator().reserve_for_merges(inserted, w.clock.now());
     }
 
-    /// Sizes the slots' reserve for a structure that has so many bytes in sorted runs.
+    /// Sizes the slots' reserve for a store that has `bytes` in sorted runs.
     pub(crate) fn reserve_for_runs(&self, bytes: u64) {
         let w = &self.handle.writer;
         w.replicator().reserve_for_runs(bytes, w.clock.now());
     }
 
-    /// How much background work with this lag may append now.
+    /// How much background work may append now. `lag` tells how far behind the work is: from 1 on, it runs at full
+    /// speed.
     pub(crate) fn pace(&self, lag: f64) -> Pace {
         self.handle.writer.pace(lag)
     }
 
-    /// Background work with this lag has made a step at this pace.
+    /// Charges a step of background work to the pacing budget.
     pub(crate) fn note_step(&self, pace: Pace, lag: f64) {
         if let Pace::Step(bytes) = pace {
             self.handle.writer.pacer.spend(bytes as u64, lag);
@@ -105,13 +106,13 @@ impl super::Volume {
         self.handle.writer.appender.last_commit_us() > 0
     }
 
-    /// The pages that were allocated since the volume was opened.
+    /// The number of pages allocated since the volume was opened.
     #[inline]
     pub(crate) fn pages_allocated(&self) -> u64 {
         self.handle.writer.appender.pages_made()
     }
 
-    /// The same, plus those that were freed.
+    /// The number of pages allocated plus the number freed since the volume was opened.
     pub(crate) fn pages_turned_over(&self) -> u64 {
         self.pages_allocated() + self.handle.writer.appender.pages_freed()
     }
@@ -129,7 +130,7 @@ impl super::Volume {
         held >= most
     }
 
-    /// Whether it has had more pages than the cache can hold.
+    /// Whether the volume has ever had more pages than the cache can hold.
     pub(crate) fn outgrows_cache(&self) -> bool {
         let w = &self.handle.writer;
         w.appender.next_page() * u64::from(w.geometry.page_size) > w.options.cache_bytes
@@ -143,7 +144,7 @@ impl super::Volume {
         &self.handle.writer.cleaner
     }
 
-    /// About the bytes of log that a [rewrite](ReserveUse::Rewrite) takes for a page.
+    /// Estimates the bytes of log that a [rewrite](ReserveUse::Rewrite) of this page takes.
     pub(crate) fn shortest_image(&self, page: &[u8]) -> u64 {
         self.handle.writer.appender.shortest(page).map_or(page.len(), |packed| packed.len()) as u64 + BESIDE_PAYLOAD
     }
@@ -187,7 +188,7 @@ impl Mtr {
         let mut freed = false;
         for change in own {
             if freed {
-                // `commit` reports it as well.
+                // The page was changed after it was freed, which `commit` reports as well.
                 return Err(ReadError::NoSuchPage(page));
             }
             let bytes = match &change.what {
@@ -240,9 +241,9 @@ impl Mtr {
         self.change_bytes(page, Patch::one(offset, bytes), None)
     }
 
-    /// Replaces several ranges of the page, as [`patch`](Mtr::patch) does with one. Each is an offset and the bytes
-    /// from there on; they must be in ascending order and not overlap. One record takes less of the log than a patch
-    /// for each range, and the page is read faster.
+    /// Replaces several ranges of the page, as [`patch`](Mtr::patch) does with one. Each range is an offset and the new
+    /// bytes there. The ranges must be in ascending order and not overlap. They form one record, which takes less log
+    /// than a patch for each range, and makes the page faster to read.
     ///
     /// ```
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -258,8 +259,8 @@ impl Mtr {
         self.patch_known(page, ranges, None)
     }
 
-    /// Does what [`patch_ranges`](Mtr::patch_ranges) does. `after` is the page after all changes of this MTR so far, so
-    /// that the cache can take it over without applying them.
+    /// Like [`patch_ranges`](Mtr::patch_ranges). `after` is the page with all of this MTR's changes so far, so that the
+    /// cache can store it without applying them.
     pub(crate) fn patch_known(&mut self, page: PageId, ranges: &[(u32, &[u8])], after: Option<KnownPage>) -> &mut Mtr {
         let page_size = self.writer.geometry.page_size;
         match Patch::several(page_size, ranges) {
@@ -284,7 +285,7 @@ impl Mtr {
             return self.is_wrong(WriteError::RootPage);
         }
         if self.needs_zeros(page) {
-            // It was allocated by this MTR and never changed, so the log need not know of it.
+            // This MTR allocated the page and never changed it, so nothing needs to be logged.
             self.allocated.remove(&page);
             if !self.writer.reads.is_here() {
                 return self;
@@ -302,19 +303,20 @@ impl Mtr {
         self
     }
 
-    /// A new MTR that fails like this one if the volume was rewound since this one began, and may take the same space.
+    /// A new, empty MTR that may use the same reserved space as this one, and fails after any rewind since this one
+    /// began.
     pub(crate) fn again(&self) -> Mtr {
         let MtrContent { timeline, uses_set_aside, reserve, .. } = self.content;
         let content = MtrContent { timeline, uses_set_aside, reserve, ..MtrContent::default() };
         Mtr { writer: self.writer.clone(), content, allocated: BTreeMap::new(), wrong: None }
     }
 
-    /// Hands over a page that this MTR has allocated and not changed.
+    /// Transfers a page that this MTR has allocated, but not changed, to the MTR `to`.
     pub(crate) fn move_allocated(&mut self, page: PageId, to: &mut Mtr) {
         to.allocated.extend(self.allocated.remove(&page).map(|changed| (page, changed)));
     }
 
-    /// After the MTR nothing leads to some pages any more, and later ones free them. So a full volume takes it.
+    /// Marks the MTR as making pages unreachable, so that later MTRs can free them. A full volume still accepts it.
     pub(crate) fn detaches(&mut self) {
         self.content.detaches = true;
     }
@@ -327,8 +329,8 @@ impl Mtr {
         self.content.reserve
     }
 
-    /// Overwrites a page without reading it: all of it, or the next part of a redo log. The MTR must not change the page
-    /// otherwise. `is_last` tells that the redo log has gone on to its next page.
+    /// Overwrites a page without reading it: the whole page, or the next part of a redo log. The MTR must make no other
+    /// change to the page. `is_last` means that the redo log has moved on to its next page.
     pub(crate) fn overwrite(&mut self, page: PageId, offset: usize, bytes: Vec<u8>, is_last: bool) {
         self.content.unread.insert(page, is_last);
         match bytes.len() == self.writer.geometry.page_size as usize {
@@ -337,17 +339,17 @@ impl Mtr {
         };
     }
 
-    /// See [`MtrContent::never_folds`].
+    /// Keeps this MTR's pages from being folded unless they must be: see [`MtrContent::never_folds`].
     pub(crate) fn never_folds(&mut self) {
         self.content.never_folds = true;
     }
 
-    /// See [`MtrContent::hands_over_images`].
+    /// Has this MTR's page images cached as they are: see [`MtrContent::hands_over_images`].
     pub(crate) fn hands_over_images(&mut self) {
         self.content.hands_over_images = true;
     }
 
-    /// See [`MtrContent::uses_set_aside`].
+    /// Lets this MTR use the space that was set aside: see [`MtrContent::uses_set_aside`].
     #[cfg(any(feature = "mount", feature = "sqlite"))]
     pub(crate) fn uses_set_aside(&mut self) {
         self.content.uses_set_aside = true;
@@ -360,12 +362,12 @@ impl Mtr {
         self.check_timeline()
     }
 
-    /// The number of rewinds before it began.
+    /// The number of rewinds before the MTR began.
     pub(crate) fn timeline(&self) -> u64 {
         self.content.timeline
     }
 
-    /// Makes the commit fail if the page has another version than this one.
+    /// Makes the commit fail unless the page's version is `lsn`.
     pub(crate) fn expect_version(&mut self, page: PageId, lsn: Lsn) {
         self.content.expected.push((page, lsn));
     }
@@ -375,8 +377,8 @@ impl Mtr {
         if self.content.timeline == self.writer.timeline.timeline() { Ok(()) } else { Err(WriteError::Rewound) }
     }
 
-    /// Whether the volume was rewound after the MTR began. A rewind replaces the pages just before it changes the
-    /// timeline, both under the append lock.
+    /// Whether the volume was rewound after the MTR began. This takes the append lock, because a rewind holds it while
+    /// it first replaces the pages and then changes the timeline.
     pub(crate) fn may_have_read_rewound_pages(&self) -> bool {
         let _append = self.writer.log_buffer.lock();
         self.check_timeline().is_err()
@@ -412,8 +414,8 @@ impl Mtr {
         Ok(&self.content)
     }
 
-    /// Appends the MTR to the log. The ticket resolves when the MTR is durable; for an MTR without changes, when
-    /// everything appended so far is, and no other writer has taken over.
+    /// Appends the MTR to the log. The ticket resolves when the MTR is durable. For an MTR without changes, it resolves
+    /// when everything appended so far is durable, and no other writer has taken over.
     ///
     /// # Errors
     /// The error of the first invalid call; [`WriteError::Conflict`] if an expected page has changed;
@@ -425,11 +427,11 @@ impl Mtr {
         Ok(commit)
     }
 
-    /// Appends the MTR as [`commit`](Mtr::commit) does, for a caller that holds a lock of its own: no write to the
-    /// disks is begun under it. Call [`Commit::send`] after the lock is released. A wait for the commit does the same.
+    /// Like [`commit`](Mtr::commit), but starts no disk write, for a caller that holds its own lock. After releasing
+    /// that lock, call [`Commit::send`] or wait for the commit.
     ///
     /// # Errors
-    /// As [`commit`](Mtr::commit).
+    /// The errors of [`commit`](Mtr::commit).
     pub(crate) fn append(mut self) -> Result<Commit, WriteError> {
         spans::mark(At::Begun);
         self.writer.check_open()?;
@@ -446,8 +448,8 @@ impl Mtr {
         Ok(Commit::new(self.writer.clone(), end))
     }
 
-    /// The MTR is in the log: the ids that it allocated are pages now, and the ids of pages that it freed can be
-    /// allocated again.
+    /// Updates the allocator once the MTR is in the log: the IDs that it allocated are in use, and those of the pages
+    /// that it freed can be allocated again.
     pub(crate) fn appended(&mut self) {
         self.writer.appender.count_made(self.allocated.len());
         self.allocated.clear();

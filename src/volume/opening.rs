@@ -1,4 +1,4 @@
-//! The short ways to a volume.
+//! Convenient ways to open a volume: create it if it is missing, or keep it in memory.
 
 use crate::config::options::Options;
 use crate::config::placement::Placement;
@@ -30,11 +30,11 @@ impl Volume {
     /// Among concurrent callers, one gets the volume and the others get [`OpenError::Locked`] or [`OpenError::Outbid`].
     ///
     /// # Disks that are not mounted
-    /// It knows the mount points in `/etc/fstab`, and those of the systemd units that are written or enabled in
-    /// `/etc/systemd/system` and `/run/systemd`, as far as it may read them. It cannot know others: a disk that is
+    /// This method knows the mount points in `/etc/fstab`, and those of the systemd units that are written or enabled
+    /// in `/etc/systemd/system` and `/run/systemd`, as far as it may read them. It cannot know others: a disk that is
     /// mounted by hand, by a script or by ZFS, one behind a bind mount, or one that a container was started without.
-    /// Nor can it know that a volume was moved away, that all its files were deleted, or that a relative path has another
-    /// working directory.
+    /// Nor can it know that a volume was moved away, that all its files were deleted, or that a relative path has
+    /// another working directory.
     ///
     /// A path that does not exist without its disk is safe however the disk is mounted: `/disk/app/store`, if `app` is on the
     /// disk, or each of three paths below its mount point. If a new volume must never be created, call `open`.
@@ -49,7 +49,7 @@ impl Volume {
 
     /// [Joins](Volume::join) a volume, and creates it first where [`open_or_create`](Volume::open_or_create) would. Any
     /// number of processes may call it concurrently: all become members of one volume. With a
-    /// [synchronous](crate::manual::synchronous) backup so may any number of machines.
+    /// [synchronous](crate::manual::synchronous) backup, any number of machines may do so too.
     ///
     /// # Errors
     /// The errors of `join` and `open_or_create`.
@@ -64,21 +64,22 @@ impl Volume {
             if let Some(backup) = options.synchronous_bucket().and(options.backup.as_ref()) {
                 crate::engine::shipping::commit_mode::set(&volume, backup)?;
             }
-            // It has no commit to lose, and an heir may have taken it over already. The join tells of any damage.
+            // Ignore a failed close: the new volume has no commits to lose, and a failover candidate may have taken it
+            // over already. The join reports any damage.
             drop(volume.close(options.stall_max));
             Ok(None)
         };
-        // The first writer among the members begins the backup, and takes requests.
+        // Create the volume without a backup or control socket. The first member to become the writer starts both.
         let of_creation = Options { backup: None, door: false, ..options.clone() };
         open_or_create(&at, &of_creation, options.backup.as_ref(), || join().map(Some), created)?.map_or_else(join, Ok)
     }
 
-    /// Calls `make`, which puts a new volume at `at`. A single directory that is missing is made first, and removed
-    /// again if `make` fails and leaves it empty. Three directories must exist, because a missing one may be the place of
-    /// a disk that is not mounted. For the command.
+    /// Calls `make`, which creates a volume at `at`, for the `quorate` command. A single missing directory is created
+    /// first, and removed again if `make` fails and leaves it empty. Three directories must already exist, because a
+    /// missing one may belong to a disk that is not mounted.
     ///
     /// # Errors
-    /// Those of `make`, or the directory cannot be made.
+    /// The errors of `make`, or the directory cannot be created.
     #[doc(hidden)]
     pub fn in_new_directory<R, E: From<OpenError>>(
         at: &Placement,
@@ -102,8 +103,9 @@ impl Volume {
 
     /// An empty volume in memory, with options. It is gone once it is closed or dropped, or the process exits.
     ///
-    /// It is the same engine: each record is written to six segment files, and acknowledged on four. But these files
-    /// are in the memory of this process. So the volume needs no file system and no file descriptor, and:
+    /// A temporary volume uses the normal engine: each record is written to six segment files, and acknowledged on
+    /// four. But these files are in the memory of this process. So the volume needs no file system and no file
+    /// descriptor, and:
     ///
     /// - It has no path. It cannot be opened again or joined, and its slots cannot be replaced.
     ///   [`View::clone_to`](crate::View::clone_to) copies it to directories.

@@ -12,9 +12,9 @@ use std::ops::ControlFlow;
 
 /// A volume that is open read-only. Reading takes no lock and writes nothing.
 ///
-/// It shows the state at the time when it was opened. A commit below [`settled`](Reader::settled) is final. One between
-/// `settled` and [`visible`](Reader::visible) may still be dropped by the next writer, because too few slots are known to
-/// have it.
+/// A reader shows the state at the time when it was opened. A commit below [`settled`](Reader::settled) is final. One
+/// between `settled` and [`visible`](Reader::visible) may still be dropped by the next writer, because too few slots
+/// are known to have it.
 ///
 /// **[`view`](Reader::view) can be missing the last acknowledged commits.** Only a later record, or four copies, prove that a
 /// commit is final. If the writer was killed and slots are lost, neither may be left. With three slots this is typical, and
@@ -89,11 +89,11 @@ impl Reader {
         self.inner.verify()
     }
 
-    /// Records a finding for `quorate verify`, or ends it if there is no `cause`.
+    /// Records a condition that `quorate verify` has found, or clears it if `cause` is `None`.
     #[doc(hidden)]
     pub fn record_finding(&self, kind: ConditionKind, cause: Option<String>) -> Result<(), OpenError> {
         self.inner.record_finding(kind, cause)?;
-        // A running writer reads the findings when it is asked for its conditions.
+        // Asking a running writer for its conditions makes it read the findings.
         self.own_health();
         Ok(())
     }
@@ -120,10 +120,10 @@ impl Reader {
         self.inner.replace(slot, directory.as_ref())
     }
 
-    /// Makes another directory the location of one of the volume's three directories, or AZs (0 to 2), even while a process
-    /// has the volume open for writing. Both slots of the AZ must be in it, as `slot-<s>`: move them there first with
-    /// [`replace`](Reader::replace), and those of each named fork to `forks/NAME/slot-<s>`. The AZ's old path becomes a link
-    /// to it, so the volume can be opened under its old name and under its new one.
+    /// Moves one of the volume's three directories, or AZs (0 to 2), to `directory`, even while a process has the
+    /// volume open for writing. Both slots of the AZ must already be in `directory`, as `slot-<s>`: move them there
+    /// first with [`replace`](Reader::replace), and those of each named fork to `forks/NAME/slot-<s>`. The AZ's old
+    /// path becomes a link to `directory`, so the volume can be opened under its old name and under its new one.
     ///
     /// Returns the new path of the old directory, which the volume no longer uses.
     ///
@@ -147,7 +147,7 @@ impl Reader {
     /// If no writer or backup is running, a bucket in a directory is checked for a promoted standby, for up to three seconds.
     pub fn health(&self) -> Health {
         let mut health = self.own_health();
-        // A failure shows as `is_role_unknown`.
+        // An error shows up in the health as `is_role_unknown`.
         #[cfg(feature = "backup")]
         drop(self.add_replacement(&mut health, false));
         self.add_relatives(&mut health);
@@ -158,7 +158,7 @@ impl Reader {
     /// promoted standby.
     pub fn own_health(&self) -> Health {
         let mut health = self.health_of_log();
-        // A child of the process that has opened the volume knows no slots.
+        // In a forked child process, the health lists no slots.
         if let Some(azs) = self.inner.azs().filter(|_| !health.slots.is_empty()) {
             #[cfg(feature = "backup")]
             super::sites::promotion::add_condition(&azs.paths.clone().into(), &mut health);
@@ -169,7 +169,7 @@ impl Reader {
         health
     }
 
-    /// The same without the conditions of settings and of forks without files.
+    /// Like `own_health`, but without the conditions of settings and of forks without files.
     pub(super) fn health_of_log(&self) -> Health {
         let mut health = self.inner.health();
         #[cfg(feature = "backup")]
@@ -178,7 +178,7 @@ impl Reader {
         health
     }
 
-    /// Looks for the bucket of a restore that has not ended, if no writer does.
+    /// Reports an unfinished restore whose bucket is gone. If the volume has a writer, that checks the bucket instead.
     #[cfg(feature = "backup")]
     fn add_lost_upstream(&self, health: &mut Health) {
         use crate::health::condition::{Condition, in_order};

@@ -1,5 +1,5 @@
-//! The settings and the secrets of a volume. The library stores, checks and repairs them as names and values, and the
-//! command gives them their meanings.
+//! The settings and the secrets of a volume. The library stores, checks and repairs them as names and values, and only
+//! the `quorate` command interprets them.
 
 use crate::base::lsn::{Slot, SlotSet};
 use crate::base::time::{micros_of, wall_now};
@@ -45,7 +45,7 @@ pub use crate::error::SettingsError;
 #[cfg(feature = "cli")]
 pub use crate::health::side_facts::{SERVE_MARK, of_missing_forks, of_stale_peers};
 
-/// The files of settings in six slots, as they were at one time. The volume need not be fit to be opened.
+/// The settings files of the six slots, as read at one moment. They can be read even if the volume cannot be opened.
 #[cfg(feature = "cli")]
 pub struct SettingsCopies(Vec<SettingsCopy>);
 
@@ -56,40 +56,41 @@ impl SettingsCopies {
         SettingsCopies(SettingsFile { volume: None }.copies(&SideDirs::of_slots(slots)))
     }
 
-    /// The settings, if enough slots are in reach and all have the same.
+    /// The settings, if enough slots are reachable and all of them agree.
     pub fn agreed(&self) -> Option<SettingValues> {
         Some(settings_file::agreed(&self.0)?.good().map(|record| record.settings.clone()).unwrap_or_default())
     }
 
-    /// The newest settings of this volume, or of any.
+    /// The newest settings of the given volume, or of any volume if `volume` is `None`.
     ///
     /// # Errors
-    /// Too few slots are in reach, or only damaged files may have the newest change.
+    /// Too few slots are reachable, or only damaged files may have the newest change.
     pub fn newest(&self, volume: Option<Uuid>) -> Result<SettingValues, SettingsError> {
         Ok(SettingsFile { volume }.newest(&self.0)?.map(|record| record.settings).unwrap_or_default())
     }
 
-    /// Whether a slot in reach has a file, good or not.
+    /// Whether any reachable slot has a settings file, even a damaged one.
     pub fn may_exist(&self) -> bool {
         self.0.iter().any(|copy| !matches!(copy, SideCopy::Away | SideCopy::Absent))
     }
 
-    /// Whether a slot in reach lacks settings that another has.
+    /// Whether a reachable slot lacks settings that another slot has.
     pub fn is_uneven(&self) -> bool {
         self.agreed().is_none() && self.0.iter().any(|copy| copy.good().is_some())
     }
 }
 
-/// The slots that are known to be this volume's, and that answer.
+/// The slots that respond, and are known to belong to this volume.
 fn own_slots(health: &Health) -> SlotSet {
     let own = health.slots.iter().filter(|slot| slot.fault.is_none() && matches!(slot.away, None | Some(Away::Full)));
     own.map(|slot| slot.slot).collect()
 }
 
-/// Changes the settings durably, and returns the new ones. The inner error is that of `edit`, and nothing is changed then.
+/// Changes the settings durably, and returns the new ones. If `edit` fails, nothing changes, and its error is the inner
+/// one.
 ///
 /// # Errors
-/// The settings cannot be read, or four slots do not take them.
+/// The settings cannot be read, or cannot be written to four slots.
 #[cfg(feature = "cli")]
 pub fn change_settings<E>(
     slots: [PathBuf; 6],
@@ -100,10 +101,10 @@ pub fn change_settings<E>(
     settings_file::change(&SideDirs::of_slots(slots), own_slots(health), health.volume, now, edit)
 }
 
-/// Gives the side files to the good slots that lack them. A writer does that by itself.
+/// Copies the side files to the good slots that lack them. A running writer does this by itself.
 ///
 /// # Errors
-/// A slot does not take them.
+/// The files cannot be written to a slot.
 #[cfg(feature = "cli")]
 pub fn fill(reader: &Reader) -> Result<(), OpenError> {
     let health = reader.inner.health();
@@ -112,16 +113,17 @@ pub fn fill(reader: &Reader) -> Result<(), OpenError> {
     Ok(new_disks::fill(&azs.slots(), own, own, health.volume, azs.file_mode)?)
 }
 
-/// The same for a volume that is open for writing.
+/// Copies the side files to the live slots that lack them, in a volume that is open for writing.
 pub(super) fn fill_live_slots(volume: &OpenVolume) {
     let Some(azs) = volume.azs() else { return };
     let live = volume.writer.replicator().quorum().live();
-    // After a failure a condition reports the settings that are lacking, and a scrub or the next open tries again.
+    // After a failure, a condition reports the missing settings, and a scrub or the next open tries again.
     drop(new_disks::fill(&azs.slots(), live, live, volume.writer.geometry.volume, azs.file_mode));
     volume.copy_fork_list_if_needed();
 }
 
-/// The named forks of a volume, if they are known. `pinned` are those in its manifest, which shows none without the key.
+/// The named forks of a volume, if they are known. `pinned` are the forks in its manifest. Without the key the manifest
+/// shows none, so the list of forks in the side files is read instead.
 pub(super) fn named_forks(azs: &Azs, key_store: &KeyStore, pinned: Vec<(Uuid, String)>) -> Option<Vec<(Uuid, String)>> {
     if key_store.is_locked() { fork_list_files::read(azs).map(Vec::from_iter) } else { Some(pinned) }
 }
@@ -132,7 +134,7 @@ pub(super) fn add_conditions(health: &mut Health, azs: &Azs, forks: Option<Vec<(
     let mut forks = forks.unwrap_or_default();
     let file = SettingsFile { volume: Some(health.volume) };
     let own = own_slots(health);
-    // The sizes of these directories have just been read in this thread.
+    // Reading the directories in this thread is safe, because it has just read their sizes.
     let copies = file.copies(&SideDirs::of_slots(azs.slots()).only_slots(own).in_turn());
     let mut facts = SideFacts::default();
     match file.newest(&copies) {
@@ -147,13 +149,13 @@ pub(super) fn add_conditions(health: &mut Health, azs: &Azs, forks: Option<Vec<(
                 facts.served_for = since.map(|since| age(micros_of(since)).min(age(newest.version)));
             }
         }
-        // Another condition reports slots that are away.
+        // Another condition reports unavailable slots.
         Ok(None) | Err(SettingsError::Away) => (),
         Err(e) => facts.settings_lost = Some(e.to_string()),
     }
     let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
     if is_standby {
-        // A new fork may lag as long as the log may. The primary's clock gave its time, and may be ahead of this one.
+        // A new fork may lag as much as the log may. Its creation time is from the primary's clock, which may be ahead.
         let now_us = micros_of(wall_now());
         forks.retain(|(id, _)| Duration::from_micros(now_us.abs_diff(created_us(*id))) > STANDBY_LAG_MAX);
     }
@@ -164,19 +166,19 @@ pub(super) fn add_conditions(health: &mut Health, azs: &Azs, forks: Option<Vec<(
     health.conditions = in_order(std::mem::take(&mut health.conditions));
 }
 
-/// The names of those forks that should have files here, and have none.
+/// The names of the forks that should have files in `azs`, but have none.
 pub(super) fn missing_forks(azs: &Azs, mut forks: Vec<(Uuid, String)>, is_standby: bool) -> Vec<String> {
     forks.retain(|(_, name)| fork_places::bytes_of(azs, name) == 0);
     if !forks.is_empty() {
         let left_out = left_out_files::read(azs);
-        // A standby, and a volume that was one, are expected to lack only the forks that the backup does not include.
+        // A standby, or a former standby, is expected to lack only the forks that are excluded from the backup.
         forks.retain(|(id, _)| !(is_left_out(*id) && (is_standby || left_out.contains(id))));
     }
     forks.into_iter().map(|(_, name)| name).collect()
 }
 
-/// The text of a secret in each directory, or none if it has none. A disk that hangs gives an error soon after another one
-/// has the file.
+/// Reads a secret from each directory, with `None` where it is missing. A hung disk yields an error soon after another
+/// disk has returned the file.
 #[cfg(feature = "cli")]
 pub fn read_secret(directories: &[PathBuf], name: &'static str) -> Vec<io::Result<Option<String>>> {
     let answers = SideDirs::of_any(directories)
@@ -188,19 +190,19 @@ pub fn read_secret(directories: &[PathBuf], name: &'static str) -> Vec<io::Resul
     answers.into_iter().map(text).collect()
 }
 
-/// Writes a secret durably into each directory that takes it.
+/// Writes a secret durably to each directory that can be written.
 ///
 /// # Errors
-/// None does.
+/// No directory can be written.
 #[cfg(feature = "cli")]
 pub fn write_secret(directories: &[PathBuf], name: &'static str, text: String) -> Result<(), OpenError> {
     Ok(SecretFile(name).write(&SideDirs::of_any(directories), text)?)
 }
 
-/// Copies a secret from one of `from` to those of `to` that lack it.
+/// Copies a secret from one of the directories in `from` to those in `to` that lack it.
 ///
 /// # Errors
-/// None of them has it afterwards.
+/// No directory in `to` has the secret afterwards.
 #[cfg(feature = "cli")]
 pub fn copy_secret(from: &[PathBuf], to: &[PathBuf], name: &'static str) -> Result<(), OpenError> {
     Ok(SecretFile(name).fill(&SideDirs::of_any(from), &SideDirs::of_any(to))?)

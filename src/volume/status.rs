@@ -1,4 +1,4 @@
-//! Asks the process that holds a volume how it stands. No answer is an answer, too.
+//! Asks the process that holds a volume for its status. If it does not answer, that is reported as a condition.
 
 use crate::base::clock;
 use crate::base::lsn::Lsn;
@@ -14,15 +14,15 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
-/// A process that has not answered after this time hangs. Twice this time is less than a usual limit of a scrape.
+/// A process that has not answered in this time counts as hung. Twice this is still below a typical scrape timeout.
 pub(super) const SILENT_AFTER: Duration = Duration::from_secs(4);
 /// The pause between two checks for the control socket of a process that opens or closes the volume.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The end of the log that two slots of a busy writer may not have got yet: a few staggered writes.
+/// How much of the log's end two slots of a busy writer may still lack: a few deferred writes.
 const IN_FLIGHT_BYTES: u64 = 256 << 10;
 
 impl super::Volume {
-    /// A part above the engine says that a condition holds, or with no `cause` that it does not.
+    /// Lets a layer above the engine report a condition, or clear it if `cause` is `None`.
     #[doc(hidden)]
     pub fn report(&self, kind: ConditionKind, cause: Option<String>) {
         if self.is_here() {
@@ -30,26 +30,26 @@ impl super::Volume {
         }
     }
 
-    /// The debt of the newest state, if the volume is open as a store and its catalogue can be read.
+    /// The debt of the newest state, if the volume is open as a store and its catalog can be read.
     pub(super) fn debt(&self) -> Option<Debt> {
         let structure = self.is_here().then(|| self.handle.writer.reads.structure.lock().clone())??;
         structure.debt(self.newest().state().clone())
     }
 
-    /// Whether it needs a lease. This is much cheaper than its health.
+    /// Whether the writer needs a lease. This is much cheaper than `health`.
     #[doc(hidden)]
     pub fn uses_lease(&self) -> bool {
         self.is_here() && self.handle.writer.backup.mode().uses_lease()
     }
 
-    /// Whether its lease has ended by the clock of this moment. It makes no request.
+    /// Whether the writer's lease has expired, according to the clock. No request is sent to the bucket.
     #[doc(hidden)]
     pub fn has_lost_lease(&self) -> bool {
         self.is_here() && self.handle.writer.backup.mode().has_lost_lease()
     }
 }
 
-/// Adds to the health of a reader what the writer or the standby knows.
+/// Adds to a reader's health what only the running writer or standby knows.
 pub(super) fn add_to(health: &mut Health) {
     let Some(holder) = health.holder else { return };
     let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
@@ -57,7 +57,8 @@ pub(super) fn add_to(health: &mut Health) {
     let azs: Vec<&Path> = (0..health.azs.len()).filter(has_slot).map(|az| &*health.azs[az].path).collect();
     let mut own = std::mem::take(&mut health.conditions);
     let mut answer = ask(holder, &azs);
-    // A standby takes new locks after a failed promotion. Only its process knows that there is no primary.
+    // A standby takes new locks after a failed promotion, so ask again. Only its process knows that there is no
+    // primary.
     if is_standby && matches!(answer, Ok(None)) {
         answer = match azs.iter().filter_map(|az| Some(locks::highest_in(az)?.0)).max() {
             Some(epoch) => ask(Holder { epoch, ..holder }, &azs),
@@ -69,13 +70,13 @@ pub(super) fn add_to(health: &mut Health) {
     }
     let told = match answer {
         Ok(Some(mut status)) => {
-            // The files tell whether a switch has finished. The writer may have missed that.
+            // Trust the files on whether a switchover has finished, because the writer may have missed that.
             let is_fence =
                 |c: &Condition| matches!(c.kind(), Some(ConditionKind::VolumeFenced | ConditionKind::SwitchUnfinished));
             if own.iter().any(is_fence) {
                 status.conditions.retain(|condition| !is_fence(condition));
             }
-            // The writer has the backup's newest note.
+            // Trust the writer on whether the backup is late, because it has the newest backup note.
             own.retain(|condition| condition.kind() != Some(ConditionKind::BackupLate));
             let gaps = health.slots.iter().flat_map(|slot| &slot.gaps);
             if gaps.chain([&health.repair.unchecked]).all(|gap| may_be_in_flight(*gap, health.vcl)) {
@@ -96,12 +97,13 @@ pub(super) fn add_to(health: &mut Health) {
     health.conditions = in_order(told.into_iter().chain(own));
 }
 
-/// Whether a gap that a reader has found may be writes that were under way. Only the writer can tell that.
+/// Whether a gap that a reader has found may just be writes that were in flight. Only the writer can tell for sure.
 fn may_be_in_flight(gap: Gap, end: Lsn) -> bool {
     gap.is_empty() || gap.from.0.saturating_add(IN_FLIGHT_BYTES) >= end.0
 }
 
-/// None if the process has ended meanwhile, takes no requests by its options, or runs an older release.
+/// Asks the holder of the lock for its status. `None` if that process has exited meanwhile, is configured to accept no
+/// requests, or runs an older release.
 fn ask(holder: Holder, azs: &[&Path]) -> Result<Option<ProcessStatus>, String> {
     if holder.inherited {
         return Err("holds the volume's lock, but the process that opened the volume has exited".into());

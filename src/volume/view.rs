@@ -29,7 +29,7 @@ use std::sync::{Arc, Weak};
 #[derive(Clone)]
 pub struct View {
     state: ReadPoint,
-    /// The open volume that it was taken from, which a clone can share blocks with.
+    /// The open volume that the view was taken from, with which a clone can share blocks.
     origin: Option<Weak<OpenVolume>>,
 }
 
@@ -49,10 +49,10 @@ impl View {
         self.state.prefetch(pages);
     }
 
-    /// Lets a thread of the volume [`prefetch`](View::prefetch) pages, and does not wait for it.
+    /// Makes a thread of the volume [`prefetch`](View::prefetch) pages, without waiting for it.
     /// [`is_cached`](View::is_cached) reports when a page has arrived.
     ///
-    /// Returns the number of pages that were accepted, from the first one on. At most 64 batches of 16 pages wait for that
+    /// Returns how many of the leading pages were accepted. At most 64 batches of 16 pages can be queued for that
     /// thread, and they keep the view open.
     pub fn start_prefetch(&self, pages: &[PageId]) -> usize {
         self.state.start_prefetch(pages)
@@ -64,12 +64,12 @@ impl View {
         self.state.is_cached(page)
     }
 
-    /// The state's address: the view shows the log below it.
+    /// The state's LSN: the view shows the log below it.
     pub fn lsn(&self) -> Lsn {
         self.state.lsn()
     }
 
-    /// The IDs of all pages that existed, in order. Reads the page table, one node at a time.
+    /// The IDs of all pages in this state, in order. Reads the page table, one node at a time.
     ///
     /// # Errors
     /// The errors of [`View::read`].
@@ -77,8 +77,8 @@ impl View {
         self.state.pages()
     }
 
-    /// The number of pages that existed. Reads only those leaves of the page table whose pages have changed since the leaf
-    /// was written.
+    /// The number of pages in this state. Reads only those leaves of the page table whose pages have changed since the
+    /// leaf was written.
     ///
     /// # Errors
     /// The errors of [`View::read`].
@@ -121,7 +121,7 @@ impl View {
         View { state, origin: Some(Arc::downgrade(volume)) }
     }
 
-    /// The open volume that it was taken from.
+    /// The open volume that the view was taken from.
     pub(crate) fn origin(&self) -> Option<Arc<OpenVolume>> {
         self.origin.as_ref().and_then(Weak::upgrade)
     }
@@ -139,7 +139,8 @@ impl View {
         self.state.read_in_order(pages, each)
     }
 
-    /// The memory that the readers of all views of this open volume share. There is one type of it.
+    /// The in-memory state that all views of this open volume share, created on first use. All callers must use the
+    /// same `T`.
     pub(crate) fn structure<T: SharedStructure + Default>(&self) -> Arc<T> {
         let mut shared = self.state.reads().structure.lock();
         let any: Arc<dyn std::any::Any + Send + Sync> = shared.get_or_insert_with(|| Arc::new(T::default())).clone();

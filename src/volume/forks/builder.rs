@@ -1,4 +1,4 @@
-//! Makes the volume of a named fork on real disks, for a creation or a reset.
+//! Builds the volume of a named fork on real disks, for a creation or a reset.
 
 use crate::config::options::Options;
 use crate::config::placement::Placement;
@@ -18,9 +18,9 @@ use uuid::Uuid;
 pub(super) struct ForkBuilder<'a> {
     parent: Parent<'a>,
     name: &'a str,
-    /// The parent's state that the fork begins with. None for the newest one.
+    /// The parent's state that the fork starts from. `None` for the newest one.
     at: Option<Point>,
-    /// The number of the parent's data key when the change began.
+    /// The number of the parent's data key when the creation or reset began.
     data_key: u32,
     options: Options,
     no_backup: bool,
@@ -39,7 +39,8 @@ impl<'a> ForkBuilder<'a> {
         &self.options
     }
 
-    /// A new fork takes its key from the root's disks, which have other keys than the parent's handle around a change.
+    /// Fails with `KeysChanged` if a key change overlapped the creation. A new fork takes its key from the root's
+    /// disks, whose keys may then differ from those of the parent's handle.
     fn check_keys(&self, created: Result<OpenVolume, OpenError>) -> Result<OpenVolume, ForkError> {
         let keys = self.parent.key_store().list();
         let is_former = |number| keys.as_ref().is_some_and(|list| list.older.iter().any(|older| older.0 == number));
@@ -62,7 +63,7 @@ impl NewFork for ForkBuilder<'_> {
                 Ok(())
             }
             Err(e @ (OpenError::Key(_) | OpenError::Io { .. })) => Err(e.into()),
-            // A reset is also the way out for a fork that is damaged, or has no files.
+            // A reset is also the remedy for a fork that is damaged or has no files, so ignore other errors.
             Err(_) => Ok(()),
         }
     }
@@ -80,7 +81,7 @@ impl NewFork for ForkBuilder<'_> {
     }
 
     fn hold(&mut self, id: Uuid) -> Result<(), ForkError> {
-        // The writer refuses the request once this lock is gone, so that of a killed process cannot take effect late.
+        // The writer refuses the request once this lock is gone, so a killed process's request cannot take effect late.
         let _at_work = DirectoryLocks::of_fork(self.parent.azs()?.present(), id)?;
         self.parent.hold(ForkPin { id, name: Some(self.name.into()) }, self.at.clone(), Some(self.data_key))
     }

@@ -1,10 +1,10 @@
-//! Takes a change of keys, and a reseal, from a volume to its named forks.
+//! Propagates a key change or a re-encryption from a volume to its named forks. A key change has three steps:
 //!
-//! | step | after a kill |
+//! | step | if the process is killed |
 //! |---|---|
-//! | forks with a data key of their own get the root's | the former keys open all |
-//! | the root gets the new keys | the keys that open the root open all |
-//! | each fork gets the new data key | the same. A fork that is left has a condition, and gets the key when it is opened for writing |
+//! | forks with their own data key get the root's | the old keys open the root and all forks |
+//! | the root gets the new keys | whichever keys open the root also open all forks |
+//! | each fork gets the new data key | as above. A missed fork has a condition until its next writer takes the key |
 
 use crate::base::clock;
 use crate::config::keys::Keys;
@@ -23,16 +23,16 @@ use crate::volume::forks::parent::Parent;
 use crate::volume::reader::Reader;
 use std::time::Duration;
 
-/// The most walks of one change. A later one finds the forks that were made or removed during the one before.
+/// The maximum number of walks over the forks in one key change. Each finds forks created or removed during the last.
 const WALKS_MAX: usize = 3;
-/// A fork that is opened for a reseal is given this time at least, because its close drops the work in hand.
+/// The minimum time to re-encrypt a fork that is opened just for that, because closing it discards unfinished work.
 const RESEAL_MIN: Duration = Duration::from_secs(10);
 
-/// The named forks of a volume, with theirs.
+/// The named forks of a volume, including forks of forks.
 #[derive(Clone, Debug)]
 pub(crate) struct ForksOf {
     at: Placement,
-    /// They have no keys.
+    /// The options for opening the forks, without keys.
     options: Options,
 }
 
@@ -43,7 +43,7 @@ impl ForksOf {
         ForksOf { at: Placement::from(azs.paths.clone()), options }
     }
 
-    /// Makes sure that each fork can follow a change of the volume's keys. `present` is none for a plain volume.
+    /// Ensures that each fork can follow a change of the volume's keys. `present` is `None` for an unencrypted volume.
     pub fn prepare_rekey(&self, present: Option<Keys>) -> Result<(), KeyError> {
         let options = self.options.clone().keys(present);
         let failures = family::on_forks(&self.at, &options, |fork| {
@@ -51,7 +51,7 @@ impl ForksOf {
             if let Some(writer) = self.keyless_reader(fork)?.running_writer() {
                 match writer.members() {
                     Err(e) if writer.refuses_requests() || is_lasting(&e) => return Err(e.into()),
-                    // The change asks the next writer, if this one is leaving.
+                    // If this writer is closing, the key change asks the next one.
                     _ => (),
                 }
             }
@@ -63,7 +63,7 @@ impl ForksOf {
         failures.into_iter().next().map_or(Ok(()), |(name, e)| Err(KeyError::Fork { name, why: e.to_string() }))
     }
 
-    /// Gives each fork the data key that the volume has got with `keys`.
+    /// Gives each fork the data key that the volume received in its change to `keys`.
     pub fn finish_rekey(&self, keys: &Keys) -> Result<(), ForksLeft> {
         let options = self.options.clone().keys(keys.clone());
         let mut failures = Vec::new();
@@ -88,7 +88,7 @@ impl ForksOf {
         )
     }
 
-    /// Reseals one fork after the other. Returns whether all have ended within `most`.
+    /// Re-encrypts the forks one after the other. Returns whether all of them finished within `most`.
     pub fn reseal(&self, keys: Option<Keys>, most: Duration) -> Result<bool, ForksLeft> {
         let options = self.options.clone().keys(keys);
         let begun = clock::now();
@@ -125,7 +125,7 @@ impl ForksOf {
     }
 }
 
-/// Whether the writer would not answer a second request either.
+/// Whether a request's error would also occur on a retry.
 fn is_lasting(e: &AskError) -> bool {
     match e {
         AskError::Io { source, .. } => source.kind() == std::io::ErrorKind::PermissionDenied,
@@ -133,16 +133,16 @@ fn is_lasting(e: &AskError) -> bool {
     }
 }
 
-/// The fork is read first, so that the root is not the older of the two.
+/// Compares a fork's key with its root's. Reads the fork first, so the root's key list is never the older of the two.
 fn key_of(fork: &Placement, root: &Placement) -> Result<ForkKey, OpenError> {
     Ok(ForkKey::of(read_keys::list_at(fork)?.as_ref(), read_keys::list_at(root)?.as_ref()))
 }
 
-/// Has the fork's writer take the root's newest data key.
+/// Makes the fork's writer adopt the root's newest data key.
 fn give_key_of_root(fork: &Placement, options: &Options) -> Result<(), ForkError> {
     let reader = Volume::open_read_only(fork.clone(), options)?;
     let root = reader.inner.view().reads().root_keyring().ok_or(OpenError::Key(KeyError::NotSealed))?;
-    // A writer refuses the request if its keys have changed since the reader's open. So it cannot undo a later change.
+    // A writer refuses the request if its keys have changed since the reader opened, so no later change is undone.
     let given = Parent::Reader(&reader, options).with_writer(|writer| match writer {
         AnyWriter::Here(volume) => {
             volume.handle.copy_fork_list();
@@ -173,7 +173,8 @@ pub(in crate::volume) fn condition(fork: &Placement, root: &Placement) -> Option
 }
 
 impl Reader {
-    /// Finishes a change of keys that has not reached this volume, if it is a named fork. Returns whether there was one.
+    /// If this volume is a named fork that a key change has not reached, finishes that change. Returns whether it did
+    /// so.
     #[doc(hidden)]
     pub fn take_keys_of_parent(&self, options: &Options) -> Result<bool, ForkError> {
         let Some(azs) = self.inner.azs().filter(|_| self.is_fork()) else { return Ok(false) };
@@ -186,7 +187,8 @@ impl Reader {
 }
 
 impl Parent<'_> {
-    /// Calls `make` with this parent, once it has the keys that a new fork gets. Its next writer would change them.
+    /// Calls `make` with this parent, after finishing any key change that has not reached it. Otherwise the parent's
+    /// next writer would change the keys that the new fork was given.
     pub fn with_present_keys<R>(self, make: impl FnOnce(Parent<'_>) -> Result<R, ForkError>) -> Result<R, ForkError> {
         match self {
             Parent::Reader(reader, options) if reader.take_keys_of_parent(options)? => {
@@ -199,7 +201,7 @@ impl Parent<'_> {
 }
 
 impl Volume {
-    /// None if there is no family to walk.
+    /// The volume's named forks. `None` if there is no family to walk.
     fn named_forks(&self) -> Option<ForksOf> {
         self.handle.azs().filter(|_| self.handle.writer.keys.is_in_family()).map(ForksOf::new)
     }
@@ -227,7 +229,7 @@ impl Volume {
         Ok(self.named_forks().map_or(Ok(true), |forks| forks.reseal(keys, most.saturating_sub(clock::since(begun))))?)
     }
 
-    /// Does what [`Volume::reseal`] does, without the forks.
+    /// Like [`Volume::reseal`], but without the forks.
     #[doc(hidden)]
     pub fn reseal_own(&self, most: Duration) -> Result<bool, HistoryError> {
         self.handle.writer.cleaner.reseal(most, self.handle.azs())

@@ -1,6 +1,6 @@
-//! The parent of named forks on real disks, whether this process writes it or another one.
+//! The parent of named forks on real disks, whether this process or another one is its writer.
 //!
-//! It takes the locks, and does what the steps in `engine::slot::forks::changes` ask of a parent.
+//! `Parent` takes the locks, and provides what the steps in `engine::slot::forks::changes` need from a parent.
 
 use crate::base::clock;
 use crate::base::lsn::Lsn;
@@ -27,11 +27,11 @@ use crate::volume::reader::Reader;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// How long a request is repeated while writers come and go.
+/// How long a request is retried while the parent's writer keeps changing.
 const CHANGES_MAX: Duration = Duration::from_secs(30);
 const AGAIN: Duration = Duration::from_millis(20);
 
-/// The handle by which the caller has the parent open.
+/// The handle through which the caller has the parent open.
 #[derive(Clone, Copy)]
 pub(super) enum Parent<'a> {
     Writer(&'a Volume),
@@ -41,7 +41,8 @@ pub(super) enum Parent<'a> {
 /// Keeps other processes from changing or opening the parent's forks.
 pub(super) struct ChangeLocks {
     locks: Option<DirectoryLocks>,
-    /// The writer of a synchronous parent that had none. Its close ships the forks, and needs the locks for that.
+    /// A writer opened for this change, if the parent is synchronous and had none. Its close ships the forks, which
+    /// needs the locks, so they are released first.
     writer: Option<Volume>,
 }
 
@@ -65,7 +66,7 @@ impl<'a> Parent<'a> {
             match Volume::open(Placement::from(azs.paths.clone()), &options_of_writer(options, true))
                 .map_err(ForkError::from)
             {
-                // `with_writer` deals with these.
+                // Another process has the parent or is opening it. `with_writer` handles that.
                 Err(ForkError::Open(OpenError::Locked { .. } | OpenError::Outbid { .. })) => (),
                 Err(e) if is_given_up(&e) => (),
                 opened => change.writer = Some(opened?),
@@ -75,7 +76,7 @@ impl<'a> Parent<'a> {
         Ok(change)
     }
 
-    /// The steps of a change of the fork `name`.
+    /// The steps that create, reset or remove the fork `name`.
     pub fn change<'b>(&'b self, name: &'b str) -> Result<ForkChange<'b>, ForkError> {
         Ok(ForkChange { parent: self, tree: ForkTree::of(self.azs()?), name })
     }
@@ -97,7 +98,7 @@ impl<'a> Parent<'a> {
         let options = self.options();
         let _alone = self.begin_change()?;
         Volume::end_lingering(&place, options);
-        // Otherwise the writer records it, when it drops the pin.
+        // Audit a removal that only deleted files. Otherwise the writer audits it when it drops the pin.
         if self.change(name)?.remove()? == Removed::Files {
             options.record(Action::ForkRemoved, (0, Lsn::NONE), name, None, |event| options.deliver(event));
         }
@@ -123,7 +124,7 @@ impl<'a> Parent<'a> {
         azs.ok_or(ForkError::NoDirectories)
     }
 
-    /// Backups leave out the parent, and so its forks.
+    /// Whether the parent is excluded from backups, which also excludes its forks.
     fn is_left_out(self) -> bool {
         fork_pin::is_left_out(match self {
             Parent::Writer(volume) => volume.handle.writer.geometry.log,
@@ -168,19 +169,20 @@ impl<'a> Parent<'a> {
         })
     }
 
-    /// The fork of this name, as the parent has it now.
+    /// Looks up a fork by name among the parent's current pins.
     pub fn find(self, name: &str) -> Result<Fork, ForkError> {
         let mut all = super::list(&self.retention()?, Some(self.azs()?), &[]).into_iter();
         all.find(|fork| fork.name.as_deref() == Some(name)).ok_or_else(|| ForkError::Missing(name.into()))
     }
 
-    /// The parent's pins as they are now. Directories without a pin are deleted, so a handle that may not see all is refused.
+    /// The parent's current pins. Directories without a pin get deleted, so this fails for a handle that may miss a
+    /// pin.
     fn retention(self) -> Result<Retention, ForkError> {
         let azs = self.azs()?;
         let past = match self {
             Parent::Writer(volume) => {
                 volume.handle.writer.key_store().check_key().map_err(HistoryError::from)?;
-                // It fails if another process has taken over.
+                // The sync fails if another process has taken over.
                 volume.sync().wait().map_err(HistoryError::from)?;
                 volume.handle.writer.timeline.retention().clone()
             }
@@ -193,7 +195,7 @@ impl<'a> Parent<'a> {
         Ok(past)
     }
 
-    /// Has the parent's writer make a change that may be repeated.
+    /// Runs `change` on the parent's writer, opening one if there is none. `change` may be retried.
     pub fn with_writer(
         self,
         change: impl Fn(&AnyWriter<'_, ForkError>) -> Result<(), ForkError>,
@@ -216,7 +218,7 @@ impl<'a> Parent<'a> {
                 Some(writer) => {
                     match change(&AnyWriter::Elsewhere { writer: writer.clone(), open_reader: Box::new(open_reader) }) {
                         Err(ForkError::Ask(e)) => {
-                            // A writer that gives up its lock during the check seems to refuse, too, but only once.
+                            // A writer that releases its lock during the check also seems to refuse, but only once.
                             let refuses = writer.refuses_requests().then_some(writer.holder().epoch);
                             let is_lasting = refuses.is_some() && refuses == refused_by;
                             refused_by = refuses;
@@ -284,7 +286,7 @@ fn check_may_write(options: &Options) -> Result<(), OpenError> {
     if options.rescue { Err(OpenError::Options("a rescue or a branch can only be read".into())) } else { Ok(()) }
 }
 
-/// Whether a writer that opens or closes the volume fails in this way.
+/// Whether an error is one that a writer causes while it opens or closes the volume.
 fn is_of_change(e: &AskError) -> bool {
     match e {
         AskError::Io { source, .. } => source.kind() != std::io::ErrorKind::PermissionDenied,

@@ -1,10 +1,10 @@
-//! A writer repairs and scrubs its closed forks, and theirs.
+//! A writer repairs and scrubs its closed forks, including forks of forks.
 //!
-//! Only a fork's writer can do that. So one thread opens the forks in turn, without a key, and closes each as soon as
-//! somebody else wants it. The thread checks the forks after the parent's open, after a slot's return, after each scrub of
-//! the parent, when a fork's scrub is due, and on request.
+//! Only a fork's writer can repair it. So one thread opens the forks in turn, without a key, and closes each as soon as
+//! someone else wants to open it. The thread checks the forks after the parent's open, after a slot's return, after
+//! each scrub of the parent, when a fork's scrub is due, and on request.
 //!
-//! A fork's superblocks record when its present scrub began and how far it is, so an interrupted scrub goes on there.
+//! A fork's superblocks record when its current scrub began and how far it got, so an interrupted scrub resumes there.
 
 use crate::base::backoff::Backoff;
 use crate::base::clock;
@@ -31,24 +31,24 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
-/// The pause before a check. It doubles while work is left. A short command has ended before the first one.
+/// The initial pause before a check of the forks. It doubles while work is left. A short command exits before it ends.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 /// The first pause while a requested scrub is unfinished.
 const REQUEST_PAUSE_MIN: Duration = Duration::from_millis(200);
-/// A repair without progress gives way to the next fork after this time.
+/// After this long without progress, a fork's repair is abandoned for the next fork.
 const STUCK_MAX: Duration = Duration::from_secs(30);
-/// The time between two checks for a stop.
+/// How often a repair checks whether it should stop.
 const TURN: Duration = Duration::from_millis(100);
-/// The longest close of a fork. The parent's close waits as long for it.
+/// The timeout for closing a fork. The parent's close waits equally long for the repair thread.
 pub(in crate::volume) const CLOSE_MAX: Duration = Duration::from_secs(4);
 const CACHE_BYTES: u64 = 1 << 20;
 
-/// The thread starts only once the volume has forks to check.
+/// Sets up the repair of a volume's forks. The thread starts only once the volume has forks to check.
 pub(in crate::volume) fn begin(volume: &OpenVolume) {
     let options = &volume.writer.options;
     let Some(azs) = volume.azs().filter(|_| options.address != FORK_REPAIR) else { return };
-    // The fork has a control socket even if its parent has none, because others ask for the fork through it.
+    // The fork gets a control socket even if its parent has none, so that others can ask for the fork to be closed.
     let options = Options {
         allow_volatile: azs.allow_volatile,
         allow_remote: azs.allow_remote,
@@ -89,9 +89,9 @@ struct RepairState {
     is_running: bool,
     is_stopped: bool,
     next_check: Option<Instant>,
-    /// Something has happened since the last check, so the pauses begin anew.
+    /// Whether a check was requested since the last one, which resets the backoff.
     has_news: bool,
-    /// The number of scrubs that were requested, of those that all forks have passed, and of those that some have failed.
+    /// Request counters: the latest scrub requested, the latest that all forks passed, and the latest that any failed.
     requested: u64,
     passed: u64,
     failed: u64,
@@ -130,18 +130,18 @@ impl ForkUpkeep for ForkRepair {
         let mut state = self.state.lock();
         state.is_stopped = true;
         self.changed.notify_all();
-        // A disk may hang. The thread then ends later.
+        // The wait is limited because a disk may hang. The thread then ends later.
         self.changed.wait_while_for(&mut state, |state| state.is_running, CLOSE_MAX);
     }
 }
 
 /// The work that a fork still needs after a check.
 enum WorkLeft {
-    /// Nothing until its next scrub is due, after this time.
+    /// No work until the fork's next scrub is due, which is after this time.
     Nothing(Duration),
     /// The work was interrupted, or could not begin yet.
     Retry,
-    /// Some of its log has no good copy.
+    /// Some of the fork's log has no good copy.
     Damage,
 }
 
@@ -157,7 +157,7 @@ enum Scrub {
     None,
     /// The fork's writer finishes its overdue scrub by itself.
     Overdue,
-    /// From the beginning of the log.
+    /// A new scrub must start from the beginning of the log.
     Anew,
 }
 
@@ -209,7 +209,8 @@ impl ForkRepair {
             }
             drop(state);
             let result = self.check_all(request.as_mut());
-            // One failure may come from a fork that was being removed or reset.
+            // Report only a repeated failure, because a single one may come from a fork that was being removed or
+            // reset.
             let failure = result.as_ref().err().filter(|_| has_failed);
             has_failed = result.is_err();
             state = self.state.lock();
@@ -242,7 +243,7 @@ impl ForkRepair {
         !is_stopped && self.parent.upgrade().is_some_and(|parent| !parent.lock().repair_health().paused)
     }
 
-    /// Fails for the forks whose scrub was requested or due, and could not be done.
+    /// Checks all forks. The error lists those whose scrub was requested or due, but could not be done.
     fn check_all(&self, mut request: Option<&mut ScrubRequest>) -> Result<WorkLeft, ForksLeft> {
         let mut left = WorkLeft::Nothing(self.options.scrub_period);
         let failures = family::on_forks(&self.at, &self.options, |fork| {
@@ -260,7 +261,7 @@ impl ForkRepair {
     fn check_fork(&self, fork: &Placement, request: Option<&mut ScrubRequest>) -> Result<WorkLeft, ForkError> {
         let reader = match open_without_parent(fork, &self.options) {
             Ok(inner) => Reader { inner },
-            // The parent's conditions report that it cannot be read.
+            // The parent's conditions already report an unreadable fork.
             Err(_) if request.is_none() => return Ok(WorkLeft::Retry),
             Err(e) => return Err(e.into()),
         };
@@ -285,7 +286,7 @@ impl ForkRepair {
         } else if is_requested {
             self.scrub_open(&reader)?
         } else {
-            // Its writer does the work, but may close it too early.
+            // The fork's own writer does the work, but may close the fork before finishing, so check again.
             return Ok(if request.is_some() { WorkLeft::Nothing(Duration::ZERO) } else { WorkLeft::Retry });
         };
         let Some(is_whole) = is_whole else { return Ok(WorkLeft::Retry) };
@@ -296,7 +297,7 @@ impl ForkRepair {
         Ok(if is_whole { WorkLeft::Nothing(due) } else { WorkLeft::Damage })
     }
 
-    /// Whether the fork has work for the disks that the parent can write. A comparison of copies needs all of them.
+    /// Whether the fork needs repair on slots that are live in the parent. Comparing copies requires all six slots.
     fn needs_repair(&self, fork: &Health) -> bool {
         let live = self.parent.upgrade().map_or(SlotSet::NONE, |parent| parent.lock().quorum().live());
         let mut slots = fork.slots.iter().filter(|slot| live.contains(slot.slot));
@@ -304,7 +305,8 @@ impl ForkRepair {
             || live == SlotSet::ALL && !fork.repair.unchecked.is_empty()
     }
 
-    /// Returns whether the fork is whole now; none if the work is unfinished.
+    /// Opens a closed fork and repairs it. Returns whether the fork is then complete, or `None` if the work is
+    /// unfinished.
     fn repair_closed(&self, fork: &Placement, scrub: Scrub) -> Result<Option<bool>, OpenError> {
         let Some(volume) = self.open(fork)? else { return Ok(None) };
         let writer = &volume.handle.writer;
@@ -319,7 +321,7 @@ impl ForkRepair {
                 break;
             }
             if scrub == Scrub::Overdue && repair.scrubs == 0 {
-                // A periodic scrub rests between its steps until the background thread runs again.
+                // A periodic scrub pauses between its steps until the background thread runs again, so wake that.
                 writer.background.wake_now();
                 self.changed.wait_for(&mut self.state.lock(), TURN);
             } else if writer.wait_repaired(TURN) {
@@ -328,7 +330,7 @@ impl ForkRepair {
                 outcome = writer.replicator().repair_outcome();
             }
         }
-        // This starts the next period, which the close records.
+        // Start the next scrub period, so that the close records it.
         writer.replicator().pace_scrub(writer.clock.wall_us(), self.options.scrub_period);
         let health = volume.own_health();
         let outcome = outcome.map(|is_whole| is_whole && health.repair.unmendable == 0 && !self.needs_repair(&health));
@@ -336,7 +338,7 @@ impl ForkRepair {
         Ok(outcome.filter(|_| is_closed))
     }
 
-    /// Has the writer of an open fork scrub it. The result is that of [`ForkRepair::repair_closed`].
+    /// Asks the writer of an open fork to scrub it. The result is as for [`ForkRepair::repair_closed`].
     fn scrub_open(&self, fork: &Reader) -> Result<Option<bool>, ForkError> {
         let Some(writer) = fork.running_writer() else { return Ok(None) };
         writer.scrub_own()?;
@@ -354,7 +356,8 @@ impl ForkRepair {
         Ok(None)
     }
 
-    /// No removal or reset runs meanwhile. None if a reset was interrupted, which only a user's open finishes.
+    /// Opens a fork, locking out removals and resets meanwhile. `None` if the repair should stop, or after an
+    /// interrupted reset, which only a user's open finishes.
     fn open(&self, fork: &Placement) -> Result<Option<Volume>, OpenError> {
         let azs = Azs::open(fork, self.options.allow_volatile, self.options.allow_remote)?;
         let Some(parent) = fork_places::parent_of(&azs.paths) else { return Ok(None) };
@@ -389,13 +392,13 @@ impl ProgressWatch {
     }
 }
 
-/// The time in a volume's id, in microseconds since 1970.
+/// The creation time in a volume's ID, in microseconds since 1970.
 fn creation_us(id: Uuid) -> u64 {
     id.get_timestamp().map_or(0, |time| time.to_unix().0.saturating_mul(1_000_000))
 }
 
-/// The scrub that a closed fork needs now, and otherwise the time until it needs one. `begun_us` is the start of its present
-/// period, or 0 if none has begun.
+/// Returns the scrub that a closed fork needs now, and if it needs none, the time until it does. `begun_us` is the
+/// start of the fork's current scrub period, or 0 if none has begun.
 fn periodic_scrub(begun_us: u64, created_us: u64, now_us: u64, period: Duration) -> (Scrub, Duration) {
     let since = if begun_us == 0 { created_us } else { begun_us };
     // After the clock was set back, the age of the last scrub is not known.

@@ -1,6 +1,8 @@
-//! Resets a named fork: builds a new one beside it, has the parent exchange their pins in one checkpoint, and renames it.
+//! Resets a named fork: builds a new fork beside the old one, has the parent exchange their pins in one checkpoint, and
+//! renames the new fork's directories (I94).
 //!
-//! After a kill the pin decides which of the two is the fork. Readers take that one where it lies, and the next writer tidies up.
+//! After a kill, the pin decides which of the two is the fork. Readers open that one wherever it is, and the next
+//! writer cleans up (I95).
 
 use crate::base::states::Fork;
 use crate::config::options::Options;
@@ -18,9 +20,9 @@ use crate::volume::history::Point;
 use crate::volume::reader::Reader;
 
 impl Volume {
-    /// Resets a named fork to a kept state of this volume, or to the newest one. Everything that the fork has written is
-    /// deleted, with its snapshots. It keeps its settings, its history window and its disks, and gets a new identity. After a
-    /// crash it is the old fork or the new one.
+    /// Resets a named fork to a kept state of this volume, or to the newest one. Everything that the fork has written
+    /// is deleted, with its snapshots. The fork keeps its settings, its history window and its disks, and gets a new
+    /// identity. A crash leaves either the old fork or the new one.
     ///
     /// # Errors
     /// [`ForkError::Missing`], [`ForkError::InUse`], [`ForkError::HasForks`], [`ForkError::DiskAway`], and the errors of
@@ -43,7 +45,7 @@ impl Volume {
         if !swap.has_new()? {
             return Ok(());
         }
-        // The fork's limits and choices are not those of its parent.
+        // Open the parent with default options, because the caller's limits and choices are meant for the fork.
         let of_parent = Options {
             keys: options.keys.clone(),
             allow_volatile: options.allow_volatile,
@@ -65,7 +67,7 @@ impl Volume {
         }
     }
 
-    /// The same by the parent's own handle, which need not take requests.
+    /// Like `settle_reset`, but through the parent's own handle, so the parent need not accept requests.
     pub(super) fn settle_reset_of(&self, fork: &Placement) -> Result<(), ForkError> {
         let Some((_, name)) = swap::pending(fork) else { return Ok(()) };
         let parent = Parent::Writer(self).azs()?;

@@ -22,19 +22,19 @@ use crate::volume::{Volume, shipping};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The address of a writer that closes the volume on request, unless a transaction uses it.
+/// The address of the SQLite extension's writer, which closes the volume on request unless a transaction is using it.
 pub(crate) const LETS_GO: &str = "the SQLite extension";
-/// The address of a fork's writer that only repairs it.
+/// The address of a writer that has opened a fork only to repair it.
 pub(crate) const FORK_REPAIR: &str = "the repair by its parent";
-/// How long such a writer may take to close the volume.
+/// How long a writer that closes the volume on request may take to do so.
 const LET_GO_MAX: Duration = Duration::from_secs(5);
 
 /// The result of [`ask_to_let_go`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LetGo {
-    /// No process has the volume now, as far as is known.
+    /// No process has the volume open for writing, as far as is known.
     Free,
-    /// The extension keeps it: its process uses it, is stopped, or has left its lock to a child.
+    /// The writer keeps the volume: its process is using it, is stopped, or has left its lock to a child process.
     Stays,
     OtherProgram,
 }
@@ -50,7 +50,7 @@ fn highest_lock(azs: &Azs) -> Option<(u64, Option<LockText>, PathBuf)> {
     found.max_by_key(|(epoch, text, _)| (*epoch, text.is_some()))
 }
 
-/// Asks such a writer to close the volume. If `is_patient`, it waits for a transaction, too.
+/// Asks the SQLite extension or a fork's repair to close the volume. If `is_patient`, also waits for a transaction.
 pub(crate) fn ask_to_let_go(at: &Placement, options: &Options, is_patient: bool) -> LetGo {
     let Ok(azs) = with_short_timeout(|| Azs::open(at, options.allow_volatile, options.allow_remote)) else {
         return LetGo::Free;
@@ -84,20 +84,20 @@ pub(crate) fn ask_to_let_go(at: &Placement, options: &Options, is_patient: bool)
     }
 }
 
-/// Closes the volume at the request of another process, if this is such a writer.
+/// Closes the volume at another process's request, if this writer is the SQLite extension or a fork's repair.
 pub(super) fn let_go(volume: Volume, only_if_idle: bool) -> bool {
     if volume.handle.writer.options.address == FORK_REPAIR {
-        // It has no commits to lose, and a failed close gives up the locks, too.
+        // A repair has no commits to lose, and even a failed close releases the locks.
         return !matches!(volume.handle.close(repair::CLOSE_MAX), Err(CloseError::Closed));
     }
     let epoch = volume.handle.writer.epoch;
     let handler = volume.handle.writer.options.on_let_go;
-    // This handle would keep the volume open.
+    // Drop this handle first, because it would keep the volume open.
     drop(volume);
     handler.is_some_and(|let_go| let_go(epoch, only_if_idle))
 }
 
-/// Opens the volume for writing. A writer that closes it on request is asked to.
+/// Opens the volume for writing. If the SQLite extension or a fork's repair has it open, asks that to close it.
 pub(crate) fn open_after_asking(at: &Placement, options: &Options) -> Result<OpenVolume, OpenError> {
     Volume::settle_reset(at, options)?;
     let begun = clock::now();
@@ -111,7 +111,7 @@ pub(crate) fn open_after_asking(at: &Placement, options: &Options) -> Result<Ope
 }
 
 impl Volume {
-    /// Has the volume closed if only its parent's repair or an idle SQLite extension keeps it open, and waits for that.
+    /// If only its parent's repair or an idle SQLite extension keeps the volume open, asks that to close it, and waits.
     #[doc(hidden)]
     pub fn end_lingering(at: &Placement, options: &Options) {
         let Ok(azs) = with_short_timeout(|| Azs::open(at, options.allow_volatile, options.allow_remote)) else {
@@ -150,7 +150,7 @@ impl Volume {
         })
     }
 
-    /// Tells this writer from those of other epochs and volumes.
+    /// A name that distinguishes this writer from those of other epochs and volumes.
     pub(crate) fn writer_name(&self) -> String {
         format!("{} {}", self.handle.writer.geometry.volume, self.epoch())
     }
@@ -159,13 +159,13 @@ impl Volume {
         self.handle.writer.epoch
     }
 
-    /// False once the volume has ended, or another process has taken over.
+    /// False once the volume accepts no more writes, or another process has taken over.
     pub(crate) fn is_still_writer(&self) -> bool {
         self.notice_successor();
         self.takes_writes()
     }
 
-    /// Gives up the locks of a volume that has ended. Its views can still be read.
+    /// Releases the locks of a volume that has stopped writing. Its views can still be read.
     pub(crate) fn retire(&self) {
         self.handle.retire();
     }
@@ -176,7 +176,7 @@ impl Volume {
         self.handle.close(TURN)
     }
 
-    /// Has the volume end when a slot goes away, in place of making that slot anew.
+    /// Sets whether losing a slot stops the volume, instead of the slot being recreated.
     pub(crate) fn end_at_a_loss(&self, ends: bool) {
         self.handle.writer.replicator().ends_at_a_loss = ends;
     }

@@ -1,4 +1,4 @@
-//! Requests to the process that has the volume open for writing. This file carries them out there, and
+//! Requests to the process that has the volume open for writing. This module executes them in that process, and
 //! [`running_writer`] sends them.
 
 pub(crate) mod let_go;
@@ -27,7 +27,7 @@ use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The most time that one request waits for repair or reclaiming, so that others get their turn.
+/// The longest that one request waits for repair or reclaiming, so that other requests get their turn.
 const TURN: Duration = Duration::from_millis(500);
 
 /// Opens the volume's control socket, which does not keep the volume open.
@@ -94,7 +94,7 @@ fn perform(volume: Volume, request: Request) -> Result<String, Refusal> {
             UpkeepProgress::of(volume.handle.writer.wait_repaired(most.min(TURN)), &volume.own_health()).encode()
         }
         Request::Compact { most } => UpkeepProgress::of(volume.compact(most.min(TURN)), &volume.own_health()).encode(),
-        // The engine answers this itself for as long as it exists.
+        // The engine answers status requests itself, so one gets here only after the engine is gone.
         Request::Status => return Err(WriteError::Closed.into()),
         Request::StopFollowing => return Err(Refusal::new(ErrorKind::Invalid, "the volume is not a standby")),
     })
@@ -104,7 +104,7 @@ fn hand_over(volume: &Volume, to: Option<u32>, most: Duration) -> Result<u64, Re
     let is_chosen = |member: &MemberInfo| member.can_take_over() && to.is_none_or(|pid| pid == member.pid);
     let prepare = volume.handle.before_hand_over.lock().clone();
     let _prepared = match prepare {
-        // A server is not stopped for nothing.
+        // Do not stop the database server if no failover candidate could take over.
         Some(_) if !volume.own_health().members.iter().any(is_chosen) => return Err(HandOverError::NoHeir.into()),
         Some(prepare) => Some(prepare().map_err(|why| Refusal::new(ErrorKind::Retry, why))?),
         None => None,
@@ -130,7 +130,8 @@ fn name_of(point: Point) -> StateName {
 }
 
 fn share_to(volume: &Volume, at: Option<Point>, to: Placement) -> Result<Lsn, Refusal> {
-    // The AZs' owner may ask a process of root, and must not get files made with root's rights.
+    // The AZs' owner may send requests to a writer that runs as root, and must not get files created with root's
+    // rights.
     let me = rustix::process::geteuid().as_raw();
     if volume.own_health().azs.iter().any(|az| az.path.metadata().is_ok_and(|az| az.uid() != me)) {
         return Ok(Lsn::NONE);
@@ -154,7 +155,7 @@ fn rekey(volume: &Volume, message: &[u8], walks_family: bool) -> Result<(), Refu
     Ok(writer.keys.rekey_to(&ring.ok_or_else(|| Refusal::new(ErrorKind::Invalid, WRONG))?)?)
 }
 
-/// Takes the note of a backup that another process ships. Returns the end of the acknowledged commits.
+/// Stores the note of a backup that another process ships. Returns the end of the acknowledged commits.
 fn take_note(volume: &Volume, note: Option<BackupNote>) -> Result<Lsn, Refusal> {
     let w = &volume.handle.writer;
     let is_other = |note: &BackupNote| w.backup.note().is_some_and(|own| own.bucket != note.bucket);

@@ -31,27 +31,27 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// How long the other process may take to answer. A snapshot waits for a checkpoint, at most for `stall_max`.
+/// How long the writer may take to answer a request. A snapshot waits for a checkpoint, at most for `stall_max`.
 const ANSWER_MAX: Duration = Duration::from_secs(120);
-/// How long after it took its lock the other process may need to open its control socket. A request waits until then.
+/// How long after taking its lock the writer may need to open its control socket. A request waits until then.
 const OPENING_MAX: Duration = Duration::from_secs(10);
-/// The pause between two checks for that control socket.
+/// The pause between two checks for the writer's control socket.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The process that has a volume open for writing, seen from another process. Each method runs the method of the same name on
 /// [`Volume`] in that process.
 ///
-/// Only the user of that process and root may send requests; if it runs as root, the volume's owner, too. [`Options::door`]
-/// switches this off for the writer.
+/// Only the user of that process and root may send requests. If the process runs as root, so may the volume's owner.
+/// The writer can turn requests off with [`Options::door`].
 #[derive(Clone, Debug)]
 pub struct RunningWriter {
     holder: Holder,
     azs: Vec<PathBuf>,
-    /// A panic leaves it usable, because each of its values is replaced as a whole.
+    /// This is unwind safe because each of its values is replaced as a whole.
     volume: Arc<AssertUnwindSafe<KnownVolume>>,
 }
 
-/// The facts of the reader that a change of keys and a scrub need.
+/// What a key change and a scrub need to know about the volume, copied from the `Reader`.
 #[derive(Debug, Default)]
 struct KnownVolume {
     key_store: KeyStore,
@@ -97,18 +97,18 @@ impl Reader {
 }
 
 impl RunningWriter {
-    /// Its process, and its epoch.
+    /// The writer's process and epoch.
     pub fn holder(&self) -> Holder {
         self.holder
     }
 
-    /// Its [`Options::address`], as recorded in its lock file.
+    /// The writer's [`Options::address`], as recorded in its lock file.
     pub fn address(&self) -> String {
         let lock = self.azs.iter().filter_map(|az| locks::highest_in(az)).find(|lock| lock.0 == self.holder.epoch);
         lock.and_then(|(_, text)| text).map(|text| text.address).unwrap_or_default()
     }
 
-    /// Whether it holds the lock, and will never take a request.
+    /// Whether the writer holds the lock, but will never accept a request.
     #[doc(hidden)]
     pub fn refuses_requests(&self) -> bool {
         let mut locks = self.azs.iter().filter_map(|az| locks::highest_in(az));
@@ -181,7 +181,7 @@ impl RunningWriter {
         self.ask(Request::SetWindow { time, bytes })
     }
 
-    /// See [`Volume::backtrack`]. A view of this process means nothing to the other one: its address is used.
+    /// See [`Volume::backtrack`]. A view cannot be sent to another process, so its LSN is used instead.
     ///
     /// # Errors
     /// [`AskError`].
@@ -189,9 +189,9 @@ impl RunningWriter {
         self.ask(Request::Backtrack { to: name_of(to.into()) })
     }
 
-    /// Has the process call [`View::share_to`](crate::View::share_to) for a past state, or for the newest one, and close the
-    /// clone. Returns the state's address. `None` if the pages would have to be copied, if the process does not own the
-    /// volume's directories, or if a path is not one line of UTF-8.
+    /// Asks the writer to call [`View::share_to`](crate::View::share_to) for a past state or the newest one, and to
+    /// close the clone. Returns the state's LSN. `None` if the pages would have to be copied, if the writer's process
+    /// does not own the volume's directories, or if a path is not one line of UTF-8.
     ///
     /// # Errors
     /// The process cannot be reached, or the call has failed there.
@@ -203,7 +203,7 @@ impl RunningWriter {
         Ok((lsn != Lsn::NONE).then_some(lsn))
     }
 
-    /// Has the process pin a past state for a fork, or the newest one.
+    /// Asks the writer to pin a past state, or the newest one, for a fork.
     pub(crate) fn hold_fork(&self, fork: &ForkPin, at: Option<Point>, data_key: Option<u32>) -> Result<(), AskError> {
         self.ask(Request::HoldFork { fork: fork.clone(), at: at.map(name_of), data_key })
     }
@@ -247,14 +247,14 @@ impl RunningWriter {
         Ok(self.volume.forks.as_ref().map_or(Ok(true), |forks| forks.reseal(keys, most.min(TURN)))?)
     }
 
-    /// The same without the forks.
+    /// Like `reseal`, but without the forks.
     #[doc(hidden)]
     pub fn reseal_own(&self, most: Duration) -> Result<bool, AskError> {
         self.ask(Request::Reseal { most: most.min(TURN) })
     }
 
-    /// Has a process that keeps a standby stop following, so that another one can promote it. It gives up its lock soon
-    /// after.
+    /// Asks the process that runs a standby to stop following, so that another process can promote the standby. The
+    /// process releases its lock soon after.
     ///
     /// # Errors
     /// [`AskError`].
@@ -278,7 +278,7 @@ impl RunningWriter {
         Ok(())
     }
 
-    /// Does what [`RunningWriter::scrub`] does, without the forks.
+    /// Like [`RunningWriter::scrub`], but without the forks.
     #[doc(hidden)]
     pub fn scrub_own(&self) -> Result<(), AskError> {
         self.ask(Request::Scrub)
@@ -323,8 +323,8 @@ impl RunningWriter {
         self.ask(Request::SetCold { cold })
     }
 
-    /// See [`Volume::wait_cold`]; it is for the log below `health.tail`. Waits for at most half a second, and updates
-    /// `health` with the progress. Its `bytes_left` leaves out later log.
+    /// See [`Volume::wait_cold`]. Covers only the log below `health.tail`. Waits for at most half a second, and updates
+    /// `health` with the progress, whose `bytes_left` excludes later log.
     ///
     /// # Errors
     /// [`AskError`].
@@ -346,8 +346,8 @@ impl RunningWriter {
         self.ask_within(&request, ANSWER_MAX)
     }
 
-    /// Asks through the first control socket that opens. Waits for the control socket of a process that is still
-    /// opening the volume.
+    /// Sends a request through the first control socket that accepts a connection. If the writer is still opening the
+    /// volume, waits for its control socket.
     fn ask_within<R: Reply>(&self, request: &Request, most: Duration) -> Result<R, AskError> {
         let pid = self.holder.pid;
         request.encode().map_err(|refusal| refusal.by(pid))?;
@@ -359,7 +359,7 @@ impl RunningWriter {
             let opening = self.azs.iter().filter_map(|az| locks::promised_socket(az, epoch)).min();
             for az in &self.azs {
                 let answer = control::ask(az, epoch, request, most);
-                // There is no control socket in this AZ, or nobody behind it.
+                // This AZ has no control socket, or no process is listening on it.
                 let is_shut =
                     |e: &std::io::Error| matches!(e.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused);
                 if !answer.as_ref().is_err_and(is_shut) {
@@ -367,7 +367,7 @@ impl RunningWriter {
                     return answer.map_err(|refusal| refusal.by(pid));
                 }
             }
-            // The clock that tells the lock's age may jump, so the time of this call is limited as well.
+            // The lock's age comes from a clock that may jump, so the duration of this call is limited as well.
             match opening {
                 Some(age) if age < OPENING_MAX && clock::since(begun) < OPENING_MAX.min(most) => {
                     clock::sleep(POLL_INTERVAL)

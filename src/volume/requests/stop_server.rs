@@ -1,4 +1,4 @@
-//! Lets a writer stop its database server cleanly before it is fenced. A fence alone is a crash for that server.
+//! Lets a writer stop its database server cleanly before it is fenced. Otherwise the fence would crash the server.
 
 use crate::base::clock;
 use crate::config::options::Options;
@@ -17,13 +17,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A server starts again if no fence has come within this time.
+/// A stopped database server starts again if its writer has not been fenced within this time.
 const HOLD: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The longest time for which a server holds up a takeover by force.
+/// The longest that stopping a database server may delay a forced takeover.
 const FORCED_STOP_MAX: Duration = Duration::from_secs(10);
 
-/// The writer's side. Returns once the server has stopped.
+/// Handles a request to stop the database server, in the writer's process. Returns once the server has stopped.
 pub(super) fn perform(volume: &Volume, hold: Duration) -> Result<(), Refusal> {
     let stop = volume.handle.before_hand_over.lock().clone();
     let Some(stop) = stop.filter(|_| volume.takes_writes()) else { return Ok(()) };
@@ -44,7 +44,8 @@ pub(super) fn perform(volume: &Volume, hold: Duration) -> Result<(), Refusal> {
     panics::spawn("quorate-stopped", None, wait_for_fence).map(drop).map_err(|e| Refusal::new(ErrorKind::Retry, e))
 }
 
-/// Asks the writer, if there is one that knows the request. Fails if its server may still be running after `timeout`.
+/// Asks the writer to stop its database server, if there is a writer that knows this request. Fails if the server may
+/// still be running after `timeout`.
 pub(crate) fn ask(azs: &Azs, timeout: Duration) -> Result<(), String> {
     let (holder, silent) = with_short_timeout(|| locks::holder(azs));
     let Some(holder) = holder.filter(|holder| !is_stopped(holder.pid)) else { return Ok(()) };
@@ -71,6 +72,6 @@ pub(crate) fn before_take_over(at: &Placement, options: &Options) {
         let azs = Azs::open(at, options.allow_volatile, options.allow_remote).ok()?;
         locks::served_since(&azs).map(|_| azs)
     });
-    // A writer that fails to stop is what a takeover is for.
+    // Ignore errors, because replacing a writer that cannot stop is the purpose of a takeover.
     drop(served.map(|azs| ask(&azs, FORCED_STOP_MAX)));
 }
