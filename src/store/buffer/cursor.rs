@@ -9,15 +9,15 @@ use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A scan brings so many entries of a run into the processor's cache at once.
+/// The number of entries of a key run that a scan prefetches into the CPU cache at once.
 const PREFETCHED: usize = 32;
 
-/// The keys of a run that are left.
+/// The keys of one `KeyRun` that the cursor has not passed yet.
 struct RunPart {
     layer: usize,
     keys: KeyRun,
     left: Range<usize>,
-    /// The number of keys that were taken.
+    /// The number of keys passed so far.
     passed: usize,
 }
 
@@ -27,19 +27,19 @@ impl RunPart {
         end.next(&mut self.left.clone()).map(|at| self.keys[at])
     }
 
-    /// Goes past the key at one end.
+    /// Advances past the key at one end.
     #[inline]
     fn pass(&mut self, end: RangeEnd, buffer: &WriteBuffer) {
         end.next(&mut self.left);
         self.passed += 1;
-        // A range that has ended after a few keys has fetched no others.
+        // Prefetching starts at the fourth key, so a very short scan fetches nothing extra.
         if self.passed % PREFETCHED == 4 {
             let mut left = self.keys[self.left.clone()].iter();
             buffer.prefetch_cells((0..PREFETCHED).map_while(|_| end.next(&mut left)).map(|key| key.cell));
         }
     }
 
-    /// Leaves out the keys below this one, or those from this one on.
+    /// Drops the keys below `key` (at the front), or those from `key` on (at the back).
     fn cut(&mut self, layers: &BufferLayers, end: RangeEnd, table: u32, key: &[u8]) {
         let buffer = &layers.0[self.layer].buffer;
         let head = head_of(table, key);
@@ -51,7 +51,7 @@ impl RunPart {
     }
 }
 
-/// An entry of a key, and whether it tells the key's value.
+/// The position of a key's entry. `counts` is true if the entry determines the key's value.
 #[derive(Clone, Copy)]
 struct PeekedVersion {
     layer: usize,
@@ -59,20 +59,20 @@ struct PeekedVersion {
     counts: bool,
 }
 
-/// The entries that tell the values of keys within a range: inserts and removals.
+/// A cursor over the buffered inserts and removals that determine the values of keys in a range.
 pub(crate) struct BufferCursor {
     layers: Arc<BufferLayers>,
     table: u32,
-    /// Those of the newest layer come first.
+    /// The key runs of all layers, newest layer first.
     parts: Vec<RunPart>,
-    /// The key at either end, once it was looked at.
+    /// The entry that was peeked at each end, if any.
     peeked: [Option<PeekedVersion>; 2],
     /// The number of keys that were passed over, because they are hidden or removed.
     pub skipped: u64,
 }
 
 impl BufferCursor {
-    /// None if no key of the range is buffered.
+    /// Returns None if no key of the range is buffered.
     pub fn new(layers: &Arc<BufferLayers>, table: u32, (from, to): &ByteRange) -> Option<BufferCursor> {
         let mut parts = Vec::new();
         for (number, layer) in layers.0.iter().enumerate().rev() {
@@ -95,7 +95,7 @@ impl BufferCursor {
         })
     }
 
-    /// The entry at one end. It stays there until [`pass`](Self::pass).
+    /// Returns the next entry at one end, without consuming it: see [`pass`](Self::pass).
     #[inline]
     pub fn peek(&mut self, end: RangeEnd) -> Option<JournalEntry<'_>> {
         loop {
@@ -108,7 +108,7 @@ impl BufferCursor {
         }
     }
 
-    /// The same, but it passes over no key. The entry tells the key's value only if it comes with true.
+    /// Like `peek`, but skips no key. The flag is true if the entry determines the key's value.
     #[inline]
     pub fn peek_any(&mut self, end: RangeEnd) -> Option<(JournalEntry<'_>, bool)> {
         self.at_end(end).map(|version| (self.entry(version), version.counts))
@@ -122,7 +122,7 @@ impl BufferCursor {
         self.peeked[end as usize]
     }
 
-    /// Goes past the entry that `peek` has returned.
+    /// Consumes the entry that `peek` returned.
     #[inline]
     pub fn pass(&mut self, end: RangeEnd) {
         self.peeked[end as usize] = None;
@@ -136,7 +136,7 @@ impl BufferCursor {
         Ok(())
     }
 
-    /// Leaves out the keys below this one, or those from this one on.
+    /// Drops the keys below `key` (at the front), or those from `key` on (at the back).
     pub fn cut(&mut self, end: RangeEnd, key: &[u8]) {
         self.parts.iter_mut().for_each(|part| part.cut(&self.layers, end, self.table, key));
         self.peeked = self.peeked.map(|at| at.filter(|at| !end.cuts_off(key, self.entry(*at).key)));
@@ -147,7 +147,7 @@ impl BufferCursor {
         self.layers.0[layer].buffer.version(place).entry
     }
 
-    /// Takes the next key from the runs.
+    /// Takes the next key from the key runs, and finds its newest version in this state.
     fn find(&mut self, end: RangeEnd) -> Option<PeekedVersion> {
         let layers = &self.layers.0;
         let order =
@@ -178,7 +178,7 @@ impl BufferCursor {
 
 impl Drop for BufferCursor {
     fn drop(&mut self) {
-        // A few are not worth a write to memory that all readers share.
+        // A few skipped keys are not worth a write to a counter that all readers share.
         if self.skipped >= 16 {
             self.layers.note_waste(self.skipped);
         }

@@ -1,7 +1,8 @@
-//! Bloom filters of the leaves that merges have written. With them a count finds out whether a buffered key is new, and need not
-//! read its leaf.
+//! Bloom filters of the leaves that merges have written. They let a count recognize a buffered key as new without
+//! reading its leaf.
 //!
-//! A filter belongs to one record of its page, so no later change and no rewind can make it wrong: it just stops being found.
+//! A filter is tied to one record of its page. After a change or a rewind the filter is simply not found, so it is
+//! never wrong.
 
 use crate::base::lsn::{Lsn, PageId};
 use crate::store::buffer::layers::BufferLayers;
@@ -14,13 +15,13 @@ use quick_cache::sync::Cache;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, OnceLock};
 
-/// About the bytes that a filter takes beside its bits.
+/// The approximate memory of a filter in addition to its bits, in bytes.
 const OVERHEAD: u64 = 112;
 
 /// The keys of a journal that one step has merged.
 pub(crate) struct MergedKeys {
     pub journal: Journal,
-    /// The end of the log before the step. States with an older record of a leaf may lack entries that the step has seen.
+    /// The end of the log before the step. States with an older record of a leaf may lack entries that the step saw.
     pub after: Lsn,
     pub keys: RangeInclusive<Vec<u8>>,
 }
@@ -30,11 +31,11 @@ pub(crate) struct LeafFilter {
     /// The page's newest record, before and after its last relocation.
     heads: [Lsn; 2],
     bits: Arc<[u8]>,
-    /// The step that has written the leaf, if its keys came from a journal.
+    /// The merge step that wrote the leaf, if its keys came from a journal.
     merged: Option<Arc<MergedKeys>>,
 }
 
-/// None for any page but a whole leaf of this table.
+/// Builds the filter bits of a page. Returns None unless the page is an intact leaf of `table`.
 fn bits_of(page: &[u8], table: u32) -> Option<Vec<u8>> {
     let node = Node::open(page).ok().filter(|node| node.is_leaf() && node.place().table == table)?;
     let mut bits = vec![0; node.len().max(1) * BYTES_A_KEY];
@@ -52,7 +53,8 @@ impl LeafFilter {
         BloomKey::of(key).may_be_in(&self.bits)
     }
 
-    /// Whether the leaf has a key whose newest entry in `layers` counts. None if only the leaf can tell.
+    /// Whether the leaf contains `key`, whose value is determined by its newest entry in `layers`. Returns None if the
+    /// leaf must be read to find out.
     pub fn has(&self, layers: &BufferLayers, table: u32, key: &[u8], is_insert: bool) -> Option<bool> {
         if !self.may_have(key) {
             return Some(false);
@@ -72,18 +74,19 @@ impl Weighter<PageId, LeafFilter> for ByBytes {
     }
 }
 
-/// The newest filter of each leaf, as far as their memory goes.
+/// A cache of the newest filter of each leaf, bounded by memory.
 #[derive(Default)]
 pub(crate) struct LeafFilters(OnceLock<Cache<PageId, LeafFilter, ByBytes>>);
 
 impl LeafFilters {
-    /// Makes the filters of those pages that are leaves of the table. No tree has changed between the step and the view.
+    /// Builds filters for those of `pages` that are leaves of `table`. No tree may have changed between the merge step
+    /// and `view`.
     pub fn add(&self, view: &View, table: u32, pages: &[PageId], merged: Option<MergedKeys>, memory: u64) {
         let all = self.0.get_or_init(|| Cache::with_weighter((memory >> 10) as usize + 1, memory, ByBytes));
         let merged = merged.map(Arc::new);
         let after = merged.as_ref().map_or(Lsn::NONE, |merged| merged.after);
         for &page in pages {
-            // A leaf without a filter is read, and its error is reported then.
+            // An unreadable leaf gets no filter. A count then reads the leaf, and reports the error.
             if let Some(head) = view.state().head(page).filter(|head| head.lsn >= after)
                 && let Some(bits) = view.read(page).ok().and_then(|bytes| bits_of(&bytes, table))
             {
@@ -92,14 +95,14 @@ impl LeafFilters {
         }
     }
 
-    /// The filter of the version that a view has of a leaf.
+    /// Returns the filter for the version of `leaf` that `view` sees.
     pub fn get(&self, view: &View, leaf: PageId) -> Option<LeafFilter> {
         let filter = self.0.get()?.get(&leaf)?;
         let head = view.state().head(leaf)?;
         (filter.heads.contains(&head.lsn) && view.state().check().is_ok()).then_some(filter)
     }
 
-    /// The record `to` has the same version of a page as `from`.
+    /// Notes that the cleaner has relocated a page from the record `from` to the record `to`.
     pub fn relocated(&self, page: PageId, from: Lsn, to: Lsn) {
         if let Some(all) = self.0.get()
             && let Some(filter) = all.peek(&page).filter(|filter| filter.heads.contains(&from))

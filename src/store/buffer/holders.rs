@@ -1,5 +1,5 @@
-//! The states that keep buffers in memory, and the bound on what they keep. A state that has to give up its buffers reads its
-//! journals again when it needs them.
+//! Tracks the states that keep write buffers in memory, and bounds that memory. A state whose buffers were evicted
+//! rereads its journals when it needs them.
 
 use crate::base::locks::Mutex;
 use crate::store::buffer::index::WriteBuffer;
@@ -7,17 +7,18 @@ use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::registry::KeptBuffers;
 use std::sync::{Arc, Weak};
 
-/// The most buffers that only older states keep. Each has mappings of its own, however few entries it has.
+/// The maximum number of buffers that only older states keep. Each buffer has its own memory mappings, even if it is
+/// nearly empty.
 const OLD_BUFFERS_MAX: usize = 32;
 
-/// The buffers of a state, or those that it probably has.
+/// The buffers that a state uses, or is likely to use.
 pub(crate) struct HeldBuffers {
     pub buffers: KeptBuffers,
-    /// Its entries in them, once they were looked for.
+    /// The state's entries in these buffers, once they have been determined.
     pub layers: Option<Arc<BufferLayers>>,
 }
 
-/// The part of a state that can be taken from it.
+/// Holds a state's buffers, so that they can be evicted while the state is open.
 #[derive(Default)]
 pub(crate) struct BufferHolder(Mutex<Option<HeldBuffers>>);
 
@@ -27,12 +28,12 @@ impl BufferHolder {
     }
 }
 
-/// All that hold buffers, in the order in which they got them.
+/// All holders that have buffers, in the order in which they received them.
 #[derive(Default)]
 pub(super) struct BufferHolders(Vec<Weak<BufferHolder>>);
 
 impl BufferHolders {
-    /// Returns what the state held before.
+    /// Gives buffers to a holder, and returns those that it held before.
     pub fn give(&mut self, holder: &Arc<BufferHolder>, held: HeldBuffers) -> Option<HeldBuffers> {
         let before = holder.0.lock().replace(held);
         if before.is_none() {
@@ -45,8 +46,8 @@ impl BufferHolders {
         before
     }
 
-    /// Takes the buffers from the earliest states, until those beside the `newest` ones have at most `most` bytes. The last
-    /// state that has any such buffers keeps them.
+    /// Evicts buffers from the earliest states, until the buffers other than `newest` take at most `most` bytes. The
+    /// latest state that has such buffers always keeps them.
     pub fn take_beyond(&mut self, newest: &[Arc<WriteBuffer>], most: u64) -> Vec<HeldBuffers> {
         let mut old: Vec<Arc<WriteBuffer>> = Vec::new();
         let mut taken = Vec::new();

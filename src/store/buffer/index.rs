@@ -1,5 +1,7 @@
-//! The entries of one journal in memory: in the order of their commits, with a hash index to the newest one of each key.
-//! Readers take no lock.
+//! The entries of one journal in memory, in commit order, with a hash index to the newest entry of each key. Readers
+//! take no lock.
+//!
+//! An entry's *place* is its byte offset in the arena. A *cell* is one slot of the hash index.
 
 use crate::base::locks::{Mutex, MutexGuard, RwLock};
 use crate::store::buffer::journal::{JournalEntry, JournalKind};
@@ -12,12 +14,12 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use zerocopy::little_endian::U32;
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// The place of the first entry. 0 is that of none.
+/// The place of the first entry. Place 0 means no entry.
 pub(super) const FIRST_PLACE: u32 = 1;
-/// The most bytes that an entry takes beside those in its journal: its links, two cells, its end, and its sorted key.
+/// The maximum memory of an entry beyond its bytes in the journal: its links, two cells, its end, and its sorted key.
 pub(super) const OVERHEAD: usize = size_of::<VersionLinks>() + 2 * 4 + 4 + 24;
 
-/// It stands before each entry in the arena.
+/// The header that precedes each entry in the arena.
 #[derive(FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
 struct VersionLinks {
@@ -26,7 +28,8 @@ struct VersionLinks {
     /// The number of the key's earlier versions, and the place of the last one.
     depth: U32,
     before: U32,
-    /// An earlier version, or its own place. With these a search takes logarithmic time, also for a key that is a counter.
+    /// A skip pointer to an earlier version, or the entry's own place. It makes a search logarithmic in the number of
+    /// versions, which is large for a counter.
     jump: U32,
 }
 
@@ -44,34 +47,34 @@ impl BufferedVersion<'_> {
         self.place + (size_of::<VersionLinks>() + self.entry.len()) as u32
     }
 
-    /// Its key's cell in the index, if it is the first version of a key.
+    /// The key's index cell, if this entry is the first version of its key.
     pub(super) fn new_cell(&self) -> Option<u32> {
         (self.links.depth == 0 && self.entry.kind != JournalKind::HideRange).then(|| self.links.cell.get())
     }
 }
 
-/// The memory of one journal.
+/// The in-memory copy and index of one journal.
 pub(crate) struct WriteBuffer {
     pub journal: Journal,
     arena: ByteArena,
-    /// Open addressing, at most half full. A cell has the place of a key's newest version in `place_mask`, and bits of the
-    /// hash above it.
+    /// The hash index: open addressing, at most half full. A cell holds the place of a key's newest version in the bits
+    /// of `place_mask`, and hash bits above them.
     cells: AtomicWords,
     place_mask: u32,
     hasher: foldhash::quality::RandomState,
-    /// The place behind each entry.
+    /// The end offset of each entry in the arena.
     ends: AtomicWords,
     len: AtomicU32,
     /// The places of the entries that hide ranges.
     hidden_ranges: RwLock<Vec<u32>>,
-    /// The number of the journal's pages that were read to their ends.
+    /// The number of journal pages that have been read completely.
     pages_read: Mutex<usize>,
     pub(super) sorted: Mutex<SortedKeys>,
-    /// Work of readers that a merge would have spared them, in entries passed over.
+    /// The work that a merge would have saved readers, measured in skipped entries.
     pub wasted: AtomicU64,
 }
 
-/// The right to add entries to a buffer.
+/// A guard with the exclusive right to add entries to a buffer.
 pub(crate) struct BufferFiller<'b> {
     buffer: &'b WriteBuffer,
     pub(super) pages_read: MutexGuard<'b, usize>,
@@ -105,30 +108,29 @@ impl WriteBuffer {
         })
     }
 
-    /// The number of entries.
     pub fn len(&self) -> u32 {
         self.len.load(Ordering::Acquire)
     }
 
-    /// About the bytes of memory that it takes.
+    /// The approximate memory that the buffer uses, in bytes.
     pub fn memory(&self) -> u64 {
         let len = self.len() as usize;
-        // At first each key touches another page of the cells.
+        // While the index is sparse, each key touches a different memory page of it.
         let cells = size_of_val(&*self.cells).min(len.saturating_mul(4096));
         (self.arena.bytes().len() + cells + len * (OVERHEAD - size_of::<VersionLinks>() - 2 * 4)) as u64
     }
 
-    /// The same when it is full.
+    /// The memory that the buffer uses when it is full, in bytes.
     pub(super) fn memory_max(&self) -> u64 {
         u64::from(self.journal.limits.bytes) + u64::from(self.journal.limits.entries) * OVERHEAD as u64
     }
 
-    /// The place behind the first `count` entries, which it has.
+    /// The place after the first `count` entries. The buffer must have that many.
     pub(super) fn end_of(&self, count: u32) -> u32 {
         count.checked_sub(1).map_or(FIRST_PLACE, |last| self.ends[last as usize].load(Ordering::Relaxed))
     }
 
-    /// The bytes that the journal has of the `count` entries below a place.
+    /// The size in the journal of the `count` entries that end at the place `end`.
     pub(super) fn bytes_below(end: u32, count: u32) -> u32 {
         end - FIRST_PLACE - count * size_of::<VersionLinks>() as u32
     }
@@ -152,15 +154,15 @@ impl WriteBuffer {
         std::iter::successors(at(from), move |version| at(version.end()))
     }
 
-    /// The cell at which the search for a key begins, and the bits of its hash that belong into its cell.
+    /// Returns the cell where the search for a key starts, and the hash bits to store in the key's cell.
     #[inline]
     fn first_cell(&self, table: u32, key: &[u8]) -> (usize, u32) {
         let hash = self.hasher.hash_one((table, key));
         ((((hash >> 32) * self.cells.len() as u64) >> 32) as usize, hash as u32 & !self.place_mask)
     }
 
-    /// Brings the newest versions in these cells into the processor's cache. In a short loop it waits for many at once, and in a
-    /// search for one after the other.
+    /// Prefetches the newest versions in these cells into the CPU cache. This short loop overlaps the cache misses,
+    /// which a search would incur one by one.
     pub fn prefetch_cells(&self, cells: impl Iterator<Item = u32>) {
         let bytes = self.arena.bytes();
         let places = cells.map(|cell| (self.cells[cell as usize].load(Ordering::Relaxed) & self.place_mask) as usize);
@@ -168,13 +170,13 @@ impl WriteBuffer {
         std::hint::black_box(lines.fold(0, |all, byte| all ^ byte));
     }
 
-    /// The same for the keys of these entries.
+    /// Prefetches the index cells and newest versions for the keys of these entries.
     pub fn prefetch<'e>(&self, entries: impl Iterator<Item = JournalEntry<'e>>) {
         let cells: Vec<u32> = entries.map(|entry| self.first_cell(entry.table, entry.key).0 as u32).collect();
         self.prefetch_cells(cells.into_iter());
     }
 
-    /// A key's cell, the bits of its hash that belong there, and its newest version.
+    /// Returns a key's cell, the hash bits to store there, and the key's newest version.
     #[inline]
     fn cell_of(&self, table: u32, key: &[u8]) -> (usize, u32, Option<BufferedVersion<'_>>) {
         let cells = &*self.cells;
@@ -200,7 +202,7 @@ impl WriteBuffer {
         self.below(self.cell_of(table, key).2?, end)
     }
 
-    /// The same for the key that has this cell.
+    /// Like `find`, for the key in index cell `cell`.
     #[inline]
     pub(super) fn find_in_cell(&self, cell: u32, end: u32) -> Option<BufferedVersion<'_>> {
         self.below(self.version(self.cells[cell as usize].load(Ordering::Acquire) & self.place_mask), end)
@@ -218,7 +220,7 @@ impl WriteBuffer {
         Some(version)
     }
 
-    /// The jump of the version after this one. Two jumps of equal length in a row become one.
+    /// The skip pointer for the version that follows `before`. Two consecutive jumps of equal length are combined.
     fn jump_after(&self, before: BufferedVersion<'_>) -> u32 {
         let near = self.version(before.links.jump.get());
         let far = self.version(near.links.jump.get());
@@ -226,14 +228,14 @@ impl WriteBuffer {
         if a - b == b - c { far.place } else { before.place }
     }
 
-    /// Waits for another thread that adds entries.
+    /// Locks the buffer for adding entries.
     pub fn filler(&self) -> BufferFiller<'_> {
         BufferFiller { buffer: self, pages_read: self.pages_read.lock() }
     }
 }
 
 impl BufferFiller<'_> {
-    /// Adds an entry, which is given with its bytes. Returns false if it exceeds the journal's limits.
+    /// Adds an entry, whose encoding is `bytes`. Returns false if it exceeds the journal's limits.
     #[must_use]
     pub fn push(&mut self, entry: JournalEntry<'_>, bytes: &[u8]) -> bool {
         let buffer = self.buffer;

@@ -23,7 +23,7 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 const MARK: u8 = b'J';
 const PAGE_HEADER: usize = 5;
 pub(crate) const ENTRY_HEADER: usize = size_of::<EntryHeader>();
-/// A page gets no more deltas. With 32 the engine would read it, and log it again as a whole.
+/// The maximum number of deltas on a journal page. At 32 the engine would read the page and log a new image.
 const DELTAS_MAX: u8 = 30;
 
 #[derive(FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
@@ -39,9 +39,9 @@ struct EntryHeader {
 pub(crate) enum JournalKind {
     Insert = 1,
     Remove = 2,
-    /// Earlier entries of the key do not count, so the tree tells its value.
+    /// Masks the key's earlier journal entries, so that the sorted runs or the tree determine its value.
     Hide = 3,
-    /// The same for all keys from `key` to `value`, both included.
+    /// Like `Hide`, for all keys from `key` to `value` inclusive.
     HideRange = 4,
 }
 
@@ -54,13 +54,13 @@ pub(crate) struct JournalEntry<'a> {
 }
 
 impl<'a> JournalEntry<'a> {
-    /// Writes a value, or removes the key.
+    /// An insert of `value`, or a removal if `value` is None.
     pub fn change(table: u32, key: &'a [u8], value: Option<&'a [u8]>) -> JournalEntry<'a> {
         let kind = if value.is_some() { JournalKind::Insert } else { JournalKind::Remove };
         JournalEntry { kind, table, key, value: value.unwrap_or_default() }
     }
 
-    /// The value that it writes, if it is an insert.
+    /// The entry's value, if it is an insert.
     #[inline]
     pub fn written(&self) -> Option<&'a [u8]> {
         (self.kind == JournalKind::Insert).then_some(self.value)
@@ -71,7 +71,7 @@ impl<'a> JournalEntry<'a> {
         ENTRY_HEADER + self.key.len() + self.value.len()
     }
 
-    /// The entry with which the bytes begin.
+    /// Decodes the entry at the start of `bytes`.
     #[inline]
     pub fn decode(bytes: &'a [u8]) -> Option<JournalEntry<'a>> {
         let (header, rest) = EntryHeader::ref_from_prefix(bytes).ok()?;
@@ -86,7 +86,7 @@ impl<'a> JournalEntry<'a> {
         Some(JournalEntry { kind, table: header.table.get(), key, value: rest.get(..header.value.get().into())? })
     }
 
-    /// Whether a leaf can hold it. Only such entries are written to a journal.
+    /// Whether the entry fits in a leaf. Only such entries are written to a journal.
     pub fn fits(&self, page_size: usize) -> bool {
         let most = node::key_max(page_size);
         let is_range = self.kind == JournalKind::HideRange;
@@ -95,7 +95,7 @@ impl<'a> JournalEntry<'a> {
     }
 }
 
-/// Each entry in these bytes, with its own bytes.
+/// Iterates over the entries in `bytes`, each with its encoding.
 pub(super) fn entries_in(mut bytes: &[u8]) -> impl Iterator<Item = (JournalEntry<'_>, &[u8])> {
     std::iter::from_fn(move || {
         let entry = JournalEntry::decode(bytes)?;
@@ -136,7 +136,7 @@ impl JournalBatch {
         entries_in(&self.bytes)
     }
 
-    /// Its bytes, if a [`JournalPage`] would accept every entry.
+    /// Returns the batch's bytes, after checking that a [`JournalPage`] would accept every entry (I83).
     fn decoded(&self, page_size: usize) -> Result<&[u8], Undecodable> {
         let read = self.iter().take_while(|(entry, _)| entry.fits(page_size));
         let found = read.fold((0, 0), |(count, len), (entry, _)| (count + 1, len + entry.len()));
@@ -144,13 +144,13 @@ impl JournalBatch {
     }
 }
 
-/// The place of a journal's next entry.
+/// The position at which a journal's next entry is written.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct JournalEnd {
-    /// The last list page, and the offset behind its last id.
+    /// The last list page, and the offset after its last id.
     list: PageId,
     listed: usize,
-    /// The last page, the offset behind its last entry, and the number of its deltas.
+    /// The last journal page, the offset after its last entry, and the number of its deltas.
     page: PageId,
     used: usize,
     deltas: u8,
@@ -158,12 +158,12 @@ pub(crate) struct JournalEnd {
 }
 
 impl JournalEnd {
-    /// Of a journal without pages.
+    /// The end of a journal that has no pages yet.
     pub fn new(list: PageId) -> JournalEnd {
         JournalEnd { list, listed: IDS_AT, page: PageId::ROOT, used: 0, deltas: u8::MAX, size: Default::default() }
     }
 
-    /// Of a journal of this size that an earlier writer has left.
+    /// Finds the end of an existing journal, whose entries have the total `size`.
     pub fn find(pages: &impl ReadPages, journal: &Journal, size: JournalSize) -> Result<JournalEnd, StoreError> {
         let ids = JournalPages::read(pages, journal)?;
         let listed = IDS_AT + ids.lists.last().map_or(0, |ids| ids.len());
@@ -177,7 +177,8 @@ impl JournalEnd {
     pub fn write(mut self, mtr: &mut Mtr, page_size: usize, batch: &JournalBatch) -> Result<JournalEnd, WriteError> {
         let mut left = batch.decoded(page_size)?;
         let mut new_ids = Vec::new();
-        // On a full volume the page should be logged again, so that the headers of its deltas can be reclaimed.
+        // On a full volume, let the engine log a new image of the page, so that the headers of its deltas can be
+        // reclaimed.
         let deltas_max = if mtr.reserve_use() == ReserveUse::Removal { DEPTH_MAX } else { DELTAS_MAX };
         if self.deltas < deltas_max {
             let some = self.take(&mut left, page_size - self.used);
@@ -232,9 +233,9 @@ impl JournalEnd {
 
 /// A page of a journal, for reading.
 pub(super) struct JournalPage<'a> {
-    /// The number of entries on earlier pages.
+    /// The number of entries on the journal's earlier pages.
     pub before: u32,
-    /// The number of its own entries.
+    /// The number of entries on this page.
     pub count: u32,
     entries: &'a [u8],
 }
@@ -257,7 +258,7 @@ impl<'a> JournalPage<'a> {
     }
 }
 
-/// The ids of a journal's pages, as its list pages have them.
+/// The ids of a journal's pages, read from its list pages.
 pub(super) struct JournalPages {
     lists: Vec<bytes::Bytes>,
     last_list: PageId,

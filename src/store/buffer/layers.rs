@@ -8,24 +8,25 @@ use crate::store::catalogue::journals::{Journal, JournalSize};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// The merge of fewer bytes of inserts gets no reserve. Removing all their keys fits the reserve for removals.
+/// No space is reserved for merging fewer bytes of inserts than this. The reserve for removals suffices to remove all
+/// their keys.
 const RESERVED_FROM: u64 = 512 << 10;
-/// So many entries of a journal show its share of inserts.
+/// The number of entries sampled to estimate a journal's share of inserts.
 const SAMPLED_ENTRIES: u32 = 16;
 
-/// The entries that a state has of one journal.
+/// The prefix of one journal's entries that a state sees.
 #[derive(Clone)]
 pub(crate) struct BufferLayer {
     pub buffer: Arc<WriteBuffer>,
-    /// Their number, and the place behind them.
+    /// The number of entries, and the place after the last one.
     pub count: u32,
     pub end: u32,
-    /// The places of those that hide ranges.
+    /// The places of the entries that hide ranges.
     hidden_ranges: Vec<u32>,
 }
 
 impl BufferLayer {
-    /// The first `count` entries of a buffer that has them.
+    /// A layer of the first `count` entries of `buffer`, which must have that many.
     pub fn new(buffer: Arc<WriteBuffer>, count: u32) -> BufferLayer {
         let end = buffer.end_of(count);
         BufferLayer { hidden_ranges: buffer.hidden_ranges(end), buffer, count, end }
@@ -35,7 +36,7 @@ impl BufferLayer {
         JournalSize { entries: self.count, bytes: WriteBuffer::bytes_below(self.end, self.count) }
     }
 
-    /// About the bytes of its inserts, if they are so many that space is reserved for their merge. Otherwise 0.
+    /// The estimated bytes of the layer's inserts, or 0 if they are too few to reserve space for their merge.
     pub fn inserts_to_reserve_for(&self) -> u64 {
         let bytes = u64::from(self.size().bytes);
         if bytes < RESERVED_FROM {
@@ -43,7 +44,7 @@ impl BufferLayer {
         }
         let mut sampled = 0;
         let mut inserted = 0;
-        // An odd step also sees both kinds of entries that alternate.
+        // An odd step samples both kinds even if inserts and removals alternate.
         for number in (0..self.count).step_by((self.count / SAMPLED_ENTRIES) as usize | 1) {
             let entry = self.buffer.version(self.buffer.end_of(number)).entry;
             sampled += entry.len() as u64;
@@ -52,12 +53,12 @@ impl BufferLayer {
         Some(bytes * inserted / sampled).filter(|bytes| *bytes >= RESERVED_FROM).unwrap_or(0)
     }
 
-    /// The newest entry of the key that has this cell in the index.
+    /// The newest entry of the key in index cell `cell`.
     pub fn entry_in_cell(&self, cell: u32) -> Option<JournalEntry<'_>> {
         self.buffer.find_in_cell(cell, self.end).map(|version| version.entry)
     }
 
-    /// Whether an entry behind a place hides a range with this key.
+    /// Whether an entry after the place `after` hides a range that contains the key.
     fn hides(&self, after: u32, JournalEntry { table, key, .. }: JournalEntry<'_>) -> bool {
         let later = self.hidden_ranges.iter().rev().take_while(|place| **place > after);
         later
@@ -71,12 +72,13 @@ impl BufferLayer {
 pub(crate) struct BufferLayers(pub Vec<BufferLayer>);
 
 impl BufferLayers {
-    /// The most that [one journal has](BufferLayer::inserts_to_reserve_for). Each is freed before the next one is merged.
+    /// The largest [estimate of any one journal](BufferLayer::inserts_to_reserve_for). This suffices because each
+    /// journal is freed before the next is merged.
     pub fn inserts_to_reserve_for(&self) -> u64 {
         self.0.iter().map(BufferLayer::inserts_to_reserve_for).max().unwrap_or(0)
     }
 
-    /// The entry that tells a key's value. None if the tree tells it.
+    /// The entry that determines a key's value. None if the sorted runs or the tree determine it.
     #[inline]
     pub fn find(&self, table: u32, key: &[u8]) -> Option<JournalEntry<'_>> {
         let mut newest_first = self.0.iter().enumerate().rev().filter(|(_, layer)| layer.count > 0);
@@ -85,7 +87,7 @@ impl BufferLayers {
         self.counts(number, version).then_some(version.entry)
     }
 
-    /// [`entry_of_oldest`](Self::entry_of_oldest) will be asked for these keys.
+    /// Prefetches what [`entry_of_oldest`](Self::entry_of_oldest) will read for these keys.
     pub fn prefetch_oldest(&self, keys: &[SortedKey]) {
         let Some((oldest, newer)) = self.0.split_first() else { return };
         oldest.buffer.prefetch_cells(keys.iter().map(|key| key.cell));
@@ -94,7 +96,7 @@ impl BufferLayers {
             .for_each(|layer| layer.buffer.prefetch(keys.iter().filter_map(|key| oldest.entry_in_cell(key.cell))));
     }
 
-    /// The entry of a key of the oldest layer, if it tells the key's value.
+    /// The oldest layer's entry for a key, unless it is hidden or a newer layer has the key.
     pub fn entry_of_oldest(&self, key: &SortedKey) -> Option<JournalEntry<'_>> {
         let (oldest, newer) = self.0.split_first()?;
         let version = oldest.buffer.find_in_cell(key.cell, oldest.end)?;
@@ -103,14 +105,15 @@ impl BufferLayers {
         (is_newest && self.counts(0, version)).then_some(version.entry)
     }
 
-    /// Whether no journal but this one has an entry of the key.
+    /// Whether no journal other than `journal` has an entry for the key.
     pub fn is_only_in(&self, journal: &Journal, table: u32, key: &[u8]) -> bool {
         self.0
             .iter()
             .all(|layer| layer.buffer.journal == *journal || layer.buffer.find(table, key, layer.end).is_none())
     }
 
-    /// Whether the newest version of a key tells its value.
+    /// Whether a key's newest version, in layer `number`, determines its value: it is neither a `Hide` nor in a hidden
+    /// range.
     #[inline]
     pub(super) fn counts(&self, number: usize, version: BufferedVersion<'_>) -> bool {
         let is_in_range = self.0[number].hides(version.place, version.entry)
@@ -119,12 +122,12 @@ impl BufferLayers {
         version.entry.kind != JournalKind::Hide && !is_in_range
     }
 
-    /// A reader has done work that a merge would have spared it.
+    /// Records reader work that a merge would have saved, in skipped entries.
     pub fn note_waste(&self, entries: u64) {
         self.0.last().inspect(|newest| _ = newest.buffer.wasted.fetch_add(entries, Ordering::Relaxed));
     }
 
-    /// The entries of single keys that `other` does not have, or `all` of them.
+    /// The single-key entries that `other` lacks, or all single-key entries if `all` is set.
     pub fn entries_beyond(&self, other: &BufferLayers, all: bool) -> impl Iterator<Item = JournalEntry<'_>> {
         let begins: Vec<u32> = self.0.iter().map(|layer| if all { FIRST_PLACE } else { other.end_in(layer) }).collect();
         let versions = self.0.iter().zip(begins).flat_map(|(layer, from)| layer.buffer.versions(from, layer.end));
@@ -137,7 +140,7 @@ impl BufferLayers {
         versions.map(|version| version.entry.table)
     }
 
-    /// Whether it hides a range of this table that `other` does not.
+    /// Whether these layers hide a range of `table` that `other` does not hide.
     pub fn hides_more_than(&self, other: &BufferLayers, table: u32) -> bool {
         self.0.iter().any(|layer| {
             let mut more = layer.hidden_ranges.iter().filter(|place| **place >= other.end_in(layer));
@@ -145,7 +148,7 @@ impl BufferLayers {
         })
     }
 
-    /// The place behind its own entries of this layer's journal.
+    /// The place at which this state's entries end in the journal of `layer`.
     fn end_in(&self, layer: &BufferLayer) -> u32 {
         let own = self.0.iter().find(|own| own.buffer.journal == layer.buffer.journal);
         own.map_or(FIRST_PLACE, |own| own.end)

@@ -1,4 +1,4 @@
-//! Journals of which pages are lost. Nothing tells which keys such a page had, so no user's table can be trusted.
+//! Reads journals that have lost pages. The keys on a lost page are unknown, so no user table can be trusted.
 
 use crate::base::lsn::PageId;
 use crate::store::buffer::index::WriteBuffer;
@@ -14,7 +14,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The number of the next buffer that lacks entries. Buffers of one journal have the same entries, and no journal has this one.
+/// The journal number for the next incomplete buffer. No real journal has such a number, so the buffer is never
+/// mistaken for a complete one.
 static NEXT_NUMBER: AtomicU64 = AtomicU64::new(1 << 63);
 
 /// The pages of a journal that its list pages name.
@@ -47,7 +48,7 @@ impl ListedPages {
     }
 }
 
-/// The entries of all pages of a journal that can be read, in a buffer that no other state shares.
+/// Loads the entries of a journal's readable pages into a buffer that no other state shares.
 pub(crate) fn readable_layer(
     pages: &TxnSnapshot,
     journal: Journal,

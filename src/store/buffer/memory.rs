@@ -1,5 +1,5 @@
-//! Memory that one thread fills while others read it without a lock. The system provides each page at its first use, and gets
-//! all of them back at the drop.
+//! Memory that one thread fills while others read it without a lock. The OS provides each page on first use, and gets
+//! all of them back on drop.
 
 use crate::base::locks::Mutex;
 use crate::os;
@@ -8,7 +8,7 @@ use std::io;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 
-/// An arena has small pages up to here, so that a few entries take little memory.
+/// An arena uses small pages below this offset, so that a few entries take little memory.
 const HUGE_PAGE: usize = 2 << 20;
 
 fn zeros(len: usize) -> io::Result<MmapRaw> {
@@ -30,7 +30,7 @@ impl ByteArena {
         Ok(ByteArena { map, len: AtomicUsize::new(0), appending: Mutex::new(()) })
     }
 
-    /// All that was appended so far.
+    /// The bytes appended so far.
     #[inline]
     #[allow(unsafe_code)]
     pub fn bytes(&self) -> &[u8] {
@@ -57,7 +57,7 @@ impl ByteArena {
     }
 }
 
-/// Numbers that begin as zeros.
+/// An array of atomic words that are initially zero.
 pub(super) struct AtomicWords(MmapRaw);
 
 impl AtomicWords {

@@ -1,15 +1,33 @@
-//! The write buffer, which stands in front of the trees of tables.
+//! The write buffer: a memtable in front of the tables' trees.
 //!
-//! A small commit appends its keys and values to a [`journal`] in the volume, and to that journal's [`index`] in memory. It
-//! reads no leaf. Later a merge puts the journal's entries into the trees in order of their keys, and frees it. Scattered
-//! inserts into a large table first go to sorted [`runs`].
+//! Inserting into a leaf requires reading it, and logs many times the size of the entry. A small commit therefore only
+//! appends its entries to a [`journal`] and adds them to that journal's hash [`index`] in memory. Journals are ordinary
+//! pages of the volume, so past states, members, backups and rewinds need no special handling. A read consults the
+//! journals from newest to oldest, then the table's sorted [`runs`] from newest to oldest, and finally its tree. Scans
+//! sort new keys on demand.
 //!
-//! - A state of the tables is a view of the volume, and nothing else. The view's pages tell which journals it has, and how
-//!   many entries of each. The [`registry`] gives every view the [`layers`] with exactly these entries.
-//! - Only the writer that has made a journal appends to it, and only until a rewind. So all states that have a journal have
-//!   a prefix of the same entries, and can share its index. To append to another, it first gives that a new identity.
-//! - A journal's entries count until the whole journal is freed. Merging one twice changes nothing, so a kill needs no undo.
-//! - A commit that changes a tree directly *hides* the older buffered entries of its keys, in the same MTR.
+//! A journal goes through these states:
+//!
+//! 1. **Open.** It takes commits. At most one journal is open.
+//! 2. **Closed.** It is full, old or idle, readers skip many of its removed keys, or its writer has ended.
+//! 3. **Merging.** `background::merge` copies the oldest journal into the trees in key order, so that a leaf receives
+//!    many entries at once. Entries that are scattered over a large table go to a sorted run instead. Meanwhile commits
+//!    fill the next journal, throttled to the speed of the merge (`pace`).
+//! 4. **Removed.** One MTR deletes the journal from the catalog, and its pages are freed in the background.
+//!
+//! Reads are correct at every step, and after a crash, because of these invariants:
+//!
+//! - A view of the volume fully defines the state of the tables. Its pages say which journals exist and how many
+//!   entries each has, and the [`registry`] gives the view [`layers`] with exactly those entries. A commit's entries
+//!   are in one MTR, so they appear together or not at all (S3). They are decoded before they are written (I83).
+//! - Only the writer that created a journal appends to it, and only until a rewind. Every state therefore sees a prefix
+//!   of the same entries, and all states can share one index. To append to any other journal, a writer first gives it a
+//!   new identity.
+//! - A journal's entries stay in effect until the whole journal is removed, so a merge changes nothing that a reader
+//!   sees. Merging an entry twice is harmless, so an interrupted merge simply starts over. The removal follows the
+//!   merge's steps in the log, so it cannot survive a crash without them (S4).
+//! - A commit that changes a tree directly *hides* the older buffered entries of its keys, with `Hide` or `HideRange`
+//!   entries in the same MTR. Readers and the merge skip hidden entries, so an old value never overwrites a newer one.
 
 pub(crate) mod cursor;
 pub(crate) mod filters;

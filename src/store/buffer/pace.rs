@@ -1,25 +1,27 @@
-//! The sizes of journals, and the times at which a commit waits and a merge begins. Pure.
+//! Pure rules for the size of journals, for when a commit waits, and for when a merge starts.
 
 use crate::store::buffer::index::OVERHEAD;
 use crate::store::catalogue::journals::JournalSize;
 use std::time::Duration;
 
-/// A journal ends after this many bytes of log, or twice its own limit if that is more. Reading it reads all of that log.
+/// A journal is closed after this many bytes of log, or twice its own limit if that is more. Reading the journal reads
+/// all of that log.
 const LOG_MAX: u64 = 64 << 20;
 /// A journal is merged after this time without a commit.
 pub(crate) const IDLE: Duration = Duration::from_secs(1);
-/// And at this age. Until then long values that it replaces take space.
+/// A journal is merged at this age even under load, because the long values that it replaces take space until then.
 pub(crate) const AGE_MAX: Duration = Duration::from_secs(60);
 /// A larger commit changes the trees directly. An MTR holds twice as much.
 pub(crate) const COMMIT_MAX: u32 = 4 << 20;
-/// Commits can fill this share of a journal while the merge of the one before it has done nothing.
+/// The share of a journal that commits may fill before the merge of the previous journal has made any progress.
 const HEAD_START: f64 = 0.3;
-/// With less space than this the shrinking goes on once it has begun, because it removes keys at a gain and a merge at a cost.
+/// Once leaf shrinking has started, it continues until this much space is free. Shrinking gains space as it removes
+/// keys, whereas a merge first costs space.
 pub(crate) const SPACE_AFTER_SHRINKING: u64 = 16 << 20;
-/// The most bytes of entries that a step takes to or from sorted runs. Commits wait behind it in the one log.
+/// The maximum bytes of entries that a step moves to or from sorted runs. Commits wait behind the step in the log.
 const RUN_STEP_BYTES: usize = 256 << 10;
 
-/// The limits of a journal, if the buffers of two may take this much memory.
+/// The limits of one journal, given the `memory` for the buffers of two journals.
 pub(crate) fn limits(memory: u64) -> JournalSize {
     let one = memory / 2;
     let entries = (one / 160).min(JournalSize::MAX.entries.into());
@@ -32,7 +34,7 @@ pub(crate) fn commit_max(limits: JournalSize) -> JournalSize {
     JournalSize { entries: limits.entries / 4, bytes: (limits.bytes / 4).min(COMMIT_MAX) }
 }
 
-/// The bytes of entries that a step takes to or from sorted runs.
+/// The bytes of entries that a merge step moves to or from sorted runs.
 pub(crate) fn run_step_bytes(limits: JournalSize) -> usize {
     if limits.entries == 0 { RUN_STEP_BYTES } else { (limits.bytes as usize / 4).clamp(1, RUN_STEP_BYTES) }
 }
@@ -43,19 +45,20 @@ pub(crate) fn fill(size: JournalSize, limits: JournalSize) -> f64 {
     share(size.entries, limits.entries).max(share(size.bytes, limits.bytes))
 }
 
-/// Whether a commit waits for the merge. `fill` is that of the open journal, and `unmerged` is the share of a full journal
-/// that the merge still has to do. So the open journal is full when the merge ends, and no commit waits for all of it.
+/// Whether a commit must wait for the merge. `fill` is the used share of the open journal, and `unmerged` is the
+/// merge's remaining work as a share of a full journal. The open journal thus fills up just as the merge ends, and no
+/// commit waits for a whole merge.
 pub(crate) fn must_wait(fill: f64, unmerged: f64) -> bool {
     unmerged > 0.0 && fill > 1.0 - (1.0 - HEAD_START) * unmerged.min(1.0)
 }
 
-/// The lag of a merge that has done this share of its work, while the next journal has done the share `used` of its life. It is 1
-/// a little before commits [must wait](must_wait).
+/// The lag of a merge that has done the share `merged` of its work, while the next journal has used the share `used` of
+/// its lifetime. The lag reaches 1 shortly before commits [must wait](must_wait).
 pub(crate) fn merge_lag(used: f64, merged: f64) -> f64 {
     (used - (1.0 - HEAD_START) * merged) / (0.8 * HEAD_START)
 }
 
-/// The share of its life that a journal has used, by its size, the log since it was made, or its age.
+/// The share of its lifetime that a journal has used, by size, by the log written since its creation, or by age.
 pub(crate) fn life_used(size: JournalSize, limits: JournalSize, log: u64, age: Duration) -> f64 {
     fill(size, limits).max(log as f64 / log_max(limits) as f64).max(age.div_duration_f64(AGE_MAX))
 }
@@ -64,13 +67,13 @@ fn log_max(limits: JournalSize) -> u64 {
     LOG_MAX.max(2 * u64::from(limits.bytes))
 }
 
-/// Whether a journal has cost readers more than its merge would. A queue passes over its removed keys at each read, for example.
-/// A merge costs about as much as four reads of each entry.
+/// Whether a journal has cost readers more than its merge would. For example, each read of a queue skips its removed
+/// keys. A merge costs about as much as four reads of each entry.
 pub(crate) fn is_wasteful(size: JournalSize, wasted: u64) -> bool {
     wasted > 20_000 + 4 * u64::from(size.entries)
 }
 
-/// Whether a journal that is not full should be merged all the same. `wasted` is the work that it has cost readers.
+/// Whether a journal should be merged although it is not full. `wasted` is the work that it has cost readers.
 pub(crate) fn should_end(size: JournalSize, limits: JournalSize, log: u64, wasted: u64) -> bool {
     log > log_max(limits) || is_wasteful(size, wasted)
 }

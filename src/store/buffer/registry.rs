@@ -20,7 +20,7 @@ use crate::store::tree::pages::ReadPages;
 use crate::volume::view::View;
 use std::sync::{Arc, OnceLock, Weak};
 
-/// Buffers that stay in memory as long as this does.
+/// A shared list of buffers, which keeps them in memory.
 pub(crate) type KeptBuffers = Arc<Vec<Arc<WriteBuffer>>>;
 
 #[derive(Default)]
@@ -34,16 +34,16 @@ pub(crate) struct BufferRegistry {
 #[derive(Default)]
 struct RegisteredBuffers {
     all: Vec<Weak<WriteBuffer>>,
-    /// Those of the newest state that is known, and its address.
+    /// The buffers of the newest known state, and that state's LSN.
     newest: KeptBuffers,
     newest_at: Lsn,
-    /// Those of the older state that was read last.
+    /// The buffers of the most recently read older state.
     past: KeptBuffers,
     holders: BufferHolders,
 }
 
 impl RegisteredBuffers {
-    /// Returns the buffers that these replace.
+    /// Keeps the buffers of the state at `at`, and returns the buffers that they replace.
     fn keep(&mut self, at: Lsn, buffers: KeptBuffers) -> KeptBuffers {
         self.newest_at = self.newest_at.max(at);
         std::mem::replace(if at == self.newest_at { &mut self.newest } else { &mut self.past }, buffers)
@@ -78,7 +78,8 @@ impl BufferRegistry {
         view.structure()
     }
 
-    /// The buffer of a journal. A new one is empty. Before it fills, older states keep no more than two full ones take.
+    /// Returns a journal's buffer, or creates an empty one. Creating one evicts the buffers of older states beyond the
+    /// memory of two full buffers.
     pub fn buffer(&self, journal: Journal) -> Result<Arc<WriteBuffer>, StoreError> {
         let mut known = self.buffers.lock();
         let RegisteredBuffers { all, newest, holders, .. } = &mut *known;
@@ -89,13 +90,14 @@ impl BufferRegistry {
         let new = Arc::new(WriteBuffer::new(journal)?);
         all.push(Arc::downgrade(&new));
         let taken = holders.take_beyond(newest, 2 * new.memory_max());
-        // Readers do not wait while the memory is given back.
+        // Unlock first, so that readers do not wait while the evicted buffers are unmapped.
         drop(known);
         drop(taken);
         Ok(new)
     }
 
-    /// Gives a new state the buffers that it probably has. After their merge it would have to read their journals again.
+    /// Lets a new state hold the newest buffers, which it probably needs. Otherwise it would have to reread the
+    /// journals after their merge.
     pub fn hold_newest(&self, holder: &OnceLock<Arc<BufferHolder>>) {
         let known = &mut *self.buffers.lock();
         if !known.newest.is_empty() {
@@ -115,7 +117,7 @@ impl BufferRegistry {
         drop(past);
     }
 
-    /// The entries of these journals, which a state has. None if it has no journal.
+    /// Builds a state's layers from its `journals`. Returns None if it has no journal.
     pub fn layers(
         &self,
         pages: &TxnSnapshot,
@@ -128,7 +130,7 @@ impl BufferRegistry {
         let layers = (!layers.0.is_empty()).then(|| Arc::new(layers));
         let holder = if layers.is_some() { Some(holder.get_or_init(Arc::default)) } else { holder.get() };
         let mut known = self.buffers.lock();
-        // Another thread may have been first.
+        // Another thread may have built this state's layers first.
         if let Some(first) = holder.and_then(|holder| holder.layers()) {
             return Ok(Some(first));
         }
@@ -141,7 +143,8 @@ impl BufferRegistry {
     }
 }
 
-/// The last page tells how many entries the state has. The buffer gets those that it lacks.
+/// Returns a state's layer of one journal, and loads any entries that `buffer` lacks. The journal's last page gives the
+/// number of entries in the state.
 pub(crate) fn read_layer(pages: &TxnSnapshot, buffer: Arc<WriteBuffer>) -> Result<BufferLayer, StoreError> {
     let ids = JournalPages::read(pages, &buffer.journal)?;
     let Some(last) = ids.iter().next_back() else { return Ok(BufferLayer::new(buffer, 0)) };
@@ -149,7 +152,7 @@ pub(crate) fn read_layer(pages: &TxnSnapshot, buffer: Arc<WriteBuffer>) -> Resul
     let last_page = JournalPage::open(&bytes).map_err(|damage| damage.at(last))?;
     let count = last_page.before.saturating_add(last_page.count);
     if buffer.len() < count {
-        // The writer holds this from before its append until the buffer has the commit.
+        // The writer holds the filler lock from before its append until the buffer has the commit.
         let mut filler = buffer.filler();
         if buffer.len() < last_page.before {
             let unread: Vec<PageId> = ids.iter().skip(*filler.pages_read).take_while(|id| *id != last).collect();
@@ -180,7 +183,7 @@ fn add(
     }
 }
 
-/// Reads every page of a journal, whatever a buffer has of it, and checks that they follow each other.
+/// Reads every page of a journal, bypassing its buffer, and checks that the pages are consecutive.
 pub(crate) fn check_journal(pages: &TxnSnapshot, journal: &Journal) -> Result<(), StoreError> {
     let ids: Vec<PageId> = JournalPages::read(pages, journal)?.iter().collect();
     let mut count = 0;

@@ -1,7 +1,7 @@
-//! Copies of the Bloom filters of sorted runs. With them a read passes over a run without a search in any of its pages.
+//! In-memory copies of the Bloom filters of sorted runs. They let a read skip a run without searching any of its pages.
 //!
-//! A copy belongs to one version of the last leaf of the filters. Each append to the run changes that leaf, so no later change
-//! and no rewind can make a copy wrong: it just stops being found.
+//! A copy is tied to one version of the filter tree's last leaf, which each append to the run changes. After a change
+//! or a rewind the copy is simply not found, so it is never wrong.
 
 use crate::base::locks::RwLock;
 use crate::base::lsn::{Lsn, PageId};
@@ -17,14 +17,14 @@ use std::collections::HashMap;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// One search in the pages takes longer than copying the filters of so many keys.
+/// One search in a filter tree takes longer than copying the filters of this many keys.
 const KEYS_A_SEARCH: u64 = 64;
 
 /// The version of a run's filters. None if they cannot be read.
 pub(crate) type FilterVersion = Option<Lsn>;
 
 pub(crate) fn version(pages: &TxnSnapshot, run: &SortedRun) -> FilterVersion {
-    // Without a version each read searches the pages, and meets the error there.
+    // Without a version, each read searches the filter pages and encounters the error there.
     let leaf = run.filters.last_leaf(pages).ok()?;
     pages.view.read(leaf).ok().map(|page| page.lsn())
 }
@@ -40,7 +40,7 @@ struct FilterCopy {
 }
 
 impl FilterCopy {
-    /// None if it would take more memory than `most`, or a page cannot be read.
+    /// Copies a run's filters. Returns None if they take more than `most` bytes, or a page cannot be read.
     fn read(pages: &TxnSnapshot, run: &SortedRun, most: u64) -> Option<FilterCopy> {
         let mut copy = FilterCopy::default();
         let read = Entries::new(run.filters, Bound::Unbounded, Bound::Unbounded).visit(pages, |last, value| {
@@ -76,12 +76,12 @@ impl FilterCopy {
     }
 }
 
-/// The copies of a volume. They take at most a quarter as much memory as its cache.
+/// The filter copies of one volume. They take at most a quarter as much memory as its cache.
 #[derive(Default)]
 pub(crate) struct RunFilters {
-    /// By the root of the filters.
+    /// The copies, keyed by the root of the run's filter tree.
     copies: RwLock<HashMap<PageId, (FilterVersion, FilterCopy), foldhash::fast::FixedState>>,
-    /// The searches in pages that no copy has been made for yet.
+    /// The number of searches in filter pages since the last attempt to make a copy.
     searches: AtomicU64,
 }
 
@@ -117,7 +117,8 @@ impl RunFilters {
         }
     }
 
-    /// Copies a run's filters once the searches have cost more than that will. So a few reads copy nothing.
+    /// Counts a search, and copies the run's filters once searches have cost more than the copy will. A few reads
+    /// therefore copy nothing.
     fn count_search(&self, pages: &TxnSnapshot, run: &SortedRun, version: FilterVersion) {
         let most = pages.view.state().reads().pages.cache_max() / 4;
         if version.is_none()
@@ -129,7 +130,7 @@ impl RunFilters {
         self.searches.store(0, Ordering::Relaxed);
         let Some(copy) = FilterCopy::read(pages, run, most) else { return };
         let mut copies = self.copies.write();
-        // Many are of runs that were merged since. The others are copied again.
+        // Many copies belong to runs that were merged since. Those still needed are copied again.
         if copies.values().map(|(_, other)| other.memory()).sum::<u64>() + copy.memory() > most {
             copies.clear();
         }

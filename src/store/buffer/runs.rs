@@ -1,8 +1,9 @@
 //! Sorted runs: small trees between the journals and the tree of a large table.
 //!
-//! - A key that no journal tells is decided by the newest run that inserts or removes it, or else by the table's tree.
-//! - A change that goes to the table's tree takes its key out of all runs.
-//! - A run is written once, in order of its keys. Afterwards it only loses entries, so its filters stay right.
+//! - If the journals do not determine a key's value, the newest run that inserts or removes the key does, or else the
+//!   table's tree.
+//! - A change that goes directly to the table's tree deletes its key from all runs.
+//! - A run is written once, in key order. Afterwards it only loses entries, so its filters stay valid.
 
 use crate::store::catalogue::runs::{SortedRun, SortedRunId};
 use crate::store::catalogue::{Catalogue, Part};
@@ -20,7 +21,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The most keys of one filter.
+/// The maximum number of keys of one filter.
 const FILTER_KEYS: usize = 256;
 pub(crate) const LONG_VALUE: Damage = Damage("a sorted run has a long value");
 
@@ -28,13 +29,13 @@ fn may_have(pages: &impl ReadPages, run: &SortedRun, key: &[u8]) -> Result<bool,
     match run.filters.first_from(pages, key) {
         Ok(Some(Stored::Inline(filter))) => Ok(BloomKey::of(key).may_be_in(&filter)),
         Ok(filter) => Ok(filter.is_some()),
-        // A lost filter loses no entry.
+        // If the filter is damaged, search the run itself.
         Err(e) if e.is_damage() => Ok(true),
         Err(e) => Err(e),
     }
 }
 
-/// The entry of a key in a run: none, its removal, or its value.
+/// A key's entry in a run: None if absent, `Some(None)` for a removal, or else the value.
 pub(crate) type RunEntry = Option<Option<Stored>>;
 
 /// Reads a key in one run, without asking its filters.
@@ -58,14 +59,14 @@ pub(crate) fn get(pages: &impl ReadPages, runs: &[SortedRun], key: &[u8]) -> Res
     Ok(None)
 }
 
-/// Reads the changes of these runs in a range, above the entries of the table's tree if that is given.
+/// A cursor over the changes that `runs` have in a range, on top of the table's `tree` if one is given.
 pub(crate) fn union(tree: Option<Tree>, runs: &[SortedRun], keys: &ByteRange) -> TreeUnion {
     let trees_of =
         |run: &SortedRun| [UnionTree::Entries(run.tree)].into_iter().chain(run.removed.map(UnionTree::Removals));
     TreeUnion::new(tree.map(UnionTree::Entries).into_iter().chain(runs.iter().flat_map(trees_of)), keys)
 }
 
-/// Takes a key out of the runs, so that the table's tree decides it.
+/// Deletes a key from the runs, so that the table's tree determines its value.
 pub(crate) fn remove(pages: &mut impl PagesMut, runs: &[SortedRun], key: &[u8]) -> Result<(), StoreError> {
     for run in runs {
         if may_have(pages, run, key)? {
@@ -88,7 +89,8 @@ pub(crate) fn remove_range(
     Ok(())
 }
 
-/// Adds changes to a run, which the first ones make. Their keys ascend, and are above all that it ever had.
+/// Appends changes to a run, creating it if necessary. The keys must ascend, and be above every key that the run ever
+/// had.
 pub(crate) fn append(
     catalogue: &Catalogue,
     pages: &mut impl PagesMut,
@@ -150,12 +152,12 @@ pub(crate) fn check(pages: &impl ReadPages, run: &SortedRun) -> Result<(), Store
     Ok(())
 }
 
-/// The work that runs have cost the readers of this process, in lookups of a filter. Several tables may share a counter.
+/// The work that sorted runs have cost this process's readers, in filter lookups. Several tables may share a counter.
 #[derive(Default)]
 pub(crate) struct RunWaste([Arc<AtomicU64>; 32]);
 
 impl RunWaste {
-    /// A range reads a leaf of each run, which may not be cached.
+    /// The cost of a range scan per run: it reads one leaf of the run, which may not be cached.
     pub const OF_RANGE: u64 = 64;
 
     pub fn counter(&self, table: u32) -> &Arc<AtomicU64> {

@@ -1,4 +1,4 @@
-//! An unchanging state, as trees read it.
+//! An immutable state of the volume, from which trees are read.
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, PageId};
@@ -23,54 +23,54 @@ use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock, Weak};
 
-/// The most pages that are noted. They take about 200 MB.
+/// The maximum number of page reads that a transaction records. The records take about 200 MB.
 const SEEN_MAX: usize = 4 << 20;
-/// The most branches that are kept.
+/// The maximum number of branch pages that a state caches.
 const BRANCHES_MAX: usize = 128;
-/// The most entries of tables that are kept.
+/// The maximum number of tables whose metadata a state caches.
 const TABLES_MAX: usize = 8;
 
-/// The versions of the pages of files that a transaction has read. It conflicts with one that changes them.
+/// The versions of the file pages that a transaction has read. A commit that changes one of them causes a conflict.
 pub(crate) type SeenPages = Arc<Mutex<BTreeMap<PageId, Lsn>>>;
 
-/// A view's state. For the files of a transaction that writes it notes the pages that are read.
+/// The state of a view. For the files of a write transaction, it also records which pages are read.
 #[derive(Clone)]
 pub(crate) struct TxnSnapshot {
     state: Arc<ViewState>,
     seen: Option<SeenPages>,
 }
 
-/// A view, and what its readers have found in it. Nothing is replaced, so that threads share no lock.
+/// A view, with a cache of what its readers have looked up. Cached items are never replaced, so threads share no lock.
 pub(crate) struct ViewState {
     pub view: View,
-    /// Reads fail: see [`StagedPagesView::is_rewound`].
+    /// If set, reads fail: see [`StagedPagesView::is_rewound`].
     is_rewound: bool,
-    /// With it, whether any table has a sorted run.
+    /// The catalog, and whether any table has a sorted run.
     catalogue: OnceLock<Option<(Catalogue, bool)>>,
     /// The runs of the tables that were read first.
     runs: OnceLock<Box<[OnceLock<KeptRuns>; TABLES_MAX]>>,
     tables: [OnceLock<(Box<str>, TableEntry)>; TABLES_MAX],
     /// The numbers of the tables that were counted first, and their lengths.
     lens: [OnceLock<(u32, u64)>; TABLES_MAX],
-    /// Those that were found first. They last until they are taken from the holder.
+    /// The layers that were found first. The reference is valid until they are evicted from `holder`.
     layers: OnceLock<Option<Weak<BufferLayers>>>,
     holder: OnceLock<Arc<BufferHolder>>,
-    /// In a rescue: its entries, which the registry does not know.
+    /// In a rescue, the state's buffered entries, which the registry does not know.
     rescued: OnceLock<Arc<BufferLayers>>,
-    /// Each branch lies in the one place that its number gives.
+    /// A direct-mapped cache of branch pages, indexed by page id.
     branches: OnceLock<Box<[KeptBranch]>>,
 }
 
 struct KeptRuns {
     table: u32,
     runs: Vec<SortedRun>,
-    /// For reads of single keys: the owner of the copied filters, and the version of each run's.
+    /// For single-key reads: the registry that owns the filter copies, and the filter version of each run.
     filters: OnceLock<(Arc<BufferRegistry>, Vec<FilterVersion>)>,
 }
 
 type KeptBranch = OnceLock<(PageId, Bytes)>;
 
-/// The place of a branch.
+/// The position of a branch page in `ViewState::branches`.
 fn place(page: PageId) -> usize {
     page.0 as usize % BRANCHES_MAX
 }
@@ -112,19 +112,19 @@ impl TxnSnapshot {
         Ok(pages)
     }
 
-    /// A state that has these buffered entries, whatever its journals have.
+    /// A state with the given buffered entries, regardless of its journals.
     pub fn with_layers(view: View, layers: BufferLayers) -> TxnSnapshot {
         let pages = TxnSnapshot::new(view);
         pages.layers.get_or_init(|| Some(Arc::downgrade(pages.rescued.get_or_init(|| Arc::new(layers)))));
         pages
     }
 
-    /// The same state, of which each page that is read is noted.
+    /// Returns the same state, but recording each page read in `seen`.
     pub fn noting(&self, seen: &SeenPages) -> TxnSnapshot {
         TxnSnapshot { state: self.state.clone(), seen: Some(seen.clone()) }
     }
 
-    /// None if nothing was ever stored.
+    /// The state's catalog. None if nothing was ever stored.
     pub fn catalogue(&self) -> Result<Option<Catalogue>, StoreError> {
         Ok(once(&self.catalogue, || Catalogue::find_with_runs(self))?.map(|(catalogue, _)| catalogue))
     }
@@ -133,7 +133,7 @@ impl TxnSnapshot {
         self.catalogue()?.map_or(Ok(Debt::default()), |catalogue| catalogue.debt(self))
     }
 
-    /// The catalogue, if any table has a sorted run.
+    /// The catalog, if any table has a sorted run.
     #[inline]
     pub fn catalogue_of_runs(&self) -> Result<Option<Catalogue>, StoreError> {
         let found = once(&self.catalogue, || Catalogue::find_with_runs(self))?;
@@ -162,10 +162,11 @@ impl TxnSnapshot {
 
     /// The entry of a key in the newest of a table's runs that has it.
     pub fn get_from_runs(&self, table: u32, key: &[u8]) -> Result<runs::RunEntry, StoreError> {
-        // In a forked child the locks of the registry may be held for ever.
+        // In a forked child the locks of the registry may be held forever.
         self.view.state().reads().check_here()?;
         let Some(KeptRuns { runs, filters, .. }) = self.kept_runs(table) else {
-            // For a state's only read the versions would cost as much as they save.
+            // On a state's first read, which may be its only one, finding the filter versions would cost as much as it
+            // saves.
             let runs = self.runs(table)?;
             BufferRegistry::of(&self.view).run_waste.add(table, runs.len() as u64);
             return runs::get(self, &runs, key);
@@ -187,12 +188,12 @@ impl TxnSnapshot {
         let Some(catalogue) = self.catalogue()? else { return Ok(None) };
         let Some(entry) = catalogue.table(self, name)? else { return Ok(None) };
         let free = self.tables.iter().find(|place| place.get().is_none());
-        // Another thread may have taken the place.
+        // Another thread may have filled this cache position first.
         free.inspect(|place| _ = place.set((name.into(), entry.clone())));
         Ok(Some(Cow::Owned(entry)))
     }
 
-    /// The length of a table, which `count` finds.
+    /// The length of a table, from the cache or else from `count`.
     pub fn len_of(&self, table: u32, count: impl FnOnce() -> Result<u64, StoreError>) -> Result<u64, StoreError> {
         if let Some((_, len)) = self.lens.iter().map_while(OnceLock::get).find(|(known, _)| *known == table) {
             return Ok(self.view.state().check().map(|()| *len)?);
@@ -202,7 +203,7 @@ impl TxnSnapshot {
         Ok(len)
     }
 
-    /// The entries of its journals. None if it has no journal. A call may have to read them.
+    /// The state's buffered entries, or None if it has no journal. The call may have to read the journals.
     #[inline]
     pub fn layers(&self) -> Result<Option<Arc<BufferLayers>>, StoreError> {
         match self.layers.get().map(|layers| layers.as_ref().map(Weak::upgrade)) {
@@ -213,7 +214,7 @@ impl TxnSnapshot {
     }
 
     fn find_layers(&self) -> Result<Option<Arc<BufferLayers>>, StoreError> {
-        // In a forked child the holder's lock may be held for ever.
+        // In a forked child the holder's lock may be held forever.
         self.view.state().reads().check_here()?;
         if let Some(layers) = self.holder.get().and_then(|holder| holder.layers()) {
             return Ok(Some(layers));
@@ -226,7 +227,7 @@ impl TxnSnapshot {
     }
 }
 
-/// The value of a cell. After an error the next call tries again.
+/// Returns the cell's value, initializing it with `find`. After an error the next call tries again.
 #[inline]
 fn once<T>(cell: &OnceLock<T>, find: impl FnOnce() -> Result<T, StoreError>) -> Result<&T, StoreError> {
     match cell.get() {
@@ -266,12 +267,12 @@ impl ReadPages for TxnSnapshot {
 
     fn keep_branch(&self, page: PageId, bytes: Bytes) {
         let branches = self.branches.get_or_init(|| (0..BRANCHES_MAX).map(|_| OnceLock::new()).collect());
-        // Another one may be there already.
+        // If another branch page occupies the position, it stays.
         let _ = branches[place(page)].set((page, bytes));
     }
 }
 
-/// The bytes of a value. One in overflow pages is read whole.
+/// The bytes of a value. An overflow value is read completely.
 pub(crate) fn fetch(pages: &impl ReadPages, value: Stored) -> Result<Bytes, StoreError> {
     match value {
         Stored::Inline(bytes) => Ok(bytes),

@@ -1,10 +1,12 @@
-//! The keys of a buffer in order. A commit sorts nothing: scans and the merge sort the keys that have come since the last time.
+//! The keys of a write buffer in order. A commit sorts nothing: scans and the merge sort the keys added since the last
+//! sort.
 
 use crate::store::buffer::index::{FIRST_PLACE, WriteBuffer};
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-/// Each run is at least this many times as long as the next one. So there are few, and a key is moved a few times.
+/// Each key run is at least this many times as long as the next. So there are few runs, and a key is moved only a few
+/// times.
 const RUN_FACTOR: usize = 8;
 
 /// The table's number, and the first twelve bytes of the key. They decide most comparisons.
@@ -22,9 +24,9 @@ pub(crate) fn head_of(table: u32, key: &[u8]) -> KeyHead {
 #[derive(Clone, Copy)]
 pub(crate) struct SortedKey {
     pub head: KeyHead,
-    /// The place of its first version.
+    /// The place of the key's first version.
     pub first: u32,
-    /// Its cell in the index, which leads to all versions.
+    /// The key's index cell, which leads to all its versions.
     pub cell: u32,
 }
 
@@ -38,7 +40,7 @@ impl SortedKey {
         buffer.version(self.first).entry.key
     }
 
-    /// Its order beside a key with this head.
+    /// Compares this key with another, whose `head` is given. `key` is called only if the heads are equal.
     #[inline]
     pub fn order<'k>(&self, buffer: &WriteBuffer, head: KeyHead, key: impl FnOnce() -> &'k [u8]) -> Ordering {
         self.head.cmp(&head).then_with(|| self.bytes(buffer).cmp(key()))
@@ -52,12 +54,12 @@ pub(crate) type KeyRun = Arc<Vec<SortedKey>>;
 pub(crate) struct SortedKeys {
     /// The keys below this place are in the runs.
     end: u32,
-    /// The longest comes first.
+    /// The key runs, longest first.
     runs: Vec<KeyRun>,
 }
 
 impl WriteBuffer {
-    /// Runs that have all keys below a place, and perhaps later ones.
+    /// Returns sorted key runs that contain all keys below the place `end`, and possibly later ones.
     pub(crate) fn runs(&self, end: u32) -> Vec<KeyRun> {
         let mut sorted = self.sorted.lock();
         let versions = self.versions(sorted.end.max(FIRST_PLACE), end);
@@ -77,7 +79,7 @@ impl WriteBuffer {
         sorted.runs.clone()
     }
 
-    /// The same as one run.
+    /// Like `runs`, but merged into a single run.
     pub(crate) fn one_run(&self, end: u32) -> KeyRun {
         let runs = self.runs(end).into_iter().rev();
         runs.reduce(|short, long| Arc::new(self.joined(&long, &short))).unwrap_or_default()

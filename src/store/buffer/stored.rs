@@ -1,4 +1,4 @@
-//! A table as a state has it: the entries of its tree, and above them those of its sorted runs and of the write buffer.
+//! A table in one state: its tree, overlaid by its sorted runs and the write buffer.
 
 use crate::store::buffer::cursor::BufferCursor;
 use crate::store::buffer::journal::JournalEntry;
@@ -33,7 +33,7 @@ pub(crate) struct StoredTable {
     pub is_buffered: bool,
 }
 
-/// The value that a buffered entry gives its key. It is copied, so that it does not keep the buffer in memory.
+/// The value that a buffered entry gives its key. The value is copied, so that it does not keep the buffer in memory.
 pub(crate) fn value_of(entry: JournalEntry<'_>) -> Option<Stored> {
     entry.written().map(|value| Stored::Inline(Bytes::copy_from_slice(value)))
 }
@@ -48,7 +48,7 @@ impl StoredTable {
         if self.is_buffered { pages.layers() } else { Ok(None) }
     }
 
-    /// A key's value, if the write buffer tells it.
+    /// A key's value, if the write buffer determines it.
     #[inline]
     pub fn buffered(&self, pages: &TxnSnapshot, key: &[u8]) -> Result<Option<Option<Stored>>, StoreError> {
         let Some(layers) = self.layers(pages)? else { return Ok(None) };
@@ -61,7 +61,7 @@ impl StoredTable {
         self.buffered(pages, key)?.map_or_else(|| self.get_unbuffered(pages, key), Ok)
     }
 
-    /// The value of a key that the write buffer does not tell.
+    /// A key's value in the sorted runs or the tree, ignoring the write buffer.
     #[inline]
     pub fn get_unbuffered(&self, pages: &TxnSnapshot, key: &[u8]) -> Result<Option<Stored>, StoreError> {
         if self.is_buffered
@@ -73,15 +73,15 @@ impl StoredTable {
         self.tree.get(pages, key)
     }
 
-    /// Its sorted runs, oldest first.
+    /// The table's sorted runs, oldest first.
     #[inline]
     pub fn runs<'p>(&self, pages: &'p TxnSnapshot) -> Result<Cow<'p, [SortedRun]>, StoreError> {
         if self.is_buffered { pages.runs(self.number) } else { Ok(Cow::Borrowed(&[])) }
     }
 
-    /// A reader has done work that a merge of the runs would have spared it.
+    /// Records reader work that a merge of the runs would have saved.
     pub fn note_waste(&self, pages: &TxnSnapshot, lookups: u64) {
-        // In a forked child the lock that leads to the registry may be held for ever.
+        // In a forked child, the lock that guards access to the registry may be held forever.
         if lookups > 0 && pages.view.state().reads().check_here().is_ok() {
             BufferRegistry::of(&pages.view).run_waste.add(self.number, lookups);
         }
@@ -90,7 +90,7 @@ impl StoredTable {
     /// The buffered entries within a range, if there may be any.
     pub fn buffer_cursor(&self, pages: &TxnSnapshot, keys: &ByteRange) -> Result<Option<BufferCursor>, StoreError> {
         let Some(layers) = self.layers(pages)? else { return Ok(None) };
-        // In a forked child the lock of the sorted keys may be held for ever.
+        // In a forked child the lock of the sorted keys may be held forever.
         pages.view.state().reads().check_here()?;
         Ok(BufferCursor::new(&layers, self.number, keys))
     }
@@ -127,7 +127,7 @@ impl<V> Peeked<V> {
         self.0.iter().all(Option::is_none)
     }
 
-    /// The entry at one end. `next` reads it from the layer.
+    /// Takes the peeked entry at one end, or else reads one from the layer with `next`.
     #[inline]
     pub fn take_or(
         &mut self,
@@ -140,7 +140,8 @@ impl<V> Peeked<V> {
         }
     }
 
-    /// Returns the lower layer's entry if it comes before the upper layer's key. Otherwise it waits here, or is replaced.
+    /// Returns the lower layer's entry if it comes before the key `upper`. An entry with a later key is kept for the
+    /// next call, and one with an equal key is dropped.
     #[inline]
     pub fn if_before(
         &mut self,
@@ -161,7 +162,7 @@ impl<V> Peeked<V> {
     }
 }
 
-/// The entries of a table within a range, in order, from both ends. The default has none.
+/// A double-ended cursor over a table's entries in a range. The default cursor is empty.
 #[derive(Default)]
 pub(crate) struct TableCursor {
     tree: Option<TreeUnion>,
@@ -170,7 +171,7 @@ pub(crate) struct TableCursor {
 }
 
 impl TableCursor {
-    /// The entry at one end of those that are left.
+    /// Takes the next entry from one end.
     #[inline]
     pub fn next(&mut self, end: RangeEnd, pages: &TxnSnapshot) -> NextEntry {
         if let (Some(tree), None) = (&mut self.tree, &self.buffered) {
@@ -184,7 +185,7 @@ impl TableCursor {
         Ok(None)
     }
 
-    /// The same, but it stops at each buffered key that is removed or hidden. So it never looks far ahead.
+    /// Like `next`, but also stops at each removed or hidden buffered key, so it never looks far ahead.
     #[inline]
     pub fn next_key(&mut self, end: RangeEnd, pages: &TxnSnapshot) -> NextKey {
         let Some(tree) = &mut self.tree else { return Ok(None) };
@@ -207,7 +208,7 @@ impl TableCursor {
         Ok(Some(found))
     }
 
-    /// Leaves out the entries below a key, or those from that key on, without reading them.
+    /// Drops the entries below `key` (at the front) or from `key` on (at the back), without reading them.
     pub fn cut(&mut self, end: RangeEnd, key: &[u8]) -> Result<(), StoreError> {
         self.peeked.cut(end, key);
         self.buffered.iter_mut().for_each(|buffered| buffered.cut(end, key));
