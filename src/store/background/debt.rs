@@ -1,7 +1,8 @@
-//! Makes commits the owners of a store's debt: the pages to free, and the journals and sorted runs to merge.
+//! Makes commits responsible for a store's debt: the pages to free, and the journals and sorted runs to merge.
 //!
-//! The first commit of a process starts the background threads for the debt that it finds, so a process that only reads does
-//! none of this work. That commit, and then one for every few allocated pages, also pays what [the rules](debt_rules) demand.
+//! A process's first commit starts the background threads for the debt that it finds, so a process that only reads does
+//! none of this work. That commit, and then one after every `CHECK_INTERVAL` allocated pages, also does the work that
+//! [the rules](debt_rules) demand.
 
 use crate::base::locks::Mutex;
 use crate::store::background::debt_rules::{self, DebtFacts, PageTurnover};
@@ -17,7 +18,7 @@ use crate::volume::Volume;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The debt is checked again after so many pages were allocated.
+/// The number of page allocations between two checks of the debt.
 const CHECK_INTERVAL: u64 = 256;
 
 /// The pages that the process has allocated and freed.
@@ -34,7 +35,8 @@ pub(crate) struct DebtPayer {
     merger: Arc<Merger>,
     /// The number of allocated pages at which the next check is due.
     due_at: AtomicU64,
-    /// The counts at the last check. It is held for a payment, and taken before all other locks.
+    /// The page counts at the last check. This lock is held during a payment, and taken before the merge, freeing, tree
+    /// and commit locks.
     checked: Mutex<Option<PageCounts>>,
 }
 
@@ -49,7 +51,8 @@ impl DebtPayer {
         self.volume.pages_allocated() >= self.due_at.load(Ordering::Relaxed)
     }
 
-    /// Follows each commit, and each batch of staged pages. The caller has no lock. A simulated volume keeps its own schedule.
+    /// Pays debt if a check is due. Called after each commit and each batch of staged pages, with no lock held. A
+    /// simulated volume keeps its own schedule.
     pub fn pay_if_due(&self) {
         if !self.is_due() || self.volume.is_driven() {
             return;
@@ -63,7 +66,8 @@ impl DebtPayer {
         self.due_at.store(now.allocated + CHECK_INTERVAL, Ordering::Relaxed);
         let is_first = checked.is_none();
         let last = checked.replace(now).unwrap_or_default();
-        // The commit has succeeded. After an error the debt stays in the catalogue, and `Store::wait_freed` tells why.
+        // Ignore errors, since the commit has succeeded. The debt stays in the catalog, and `Store::wait_freed` reports
+        // why.
         drop(self.pay(PageTurnover {
             allocated: now.allocated - last.allocated,
             freed: now.freed - last.freed,
@@ -86,7 +90,7 @@ impl DebtPayer {
         }
         let journals = catalogue.journals(&pages)?.len();
         if journals > 0 || pages.catalogue_of_runs()?.is_some() {
-            // An earlier process may have left them, or a rewind brought them back.
+            // An earlier process may have left journals or runs, or a rewind may have brought them back.
             let mut state = self.locks.lock_newest();
             if !state.has_merger {
                 self.merger.merge_soon(&mut state);
@@ -95,7 +99,7 @@ impl DebtPayer {
         let debt = DebtFacts {
             page_size: self.volume.page_size() as u64,
             pages: self.volume.cleaner().pages_at_most(),
-            // The estimate reads pages.
+            // The estimate reads pages, so skip it if this commit owes nothing.
             unfreed: if turnover.pages_owed() > 0 { estimate_pages(&pages, parts)? } else { 0 },
             journals,
             has_excess_runs: has_excess_runs(&pages, catalogue)?,
@@ -103,7 +107,8 @@ impl DebtPayer {
         // The view would keep a full volume from freeing space.
         drop(pages);
         let payment = debt_rules::payment(debt, turnover);
-        // A merge takes space before it frees any. Commits that find the volume full see to it.
+        // A merge takes space before it frees any. If space is short, leave it to the commits that find the volume
+        // full.
         let merged = if payment.merge_steps > 0 && self.volume.has_space_for(SPACE_AFTER_SHRINKING) {
             self.merger.pay(payment.merge_steps, debt.journals_after_payment())
         } else {

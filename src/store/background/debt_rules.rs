@@ -1,32 +1,32 @@
-//! The bound of a store's debt, and the work that commits do beyond it. Pure.
+//! Pure rules for the bound on a store's debt, and for the work that commits do beyond it.
 //!
-//! Within the bound the background threads do all of the work. Beyond it commits free twice as many pages as they allocate, so a
-//! store cannot grow by its debt, even if those threads never run.
+//! Within the bound, the background threads do all the work. Beyond it, commits free twice as many pages as they
+//! allocate, so debt cannot make a store grow even if those threads never run.
 
 use crate::store::catalogue::runs::SortedRun;
 
-/// Any store may have so many bytes of unfreed pages, and any table so many in its sorted runs.
+/// The bytes of unfreed pages that any store may have, and the bytes that any table may have in sorted runs.
 const ALLOWANCE: u64 = 8 << 20;
-/// Beyond that, the unfreed pages may be one part in so many of the others.
+/// In addition to `ALLOWANCE`, one unfreed page is allowed per this many other pages.
 const UNFREED_SHARE: u64 = 8;
-/// One journal takes commits while the other is merged.
+/// The usual number of journals: one takes commits while the other is merged.
 const JOURNALS_USUAL: usize = 2;
 /// With more journals than this a commit merges until the surplus is gone.
 const JOURNALS_MAX: usize = 5;
-/// The runs of a table may have so many times the entries of its tree. Their merge begins at half of that.
+/// A table's runs may hold this many times the entries of its tree. Their merge starts at half of that.
 const RUN_ENTRIES_PER_TREE_ENTRY: u64 = 2;
 /// The pages that are freed for each one that is allocated.
 const FREED_PER_ALLOCATED: u64 = 2;
-/// A step of a merge is made for so many allocated pages.
+/// A commit makes one merge step per this many allocated pages.
 const ALLOCATED_PER_MERGE_STEP: u64 = 32;
-/// The first commit of a process may be its only one, so it frees at least so many pages and makes so many steps.
+/// The minimum payment of a process's first commit beyond the bound, since that commit may be its only one.
 const FIRST_PAYMENT: Payment = Payment { pages: 2048, merge_steps: 8 };
 
 /// The debt of the newest state.
 #[derive(Clone, Copy, Default)]
 pub(super) struct DebtFacts {
     pub page_size: u64,
-    /// All pages of the volume, and those of them that wait to be freed.
+    /// The number of pages in the volume, and how many of them wait to be freed.
     pub pages: u64,
     pub unfreed: u64,
     pub journals: usize,
@@ -39,7 +39,7 @@ pub(super) struct DebtFacts {
 pub(super) struct PageTurnover {
     pub allocated: u64,
     pub freed: u64,
-    /// This process has not paid yet.
+    /// Whether this is the process's first payment.
     pub is_first: bool,
 }
 
@@ -52,12 +52,12 @@ pub(super) struct Payment {
 }
 
 impl DebtFacts {
-    /// The steps of a payment end early when only so many journals are left.
+    /// The number of remaining journals at which a payment's merge steps stop early.
     pub fn journals_after_payment(self) -> usize {
         if self.journals > JOURNALS_MAX {
             JOURNALS_MAX
         } else if self.has_excess_runs {
-            // Runs get their steps after all closed journals.
+            // Runs are merged only after all closed journals.
             0
         } else {
             JOURNALS_USUAL
@@ -66,7 +66,8 @@ impl DebtFacts {
 }
 
 impl PageTurnover {
-    /// The most pages that a commit must free. If the background thread keeps up there are none, whatever the debt is.
+    /// The maximum number of pages that a commit must free. It is 0 if the background thread keeps up, whatever the
+    /// debt.
     pub fn pages_owed(self) -> u64 {
         let owed = (self.allocated * FREED_PER_ALLOCATED).saturating_sub(self.freed);
         if self.is_first { owed.max(FIRST_PAYMENT.pages) } else { owed }
@@ -86,7 +87,7 @@ pub(super) fn payment(debt: DebtFacts, turnover: PageTurnover) -> Payment {
     Payment { pages: debt.unfreed.saturating_sub(bound).min(turnover.pages_owed()), merge_steps }
 }
 
-/// Whether the runs of a table hold so much that it gets no further one.
+/// Whether a table's runs are so large that no further run may be added.
 pub(super) fn runs_exceed_bound(runs: &[SortedRun], tree_entries: u64) -> bool {
     let sum = |of: fn(&SortedRun) -> u64| runs.iter().map(of).fold(0, u64::saturating_add);
     sum(|run| run.bytes) > ALLOWANCE && sum(|run| run.entries) / RUN_ENTRIES_PER_TREE_ENTRY >= tree_entries

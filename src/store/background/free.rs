@@ -1,4 +1,4 @@
-//! Frees the parts of trees and block maps that nothing leads to any more, step by step in the background.
+//! Frees unreferenced parts of trees and block maps, step by step in the background.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::clock;
@@ -26,28 +26,28 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The most pages that one step frees.
+/// The maximum number of pages that one step frees.
 const STEP: usize = 512;
-/// The log that such a step appends, roughly.
+/// The approximate bytes of log that one freeing step appends.
 const STEP_BYTES: usize = 16 << 10;
-/// Steps of freeing before a commit is tried again on a full volume.
+/// The maximum number of freeing steps before a commit is retried on a full volume.
 const FREED: usize = 8;
 
-/// Parts that are taken apart in one step.
+/// The detached parts that one step frees.
 #[derive(Default)]
 struct FreeStep {
-    /// The keys of their entries in the catalogue.
+    /// The catalog keys of the parts.
     entries: Vec<Vec<u8>>,
     freed: Vec<PageId>,
-    /// Parts below them that are left.
+    /// Child parts that remain for later steps.
     left: Vec<Part>,
-    /// The entries in the leaves of removed ranges, by the number of their table and the series of its count.
+    /// The number of entries in freed leaves of removed ranges, by table number and count series.
     counted: BTreeMap<(u32, u32), u64>,
 }
 
 impl FreeStep {
-    /// Takes parts apart until there are enough pages. Many parts are single pages. One that is lost stays, and is the
-    /// error when no other is left.
+    /// Collects pages from `parts` until the step is full. Many parts are single pages. A damaged part stays, and its
+    /// error is returned only if nothing else can be freed.
     fn of(pages: &impl ReadPages, parts: Vec<(Vec<u8>, Part)>) -> Result<FreeStep, StoreError> {
         let mut step = FreeStep::default();
         let mut lost = Vec::new();
@@ -81,7 +81,7 @@ impl FreeStep {
         damage.filter(|_| step.freed.is_empty()).map_or(Ok(step), Err)
     }
 
-    /// Frees the pages. The catalogue's entries for the parts are replaced by those of what is left.
+    /// Frees the pages, and replaces the parts' catalog entries with entries for what remains.
     fn free(self, catalogue: &Catalogue, edit: &mut Edit) -> Result<(), StoreError> {
         self.entries.iter().try_for_each(|entry| catalogue.forget(edit, entry))?;
         for ((table, series), entries) in self.counted {
@@ -94,23 +94,23 @@ impl FreeStep {
     }
 }
 
-/// Frees some pages of the parts that were detached last, in the same commit, so that a full volume takes it.
+/// Frees some pages of the most recently detached parts within `edit`, so that a full volume accepts the commit.
 pub(crate) fn free_at_once(catalogue: &Catalogue, edit: &mut Edit) -> Result<(), StoreError> {
     FreeStep::of(edit, catalogue.detached(edit, STEP)?)?.free(catalogue, edit)
 }
 
-/// A page has no good copy, and not only because disks are away.
+/// Whether the error means that a page has no good copy, and not merely that disks are unavailable.
 fn is_lost(error: &StoreError) -> bool {
     matches!(error, StoreError::Read(ReadError::Lost { .. })) && error.kind() == ErrorKind::Damaged
 }
 
-/// A step that can be committed.
+/// A freeing step that is ready to be committed.
 struct Ready {
-    /// It was begun before the state was read, so it notices a rewind after it.
+    /// An MTR begun before the state was read, so that it detects any later rewind.
     mtr: Mtr,
     catalogue: Catalogue,
     step: FreeStep,
-    /// The state in which the parts were found.
+    /// The LSN of the state in which the parts were found.
     at: Lsn,
 }
 
@@ -119,25 +119,25 @@ pub(crate) struct Freeing {
     volume: Volume,
     locks: Arc<Locks>,
     lifetime: Arc<Lifetime>,
-    /// The first list pages of the pages that are being staged. An id can be here twice, because the owner of staged pages may
-    /// outlive their commit, and a later one may get the same first page.
+    /// The first list page of each set of staged pages that is in use. An id can appear twice: the owner of staged
+    /// pages may outlive their commit, and a later set may get the same first page.
     staged: Mutex<Vec<PageId>>,
-    /// Parts are freed one after the other, because their entries are told apart by keys that are used again.
+    /// Serializes freeing steps, because the catalog keys that identify parts are reused.
     turn: Mutex<()>,
     pub lost: LostParts,
     pub reserve: RemovalReserve,
-    /// Steps that were done, and those in which the shrinking of leaves has freed log.
+    /// The number of freeing steps, plus the steps in which leaf shrinking freed log.
     pub(super) steps: AtomicU64,
-    /// Pages that these steps have freed.
+    /// The number of pages that the steps have freed.
     pages: AtomicU64,
-    /// The end of the last commit that has freed parts itself. Changed under the lock of the trees.
+    /// The end LSN of the last commit that freed parts itself. Changed under the tree lock.
     at_once: AtomicU64,
     is_running: AtomicBool,
-    /// In a simulated volume: some parts should be freed.
+    /// In a simulated volume, whether parts wait to be freed.
     is_wanted: AtomicBool,
     /// In a simulated volume: the number of commits.
     commits: AtomicU64,
-    /// Disconnected when the thread has ended.
+    /// A channel that is disconnected when the freeing thread ends.
     ended: Mutex<Option<Receiver<()>>>,
 }
 
@@ -161,7 +161,7 @@ impl Freeing {
         }
     }
 
-    /// A number that grows with each step.
+    /// A counter that grows with each step that frees space.
     pub fn steps(&self) -> u64 {
         self.steps.load(Ordering::SeqCst)
     }
@@ -170,22 +170,22 @@ impl Freeing {
         self.pages.load(Ordering::Relaxed)
     }
 
-    /// A commit that ends at `lsn` has freed parts. The caller holds the lock of the trees.
+    /// Records that a commit ending at `lsn` has freed parts itself. The caller holds the tree lock.
     pub fn has_freed_at_once(&self, lsn: Lsn) {
         self.at_once.store(lsn.0, Ordering::SeqCst);
     }
 
-    /// Takes the channel that is disconnected when the thread has ended.
+    /// Takes the channel that is disconnected when the freeing thread ends.
     pub fn take_ended(&self) -> Option<Receiver<()>> {
         self.ended.lock().take()
     }
 
-    /// The staged pages that begin with this list page are in use.
+    /// Protects the staged pages whose list starts at `first` from being freed.
     pub fn keep_staged(&self, first: PageId) {
         self.staged.lock().push(first);
     }
 
-    /// They are freed now, unless a commit has taken them.
+    /// Undoes `keep_staged`. The staged pages are then freed, unless a commit has taken them over.
     pub fn release_staged(self: &Arc<Self>, first: PageId) {
         let mut staged = self.staged.lock();
         if let Some(own) = staged.iter().position(|other| *other == first) {
@@ -200,16 +200,17 @@ impl Freeing {
         self.staged.lock().clone()
     }
 
-    /// Frees detached pages for a commit that has found the volume full. The thread may have freed some since `steps`.
+    /// Frees detached pages for a commit that found the volume full. Returns whether this call or another thread has
+    /// freed any since the step counter was `steps`.
     pub fn has_freed_space(&self, steps: u64) -> bool {
         (0..FREED).take_while(|_| matches!(self.free_some(), Ok(true))).count() > 0 || self.steps() != steps
     }
 
-    /// Pages that were written ahead of a commit that never came, or else the parts that were detached last.
+    /// Finds the next parts to free: abandoned staged pages, or else the most recently detached parts.
     fn find_parts(&self) -> Result<Option<FreeParts>, StoreError> {
         let before = TxnSnapshot::new(self.volume.newest());
         let Some(catalogue) = Catalogue::find(&before)? else { return Ok(None) };
-        // Those that are in neither the set nor a state before it have only begun.
+        // Read the lists in use between two states. A list that only the second state has is new, not abandoned.
         let (before, in_use) = (catalogue.staged_lists(&before)?, self.staged.lock().clone());
         let snapshot = TxnSnapshot::new(self.volume.newest());
         let Some(catalogue) = Catalogue::find(&snapshot)? else { return Ok(None) };
@@ -240,12 +241,12 @@ impl Freeing {
         };
         match freed {
             Err(e) if mtr.check_timeline().is_ok() => Err(e),
-            // The parts of the state that a rewind has made the newest one are found by the next step.
+            // After a rewind, the next step finds the parts of the new state.
             _ => Ok(true),
         }
     }
 
-    /// Takes unused parts apart. Nothing changes these pages, so they are read without the lock of the trees.
+    /// Prepares the next step. Unused pages never change, so they are read without the tree lock.
     fn next_step(&self) -> Result<Option<Ready>, StoreError> {
         let mtr = self.volume.begin();
         let Some(FreeParts { catalogue, parts, snapshot }) = self.find_parts()? else { return Ok(None) };
@@ -255,7 +256,7 @@ impl Freeing {
 
     fn free(&self, Ready { mtr, catalogue, step, at }: Ready, pace: Pace) -> Result<(), StoreError> {
         let trees = self.locks.lock_trees()?;
-        // A commit on a full volume has freed the same parts, and their ids may be others' by now.
+        // A commit on a full volume may have freed the same parts, and their page ids may have been reused.
         let are_gone = self.at_once.load(Ordering::SeqCst) > at.0;
         seeded_bug!(FreedTwice: are_gone = false);
         if are_gone {
@@ -268,10 +269,11 @@ impl Freeing {
         drop(trees);
         if pace != Pace::FullSpeed {
             self.volume.note_step(Pace::Step(STEP_BYTES), LAG_WITHOUT_DEADLINE);
-            // The next commit takes the step along. A wait would write it alone, ahead of that commit.
+            // Let the next commit carry this step to the disks. Waiting at once would write the step alone, ahead of
+            // that commit.
             clock::sleep(PAUSE);
         }
-        // So that freeing gets no further ahead than the disks are.
+        // Wait, so that freeing does not run ahead of the disks.
         commit.wait()?;
         self.steps.fetch_add(1, Ordering::SeqCst);
         self.pages.fetch_add(pages, Ordering::Relaxed);
@@ -279,8 +281,8 @@ impl Freeing {
         Ok(())
     }
 
-    /// Finishes the freeing before a commit that may have to wait for space. That commit would hold the lock of the trees, which
-    /// the freeing needs, and the cleaner would relocate the very pages that are to be freed. The caller has no lock.
+    /// Finishes freeing before a commit that may have to wait for space. That commit would hold the tree lock, which
+    /// freeing needs, while the cleaner relocated the very pages that are due to be freed. The caller holds no lock.
     pub fn free_before_growing(&self) {
         // Until the first commit no thread works on the parts that an earlier process has left.
         if (self.is_running.load(Ordering::Relaxed) || !self.volume.has_committed()) && self.volume.is_here() {
@@ -309,25 +311,25 @@ impl Freeing {
         };
         match start_thread("quorate-free", 512 << 10, Duration::ZERO, free) {
             Ok(_) => *self.ended.lock() = Some(ended),
-            // The next detached part tries again.
+            // The next detached part retries starting the thread.
             Err(_) => self.is_running.store(false, Ordering::SeqCst),
         }
     }
 
-    /// Frees all detached parts after every fourth commit, if the volume is simulated and has no threads: a thread
-    /// would let some commits pass, too. The caller has no lock.
+    /// In a simulated volume, which has no threads, frees all detached parts after every fourth commit. This imitates a
+    /// thread's delay. The caller holds no lock.
     pub fn free_if_simulated(&self) {
         if !self.volume.is_driven() || self.commits.fetch_add(1, Ordering::SeqCst) % 4 != 3 {
             return;
         }
         while self.is_wanted.swap(false, Ordering::SeqCst) {
-            // After an error the next detached part tries again.
+            // After an error, freeing resumes when the next part is detached.
             while matches!(self.free_some(), Ok(true)) {}
         }
     }
 }
 
-/// Makes a step of the background thread, if the pacer allows it. Returns whether there is another one.
+/// Makes one step of the freeing thread, if the pacer allows it. Returns whether the thread continues.
 fn step_of_thread(freeing: &Freeing) -> bool {
     let result = match freeing.volume.pace(LAG_WITHOUT_DEADLINE) {
         _ if freeing.lifetime.is_over() => Ok(false),
@@ -341,7 +343,8 @@ fn step_of_thread(freeing: &Freeing) -> bool {
         return true;
     }
     freeing.is_running.store(false, Ordering::SeqCst);
-    // A part may have been detached just before that. After an error the next detached part tries again.
+    // A part may have been detached just before `is_running` was cleared. After an error, freeing resumes when the next
+    // part is detached.
     result.is_ok()
         && !freeing.lifetime.is_over()
         && matches!(freeing.find_parts(), Ok(Some(_)))
@@ -358,7 +361,7 @@ pub(crate) mod tests {
 
     const BLOBS: Table<'static, u64, &[u8]> = Table::new("blobs");
 
-    /// A store with a long value, whose pages are no longer in use when `remove` has been called.
+    /// A store with one long value.
     fn store() -> (tempfile::TempDir, Store) {
         let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let store = Store::create(dir.path(), &Options::default()).unwrap();
@@ -383,7 +386,7 @@ pub(crate) mod tests {
         let alone = inner.freeing.turn.lock();
         remove_from_tree(&store);
         let ready = inner.freeing.next_step().unwrap().unwrap();
-        // As a commit does on a full volume.
+        // Free the parts the way a commit does on a full volume.
         {
             let _trees = inner.locks.lock_trees().unwrap();
             let mut edit = Edit::new(&inner.volume, inner.volume.begin());
@@ -391,7 +394,7 @@ pub(crate) mod tests {
             let commit = edit.finish().commit().unwrap();
             inner.freeing.has_freed_at_once(commit.lsn());
         }
-        // It gets the ids of these pages.
+        // The new value reuses the ids of the freed pages.
         store.insert(BLOBS, 2, &[2; 300_000][..]).unwrap().wait().unwrap();
         inner.freeing.free(ready, Pace::FullSpeed).unwrap();
         drop(alone);
@@ -426,7 +429,7 @@ pub(crate) mod tests {
         for (i, end) in ends.into_iter().enumerate() {
             let (dir, store) = store();
             store.wait_freed().unwrap();
-            // The thread ends, and no other one is started.
+            // Wait for the freeing thread to end, and keep another from starting.
             let ended = store.inner.freeing.ended.lock().take();
             let _ = ended.map(|ended| ended.recv());
             store.inner.freeing.is_running.store(true, Ordering::SeqCst);
@@ -441,7 +444,7 @@ pub(crate) mod tests {
 
     #[test]
     fn commits_keep_the_debt_within_its_bound_without_the_thread() {
-        // Its zeros take pages, and no log.
+        // A value of zeros takes pages, but no log.
         let value = vec![0; 1 << 20];
         let changes: [&dyn Fn(&Store) -> crate::Commit; 4] = [
             &|store| store.insert(BLOBS, 1, &value[..]).unwrap(),

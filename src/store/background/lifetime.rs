@@ -1,7 +1,8 @@
-//! Lets the parts of an open store live and end together.
+//! Ties the lifetimes of an open store's components together.
 //!
-//! A volume has one store at a time, because two with locks of their own would damage the tables. So a thread that works on one
-//! part keeps the whole store alive, and a store that is opened meanwhile is the same one.
+//! A volume has one store at a time, because two stores with separate locks would damage the tables. A thread that
+//! works on one component therefore keeps the whole store alive, and opening the store meanwhile returns the same
+//! instance.
 
 use crate::base::locks::Mutex;
 use std::any::Any;
@@ -13,18 +14,18 @@ type Opaque = dyn Any + Send + Sync;
 
 pub(crate) struct Lifetime {
     store: Weak<Opaque>,
-    /// All of the user's handles share this object.
+    /// The object that all of the user's handles share.
     handles: Mutex<Option<Weak<Opaque>>>,
 }
 
-/// A reference to a part that keeps its whole store alive.
+/// A reference to a component that keeps its whole store alive.
 pub(crate) struct Pinned<T> {
     part: Arc<T>,
-    /// Dropped last, so that the store drops its parts in its own order.
+    /// Dropped last, so that the store drops its components in its own order.
     _store: Option<Arc<Opaque>>,
 }
 
-/// A reference to a part that keeps nothing alive.
+/// A weak reference to a component of a store.
 pub(crate) struct Unpinned<T> {
     part: Weak<T>,
     store: Weak<Opaque>,
@@ -51,7 +52,7 @@ impl Lifetime {
         self.handles.lock().as_ref().is_none_or(|handles| handles.strong_count() == 0)
     }
 
-    /// The caller keeps the store alive during the call.
+    /// Returns a reference that keeps the store alive. The caller must keep it alive during the call.
     pub fn pin<T>(&self, part: &Arc<T>) -> Pinned<T> {
         Pinned { part: part.clone(), _store: self.store.upgrade() }
     }
@@ -62,7 +63,7 @@ impl Lifetime {
 }
 
 impl<T> Unpinned<T> {
-    /// None once the store is gone.
+    /// Upgrades the reference. Returns None once the store is gone.
     pub fn pin(&self) -> Option<Pinned<T>> {
         let store = self.store.upgrade()?;
         Some(Pinned { part: self.part.upgrade()?, _store: Some(store) })

@@ -1,6 +1,8 @@
-//! Puts the entries of the oldest journal into the trees, in order of their keys and in small steps. Then it frees the journal.
+//! Merges the oldest journal into the trees, in key order and in small steps, and then removes the journal.
 //!
-//! Inserts that would give each leaf of a large table only a few entries go to a new sorted run instead.
+//! Inserts that would give each leaf of a large table only a few entries go to a new sorted run instead. Entries whose
+//! leaves are damaged, or that do not fit a full volume, are *carried over* to a newer journal. The `buffer` module
+//! explains why a merge is safe.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId};
@@ -37,77 +39,77 @@ use std::sync::Arc;
 
 /// A step ends at about this many bytes of log, or an eighth of its journal's limit.
 const STEP_BYTES: usize = 128 << 10;
-/// The most leaves of a step. They are read at the same time.
+/// The maximum number of leaves in a step. They are read in parallel.
 const STEP_LEAVES: usize = 64;
-/// A merge takes some tenths of a second for so many leaves that are not cached.
+/// Merging into this many uncached leaves takes a few tenths of a second.
 const MANY_LEAVES: usize = if cfg!(test) { 128 } else { 2048 };
-/// The most keys of a step.
+/// The maximum number of keys in a step.
 const STEP_KEYS: usize = 2048;
-/// So many entries are brought into the processor's cache at once.
+/// The number of entries prefetched into the CPU cache at once.
 const PREFETCHED: usize = 64;
-/// The most bytes of entries that move on to a newer journal, because their leaves cannot be read.
+/// The maximum bytes of entries that are carried over to a newer journal because their leaves cannot be read.
 const LEFT_MAX: usize = 256 << 10;
-/// The most that move on because the volume is full. Their journal must be longer than they are by this much, too.
+/// The maximum bytes carried over because the volume is full. The old journal must also be this much larger than them.
 const LEFT_IF_FULL: usize = 64 << 10;
-/// With less space than this the freeing goes first. A step that waits for space would hold it up.
+/// With less free space than this, freeing goes first. A merge step that waited for space would block it.
 const SPACE_FOR_STEP: u64 = 1 << 20;
-/// So many entries of a table show their usual length, and the share of removals.
+/// The number of entries sampled per table to estimate their typical length and the share of removals.
 const SAMPLED_ENTRIES: usize = 256;
 /// A step takes no further keys out of sorted runs once it has changed so many bytes of their pages.
 const STEP_RUN_BYTES: usize = 1 << 20;
 
-/// A merge under way.
+/// The merge of one journal, in progress.
 pub(crate) struct JournalMerge {
-    /// Its steps fail after a rewind, as this does.
+    /// The template for each step's MTR, so that steps fail after a rewind.
     mtr: Mtr,
     catalogue: Catalogue,
     layer: BufferLayer,
-    /// The address at which its journal was made.
+    /// The LSN at which the journal was created.
     pub made_at: Lsn,
     keys: KeyRun,
     /// The number of keys that are done.
     pub done: usize,
     rules: RunRules,
-    /// The pace of the present step, and the bytes that the last one has logged for each leaf.
+    /// The pace of the current step, and the bytes per leaf that the previous step logged.
     pace: Pace,
     logged_per_leaf: usize,
-    /// It was begun by a pause or a call, and not by further commits.
+    /// Whether a pause or an explicit call started the merge, rather than further commits.
     is_last: bool,
-    /// Space is reserved for it, and whether the last step was planned on a volume that has no other.
+    /// Whether space is reserved for the merge, and whether only that reserve was left when the last step was planned.
     has_reserve: bool,
     needs_reserve: bool,
-    /// The table of the last step. If its inserts go to a sorted run, about the number of keys in a step.
+    /// The table of the last step, and the approximate keys per step if its inserts go to a sorted run.
     table: Option<u32>,
     run_step_keys: Option<usize>,
-    /// Its removals go to that run, too.
+    /// Whether the table's removals go to the sorted run too.
     run_has_removals: bool,
-    /// Those of them that move on to a newer journal, their bytes, and the last reason.
+    /// The keys to carry over to a newer journal, the bytes of their entries, and the latest reason.
     left: Vec<SortedKey>,
     left_bytes: usize,
     damage: Option<String>,
-    /// The entries that replace no long value any more, as far as a full volume has had them checked.
+    /// The entries already checked for long values that they replace, while the volume was full.
     checked: BufferLayers,
-    /// The last step. The next one is made while it is written.
+    /// The commit of the previous step. The next step is prepared while it is written.
     in_flight: Option<Commit>,
 }
 
-/// The result of a step.
+/// The result of a merge step.
 pub(crate) enum MergeStep {
     /// There is no journal to merge.
     Idle,
     Moved,
-    /// A journal is gone. Some of its entries may have moved on to a newer one, for this reason.
+    /// A journal was removed. If entries were carried over to a newer journal, the string gives the reason.
     Ended(Option<String>),
 }
 
 impl JournalMerge {
-    /// The keys that are left of the next table.
+    /// The remaining keys of the table that is merged next.
     fn of_table(&self) -> &[SortedKey] {
         let rest = &self.keys[self.done..];
         &rest[..rest.partition_point(|key| key.table() == rest[0].table())]
     }
 
-    /// At the first key of a table, and when the volume becomes full, decides whether its inserts go to a sorted run.
+    /// Decides whether a table's inserts go to a sorted run: at its first key, and again if the volume becomes full.
     fn choose_target(&mut self, volume: &Volume, pages: &TxnSnapshot) -> Result<(), StoreError> {
         let table = self.keys[self.done].table();
         let needs_reserve = self.has_reserve && !volume.has_space_for(SPACE_FOR_STEP);
@@ -140,7 +142,7 @@ impl JournalMerge {
         };
         let runs = self.catalogue.all_runs(pages)?;
         let unmerged = runs.iter().map(|run| run.bytes).fold(self.layer.size().bytes.into(), u64::saturating_add);
-        // As for journals: a merge takes space before it frees any.
+        // Like a journal, a run needs spare space, because its merge takes space before it frees any.
         if (needs_reserve || volume.has_space_for(4 * unmerged.min(1 << 56)))
             && self.leaves_of(pages, entry.tree, keys, least)?.1.len() >= least
         {
@@ -153,7 +155,7 @@ impl JournalMerge {
         Ok(())
     }
 
-    /// Those of the keys that the journal removes, after their places among them.
+    /// Returns the positions in `keys` of the keys that the journal removes, and those keys.
     fn removals(&self, keys: &[SortedKey]) -> (Vec<usize>, Vec<SortedKey>) {
         let fetched =
             keys.chunks(PREFETCHED).inspect(|keys| self.layer.buffer.prefetch_cells(keys.iter().map(|key| key.cell)));
@@ -162,7 +164,7 @@ impl JournalMerge {
         fetched.flatten().copied().enumerate().filter(|(_, key)| removes(key)).unzip()
     }
 
-    /// The number of the next keys that belong to one table and change at most `most` leaves of its tree, and these leaves.
+    /// Plans a step within one table that changes at most `most` leaves. Returns the number of keys, and the leaves.
     fn plan(&self, pages: &TxnSnapshot, most: usize) -> Result<(usize, Vec<PageId>), StoreError> {
         let of_table = self.of_table();
         let Some(entry) = self.catalogue.tree_entry(pages, of_table[0].table())? else {
@@ -182,7 +184,7 @@ impl JournalMerge {
         Ok((places.get(count).copied().unwrap_or(keys.len()), leaves))
     }
 
-    /// The number of the first keys that belong to at most `most` leaves, and these leaves.
+    /// Returns how many leading `keys` fall into at most `most` leaves, and those leaves.
     fn leaves_of(
         &self,
         pages: &TxnSnapshot,
@@ -202,18 +204,18 @@ impl JournalMerge {
         Ok((count, leaves))
     }
 
-    /// The entry that the trees need for a key. None if it is hidden, or a newer journal has the key.
+    /// The entry to merge for a key. None if it is hidden, or a newer journal has the key.
     fn entry<'l>(&self, layers: &'l BufferLayers, key: &SortedKey) -> Option<JournalEntry<'l>> {
         let found = layers.entry_of_oldest(key);
         seeded_bug!(HiddenKeyMerged: found = found.or_else(|| layers.0[0].entry_in_cell(key.cell)));
         found
     }
 
-    /// Changes the leaves of some of the next `count` keys, and returns their number.
+    /// Merges up to `count` of the next keys, and returns how many are done.
     fn apply(&self, edit: &mut Edit, layers: &BufferLayers, count: usize) -> Result<usize, StoreError> {
         let keys = &self.keys[self.done..][..count];
         let table = keys[0].table();
-        // A table without an entry was removed.
+        // A table without a tree entry in the catalog was removed.
         let Some(entry) = self.catalogue.tree_entry(edit, table)? else { return Ok(count) };
         let journal = self.layer.buffer.journal;
         let step_bytes = match self.run_step_keys {
@@ -240,7 +242,7 @@ impl JournalMerge {
                 for_run.push((entry.key, entry.written()));
                 continue;
             }
-            // If the step ends before this key, the journal still tells its value.
+            // If the step ends before this key, the journal still determines its value.
             runs::remove(edit, &runs, entry.key)?;
             places.push(place);
             changes.push((entry.key, entry.written()));
@@ -257,7 +259,7 @@ impl JournalMerge {
         Ok(places.get(done).copied().unwrap_or(end))
     }
 
-    /// Leaves the next keys to a later merge. Fails if they are too many.
+    /// Marks the next `count` keys to be carried over. Fails with `reason` if the total would exceed `LEFT_MAX`.
     fn leave(&mut self, count: usize, reason: StoreError) -> Result<(), StoreError> {
         let keys = &self.keys[self.done..][..count];
         let entries = keys.iter().filter_map(|key| self.layer.entry_in_cell(key.cell));
@@ -272,13 +274,14 @@ impl JournalMerge {
         Ok(())
     }
 
-    /// Leaves all other keys to a later merge, so that a full volume can free the journal. Fails if that frees no space.
+    /// Marks all remaining keys to be carried over, so that a full volume can free the journal. Fails if that gains no
+    /// space.
     fn leave_rest(&mut self, pages: &TxnSnapshot, layers: &BufferLayers, reason: StoreError) -> Result<(), StoreError> {
         let mut bytes = self.left_bytes;
         let mut rest = Vec::new();
         let mut kept = Vec::new();
         for keys in self.keys[self.done..].chunk_by(|a, b| a.table() == b.table()) {
-            // A table without an entry was removed.
+            // A table without a tree entry in the catalog was removed.
             let table = self.catalogue.tree_entry(pages, keys[0].table())?;
             kept.extend(table.map(|table| keys.iter().map(move |key| (table.tree, key))));
         }
@@ -304,9 +307,9 @@ impl JournalMerge {
     }
 }
 
-/// Whether the runs and the tree have no value for an entry's key. The shrinking of leaves may have applied its removal.
+/// Whether the runs and the tree have no value for an entry's key. Leaf shrinking may already have applied its removal.
 fn is_gone(pages: &TxnSnapshot, tree: Tree, JournalEntry { table, key, .. }: JournalEntry<'_>) -> bool {
-    // After an error the entry is kept, and its merge reports that.
+    // After an error the entry is kept, and its merge reports the error.
     match pages.get_from_runs(table, key) {
         Ok(None) => matches!(tree.get(pages, key), Ok(None)),
         Ok(Some(value)) => value.is_none(),
@@ -314,7 +317,7 @@ fn is_gone(pages: &TxnSnapshot, tree: Tree, JournalEntry { table, key, .. }: Jou
     }
 }
 
-/// Makes the steps of merges, for whichever thread asks.
+/// Performs the steps of journal merges, on whichever thread calls it.
 pub(crate) struct MergeWorker {
     volume: Volume,
     locks: Arc<Locks>,
@@ -351,7 +354,7 @@ impl MergeWorker {
             },
         };
         merge.pace = pace;
-        // The freeing reports its own errors.
+        // Freeing reports its own errors.
         if !self.volume.has_space_for(SPACE_FOR_STEP) && matches!(self.freeing.free_some(), Ok(true)) {
             return Ok(MergeStep::Moved);
         }
@@ -366,31 +369,32 @@ impl MergeWorker {
         match step {
             Ok(Some(last)) => {
                 let ended = work.take();
-                // Durable states have the journal until now, and readers would have to read it again.
+                // Keep the buffer until the journal's removal is durable, or readers of durable states would have to
+                // reread it.
                 last.wait()?;
                 self.locks.lock_newest().journals.iter().for_each(|journals| journals.release_merged(&self.volume));
                 Ok(MergeStep::Ended(ended.and_then(|merge| merge.damage)))
             }
             Ok(None) => Ok(MergeStep::Moved),
-            // The next step begins anew.
+            // After a rewind, the next step starts a new merge.
             Err(_) if merge.mtr.check_timeline().is_err() => Ok(MergeStep::Moved),
             Err(e) if e.is_full() => self.free_space_for(merge, steps, e).map(|()| MergeStep::Moved),
             Err(e) => Err(e),
         }
     }
 
-    /// Whether a close leaves the journals to the next writer, because their merge would read many leaves and free little. That
-    /// writer's close does not leave them again, so short processes cannot pile them up.
+    /// Whether a close should leave the journals to the next writer, because their merge would read many leaves and
+    /// free little. Inherited journals are never left again, so short-lived processes cannot pile them up.
     pub(super) fn is_worth_leaving(&self) -> bool {
         if !self.volume.outgrows_cache() {
             return false;
         }
         let own = self.locks.lock_newest().journals.as_ref().filter(|all| all.are_all_own()).map(Journals::layers);
-        // The merge meets an error again, and reports it.
+        // After an error, do not leave the journals: their merge encounters the error again and reports it.
         own.is_some_and(|layers| matches!(self.are_scattered_inserts(&layers), Ok(true)))
     }
 
-    /// Whether the entries remove no key, and belong to many leaves. It reads only branches.
+    /// Whether the entries remove no key and are spread over many leaves. Only branch pages are read.
     fn are_scattered_inserts(&self, layers: &BufferLayers) -> Result<bool, StoreError> {
         let pages = TxnSnapshot::new(self.volume.newest());
         let none = BufferLayers::default();
@@ -399,14 +403,14 @@ impl MergeWorker {
         let Some(catalogue) = catalogue else { return Ok(false) };
         let mut leaves = BTreeSet::new();
         for entry in entries().step_by(entries().count() / (4 * MANY_LEAVES) + 1) {
-            // A table without an entry was removed.
+            // A table without a tree entry in the catalog was removed.
             let Some(table) = catalogue.tree_entry(&pages, entry.table)? else { return Ok(false) };
             leaves.insert(table.tree.path_to(&pages, entry.key)?.leaf);
         }
         Ok(leaves.len() >= MANY_LEAVES)
     }
 
-    /// Frees space, after a step has found the volume full. Fails with that error if there is nothing to do.
+    /// Frees space after a step found the volume full. Fails with the error `full` if nothing helps.
     fn free_space_for(&self, merge: &mut JournalMerge, steps: u64, full: StoreError) -> Result<(), StoreError> {
         let detached = self.detach_replaced_values((merge.catalogue, &merge.mtr), &mut merge.checked);
         if self.freeing.has_freed_space(steps) || self.shrinker.gain_space()? {
@@ -418,8 +422,8 @@ impl MergeWorker {
         merge.leave_rest(&pages, &layers, full)
     }
 
-    /// Merges, out of turn, the entries that remove or replace long values. It passes over those that `checked` has, and adds
-    /// the others to it. A merge takes space before it frees any, so a full volume cannot wait for their turn.
+    /// Merges the entries that remove or replace long values ahead of their turn. Skips the entries in `checked`, and
+    /// adds the others to it. A merge takes space before it frees any, so a full volume cannot wait for key order.
     fn detach_replaced_values(
         &self,
         (catalogue, mtr): (Catalogue, &Mtr),
@@ -445,13 +449,14 @@ impl MergeWorker {
         Ok(())
     }
 
-    /// Puts the newest entry of a key into its tree, if that has a long value for it. The entry stays in its journal.
+    /// Applies a key's newest entry to its tree, if the tree has a long value for the key. The entry stays in its
+    /// journal.
     fn detach_replaced(
         &self,
         (catalogue, mtr): (Catalogue, &Mtr),
         JournalEntry { table, key, .. }: JournalEntry<'_>,
     ) -> Result<(), StoreError> {
-        // Keys are hidden only under this lock.
+        // The tree lock keeps commits from hiding keys meanwhile.
         let _trees = self.locks.lock_trees()?;
         let layers = self.locks.lock_commits(mtr)?.journals(&self.volume)?.layers();
         let mut edit = Edit::new(&self.volume, mtr.again());
@@ -470,12 +475,12 @@ impl MergeWorker {
         Ok(())
     }
 
-    /// Removes all journals, which cannot be read for this reason. That is the error as long as a user's table is left.
+    /// Removes all journals, because they cannot be read. Fails with `reason` as long as any user table exists.
     fn remove_lost_journals(&self, reason: StoreError) -> Result<(), StoreError> {
         let mut edit = Edit::new(&self.volume, self.volume.begin());
         let _trees = self.locks.lock_trees()?;
         let mut state = self.locks.lock_commits(edit.mtr())?;
-        // Another call may have read them meanwhile.
+        // Another call may have read the journals meanwhile.
         let Some(catalogue) = state.catalogue(&self.volume)?.filter(|_| state.journals.is_none()) else {
             return Ok(());
         };
@@ -489,7 +494,8 @@ impl MergeWorker {
         }
         let mut mtr = edit.finish();
         for (list, _) in broken {
-            // The list ends here, so that it can be freed. The pages that it has named cannot be found, and stay.
+            // End the list at the unreadable page, so that it can be freed. The pages that it named cannot be found,
+            // and stay.
             mtr.put(list, vec![0; self.volume.page_size()]);
         }
         mtr.detaches();
@@ -500,14 +506,14 @@ impl MergeWorker {
 
     fn begin_merge(&self, before: Lsn, rules: RunRules) -> Result<Option<JournalMerge>, StoreError> {
         if self.locks.lock_newest().journals.is_none() {
-            // Journals of an earlier writer are read without the lock, which commits to files need, too.
+            // Read an earlier writer's journals without the commit lock, which commits to files need too.
             let read = TxnSnapshot::new(self.volume.newest()).layers().map(drop);
             match read {
                 Err(e @ StoreError::JournalLost(_)) => self.remove_lost_journals(e)?,
                 read => read?,
             }
         }
-        // A long commit needs the open journal.
+        // The tree lock waits out a long commit, which needs the journal to stay open.
         let trees = self.locks.lock_trees()?;
         let mut state = self.locks.lock_newest();
         let mtr = self.volume.begin();
@@ -549,7 +555,8 @@ impl MergeWorker {
         }))
     }
 
-    /// Merges the next keys. After an error of some page it tries one leaf alone, and leaves out the keys of that one.
+    /// Merges the next keys. If a page is damaged, retries with a single leaf, and carries its keys over if that fails
+    /// too.
     fn merge_keys(&self, merge: &mut JournalMerge) -> Result<Option<Commit>, StoreError> {
         let mut count = 1;
         let mut merge_leaves = |merge: &mut JournalMerge, most| {
@@ -563,7 +570,7 @@ impl MergeWorker {
             drop(pages);
             self.append_step(merge, planned, leaves.len())
         };
-        // A small step has fewer leaves, and not a part of one: each step may log all of a leaf.
+        // A small step takes fewer leaves rather than part of one, because each step may log a whole leaf.
         let leaves = (merge.pace.limit(usize::MAX) / merge.logged_per_leaf).clamp(1, STEP_LEAVES);
         let merged = match merge_leaves(merge, leaves) {
             Err(e) if e.is_damage() => {
@@ -583,7 +590,7 @@ impl MergeWorker {
     }
 
     fn append_step(&self, merge: &mut JournalMerge, count: usize, leaves: usize) -> Result<Commit, StoreError> {
-        // Keys are hidden only under this lock.
+        // The tree lock keeps commits from hiding keys meanwhile.
         let trees = self.locks.lock_trees()?;
         let layers = self.locks.lock_commits(&merge.mtr)?.journals(&self.volume)?.layers();
         let mut edit = Edit::of_merge(&self.volume, merge.mtr.again());
@@ -624,7 +631,8 @@ impl MergeWorker {
         Ok(commit)
     }
 
-    /// The pages of a step, if its keys are scattered over a volume that the cache cannot hold.
+    /// The pages of a step that should get Bloom filters. None unless the keys are scattered and the volume exceeds its
+    /// cache.
     fn worth_filters(&self, edit: &Edit) -> Option<Vec<PageId>> {
         let (new, mut changed) = self.volume.outgrows_cache().then(|| edit.new_and_changed())?;
         let is_scattered = changed.len() > new.len();
@@ -632,7 +640,7 @@ impl MergeWorker {
         is_scattered.then_some(changed)
     }
 
-    /// Removes the journal. Entries that could not be merged move on to the open one.
+    /// Removes the journal. Entries that could not be merged are carried over to the open journal.
     fn end_merge(&self, merge: &mut JournalMerge) -> Result<Option<Commit>, StoreError> {
         let _trees = self.locks.lock_trees()?;
         let mut state = self.locks.lock_commits(&merge.mtr)?;

@@ -1,4 +1,4 @@
-//! When journals and sorted runs are merged, and by which thread. A store has a thread for that as long as it has any.
+//! Decides when journals and sorted runs are merged, and by which thread. A store runs a merge thread while it has any.
 
 use crate::base::backoff::Backoff;
 use crate::base::clock;
@@ -25,17 +25,17 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-/// The pause after a step that has failed, or has left entries. It doubles with each further one, up to the second time.
+/// The first and the longest pause after a step that failed or carried entries over. Each such step doubles the pause.
 const AFTER_FAILURE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(30));
 /// The longest pause on a full volume, where a step fails at little cost.
 const AFTER_FULL_MAX: Duration = Duration::from_secs(4);
-/// A commit that waits for the merge checks again after this time, also without news.
+/// A commit that waits for the merge checks again after this time, even without a notification.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How far a caller needs the entries to go.
+/// How far a caller needs the buffered entries to be merged.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MergeDepth {
-    /// They may stay in sorted runs.
+    /// The entries may stay in sorted runs.
     OutOfJournals,
     IntoTrees,
 }
@@ -44,12 +44,13 @@ pub(crate) enum MergeDepth {
 struct MergeWork {
     journal: Option<JournalMerge>,
     runs: RunMerger,
-    /// The last step of a journal has failed. Runs that cannot be merged hold up no journal.
+    /// Whether the last journal step failed. A failed merge of runs does not count, so it blocks no journal.
     is_stuck: bool,
 }
 
 impl MergeWork {
-    /// Journals go first, as long as the merges of runs keep up with them. A close leaves the runs to the next writer.
+    /// Makes one step. Journals go first, as long as the merges of runs keep up. A close leaves the runs to the next
+    /// writer.
     fn step(&mut self, merger: &Merger, before: Lsn, depth: MergeDepth, pace: Pace) -> Result<MergeStep, StoreError> {
         let MergeWork { journal, runs, is_stuck } = self;
         runs.pace = pace;
@@ -76,20 +77,20 @@ pub(crate) struct Merger {
     lifetime: Arc<Lifetime>,
     freeing: Arc<Freeing>,
     worker: MergeWorker,
-    /// Small tables get sorted runs, too.
+    /// If set, even small tables get sorted runs.
     pub is_eager: AtomicBool,
-    /// Tells commits that the merge has moved, or is stuck.
+    /// Notifies waiting commits that the merge has progressed, or is stuck.
     moved: Condvar,
-    /// It is held for a step, and taken before the lock of the trees.
+    /// The merge step lock. It is held during a step, and taken before the tree lock.
     work: Mutex<MergeWork>,
     sleeper: Arc<Parked>,
-    /// Disconnected when the thread has ended.
+    /// A channel that is disconnected when the merge thread ends.
     ended: Mutex<Option<Receiver<()>>>,
-    /// It is taken after the lock of commits.
+    /// The reason why the merge is stuck, if any. Locked after the commit lock.
     trouble: Mutex<MergeTrouble>,
     /// The number of commits that have removed tables or many buffered entries.
     removals: AtomicU64,
-    /// Keys were removed from a full volume since a commit has last asked for space.
+    /// Whether keys were removed from a full volume since a commit last asked for space.
     has_removed_keys: AtomicBool,
     /// Once a close has begun: whether it leaves the journals to the next writer.
     is_left: OnceLock<bool>,
@@ -125,19 +126,20 @@ impl Merger {
         }
     }
 
-    /// No step is made until the guard is dropped.
+    /// Blocks merge steps until the guard is dropped.
     #[cfg(test)]
     pub fn hold(&self) -> impl Sized {
         self.work.lock()
     }
 
-    /// A commit may have removed the entries that cannot be merged, so they are tried again at once.
+    /// Retries a stuck merge at once, because a commit may have removed the entries that could not be merged.
     pub fn note_removal(&self) {
         self.removals.fetch_add(1, Ordering::SeqCst);
         self.sleeper.unpark();
     }
 
-    /// A commit has removed keys from a full volume. There may be many such commits, so the thread keeps its pause.
+    /// Records that a commit removed keys from a full volume. Such commits may be frequent, so the merge thread is not
+    /// woken.
     pub fn note_removed_keys(&self, keys: u32) {
         self.worker.shrinker.note_removed(keys);
         self.has_removed_keys.store(true, Ordering::SeqCst);
@@ -147,14 +149,15 @@ impl Merger {
         self.removals.load(Ordering::SeqCst)
     }
 
-    /// Wakes the thread, which ends because the store has no handle left. Returns the channel that is disconnected then.
+    /// Wakes the merge thread so that it ends, once the store has no handle left. Returns the channel that its end
+    /// disconnects.
     pub fn end(&self) -> Option<Receiver<()>> {
         self.sleeper.unpark();
         self.ended.lock().take()
     }
 
-    /// Makes one step of the merge of the journals that are older than `before`, or with `Lsn::NONE` of all that are closed and
-    /// of the runs that are due. Returns whether there was any. The caller has no lock.
+    /// Makes one merge step for the journals older than `before`. With `Lsn::NONE`, the step is for any closed journal
+    /// or any runs that are due. Returns whether there was work. The caller holds no lock.
     pub fn merge_some(&self, before: Lsn) -> Result<bool, StoreError> {
         self.step_and_report(Pace::FullSpeed, before, MergeDepth::OutOfJournals)
             .map(|step| !matches!(step, MergeStep::Idle))
@@ -180,12 +183,12 @@ impl Merger {
             Err(e) => trouble.has_failed(e.to_string(), removals),
         }));
         drop(state);
-        // The thread and a caller that waits for the merge take turns.
+        // Unlock fairly, so that the merge thread and a waiting caller take turns.
         MutexGuard::unlock_fair(work);
         step
     }
 
-    /// Brings the trouble up to the newest state, changes it, and makes it the condition.
+    /// Updates the merge's error state for the newest state, applies `change`, and reports the result as `MergeStuck`.
     fn report_merge(
         &self,
         state: &CommitState,
@@ -200,7 +203,7 @@ impl Merger {
         trouble.follow(self.volume.begin().timeline(), journals);
         change(&mut trouble);
         if has_held || trouble.holds() {
-            // A writer that has ended has a condition of its own.
+            // A writer that has stopped reports its own condition.
             let is_watched = self.volume.takes_writes() && !self.lifetime.is_over();
             self.volume.report(ConditionKind::MergeStuck, trouble.cause().filter(|_| is_watched));
         }
@@ -214,7 +217,7 @@ impl Merger {
             let has_removed_keys = self.has_removed_keys.swap(false, Ordering::SeqCst);
             let is_stuck = !has_removed_keys && self.trouble.lock().is_unchanged(self.removals());
             let before = self.volume.appended();
-            // Runs are merged only until pages are freed. An error becomes the condition.
+            // Runs are merged only until pages are freed. An error is reported as the `MergeStuck` condition.
             let mut goes_on = !is_stuck && self.merge_all(MergeDepth::OutOfJournals).is_ok();
             while goes_on && self.freeing.steps() == steps {
                 let step = self.step_and_report(Pace::FullSpeed, before, MergeDepth::IntoTrees);
@@ -227,9 +230,10 @@ impl Merger {
         }
     }
 
-    /// Makes at most so many steps for a commit, and ends once no more than so many journals are left. The caller has no lock.
+    /// Makes up to `steps` merge steps for a commit, and stops once at most `journals_left` journals remain. The caller
+    /// holds no lock.
     pub fn pay(&self, steps: u64, journals_left: usize) -> Result<(), StoreError> {
-        // The thread tries again after its pause.
+        // Leave a stuck merge to the merge thread, which retries after its pause.
         if self.trouble.lock().is_unchanged(self.removals()) {
             return Ok(());
         }
@@ -245,11 +249,12 @@ impl Merger {
                 break;
             }
         }
-        // The process may end without a close.
+        // Save the progress of run merges, because the process may exit without a close.
         self.work.lock().runs.save_progress()
     }
 
-    /// Calls `write` again as long as it finds the volume full, and freeing or a merge gains space. The caller has no lock.
+    /// Calls `write` again as long as it finds the volume full, and freeing or a merge gains space. The caller holds no
+    /// lock.
     pub fn retry_while_full<R>(&self, mut write: impl FnMut() -> Result<R, StoreError>) -> Result<R, StoreError> {
         loop {
             let steps = self.freeing.steps();
@@ -260,8 +265,8 @@ impl Merger {
         }
     }
 
-    /// Makes a step of the merge of the journals that are older than `before`, or else of the freeing. Returns whether it has.
-    /// After an error the journals and the parts stay in the catalogue, and `Store::wait_freed` tells why.
+    /// Makes one merge step for the journals older than `before`, or else one freeing step. Returns whether it made
+    /// progress. After an error the journals and parts stay in the catalog, and `Store::wait_freed` reports why.
     pub fn merge_or_free(&self, before: Lsn, purpose: FreeingFor) -> bool {
         let is_close = purpose == FreeingFor::Close;
         let is_left = is_close && *self.is_left.get_or_init(|| self.worker.is_worth_leaving());
@@ -282,14 +287,14 @@ impl Merger {
         has_moved
     }
 
-    /// Merges all that was committed before the call.
+    /// Merges everything that was committed before the call.
     pub fn merge_all(&self, depth: MergeDepth) -> Result<(), StoreError> {
         let before = self.volume.appended();
         while !matches!(self.step_and_report(Pace::FullSpeed, before, depth)?, MergeStep::Idle) {}
         Ok(())
     }
 
-    /// Starts the thread, or wakes it. A simulated volume keeps its own schedule.
+    /// Starts or wakes the merge thread. A simulated volume keeps its own schedule.
     pub fn merge_soon(self: &Arc<Self>, state: &mut CommitState) {
         if self.volume.is_driven() || state.journals.as_ref().is_some_and(|journals| journals.is_empty()) {
             return;
@@ -319,14 +324,15 @@ impl Merger {
                 }
             }
         };
-        // Without a thread the commits merge when they have to.
+        // If the thread cannot start, commits do the merging when they have to.
         if start_thread("quorate-merge", 1 << 20, Duration::ZERO, run).is_ok() {
             state.has_merger = true;
             *self.ended.lock() = Some(ended);
         }
     }
 
-    /// Waits for the next step of the merge, or makes it. A step that fails marks the merge as stuck, and then no commit waits.
+    /// Waits for the next merge step, or makes it if the thread will not. A failed step marks the merge as stuck, and
+    /// then no commit waits.
     pub fn wait_for_merge(self: &Arc<Self>, mut state: MutexGuard<'_, CommitState>) {
         if !state.has_merger && self.volume.takes_writes() {
             self.merge_soon(&mut state);
@@ -352,17 +358,17 @@ impl Merger {
     }
 }
 
-/// The memory of the thread between its turns.
+/// The state that the merge thread keeps between iterations.
 struct MergerThread {
     merger: Unpinned<Merger>,
-    /// The open journal, its number of entries, and the time since which it has them.
+    /// The open journal's creation LSN, its number of entries, and when that number was first seen.
     seen: (Lsn, u32, Instant),
-    /// The pauses after failures, and the end of the last one.
+    /// The backoff after failures, and the end of the current pause.
     backoff: Backoff,
     paused_until: Instant,
-    /// Its last step has failed. After entries were left only the journal that has them waits.
+    /// Whether the last step failed. If entries were merely carried over, only the journal that received them waits.
     has_failed: bool,
-    /// It has told the store of its end.
+    /// Whether the thread has already cleared `has_merger`.
     has_ended: bool,
 }
 
@@ -372,7 +378,7 @@ impl MergerThread {
         self.backoff.set_limit(most);
     }
 
-    /// Does what is due. Returns the time until the next turn, or none at the end.
+    /// Does the work that is due. Returns the time until the next iteration, or None if the thread must end.
     fn turn(&mut self) -> Option<Duration> {
         let merger = self.merger.pin()?;
         let now = clock::now();
@@ -393,7 +399,7 @@ impl MergerThread {
             return Some(IDLE);
         }
         if waits && (self.has_failed || state.journals.as_ref().is_some_and(|journals| journals.closed.is_empty())) {
-            // Nothing reports a rewind.
+            // Poll, because a rewind does not wake this thread.
             return Some(IDLE.min(self.paused_until - now));
         }
         let mut before = Lsn::NONE;
@@ -423,7 +429,7 @@ impl MergerThread {
         }
         self.has_failed = step.is_err() && (may_be_empty || merger.work.lock().is_stuck);
         match step {
-            // A state without a catalogue has no journal.
+            // A state without a catalog has no journal.
             Ok(MergeStep::Idle) if may_be_empty => drop(merger.locks.lock_newest().journals(&merger.volume)),
             Ok(MergeStep::Idle) if has_runs => return Some(IDLE / 4),
             Err(e) if e.is_full() => self.pause_for(AFTER_FULL_MAX),
@@ -435,7 +441,7 @@ impl MergerThread {
 }
 
 impl Drop for MergerThread {
-    /// After a panic commits merge by themselves, or start another thread.
+    /// Clears `has_merger` after a panic, so that commits do the merging or start another thread.
     fn drop(&mut self) {
         if let Some(merger) = self.merger.pin().filter(|_| !self.has_ended) {
             merger.locks.lock_newest().has_merger = false;

@@ -1,4 +1,4 @@
-//! Walks a store, and marks the pages to which it leads.
+//! Walks a store, and marks every page that is reachable.
 
 use crate::base::lsn::PageId;
 use crate::store::buffer::registry::check_journal;
@@ -12,12 +12,12 @@ use crate::store::tree::node::Node;
 use crate::store::tree::pages::ReadPages;
 use std::collections::HashMap;
 
-/// The pages that were reached, one bit each. It is a map, because a damaged list may name any page.
+/// The pages that were reached, one bit each. The words are in a hash map, because a damaged list may name any page id.
 #[derive(Clone, Default)]
 pub(crate) struct Reached(HashMap<u64, u64, foldhash::fast::RandomState>);
 
 impl Reached {
-    /// A page must be reached once.
+    /// Marks a page. Fails if it is already marked, since each page has only one reference.
     pub fn mark(&mut self, page: PageId) -> Result<(), StoreError> {
         let word = self.0.entry(page.0 / 64).or_default();
         let bit = 1 << (page.0 % 64);
@@ -52,8 +52,9 @@ impl Reached {
         Ok(())
     }
 
-    /// Checks and marks all that a state uses: the catalogue, the tables, their runs and the journals. `each` gets each table,
-    /// with the number of entries in its tree. A page that is neither marked here nor staged may be freed.
+    /// Checks and marks everything that a state uses: the catalog, the tables, their runs and the journals. `each` is
+    /// called with each table and the number of entries in its tree. A page that is neither marked nor staged may be
+    /// freed.
     pub fn mark_used(
         &mut self,
         pages: &TxnSnapshot,

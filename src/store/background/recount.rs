@@ -1,7 +1,7 @@
-//! Gives tables of format 2 their counts.
+//! Computes the entry counts of format 2 tables, which were written without them.
 //!
-//! The catalogue's count of such a table begins at an arbitrary number, and changes like any other. So the error that one state
-//! shows is that of all later states, and one commit corrects it. No lock is held while the leaves are read.
+//! The catalog's count of such a table starts at an arbitrary number, and then changes like any other. Its error is
+//! therefore the same in all later states, and one commit can correct it. No lock is held while the leaves are read.
 
 use crate::base::locks::Mutex;
 use crate::engine::disk::limits::start_thread;
@@ -24,9 +24,9 @@ pub(crate) struct Recounter {
     volume: Volume,
     locks: Arc<Locks>,
     lifetime: Arc<Lifetime>,
-    /// The numbers of the tables for which it was started. After an error the next open tries again.
+    /// The numbers of the tables whose count was started. A failed count is retried after the next open.
     begun: Mutex<BTreeSet<u32>>,
-    /// Disconnected when the thread has ended.
+    /// A channel that is disconnected when the counting thread ends.
     ended: Mutex<Option<Receiver<()>>>,
 }
 
@@ -35,7 +35,7 @@ impl Recounter {
         Recounter { volume, locks, lifetime, begun: Mutex::default(), ended: Mutex::default() }
     }
 
-    /// Takes the channel that is disconnected when the thread has ended.
+    /// Takes the channel that is disconnected when the counting thread ends.
     pub fn take_ended(&self) -> Option<Receiver<()>> {
         self.ended.lock().take()
     }
@@ -68,7 +68,7 @@ impl Recounter {
         let count = move || {
             // Dropped last, when the thread no longer keeps the volume open.
             let _running = running;
-            // Without its count `len` reads the table, and meets the same error.
+            // Ignore errors: without a count, `len` reads the table and encounters the same error.
             drop(weak.pin().map(|recounter| recounter.count_table(catalogue, table)));
         };
         if start_thread("quorate-count", 512 << 10, Duration::ZERO, count).is_ok() {
@@ -92,7 +92,7 @@ impl Recounter {
         })
     }
 
-    /// Commits the entry that `change` gives a table in the newest state.
+    /// Commits the tree entry that `change` computes from the newest state, if any.
     fn change_count(
         &self,
         catalogue: Catalogue,

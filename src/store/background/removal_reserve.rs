@@ -1,7 +1,7 @@
 //! Keeps the volume's reserve for removals in proportion to the keys of its tables.
 //!
-//! On a full disk removed keys wait in a journal until enough of them make it worth rewriting their leaves. The reserve holds
-//! that journal. It also holds the merge of the inserts that are buffered before it, and of the sorted runs.
+//! On a full disk, removed keys wait in a journal until there are enough to make rewriting their leaves worthwhile. The
+//! reserve has space for that journal, for merging the inserts buffered before it, and for merging the sorted runs.
 
 use crate::store::buffer::journal::ENTRY_HEADER;
 use crate::store::buffer::snapshot::TxnSnapshot;
@@ -13,18 +13,19 @@ use std::cmp::Reverse;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The size is found again after one part in so many of the pages was allocated or freed, and at least this number.
+/// The reserve is resized after 1/n of the pages were allocated or freed. The fields are n and the minimum number of
+/// pages.
 const RESIZED_AFTER: (u64, u64) = (32, 256);
-/// The keys of so many of the largest tables are sampled. The smallest of these stands for the others.
+/// Key lengths are sampled in this many of the largest trees. The smallest of them stands in for the rest.
 const SAMPLED_TABLES: usize = 16;
-/// So many keys are read at each end of a table.
+/// The number of keys sampled at each end of a tree.
 const SAMPLED_KEYS: usize = 16;
 /// The fixed part of the reserve is enough for a table with fewer entries.
 const ENTRIES_LEAST: u64 = 1000;
 
 pub(crate) struct RemovalReserve {
     volume: Volume,
-    /// The number of allocated and freed pages at which the size is found again.
+    /// The total of allocated and freed pages at which the next resize is due.
     due_at: AtomicU64,
 }
 
@@ -33,14 +34,14 @@ impl RemovalReserve {
         RemovalReserve { volume, due_at: AtomicU64::default() }
     }
 
-    /// The first call is due.
+    /// Resizes the reserve on the first call, and whenever enough pages were allocated or freed.
     pub fn resize_if_due(&self) {
         if self.volume.pages_turned_over() >= self.due_at.load(Ordering::Relaxed) {
             self.resize();
         }
     }
 
-    /// A volume that is simulated or in memory shares no disk, and gets no such reserve.
+    /// Resizes the reserve. A simulated or in-memory volume shares no disk, and has no such reserve.
     pub fn resize(&self) {
         if self.volume.is_driven() || self.volume.is_in_memory() {
             return;
@@ -48,7 +49,7 @@ impl RemovalReserve {
         let interval = (self.volume.cleaner().pages_at_most() / RESIZED_AFTER.0).max(RESIZED_AFTER.1);
         self.due_at.store(self.volume.pages_turned_over() + interval, Ordering::Relaxed);
         let pages = TxnSnapshot::new(self.volume.newest());
-        // If a journal or a table cannot be read the reserve keeps its size. Their readers get the error.
+        // If a journal or table cannot be read, the reserve keeps its size. Readers of that data get the error.
         if let Ok(layers) = pages.layers() {
             self.volume.reserve_for_merges(layers.map_or(0, |layers| layers.inserts_to_reserve_for()));
         }
@@ -58,7 +59,7 @@ impl RemovalReserve {
         }
     }
 
-    /// Resizes only the part for the merge of sorted runs.
+    /// Resizes only the part of the reserve that is for merging sorted runs.
     pub fn resize_for_runs(&self, pages: &TxnSnapshot) {
         if let Ok(bytes) = bytes_in_runs(pages) {
             self.volume.reserve_for_runs(bytes);
@@ -71,7 +72,7 @@ fn bytes_in_runs(pages: &TxnSnapshot) -> Result<u64, StoreError> {
     Ok(catalogue.all_runs(pages)?.iter().map(|run| run.bytes).fold(0, u64::saturating_add))
 }
 
-/// About the bytes of a journal that removes every key of the trees and the sorted runs.
+/// The approximate bytes of a journal that removes every key of the trees and the sorted runs.
 fn bytes_to_remove_all(pages: &TxnSnapshot) -> Result<u64, StoreError> {
     let Some(catalogue) = pages.catalogue()? else { return Ok(0) };
     let in_trees = catalogue.tree_entries(pages)?.into_iter().map(|entry| (entry.tree, entry.entries().unwrap_or(0)));

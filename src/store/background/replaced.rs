@@ -1,6 +1,7 @@
 //! Finds the long values that entries of sorted runs replace, and detaches them on a full volume.
 //!
-//! The merge of the runs would detach them, too. But it goes in the order of the keys, and needs space before it gets to them.
+//! Merging the runs would detach these values too, but a merge goes in key order and needs space before it reaches
+//! them.
 
 use crate::base::locks::Mutex;
 use crate::store::background::free::Freeing;
@@ -18,7 +19,8 @@ use crate::volume::Volume;
 use crate::volume::mtr::Mtr;
 use std::sync::Arc;
 
-/// A call looks up at most so many keys, and detaches at most so many values. The next one goes on from there.
+/// The maximum number of keys that one call looks up, and of values that it detaches. The next call continues from
+/// there.
 const KEYS_MAX: usize = 32 << 10;
 const VALUES_MAX: usize = 64;
 
@@ -29,9 +31,10 @@ type TableKey = (u32, Vec<u8>);
 #[derive(Default)]
 struct RunSearch {
     timeline: u64,
-    /// The runs at its start. It is repeated only for others, because a new long value takes its key out of all runs.
+    /// The runs at the start of the search. It is repeated only if they change, because writing a new long value
+    /// deletes its key from all runs.
     runs: Vec<SortedRun>,
-    /// None at its end.
+    /// The key at which the search continues. None once it is finished.
     next: Option<TableKey>,
 }
 
@@ -39,7 +42,7 @@ pub(super) struct ReplacedValues {
     volume: Volume,
     locks: Arc<Locks>,
     freeing: Arc<Freeing>,
-    /// It is held for a call, and taken before the lock of the trees.
+    /// Locked for the duration of a call, and before the tree lock.
     search: Mutex<RunSearch>,
 }
 
@@ -48,7 +51,7 @@ impl ReplacedValues {
         ReplacedValues { volume, locks, freeing, search: Mutex::default() }
     }
 
-    /// Returns whether it has found any. The caller has no lock.
+    /// Detaches some replaced long values, and returns whether it found any. The caller holds no lock.
     pub fn detach_some(&self) -> Result<bool, StoreError> {
         let mut search = self.search.lock();
         let mtr = self.volume.begin();
@@ -64,7 +67,7 @@ impl ReplacedValues {
         drop(pages);
         for (done, key) in found.iter().enumerate() {
             match self.detach(catalogue, &mtr, key) {
-                // The values so far may make space for the others.
+                // Freeing the values detached so far may make space for the others.
                 Err(e) if e.is_full() => return Ok(done > 0),
                 detached => detached?,
             }
@@ -73,9 +76,10 @@ impl ReplacedValues {
         Ok(!found.is_empty())
     }
 
-    /// Applies the entry that the runs have for a key to the tree, if that has a long value. The entry stays in its run.
+    /// Applies the runs' entry for a key to the tree, if the tree has a long value for the key. The entry stays in its
+    /// run.
     fn detach(&self, catalogue: Catalogue, mtr: &Mtr, (table, key): &TableKey) -> Result<(), StoreError> {
-        // Keys leave the runs only under this lock.
+        // The tree lock keeps commits from deleting keys from the runs meanwhile.
         let _trees = self.locks.lock_trees()?;
         let mut edit = Edit::new(&self.volume, mtr.again());
         let newest = runs::get(&edit, &catalogue.runs(&edit, *table)?, key)?;
@@ -83,7 +87,7 @@ impl ReplacedValues {
         let value = match &newest {
             Some(Stored::Inline(value)) => Some(&value[..]),
             None => None,
-            // The merge reports a run with a long value.
+            // A long value in a run is damage, which the merge reports.
             Some(_) => return Ok(()),
         };
         let mut effects = TreeEffects::default();
@@ -91,7 +95,7 @@ impl ReplacedValues {
         catalogue.note_effects(&mut edit, *table, entry, &effects)?;
         if edit.must_free {
             edit.mtr().detaches();
-            // The step that frees the value comes later in the log.
+            // No need to wait: the step that frees the value comes later in the log.
             drop(edit.finish().append().map_err(of_commit)?);
             self.freeing.free_soon();
         }
@@ -127,7 +131,7 @@ fn find(
     Ok((found, None))
 }
 
-/// A page that cannot be read stays as it is. Its readers and the merge report it.
+/// Turns a damage error into None, so that the page is skipped. Its readers and the merge report the damage.
 pub(super) fn unless_damaged<T>(result: Result<Option<T>, StoreError>) -> Result<Option<T>, StoreError> {
     result.or_else(|e| if e.is_damage() { Ok(None) } else { Err(e) })
 }

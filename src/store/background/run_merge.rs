@@ -1,7 +1,8 @@
-//! Merges sorted runs into a longer one, or into their table's tree, in order of the keys and in small steps.
+//! Merges sorted runs into a longer run or into their table's tree, in key order and in small steps.
 //!
-//! A step copies the newest values of some keys, and changes nothing that a reader sees. So a merge may be given up at any time.
-//! Now and then the sources lose the keys that are done. That frees their pages, and the next writer goes on from there.
+//! A step copies the newest values of some keys and changes nothing that a reader sees, so a merge can be abandoned at
+//! any time. The copied keys are periodically trimmed from the source runs. That frees their pages, and lets the next
+//! writer continue from there.
 
 use crate::base::lsn::Lsn;
 use crate::engine::writer::append::content::ReserveUse;
@@ -30,24 +31,24 @@ use crate::volume::mtr::Mtr;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// The leaves of the table's tree that a step changes have at most so many bytes. They are read at the same time.
+/// The maximum bytes of leaves that a step changes in the table's tree. These leaves are read in parallel.
 const STEP_LEAF_BYTES: usize = 256 << 10;
 
-/// A merge under way.
+/// A merge of sorted runs, in progress.
 struct RunMerge {
     catalogue: Catalogue,
     table: u32,
     plan: RunPlan,
-    /// The keys below this one are done.
+    /// All keys below this key have been copied.
     from: Vec<u8>,
-    /// The steps since the sources have last lost those keys. A small one counts in part.
+    /// The number of steps since the sources were last trimmed. A small step counts as a fraction.
     steps: f64,
-    /// A call waits for its end.
+    /// Whether a caller is waiting for the merge to finish.
     is_awaited: bool,
 }
 
 impl RunMerge {
-    /// None is left if the table was removed or loaded.
+    /// The source runs that still exist. There are none if the table was removed or loaded.
     fn sources(&self, pages: &impl ReadPages) -> Result<Vec<SortedRun>, StoreError> {
         let mut runs = self.catalogue.runs(pages, self.table)?;
         runs.retain(|run| self.plan.sources.contains(&run.id));
@@ -58,7 +59,8 @@ impl RunMerge {
         Ok(runs::union(None, &self.sources(pages)?, &(self.from.clone(), to)))
     }
 
-    /// Reads the next leaves of the table's tree that get entries, of so many bytes. Returns the lowest key after them.
+    /// Prefetches up to `bytes` of the next leaves that will receive entries. Returns the lowest key after those
+    /// leaves.
     fn read_ahead(&self, pages: &TxnSnapshot, bytes: usize) -> Result<Option<Vec<u8>>, StoreError> {
         let table = self.catalogue.tree_entry(pages, self.table)?.filter(|_| self.plan.target.is_none());
         let Some(table) = table else { return Ok(None) };
@@ -78,7 +80,7 @@ impl RunMerge {
         Ok(end)
     }
 
-    /// Writes entries to the target. Returns the number of the first ones that it has taken.
+    /// Writes a prefix of `entries` to the merge's target, and returns its length.
     fn write(&self, edit: &mut Edit, entries: &[UnionChange]) -> Result<usize, StoreError> {
         let root = self.catalogue.tree().root;
         let changes = entries.iter().map(|(key, value)| match value {
@@ -96,7 +98,7 @@ impl RunMerge {
         let Some(table) = self.catalogue.tree_entry(edit, self.table)? else { return Ok(changes.len()) };
         let mut effects = TreeEffects::default();
         let mut done = 0;
-        // A commit may have given these keys many more leaves since they were read.
+        // A commit may have spread these keys over many more leaves since `read_ahead`.
         while done < changes.len() && edit.changed_bytes() < 4 * STEP_LEAF_BYTES {
             done += table.tree.change_leaf(edit, &changes[done..], &mut effects)?;
         }
@@ -108,21 +110,21 @@ impl RunMerge {
 #[derive(Default)]
 struct RunSchedule {
     timeline: u64,
-    /// The last one goes first, so that short merges of new runs do not wait for a long one.
+    /// The merges in progress. The last goes first, so that short merges of new runs do not wait for a long merge.
     merges: Vec<RunMerge>,
-    /// The number of the oldest journal when they were planned.
+    /// The number of the oldest journal when the merges were last planned.
     planned_at: Option<u64>,
-    /// The awaited merges have all runs of the journals that were made before this address.
+    /// The awaited merges cover all runs of the journals created before this LSN.
     awaited_below: Lsn,
-    /// The highest level of a run at that time.
+    /// The highest level of any run when the merges were last planned.
     level: u8,
-    /// The entries that the merges must copy before the merge of journals goes on.
+    /// The number of entries that run merges must copy before journal merges continue.
     owed: usize,
-    /// The last step. The next one is made while it is written.
+    /// The commit of the previous step. The next step is prepared while it is written.
     in_flight: Option<Commit>,
 }
 
-/// Makes the steps, for whichever thread has the turn to merge.
+/// Performs the steps of run merges, on whichever thread holds the merge step lock.
 pub(super) struct RunMerger {
     volume: Volume,
     locks: Arc<Locks>,
@@ -146,7 +148,7 @@ impl RunMerger {
         }
     }
 
-    /// So many keys have left a journal. Each may be copied once for each level, and once to the tree.
+    /// Records that `keys` keys have left a journal. Each may be copied once per level, and once to the tree.
     pub fn owe(&mut self, keys: usize) {
         self.schedule.owed += keys * (usize::from(self.schedule.level) + 2);
     }
@@ -155,8 +157,8 @@ impl RunMerger {
         self.schedule.owed > 0
     }
 
-    /// Makes a step towards the trees for the runs of all journals that were older than `before`, which are merged. With
-    /// `Lsn::NONE` makes a step of any merge that is due. Returns whether there was one.
+    /// Makes one step of merging into the trees the runs of the journals older than `before`, which must be merged
+    /// already. With `Lsn::NONE`, makes a step of any merge that is due. Returns whether there was work.
     pub fn step(&mut self, before: Lsn) -> Result<bool, StoreError> {
         let mtr = self.volume.begin();
         if self.schedule.timeline != mtr.timeline() {
@@ -191,7 +193,7 @@ impl RunMerger {
         let pages = TxnSnapshot::new(self.volume.newest());
         self.freeing.reserve.resize_for_runs(&pages);
         let mut all = catalogue.all_runs(&pages)?;
-        // The run of a journal that is still there may get more entries.
+        // Skip the run of a journal that still exists, because it may get more entries.
         all.retain(|run| oldest.is_none_or(|oldest| run.id.journal < oldest));
         let registry = BufferRegistry::of(&pages.view);
         for runs in all.chunk_by(|a, b| a.table == b.table) {
@@ -221,7 +223,7 @@ impl RunMerger {
         Ok(())
     }
 
-    /// A merge that fails lets all others go first, and then tries the same step again.
+    /// Makes a step of the next merge. A merge that fails lets all others go first, and then retries the same step.
     fn step_of_next(&mut self, mtr: &Mtr, before: Lsn) -> Result<bool, StoreError> {
         let next = self.schedule.merges.iter().rposition(|merge| before.is_none() || merge.is_awaited);
         let Some(at) = next else { return Ok(false) };
@@ -238,7 +240,7 @@ impl RunMerger {
         goes_on.map(|_| true)
     }
 
-    /// Ends all merges so that the next writer goes on where they are.
+    /// Stops all merges and trims their sources, so that the next writer continues where they stopped.
     pub fn save_progress(&mut self) -> Result<(), StoreError> {
         let mtr = self.volume.begin();
         let schedule = std::mem::take(&mut self.schedule);
@@ -247,11 +249,11 @@ impl RunMerger {
         begun.try_for_each(|mut merge| self.trim(&mut merge, &mtr, false))
     }
 
-    /// Returns whether the merge goes on.
+    /// Makes one step of `merge`, and returns whether more remain.
     fn step_of(&mut self, merge: &mut RunMerge, mtr: &Mtr) -> Result<bool, StoreError> {
         let freed = self.freeing.steps();
         let is_short = !self.volume.has_space_for(pace::SPACE_AFTER_SHRINKING);
-        // The freeing reports its own errors.
+        // Freeing reports its own errors.
         if is_short && matches!(self.freeing.free_some(), Ok(true)) {
             return Ok(true);
         }
@@ -263,11 +265,11 @@ impl RunMerger {
         }
     }
 
-    /// Copies the next entries. If none is left it removes the sources, and returns false.
+    /// Copies the next entries. If none is left, removes the source runs and returns false.
     fn copy(&mut self, merge: &mut RunMerge, mtr: &Mtr) -> Result<bool, StoreError> {
         let leaf_bytes = self.pace.limit(STEP_LEAF_BYTES);
         let end = merge.read_ahead(&TxnSnapshot::new(self.volume.newest()), leaf_bytes)?;
-        // Keys leave the sources only under this lock.
+        // The tree lock keeps commits from deleting keys from the source runs meanwhile.
         let trees = self.locks.lock_trees()?;
         let mut edit = Edit::of_merge(&self.volume, mtr.again());
         // The reserve holds one copy of each entry, so merges between runs do not get it.
@@ -278,7 +280,7 @@ impl RunMerger {
         let mut entries = Vec::new();
         let mut bytes = 0;
         let usual = pace::run_step_bytes(pace::limits(self.volume.write_buffer_bytes()));
-        // A step into the tree ends with its last leaf.
+        // A step into the tree is bounded by the leaves that were read ahead, so the pace need not limit it again.
         let most = if end.is_some() { usual } else { self.pace.limit(usual) };
         while bytes < most
             && let Some((key, value)) = left.next_change(&edit)?
@@ -307,7 +309,7 @@ impl RunMerger {
         Ok(true)
     }
 
-    /// Takes the keys that are done out of the sources, or at the end removes these.
+    /// Deletes the copied keys from the source runs, or removes those runs entirely if `is_end`.
     fn trim(&mut self, merge: &mut RunMerge, mtr: &Mtr, is_end: bool) -> Result<(), StoreError> {
         let trees = self.locks.lock_trees()?;
         let mut edit = Edit::new(&self.volume, mtr.again());

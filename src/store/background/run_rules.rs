@@ -1,72 +1,72 @@
-//! Which entries go to a sorted run, and which runs are merged. Pure.
+//! Pure rules for which entries go to a sorted run, and which runs are merged.
 //!
-//! An entry is written once for each level of runs, and the tree is rewritten only after it can grow by a fixed share. So n
-//! inserts cost n log n.
+//! An entry is written once per level of runs, and the tree is rewritten only when it can grow by a fixed share. So n
+//! inserts cost O(n log n).
 
 use crate::store::catalogue::runs::{RUN_LEVEL_MAX, SortedRun, SortedRunId};
 use std::ops::RangeInclusive;
 
-/// A table with so many runs gets no further one from a journal.
+/// No journal adds a run to a table that already has this many.
 const RUNS_MAX: usize = 48;
-/// The runs of a table go into its tree after so many journals that have given it none.
+/// A table's runs are merged into its tree after this many journals that added no run to it.
 const JOURNALS_WITHOUT_RUN: u64 = 2;
 
-/// With a smaller share of removals these go to the tree, which costs little. With a larger one all entries do, because the
-/// table shrinks, and its space should come back soon.
+/// Below the minimum share of removals, the removals go to the tree, which costs little. Above the maximum, all entries
+/// do, because the table is shrinking and its space should be returned soon.
 const REMOVALS_MIN: f64 = 1.0 / 32.0;
 const REMOVALS_MAX: f64 = 0.75;
 
 #[derive(Clone, Copy)]
 pub(crate) struct RunRules {
-    /// Any entries are worth a run, but for those of every fourth journal.
+    /// If set, all entries go to a run, except those of every fourth journal.
     is_eager: bool,
-    /// So many runs of one level are merged into one of the next.
+    /// The number of runs of one level that are merged into one run of the next.
     fan_in: usize,
-    /// After so many steps of a merge its runs lose the entries that are done.
+    /// The number of merge steps after which the copied keys are trimmed from the source runs.
     pub steps_to_trim: u32,
 }
 
-/// The entries that a journal has of one table.
+/// Facts about the entries that one journal has for one table.
 #[derive(Clone, Copy)]
 pub(super) struct JournalShare {
     pub journal: u64,
-    /// About the pages that they fill.
+    /// The approximate number of pages that the entries fill.
     pub pages: usize,
-    /// About the share of them that remove keys.
+    /// The approximate share of the entries that remove keys.
     pub removals: f64,
     /// The volume is larger than its cache.
     pub is_large: bool,
-    /// Their merge was begun by a pause or a call, and not by further commits.
+    /// Whether a pause or an explicit call started the merge, rather than further commits.
     pub is_last: bool,
-    /// Their merge has only the reserve, which is little more than their own size.
+    /// Whether the merge can use only the reserve, which is little larger than the entries themselves.
     pub needs_reserve: bool,
 }
 
 /// A table that has runs.
 #[derive(Clone, Copy)]
 pub(super) struct TableRuns<'r> {
-    /// Those whose journals are gone, oldest first.
+    /// The runs whose journals have been removed, oldest first.
     pub runs: &'r [SortedRun],
-    /// The highest id that a merge under way reads or writes, and whether one of them writes to the tree.
+    /// The highest run id that a merge in progress reads or writes, and whether such a merge writes to the tree.
     pub busy: Option<SortedRunId>,
     pub is_tree_busy: bool,
     pub tree_entries: u64,
     /// See [`RunWaste`](crate::store::buffer::runs::RunWaste). A lookup costs about as much as rewriting an entry.
     pub waste: u64,
-    /// The number of the oldest journal. Without one all runs are to be merged.
+    /// The number of the oldest journal. If None, all runs are to be merged into the tree.
     pub oldest_journal: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct RunPlan {
     pub sources: RangeInclusive<SortedRunId>,
-    /// None for the table's tree.
+    /// The run to write, or None for the table's tree.
     pub target: Option<SortedRunId>,
 }
 
 impl RunRules {
     pub const USUAL: RunRules = RunRules { is_eager: false, fan_in: 8, steps_to_trim: 32 };
-    /// With these a table of a few entries has runs.
+    /// Rules under which even a table of a few entries gets runs.
     pub const EAGER: RunRules = RunRules { is_eager: true, fan_in: 2, steps_to_trim: 2 };
 
     /// The number of leaves over which the entries must be scattered to go to a run. None if they go to the tree in any case.
@@ -98,7 +98,7 @@ impl RunRules {
         (share.removals >= REMOVALS_MIN).then_some((4.0 * share.removals * share.pages as f64) as usize + 2)
     }
 
-    /// The merge that should begin. One into the tree replaces all that are under way.
+    /// Chooses the next merge to start. A merge into the tree replaces all of the table's merges in progress.
     pub(super) fn next_merge(self, table: TableRuns<'_>) -> Option<RunPlan> {
         let newest = table.runs.last()?.id;
         let entries = table.runs.iter().map(|run| run.entries).fold(0, u64::saturating_add);

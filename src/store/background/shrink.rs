@@ -1,9 +1,10 @@
 //! Turns removed keys into free space on a full volume.
 //!
-//! A removed key leaves a hole in its leaf, which the log keeps. A merge in the order of keys cannot help: it writes much before
-//! any unit of the log is dead. So this goes in the order of the log. It rewrites the leaves of one unit without their holes and
-//! without the keys that journals and sorted runs remove, and has that unit freed before it takes the next. The removals stay
-//! where they are.
+//! A removed key leaves a hole in its leaf, which still takes space in the log. A merge in key order cannot help,
+//! because it writes a lot before any *unit* (a range of log that is freed as a whole) is dead. Shrinking therefore
+//! goes in log order. It rewrites the leaves of one unit without their holes and without the keys that journals and
+//! sorted runs remove, and has that unit freed before it takes the next. The removal entries stay in their journals and
+//! runs.
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, PageId};
@@ -30,38 +31,39 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A pass ends after it has read this much log in a row without a gain. The next one goes on from there.
+/// A pass ends after reading this much log in a row without a gain. The next pass continues from there.
 const READ_IN_VAIN_MAX: u64 = 128 << 20;
-/// A pass begins with the units that have the leaves of so many removed keys.
+/// The number of removed keys that are sampled. A pass starts with the units that hold their leaves.
 const SAMPLED_KEYS: usize = 32;
 /// After a pass without a gain, another is worth its reads once the log has grown by this much.
 const WORTH_A_PASS: u64 = 2 << 20;
-/// The most log that one MTR takes, and the most leaves that it has.
+/// The maximum bytes of log, and the maximum number of leaves, in one MTR.
 const MTR_BYTES: u64 = 1 << 20;
 const MTR_LEAVES: usize = 1024;
 
 /// The bytes of log that freeing a unit takes.
 #[derive(Clone, Copy, Default, Debug)]
 struct UnitCost {
-    /// For its leaves after the rewrite.
+    /// The size of the unit's leaves after the rewrite.
     leaves: u64,
     /// The bytes by which the leaves with buffered removals get shorter.
     removed: u64,
-    /// For all that the cleaner must relocate afterwards.
+    /// The size of everything else, which the cleaner must relocate afterwards.
     others: u64,
-    /// A journal removes some of its keys.
+    /// Whether a journal or sorted run removes some of the unit's keys.
     has_removals: bool,
 }
 
 impl UnitCost {
-    /// The gain must pay for a checkpoint, and the cleaner must find the unit dead enough. A small gain counts only for
-    /// removals: a volume that only grows would be rewritten again and again before it is full.
+    /// Whether rewriting the unit is worthwhile. The gain must pay for a checkpoint, and the cleaner must find the unit
+    /// dead enough. A small gain is accepted only for removals, or a volume that only grows would be rewritten
+    /// repeatedly before it is full.
     fn is_worth(self, frees: u64) -> bool {
         let most = if self.removed >= frees / 64 { frees / 16 * 15 } else { frees / 4 * 3 };
         self.leaves + self.others <= most && self.others <= frees / 4 * 3
     }
 
-    /// Whether its removals can be applied at no more than a small loss, which the reserve covers.
+    /// Whether the unit's removals can be applied with at most a small loss of space, which the reserve covers.
     fn can_apply_removals(self, frees: u64) -> bool {
         self.has_removals && self.leaves + self.others <= frees + frees / 32 && self.others <= frees / 4 * 3
     }
@@ -71,16 +73,16 @@ impl UnitCost {
 struct ShrunkLeaf {
     table: u32,
     entry: TreeEntry,
-    /// That of the table, or of one of its sorted runs.
+    /// The tree that owns the leaf: the table's own, or that of one of its sorted runs.
     tree: Tree,
-    /// None if no key is left.
+    /// The leaf's new contents. None if no key is left.
     image: Option<Vec<u8>>,
     removed: Vec<Vec<u8>>,
     effects: TreeEffects,
 }
 
 impl ShrunkLeaf {
-    /// None for any other page.
+    /// Computes the shrunk form of `page`. Returns None unless it is a live leaf of a user table.
     fn of(
         pages: &impl ReadPages,
         catalogue: Catalogue,
@@ -153,9 +155,9 @@ fn trees_of(
 #[derive(Default)]
 struct ShrinkPass {
     left: VecDeque<LogRange>,
-    /// Where the next one begins.
+    /// The LSN at which the next pass starts.
     resumes_at: Lsn,
-    /// The end of the log and the number of removed keys at its start, unless it has gained space or was held up.
+    /// The end of the log and the number of removed keys when the pass started. None if it gained space or was blocked.
     in_vain_at: Option<(Lsn, u64)>,
     /// The number of buffered removals when [`Shrinker::apply_removals`] last found none that it could apply.
     unappliable: usize,
@@ -167,11 +169,11 @@ pub(crate) struct Shrinker {
     locks: Arc<Locks>,
     freeing: Arc<Freeing>,
     replaced: ReplacedValues,
-    /// It is held for a step, and taken before the lock of the trees.
+    /// Locked for the duration of a step, and before the tree lock.
     pass: Mutex<ShrinkPass>,
-    /// The keys that were removed with the reserve since the last gain.
+    /// The number of keys removed by means of the reserve since the last gain.
     removed: AtomicU64,
-    /// The leaves that it has made shorter.
+    /// The number of leaves that shrinking has made shorter.
     rewritten: AtomicU64,
 }
 
@@ -197,7 +199,8 @@ impl Shrinker {
         self.removed.fetch_add(keys.into(), Ordering::Relaxed);
     }
 
-    /// Frees replaced values or one unit of a volume that was found full. Returns whether it has. The caller has no lock.
+    /// Frees replaced long values or one unit of log on a full volume. Returns whether it gained space. The caller
+    /// holds no lock.
     pub fn gain_space(&self) -> Result<bool, StoreError> {
         let steps = self.freeing.steps();
         if self.replaced.detach_some()? && self.freeing.has_freed_space(steps) {
@@ -224,14 +227,14 @@ impl Shrinker {
         self.next_unit(&mut pass)
     }
 
-    /// The same, but only if a pass is under way and the volume has less than `wanted` bytes of space.
+    /// Frees the next unit, if a pass is in progress and less than `wanted` bytes are free. Returns whether it did.
     pub fn go_on_below(&self, wanted: u64) -> Result<bool, StoreError> {
         let mut pass = self.pass.lock();
         Ok(!pass.left.is_empty() && !self.volume.has_space_for(wanted) && self.next_unit(&mut pass)?)
     }
 
-    /// Rewrites all units that have leaves with buffered removals, with or without a gain. Afterwards the merge of their journals
-    /// needs no space. Returns whether there was such a unit. The caller has no lock.
+    /// Rewrites all units that have leaves with buffered removals, with or without a gain. Afterwards the merge of
+    /// their journals needs no space. Returns whether there was such a unit. The caller holds no lock.
     pub fn apply_removals(&self) -> Result<bool, StoreError> {
         let mut pass = self.pass.lock();
         let layers = TxnSnapshot::new(self.volume.newest()).layers()?.unwrap_or_default();
@@ -248,7 +251,7 @@ impl Shrinker {
             }
             let Some(unit) = cleaner.contents_of(run) else { continue };
             let Some(others) = unless_damaged(self.rewrite(&unit, UnitCost::can_apply_removals))? else { continue };
-            // A second unit that is not freed would take the space that is left.
+            // Stop if the unit was not freed: rewriting a second one would use up the remaining space.
             if !cleaner.free_unit(&unit, others) {
                 return Ok(has_applied);
             }
@@ -261,7 +264,7 @@ impl Shrinker {
         Ok(has_applied)
     }
 
-    /// Space was freed, so commits that have found the volume full meanwhile try again.
+    /// Records that space was freed, so that commits that found the volume full meanwhile retry.
     fn count_step(&self) {
         self.freeing.steps.fetch_add(1, Ordering::SeqCst);
     }
@@ -298,7 +301,7 @@ impl Shrinker {
         Ok(images)
     }
 
-    /// Frees the next unit that is worth it. Otherwise the pass ends.
+    /// Frees the next unit that is worth rewriting. If there is none, ends the pass and returns false.
     fn next_unit(&self, pass: &mut ShrinkPass) -> Result<bool, StoreError> {
         let cleaner = self.volume.cleaner();
         let mut left = std::mem::take(&mut pass.left);
@@ -315,7 +318,7 @@ impl Shrinker {
             let Some(unit) = cleaner.contents_of(run) else { continue };
             read += unit.frees;
             let Some(others) = unless_damaged(self.rewrite(&unit, UnitCost::is_worth))? else { continue };
-            // A second unit that is not freed would take the space that is left.
+            // Stop if the unit was not freed: rewriting a second one would use up the remaining space.
             if !cleaner.free_unit(&unit, others) {
                 pass.in_vain_at.take_if(|_| cleaner.holder().is_some());
                 break;
@@ -328,8 +331,8 @@ impl Shrinker {
         Ok(false)
     }
 
-    /// Rewrites the leaves of a unit, and returns the bytes that are still live there. None unless its cost `is_worth` it, and
-    /// it fits.
+    /// Rewrites the leaves of a unit, and returns the bytes that are still live there. Returns None if `is_worth`
+    /// rejects the cost, or the leaves do not fit on the volume.
     fn rewrite(&self, unit: &UnitContents, is_worth: fn(UnitCost, u64) -> bool) -> Result<Option<u64>, StoreError> {
         let mtr = self.volume.begin();
         let pages = TxnSnapshot::new(self.volume.newest());
@@ -379,13 +382,13 @@ impl Shrinker {
         leaves: impl Iterator<Item = PageId>,
         for_cleaner: u32,
     ) -> Result<(), StoreError> {
-        // Keys are hidden only under this lock.
+        // The tree lock keeps commits from hiding keys meanwhile.
         let trees = self.locks.lock_trees()?;
         let layers = self.locks.lock_commits(mtr)?.journals(&self.volume)?.layers();
         let mut edit = Edit::of_merge(&self.volume, mtr.again());
         edit.mtr().uses_reserve(ReserveUse::Rewrite { for_cleaner });
         for page in leaves {
-            // It may have been freed meanwhile.
+            // Check the page again, because it may have been freed meanwhile.
             if let Some(leaf) = unless_damaged(ShrunkLeaf::of(&edit, catalogue, &layers, page))? {
                 leaf.write(&mut edit, catalogue, page)?;
             }

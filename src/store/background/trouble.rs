@@ -1,25 +1,25 @@
-//! The reason why a merge does not end, from step to step. Pure.
+//! Tracks, from step to step, why a merge cannot finish. This module is pure.
 
 use crate::base::lsn::Lsn;
 
 /// The journals of the newest state, if they can be read.
 #[derive(Clone, Copy)]
 pub(super) struct JournalsLeft {
-    /// The address at which the oldest one was made.
+    /// The LSN at which the oldest journal was created.
     pub oldest: Option<Lsn>,
-    /// One of them is closed, or there are sorted runs.
+    /// Whether a journal is closed, or sorted runs exist.
     pub has_work: bool,
 }
 
 #[derive(Default)]
 pub(super) struct MergeTrouble {
-    /// The number of rewinds before it was met.
+    /// The number of rewinds before the error occurred.
     timeline: u64,
     /// The error of the last step.
     failed: Option<String>,
-    /// The reason why entries have moved on to a newer journal. That one was made below this address.
+    /// Why entries were carried over to a newer journal, and an LSN below which that journal was created.
     left: Option<(String, Lsn)>,
-    /// The number of removals before the step that has met it.
+    /// The value of the merger's removal counter before the step that encountered the error.
     removals: u64,
 }
 
@@ -38,7 +38,7 @@ impl MergeTrouble {
         self.removals = removals;
     }
 
-    /// Forgets the trouble of journals that are gone.
+    /// Forgets the errors of journals that are gone, and all errors after a rewind.
     pub fn follow(&mut self, timeline: u64, journals: Option<JournalsLeft>) {
         if self.timeline != timeline {
             *self = MergeTrouble { timeline, ..MergeTrouble::default() };
@@ -52,12 +52,12 @@ impl MergeTrouble {
         self.failed.is_some() || self.left.is_some()
     }
 
-    /// Whether it holds, and nothing was removed since it was met.
+    /// Whether an error persists, and no commit has removed data since it occurred.
     pub fn is_unchanged(&self, removals: u64) -> bool {
         self.holds() && self.removals == removals
     }
 
-    /// The cause of the condition.
+    /// The cause to report for the `MergeStuck` condition.
     pub fn cause(&self) -> Option<String> {
         let failed = self.failed.as_ref().map(|reason| format!("the write buffer cannot be merged: {reason}"));
         failed.or_else(|| {

@@ -1,5 +1,5 @@
-//! Finds the pages of removed data of which a page is lost. Nothing names the pages below that one, so they are found by
-//! exclusion: no table, file or journal leads to them.
+//! Finds the pages of removed data when one of its pages is lost. The pages below the lost one are no longer named
+//! anywhere, so they are found by elimination: no table, file or journal refers to them.
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::PageId;
@@ -16,19 +16,19 @@ use crate::volume::mtr::Mtr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The most pages that one commit lists.
+/// The maximum number of pages that one commit lists.
 const LISTED_MAX: usize = 64 << 10;
 
 /// Parts that can be freed.
 pub(super) struct FreeParts {
     pub catalogue: Catalogue,
-    /// The keys of their entries in the catalogue, and the parts.
+    /// The parts, each with its catalog key.
     pub parts: Vec<(Vec<u8>, Part)>,
-    /// The state that has them.
+    /// The state in which the parts were found.
     pub snapshot: TxnSnapshot,
 }
 
-/// Frees the parts that cannot be taken apart.
+/// Frees the detached parts that cannot be traversed because a page is lost.
 pub(crate) struct LostParts {
     volume: Volume,
     locks: Arc<Locks>,
@@ -42,14 +42,14 @@ impl LostParts {
         LostParts { volume, locks, searched_in_vain: Mutex::default() }
     }
 
-    /// The next step searches, even if that has failed before.
+    /// Makes the next step search again, even if the search has failed before.
     pub fn search_again(&self) {
         self.searched_in_vain.lock().clear();
     }
 
-    /// Replaces all detached parts by lists of the pages that are not in use. The caller has the turn to free, and `loss` is
-    /// the error of its step. `begun` is older than the state, and `at_once` the end of the last commit that has freed parts
-    /// itself.
+    /// Replaces all detached parts with lists of the pages that are not in use. The caller holds the freeing step lock,
+    /// and `loss` is the error of its step. `begun` is an MTR begun before the state was read, and `at_once` is the end
+    /// of the last commit that freed parts itself.
     pub(super) fn replace(
         &self,
         FreeParts { catalogue, parts, snapshot }: FreeParts,
@@ -71,7 +71,7 @@ impl LostParts {
             let mut edit = Edit::new(&self.volume, self.volume.begin());
             begun.check_timeline()?;
             if number == 0 {
-                // A commit on a full volume has freed some of these pages, and their ids may be others' by now.
+                // A commit on a full volume may have freed some of these pages, and their ids may have been reused.
                 if at_once.load(Ordering::SeqCst) > snapshot.view.lsn().0 {
                     return Ok(());
                 }
@@ -89,15 +89,15 @@ impl LostParts {
 /// All pages of a state that are not in use.
 struct Unreached {
     pages: Vec<PageId>,
-    /// The keys of the catalogue's entries that lead to some of them.
+    /// The keys of the catalog entries that refer to some of these pages.
     entries: Vec<Vec<u8>>,
-    /// The entries of removed ranges that counts still include: the table's number, its series, and their number.
+    /// Entries of removed ranges that table counts still include, as (table number, count series, number of entries).
     counted: Vec<(u32, u32, u64)>,
 }
 
 impl Unreached {
-    /// Reads all trees. It fails if a page that is in use cannot be read, because nothing tells which pages lie below that.
-    /// `lost` are the parts that could not be freed.
+    /// Finds the unused pages by reading all trees. Fails if a page in use cannot be read, because the pages below it
+    /// are then unknown. `lost` are the parts that could not be freed.
     fn find(state: &TxnSnapshot, catalogue: Catalogue, lost: &[(Vec<u8>, Part)]) -> Result<Unreached, StoreError> {
         let mut reached = Reached::default();
         let mut counted = Vec::new();
@@ -127,15 +127,15 @@ impl Unreached {
         Ok(Unreached { pages, entries, counted })
     }
 
-    /// Removes the old entries. That must come before any of the pages is freed: if a disk brought the lost page back, they
-    /// would be freed a second time.
+    /// Removes the old catalog entries. This must precede freeing any of the pages: if a disk brought the lost page
+    /// back, they would be freed twice.
     fn forget_parts(&self, catalogue: &Catalogue, edit: &mut Edit) -> Result<(), StoreError> {
         self.entries.iter().try_for_each(|entry| catalogue.forget(edit, entry))?;
         self.counted.iter().try_for_each(|(table, series, entries)| uncount(catalogue, edit, *table, *series, *entries))
     }
 }
 
-/// Takes entries of removed ranges out of a table's count, unless that was begun anew since.
+/// Subtracts entries of removed ranges from a table's count, unless the count was restarted since.
 pub(super) fn uncount(
     catalogue: &Catalogue,
     edit: &mut Edit,
