@@ -1,4 +1,4 @@
-//! Puts the changes of a transaction into the newest trees. The caller holds the lock of the trees.
+//! Puts the changes of a transaction into the newest trees. The caller holds the tree lock.
 
 use crate::base::lsn::PageId;
 use crate::store::buffer::runs;
@@ -13,7 +13,7 @@ use crate::store::tree::pages::ReadPages;
 use crate::store::tree::{Stored, Tree};
 use std::ops::Bound;
 
-/// Writes a value, beside its key if it is short enough there. Returns the one that it replaces.
+/// Inserts a value, inline if it is short enough. Returns the value that it replaces.
 fn insert(pages: &mut Edit, tree: Tree, key: &[u8], value: &Stored) -> Result<Option<Stored>, StoreError> {
     match value {
         Stored::Inline(bytes) if bytes.len() > node::inline_max(pages.page_size(), key.len()) => {
@@ -29,7 +29,7 @@ fn insert(pages: &mut Edit, tree: Tree, key: &[u8], value: &Stored) -> Result<Op
     }
 }
 
-/// Applies all changes of a table to its tree. The store's own tables are not `counted`.
+/// Applies all changes of a table to its tree. `is_counted` is false for the store's own tables.
 pub(crate) fn apply(
     catalogue: &Catalogue,
     pages: &mut Edit,
@@ -90,14 +90,15 @@ fn remove_from_runs(
     }
 }
 
-/// A tree of one leaf tells its count.
+/// Sets the exact count if the tree is a single leaf.
 fn counted_if_small(pages: &impl ReadPages, entry: TreeEntry) -> Result<TreeEntry, StoreError> {
     let bytes = pages.read(entry.tree.root)?;
     let root = Node::open(&bytes).map_err(|damage| damage.at(entry.tree.root))?;
     Ok(if root.is_leaf() { entry.recounted(entry.tree, root.len() as u64) } else { entry })
 }
 
-/// Returns the entries that the tree has gained. Those in the subtrees of removed ranges do not count, and `part` names these.
+/// Applies the changes, and returns the tree's net gain in entries. The result ignores the entries in subtrees of
+/// removed ranges, which are detached as `part`.
 fn change(
     catalogue: &Catalogue,
     pages: &mut Edit,

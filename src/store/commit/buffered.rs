@@ -20,7 +20,7 @@ use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
 use std::collections::BTreeMap;
 
-/// The entries of a commit, and what else it depends on.
+/// The entries of a commit, and the page versions and transaction that belong to it.
 struct JournalCommit<'c> {
     batch: &'c JournalBatch,
     mtr: &'c Mtr,
@@ -29,7 +29,8 @@ struct JournalCommit<'c> {
 }
 
 impl Committer {
-    /// Commits one entry, if it can go to a journal at once. Otherwise it needs a transaction.
+    /// Commits one entry directly to a journal. Returns None if that is not possible, and the caller must use a
+    /// transaction.
     pub fn commit_entry<K: Key, V: Value>(
         &self,
         table: Table<'_, K, V>,
@@ -105,7 +106,7 @@ impl Committer {
             None => journals.admit(&self.volume, batch.size(), limits),
             Some(needed) => journals.admit_beside(&self.volume, batch.size(), needed),
         };
-        // The merge of a full volume may rewrite a whole table, and removals have the reserve.
+        // Removals do not wait on a full volume: its merge may rewrite a whole table, and they can use the reserve.
         let admission = match admission {
             Admission::Wait
                 if batch.iter().all(|(entry, _)| entry.kind == JournalKind::Remove)
@@ -152,7 +153,7 @@ impl Committer {
             }
         };
         match appended {
-            // A removal may free space there.
+            // On a full volume, try the trees, where a removal may free space.
             Err(e) if e.is_full() => Ok(CommitStep::NeedsTrees),
             step => step,
         }
@@ -163,7 +164,7 @@ impl Committer {
         let mut state = self.locks.lock_commits(mtr)?;
         let catalogue = state.catalogue(&self.volume)?.ok_or(StoreError::Conflict)?;
         let journals = state.journals(&self.volume)?;
-        // Another commit may have been first.
+        // Another commit may have opened a journal first.
         let opened = match journals.open {
             Some(_) => Ok(()),
             None => journals.ensure_capacity(&self.volume, (catalogue, mtr), batch.size(), false),

@@ -10,7 +10,8 @@ use crate::store::transaction::reads::KeysRead;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// The most memory that the keys take, or a sixteenth of the memory limit. Of older commits only the tables are remembered.
+/// The memory limit for written keys, capped at a sixteenth of the process's limit. Beyond it, only the tables of the
+/// oldest commits are remembered.
 const KEYS_MAX: u64 = if cfg!(test) { 1 << 20 } else { 64 << 20 };
 
 #[derive(Default)]
@@ -20,7 +21,7 @@ pub(crate) struct Conflicts(Mutex<CommitHistory>);
 struct CommitHistory {
     /// The end of the last commit.
     last: Lsn,
-    /// The number of open transactions that have begun after each commit, and of all.
+    /// The number of open transactions by the commit that they began after, and their total.
     open: BTreeMap<Lsn, usize>,
     open_count: usize,
     commits: VecDeque<(Lsn, WrittenKeys)>,
@@ -28,7 +29,7 @@ struct CommitHistory {
     forgotten: Recent,
 }
 
-/// Later commits are remembered as long as this exists.
+/// Registers an open transaction. Later commits are remembered until it is dropped.
 pub(crate) struct OpenTxn {
     conflicts: Arc<Conflicts>,
     after: Lsn,
@@ -36,7 +37,7 @@ pub(crate) struct OpenTxn {
 }
 
 impl Conflicts {
-    /// A transaction calls this before it takes its view.
+    /// Registers a transaction. It must be called before the transaction takes its view.
     pub fn begin(self: &Arc<Conflicts>) -> OpenTxn {
         let mut history = self.0.lock();
         let after = history.last;
@@ -45,7 +46,8 @@ impl Conflicts {
         OpenTxn { conflicts: self.clone(), after, opener: Opener::new() }
     }
 
-    /// Remembers a commit, unless no transaction is open but its `own`. The caller holds the lock of commits.
+    /// Remembers the keys that a commit wrote, unless no transaction other than `own` is open. The caller holds the
+    /// commit lock.
     pub fn record(&self, end: Lsn, own: Option<&OpenTxn>, written: impl FnOnce() -> WrittenKeys) {
         let history = &mut *self.0.lock();
         history.last = end;
@@ -66,7 +68,7 @@ impl Conflicts {
         }
     }
 
-    /// Whether a commit after `since` has written something that was read. The caller holds the lock of commits.
+    /// Whether a commit after `since` wrote anything in `reads`. The caller holds the commit lock.
     pub fn any_since(&self, since: Lsn, mut reads: BTreeMap<u32, MutexGuard<'_, KeysRead>>) -> bool {
         reads.retain(|_, read| !read.is_empty());
         if reads.is_empty() {
@@ -85,7 +87,7 @@ impl Conflicts {
 }
 
 impl OpenTxn {
-    /// Whether no commit was made since the transaction began. The caller holds the lock of commits.
+    /// Whether no commit was made since the transaction began. The caller holds the commit lock.
     pub fn follows_last_commit(&self) -> bool {
         self.conflicts.0.lock().last == self.after
     }
@@ -93,7 +95,7 @@ impl OpenTxn {
 
 impl Drop for OpenTxn {
     fn drop(&mut self) {
-        // In a forked child the lock may be held for ever.
+        // In a forked child the lock may be held forever.
         if !self.opener.is_here() {
             return;
         }

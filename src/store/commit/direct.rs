@@ -24,15 +24,17 @@ use crate::volume::mtr::Mtr;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-/// A direct commit reads the leaves of so many keys before it takes the locks. With more it is a [`LongCommit`].
+/// The number of keys whose leaves a direct commit reads before it takes the locks. With more keys it is a
+/// [`LongCommit`].
 const READ_AHEAD: usize = 8;
-/// With so many keys it first opens a journal for the commits to other tables, if none is open.
+/// A direct commit of this many keys first opens a journal, if none is open, so that commits to other tables can
+/// continue.
 const VERY_LONG: usize = 10_000;
 
 /// The trees that a commit has changed, by their tables' numbers.
 pub(crate) type ChangedTrees = BTreeMap<u32, Tree>;
 
-/// Fails if one of these pages has another version by now, or the volume was rewound.
+/// Fails if a page in `seen` has changed, or the volume was rewound.
 pub(crate) fn check_versions(mtr: &Mtr, seen: &BTreeMap<PageId, Lsn>) -> Result<(), StoreError> {
     let mut mtr = mtr.again();
     seen.iter().for_each(|(page, lsn)| mtr.expect_version(*page, *lsn));
@@ -94,7 +96,7 @@ impl Committer {
         let mut made = BTreeMap::new();
         let append = |mut mtr: Mtr| {
             if set.is_removal() {
-                // A journal takes less of the reserve.
+                // A small removal should go to a journal instead, where it takes less of the reserve.
                 mtr.uses_reserve(ReserveUse::IfFreeingMuch);
             }
             let state = locked.get_or_insert_with(|| self.locks.lock_newest());
@@ -123,15 +125,16 @@ impl Committer {
         });
         drop((state, trees));
         if !set.staged.is_empty() {
-            // The pages of a load were allocated before its keys could be counted.
+            // Resize the reserve for removals: a load's pages were allocated before its keys could be counted.
             self.freeing.reserve.resize();
         }
         Ok(CommitStep::Done(commit))
     }
 
-    /// Returns the entries that hide the buffered keys of a direct commit, and makes space for them. None if they are too many.
+    /// Returns the entries that hide the buffered keys of a direct commit, and makes space for them in the open
+    /// journal. Returns None if there are too many.
     fn prepare_journal(&self, state: &mut CommitState, set: &mut WriteSet) -> Result<Option<JournalBatch>, StoreError> {
-        // With a lost journal a new table could not be read either.
+        // Creating a table also reads the journals, because with a lost journal the new table would be unreadable too.
         if set.changed_tables().next().is_none() && !set.makes_users_table() {
             return Ok(Some(JournalBatch::default()));
         }
@@ -154,8 +157,8 @@ impl Committer {
         Ok(Some(hiding))
     }
 
-    /// Under the locks all writers would wait for a leaf that is not cached. Pages may change during this read, so its result
-    /// means nothing: the commit meets a real error again.
+    /// Warms the cache before the locks are taken, so that other writers do not wait for uncached leaves. Pages may
+    /// change during these reads, so the results are ignored: the commit encounters any real error again.
     fn read_leaves(&self, set: &WriteSet) {
         let newest = Edit::new(&self.volume, set.mtr.again());
         let keys = set
@@ -164,11 +167,11 @@ impl Committer {
         keys.take(READ_AHEAD).for_each(|(entry, key)| drop(entry.tree().get(&newest, key)));
     }
 
-    /// Commits the changes that `apply` makes, if the pages in `seen` still have these versions. `apply` is called again if
-    /// the changes do not fit one MTR or a full volume, and `append` with each MTR that is tried. The caller holds the lock of
-    /// the trees.
+    /// Commits the changes that `apply` makes, if the pages in `seen` still have these versions. `apply` is called
+    /// again if the changes do not fit one MTR or a full volume, and `append` is called with each MTR that is tried.
+    /// The caller holds the tree lock.
     ///
-    /// It also returns the keys of files whose entries have changed.
+    /// Also returns the keys of the file entries that changed.
     fn commit_direct(
         &self,
         (catalogue, mtr): (Catalogue, &Mtr),
@@ -192,7 +195,8 @@ impl Committer {
         };
         let mut edit = Edit::new(&self.volume, mtr.again());
         if let Err(e) = apply(&mut edit) {
-            // A page that the transaction has read may have changed, and then that is the reason.
+            // If a page that the transaction read has changed, report that conflict instead of the error that it
+            // caused.
             check_versions(mtr, seen)?;
             return Err(e);
         }

@@ -1,4 +1,30 @@
-//! Commits: each is checked for conflicts, and goes to a journal or directly to the trees.
+//! Commits: each is checked for conflicts, and then goes to a journal or directly to the trees.
+//!
+//! Transactions are optimistic. Each reads from a view, records the keys and ranges that it reads, and buffers its
+//! changes. The result is a `WriteSet`, which `Committer::commit` processes in these steps:
+//!
+//! 1. **Lock.** Take the commit lock, after the tree lock for a direct commit. If another transaction has reserved one
+//!    of the tables, queue behind it and start over.
+//! 2. **Check.** Fail with `Conflict` if a commit since the transaction's view wrote a key or range that it read, or
+//!    removed or renamed a table that it uses. For files, the append compares page versions. Additions to counters are
+//!    recomputed from the newest values, so they do not conflict.
+//! 3. **Append.** A small commit that only changes entries goes to the open journal (`buffered`). Files, long values,
+//!    range removals, new tables, large commits and nearly full volumes use a *direct* commit, which changes the trees
+//!    and, in the same MTR, hides older buffered entries of its keys. If there are too many, it merges them first.
+//! 4. **Record** the written keys for the transactions that are still open (`conflicts`).
+//! 5. **Send.** Release the locks, start the disk write, and pay any debt that is due.
+//!
+//! Commits are serializable because steps 2 to 4 run under the commit lock, so the log has them in the order in which
+//! they were checked. A long direct commit releases that lock while it changes the trees, but commits to the tables
+//! that it uses wait until it ends. A transaction registers before it takes its view, so no later commit goes
+//! unrecorded. If the recorded keys exceed their memory, whole tables count as written: this can cause a false
+//! conflict, but hides none.
+//!
+//! A commit takes effect in one MTR, so it is atomic (S3). One that is too large first writes its pages under new ids,
+//! and a final small MTR updates the roots. The catalog lists the staged pages until then, so a crash leaks nothing. A
+//! commit may depend on an earlier one that is not yet durable, because the log cannot keep it without that one (S4).
+//!
+//! On a full volume, a commit frees space and retries. A removal may also use the reserve (`removal`).
 
 mod apply;
 mod buffered;
@@ -27,11 +53,11 @@ use crate::volume::commit::Commit;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The most bytes of entries with which a direct commit hides buffered keys. With more it waits for their merge.
+/// The maximum bytes of entries with which a direct commit hides buffered keys. If it needs more, it merges them first.
 const HIDING_MAX: u32 = if cfg!(test) { 16 << 10 } else { 1 << 20 };
-/// It waits for so many merges, and keeps other commits from its tables for this time each.
+/// How many merges a direct commit waits for, and how long it keeps other commits from its tables during each.
 const MERGES_MAX: (usize, Duration) = (4, Duration::from_secs(60));
-/// A commit is tried again so often on a full volume that holds no less than at an earlier try.
+/// The maximum number of retries of a commit on a full volume that is no emptier than at an earlier try.
 const TRIES_IN_VAIN: usize = 8;
 
 /// Makes the commits of transactions and of files.
@@ -49,20 +75,21 @@ pub(crate) struct Committer {
     pub admitted: crate::base::locks::Mutex<[u64; 4]>,
 }
 
-/// The result of one try to commit.
+/// The result of one attempt to commit.
 enum CommitStep {
     Done(Commit),
-    /// It has waited, so all must be checked again.
+    /// The commit has waited, so everything must be checked again.
     Again,
     /// Another transaction has reserved a table.
     NeedsTurn,
-    /// It cannot go to a journal.
+    /// The commit cannot go to a journal.
     NeedsTrees,
-    /// Too many of its keys are buffered.
+    /// The commit would have to hide too many buffered keys.
     NeedsMerge,
 }
 
-/// Bounds the tries of a commit on a full volume. One that has staged pages leaves them to be freed, which looks like a gain.
+/// Bounds the retries of a commit on a full volume. A failed attempt may leave staged pages, and freeing them looks
+/// like a gain.
 #[derive(Default)]
 struct SpaceTries {
     lowest_fill: Option<i64>,
@@ -70,7 +97,7 @@ struct SpaceTries {
 }
 
 impl SpaceTries {
-    /// `fill` is that of [`Shrinker::fill`].
+    /// Returns whether to retry. `fill` is the current [`Shrinker::fill`].
     fn go_on(&mut self, fill: i64) -> bool {
         if self.lowest_fill.is_none_or(|lowest| fill < lowest) {
             self.lowest_fill = Some(fill);
@@ -105,9 +132,9 @@ impl Committer {
         }
     }
 
-    /// Commits a transaction. `turn` is the one with which it has begun.
+    /// Commits a transaction. `turn` is the reservation with which it began, if any.
     pub fn commit(&self, set: &mut WriteSet, mut turn: Option<HeldTurn>) -> Result<Commit, StoreError> {
-        // No code of the user runs any more, so the commit waits for nobody who waits for it.
+        // No more user code runs, so prolonging the reservation cannot cause a deadlock.
         turn.iter().for_each(|turn| turn.prolong(MERGES_MAX.1));
         let mut entries = set.as_entries(self.volume.page_size(), self.commit_max());
         let mut merges = 0;
@@ -121,7 +148,8 @@ impl Committer {
                 None => self.try_trees(set, own),
             };
             let step = match step {
-                // The merge that it would wait for may need the very space that it frees.
+                // If this merge finds the volume full, the removal uses the reserve. The merge may need the very space
+                // that the removal frees.
                 Ok(CommitStep::NeedsMerge) if merges == 0 && set.is_removal() => {
                     self.merger.merge_all(MergeDepth::OutOfJournals).and(step)
                 }
@@ -146,7 +174,8 @@ impl Committer {
                     return Err(StoreError::TooLarge { most: HIDING_MAX.into() });
                 }
                 Ok(CommitStep::NeedsMerge) => {
-                    // Others have written its keys again during the first merge.
+                    // After the first merge, reserve the tables: other commits have written the same keys again
+                    // meanwhile.
                     if let Some(own) = own.filter(|own| own.keeps(&set.written_tables())) {
                         own.prolong(MERGES_MAX.1);
                     } else if merges > 0 {
@@ -173,7 +202,7 @@ impl Committer {
         }
     }
 
-    /// Begins the write to the disks, and pays the commit's share of the debt. The caller has no lock.
+    /// Begins the write to the disks, and pays the commit's share of the debt. The caller holds no lock.
     pub fn sent(&self, commit: Commit) -> Commit {
         commit.send();
         if self.payer.is_due() {
@@ -184,7 +213,8 @@ impl Committer {
         commit
     }
 
-    /// Fails if another commit has changed what the transaction has read. Otherwise it is made ready for the newest state.
+    /// Fails if another commit has changed what the transaction read. Otherwise rebases the transaction on the newest
+    /// state.
     fn check(&self, state: &mut CommitState, set: &mut WriteSet) -> Result<(), StoreError> {
         for (name, table) in &mut set.tables {
             if !table.rebase(state.table(&self.volume, name)?.map(|known| &known.entry)) {

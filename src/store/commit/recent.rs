@@ -1,21 +1,21 @@
-//! Where tables were last changed, in bounded memory.
+//! Remembers the LSN of each table's last change, in bounded memory.
 
 use crate::base::lsn::Lsn;
 use std::collections::BTreeMap;
 
-/// The most tables that are remembered. Beyond it the half is forgotten whose last changes are oldest.
+/// The maximum number of tables that are remembered. Beyond it, the least recently changed half is forgotten.
 const TABLES_MAX: usize = 1 << 16;
 
 /// The last change of each table, by its number.
 #[derive(Default)]
 pub(crate) struct Recent {
     last: BTreeMap<u32, Lsn>,
-    /// Changes up to here may be forgotten.
+    /// Changes up to this LSN may have been forgotten.
     forgotten: Lsn,
 }
 
 impl Recent {
-    /// The table was changed.
+    /// Records that `table` was changed at `at`.
     pub fn note(&mut self, table: u32, at: Lsn) {
         self.last.insert(table, at);
         if self.last.len() > TABLES_MAX {
@@ -25,7 +25,7 @@ impl Recent {
         }
     }
 
-    /// Whether the table was changed since then. It may be true for a table whose changes are forgotten.
+    /// Whether `table` was changed after `than`. May be a false positive if the table's changes were forgotten.
     pub fn is_newer(&self, table: u32, than: Lsn) -> bool {
         self.last.get(&table).copied().unwrap_or(self.forgotten) > than
     }

@@ -21,8 +21,8 @@ use crate::volume::mtr::Mtr;
 use std::collections::BTreeMap;
 
 impl Committer {
-    /// Commits a [removal](WriteSet::is_removal) that was refused with the error `full`. That stays its error if no journal can
-    /// hold it.
+    /// Retries a [removal](WriteSet::is_removal) with the reserve, after it was refused with the error `full`. Returns
+    /// that error if no journal can hold the removal.
     pub(super) fn try_reserve(
         &self,
         set: &mut WriteSet,
@@ -37,7 +37,7 @@ impl Committer {
             return Ok(CommitStep::NeedsTurn);
         }
         self.check(&mut state, set)?;
-        // Files change only under the lock of the trees.
+        // Files change only under the tree lock.
         check_versions(&set.mtr, &set.seen)?;
         let Some(batch) = key_by_key(&self.volume, set)? else { return Err(full) };
         let mut mtr = set.mtr.again();
@@ -55,20 +55,23 @@ impl Committer {
         Ok(CommitStep::Done(commit))
     }
 
-    /// Merges the inserts for which space is reserved. A journal of removals could not be freed behind them.
+    /// Merges the buffered inserts for which space is reserved. Journals are freed in order, so a later journal of
+    /// removals could not be freed before them.
     fn merge_reserved(&self, mtr: &Mtr) -> Result<(), StoreError> {
         let trees = self.locks.lock_trees()?;
         let has_reserved = self.locks.lock_commits(mtr)?.journals(&self.volume)?.close_reserved();
         drop(trees);
         if has_reserved {
-            // Each step changes at least a page. An error becomes the condition, and the removal goes on without the merge.
+            // Each step changes at least one page. An error becomes the `MergeStuck` condition, and the removal
+            // proceeds anyway.
             drop(self.merger.pay(self.volume.cleaner().pages_at_most(), 0));
         }
         Ok(())
     }
 }
 
-/// The commit as entries, with one for each key that the newest state has in a removed range. None if they are too many.
+/// Converts the commit to journal entries, with one for each key that the newest state has in a removed range. Returns
+/// None if there are too many.
 fn key_by_key(volume: &Volume, set: &WriteSet) -> Result<Option<JournalBatch>, StoreError> {
     let pages = TxnSnapshot::new(volume.newest());
     let mut batch = JournalBatch::default();
@@ -84,13 +87,13 @@ fn key_by_key(volume: &Volume, set: &WriteSet) -> Result<Option<JournalBatch>, S
     Ok(set.with_written(batch, volume.page_size(), fits).filter(fits))
 }
 
-/// Lets a merge find the trees of tables of format 2.
+/// Adds the missing tree entries of format 2 tables to the catalog, so that a merge can find their trees.
 fn name_trees(volume: &Volume, state: &mut CommitState, set: &WriteSet, mtr: &Mtr) -> Result<(), StoreError> {
     for (name, table, _) in set.changed_tables() {
         let mut edit = Edit::new(volume, mtr.again());
         if !state.can_be_buffered(name) && set.catalogue.tree_entry(&edit, table.number)?.is_none() {
             set.catalogue.set_tree_entry(&mut edit, table.number, TreeEntry::uncounted(table.tree()))?;
-            // The removal comes later in the log.
+            // No need to wait: the removal comes later in the log.
             drop(edit.finish().append().map_err(of_commit)?);
             state.forget_table(name);
         }

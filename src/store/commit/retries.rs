@@ -1,20 +1,21 @@
-//! How a closure that has met conflicts runs the next time. Pure.
+//! Pure rules for retrying a transaction closure after conflicts.
 
 use crate::store::locks::turns::TableScope;
 use std::time::Duration;
 
-/// After so many conflicts it reserves the tables that it has used: other commits to them wait.
+/// After this many conflicts, a closure reserves the tables that it has used, so that other commits to them wait.
 const CONFLICTS: usize = 3;
-/// It does so after the first one if a run takes this long.
+/// A closure that runs this long reserves its tables after the first conflict.
 const SLOW: Duration = Duration::from_millis(20);
-/// After so many it reserves all tables, because it uses other ones each time.
+/// After this many conflicts, a closure reserves all tables, since it evidently uses different ones each time.
 const CONFLICTS_FOR_ALL: usize = 10;
-/// After so many it fails. Only commits of its own thread, and of other closures that reserve, get past a reservation.
+/// Beyond this many conflicts, a closure fails. Only commits from its own thread, and from other closures with
+/// reservations, get past a reservation.
 const CONFLICTS_MAX: usize = 20;
 /// A reservation lasts four times as long as the longest run without one, and at least this long.
 const RESERVED_MIN: Duration = Duration::from_secs(1);
-/// Each one that has not lasted for the run doubles the next. After so many the closure fails: it probably waits for a
-/// commit that waits for it.
+/// Each reservation that expires during a run doubles the next one. After this many, the closure fails: it is probably
+/// waiting for a commit that waits for it.
 const EXPIRED_MAX: u32 = 4;
 
 #[derive(Default)]
@@ -22,13 +23,13 @@ pub(crate) struct Retries {
     conflicts: usize,
     expired: u32,
     longest: Duration,
-    /// The tables to reserve for the next run, and the time.
+    /// The tables to reserve for the next run, and for how long.
     pub reservation: Option<(TableScope, Duration)>,
     used: Option<TableScope>,
 }
 
 impl Retries {
-    /// A run that has used these tables has ended with a conflict. Returns whether there is another one.
+    /// Records a run that used the tables `used` and ended in a conflict. Returns whether to run the closure again.
     pub fn after_conflict(&mut self, took: Duration, used: TableScope) -> bool {
         self.conflicts += 1;
         match &self.reservation {

@@ -1,4 +1,4 @@
-//! The commit of a transaction as data: all that it has read, and all that it changes.
+//! The commit of a transaction as data: everything that it read, and everything that it changes.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::locks::MutexGuard;
@@ -28,23 +28,25 @@ use crate::volume::mtr::Mtr;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A range with more buffered keys is hidden by one entry. Such entries cost each later read some time, so they are rare.
+/// A range with more buffered keys than this is hidden by one `HideRange` entry. Such entries slow down every later
+/// read, so they are kept rare.
 const HIDDEN_ONE_BY_ONE: usize = 64;
 
-/// The bytes of keys and values that a removal may write: for each key or range that it removes, and in all.
+/// The bytes of keys and values that a removal may also write: per removed key or range, and in total.
 const BESIDE_REMOVAL: (usize, usize) = (32, 1024);
 
-/// The list of tables is reserved by this name, which no table has.
+/// The pseudo-name under which the list of tables is reserved. No table has this name.
 const LIST_OF_TABLES: &str = "\0";
 
-/// A name of a table that a transaction has looked up.
+/// A table name that a transaction has looked up.
 pub(crate) struct OpenedTable {
-    /// Its entry when the transaction began.
+    /// The name's catalog entry when the transaction began.
     pub before: Option<TableEntry>,
     pub now: Now,
-    /// The keys that were read of the table that had the name.
+    /// The keys that were read from the table that had this name.
     pub reads: Arc<TableReads>,
-    /// The transaction has removed or renamed it, or asked whether it exists. So the entry must stay as it was.
+    /// Whether the transaction removed or renamed the table, or asked whether it exists. If so, the entry must stay
+    /// unchanged.
     pub is_fixed: bool,
 }
 
@@ -52,9 +54,9 @@ pub(crate) struct OpenedTable {
 #[expect(clippy::large_enum_variant, reason = "nearly all are the large one")]
 pub(crate) enum Now {
     Missing,
-    /// A handle has it.
+    /// An open handle holds the table and its changes.
     Open,
-    /// Its entry, unless the transaction makes it, its types, and its changes.
+    /// The table's catalog entry (None if the transaction creates it), its types, and its changes.
     Changed(Option<TableEntry>, [String; 2], TableChanges),
 }
 
@@ -67,7 +69,7 @@ impl OpenedTable {
         }
     }
 
-    /// Whether the commit makes it.
+    /// Whether the commit creates the table.
     fn is_made(&self) -> bool {
         matches!(self.now, Now::Changed(None, ..))
     }
@@ -77,7 +79,7 @@ impl OpenedTable {
         self.before.as_ref() != self.stored().map(|(entry, _)| entry)
     }
 
-    /// The table that has the name now, with its changes. None if there is none, or the commit makes it.
+    /// The table that currently has the name, with its changes. None if there is none, or the commit creates it.
     fn stored(&self) -> Option<(&TableEntry, &TableChanges)> {
         match &self.now {
             Now::Changed(Some(entry), _, changes) => Some((entry, changes)),
@@ -85,15 +87,16 @@ impl OpenedTable {
         }
     }
 
-    /// Its number, and a range with all keys that loads have changed, if it has kept its name.
+    /// The table's number, and a range that covers all keys that loads have changed. None if nothing was loaded, or
+    /// `is_fixed` is set.
     fn loaded_keys(&self) -> Option<(u32, &ByteRange)> {
         let (entry, changes) = self.stored()?;
         let keys = changes.loaded_keys.as_ref().filter(|_| !self.is_fixed)?;
         Some((entry.number, keys))
     }
 
-    /// Takes over the entry that the name has in the newest state. Returns false if that is a conflict. It is none if
-    /// another transaction has loaded the table, or has made it first: the keys that were read tell.
+    /// Adopts the name's entry in the newest state, or returns false if that is a conflict. Another transaction's load
+    /// or creation of the table is no conflict in itself: the keys that were read decide.
     pub fn rebase(&mut self, newest: Option<&TableEntry>) -> bool {
         if self.before.as_ref() == newest {
             return true;
@@ -117,22 +120,22 @@ pub(crate) fn reads_of(tables: &BTreeMap<String, OpenedTable>) -> BTreeMap<u32, 
 
 pub(crate) struct WriteSet {
     pub open: OpenTxn,
-    /// The address of the state that it has read.
+    /// The LSN of the state that the transaction read.
     pub began: Lsn,
-    /// It notices a rewind since then.
+    /// An MTR that detects any rewind since the transaction began.
     pub mtr: Mtr,
     pub catalogue: Catalogue,
-    /// The versions of the pages of files that it has read.
+    /// The versions of the file pages that the transaction read.
     pub seen: BTreeMap<PageId, Lsn>,
     pub tables: BTreeMap<String, OpenedTable>,
-    /// All tables that there were, if it has asked for them.
+    /// The list of all tables, if the transaction asked for it.
     pub listed: Option<Vec<(String, TableEntry)>>,
     pub files: BTreeMap<u64, Option<FileChanges>>,
-    /// Parts that the commit leaves behind.
+    /// Parts that the commit detaches for freeing.
     pub unused: Vec<Part>,
     /// Pages that were written ahead of the commit.
     pub staged: Vec<StagedPages>,
-    /// A later commit frees pages because of this one, so a full volume should take it.
+    /// Whether this commit lets a later one free pages, so that a full volume should accept it.
     pub frees_space: bool,
 }
 
@@ -155,12 +158,12 @@ impl WriteSet {
         )
     }
 
-    /// The tables whose changes can be a conflict, and those that it writes.
+    /// The tables that the transaction reads or writes. Other commits to them can cause a conflict.
     pub fn used_tables(&self) -> TableScope {
         TableScope::of(self.tables.keys().map(|name| &name[..]).chain(self.listed.as_ref().map(|_| LIST_OF_TABLES)))
     }
 
-    /// The stored tables of users whose entries it changes.
+    /// The existing user tables whose entries the commit changes.
     pub fn changed_tables(&self) -> impl Iterator<Item = (&str, &TableEntry, &TableChanges)> {
         let stored = self
             .tables
@@ -169,7 +172,7 @@ impl WriteSet {
         stored.filter(|(name, _, changes)| is_users(name) && (!changes.is_empty() || changes.loaded.is_some()))
     }
 
-    /// The number of keys and ranges that it writes.
+    /// The number of keys and ranges that the commit writes.
     pub fn len(&self) -> usize {
         let lens = self.tables.values().map(|table| match &table.now {
             Now::Changed(_, _, changes) => changes.len(),
@@ -182,7 +185,8 @@ impl WriteSet {
         self.tables.iter().any(|(name, table)| is_users(name) && table.is_made())
     }
 
-    /// Whether it changes nothing but entries of users' tables that exist: one by one, or also `by_ranges`.
+    /// Whether the commit changes only entries of existing user tables. Range removals are allowed if `by_ranges` is
+    /// set.
     fn changes_only_entries(&self, by_ranges: bool) -> bool {
         let is_plain = |(name, table): (&String, &OpenedTable)| {
             let keeps_tree = |(entry, changes): (&TableEntry, &TableChanges)| {
@@ -193,7 +197,7 @@ impl WriteSet {
         self.tables.iter().all(is_plain) && !self.changes_files() && self.unused.is_empty() && self.staged.is_empty()
     }
 
-    /// The commit as entries of a journal. None if it is larger than `most`, or must change the trees.
+    /// Converts the commit to journal entries. Returns None if it is larger than `most`, or must change the trees.
     pub fn as_entries(&self, page_size: usize, most: JournalSize) -> Option<JournalBatch> {
         if !self.changes_only_entries(false) {
             return None;
@@ -201,7 +205,7 @@ impl WriteSet {
         self.with_written(JournalBatch::default(), page_size, |batch| batch.size().fits(most))
     }
 
-    /// Whether it removes keys or ranges, and writes at most a few short values beside that, such as a count.
+    /// Whether the commit removes keys or ranges, and otherwise writes at most a few short values, such as a count.
     pub fn is_removal(&self) -> bool {
         let mut removed = 0;
         let mut written = 0;
@@ -219,7 +223,8 @@ impl WriteSet {
         removed > 0 && written <= most && self.changes_only_entries(true)
     }
 
-    /// Adds an entry for each key that it writes. None if a value is too long for that, or the batch no longer `fits`.
+    /// Adds an entry to `batch` for each written key. Returns None if a value is too long for a journal, or `fits`
+    /// rejects the batch.
     #[inline]
     pub fn with_written(
         &self,
@@ -244,7 +249,7 @@ impl WriteSet {
         self.changed_tables().any(|(_, _, changes)| !changes.added.is_empty())
     }
 
-    /// Adds to the values of the newest state.
+    /// Recomputes the transaction's additions from the values in the newest state.
     pub fn add_again(&mut self, pages: &TxnSnapshot, layers: &BufferLayers) -> Result<(), StoreError> {
         seeded_bug!(StaleSum: return Ok(()));
         for (name, table) in &mut self.tables {
@@ -261,7 +266,8 @@ impl WriteSet {
         Ok(())
     }
 
-    /// The entries that hide the buffered values of all keys that it changes in the trees. None if they are more than `most`.
+    /// The entries that hide the buffered values of all keys that the commit changes in the trees. None if they exceed
+    /// `most` bytes.
     pub fn hiding(&self, layers: &Arc<BufferLayers>, most: u32) -> Option<JournalBatch> {
         let mut batch = JournalBatch::default();
         seeded_bug!(BufferedKeyStays: return Some(batch));
@@ -284,8 +290,9 @@ impl WriteSet {
         (batch.size().bytes <= most).then_some(batch)
     }
 
-    /// Whether it removes ranges that have a page's worth of buffered entries, or all that a table has. Then the merge needs
-    /// less space, so a full volume should take the commit. Smaller ones would use up the space that is kept for this.
+    /// Whether the commit removes ranges with a page's worth of buffered entries, or all buffered entries of a table.
+    /// The merge then needs less space, so a full volume should accept the commit. Smaller removals would use up the
+    /// space that is kept for this.
     pub fn spares_the_merge(&self, layers: &Arc<BufferLayers>, page_size: usize) -> bool {
         let mut bytes = 0;
         let mut is_enough = |table, range: ByteRange| {
@@ -304,7 +311,8 @@ impl WriteSet {
         })
     }
 
-    /// Adds the keys that it writes. `made` has the numbers of the tables that it has made, by their names.
+    /// Adds the commit's keys and ranges to `written`. `made` maps the names of the tables that it created to their
+    /// numbers.
     pub fn add_written(&self, written: &mut WrittenKeys, made: &BTreeMap<String, u32>) {
         for (name, table) in &self.tables {
             let entry = table.stored().map(|(entry, _)| entry);
@@ -356,7 +364,8 @@ impl WriteSet {
         Ok(trees)
     }
 
-    /// Removes the names and the trees that are gone. A merge drops the buffered entries of a table without a tree.
+    /// Deletes the names of removed tables and detaches their trees. A merge drops the buffered entries of a table
+    /// without a tree.
     fn detach_old_tables(&self, edit: &mut Edit) -> Result<(), StoreError> {
         let catalogue = &self.catalogue;
         let kept = || self.tables.values().filter_map(OpenedTable::stored).map(|(entry, _)| entry);
