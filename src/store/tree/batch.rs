@@ -4,7 +4,7 @@
 use crate::base::lsn::PageId;
 use crate::store::tree::node::CellValue;
 
-/// Entries, in the order in which they came until they are sorted.
+/// A list of entries, in arrival order until it is sorted.
 #[derive(Default)]
 pub(crate) struct EntryBatch {
     bytes: Vec<u8>,

@@ -11,7 +11,7 @@ use crate::store::tree::pages::{PagesMut, ReadPages};
 use bytes::Bytes;
 use std::ops::Range;
 
-/// Blocks that are read at once. The smallest cache holds them.
+/// The number of blocks that are read at once. Even the smallest cache holds that many.
 pub(crate) const BATCH: u64 = 16;
 
 /// The page id that stands for a hole. Page 0 is never a block.
@@ -34,7 +34,7 @@ pub(crate) struct Detached {
     pub root: PageId,
 }
 
-/// Page ids in a map page.
+/// The number of page ids in a map page.
 fn fanout(page_size: usize) -> u64 {
     page_size as u64 / 8
 }
@@ -70,8 +70,8 @@ fn set_id(map: &mut [u8], i: u64, id: PageId) {
     map[i as usize * 8..][..8].copy_from_slice(&id.0.to_le_bytes());
 }
 
-/// Reads contents of `len` bytes from `offset` on, and returns how many bytes there were. `read` gives a block, or None
-/// for a hole.
+/// Reads from `offset` on in contents of `len` bytes, and returns the number of bytes read. `read` returns a block, or
+/// None for a hole.
 pub(crate) fn read_blocks(
     page_size: usize,
     len: u64,
@@ -97,7 +97,7 @@ pub(crate) fn read_blocks(
 impl Blocks {
     pub const EMPTY: Blocks = Blocks { len: 0, root: HOLE };
 
-    /// The map, as something that can be freed.
+    /// The whole map as a part to be freed. None if it has no page.
     pub fn detached(self, page_size: usize) -> Option<Detached> {
         (self.root != HOLE).then(|| Detached { level: levels(page_size, self.len), root: self.root })
     }
@@ -113,7 +113,7 @@ impl Blocks {
         Ok(Some(id).filter(|id| *id != HOLE))
     }
 
-    /// Reads from `offset` on, and returns how many bytes there were.
+    /// Reads from `offset` on, and returns the number of bytes read.
     pub fn read_at(self, pages: &impl ReadPages, offset: u64, out: &mut [u8]) -> Result<usize, StoreError> {
         let (size, end) = (pages.page_size() as u64, offset.saturating_add(out.len() as u64).min(self.len));
         read_blocks(pages.page_size(), self.len, offset, out, |block| {
@@ -124,7 +124,7 @@ impl Blocks {
         })
     }
 
-    /// A block. None is a hole.
+    /// Reads a block. Returns None for a hole.
     pub fn block(self, pages: &impl ReadPages, block: u64) -> Result<Option<Bytes>, StoreError> {
         self.page(pages, block)?.map(|page| pages.read(page)).transpose()
     }
@@ -163,7 +163,7 @@ impl Blocks {
         self.write_with(pages, offset, bytes, PagesMut::write)
     }
 
-    /// The same by `write`, which gets each block's page, an offset in it, and the bytes.
+    /// Like `write_at`, but calls `write` with each block's page, the offset in it, and the bytes.
     pub fn write_with<P: PagesMut>(
         &mut self,
         pages: &mut P,
@@ -205,7 +205,7 @@ impl Blocks {
         Ok(())
     }
 
-    /// Lets holes from a block on lead to pages that exist. The contents are long enough.
+    /// Fills the holes from `block` on with the existing pages `blocks`. The contents must already be long enough.
     pub fn lead_to(
         &mut self,
         pages: &mut impl PagesMut,
@@ -228,8 +228,8 @@ impl Blocks {
         Ok(())
     }
 
-    /// The page of a level that leads to a block, or is it, and the map page and place that lead there. Holes are
-    /// filled.
+    /// Returns the page at level `lowest` on the path to `block`, with its parent map page and index there. Allocates
+    /// pages for holes on the way.
     fn page_above(
         &mut self,
         pages: &mut impl PagesMut,
@@ -298,7 +298,7 @@ impl Blocks {
             *self = Blocks::EMPTY;
             return Ok(detached);
         }
-        // The page that holds both the new end and blocks behind it is split in two: one goes on, one is detached.
+        // On each level, split the map page that spans the new end: the front stays, and the rest is detached.
         let (mut id, last) = (self.root, (len - 1) / size as u64);
         for level in (1..=old).rev() {
             if id == HOLE {
@@ -332,7 +332,7 @@ impl Blocks {
     }
 }
 
-/// [`Blocks::swap_in`] for two parts of maps at the same place. Returns the pages that lead to the parts afterwards.
+/// Performs [`Blocks::swap_in`] on two subtrees at the same position. Returns their new roots.
 fn swap(pages: &mut impl PagesMut, level: u32, [mine, other]: [PageId; 2]) -> Result<[PageId; 2], StoreError> {
     if other == HOLE {
         return Ok([mine, other]);

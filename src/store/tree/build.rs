@@ -26,12 +26,12 @@ struct Level {
     /// The first child; 0 in a leaf.
     first: PageId,
     entries: EntryBatch,
-    /// The bytes of the entries in a page without a prefix.
+    /// The bytes that the entries would take in a page without a shared prefix.
     size: usize,
 }
 
 impl Builder {
-    /// The tree's root is a page that exists. It is written at the end.
+    /// Starts building `tree`. Its root page must exist, and is written last.
     pub fn new(tree: Tree, table: u32) -> Builder {
         Builder { tree, table, levels: vec![Level::default()], entries: 0 }
     }

@@ -1,4 +1,4 @@
-//! Checks a whole tree, and finds what hangs below a page.
+//! Checks a whole tree, and lists what a page refers to.
 
 use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
@@ -64,7 +64,7 @@ impl Tree {
     }
 }
 
-/// Checks the pages from one down. Its keys must not be below the first fence, and must be below the second.
+/// Checks the subtree at `page`. Its keys must be at or above the first fence, and below the second.
 fn check(
     pages: &impl ReadPages,
     page: PageId,

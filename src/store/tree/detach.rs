@@ -10,9 +10,9 @@ use crate::store::tree::{Tree, node, open};
 use std::ops::Bound;
 
 impl Tree {
-    /// Removes all keys of a range. Only the pages along its two edges are read and changed. Returns the subtrees that
-    /// hung between them, and the edges' overflow values and number of entries. The caller frees them, page by page: `below`
-    /// names what a page refers to.
+    /// Removes all keys of a range. Only the pages along its two edges are read and changed. Returns the subtrees
+    /// between the edges, and the overflow values and number of entries removed from the edge leaves. The caller frees
+    /// them page by page, using `below` to find what each page refers to.
     pub fn detach(&self, pages: &mut impl PagesMut, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Below, StoreError> {
         let (from, to) = Cut::range(from, to);
         let mut loose = Below::default();
@@ -29,7 +29,7 @@ impl Tree {
     }
 }
 
-/// Removes what lies between two places from the page and those below it. Returns whether the page is empty then.
+/// Removes the keys between two cuts from the subtree at `page`. Returns whether the page is then empty.
 fn detach(
     pages: &mut impl PagesMut,
     page: PageId,

@@ -13,17 +13,17 @@ use std::collections::{BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// A key that has not the same value in both states.
+/// A key whose value differs between two states.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ChangedKey {
     pub key: Vec<u8>,
-    /// None: it was added.
+    /// The old value, or None if the key was added.
     pub old: Option<Stored>,
-    /// None: it was removed.
+    /// The new value, or None if the key was removed.
     pub new: Option<Stored>,
 }
 
-/// The keys from one on, and below another. The default is all keys.
+/// The keys from `from` up to but excluding `to`. The default is all keys.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct KeySpan {
     pub from: Vec<u8>,
@@ -46,11 +46,11 @@ pub(crate) struct Diff {
     tree: Tree,
     /// The pages that have changed.
     changed: Arc<BTreeSet<PageId>>,
-    /// The branches that may have such a page below them.
+    /// The branches that may have a changed page below them.
     above: BTreeSet<PageId>,
-    /// No keys from this one on are compared.
+    /// The exclusive upper bound of the comparison.
     to: Option<Vec<u8>>,
-    /// All keys below this one are compared. None: all are.
+    /// The key at which the comparison continues. None once it is finished.
     from: Option<Vec<u8>>,
     /// The changes that were found, and not returned yet.
     found: VecDeque<ChangedKey>,
@@ -67,9 +67,10 @@ impl Diff {
         Diff::within(tree, new, Arc::new(changed.into_iter().collect()), &KeySpan::default())
     }
 
-    /// `changed` are all pages that are not the same in both states. Pages of other trees do not matter.
+    /// Compares the range `keys`. `changed` must contain all pages that differ between the states, and may contain
+    /// pages of other trees.
     ///
-    /// It reads the branches over the keys or the changed pages, whichever are fewer.
+    /// Reads the branches over the range or the changed pages, whichever are fewer.
     pub fn within(
         tree: Tree,
         new: &impl ReadPages,
@@ -98,8 +99,7 @@ impl Diff {
         }
     }
 
-    /// Compares the leaves that cover a key, after leaving out what has not changed. Returns the key up to which that
-    /// reaches.
+    /// Skips unchanged subtrees from `from` on, and compares the next leaves. Returns the key at which to continue.
     fn compare(
         &mut self,
         old: &impl ReadPages,
@@ -130,7 +130,7 @@ impl Diff {
         old != new || self.changed.contains(&old) || self.above.contains(&old)
     }
 
-    /// Goes to the first children from the key on that may differ, and moves the key up to there.
+    /// Descends to the first children at or after `from` that may differ, and advances `from` to them.
     fn descend(
         &self,
         old: &mut Subtree<'_, impl ReadPages>,
@@ -171,7 +171,7 @@ fn branches_above(
         let Some(key) = key_below(pages, *page, table)? else { continue };
         let (path, leaf) = tree.descend(pages, &key)?;
         let path: Vec<_> = path.iter().map(|step| step.branch).chain([leaf]).collect();
-        // Other pages have been detached.
+        // A changed page that is not on the path has been detached.
         if let Some(depth) = path.iter().position(|on_path| on_path == page) {
             above.extend(&path[..depth]);
         }
@@ -179,7 +179,7 @@ fn branches_above(
     Ok(above)
 }
 
-/// The branches that cover some of the keys. None if they are more than `most` beside one on each level.
+/// The branches that cover part of `keys`. None if they number more than `most` plus one per level.
 fn branches_over(
     tree: Tree,
     pages: &impl ReadPages,
@@ -217,11 +217,11 @@ pub(super) fn key_below(pages: &impl ReadPages, mut page: PageId, table: u32) ->
     let mut above = None;
     loop {
         let bytes = match pages.read(page) {
-            // Its parent has changed, too.
+            // The page was freed, so its parent has changed too.
             Err(StoreError::Read(ReadError::NoSuchPage(_))) => return Ok(None),
             bytes => bytes?,
         };
-        // The page may be of any use, even if it begins like one of a tree.
+        // The page may hold any data, even if it starts like a tree page.
         let Ok(node) = open(&bytes, page, above) else { return Ok(None) };
         let place = node.place();
         if place.table != table || node.is_blank() {
@@ -239,7 +239,7 @@ struct Subtree<'a, P> {
     pages: &'a P,
     page: PageId,
     level: u8,
-    /// The first key behind it; None at the tree's end.
+    /// The first key after the subtree, or None at the end of the tree.
     end: Option<Vec<u8>>,
 }
 

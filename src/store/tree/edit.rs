@@ -15,22 +15,22 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The most memory that changed pages take.
+/// The maximum memory that changed pages take.
 const MEMORY_MAX: usize = 256 << 20;
 
-/// Pages that are being changed, over the newest state of a volume. Nothing else may change them meanwhile. Dropping it
-/// drops the changes.
+/// Uncommitted page changes on top of a volume's newest state. Nothing else may change those pages meanwhile. Dropping
+/// the edit discards the changes.
 pub(crate) struct Edit {
     volume: Volume,
     mtr: Mtr,
     changed: BTreeMap<PageId, Changed>,
-    /// New pages are written ahead, so blocks are written to new pages.
+    /// Whether new pages will be staged. If so, changed blocks move to new pages.
     is_staging: bool,
-    /// A part is to be freed in the background.
+    /// Whether the edit has detached a part that must be freed in the background.
     pub must_free: bool,
     /// The entries of files that were changed, for the transactions that have read them.
     pub written: WrittenKeys,
-    /// New pages are logged as images, so that they are cached.
+    /// Whether new pages are logged as images, so that they are cached.
     is_merge: bool,
 }
 
@@ -85,7 +85,7 @@ impl Edit {
         Edit { is_staging: true, ..Edit::new(volume, mtr) }
     }
 
-    /// The pages that are new, with their contents. Other pages that are changed have them before and now.
+    /// Takes the new pages and their contents out of the edit. Changes to existing pages stay.
     pub fn take_new(&mut self) -> Vec<(PageId, Bytes)> {
         let new = self.changed.extract_if(.., |_, changed| matches!(changed, Changed::New(_)));
         let new = new.filter_map(|(page, changed)| match changed {
@@ -114,7 +114,8 @@ impl Edit {
         self.changed.insert(page, Changed::New(Arc::new(image)));
     }
 
-    /// Changes a range of a page without reading it: see [`Mtr::overwrite`]. It is read if the edit has changed another range.
+    /// Changes a range of a page without reading it: see [`Mtr::overwrite`]. The page is read if the edit has already
+    /// changed another range of it.
     #[cfg(any(feature = "mount", feature = "sqlite"))]
     pub fn overwrite(&mut self, page: PageId, at: usize, new: &[u8]) -> Result<(), StoreError> {
         self.check_memory()?;
@@ -129,7 +130,7 @@ impl Edit {
         Ok(())
     }
 
-    /// A redo log has gone on from this page to the next one.
+    /// Records that a redo log has moved on from this page to the next.
     #[cfg(any(feature = "mount", feature = "sqlite"))]
     pub fn leave_redo_page(&mut self, page: PageId) {
         let untouched = Changed::Unread { offset: 0, bytes: Vec::new(), is_last: false };
@@ -152,7 +153,7 @@ impl Edit {
         self.changed.len() * self.page_size()
     }
 
-    /// The MTR, to which the pages belong that were allocated.
+    /// The edit's MTR, which owns the allocated pages.
     pub fn mtr(&mut self) -> &mut Mtr {
         &mut self.mtr
     }
@@ -196,7 +197,7 @@ fn log(mtr: &mut Mtr, page: PageId, old: &[u8], seen: Option<Lsn>, now: Arc<Vec<
     mtr.patch_known(page, &patch, seen.map(|seen| KnownPage { seen, bytes: now.clone() }));
 }
 
-/// An MTR that is too large is a transaction that is too large. Other errors stay.
+/// Converts the error of an MTR to that of a transaction, for excessive size and conflicts.
 pub(crate) fn of_commit(e: WriteError) -> StoreError {
     match e {
         WriteError::MtrTooLarge { most } => StoreError::TooLarge { most },
@@ -205,7 +206,8 @@ pub(crate) fn of_commit(e: WriteError) -> StoreError {
     }
 }
 
-/// Pages that a rewind has removed or replaced since the MTR began look like damage. Then the rewind is the error.
+/// Replaces a damage error with `Rewound` if a rewind since the MTR began may have caused it. Pages that a rewind
+/// removed or replaced look damaged.
 pub(crate) fn unless_rewound(e: StoreError, mtr: &Mtr) -> StoreError {
     if e.kind() == ErrorKind::Damaged && mtr.may_have_read_rewound_pages() { WriteError::Rewound.into() } else { e }
 }

@@ -10,14 +10,14 @@ use crate::store::tree::{Descent, Tree, node, open};
 /// A key, and its new inline value. None removes the key.
 pub(crate) type KeyChange<'a> = (&'a [u8], Option<&'a [u8]>);
 
-/// The effects of changes beside those on pages.
+/// The side effects of changes to a tree.
 #[derive(Default, Debug)]
 pub(crate) struct TreeEffects {
-    /// The entries that the tree has more than before.
+    /// The tree's net gain in entries.
     pub growth: i64,
-    /// The overflow values that it has lost, with their lengths. The caller frees them.
+    /// The lengths and roots of the overflow values that were removed or replaced. The caller frees them.
     pub overflow: Vec<(u64, PageId)>,
-    /// About the bytes that the log takes for it.
+    /// The approximate bytes of log that the changes take.
     pub logged: usize,
 }
 
@@ -30,16 +30,16 @@ impl TreeEffects {
     }
 }
 
-/// The way to the leaf that covers a key.
+/// The path to the leaf that covers a key.
 pub(crate) struct LeafPath {
     pub(super) steps: Vec<Descent>,
     pub leaf: PageId,
-    /// The lowest key behind the leaf.
+    /// The lowest key beyond the leaf, or None for the last leaf.
     pub end: Option<Vec<u8>>,
 }
 
 impl LeafPath {
-    /// Whether the leaf covers a key that is not below the one that has led to it.
+    /// Whether the leaf covers `key`, which must not be below the key that the path was found for.
     pub fn covers(&self, key: &[u8]) -> bool {
         self.end.as_deref().is_none_or(|end| key < end)
     }
@@ -53,7 +53,7 @@ pub(crate) fn count_in_leaf(pages: &impl ReadPages, leaf: PageId, keys: &[SmallB
 }
 
 impl Tree {
-    /// It reads no leaf but the root.
+    /// Finds the path to the leaf that covers `key`. No leaf is read, unless it is the root.
     pub fn path_to(&self, pages: &impl ReadPages, key: &[u8]) -> Result<LeafPath, StoreError> {
         let mut path = LeafPath { steps: Vec::new(), leaf: self.root, end: None };
         let mut above = None;
@@ -76,7 +76,7 @@ impl Tree {
         if path.covers(key) { Ok(path) } else { Err(node::OUT_OF_ORDER.at(self.root)) }
     }
 
-    /// Applies those changes that belong to the leaf of the first one, and returns their number. Their keys ascend.
+    /// Applies the leading `changes` that belong to one leaf, and returns their number. The keys must ascend.
     pub fn change_leaf(
         &self,
         pages: &mut impl PagesMut,
@@ -98,7 +98,8 @@ impl Tree {
         Ok(changes.len())
     }
 
-    /// Spreads the entries of a full leaf, and changes of which the first is an insert, over as many leaves as they need.
+    /// Applies `changes` to a full leaf, splitting it into as many leaves as necessary. The first change must be an
+    /// insert.
     fn split_for(
         &self,
         pages: &mut impl PagesMut,
@@ -112,7 +113,7 @@ impl Tree {
         let node = open(&old, leaf, None)?;
         let is_append = node.find(changes[0].0).map_err(damaged)? == Err(node.len());
         let entries = with_changes(node, changes, effects).map_err(damaged)?;
-        // Where keys come in order the leaf stays as it is, and the new ones are filled.
+        // If all keys are appended, the leaf stays as it is, and the new leaves are filled completely.
         let mut from = if is_append { node.len() } else { 0 };
         for len in part_lens(&entries[from..], pages.page_size(), is_append) {
             let part = &entries[from..from + len];
@@ -130,7 +131,7 @@ impl Tree {
         Ok(())
     }
 
-    /// Names a new leaf in its parent.
+    /// Inserts a new leaf into its parent.
     fn add_leaf(&self, pages: &mut impl PagesMut, separator: &[u8], leaf: PageId) -> Result<(), StoreError> {
         let mut steps = self.path_to(pages, separator)?.steps;
         let Descent { branch, child } = steps.pop().ok_or(Damage("it should be a branch").at(self.root))?;
@@ -140,7 +141,7 @@ impl Tree {
 
 /// Applies changes until an insert finds the page full, and returns their number. That insert's old entry is gone.
 fn change_in_place(page: &mut [u8], changes: &[KeyChange<'_>], effects: &mut TreeEffects) -> Result<usize, Damage> {
-    // A record's header, and the slots that move.
+    // Estimate the log for a record header and the cell pointers that move.
     effects.logged += 400;
     for (done, (key, value)) in changes.iter().enumerate() {
         let node = Node::open(page)?;

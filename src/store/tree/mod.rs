@@ -1,9 +1,31 @@
-//! Ordered maps from keys to values, as B+ trees, and the pages and block maps that they are made of.
+//! Ordered maps as B+ trees, and the block maps that hold files and long values.
 //!
-//! - A tree is named by its root, whose page id never changes: a root that is full moves its content down.
-//! - Only a root may be a leaf without entries, and no branch is without a child. One with a single child and no key
-//!   may remain where pages hold few long keys.
-//! - After an error the changes that were made must be dropped.
+//! Each table, each sorted run and the catalog is made of such trees. Entries are in the leaves, which are level 0. A
+//! branch holds separator keys and one more child than separators. Leaves have no sibling links: a scan finds the next
+//! leaf from the root, by its separator. An entry takes at most a quarter of a page, so a longer value is an *overflow*
+//! value, of which the leaf holds only the length and the root of a block map (`blocks`). `node` has the page layout.
+//!
+//! Trees change in place, with no copy on write and no latches. The code sees pages only through `ReadPages` and
+//! `PagesMut`. The writer of a shared tree holds the tree lock and collects its changes in an `Edit`, which logs the
+//! bytes that differ as one MTR. A split or merge is therefore atomic (S3), and readers are isolated because their view
+//! shows the page versions of one LSN. Since each changed byte is logged, operations move as few bytes as possible.
+//!
+//! - **Insert.** A full page is split, and its parent gets a separator. The split is in the middle, unless the key goes
+//!   at either end of the page, so that ordered inserts leave full pages.
+//! - **Remove.** An empty page is freed. A page that is at most a quarter full is merged into a sibling, if the result
+//!   is at most three quarters full.
+//! - **Bulk operations.** `merge` applies sorted changes leaf by leaf, and `build` creates a tree from the leaves up.
+//!   `detach` removes a range by reading only its two edges, and returns the subtrees between them for later freeing.
+//!
+//! These invariants hold:
+//!
+//! - A tree is identified by its root, whose page id never changes. A full root moves its contents down to a new child,
+//!   and a root with a single child takes over that child's contents.
+//! - Only a root may be a leaf without entries, and every branch has a child. A branch with a single child and no key
+//!   may remain where pages hold only a few long keys.
+//! - Each page carries its table's number and its level. A search checks that the level falls by one, so a damaged tree
+//!   causes an error rather than an endless loop.
+//! - An operation that fails may leave its pages half changed, so the caller must discard the whole edit.
 
 pub(crate) mod batch;
 pub(crate) mod blocks;
@@ -33,7 +55,7 @@ use crate::store::tree::staged_value::StagedValue;
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// A tree, by its root.
+/// A handle to a tree: the id of its root page.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Tree {
     pub root: PageId,
@@ -42,16 +64,16 @@ pub(crate) struct Tree {
 /// A value that was read.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Stored {
-    /// Its bytes.
+    /// The value's bytes.
     Inline(Bytes),
-    /// The place of its bytes, which is the caller's matter.
+    /// The length and block map root of an overflow value. The caller reads and frees its pages.
     Overflow { len: u64, root: PageId },
-    /// Its bytes are written already, and its transaction has not committed yet. No tree has it.
+    /// A value in staged pages, whose transaction has not committed yet. No tree contains it.
     Staged(Arc<StagedValue>),
 }
 
 impl Stored {
-    /// The pages of a value that does not lie beside its key.
+    /// The block map of a value that is not inline.
     pub fn blocks(&self) -> Option<Blocks> {
         match self {
             Stored::Inline(_) => None,
@@ -60,7 +82,7 @@ impl Stored {
         }
     }
 
-    /// An inline value is a part of the page, which stays in memory as long.
+    /// Wraps a value without copying. An inline value keeps its whole page in memory.
     fn of(value: CellValue<'_>, page: &Bytes) -> Stored {
         match value {
             CellValue::Inline(bytes) => Stored::Inline(page.slice_ref(bytes)),
@@ -76,7 +98,7 @@ impl Stored {
         }
     }
 
-    /// An inline value is copied, so that its page can be changed in place.
+    /// Like `of`, but copies an inline value, so that its page can be changed in place.
     fn copy(value: CellValue<'_>) -> Stored {
         match value {
             CellValue::Inline(bytes) => Stored::Inline(Bytes::copy_from_slice(bytes)),
@@ -92,7 +114,7 @@ struct Descent {
     child: usize,
 }
 
-/// Opens a page that lies directly below `above`, or the root.
+/// Opens a page, and checks that its level is one below the parent's level `above`, if that is given.
 #[inline]
 fn open(bytes: &[u8], page: PageId, above: Option<u8>) -> Result<Node<'_>, StoreError> {
     let node = Node::open(bytes).map_err(|damage| damage.at(page))?;
@@ -118,7 +140,7 @@ impl Tree {
         Ok(Some(Stored::of(node.entry(index).map_err(damaged)?.value, &bytes)))
     }
 
-    /// The leaf to which `child_of` leads: it finds the number of the child in each branch.
+    /// Descends to a leaf. `child_of` chooses the child in each branch.
     fn leaf_of(
         &self,
         pages: &impl ReadPages,
@@ -128,7 +150,7 @@ impl Tree {
         loop {
             let kept = pages.kept_branch(page);
             let read = if kept.is_none() { pages.read(page)? } else { Bytes::new() };
-            // A search waits for one line of memory after the other. This asks for header, slots and prefix at once.
+            // A search would miss one cache line after another. Prefetch the header, cell pointers and prefix together.
             std::hint::black_box(read.iter().take(512).step_by(64).chain(read.last()).fold(0, |all, byte| all ^ byte));
             let node = open(kept.unwrap_or(&read), page, above)?;
             if node.is_leaf() {
@@ -159,7 +181,7 @@ impl Tree {
         }
     }
 
-    /// Puts a value at a key, and returns the one that it replaces. An inline value is no longer than [`node::inline_max`].
+    /// Inserts a value, and returns the one that it replaces. An inline value must not exceed [`node::inline_max`].
     pub fn insert(
         &self,
         pages: &mut impl PagesMut,
@@ -205,7 +227,7 @@ impl Tree {
         Ok(Some(old))
     }
 
-    /// Puts an entry into a page. If that is full it is split, and its parent gets an entry more.
+    /// Inserts an entry into a page. A full page is split, and its parent gets a new separator.
     fn put(
         &self,
         pages: &mut impl PagesMut,
@@ -242,7 +264,7 @@ impl Tree {
         Ok(child)
     }
 
-    /// Takes a page out of the tree if it is empty or nearly so, and then those above it.
+    /// Frees a page if it is empty, or merges it into a sibling if it is nearly empty. Repeats this for its ancestors.
     fn settle(&self, pages: &mut impl PagesMut, mut path: Vec<Descent>, mut page: PageId) -> Result<(), StoreError> {
         while let Some(step) = path.pop() {
             let bytes = pages.read(page)?;
@@ -282,9 +304,10 @@ impl Tree {
     }
 }
 
-/// Splits a full page, and puts an entry into one of the halves. Returns the left page, the separator, the right page.
+/// Splits a full page, and inserts an entry into one of the halves. Returns the left page, the separator and the right
+/// page.
 ///
-/// Where keys come in order the split is at that end, so that the pages behind are full.
+/// If the key goes at either end of the page, the split is at that end, so that ordered inserts leave full pages.
 fn split(
     pages: &mut impl PagesMut,
     page: PageId,
@@ -343,8 +366,8 @@ fn middle(entries: &[Entry<'_>]) -> usize {
     at.unwrap_or(0).clamp(1, entries.len() - 1)
 }
 
-/// Moves all entries of a page into a neighbour of the same parent, if one has space. Returns the child that the parent
-/// must lose then.
+/// Moves all entries of a page into an adjacent sibling, if one has space. Returns the index of the child that the
+/// parent must then remove.
 fn merge(pages: &mut impl PagesMut, step: Descent, page: PageId, node: Node<'_>) -> Result<Option<usize>, StoreError> {
     let parent = pages.read(step.branch)?;
     let parent = open(&parent, step.branch, None)?;
@@ -364,7 +387,7 @@ fn merge(pages: &mut impl PagesMut, step: Descent, page: PageId, node: Node<'_>)
         };
         let entries = node.entries(0..node.len()).map_err(|damage| damage.at(page))?;
         let mut entries: Vec<_> = entries.iter().map(|entry| (entry.key(), entry.value)).collect();
-        // Between two branches lies the right one's first child, behind the separator.
+        // When branches merge, the separator moves down and points to the right branch's first child.
         let (left_first, right_first) = if is_left { (first, node.place().first) } else { (node.place().first, first) };
         let between = right_first.0.to_le_bytes();
         if !node.is_leaf() {
@@ -380,7 +403,7 @@ fn merge(pages: &mut impl PagesMut, step: Descent, page: PageId, node: Node<'_>)
         if is_left {
             return Ok(Some(step.child));
         }
-        // The right neighbour takes over the page's own separator.
+        // The right neighbor takes over the page's own separator.
         node::set_child(pages.edit(step.branch)?, step.child, neighbour).map_err(|damage| damage.at(step.branch))?;
         return Ok(Some(step.child + 1));
     }

@@ -26,9 +26,9 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
 /// The kind of all pages of trees.
 const KIND: u8 = b'T';
-/// The highest level. Each page holds four entries of any length, so that no volume has pages enough for it.
+/// The highest level. Each page holds at least four entries, so no volume has enough pages to reach it.
 pub(crate) const LEVEL_MAX: u8 = 40;
-/// In place of the length of a value: it lies in overflow pages.
+/// The value length that marks an overflow value.
 const OVERFLOW: u16 = u16::MAX;
 pub(crate) const HEADER: usize = size_of::<Header>();
 const SLOT: usize = size_of::<CellSlot>();
@@ -80,7 +80,7 @@ pub(crate) fn key_max(page_size: usize) -> usize {
     page_size / 4 - 32
 }
 
-/// The longest value that can lie beside a key of this length. Longer ones need overflow pages.
+/// The longest inline value for a key of this length. Longer values need overflow pages.
 pub(crate) fn inline_max(page_size: usize, key_len: usize) -> usize {
     (page_size / 4 - HEADER / 4 - SLOT - CELL).saturating_sub(key_len)
 }
@@ -94,14 +94,14 @@ pub(crate) fn fits(page_size: usize, key: &[u8], value: CellValue<'_>) -> bool {
 /// A value in a page.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum CellValue<'a> {
-    /// Its bytes.
+    /// The value's bytes.
     Inline(&'a [u8]),
-    /// The place of its bytes, which is the caller's matter.
+    /// The length and block map root of an overflow value. The caller reads and frees its pages.
     Overflow { len: u64, root: PageId },
 }
 
 impl CellValue<'_> {
-    /// Its bytes in the cell.
+    /// The bytes that the value takes in its cell.
     pub fn size(&self) -> usize {
         match self {
             CellValue::Inline(bytes) => bytes.len(),
@@ -137,7 +137,7 @@ impl Entry<'_> {
         [self.prefix, self.rest].concat()
     }
 
-    /// The number of bytes that the key shares with another at its begin.
+    /// The length of the prefix that the entry's key shares with `key`.
     pub fn common(&self, key: &[u8]) -> usize {
         common(self.key_bytes(), key)
     }
@@ -161,7 +161,7 @@ fn is_ordered(entries: &[Entry<'_>]) -> bool {
     entries.is_sorted_by(|one, next| one.order(next).is_lt())
 }
 
-/// The number of bytes that two keys share at their begin.
+/// The length of the common prefix of two keys.
 fn common<'a>(a: impl IntoIterator<Item = &'a u8>, b: impl IntoIterator<Item = &'a u8>) -> usize {
     a.into_iter().zip(b).take_while(|(a, b)| a == b).count()
 }
@@ -171,7 +171,7 @@ pub(crate) fn separator<'a>(below: &[u8], above: &'a [u8]) -> &'a [u8] {
     &above[..above.len().min(common(below, above) + 1)]
 }
 
-/// The first two bytes of a key behind the prefix, as a number. Where two differ their keys have the same order.
+/// The first two bytes of a key after the page's prefix, as a number. If two heads differ, they order their keys.
 fn head(rest: &[u8]) -> u16 {
     match rest {
         [first, second, ..] => u16::from_be_bytes([*first, *second]),
@@ -180,7 +180,7 @@ fn head(rest: &[u8]) -> u16 {
     }
 }
 
-/// The facts of a page beside its entries.
+/// The header fields that place a page in its tree.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Place {
     /// The number of the table.
@@ -225,7 +225,7 @@ impl<'a> Node<'a> {
         self.slots.is_empty()
     }
 
-    /// Whether it has neither an entry nor a child.
+    /// Whether the page has neither an entry nor a child.
     pub fn is_blank(&self) -> bool {
         self.is_empty() && self.header.first.get() == 0
     }
@@ -266,7 +266,8 @@ impl<'a> Node<'a> {
         range.map(|index| self.entry(index)).collect()
     }
 
-    /// A child of a branch: the first, or the one behind the separator before it.
+    /// A branch's child at `index`. Child 0 is in the header, and each other child is the value of the separator before
+    /// it.
     pub fn child(&self, index: usize) -> Result<PageId, Damage> {
         let Some(before) = index.checked_sub(1) else { return Ok(PageId(self.header.first.get())) };
         match self.entry(before)?.value {
@@ -276,7 +277,7 @@ impl<'a> Node<'a> {
         .ok_or(Damage("a child should be a page number"))
     }
 
-    /// Where the key is, or where it would be.
+    /// Searches for a key. Returns `Ok` with its index, or `Err` with the index at which it would be inserted.
     pub fn find(&self, key: &[u8]) -> Result<Result<usize, usize>, Damage> {
         // A prefix is short, and often empty: a loop is faster than a call.
         if common(self.prefix, key) < self.prefix.len() {
@@ -284,7 +285,7 @@ impl<'a> Node<'a> {
         }
         let rest = &key[self.prefix.len()..];
         let head = head(rest);
-        // This search has no branches that the processor could guess wrong. Mostly it leaves one entry, or none.
+        // This search has no branches to mispredict. It usually leaves at most one candidate.
         let mut from = self.slots.partition_point(|slot| slot.head.get() < head);
         let has_head = |index: usize| self.slots.get(index).is_some_and(|slot| slot.head.get() == head);
         let mut to = if has_head(from + 1) { self.len() } else { from + usize::from(has_head(from)) };
@@ -303,7 +304,7 @@ impl<'a> Node<'a> {
         Ok(Err(from))
     }
 
-    /// The number of keys before a place: before the key, or after it.
+    /// The number of keys below `key`, including `key` itself if `after` is set.
     pub fn before(&self, key: &[u8], after: bool) -> Result<usize, Damage> {
         Ok(match self.find(key)? {
             Ok(index) => index + usize::from(after),
@@ -316,7 +317,7 @@ impl<'a> Node<'a> {
         HEADER + self.len() * SLOT + usize::from(self.header.cells.get()) - usize::from(self.header.holes.get())
     }
 
-    /// The most bytes that all entries of both pages, and one more key between them, take in one page.
+    /// An upper bound on the size of a page with the entries of both pages and a separator of `between` bytes.
     pub fn used_with(&self, right: &Node<'_>, between: usize) -> usize {
         let shared = common(self.prefix, right.prefix);
         let more = |node: &Node<'_>| node.used() - HEADER + node.len() * (node.prefix.len() - shared);
@@ -436,7 +437,7 @@ pub(crate) fn insert(page: &mut [u8], index: usize, key: &[u8], value: CellValue
     let mut entries = node.entries(0..len)?;
     entries.insert(index, Entry { prefix: &[], rest: key, value });
     let prefix = common(entries[0].key_bytes(), entries[len].key_bytes());
-    // A page that is written anew keeps a sixteenth free. Otherwise each of the next entries might do the same again.
+    // A rewritten page must keep a sixteenth free. Otherwise each of the next inserts might rewrite it again.
     let size = HEADER + prefix + entries.iter().map(|entry| entry.size(prefix)).sum::<usize>();
     if size > page.len() - page.len() / 16 {
         return Ok(false);
@@ -445,7 +446,7 @@ pub(crate) fn insert(page: &mut [u8], index: usize, key: &[u8], value: CellValue
     Ok(true)
 }
 
-/// Puts a value into the place of another. Returns false, and changes nothing, if that has fewer bytes.
+/// Replaces a value in place. Returns false, and changes nothing, if the new value is longer.
 pub(crate) fn replace(page: &mut [u8], index: usize, value: CellValue<'_>) -> Result<bool, Damage> {
     let node = Node::open(page)?;
     let entry = node.entry(index)?;
@@ -488,7 +489,7 @@ fn add_holes(page: &mut [u8], more: usize) -> Result<(), Damage> {
     Ok(())
 }
 
-/// Puts a page into the place of a branch's child.
+/// Replaces a branch's child at `index`.
 pub(crate) fn set_child(page: &mut [u8], index: usize, child: PageId) -> Result<(), Damage> {
     match index.checked_sub(1) {
         Some(before) => replace(page, before, CellValue::Inline(&child.0.to_le_bytes())).map(|_| ()),
@@ -496,7 +497,7 @@ pub(crate) fn set_child(page: &mut [u8], index: usize, child: PageId) -> Result<
     }
 }
 
-/// Puts a page into the place of a branch's first child; in a leaf it is 0.
+/// Sets a branch's first child. In a leaf it is 0.
 pub(crate) fn set_first(page: &mut [u8], child: PageId) -> Result<(), Damage> {
     header(page)?.first = U64::new(child.0);
     Ok(())

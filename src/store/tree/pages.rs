@@ -5,7 +5,7 @@ use crate::error::ReadError;
 use crate::store::error::StoreError;
 use bytes::Bytes;
 
-/// The longest page of zeros.
+/// Enough zeros for the largest page.
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
 /// Zeros, at most a page of them.
@@ -23,10 +23,10 @@ pub(crate) trait ReadPages {
     /// Bytes in a page: a power of two from 4 KiB to 64 KiB.
     fn page_size(&self) -> usize;
 
-    /// The page. Later changes do not alter the bytes that were returned, and cloning them copies nothing.
+    /// Reads a page. Later changes do not alter the returned bytes, and cloning them copies nothing.
     fn read(&self, page: PageId) -> Result<Bytes, StoreError>;
 
-    /// These pages will be read soon.
+    /// Hints that these pages will be read soon.
     fn prefetch(&self, _pages: &[PageId]) {}
 
     /// A tree's branch that [`ReadPages::keep_branch`] has kept.
@@ -34,7 +34,7 @@ pub(crate) trait ReadPages {
         None
     }
 
-    /// Branches lead to every entry, so a state that does not change may keep some that it has read.
+    /// Offers a branch page for caching. Every lookup reads branches, so an immutable state may keep some.
     fn keep_branch(&self, _page: PageId, _bytes: Bytes) {}
 
     /// Page 0. It is missing if the volume's creation was killed: the next open for writing finishes that.
@@ -65,10 +65,9 @@ pub(crate) trait PagesMut: ReadPages {
         false
     }
 
-    /// The catalogue has got a part that is to be freed in the background.
+    /// Notes that the catalog has gained a part that must be freed in the background.
     fn must_free(&mut self) {}
 
-    /// The page is no more.
     fn free(&mut self, page: PageId) -> Result<(), StoreError>;
 }
 

@@ -10,7 +10,8 @@ use crate::store::tree::{Stored, Tree, open};
 use bytes::Bytes;
 use std::ops::Bound;
 
-/// A place between keys: before the key, or after it. Their order is that of the fields.
+/// A position between keys: just before `key`, or just after it. The derived order of the fields is the order of
+/// positions.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(super) struct Cut {
     pub key: Vec<u8>,
@@ -18,7 +19,7 @@ pub(super) struct Cut {
 }
 
 impl Cut {
-    /// The places at the begin and at the end of a range. None is the end of the tree.
+    /// The cuts at the start and end of a range. None is the end of the tree.
     pub fn range(from: Bound<&[u8]>, to: Bound<&[u8]>) -> (Cut, Option<Cut>) {
         let cut = |key: &[u8], after| Cut { key: key.to_vec(), after };
         let from = match from {
@@ -35,15 +36,15 @@ impl Cut {
     }
 }
 
-/// The entries of a tree within two bounds that were not returned yet.
+/// A double-ended cursor over the entries of a tree between two bounds.
 ///
-/// It keeps one leaf in memory, and finds the next one by the keys between them. So the tree may change meanwhile:
-/// changes behind that leaf are seen, and no entry is returned twice.
+/// It keeps one leaf in memory, and finds the next one by the separator between them. The tree may therefore change
+/// meanwhile: changes beyond the current leaf are seen, and no entry is returned twice.
 #[derive(Debug)]
 pub(crate) struct Entries {
     tree: Tree,
     from: Cut,
-    /// None: the end of the tree.
+    /// The upper bound, or None for the end of the tree.
     to: Option<Cut>,
     leaf: Option<Leaf>,
 }
@@ -55,14 +56,14 @@ struct Leaf {
     bytes: Bytes,
     from: usize,
     to: usize,
-    /// The place of the range's cut in this leaf, on the side from which entries are returned. The cut follows them
-    /// only when it is needed.
+    /// The index in this leaf of the cursor's cut, on the side that is being read. The cut catches up with the returned
+    /// entries only when it is needed.
     cut: usize,
-    /// It was read for its first entries, and not for its last.
+    /// Whether the leaf was loaded for reading forward rather than backward.
     forward: bool,
-    /// The border to the next leaf in that direction, if there is one.
+    /// The boundary to the next leaf in the direction of reading, if there is one.
     border: Option<Cut>,
-    /// The range came here from another leaf, and has returned nothing of this one.
+    /// Whether the cursor came from another leaf, and has returned nothing from this one yet.
     is_next: bool,
 }
 
@@ -224,11 +225,12 @@ impl Entries {
 }
 
 impl Leaf {
-    /// Brings a leaf that will probably be read whole into the processor's cache.
+    /// Brings a leaf that will probably be read whole into the CPU cache.
     #[inline]
     fn prefetch(&mut self) {
         if std::mem::take(&mut self.is_next) {
-            // Cells lie in any order, and the processor would wait for each. In the order of addresses it reads ahead.
+            // Cells are unordered, so each would be a cache miss. Touching the page in address order lets the CPU read
+            // ahead.
             std::hint::black_box(self.bytes.iter().step_by(64).fold(0, |all, byte| all ^ byte));
         }
     }
@@ -243,7 +245,8 @@ impl Leaf {
 }
 
 impl Tree {
-    /// The value of the first entry that is not below a key. Mostly it is in the key's leaf, and then no memory is allocated.
+    /// The value of the first entry at or after `key`. It is usually in the key's leaf, and then no memory is
+    /// allocated.
     pub fn first_from(&self, pages: &impl ReadPages, key: &[u8]) -> Result<Option<Stored>, StoreError> {
         let (page, bytes) = self.leaf_of(pages, |node| node.before(key, true))?;
         let node = open(&bytes, page, None)?;
@@ -264,7 +267,7 @@ impl Tree {
         let end = |node: &Node<'_>| to.map_or(Ok(node.len()), |to| node.before(&to.key, to.after));
         let (page, bytes) = self.leaf_of(pages, |node| {
             let child = if forward { node.before(&from.key, true) } else { end(&node) }?;
-            // The separators on both sides of the child.
+            // The separator that follows the child in the direction of reading.
             let beside = if forward { Some(child).filter(|at| *at < node.len()) } else { child.checked_sub(1) };
             if let Some(beside) = beside {
                 let separator = Cut { key: node.entry(beside)?.key(), after: false };

@@ -9,7 +9,8 @@ use crate::store::tree::{Tree, node, open};
 use std::collections::BTreeSet;
 
 impl Tree {
-    /// Moves pages of this tree to new ids, and all pages above them but the root. Pages that are new anyway stay.
+    /// Moves the `changed` pages of this tree to new ids, along with all their ancestors except the root. Pages in
+    /// `new` stay.
     pub fn relocate(
         &self,
         pages: &mut impl PagesMut,
@@ -24,11 +25,11 @@ impl Tree {
             if moved.contains(changed) {
                 continue;
             }
-            // A key leads to the page. A block of a file may begin like a page of the tree, and no key leads to it.
+            // Find the page by one of its keys. A file block may look like a tree page, but no key leads to it.
             let Some(key) = key_below(pages, *changed, table)? else { continue };
             let LeafPath { steps: path, leaf, .. } = self.path_to(pages, &key)?;
             let below = path.iter().skip(1).map(|step| step.branch).chain([leaf]);
-            // It may belong to another tree of the same table.
+            // The page may belong to another tree of the same table.
             if !below.clone().any(|page| page == *changed) {
                 continue;
             }

@@ -5,13 +5,13 @@ use crate::store::error::StoreError;
 use crate::store::tree::pages::ReadPages;
 use crate::store::tree::{Stored, Tree, check};
 
-/// Is given each error. It returns the error if that ends the reading.
+/// A callback for each read error. It returns the error to stop reading, or `Ok` to continue.
 pub(crate) type OnLoss<'l> = &'l mut dyn FnMut(StoreError) -> Result<(), StoreError>;
 
 /// An entry of a tree: its key and its value.
 pub(crate) type OwnedEntry = (Vec<u8>, Stored);
 
-/// All entries of a tree, but for those below pages that cannot be read.
+/// All entries of a tree, except those below pages that cannot be read.
 pub(crate) fn readable_entries(
     pages: &impl ReadPages,
     tree: Tree,

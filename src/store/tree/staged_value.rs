@@ -5,7 +5,7 @@ use crate::store::tree::blocks::Blocks;
 use crate::store::tree::edit::Edit;
 use crate::volume::view::View;
 
-/// A value that is written ahead of its commit. If it is dropped before, its pages are freed.
+/// A value that is written ahead of its commit. If it is dropped before the commit, its pages are freed.
 pub(crate) struct StagedValue {
     pub owner: Box<dyn PageOwner>,
     pub blocks: Blocks,
@@ -14,16 +14,16 @@ pub(crate) struct StagedValue {
 /// The newest state, taken to read staged pages.
 pub(crate) struct StagedPagesView {
     pub view: View,
-    /// A rewind has removed the pages, and their ids may belong to other data by now.
+    /// Whether a rewind has removed the staged pages. Their ids may then have been reused.
     pub is_rewound: bool,
 }
 
 /// Owns the pages of a value until a tree does.
 pub(crate) trait PageOwner: Send + Sync {
-    /// A state that has the pages.
+    /// A state that contains the value's pages.
     fn view(&self) -> StagedPagesView;
 
-    /// From this commit on the pages belong to the structures that lead to them.
+    /// Hands the pages over to the structures that refer to them, as part of `commit`.
     fn hand_over(&self, commit: &mut Edit) -> Result<(), StoreError>;
 }
 

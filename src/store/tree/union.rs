@@ -15,14 +15,14 @@ use std::sync::atomic::{self, AtomicU64};
 #[derive(Clone, Copy)]
 pub(crate) enum UnionTree {
     Entries(Tree),
-    /// Its keys have no value, whatever the trees before it say.
+    /// A tree of removed keys, which masks their values in earlier trees.
     Removals(Tree),
 }
 
 /// A key, and its value unless it is removed.
 pub(crate) type UnionChange = (SmallBytes, Option<Stored>);
 
-/// The entries within a range that were not returned yet. Of the trees that have a key, the last one decides it.
+/// A cursor over a range of several trees. Of the trees that have a key, the last one determines its value.
 pub(crate) enum TreeUnion {
     One(Entries),
     Many(ManyTrees),
@@ -32,9 +32,9 @@ pub(crate) struct ManyTrees {
     parts: Vec<UnionPart>,
     /// The end that was read last.
     end: RangeEnd,
-    /// The parts with an entry that is peeked at that end, and the first word of its key. The next one is last.
+    /// The parts that have a peeked entry at `end`, each with the first word of its key. The next to return is last.
     queue: Vec<(u64, usize)>,
-    /// The other parts, unless they are known to be empty.
+    /// The parts that are not in `queue`, unless they are known to be empty.
     unread: Vec<usize>,
     /// Counts the removed keys that are passed over.
     skipped: Option<Arc<AtomicU64>>,
@@ -77,7 +77,7 @@ impl ManyTrees {
         }
         let Some((key, _)) = &peeked[end as usize] else { return Ok(()) };
         let new = (ranges::first_word(key), part);
-        // Most entries are of the largest trees, whose turn comes again soon.
+        // Insert from the back: most entries come from the largest trees, whose turn comes again soon.
         let mut at = self.queue.len();
         self.queue.push(new);
         while at > 0 && self.order(self.queue[at - 1], new).then(part.cmp(&self.queue[at - 1].1)).is_lt() {
@@ -143,7 +143,7 @@ impl TreeUnion {
         }
     }
 
-    /// The lowest key that is left, also if it is removed.
+    /// Takes the lowest remaining key, even if it is removed.
     pub fn next_change(&mut self, pages: &impl ReadPages) -> Result<Option<UnionChange>, StoreError> {
         match self {
             TreeUnion::One(entries) => Ok(entries.next(pages)?.map(|(key, value)| (key, Some(value)))),
@@ -151,7 +151,7 @@ impl TreeUnion {
         }
     }
 
-    /// The entry at one end of those that are left.
+    /// Takes the next entry from one end.
     #[inline]
     pub fn next(&mut self, end: RangeEnd, pages: &impl ReadPages) -> Result<Option<SharedEntry>, StoreError> {
         match self {
@@ -160,7 +160,7 @@ impl TreeUnion {
         }
     }
 
-    /// Leaves out the entries below a key, or those from that key on, without reading them.
+    /// Drops the entries below `key` (at the front) or from `key` on (at the back), without reading them.
     pub fn cut(&mut self, end: RangeEnd, key: &[u8]) -> Result<(), StoreError> {
         let seek = if end == RangeEnd::Front { Entries::seek } else { Entries::seek_back };
         match self {
