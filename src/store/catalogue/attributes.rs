@@ -1,4 +1,4 @@
-//! The owner, mode, times and link count of files and directories. Only a mount gives them any.
+//! The owner, mode, times and link count of files and directories. Only a mount sets these attributes.
 
 use crate::store::types::Table;
 use rustix::fs::FileType;

@@ -1,4 +1,4 @@
-//! Compares the catalogue's count of a table with the entries in its leaves.
+//! Compares the catalog's count of a table with the entries in its leaves.
 
 use crate::base::lsn::PageId;
 use crate::store::catalogue::{Catalogue, Part, TreeEntry};
@@ -13,7 +13,7 @@ struct LeafWalk {
 }
 
 impl LeafWalk {
-    /// Returns the count once it is complete.
+    /// Reads one more page. Returns the count once the walk is complete.
     fn step(&mut self, pages: &impl ReadPages) -> Result<Option<u64>, StoreError> {
         let Some(page) = self.left.pop() else { return Ok(Some(self.entries)) };
         let below = check::below(page, &pages.read(page)?)?;
@@ -37,7 +37,7 @@ fn unfreed(pages: &impl ReadPages, catalogue: Catalogue, table: u32, series: u32
     Ok(LeafWalk { left, entries: 0 })
 }
 
-/// Fails unless a table's entry has the count that its tree has.
+/// Fails unless the catalog's count for a table matches its tree.
 pub(crate) fn check_count(
     pages: &impl ReadPages,
     catalogue: Catalogue,
@@ -74,7 +74,8 @@ pub(crate) fn true_count(
     Ok(None)
 }
 
-/// A table's count of `entries`, less the removed ranges that it includes. It reads those or the tree, whichever is smaller.
+/// A table's count `entries`, less the removed ranges that it includes. Reads those ranges or the tree, whichever is
+/// smaller.
 pub(crate) fn without_unfreed(
     pages: &impl ReadPages,
     catalogue: Catalogue,

@@ -1,13 +1,14 @@
-//! Estimates the work that commits have left for later. The catalogue lists all of it, so any state tells its own.
+//! Estimates the work that commits have left for later. The catalog lists all of it, so it can be estimated for any
+//! state.
 
 use super::{Catalogue, Part};
 use crate::health::Debt;
 use crate::store::error::StoreError;
 use crate::store::tree::pages::ReadPages;
 
-/// An estimate takes at most so many parts apart on each level.
+/// The maximum number of parts that an estimate reads on each level.
 const SAMPLED_PARTS: usize = 32;
-/// It ends after so many parts, because damaged pages may form a cycle.
+/// An estimate stops after this many parts, because damaged pages may form a cycle.
 const READ_MAX: usize = 2048;
 
 impl Catalogue {
@@ -23,14 +24,14 @@ impl Catalogue {
     }
 }
 
-/// About the number of pages in these parts.
+/// The approximate number of pages in these parts.
 pub(crate) fn estimate_pages(pages: &impl ReadPages, parts: Vec<Part>) -> Result<u64, StoreError> {
-    // A sample of all parts would miss one table among thousands of values.
+    // Sample small and large parts separately, or the sample could miss one table among thousands of values.
     let (small, large) = parts.into_iter().partition(|part| matches!(part, Part::Blocks { level: 0 | 1, .. }));
     Ok((extrapolate(pages, small)? + extrapolate(pages, large)?).round() as u64)
 }
 
-/// Goes down level by level. Each part of a level's sample stands for an equal share of that level.
+/// Estimates the pages level by level. Each sampled part stands for an equal share of its level.
 fn extrapolate(pages: &impl ReadPages, mut level: Vec<Part>) -> Result<f64, StoreError> {
     let mut total = 0.0;
     let mut weight = 1.0;
@@ -41,7 +42,7 @@ fn extrapolate(pages: &impl ReadPages, mut level: Vec<Part>) -> Result<f64, Stor
         let mut next = Vec::new();
         for place in 0..count {
             let (named, below) = match level[(2 * place + 1) * level.len() / (2 * count)].take_apart(pages) {
-                // The freeing finds the pages below a lost one.
+                // Skip a lost page. Freeing finds the pages below it.
                 Err(e) if e.is_damage() => continue,
                 apart => apart?,
             };

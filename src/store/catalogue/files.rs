@@ -1,8 +1,8 @@
 //! The store's own tables for files.
 //!
-//! Two tables hold the files. One leads from a directory's number and a name to the number of a file or of another
-//! directory, the other from a file's number to its contents, which are a value. A path is names with slashes between
-//! them, and a name is any text: so every text is a path, and comes back as it was.
+//! `NAMES` maps a directory's number and a name to the number of a file or directory. `CONTENTS` maps a file's number
+//! to its contents, which are stored as a value. A path consists of names separated by slashes, and a name can be any
+//! text, so every string is a valid path and is returned unchanged.
 
 use crate::store::catalogue::{Catalogue, Part, TableEntry};
 use crate::store::error::StoreError;
@@ -19,7 +19,7 @@ pub(crate) const CONTENTS: Table<'static, u64, &[u8]> = Table::new("\0contents")
 /// The number of the directory in which paths begin.
 pub(crate) const TOP: u64 = 0;
 
-/// Contents as a block map. Those of a new file lie beside its number.
+/// A file's contents as a block map. A new file has an empty inline value instead.
 pub(crate) fn blocks_of(stored: Stored) -> Blocks {
     stored.blocks().unwrap_or(Blocks::EMPTY)
 }

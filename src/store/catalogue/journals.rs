@@ -1,4 +1,4 @@
-//! The catalogue's entries for journals.
+//! The catalog's entries for journals.
 
 use super::{Catalogue, JOURNAL, JOURNALS, Part};
 use crate::base::lsn::{Lsn, PageId};
@@ -7,14 +7,16 @@ use crate::store::tree::node::Damage;
 use crate::store::tree::pages::{PagesMut, ReadPages};
 use crate::store::types::{decode_key, decode_value, own_key, own_value};
 
-/// A journal's entry in the catalogue. No two journals of a volume have the same, not even after a rewind.
+/// A journal's entry in the catalog. No two journals of a volume have equal entries, even after a rewind.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Journal {
-    /// It is higher than those of the earlier journals of its state. After a rewind numbers are given again.
+    /// The journal's number, which is higher than that of any earlier journal in its state. A rewind causes numbers to
+    /// be reused.
     pub number: u64,
-    /// The end of the log when it was made. In a clone that may be an address of the origin's log, which tells no order.
+    /// The end of the log when the journal was created. In a clone this may be an LSN of the origin's log, which
+    /// implies no order.
     pub made_at: Lsn,
-    /// Its first list page.
+    /// The journal's first list page.
     pub list: PageId,
     pub limits: JournalSize,
 }
@@ -66,7 +68,7 @@ impl Catalogue {
         Ok(Journal { number, made_at: Lsn(made_at), list: PageId(list), limits })
     }
 
-    /// Makes a journal without pages, which is the newest one.
+    /// Creates an empty journal, which becomes the newest.
     pub fn make_journal(
         &self,
         pages: &mut impl PagesMut,
@@ -82,7 +84,7 @@ impl Catalogue {
         self.put(pages, &key(journal), &own_value::<JournalFields>(&(made_at.0, list.0, limits.entries, limits.bytes)))
     }
 
-    /// Its entries no longer count, and its pages are freed in the background.
+    /// Removes a journal. Its entries cease to apply, and its pages are freed in the background.
     pub fn remove_journal(&self, pages: &mut impl PagesMut, journal: &Journal) -> Result<(), StoreError> {
         self.tree.remove(pages, &key(journal))?;
         self.detach(pages, Part::Listed(journal.list))

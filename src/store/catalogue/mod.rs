@@ -1,6 +1,6 @@
-//! The catalogue: a tree that knows all tables, and the parts of trees that are still to be freed.
+//! The catalog: a tree that lists all tables, and the parts of trees that are still to be freed.
 //!
-//! Page 0 names its root. So every page of the volume is page 0, or is reached from the catalogue.
+//! Page 0 holds the id of its root. Every other page of the volume is reachable from the catalog.
 
 pub(crate) mod attributes;
 pub(crate) mod count;
@@ -30,13 +30,13 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// The begin of page 0: the mark, the version of the layout, and the catalogue's root.
+/// The magic string that starts page 0. It includes the layout version, and the catalog's root follows it.
 const MARK: &[u8; 8] = b"QSTORE01";
-/// The mark of a store that may have journals, and counts of entries.
+/// The magic string of a store that may have journals and entry counts.
 const BUFFERED_MARK: &[u8; 8] = b"QSTORE02";
-/// The mark of such a store while it has sorted runs.
+/// The magic string of a store while it has sorted runs.
 const RUNS_MARK: &[u8; 8] = b"QSTORE03";
-/// The mark from the first run with removals until no run is left.
+/// The magic string from the first run with removals until no run is left.
 const REMOVALS_MARK: &[u8; 8] = b"QSTORE04";
 const ROOT_AT: usize = 8;
 const FIRST_PAGE_USED: usize = 16;
@@ -53,10 +53,10 @@ const RUN: u8 = 7;
 
 /// The counter of tables: the last number that was given to one.
 const TABLES: u8 = 0;
-/// That of journals.
+/// The counter of journals: the last number that was given to one.
 const JOURNALS: u8 = 1;
 
-/// The names of the store's own tables begin with it.
+/// The first character in the names of the store's own tables.
 const SYSTEM: char = '\0';
 
 /// Whether page 0 says that a table has a sorted run.
@@ -64,7 +64,7 @@ fn marks_runs(first: &[u8]) -> bool {
     first.starts_with(RUNS_MARK) || first.starts_with(REMOVALS_MARK)
 }
 
-/// Whether it is not the name of one of the store's own tables.
+/// Whether `name` belongs to a user table rather than one of the store's own.
 pub(crate) fn is_users(name: &str) -> bool {
     !name.starts_with(SYSTEM)
 }
@@ -74,23 +74,23 @@ pub(crate) fn check_name(name: &str) -> Result<(), StoreError> {
     if is_users(name) { Ok(()) } else { Err(StoreError::TableName(name.into())) }
 }
 
-/// The catalogue of a store, by its tree.
+/// A handle to a store's catalog.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Catalogue {
     tree: Tree,
 }
 
-/// An entry of a table.
+/// A table's entry in the catalog.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct TableEntry {
-    /// Each page of its tree has this number. It is never given to another table.
+    /// The table's number, which each page of its tree carries. It is never given to another table.
     pub number: u32,
     pub root: PageId,
-    /// The names of the types of its keys and values.
+    /// The type names of the table's keys and values.
     pub types: [String; 2],
 }
 
-/// A part of a tree or of a block map that nothing leads to any more.
+/// An unreferenced part of a tree or block map.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Part {
     Tree(PageId),
@@ -105,11 +105,11 @@ pub(crate) enum Part {
     },
     /// List pages, and the pages that they name: staged ones, or those of a merged journal.
     Listed(PageId),
-    /// List pages alone.
+    /// List pages, without the pages that they name.
     List(PageId),
-    /// The pages of a tree without its overflow values, which another tree has.
+    /// The pages of a tree without its overflow values, which another tree has taken over.
     TreeAlone(PageId),
-    /// Pages of files that were kept before there were tables.
+    /// Pages of files in the layout that predates tables.
     Old(OldPart, PageId),
 }
 
@@ -147,7 +147,7 @@ impl Part {
         })
     }
 
-    /// The part's own page, pages that it names, and the parts below it.
+    /// Reads one level of the part. Returns its own page and the pages that it lists, and then its child parts.
     pub fn take_apart(self, pages: &impl ReadPages) -> Result<(Vec<PageId>, Vec<Part>), StoreError> {
         Ok(match self {
             Part::Tree(root) | Part::Range { root, .. } => {
@@ -183,7 +183,7 @@ impl Part {
         })
     }
 
-    /// The blocks of a value or a file. None if they are one hole.
+    /// The part that holds the blocks of a value or file. None if the contents are a single hole.
     pub fn overflow(page_size: usize, len: u64, root: PageId) -> Option<Part> {
         let part = Blocks { len, root }.detached(page_size)?;
         Some(Part::Blocks { level: part.level, root: part.root })
@@ -195,19 +195,19 @@ fn table_key(name: &str) -> Vec<u8> {
 }
 
 impl Catalogue {
-    /// The number that its own tree has among tables.
+    /// The table number of the catalog's own tree.
     pub const NUMBER: u32 = 0;
 
     pub fn tree(&self) -> Tree {
         self.tree
     }
 
-    /// The catalogue of a state. None if nothing was stored since there are tables.
+    /// The catalog of a state. None if the volume is empty, or has only files in the layout that predates tables.
     pub fn find(pages: &impl ReadPages) -> Result<Option<Catalogue>, StoreError> {
         Ok(Catalogue::find_with_runs(pages)?.map(|(catalogue, _)| catalogue))
     }
 
-    /// The same, and whether any table has a sorted run.
+    /// Like `find`, and also returns whether any table has a sorted run.
     pub fn find_with_runs(pages: &impl ReadPages) -> Result<Option<(Catalogue, bool)>, StoreError> {
         let Some(first) = pages.first_page()? else { return Ok(None) };
         let has_runs = marks_runs(&first);
@@ -221,13 +221,13 @@ impl Catalogue {
         }
     }
 
-    /// Makes an empty catalogue. Nothing leads to it yet.
+    /// Creates an empty catalog. Page 0 does not refer to it yet.
     pub fn make(pages: &mut impl PagesMut) -> Result<Catalogue, StoreError> {
         let root = pages.alloc()?;
         Ok(Catalogue { tree: Tree::format(pages, root, Catalogue::NUMBER)? })
     }
 
-    /// Lets page 0 lead to the catalogue, and to nothing else.
+    /// Overwrites page 0, so that it refers only to the catalog.
     pub fn take_first_page(&self, pages: &mut impl PagesMut) -> Result<(), StoreError> {
         let first = pages.edit(PageId::ROOT)?;
         first.fill(0);
@@ -236,12 +236,12 @@ impl Catalogue {
         Ok(())
     }
 
-    /// Notes that the store packs its pages by default. Releases that do not know the entry pass over it.
+    /// Records that the store compresses its pages by default. Releases that do not know this entry ignore it.
     pub fn set_packs(&self, pages: &mut impl PagesMut) -> Result<(), StoreError> {
         self.put(pages, &own_key::<(u8,)>(&(PACKS,)), &[])
     }
 
-    /// Whether the store packs its pages by default.
+    /// Whether the store compresses its pages by default.
     pub fn packs(&self, pages: &impl ReadPages) -> Result<bool, StoreError> {
         Ok(self.get(pages, &own_key::<(u8,)>(&(PACKS,)))?.is_some())
     }
@@ -269,7 +269,7 @@ impl Catalogue {
         self.tree.insert(pages, key, CellValue::Inline(value)).map(drop)
     }
 
-    /// Whether an entry can be read. No entry of a new kind can be written until it is listed here.
+    /// Whether an entry can be decoded (I83). A new kind of entry cannot be written until it is listed here.
     fn decodes(&self, key: &[u8], value: &[u8]) -> bool {
         match key.first().copied() {
             Some(TABLE) => decode_key::<(u8, String)>(key).is_ok() && TableEntry::decode(value).is_ok(),
@@ -284,7 +284,7 @@ impl Catalogue {
         }
     }
 
-    /// Counts one up, and returns the new number.
+    /// Increments a counter, and returns its new value.
     fn count(&self, pages: &mut impl PagesMut, counter: u8) -> Result<u64, StoreError> {
         let key = own_key::<(u8, u8)>(&(COUNTER, counter));
         let last = match self.get(pages, &key)? {
@@ -319,7 +319,7 @@ impl Catalogue {
         Ok(all)
     }
 
-    /// The names whose entries differ between two states that have this catalogue. `changed` are the pages that differ.
+    /// The names whose entries differ between two states that have this catalog. `changed` are the pages that differ.
     pub fn changed_names(
         &self,
         old: &impl ReadPages,
@@ -373,12 +373,12 @@ impl Catalogue {
         self.put(pages, &own_key::<(u8, u64)>(&(LIMBO, number)), &part.encode())
     }
 
-    /// Remembers that the pages of a value must be freed, which is no longer in its table.
+    /// Records that the pages of a removed or replaced overflow value must be freed.
     pub fn detach_overflow(&self, pages: &mut impl PagesMut, len: u64, root: PageId) -> Result<(), StoreError> {
         Part::overflow(pages.page_size(), len, root).map_or(Ok(()), |part| self.detach(pages, part))
     }
 
-    /// The parts that were detached last, `most` at most, and the keys of their entries.
+    /// Returns up to `most` of the most recently detached parts, with their catalog keys.
     pub fn detached(&self, pages: &impl ReadPages, most: usize) -> Result<Vec<(Vec<u8>, Part)>, StoreError> {
         let (mut entries, mut all) = (self.entries(LIMBO), Vec::new());
         while all.len() < most
@@ -390,22 +390,22 @@ impl Catalogue {
         Ok(all)
     }
 
-    /// The key of the entry of pages that are written ahead. `list` is their first list page.
+    /// The catalog key for the staged pages whose first list page is `list`.
     pub fn staged_key(list: PageId) -> Vec<u8> {
         own_key::<(u8, u64)>(&(STAGED, list.0))
     }
 
-    /// Pages are being written ahead of a commit. `list` is their first list page.
+    /// Records that pages are being staged. `list` is their first list page.
     pub fn begin_staging(&self, pages: &mut impl PagesMut, list: PageId) -> Result<(), StoreError> {
         self.put(pages, &Catalogue::staged_key(list), &[])
     }
 
-    /// The pages are no longer ahead of a commit. Returns whether they were.
+    /// Removes the entry for the staged pages with this first list page. Returns whether it existed.
     pub fn end_staging(&self, pages: &mut impl PagesMut, list: PageId) -> Result<bool, StoreError> {
         Ok(self.tree.remove(pages, &Catalogue::staged_key(list))?.is_some())
     }
 
-    /// The first list pages of all pages that are written ahead of a commit, or were by a process that died.
+    /// The first list page of each set of staged pages, including those left by a process that died.
     pub fn staged_lists(&self, pages: &impl ReadPages) -> Result<Vec<PageId>, StoreError> {
         let (mut entries, mut all) = (self.entries(STAGED), Vec::new());
         while let Some((key, _)) = entries.next(pages)? {
@@ -425,7 +425,7 @@ impl Catalogue {
         Ok(all)
     }
 
-    /// The part with this entry is being freed.
+    /// Removes the catalog entry of a part that is being freed.
     pub fn forget(&self, pages: &mut impl PagesMut, key: &[u8]) -> Result<(), StoreError> {
         self.tree.remove(pages, key).map(drop)
     }

@@ -1,13 +1,13 @@
-//! Files as they were kept before there were tables. The next open for writing moves them into the store's tables.
+//! Files in the layout that predates tables. The next open for writing migrates them into the store's tables.
 //!
-//! Page 0 is their root. The hash of a file's name selects one of its chains of directory pages, whose entries have the
-//! name, the length, and two pages of the file: `top` and `newest`. The contents are the leaves of a tree of index
-//! pages below `top`, and all but the last child of an index page are full. All index pages are also chained from
-//! `newest` back to the first one.
+//! Page 0 is their root. The hash of a file's name selects one of the root's chains of directory pages. A directory
+//! entry has the name, the length, and two pages of the file: `top` and `newest`. The contents are the leaves of a tree
+//! of index pages below `top`, and all but the last child of an index page are full. All index pages are also chained
+//! from `newest` back to the first one.
 //!
-//! The contents are whole pages, so a move makes new block maps that lead to the same pages. All that it makes is
-//! written ahead, and named by index pages of the root's `pending` chain, from which the next command or move frees them
-//! if the process dies. One last MTR gives page 0 to the store.
+//! The contents are whole pages, so the migration creates new block maps that refer to the same pages. Everything that
+//! it creates is written ahead and listed in index pages on the root's `pending` chain. If the process dies, the next
+//! command or migration frees those pages. One final MTR hands page 0 over to the store.
 
 #[cfg(test)]
 mod tests;
@@ -34,12 +34,12 @@ const INDEX: &[u8; 8] = b"QFINDX01";
 const PENDING_AT: usize = 8;
 const GARBAGE_AT: usize = 16;
 const CHAINS_AT: usize = 64;
-/// In a directory page lies the next one of its chain, and in an index page the one before it.
+/// The offset of the chain link: to the next page in a directory page, and to the previous page in an index page.
 const NEXT_AT: usize = 8;
-/// The bytes that a directory page uses, or the level of an index page.
+/// The offset of a directory page's used length, and of an index page's level.
 const USED_AT: usize = 16;
 const LEVEL_AT: usize = 16;
-/// The entries of a directory page, or the ids in an index page. A 0 ends the ids.
+/// The offset of a directory page's entries, or of an index page's ids. A 0 ends the ids.
 const ITEMS_AT: usize = 24;
 /// The highest level that an index page can have.
 const LEVEL_MAX: u32 = 6;
@@ -63,7 +63,7 @@ fn set_number(page: &mut [u8], at: usize, number: u64) {
     page[at..at + 8].copy_from_slice(&number.to_le_bytes());
 }
 
-/// A page that another one names. None is the end of a chain.
+/// The page id at offset `at`. None marks the end of a chain.
 fn page_at(page: &[u8], at: usize) -> Option<PageId> {
     Some(PageId(number(page, at))).filter(|page| *page != PageId::ROOT)
 }
@@ -77,7 +77,7 @@ fn read(pages: &impl ReadPages, page: PageId, mark: &[u8; 8]) -> Result<Bytes, S
     if bytes.starts_with(mark) { Ok(bytes) } else { Err(damaged(page)) }
 }
 
-/// Page 0, if it is the root of such files.
+/// Page 0, if it is the root of files in the old layout.
 pub(crate) fn root(pages: &impl ReadPages) -> Result<Option<Bytes>, StoreError> {
     Ok(pages.first_page()?.filter(|first| first.starts_with(ROOT)))
 }
@@ -87,17 +87,17 @@ fn ids(index: &[u8]) -> Vec<PageId> {
     (ITEMS_AT..index.len() - 7).step_by(8).map_while(|at| page_at(index, at)).collect()
 }
 
-/// The most ids in an index page.
+/// The maximum number of ids in an index page.
 fn fanout(page_size: usize) -> u64 {
     (page_size - ITEMS_AT) as u64 / 8
 }
 
-/// The places in the root of all directory chains.
+/// The offsets of all directory chains in the root.
 fn chains(page_size: usize) -> impl Iterator<Item = usize> {
     (CHAINS_AT..page_size - 7).step_by(8)
 }
 
-/// The place in the root of the chain that has the name.
+/// The offset in the root of the directory chain for `name`.
 fn chain_of(name: &str, page_size: usize) -> usize {
     // FNV-1a.
     let hash = name.bytes().fold(0xcbf2_9ce4_8422_2325u64, |h, b| (h ^ u64::from(b)).wrapping_mul(0x100_0000_01b3));
@@ -122,7 +122,7 @@ fn directory(pages: &impl ReadPages, page: PageId) -> Result<Directory, StoreErr
     Ok((page_at(&bytes, NEXT_AT), entries))
 }
 
-/// Gives each directory page with its entries to `each`, or to `lost` the error if it cannot be read.
+/// Calls `each` with every directory page and its entries, or `lost` with the error if the page cannot be read.
 fn each_directory(
     pages: &impl ReadPages,
     lost: OnLoss<'_>,
@@ -152,7 +152,7 @@ pub(crate) fn list(pages: &impl ReadPages, lost: OnLoss<'_>) -> Result<BTreeMap<
     Ok(files)
 }
 
-/// The directory pages of a state whose files were not moved, and parts with all its other pages but page 0.
+/// For an unmigrated state, returns the directory pages, and parts that cover all other pages except page 0.
 pub(crate) fn all_pages(pages: &impl ReadPages) -> Result<(Vec<PageId>, Vec<Part>), StoreError> {
     let (mut directories, mut chains) = (Vec::new(), Vec::new());
     if let Some(root) = root(pages)? {
@@ -165,7 +165,7 @@ pub(crate) fn all_pages(pages: &impl ReadPages) -> Result<(Vec<PageId>, Vec<Part
     Ok((directories, chains.into_iter().map(|page| Part::Old(OldPart::Contents, page)).collect()))
 }
 
-/// The file of that name.
+/// Looks up a file by name.
 pub(crate) fn find(pages: &impl ReadPages, name: &str) -> Result<Option<OldFile>, StoreError> {
     let Some(root) = root(pages)? else { return Ok(None) };
     let mut next = page_at(&root, chain_of(name, root.len()));
@@ -180,7 +180,7 @@ pub(crate) fn find(pages: &impl ReadPages, name: &str) -> Result<Option<OldFile>
 }
 
 impl OldFile {
-    /// The pages of the contents from a block on, as far as one index page names them.
+    /// The content pages from `block` to the end of the index page that lists it.
     fn blocks(self, pages: &impl ReadPages, block: u64) -> Result<Vec<PageId>, StoreError> {
         let (mut page, mut above, fanout) = (self.top, LEVEL_MAX + 1, fanout(pages.page_size()));
         loop {
@@ -199,7 +199,7 @@ impl OldFile {
         }
     }
 
-    /// Reads from `offset` on, and returns how many bytes there were.
+    /// Reads from `offset` on, and returns the number of bytes read.
     pub fn read_at(self, pages: &impl ReadPages, offset: u64, out: &mut [u8]) -> Result<usize, StoreError> {
         read_blocks(pages.page_size(), self.len, offset, out, |block| {
             self.blocks(pages, block)?.first().map(|page| pages.read(*page)).transpose()
@@ -207,7 +207,7 @@ impl OldFile {
     }
 }
 
-/// Pages that nothing leads to any more.
+/// Unreferenced pages of the old layout.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum OldPart {
     /// A copy of the root. All files were moved.
@@ -221,7 +221,7 @@ pub(crate) enum OldPart {
 }
 
 impl OldPart {
-    /// The part's own page, pages that it names, and the parts below it.
+    /// Reads one level of the part. Returns its own page and the pages that it lists, and then its child parts.
     pub fn take_apart(self, pages: &impl ReadPages, page: PageId) -> Result<(Vec<PageId>, Vec<Part>), StoreError> {
         let part = |old| move |page| Part::Old(old, page);
         Ok(match self {
@@ -285,12 +285,12 @@ impl PendingPages<'_> {
             set_number(edit.edit(PageId::ROOT)?, PENDING_AT, page.0);
         }
         let edit = std::mem::replace(edit, Edit::new(volume, volume.begin()));
-        // The MTR that needs them comes later in the log.
+        // No need to wait: the MTR that uses the pages comes later in the log.
         drop(edit.finish().commit().map_err(of_commit)?);
         Ok(())
     }
 
-    /// The same, if so much was changed that an MTR should take no more.
+    /// Calls `write` once the changes have reached the size limit of an MTR.
     fn write_if_large(&mut self) -> Result<(), StoreError> {
         if self.edit.changed_bytes() < self.batch { Ok(()) } else { self.write() }
     }
@@ -327,7 +327,7 @@ fn name(edit: &mut Edit, names: &TableEntry, path: &str, last: &mut u64) -> Resu
 }
 
 /// Moves all files into tables of a new store, or none. An MTR has about `batch` bytes of changed pages. The caller
-/// holds the lock of the trees.
+/// holds the tree lock.
 pub(crate) fn move_over(volume: &Volume, batch: usize) -> Result<Catalogue, StoreError> {
     [PENDING_AT, GARBAGE_AT].into_iter().try_for_each(|chain| free_chain(volume, chain))?;
     let mut ahead = PendingPages { volume, edit: Edit::new(volume, volume.begin()), batch };

@@ -2,7 +2,7 @@
 
 use crate::base::lsn::PageId;
 
-/// A list page holds the next list page, and then ids of pages. A 0 ends them.
+/// The offset of the page ids in a list page. The id of the next list page precedes them, and a 0 ends them.
 pub(crate) const IDS_AT: usize = 8;
 
 /// The next list page, and the pages that a list page names.

@@ -1,4 +1,4 @@
-//! The catalogue's entries for the sorted runs of tables.
+//! The catalog's entries for the sorted runs of tables.
 
 use super::{BUFFERED_MARK, Catalogue, Part, REMOVALS_MARK, ROOT_AT, RUN, RUNS_MARK, marks_runs};
 use crate::base::lsn::PageId;
@@ -12,12 +12,12 @@ use crate::store::types::{decode_key, decode_value, own_key, own_prefix, own_val
 /// The highest level of a run.
 pub(crate) const RUN_LEVEL_MAX: u8 = 32;
 
-/// Among the runs of a table that have a key, the one with the highest id has its value.
+/// Identifies a run within its table. Of the runs that have a key, the one with the highest id determines its value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct SortedRunId {
-    /// The number of the newest journal whose entries it has.
+    /// The number of the newest journal whose entries the run contains.
     pub journal: u64,
-    /// 0 if it was written from that journal. Otherwise one more than the highest level of the runs that it was made of.
+    /// 0 for a run written from a journal. Otherwise one more than the highest level of its source runs.
     pub level: u8,
 }
 
@@ -26,20 +26,20 @@ pub(crate) struct SortedRunId {
 pub(crate) struct SortedRun {
     pub table: u32,
     pub id: SortedRunId,
-    /// Its inserts. All values are inline.
+    /// The run's inserts. All values are inline.
     pub tree: Tree,
-    /// The keys that it removes, with empty values. None of them is among its inserts.
+    /// The keys that the run removes, with empty values. None of them is among its inserts.
     pub removed: Option<Tree>,
-    /// The Bloom filters of all its keys, each at the last key that it covers.
+    /// The Bloom filters of all the run's keys, each stored under the last key that it covers.
     pub filters: Tree,
-    /// The changes that were written to it, and their bytes. Keys that it loses do not lower them, and [long values](Self::charged)
-    /// raise them.
+    /// The number of changes written to the run, and their bytes. Deleting keys does not lower these figures, and
+    /// [long values](Self::charged) raise them.
     pub entries: u64,
     pub bytes: u64,
 }
 
 impl SortedRun {
-    /// The trees that have its keys.
+    /// The trees that hold the run's keys: inserts, and removals if any.
     pub fn key_trees(&self) -> impl Iterator<Item = Tree> + use<> {
         [self.tree].into_iter().chain(self.removed)
     }
@@ -48,8 +48,8 @@ impl SortedRun {
         self.key_trees().chain([self.filters])
     }
 
-    /// The run after its table has got long values of so many bytes. They count like entries towards the merge into the tree,
-    /// because a short entry of a later run may replace any of them, and only that merge frees it.
+    /// Charges the run for `bytes` of long values written to its table. They count like entries toward the merge into
+    /// the tree, because a short entry of a later run may replace any of them, and only that merge frees the value.
     pub fn charged(self, bytes: u64) -> SortedRun {
         let entry_len = (self.bytes / self.entries.max(1)).max(1);
         let entries = self.entries.saturating_add(bytes / entry_len);
@@ -59,7 +59,7 @@ impl SortedRun {
 
 type RunKey = (u8, u32, u64, u8);
 type RunFields = (u64, u64, u64, u64);
-/// The bytes of these fields. The root of the removed keys may follow them.
+/// The encoded length of `RunFields`. The root of the tree of removed keys may follow.
 const FIELDS_LEN: usize = 32;
 
 fn key(table: u32, id: SortedRunId) -> Vec<u8> {
@@ -80,7 +80,7 @@ impl Catalogue {
         self.decode_runs(pages, self.with_prefix(own_prefix::<(u8, u32)>(&(RUN, table))))
     }
 
-    /// Those of all tables, in order of the tables' numbers.
+    /// The runs of all tables, in order of table number.
     pub fn all_runs(&self, pages: &impl ReadPages) -> Result<Vec<SortedRun>, StoreError> {
         self.decode_runs(pages, self.entries(RUN))
     }
@@ -115,7 +115,8 @@ impl Catalogue {
         Ok(SortedRun { table, id, tree: new_tree()?, removed: None, filters: new_tree()?, entries: 0, bytes: 0 })
     }
 
-    /// Earlier releases refuse the store as long as it has a run, because they would miss its entries.
+    /// Writes a run's entry and marks page 0. Earlier releases refuse a store with a run, because they would miss its
+    /// entries.
     pub fn set_run(&self, pages: &mut impl PagesMut, run: &SortedRun) -> Result<(), StoreError> {
         let mark = if run.removed.is_some() { REMOVALS_MARK } else { RUNS_MARK };
         let is_marked =
@@ -128,7 +129,7 @@ impl Catalogue {
         self.put(pages, &key(run.table, run.id), &value)
     }
 
-    /// Their entries no longer count, and their pages are freed in the background.
+    /// Removes runs. Their entries cease to apply, and their pages are freed in the background.
     pub fn remove_runs(&self, pages: &mut impl PagesMut, runs: &[SortedRun]) -> Result<(), StoreError> {
         for run in runs {
             self.tree.remove(pages, &key(run.table, run.id))?;

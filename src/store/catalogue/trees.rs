@@ -1,5 +1,5 @@
-//! The catalogue's entries for the trees of users' tables, by the tables' numbers. A merge finds a tree by them, and they count
-//! its entries.
+//! The catalog's *tree entries*, which map the number of a user table to its tree and entry count. A merge finds trees
+//! through them.
 
 use super::{BUFFERED_MARK, Catalogue, ROOT_AT, TREE, marks_runs};
 use crate::base::lsn::PageId;
@@ -9,17 +9,17 @@ use crate::store::tree::merge::TreeEffects;
 use crate::store::tree::pages::{PagesMut, ReadPages};
 use crate::store::types::{decode_value, own_key, own_value};
 
-/// The count of a tree that was made in format 2 begins here. From half of this on a count tells only how the tree has grown.
+/// The initial count of a format 2 tree. A count of at least half this value shows only how much the tree has grown.
 const UNCOUNTED: u64 = 1 << 63;
 
-/// A table has none until a commit of format 3 changes it.
+/// The tree and entry count of a table. A table has no such entry until a format 3 commit changes it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct TreeEntry {
     pub tree: Tree,
     /// The entries in the tree, and in the parts of removed ranges that have this `series` and are not freed yet. Removing a
     /// range does not read its leaves, and freeing does.
     count: u64,
-    /// It grows whenever the count begins anew.
+    /// Incremented whenever the count is restarted.
     pub series: u32,
 }
 
@@ -33,7 +33,7 @@ impl TreeEntry {
         Ok(TreeEntry { tree: Tree { root: PageId(root) }, count, series })
     }
 
-    /// The table has this tree, with exactly so many entries.
+    /// Restarts the count, for a `tree` with exactly `entries` entries.
     pub fn recounted(self, tree: Tree, entries: u64) -> TreeEntry {
         TreeEntry { tree, count: entries, series: self.series.wrapping_add(1) }
     }
@@ -42,12 +42,13 @@ impl TreeEntry {
         TreeEntry { count: self.count.checked_add_signed(by).unwrap_or(UNCOUNTED), ..self }
     }
 
-    /// Its count. None if the tree was made in format 2, and was not counted since.
+    /// The entry count. None if the tree was created in format 2 and has not been counted since.
     pub fn entries(&self) -> Option<u64> {
         (self.count < UNCOUNTED / 2).then_some(self.count)
     }
 
-    /// The entry with its count, if the earlier entry `then` should have had `count`. None if it has one by now.
+    /// Corrects the count, given that the earlier entry `then` should have had `count`. Returns None if the table was
+    /// counted meanwhile.
     pub fn corrected(self, then: TreeEntry, count: u64) -> Option<TreeEntry> {
         let is_same = self.entries().is_none() && self.series == then.series;
         is_same.then(|| TreeEntry { count: self.count.wrapping_sub(then.count).wrapping_add(count), ..self })
@@ -63,7 +64,7 @@ impl Catalogue {
         self.get(pages, &key(table))?.map(|bytes| TreeEntry::decode(&bytes)).transpose()
     }
 
-    /// Those of all tables.
+    /// The tree entries of all tables.
     pub fn tree_entries(&self, pages: &impl ReadPages) -> Result<Vec<TreeEntry>, StoreError> {
         let mut found = self.entries(TREE);
         let mut all = Vec::new();
@@ -73,13 +74,14 @@ impl Catalogue {
         Ok(all)
     }
 
-    /// Whether a table has had such an entry.
+    /// Whether any table has ever had a tree entry.
     pub fn has_counts(pages: &impl ReadPages) -> Result<bool, StoreError> {
         let first = pages.read(PageId::ROOT)?;
         Ok(first.starts_with(BUFFERED_MARK) || marks_runs(&first))
     }
 
-    /// From the first one on earlier releases refuse the store. They would miss the journals, and leave the counts wrong.
+    /// Writes a tree entry. After the first one, earlier releases refuse the store: they would miss the journals, and
+    /// leave the counts wrong.
     pub fn set_tree_entry(&self, pages: &mut impl PagesMut, table: u32, entry: TreeEntry) -> Result<(), StoreError> {
         if !Catalogue::has_counts(pages)? {
             pages.edit(PageId::ROOT)?[..ROOT_AT].copy_from_slice(BUFFERED_MARK);
@@ -100,7 +102,7 @@ impl Catalogue {
         if effects.growth == 0 { Ok(()) } else { self.set_tree_entry(pages, table, entry.grown(effects.growth)) }
     }
 
-    /// The table's sorted runs go with it.
+    /// Removes a table's tree entry and its sorted runs.
     pub fn remove_tree_entry(&self, pages: &mut impl PagesMut, table: u32) -> Result<(), StoreError> {
         let runs = self.runs(pages, table)?;
         self.remove_runs(pages, &runs)?;
