@@ -2,7 +2,7 @@
 
 // The layers, from the top down. Each imports only those below it, and tests/tidy/store.rs checks that.
 
-// Files by their numbers: all that the mount and SQLite use beside the public types.
+// Access to files by number. Apart from the public types, the mount and SQLite use only this module.
 #[cfg(any(feature = "mount", feature = "sqlite"))]
 pub(crate) mod raw;
 
@@ -18,13 +18,13 @@ mod transaction;
 // Merges journals, and frees pages.
 pub(crate) mod background;
 
-// The lock of the trees, that of commits, and turns on tables.
+// The tree lock, the commit lock, and the queue of table reservations.
 pub(crate) mod locks;
 
-// Journals, their entries in memory, and the states that have them.
+// The write buffer: journals, their indexes in memory, and sorted runs.
 pub(crate) mod buffer;
 
-// Finds tables, files, journals and unused pages.
+// The catalog, which lists tables, files, journals and unused pages.
 pub(crate) mod catalogue;
 
 // B+ trees and block maps.

@@ -22,11 +22,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-/// With so many journals that wait for the merge, commits go to no other. There are more than one only after kills.
+/// While this many journals wait for the merge, no commit goes to a journal. Normally more than one waits only after
+/// kills.
 const CLOSED_MAX: usize = 4;
-/// Removals from a full volume get journals at least as large as a write buffer of this size has.
+/// The minimum write buffer size that is assumed when sizing a journal for removals from a full volume.
 const REMOVAL_MEMORY: u64 = 32 << 20;
-/// The space for a merge is checked again after so many bytes of log.
+/// The bytes of log after which the space for a merge is checked again.
 const SPACE_CHECKED_FOR: u64 = 256 << 10;
 
 /// The journal that takes commits.
@@ -38,42 +39,42 @@ pub(crate) struct OpenJournal {
 
 pub(crate) struct Journals {
     registry: Arc<BufferRegistry>,
-    /// Those that wait for the merge, oldest first.
+    /// The journals that wait for the merge, oldest first.
     pub closed: Vec<BufferLayer>,
     pub open: Option<OpenJournal>,
-    /// The number of the last journal that it has found, and has not made.
+    /// The number of the newest journal that this writer inherited rather than created.
     last_found: u64,
-    /// The share of the oldest one that is merged.
+    /// The share of the oldest journal that is merged.
     pub merged: f64,
-    /// The most that was left to merge since no journal was closed, in full journals.
+    /// The largest merge backlog since `closed` was last empty, in full journals.
     backlog: f64,
     /// The last step of the merge has failed.
     pub is_stuck: bool,
     /// Merged journals may have left sorted runs.
     pub has_runs: bool,
-    /// The volume had space for a merge when the log was a little below this address.
+    /// The LSN up to which the last successful check of the space for a merge is valid.
     has_space_until: Lsn,
 }
 
-/// The way of a commit that could go to a journal.
+/// What happens to a commit that is eligible for a journal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Admission {
     Append,
-    /// It needs a new journal, or the end of a long commit.
+    /// The commit needs a new journal, or must wait for a long commit to end.
     Open,
-    /// It waits for the next step of the merge.
+    /// The commit waits for the next merge step.
     Wait,
-    /// It changes the trees, because the merge cannot keep up its part.
+    /// The commit changes the trees directly, because the merge is stuck or would lack space.
     Direct,
 }
 
-/// The share of a full journal that a closed one has.
+/// The size of a closed journal, as a share of a full one.
 fn weight(layer: &BufferLayer, limits: JournalSize) -> f64 {
     pace::fill(layer.size(), limits)
 }
 
 impl Journals {
-    /// Reads the journals that an earlier writer has left, or this one before a rewind. None of them takes more commits.
+    /// Reads the journals left by an earlier writer, or by this writer before a rewind. All of them count as closed.
     pub fn of(newest: &TxnSnapshot) -> Result<Journals, StoreError> {
         let closed = newest.layers()?.map_or(Vec::new(), |layers| layers.0.clone());
         seeded_bug!(LeftJournalOverlooked: closed = Vec::new());
@@ -95,12 +96,12 @@ impl Journals {
         self.closed.is_empty() && self.open.is_none() && !self.has_runs
     }
 
-    /// Whether this writer has made them all.
+    /// Whether this writer created all the journals.
     pub fn are_all_own(&self) -> bool {
         self.layers().0.iter().all(|layer| layer.buffer.journal.number > self.last_found)
     }
 
-    /// The address at which a journal was made. Those that it has found count as older than all addresses.
+    /// The LSN at which a journal was created. Inherited journals count as older than any LSN.
     pub fn made_at(&self, journal: &Journal) -> Lsn {
         if journal.number > self.last_found { journal.made_at } else { Lsn::NONE }
     }
@@ -111,12 +112,13 @@ impl Journals {
         BufferLayers(self.closed.iter().cloned().chain(open).collect())
     }
 
-    /// Leaves the open journal to the merge.
+    /// Closes the open journal, which leaves it to the merge.
     pub fn close(&mut self) {
         self.closed.extend(self.open.take().map(|open| BufferLayer::new(open.buffer, open.end.size.entries)));
     }
 
-    /// Does that if it costs opens or readers too much, and no merge is under way. Returns whether it has.
+    /// Closes the open journal if it costs opens or readers too much, and no other waits for the merge. Returns whether
+    /// it did.
     pub fn close_if_due(&mut self, volume: &Volume) -> bool {
         let is_due = self.open.as_ref().filter(|_| self.closed.is_empty()).is_some_and(|open| {
             let Journal { made_at, limits, .. } = open.buffer.journal;
@@ -129,8 +131,8 @@ impl Journals {
         is_due
     }
 
-    /// Leaves all journals to the merge for which space is reserved. Returns whether there are any. The caller holds the lock
-    /// of the trees, too.
+    /// Closes the open journal if space is reserved for its merge. Returns whether any journal has such a reservation.
+    /// The caller also holds the tree lock.
     pub fn close_reserved(&mut self) -> bool {
         let layers = self.layers();
         if self.open.is_some() && layers.0.last().is_some_and(|open| open.inserts_to_reserve_for() > 0) {
@@ -139,7 +141,7 @@ impl Journals {
         layers.inserts_to_reserve_for() > 0
     }
 
-    /// The oldest journal is no longer in the newest state.
+    /// Forgets the oldest journal, after its removal from the newest state.
     pub fn remove_oldest(&mut self) {
         self.closed.remove(0);
         self.merged = 0.0;
@@ -148,7 +150,7 @@ impl Journals {
         }
     }
 
-    /// Lets the buffers go that no durable state needs any more.
+    /// Releases the buffers that no durable state needs.
     pub fn release_merged(&self, volume: &Volume) {
         self.announce(volume, volume.appended());
         self.registry.forget_past();
@@ -177,7 +179,7 @@ impl Journals {
         }
     }
 
-    /// The share of its work that the merge has left, of a full journal at most.
+    /// The merge's remaining work as a share of one full journal, or of the backlog if that is larger.
     fn unmerged(&mut self, limits: JournalSize) -> f64 {
         let all: f64 = self.closed.iter().map(|layer| weight(layer, limits)).sum();
         self.backlog = self.backlog.max(all);
@@ -185,8 +187,8 @@ impl Journals {
         (all - done) / self.backlog.max(1.0)
     }
 
-    /// A merge takes space before it frees any. So a volume that is nearly full keeps no journal, and any other reserves
-    /// that space in case another program fills the disk.
+    /// Whether there is space to merge the journals plus `more`. A merge takes space before it frees any, so a nearly
+    /// full volume keeps no journal. Any other volume reserves that space, in case another program fills the disk.
     pub fn has_space_for_merge(&mut self, volume: &Volume, more: JournalSize) -> bool {
         let now = volume.appended();
         if now + u64::from(more.bytes) < self.has_space_until {
@@ -203,16 +205,17 @@ impl Journals {
         has_space
     }
 
-    /// Decides about a commit of this size, and closes the open journal if its time has come.
+    /// Decides what happens to a commit of `size`, and closes the open journal if that is due.
     pub fn admit(&mut self, volume: &Volume, size: JournalSize, limits: JournalSize) -> Admission {
         let held_up = if self.is_stuck { Admission::Direct } else { Admission::Wait };
         let had_space = !self.has_space_until.is_none();
         if !self.has_space_for_merge(volume, size) {
-            // Only once: each commit that hides a key would open another journal, with the space that is kept for removals.
+            // Close only once, or each commit that hides a key would open another journal with the space kept for
+            // removals.
             if had_space && self.closed.len() < CLOSED_MAX {
                 self.close();
             }
-            // The space that is left is the merge's.
+            // The remaining space belongs to the merge.
             return if self.closed.is_empty() { Admission::Direct } else { held_up };
         }
         if self.closed.len() >= CLOSED_MAX {
@@ -232,7 +235,7 @@ impl Journals {
         if is_full || is_ahead { held_up } else { Admission::Append }
     }
 
-    /// The same beside a long commit, which needs this much space in the open journal. No merge goes on meanwhile.
+    /// Like `admit`, during a long commit that needs the space `needed` in the open journal. No merge runs meanwhile.
     pub fn admit_beside(&mut self, volume: &Volume, size: JournalSize, needed: JournalSize) -> Admission {
         let size = size.plus(needed);
         if self.has_capacity(size) && self.has_space_for_merge(volume, size) {
@@ -242,13 +245,13 @@ impl Journals {
         }
     }
 
-    /// Whether the open journal can take this much more.
+    /// Whether the open journal has capacity for `size` more.
     fn has_capacity(&self, size: JournalSize) -> bool {
         self.open.as_ref().is_some_and(|open| open.end.size.plus(size).fits(open.buffer.journal.limits))
     }
 
-    /// Opens a journal with at least these limits, unless the open one has space for `size`. The caller holds the lock of the
-    /// trees, too. With `is_urgent` a full volume takes it.
+    /// Opens a new journal that can hold `size`, unless the open one can. With `is_urgent`, even a full volume accepts
+    /// the new journal. The caller also holds the tree lock.
     pub fn ensure_capacity(
         &mut self,
         volume: &Volume,
@@ -263,13 +266,13 @@ impl Journals {
         if is_urgent {
             mtr.detaches();
         }
-        // The commit that needs it comes later in the log.
+        // No need to wait: the commit that uses the journal comes later in the log.
         let made = mtr.append().map_err(of_commit)?;
         self.set_open(volume, new, made.lsn());
         Ok(())
     }
 
-    /// A journal for a write buffer of so much memory that has space for `size`, and the MTR that makes it.
+    /// Prepares a journal for a write buffer of `memory` bytes that can hold `size`, and the MTR that creates it.
     fn make(
         &self,
         volume: &Volume,
@@ -291,15 +294,15 @@ impl Journals {
         self.announce(volume, at);
     }
 
-    /// Appends the entries of a removal from a full volume. None if too many journals wait for the merge. The caller holds the
-    /// lock of the trees, too.
+    /// Appends the entries of a removal from a full volume. None if too many journals wait for the merge. The caller
+    /// holds the tree lock, too.
     pub fn append_removal(
         &mut self,
         volume: &Volume,
         base: (Catalogue, &Mtr),
         batch: &JournalBatch,
     ) -> Result<Option<Commit>, StoreError> {
-        // The oldest one may be in a merge.
+        // Never reopen the oldest journal, because its merge may be in progress.
         if let (None, [_, .., last]) = (&self.open, &self.closed[..])
             && last.size().plus(batch.size()).fits(last.buffer.journal.limits)
         {
@@ -313,15 +316,15 @@ impl Journals {
         if self.closed.len() >= 2 * CLOSED_MAX {
             return Ok(None);
         }
-        // One MTR: if a refusal left an empty journal, freeing that would look like a reason to try again.
+        // Use one MTR: if a refusal left an empty journal, freeing that would look like a reason to retry.
         let (mtr, mut new) = self.make(volume, base, batch.size(), volume.write_buffer_bytes().max(REMOVAL_MEMORY))?;
         let commit = new.append(mtr, volume.page_size(), batch).map_err(of_commit)?;
         self.set_open(volume, new, commit.lsn());
         Ok(Some(commit))
     }
 
-    /// Lets the newest closed journal take commits again. Otherwise each process would add one that cannot be merged. It gets
-    /// another address, and so a buffer of its own: the old one may have entries from before a rewind.
+    /// Reopens the newest closed journal. Otherwise each process would add a journal that cannot be merged. It gets a
+    /// new `made_at`, and therefore a new buffer: the old buffer may have entries from before a rewind.
     fn reopen_last(
         &mut self,
         volume: &Volume,

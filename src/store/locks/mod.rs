@@ -1,8 +1,8 @@
-//! The locks that put the changes of a store in order, and the state that they guard.
+//! The locks that order the changes to a store, and the state that they guard.
 //!
-//! There are two locks. That of the *trees* is held by all that changes pages in place: direct commits, steps of a merge, and
-//! the freeing of pages. That of *commits* puts all commits in one order, and is taken second. A commit that goes to a journal
-//! takes only this one, so it never waits for a leaf. A long direct commit gives it back while it changes the trees.
+//! The *tree lock* is held by everything that changes pages in place: direct commits, merge steps and freeing. The
+//! *commit lock* puts all commits in one order, and is taken second. A commit that goes to a journal takes only the
+//! commit lock, so it never waits for a leaf. A long direct commit releases the commit lock while it changes the trees.
 
 pub(crate) mod journals;
 pub(crate) mod state;
@@ -29,7 +29,7 @@ impl Locks {
         Locks { volume, trees: Mutex::default(), commits: Mutex::default(), turns: Arc::default() }
     }
 
-    /// Fails in a forked child, where a lock may be held for ever.
+    /// Fails in a forked child, where a lock may be held forever.
     pub fn check_here(&self) -> Result<(), StoreError> {
         if self.volume.is_here() { Ok(()) } else { Err(WriteError::Forked.into()) }
     }
@@ -38,7 +38,7 @@ impl Locks {
         self.check_here().map(|()| self.trees.lock())
     }
 
-    /// Takes the lock of commits. Fails if the volume was rewound since the MTR began.
+    /// Takes the commit lock. Fails if the volume was rewound since the MTR began.
     pub fn lock_commits(&self, mtr: &Mtr) -> Result<MutexGuard<'_, CommitState>, StoreError> {
         self.check_here()?;
         let mut state = self.commits.lock();
@@ -47,18 +47,19 @@ impl Locks {
         Ok(state)
     }
 
-    /// The same for whichever state is the newest one.
+    /// Takes the commit lock for the newest state, even after a rewind.
     pub fn lock_newest(&self) -> MutexGuard<'_, CommitState> {
         let mut state = self.commits.lock();
         state.follow(self.volume.begin().timeline());
         state
     }
 
-    /// Waits until no earlier transaction keeps these tables. Afterwards later ones are kept from them, as `kind` says.
+    /// Waits until no earlier transaction reserves these tables, and then keeps later ones from them as `kind`
+    /// specifies.
     pub fn take_turn(&self, tables: TableScope, kind: TurnKind) -> Result<HeldTurn, StoreError> {
         self.check_here()?;
         let turn = self.turns.wait(tables.clone(), kind, self.volume.stall_max())?;
-        // A commit that has not seen the turn ends before these locks are free.
+        // Wait for commits that started before this turn: they hold the commit lock, or the tree lock if they are long.
         let state = self.commits.lock();
         if state.is_busy(|| tables) {
             self.wait_for_long_commit(state);
@@ -66,7 +67,7 @@ impl Locks {
         Ok(turn)
     }
 
-    /// Releases the lock of commits, and waits until that of the trees is free.
+    /// Releases the commit lock, and waits until the tree lock is free.
     pub fn wait_for_long_commit(&self, state: MutexGuard<'_, CommitState>) {
         drop(state);
         drop(self.trees.lock());

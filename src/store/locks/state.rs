@@ -1,4 +1,4 @@
-//! The facts about the newest state that commits share. The lock of commits guards them.
+//! The facts about the newest state that commits share. The commit lock guards them.
 
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalogue::journals::JournalSize;
@@ -10,39 +10,40 @@ use crate::volume::Volume;
 use std::collections::HashMap;
 use std::sync::Weak;
 
-/// The most tables whose entries are kept.
+/// The maximum number of tables whose catalog entries are cached.
 const TABLES_MAX: usize = 4096;
 
 pub(crate) struct KnownTable {
     pub entry: TableEntry,
-    /// A merge can find its tree. The first commit to a table of format 2 sees to that.
+    /// Whether the catalog has a tree entry, by which a merge finds the table. The first commit to a format 2 table
+    /// adds it.
     pub can_be_buffered: bool,
 }
 
-/// A direct commit that changes the trees without the lock of commits. Commits to other tables go on meanwhile.
+/// A direct commit that changes the trees without the commit lock. Commits to other tables go on meanwhile.
 pub(crate) struct LongCommit {
-    /// The tables that it has read or written.
+    /// The tables that the commit has read or written.
     pub tables: TableScope,
-    /// The space that it needs in the open journal.
+    /// The space that the commit needs in the open journal.
     pub hiding: JournalSize,
 }
 
 #[derive(Default)]
 pub(crate) struct CommitState {
-    /// Its thread holds the lock of the trees.
+    /// The long commit in progress, if any. Its thread holds the tree lock.
     pub long_commit: Weak<LongCommit>,
     /// The number of rewinds before the facts were found.
     timeline: u64,
     catalogue: Option<Catalogue>,
     tables: HashMap<String, KnownTable, foldhash::fast::RandomState>,
-    /// None until a commit to a user's table, or the merge, needs them.
+    /// The journals. None until a commit to a user table, or the merge, needs them.
     pub journals: Option<Journals>,
-    /// The thread that merges is running.
+    /// Whether the merge thread is running.
     pub has_merger: bool,
 }
 
 impl CommitState {
-    /// Forgets all that a rewind has made wrong.
+    /// Forgets the cached facts if the volume was rewound.
     pub fn follow(&mut self, timeline: u64) {
         if self.timeline != timeline {
             *self = CommitState { timeline, has_merger: self.has_merger, ..CommitState::default() };
@@ -64,7 +65,7 @@ impl CommitState {
     pub fn table(&mut self, volume: &Volume, name: &str) -> Result<Option<&KnownTable>, StoreError> {
         if !self.tables.contains_key(name) {
             let Some(catalogue) = self.catalogue(volume)? else { return Ok(None) };
-            // A view, because a merge may change the catalogue meanwhile.
+            // Read from a view, because a merge may change the catalog meanwhile.
             let pages = TxnSnapshot::new(volume.newest());
             let Some(entry) = catalogue.table(&pages, name)? else { return Ok(None) };
             let can_be_buffered = catalogue.tree_entry(&pages, entry.number)?.is_some();
@@ -76,12 +77,12 @@ impl CommitState {
         Ok(self.tables.get(name))
     }
 
-    /// Whether that is known of a table.
+    /// Whether the table is cached and known to accept buffered commits.
     pub fn can_be_buffered(&self, name: &str) -> bool {
         self.tables.get(name).is_some_and(|known| known.can_be_buffered)
     }
 
-    /// A commit has changed this table's entries in the catalogue, or may have.
+    /// Drops a table from the cache, after a commit that may have changed its catalog entries.
     pub fn forget_table(&mut self, name: &str) {
         self.tables.remove(name);
     }

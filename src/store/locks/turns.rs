@@ -1,4 +1,5 @@
-//! The queue of transactions that must not conflict, and of the commits that wait for them. It is empty nearly always.
+//! The queue of transactions that must not conflict, and of the commits that wait for them. A *turn* is one place in
+//! this queue, which is nearly always empty.
 
 use crate::base::clock;
 use crate::base::locks::{Condvar, Mutex};
@@ -10,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::ThreadId;
 use std::time::{Duration, Instant};
 
-/// Tables by their names.
+/// A set of tables, by name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum TableScope {
     All,
@@ -46,11 +47,11 @@ impl TableScope {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum TurnKind {
-    /// For one commit that has had to wait. It keeps later reservations out, and no other commit.
+    /// A turn for one commit that had to wait. It blocks later reservations, but no other commit.
     Commit,
-    /// For a closure on this thread, and at most this long. Conflicts are found all the same.
+    /// A reservation for a closure on this thread, for at most this long. Conflicts are still detected.
     Reserved(Duration),
-    /// Without an end.
+    /// A reservation without a time limit.
     Exclusive,
 }
 
@@ -59,7 +60,7 @@ struct QueuedTurn {
     scope: TableScope,
     kind: TurnKind,
     thread: ThreadId,
-    /// It waits no longer.
+    /// Whether the turn has stopped waiting.
     has_begun: bool,
     /// The end of a reservation that has begun.
     until: Option<Instant>,
@@ -76,14 +77,15 @@ impl QueuedTurn {
             && self.scope.overlaps(scope)
     }
 
-    /// A commit from within its closure would wait for itself.
+    /// Whether this is a running reservation of the current thread. A commit from within its closure must not wait for
+    /// it.
     fn is_running_here(&self, now: Instant) -> bool {
         self.until.is_some_and(|until| now < until) && self.thread == std::thread::current().id()
     }
 }
 
-/// Whether the turn at a place of the queue waits no longer. It yields to those that have begun, and to earlier ones. But an
-/// earlier one that waits for a closure keeps nobody from other tables meanwhile.
+/// Whether the turn at `place` may begin. It yields to turns that have begun, and to earlier ones. However, an earlier
+/// turn that is waiting for a closure blocks nobody from other tables meanwhile.
 fn may_begin(queue: &[QueuedTurn], place: usize, now: Instant) -> bool {
     let own = &queue[place];
     if own.kind != TurnKind::Exclusive && queue.iter().any(|other| other.is_running_here(now)) {
@@ -99,13 +101,13 @@ fn may_begin(queue: &[QueuedTurn], place: usize, now: Instant) -> bool {
 
 #[derive(Default)]
 pub(crate) struct Turns {
-    /// In order of arrival, and the last id.
+    /// The turns in order of arrival, and the last id assigned.
     queue: Mutex<(Vec<QueuedTurn>, u64)>,
     is_used: AtomicBool,
     moved: Condvar,
 }
 
-/// A place in the queue, before which nothing holds it up.
+/// A turn that has begun. Dropping it removes it from the queue.
 pub(crate) struct HeldTurn {
     turns: Arc<Turns>,
     id: u64,
@@ -113,7 +115,7 @@ pub(crate) struct HeldTurn {
 }
 
 impl Turns {
-    /// Whether a commit that writes these tables may go on. The caller holds the lock of commits.
+    /// Whether a commit that writes these tables may go on. The caller holds the commit lock.
     pub fn lets(&self, own: Option<&HeldTurn>, writes: impl FnOnce() -> TableScope) -> bool {
         if !self.is_used.load(Ordering::SeqCst) {
             return true;
@@ -126,9 +128,10 @@ impl Turns {
             || !queue.iter().any(|turn| turn.has_begun && turn.holds_up(&scope, TurnKind::Commit, now))
     }
 
-    /// Waits for all earlier turns that hold this one up. Fails if none of them has ended or had an end for `most`.
+    /// Queues a turn, and waits until it may begin. Fails with `Busy` if, for the time `most`, no earlier turn ends and
+    /// no timed reservation is running.
     pub fn wait(self: &Arc<Turns>, scope: TableScope, kind: TurnKind, most: Duration) -> Result<HeldTurn, StoreError> {
-        // Declared first, because its drop takes the lock.
+        // Declared before the guard, because dropping the turn takes the queue's lock.
         let mut turn = HeldTurn { turns: self.clone(), id: 0, opener: Opener::new() };
         let mut queue = self.queue.lock();
         queue.1 += 1;
@@ -151,7 +154,7 @@ impl Turns {
                 own.has_begun = true;
                 if let TurnKind::Reserved(time) = kind {
                     own.until = Some(now + time);
-                    // Those behind it learn its end.
+                    // Wake the waiting turns, so that they learn when this reservation expires.
                     self.moved.notify_all();
                 }
                 drop(queue);
@@ -171,16 +174,16 @@ impl Turns {
 }
 
 impl HeldTurn {
-    /// Lets a reservation that has not ended last for at least this time from now on.
+    /// Extends an unexpired reservation to at least `time` from now.
     pub fn prolong(&self, time: Duration) {
         let queue = &mut self.turns.queue.lock().0;
-        // Under the lock, because another turn may have begun after its end.
+        // Read the time under the lock, because another turn may begin as soon as this one expires.
         let now = clock::now();
         let until = queue.iter_mut().find(|turn| turn.id == self.id).and_then(|turn| turn.until.as_mut());
         until.filter(|until| now < **until).into_iter().for_each(|until| *until = (now + time).max(*until));
     }
 
-    /// Whether it keeps other commits from all of these tables.
+    /// Whether this turn blocks other commits from all of `tables`.
     pub fn keeps(&self, tables: &TableScope) -> bool {
         let keeps = |turn: &QueuedTurn| turn.kind != TurnKind::Commit && !turn.has_expired(clock::now());
         self.turns.queue.lock().0.iter().any(|turn| turn.id == self.id && keeps(turn) && turn.scope.covers(tables))
@@ -189,7 +192,7 @@ impl HeldTurn {
 
 impl Drop for HeldTurn {
     fn drop(&mut self) {
-        // In a forked child the lock may be held for ever.
+        // In a forked child the lock may be held forever.
         if self.opener.is_here() {
             let queue = &mut self.turns.queue.lock().0;
             queue.retain(|turn| turn.id != self.id);
