@@ -24,7 +24,7 @@ pub(crate) type Name<'n> = (u64, &'n str);
 pub(crate) struct StoredInode {
     /// None for a directory.
     pub len: Option<u64>,
-    /// None if no mount has given it any.
+    /// The attributes, or None if no mount has set any.
     pub attributes: Option<Attributes>,
 }
 
@@ -40,7 +40,7 @@ impl StoredInode {
     }
 }
 
-/// All files and directories of one state. [`InodeTxn::make_tables`] was committed before it.
+/// All files and directories of one state, which must include a commit of [`InodeTxn::make_tables`].
 pub(crate) struct Inodes(ReadTxn);
 
 impl Inodes {
@@ -60,7 +60,7 @@ impl Inodes {
         Ok(self.0.open(NAMES)?.get(name)?.map(|number| number.value()))
     }
 
-    /// The names from this one on, with their numbers. Those of later directories follow.
+    /// The names starting at `from`, with their numbers. The range continues into later directories.
     pub fn names_from(&self, from: Name<'_>) -> Result<Range<'static, Name<'static>, u64>, StoreError> {
         Ok(self.0.open(NAMES)?.range((Bound::Included(from), Bound::Unbounded)))
     }
@@ -93,7 +93,7 @@ impl InodeTxn<'_> {
         self.0.new_number()
     }
 
-    /// Makes a new number a file with these contents. `name` names it in errors.
+    /// Creates a file with a new `number` and these contents. `name` identifies it in errors.
     pub fn make_file(&self, number: u64, name: &str, contents: &[u8]) -> Result<(), StoreError> {
         self.0.file_by_number(number, name)?.write_at(0, contents)
     }
@@ -102,12 +102,12 @@ impl InodeTxn<'_> {
         Ok(self.0.names()?.get(name)?.map(|number| number.value()))
     }
 
-    /// Lets a name lead to a number. Returns whether the name is new.
+    /// Maps a name to a number. Returns whether the name is new.
     pub fn set_name(&self, name: Name<'_>, number: u64) -> Result<bool, StoreError> {
         Ok(self.0.names()?.replace(name, number)?.is_none())
     }
 
-    /// Removes a name, and returns the number to which it has led.
+    /// Removes a name, and returns the number that it mapped to.
     pub fn take_name(&self, name: Name<'_>) -> Result<Option<u64>, StoreError> {
         Ok(self.0.names()?.take(name)?.map(|number| number.value()))
     }
@@ -122,7 +122,7 @@ impl InodeTxn<'_> {
         self.0.open(ORPHANS)?.iter().map(|entry| Ok(entry?.0.value())).collect()
     }
 
-    /// Its removal frees pages later, so a full volume takes the commit.
+    /// Records an orphan. Removing it frees pages later, so a full volume accepts the commit.
     pub fn add_orphan(&self, number: u64) -> Result<(), StoreError> {
         self.0.open(ORPHANS)?.insert(number, ())?;
         self.0.frees_space();

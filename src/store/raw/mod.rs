@@ -24,17 +24,17 @@ use crate::volume::view::View;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// The files of a store. After a rewind its commits fail.
+/// The files of a store. Commits through this handle fail after a rewind.
 pub(crate) struct RawFiles {
     store: Store,
     catalogue: Catalogue,
-    /// It notices a rewind since the files were opened.
+    /// An MTR that detects any rewind since the files were opened.
     opened: Mtr,
 }
 
 /// A change to the contents of a file.
 pub(crate) enum FileChange<'b> {
-    /// Only the blocks are read that are written in part, and none of a redo log.
+    /// Writes bytes. Only partly written blocks are read first, and none if the file is a redo log.
     Write {
         offset: u64,
         bytes: &'b [u8],
@@ -98,8 +98,8 @@ impl RawFiles {
         self.append_like(&self.opened, changes, false)
     }
 
-    /// The same for changes that have waited in a queue, and for which log was set aside. A file that was removed since has
-    /// taken its changes with it.
+    /// Like `append`, for queued changes for which log space was set aside. Changes to a file that was removed
+    /// meanwhile are dropped.
     pub fn append_queued(&self, changes: &[(u64, FileChange<'_>)]) -> Result<Commit, StoreError> {
         let mut mtr = self.opened.again();
         mtr.uses_set_aside();
@@ -145,7 +145,7 @@ impl RawFiles {
         self.store.inner.freeing.steps()
     }
 
-    /// Frees some of these pages. Returns whether there were any.
+    /// Frees some pages of removed files. Returns whether there were any.
     pub fn free_some(&self) -> Result<bool, StoreError> {
         self.store.inner.freeing.free_some()
     }
@@ -155,12 +155,12 @@ impl RawFiles {
     }
 }
 
-/// The place and the length of a file's contents. It is valid only in the state in which it was found.
+/// The root page and length of a file's contents. They are valid only in the state in which they were found.
 #[derive(Clone, Copy)]
 pub(crate) struct BlockMap(Blocks);
 
 impl BlockMap {
-    /// The longest file.
+    /// The maximum length of a file.
     pub const LEN_MAX: u64 = LEN_MAX;
 
     pub fn len(self) -> u64 {
@@ -184,12 +184,12 @@ impl RawFile {
         BlockMap(self.blocks)
     }
 
-    /// Reads from `offset` on, and returns how many bytes there were.
+    /// Reads from `offset` on, and returns the number of bytes read.
     pub fn read_at(&self, offset: u64, out: &mut [u8]) -> Result<usize, StoreError> {
         self.blocks.read_at(&self.state, offset, out)
     }
 
-    /// Those of some blocks that lie before the end of the file.
+    /// Clamps a range of blocks to the end of the file.
     fn existing(&self, blocks: &Range<u64>) -> Range<u64> {
         blocks.start..blocks.end.min(self.blocks.len.div_ceil(self.state.page_size() as u64))
     }
@@ -197,7 +197,7 @@ impl RawFile {
     /// Begins to bring blocks into the cache, and does not wait for them.
     pub fn start_prefetch(&self, blocks: Range<u64>) {
         let view = &self.state.view;
-        // The read of such a block reports the error.
+        // Skip a block whose map cannot be read. Reading the block reports the error.
         let pages = self.existing(&blocks).filter_map(|block| self.blocks.page(&self.state, block).ok()?);
         view.start_prefetch(&pages.filter(|page| !view.is_cached(*page)).collect::<Vec<_>>());
     }
@@ -223,7 +223,7 @@ impl RawFile {
         self.existing(&(block..block + 1)).try_for_each(|block| self.blocks.block(&self.state, block).map(drop))
     }
 
-    /// The number of some blocks that have a page. Only the map is read.
+    /// Counts the `blocks` that have a page. Only the block map is read.
     pub fn count_allocated(&self, blocks: Range<u64>) -> Result<u64, StoreError> {
         self.existing(&blocks).map(|block| Ok(u64::from(self.blocks.page(&self.state, block)?.is_some()))).sum()
     }

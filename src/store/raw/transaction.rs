@@ -16,23 +16,24 @@ use crate::store::tree::pages::ReadPages;
 use crate::volume::commit::Commit;
 use std::collections::BTreeMap;
 
-/// Changed blocks are written ahead of the commit when they take this much memory, or a sixteenth of the memory limit.
-/// Less in tests, so that small transactions do it, too.
+/// Changed blocks are staged once they take this much memory, or a sixteenth of the memory limit. The value is lower in
+/// tests, so that small transactions stage blocks too.
 const MEMORY_MAX: isize = if cfg!(test) { 128 << 10 } else { 16 << 20 };
 
 /// A file on which transactions begin.
 pub(crate) struct VersionedFile {
     files: RawFiles,
     number: u64,
-    /// The state that was read last, and the contents in it.
+    /// The LSN of the state that was read last, and the file's block map in it.
     last: (Lsn, BlockMap),
 }
 
-/// A durable state of the file, and changes above it.
+/// A durable state of the file, and uncommitted changes on top of it.
 pub(crate) struct FileTxn {
     base: RawFile,
     changes: FileChanges,
-    /// Set once blocks were written ahead. It is dropped after the view and the changes, which keep the space.
+    /// Set once blocks have been staged. It is dropped after the view and the changes, which would keep it from
+    /// reclaiming space.
     refusal_guard: Option<RefusalGuard>,
 }
 
@@ -48,7 +49,7 @@ pub(crate) struct FileVersion {
 impl FileVersion {
     pub const NONE: FileVersion = FileVersion { lsn: Lsn::NONE, blocks: Blocks::EMPTY, header: None };
 
-    /// Page 0 is never a block, and stands for none.
+    /// Encodes the version as four numbers. A missing header is page 0, which is never a block.
     pub fn numbers(self) -> [u64; 4] {
         [self.lsn.0, self.blocks.len, self.blocks.root.0, self.header.map_or(0, |header| header.0)]
     }
@@ -57,7 +58,7 @@ impl FileVersion {
         self.blocks.len
     }
 
-    /// The address of the record that made the file's header. None if it has none.
+    /// The LSN of the newest record of the file's header. None if the file has no header.
     pub fn header_lsn(file: &ReadFile) -> Result<Option<Lsn>, StoreError> {
         let Some((state, blocks)) = file.blocks() else { return Ok(None) };
         blocks.page(state, 0)?.map(|header| Ok(state.view.read(header)?.lsn())).transpose()
@@ -83,7 +84,7 @@ impl FileVersion {
         Ok((version, lsn < known.lsn || version.is_changed_since(state, known)?))
     }
 
-    /// Whether the file was replaced or has had a commit after `known`. This version is of `state`.
+    /// Whether the file was replaced or committed to after `known`. `self` must be its version in `state`.
     fn is_changed_since(self, state: &TxnSnapshot, known: FileVersion) -> Result<bool, StoreError> {
         if self.lsn <= known.lsn {
             return Ok(false);
@@ -102,7 +103,7 @@ impl VersionedFile {
         let files = RawFiles::open(store)?;
         let (number, commit) = files.store.update(|txn| Ok(txn.file(path)?.number))?;
         let mut file = VersionedFile { files, number, last: (Lsn::NONE, BlockMap(Blocks::EMPTY)) };
-        // Only a new file is waited for, so that a volume that cannot be written any more can still be read.
+        // Wait only if the file is new, so that a volume that has stopped accepting writes can still be read.
         if file.begin().is_err() {
             commit.wait()?;
         }
@@ -166,7 +167,7 @@ impl FileTxn {
         self.changes.read_at(&self.base.state, offset, out)
     }
 
-    /// After an error the transaction must be rolled back.
+    /// Writes from `offset` on. After an error the transaction must be rolled back.
     pub fn write_at(&mut self, file: &VersionedFile, offset: u64, bytes: &[u8]) -> Result<(), StoreError> {
         let memory = self.changes.memory(self.base.state.page_size());
         if memory >= crate::base::memory::share(MEMORY_MAX as u64, 16) as isize {
@@ -180,7 +181,8 @@ impl FileTxn {
         self.changes.write_at(&self.base.state, offset, bytes, |_| Ok(()))
     }
 
-    /// Moves to the newest durable state if the file is the same there. The old view keeps the log that was freed since.
+    /// Moves to the newest durable state if the file is unchanged there. The old view would pin the log that was freed
+    /// since.
     fn renew_view(&mut self, file: &VersionedFile) {
         // After an error the transaction keeps its view.
         if let Ok(newest) = file.again().begin()
@@ -200,15 +202,15 @@ impl FileTxn {
     }
 }
 
-/// Commits all changes to these files of the store of `first`, or none. It is a conflict if a file was replaced, or another
-/// commit has changed its header. Returns the new version of each file.
+/// Atomically commits the changes to several files, all in the same store as `first`. Fails with a conflict if a file
+/// was replaced, or another commit changed its header. Returns the new version of each file.
 pub(crate) fn commit(
     first: &VersionedFile,
     parts: Vec<(FileTxn, &VersionedFile)>,
 ) -> Result<(Commit, Vec<FileVersion>), StoreError> {
     let mut seen = BTreeMap::new();
     let mut changed = Vec::new();
-    // The views end here. They would keep a full volume from freeing space for the commit.
+    // Drop the views here. They would keep a full volume from freeing space for the commit.
     for (FileTxn { base: RawFile { state, blocks: base }, changes, refusal_guard }, file) in parts {
         refusal_guard.into_iter().for_each(RefusalGuard::dismiss);
         file.files.opened.check_timeline()?;
@@ -230,7 +232,8 @@ pub(crate) fn commit(
                 let detached = changes.apply(edit, blocks)?;
                 let header = blocks.page(edit, 0)?;
                 if let Some(header) = header.filter(|header| seen.contains_key(header)) {
-                    // In exclusive locking mode SQLite does not count its commits. Readers notice them by this version.
+                    // In exclusive locking mode SQLite does not count its commits. Force a new header version, so that
+                    // readers notice.
                     let page = edit.read(header)?;
                     if page[..] == store.volume().read(header)?[..] {
                         edit.mtr().patch(header, 0, &page[..1]);

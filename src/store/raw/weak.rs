@@ -5,7 +5,7 @@ use crate::store::api::member::{JoinedStore, StoreMember};
 use crate::store::api::open_store::{Handles, OpenStore};
 use std::sync::{Arc, Weak};
 
-/// Tells open stores apart. It may be given again after a store is gone.
+/// Identifies an open store. The id may be reused after the store is gone.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct StoreId(usize);
 
