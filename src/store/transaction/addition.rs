@@ -15,7 +15,7 @@ pub(crate) struct Addition {
 }
 
 impl Addition {
-    /// The value after it. `pages` has the old one.
+    /// Returns `old` plus the amount. An overflow value in `old` is read from `pages`.
     pub fn sum(self, table: &str, pages: &impl ReadPages, old: Option<Stored>) -> Result<Stored, StoreError> {
         let old = old.map(|old| fetch(pages, old)).transpose()?;
         let sum = (self.add_to)(old.as_deref(), self.amount)?;

@@ -10,7 +10,7 @@ use crate::store::transaction::staged::Stager;
 use crate::store::tree::Stored;
 use std::sync::{Arc, Weak};
 
-/// Bytes that an entry takes in memory beside its key and value.
+/// The memory of an entry in addition to its key and value, in bytes.
 const OVERHEAD: usize = 64;
 
 /// Keys that were written, and ranges that were removed whole. A clone takes constant time.
@@ -20,24 +20,25 @@ pub(crate) struct TableChanges {
     removed: RangeSet,
     /// The value of each key that was written. None: the key was removed.
     written: SharedMap<Option<Stored>>,
-    /// Written keys whose values are sums with a value that was not read. The commit makes them again from the newest one.
+    /// Keys whose value is an addition to a stored value that does not count as read. The commit recomputes them from
+    /// the newest state.
     pub added: SharedMap<Addition>,
-    /// About the memory that they take.
+    /// The approximate memory that the changes take.
     bytes: usize,
-    /// It is set once a value was staged.
+    /// The stager, once a value has been staged.
     pub stager: Weak<Stager>,
     /// The timeline of the staged values.
     pub timeline: u64,
     /// The number of entries of the tree below the changes, if the transaction has loaded it.
     pub loaded: Option<u64>,
-    /// A range with all keys that its loads have changed, and its changes before them.
+    /// A range that covers all keys changed by the transaction's loads, and by its changes before them.
     pub loaded_keys: Option<ByteRange>,
-    /// The place for the keys that are read of the table. None if no other transaction can change it.
+    /// Records the keys that are read from the table. None if no other transaction can change it.
     pub reads: Option<Arc<TableReads>>,
     learned: Learned,
 }
 
-/// Facts about the table with its changes that took time to find.
+/// A cache of facts about the changed table that are expensive to compute.
 #[derive(Default)]
 struct Learned(Mutex<TableFacts>);
 
@@ -54,7 +55,7 @@ impl Clone for Learned {
     }
 }
 
-/// About the memory that an entry or a range takes.
+/// The approximate memory that an entry or a range takes.
 fn size(key: &[u8], other: Option<&[u8]>) -> usize {
     OVERHEAD + key.len() + other.map_or(0, <[u8]>::len)
 }
@@ -68,12 +69,13 @@ fn in_memory(value: Option<&Stored>) -> Option<&[u8]> {
 }
 
 impl TableChanges {
-    /// No changes of a table whose reads are noted.
+    /// An empty set of changes for a table whose reads are recorded in `reads`.
     pub fn noting(reads: &Arc<TableReads>) -> TableChanges {
         TableChanges { reads: Some(reads.clone()), ..TableChanges::default() }
     }
 
-    /// The changes that are left after these, and keys within a range, were loaded into a new tree: none.
+    /// Returns the empty set of changes that remains after these changes and the range `keys` were loaded into a new
+    /// tree.
     pub fn after_load(&self, entries: u64, keys: ByteRange) -> TableChanges {
         let written = self.written.iter().take(1).chain(self.written.iter().next_back());
         let written = written.map(|(key, _)| (key.clone(), Some(ranges::key_after(key))));
@@ -91,29 +93,30 @@ impl TableChanges {
         self.removed.is_empty() && self.written.is_empty()
     }
 
-    /// About the memory that the changes take.
+    /// The approximate memory that the changes take.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// A state that has the values which were written ahead, if there are any.
+    /// A state that contains the staged values, if there are any.
     pub fn staged_pages(&self) -> Option<TxnSnapshot> {
         self.stager.upgrade().map(|stager| stager.pages(self.timeline))
     }
 
-    /// The value after the changes. None if the changes do not tell, so that the stored table does.
+    /// A key's value after the changes. None if the changes do not affect the key, so that the stored table determines
+    /// it.
     pub fn get(&self, key: &[u8]) -> Option<Option<Stored>> {
         let written = self.written.get(key).cloned();
         written.or_else(|| self.removed.around(key).map(|_| None))
     }
 
-    /// Whether the key's value follows from the one that is stored.
+    /// Whether the key's value depends on the stored value.
     pub fn depends_on_stored(&self, key: &[u8]) -> bool {
         self.added.get(key).is_some() || self.written.get(key).is_none() && self.removed.around(key).is_none()
     }
 
-    /// Writes a value, or removes the key. `take_memory` gets the bytes that this takes more, or less if it is negative. If it
-    /// fails, nothing has changed.
+    /// Writes a value, or removes the key. `take_memory` is called with the change in memory use, which may be
+    /// negative. If it fails, nothing changes.
     pub fn set<E>(
         &mut self,
         key: Vec<u8>,
@@ -137,7 +140,7 @@ impl TableChanges {
         })
     }
 
-    /// Makes each sum again, with `sum`.
+    /// Recomputes the value of each added key with `sum`.
     pub fn add_again<E>(&mut self, mut sum: impl FnMut(&[u8], Addition) -> Result<Stored, E>) -> Result<(), E> {
         for (key, addition) in self.added.iter() {
             self.written.insert(key.clone(), Some(sum(key, *addition)?));
@@ -145,7 +148,7 @@ impl TableChanges {
         Ok(())
     }
 
-    /// The bytes that `remove_range` takes more, or less if it is negative.
+    /// The change in memory use that `remove_range` would cause, which may be negative.
     pub fn range_growth(&self, range: &ByteRange) -> isize {
         if ranges::is_empty(range) {
             return 0;
@@ -178,7 +181,7 @@ impl TableChanges {
         self.written.range(ranges::bounds(range))
     }
 
-    /// The number of entries after the changes, if it was noted since the last one.
+    /// The cached number of entries after the changes, if it is still valid.
     pub fn known_len(&self) -> Option<u64> {
         self.learned.0.lock().len
     }
@@ -187,12 +190,12 @@ impl TableChanges {
         self.learned.0.lock().len = Some(len);
     }
 
-    /// The range has no entries after the changes.
+    /// Records that a range has no entries after the changes.
     pub fn note_gap(&self, range: &ByteRange) {
         self.learned.0.lock().gaps.insert(range);
     }
 
-    /// A range without entries that has the keys at one end of another range.
+    /// A range known to be empty that covers one end of `range`.
     pub fn gap_at_end_of(&self, end: RangeEnd, range: &ByteRange) -> Option<ByteRange> {
         self.learned.0.lock().gaps.at_end_of(end, range).map(|(from, to)| (from.clone(), to.clone()))
     }

@@ -17,20 +17,21 @@ use crate::store::tree::merge::{LeafPath, count_in_leaf};
 use crate::store::tree::pages::ReadPages;
 use crate::store::tree::range::Entries;
 
-/// A lookup in a tree takes about as long as passing over so many buffered entries.
+/// A lookup in a tree takes about as long as skipping this many buffered entries.
 const LOOKUP_COST: u64 = 8;
-/// The most leaves that are read at the same time, and the most keys that wait for that.
+/// The maximum number of leaves that are read in parallel, and of keys that wait for those reads.
 const WAITING_LEAVES: usize = 32;
 const WAITING_KEYS: usize = 2048;
 
-/// The entries of a table's tree. While a removed range is being freed it reads that or the tree, whichever is smaller.
+/// Counts the entries of a table's tree. While a removed range is being freed, this reads the range or the tree,
+/// whichever is smaller.
 fn of_tree(pages: &TxnSnapshot, table: StoredTable) -> Result<u64, StoreError> {
     let Some(catalogue) = pages.catalogue()? else { return Ok(0) };
     let entry = catalogue.tree_entry(pages, table.number)?;
     let Some((entries, series)) = entry.and_then(|entry| Some((entry.entries()?, entry.series))) else {
         return of_leaves(pages, table.tree, &ALL_KEYS);
     };
-    // A lost page of a removed range is not any table's fault.
+    // A lost page in a removed range must not fail the count, so fall back to reading the table's leaves.
     let counted = without_unfreed(pages, catalogue, table.number, table.tree, series, entries);
     counted.or_else(|e| if e.is_damage() { of_leaves(pages, table.tree, &ALL_KEYS) } else { Err(e) })
 }
@@ -40,8 +41,8 @@ fn of_leaves(pages: &TxnSnapshot, tree: Tree, keys: &ByteRange) -> Result<u64, S
     Entries::new(tree, from, to).count(pages)
 }
 
-/// The entries of a range that the write buffer and the sorted runs add to the tree's. None if `is_late` has become true before
-/// that was known.
+/// The net number of entries that the write buffer and the sorted runs add to the tree in a range. Returns None if
+/// `is_late` becomes true first.
 pub(crate) fn buffered_growth(
     pages: &TxnSnapshot,
     table: StoredTable,
@@ -55,7 +56,7 @@ pub(crate) fn buffered_growth(
     }
     let mut of_runs = runs::union(None, &runs, keys);
     let layers = table.layers(pages)?.unwrap_or_default();
-    // In a forked child the lock that leads to the registry may be held for ever.
+    // In a forked child, the lock that guards access to the registry may be held forever.
     pages.view.state().reads().check_here()?;
     let registry = BufferRegistry::of(&pages.view);
     let mut growth = 0;
@@ -114,12 +115,12 @@ pub(crate) fn buffered_growth(
 struct UnknownKeys {
     keys: Vec<SmallBytes>,
     leaves: Vec<PageId>,
-    /// The place of each leaf's first key.
+    /// For each leaf, the index of its first key in `keys`.
     firsts: Vec<usize>,
 }
 
 impl UnknownKeys {
-    /// Adds a key. If enough are waiting it first [looks them up](Self::look_up).
+    /// Adds a key. If the batch is full, first [looks it up](Self::look_up) and returns that result.
     fn add(&mut self, pages: &TxnSnapshot, leaf: PageId, key: &[u8]) -> Result<i64, StoreError> {
         let is_full = self.leaves.len() == WAITING_LEAVES || self.keys.len() == WAITING_KEYS;
         let found = if is_full { self.look_up(pages)? } else { 0 };
@@ -131,7 +132,7 @@ impl UnknownKeys {
         Ok(found)
     }
 
-    /// Takes out all keys, and returns the number of those that their leaves have.
+    /// Empties the batch, and returns how many of its keys exist in their leaves.
     fn look_up(&mut self, pages: &TxnSnapshot) -> Result<i64, StoreError> {
         pages.prefetch(&self.leaves);
         let mut found = 0;
@@ -143,7 +144,7 @@ impl UnknownKeys {
     }
 }
 
-/// The stored entries of a range. `loaded` is the count of a tree that the catalogue does not have yet.
+/// Counts the stored entries in a range. `loaded` is the count of a tree that the catalog does not have yet.
 fn of_stored(
     pages: &TxnSnapshot,
     table: StoredTable,
@@ -159,7 +160,7 @@ fn of_stored(
     }
 }
 
-/// The entries of a table, with the changes of a transaction.
+/// Counts the entries of a table, including a transaction's changes.
 pub(crate) fn len(
     pages: &TxnSnapshot,
     table: Option<StoredTable>,
@@ -180,7 +181,7 @@ pub(crate) fn len(
     Ok(len)
 }
 
-/// The entries of a range that the keys which a transaction has written add to the stored ones that it has not removed.
+/// The net number of entries that a transaction's written keys add in a range, after its range removals.
 fn written_growth(
     pages: &TxnSnapshot,
     table: Option<StoredTable>,
@@ -195,7 +196,8 @@ fn written_growth(
     growth.sum()
 }
 
-/// The entries within a range, with the changes of a transaction. It reads the leaves that the transaction has not removed.
+/// Counts the entries in a range, including a transaction's changes. Reads the leaves that the transaction has not
+/// removed.
 pub(crate) fn within(
     pages: &TxnSnapshot,
     table: Option<StoredTable>,

@@ -10,15 +10,15 @@ use std::collections::BTreeMap;
 
 /// A file as its transaction sees it.
 pub(crate) struct FileChanges {
-    /// The contents when the transaction began, of which the first `kept` bytes still count.
+    /// The contents when the transaction began, of which the first `kept` bytes survive truncation.
     base: Blocks,
     kept: u64,
     len: u64,
-    /// Blocks that were written, whole.
+    /// The written blocks that are in memory, each complete.
     written: BTreeMap<u64, Vec<u8>>,
-    /// Blocks that were written before those, and have left memory.
+    /// Blocks that were written earlier, and were moved from memory to staged pages.
     spill: Option<Spill>,
-    /// `base` was written ahead, and replaces the old contents.
+    /// Whether `base` was staged, and replaces the old contents.
     is_new: bool,
     /// Contents that were written ahead, and replaced by later ones.
     unused: Vec<Blocks>,
@@ -37,7 +37,7 @@ impl FileChanges {
         }
     }
 
-    /// Replaces the whole contents by some that were written ahead.
+    /// Replaces the whole file with staged contents.
     pub fn replace(&mut self, contents: Blocks) {
         let unused = self.staged().collect();
         *self = FileChanges { is_new: true, unused, ..FileChanges::new(contents) };
@@ -65,7 +65,7 @@ impl FileChanges {
             && self.kept == self.len
     }
 
-    /// Reads a part of one block as it is now. Bytes behind the end are zeros.
+    /// Reads part of one block, including the changes. Bytes beyond the end of the file are zeros.
     fn read_part(&self, pages: &impl ReadPages, at: u64, out: &mut [u8]) -> Result<(), StoreError> {
         let size = pages.page_size() as u64;
         if let Some(written) = self.written.get(&(at / size)) {
@@ -94,7 +94,7 @@ impl FileChanges {
         spill.write(std::mem::take(&mut self.written), self.len)
     }
 
-    /// Reads from `offset` on, and returns how many bytes there were.
+    /// Reads from `offset` on, and returns the number of bytes read.
     pub fn read_at(&self, pages: &impl ReadPages, offset: u64, out: &mut [u8]) -> Result<usize, StoreError> {
         let size = pages.page_size() as u64;
         let len = self.len.saturating_sub(offset).min(out.len() as u64) as usize;
@@ -114,7 +114,7 @@ impl FileChanges {
         (self.written.len() * page_size) as isize
     }
 
-    /// Writes from `offset` on, all bytes or none. `take` is asked for the memory that this takes more.
+    /// Writes from `offset` on, all bytes or none. `take` is called with the additional memory that this needs.
     pub fn write_at(
         &mut self,
         pages: &impl ReadPages,
@@ -131,7 +131,7 @@ impl FileChanges {
         }
         let size = pages.page_size() as u64;
         let (first, last) = (offset / size, (end - 1) / size);
-        // Blocks that keep some of their old bytes. Only those at the ends can, and reading them can fail.
+        // Read partly overwritten blocks first, since reading can fail. Only the first and last block can be partial.
         let mut old = BTreeMap::new();
         for block in [first, last] {
             let is_whole = offset <= block * size && (block + 1) * size <= end;
@@ -173,8 +173,8 @@ impl FileChanges {
         Ok(())
     }
 
-    /// Puts the changes into the newest contents, which are those from which they were made. Returns the parts of the
-    /// map that are no longer in use.
+    /// Applies the changes to `blocks`, which must be the contents that they were based on. Returns the parts of the
+    /// map that become unused.
     pub fn apply(&self, pages: &mut impl PagesMut, blocks: &mut Blocks) -> Result<Vec<Detached>, StoreError> {
         let mut detached = Vec::new();
         if self.is_new {

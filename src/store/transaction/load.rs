@@ -24,9 +24,10 @@ use std::collections::binary_heap::PeekMut;
 use std::io::Read;
 use std::ops::Bound;
 
-/// Bytes of entries that are sorted at once, or a sixteenth of the memory limit. Fewer in tests, so that small loads are merged, too.
+/// The bytes of entries that are sorted at once, capped at a sixteenth of the memory limit. The value is lower in
+/// tests, so that small loads are merged too.
 pub(crate) const SORTED_MAX: usize = if cfg!(test) { 1 << 20 } else { 64 << 20 };
-/// An MTR ends when it has this many bytes of pages.
+/// The bytes of changed pages at which a load's MTR ends.
 const STEP: usize = 1 << 20;
 
 /// Entries that are being loaded.
@@ -37,27 +38,27 @@ pub(crate) struct Load<'d> {
     batch: EntryBatch,
     /// See [`SORTED_MAX`].
     sorted_max: usize,
-    /// The batch has come in order.
+    /// Whether the current batch arrived in key order.
     is_ascending: bool,
     /// The tree of the first batches, which have come in order.
     ordered: Option<Builder>,
-    /// The highest key of that tree.
+    /// The highest key in `ordered`.
     last: Option<Vec<u8>>,
     scratch: Option<Scratch>,
     /// The later batches, oldest first.
     runs: Vec<SpilledRun>,
-    /// Parts that were needed on the way, and values that were replaced.
+    /// Temporary parts and replaced values, which the commit must free.
     unused: Vec<Part>,
     /// A key that several entries have, if one was found.
     pub repeated: Option<Vec<u8>>,
 }
 
-/// The tree with all entries, and the parts that were needed on the way.
+/// The result of a load: the tree with all entries, and the temporary parts to free.
 pub(crate) struct Loaded {
     pub tree: Tree,
     pub entries: u64,
     pub unused: Vec<Part>,
-    /// A key that several entries have. Those that the table had before do not count.
+    /// A key that was loaded more than once, if any. The table's existing entries do not count as repeats.
     pub repeated: Option<Vec<u8>>,
 }
 
@@ -79,9 +80,9 @@ impl<'d> Load<'d> {
         }
     }
 
-    /// Adds an entry. Of several with the same key the last one counts.
+    /// Adds an entry. Of several with the same key, the last one wins.
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
-        // A value that no MTR holds is written by itself.
+        // A value that is too long for one MTR is staged separately.
         if value.len() > PART { self.push_contents(key, value) } else { self.push_value(key, CellValue::Inline(value)) }
     }
 
@@ -102,7 +103,8 @@ impl<'d> Load<'d> {
             return Ok(());
         }
         self.sort();
-        // The first batch of random keys would follow the empty tree, too, but the second one would not.
+        // Require ascending keys to start a tree: a first batch of random keys would fit an empty tree, but the second
+        // would not.
         if (self.is_ascending || self.ordered.is_some()) && self.follows_tree() {
             self.extend_tree()
         } else {
@@ -117,7 +119,7 @@ impl<'d> Load<'d> {
         });
     }
 
-    /// Whether the sorted batch can go behind the entries of the tree.
+    /// Whether the sorted batch can be appended to the ordered tree.
     fn follows_tree(&self) -> bool {
         let first = self.batch.iter().next().map(|(key, _)| key);
         self.runs.is_empty() && first.is_none_or(|first| self.last.as_deref() < Some(first))
@@ -172,7 +174,7 @@ impl<'d> Load<'d> {
         if let Some((tree, entries)) = ordered.filter(|_| needs_no_merge) {
             return Ok(Loaded { tree, entries, unused: self.unused, repeated: self.repeated });
         }
-        // The readers of so many runs take as much memory as a batch.
+        // The readers of `merged_max` runs take as much memory as one batch.
         let merged_max = (self.sorted_max / (2 * BLOCK)).max(2);
         while self.runs.len() > merged_max {
             self.combine_runs(merged_max, &newest())?;
@@ -219,7 +221,7 @@ impl<'d> Load<'d> {
         self.repeated = self.repeated.take().or(merge.repeated);
     }
 
-    /// Makes one run of every `count` adjacent ones.
+    /// Merges each group of `count` adjacent runs into one run.
     fn combine_runs(&mut self, count: usize, pages: &impl ReadPages) -> Result<(), StoreError> {
         let mut runs = std::mem::take(&mut self.runs).into_iter();
         while runs.len() > 0 {
@@ -246,7 +248,7 @@ fn begin_tree(staged: &mut StagedPages, table: u32) -> Result<Builder, StoreErro
     Ok(Builder::new(tree, table))
 }
 
-/// Writes an entry behind the others.
+/// Appends an entry to the tree being built, with overflow pages if its value is long.
 fn push(edit: &mut Edit, builder: &mut Builder, key: &[u8], value: CellValue<'_>) -> Result<(), StoreError> {
     match value {
         CellValue::Inline(bytes) if bytes.len() > node::inline_max(edit.page_size(), key.len()) => {
@@ -293,7 +295,7 @@ impl<'p, P: ReadPages> Source<'p, P> {
     }
 }
 
-/// The first entry that a source has left. The greatest has the lowest key, and among equal keys the latest source.
+/// The next entry of a source. The greatest `Head` has the lowest key, and among equal keys the latest source.
 #[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Head {
     key: Reverse<Vec<u8>>,
@@ -321,7 +323,7 @@ impl Head {
 struct Merge<'p, P> {
     sources: Vec<Source<'p, P>>,
     heads: BinaryHeap<Head>,
-    /// The first source is the table as it was, so its keys do not count as repeated.
+    /// Whether the first source is the existing table, whose keys do not count as repeated.
     has_old: bool,
     page_size: usize,
     /// The key that is being passed over.

@@ -10,22 +10,22 @@ use crate::store::transaction::reads::{SharedSpan, TableReads};
 use crate::store::tree::Stored;
 use crate::store::tree::node::CellValue;
 
-/// After so many removed keys in a row the transaction remembers their range. Then later cursors jump over it, and draining
-/// a table from one end takes linear time.
+/// After this many removed keys in a row, the transaction remembers their range. Later cursors jump over it, so
+/// draining a table from one end takes linear time.
 const GAP_MIN: u64 = 8;
 
-/// Entries in order, from both ends. Between two calls the transaction may remove entries that were returned. The default has
-/// none.
+/// A double-ended cursor over a table with a transaction's changes. Between calls, the transaction may remove entries
+/// that were returned. The default cursor is empty.
 #[derive(Default)]
 pub(crate) struct Merged {
     stored: StoredEntries,
-    /// The keys that were read, and those that are left. None outside of a transaction that writes.
+    /// The keys that were read, and those that remain. None outside a write transaction.
     span: Option<SharedSpan>,
-    /// The keys that were left before the last step. It is kept for its memory.
+    /// The remaining range before the last step. It is a field so that its allocation is reused.
     before: ByteRange,
 }
 
-/// The stored entries that the transaction has not removed with their ranges.
+/// The stored entries outside the ranges that the transaction has removed.
 #[derive(Default)]
 struct StoredEntries {
     cursor: TableCursor,
@@ -35,7 +35,8 @@ struct StoredEntries {
 }
 
 impl StoredEntries {
-    /// It stops at each key without a value. A key of the transaction may come first, and then none behind it is looked at.
+    /// Returns the next stored key, even if it has no value. A key of the transaction may come next, and then no later
+    /// key must be read.
     fn next(&mut self, end: RangeEnd, pages: &TxnSnapshot, changes: &TableChanges) -> NextKey {
         self.peeked.take_or(end, || {
             let Some((key, value)) = self.cursor.next_key(end, pages)? else { return Ok(None) };
@@ -65,7 +66,8 @@ fn pass(left: &mut ByteRange, end: RangeEnd, key: &[u8]) {
 }
 
 impl Merged {
-    /// The entries within a range. A table that is new is not stored yet. A transaction has `changes`, and all calls get them.
+    /// A cursor over `keys`. `table` is None for a new table. In a write transaction, every call must get its
+    /// `changes`.
     pub fn new(
         table: Option<StoredTable>,
         pages: &TxnSnapshot,
@@ -77,7 +79,7 @@ impl Merged {
         Ok(Merged { stored: StoredEntries { cursor, ..Default::default() }, span, before: ranges::ALL_KEYS })
     }
 
-    /// Whether a stored entry waits behind a key of the transaction.
+    /// Whether a stored entry was read ahead, and is held back behind a key of the transaction.
     pub fn has_peeked(&self) -> bool {
         !self.stored.peeked.is_empty()
     }
@@ -93,7 +95,7 @@ impl Merged {
         self.stored.cut(RangeEnd::Front, key)
     }
 
-    /// The entry at one end of those that are left.
+    /// Takes the next entry from one end.
     #[inline]
     pub fn next(&mut self, end: RangeEnd, pages: &TxnSnapshot, changes: Option<&TableChanges>) -> NextEntry {
         match changes {
@@ -124,15 +126,15 @@ impl Merged {
         Ok(found)
     }
 
-    /// Calls `each` with the entries that are left, in order, until it returns false. The transaction has changed none, and
-    /// none was [peeked](Self::has_peeked).
+    /// Calls `each` with the remaining entries, in order, until it returns false. The transaction must have changed
+    /// none of them, and none may be [peeked](Self::has_peeked).
     pub fn visit_unchanged(
         self,
         pages: &TxnSnapshot,
         mut each: impl FnMut(&[u8], CellValue<'_>) -> Result<bool, StoreError>,
     ) -> Result<(), StoreError> {
         let Some(span) = self.span else { return self.stored.cursor.visit(pages, each) };
-        // All of them count as read, unless `each` ends the visit.
+        // The whole remaining range counts as read, unless `each` ends the visit early.
         let Some(mut left) = span.lock().left.take() else { return Ok(()) };
         self.stored.cursor.visit(pages, |key, value| {
             let goes_on = each(key, value)?;
@@ -145,7 +147,7 @@ impl Merged {
     }
 }
 
-/// The entry at one end of `left`, which moves past the removed keys before that.
+/// Finds the entry at one end of `left`, and narrows `left` past the removed keys before it.
 fn find(
     stored: &mut StoredEntries,
     left: &mut ByteRange,

@@ -1,4 +1,5 @@
-//! The keys and ranges that a transaction has read of a table. A commit that writes one of them is a conflict.
+//! The keys and ranges that a transaction has read from a table. Another commit that writes one of them causes a
+//! conflict.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::locks::{Mutex, MutexGuard};
@@ -8,12 +9,12 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The most memory that the reads of a transaction take. Beyond it each table that it reads counts as read whole.
+/// The maximum memory for a transaction's read set. Beyond it, each table that it reads counts as read completely.
 const READS_MAX: usize = if cfg!(test) { 1 << 20 } else { 64 << 20 };
-/// The memory of a key or a range beside its bytes.
+/// The memory of a key or range in addition to its bytes.
 const OVERHEAD: usize = 64;
 
-/// The range of a cursor, and the part of it that the cursor has not come to.
+/// The range of a cursor, and the part of it that the cursor has not reached.
 pub(crate) struct CursorSpan {
     all: ByteRange,
     pub left: Option<ByteRange>,
@@ -47,7 +48,7 @@ pub(crate) struct KeysRead {
     is_all: bool,
     /// Cursors that may still move.
     cursors: Vec<SharedSpan>,
-    /// With so many cursors those that were dropped become ranges.
+    /// The number of cursors at which the dropped ones are converted to ranges.
     cursors_max: usize,
 }
 
@@ -61,7 +62,8 @@ impl KeysRead {
         self.keys.contains(key) || self.ranges.around(key).is_some()
     }
 
-    /// The keys that it has read one by one become ranges, so that it can tell that of many ranges.
+    /// Whether any read key lies in `range`. Single keys are first converted to ranges, so that repeated calls are
+    /// fast.
     pub fn overlaps(&mut self, range: &ByteRange) -> bool {
         for key in self.keys.drain() {
             let after = ranges::key_after(&key);
@@ -81,7 +83,7 @@ impl TableReads {
         TableReads { keys: Mutex::default(), memory: memory.clone() }
     }
 
-    /// Counts memory. Returns false if all keys count as read.
+    /// Accounts for `bytes` more memory. Returns false if the whole table counts as read.
     fn has_capacity(&self, read: &mut KeysRead, bytes: usize) -> bool {
         if !read.is_all && self.memory.fetch_add(OVERHEAD + bytes, Ordering::Relaxed) > READS_MAX {
             read.note_all();
@@ -125,7 +127,7 @@ impl TableReads {
         }
     }
 
-    /// All that was read until now.
+    /// Locks the read set, after adding the ranges that cursors have passed so far.
     pub fn settled(&self) -> MutexGuard<'_, KeysRead> {
         let mut read = self.keys.lock();
         let KeysRead { cursors, ranges, .. } = &mut *read;

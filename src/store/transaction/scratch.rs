@@ -1,7 +1,7 @@
-//! The sorted batches of a load, until they are merged.
+//! Holds the sorted batches of a load until they are merged.
 //!
-//! They are not records, because a crash abandons the load anyway. So they lie in a scratch file, and not six times in the log.
-//! Without a working scratch file their bytes go to staged pages instead.
+//! A crash abandons the load anyway, so the batches go to a scratch file rather than six times to the log. Without a
+//! working scratch file, they go to staged pages.
 
 use crate::base::lsn::PageId;
 use crate::base::secret::Secret;
@@ -20,9 +20,9 @@ use std::time::Duration;
 
 /// The bytes that are written or read at once. A longer value must be an overflow value.
 pub(super) const BLOCK: usize = 128 << 10;
-/// A block in the file: its bytes, and then its tag or its checksum.
+/// The size of a block in the file: its bytes, followed by its authentication tag or checksum.
 const STORED_BLOCK: usize = BLOCK + size_of::<Tag>();
-/// In place of a value's length: the length and the root of an overflow value follow the key.
+/// The value length that marks an overflow value, whose real length and root follow the key.
 const OVERFLOW: u32 = u32::MAX;
 
 /// The scratch file of one load.
@@ -174,7 +174,7 @@ impl RunWriter {
 
 /// Reads a run. It holds up to two blocks and a key.
 pub(super) struct RunReader {
-    /// The part of the run that is not in `buffer` yet, apart from the first `staged_read` bytes of its staged pages.
+    /// The part of the run that is not in `buffer` yet, except for the first `staged_read` bytes of its staged pages.
     run: SpilledRun,
     staged_read: u64,
     buffer: Vec<u8>,

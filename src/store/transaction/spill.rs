@@ -15,11 +15,12 @@ use std::collections::BTreeMap;
 /// The blocks of a file that were written ahead. Dropping it frees them, unless they were committed.
 pub(crate) struct Spill {
     staged: StagedPages,
-    /// Oldest first. Staged pages cannot be freed, so a truncation only hides the end of a layer, and a new one begins.
+    /// The staged blocks, oldest layer first. Staged pages cannot be freed, so a truncation only hides the end of a
+    /// layer, and starts a new one.
     layers: Vec<BlockLayer>,
 }
 
-/// Blocks, of which the first `kept` bytes count.
+/// A block map of which the first `kept` bytes are valid.
 struct BlockLayer {
     blocks: Blocks,
     kept: u64,
@@ -51,7 +52,7 @@ impl Spill {
         Ok(())
     }
 
-    /// Reads a part of one block. Returns false if the block is not here.
+    /// Reads part of one block. Returns false if the block was not spilled.
     pub fn read_part(&self, at: u64, out: &mut [u8]) -> Result<bool, StoreError> {
         let (pages, size) = (self.staged.pages(), self.staged.page_size() as u64);
         for layer in self.layers.iter().rev().filter(|layer| at / size * size < layer.kept) {
@@ -65,7 +66,7 @@ impl Spill {
         Ok(false)
     }
 
-    /// The file was truncated to `len` bytes.
+    /// Records that the file was truncated to `len` bytes.
     pub fn cut(&mut self, len: u64) {
         self.layers.iter_mut().for_each(|layer| layer.kept = layer.kept.min(len));
     }

@@ -1,7 +1,8 @@
-//! Pages that are written ahead of a commit that is too large for one mini-transaction (MTR).
+//! Staged pages: pages written ahead of a commit that is too large for one mini-transaction (MTR).
 //!
-//! The pages are new, so nobody reads them before the commit, which is small: it changes the roots that lead to them.
-//! Until then they belong to an entry of the catalogue, so that they are freed if the process dies or the commit fails.
+//! The pages are new, so no other transaction reads them before the commit, which is small: it only changes the roots
+//! that refer to them. Until then a catalog entry lists them, so that they are freed if the process dies or the commit
+//! fails.
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::PageId;
@@ -29,12 +30,12 @@ pub(crate) const BATCH: usize = 4 << 20;
 /// Bytes of contents in one MTR. Longer values are written ahead of their commit.
 pub(crate) const PART: usize = BATCH / 2;
 
-/// With less space than this, the space that can be reclaimed is reclaimed before a load or a stream.
+/// With less free space than this, dead log is reclaimed before a load or a stream.
 const SPACE_WANTED: u64 = 64 << 20;
-/// A shorter log has too little to reclaim.
+/// A log shorter than this has too little to reclaim.
 const LOG_LEAST: u64 = 2 << 20;
 
-/// Begins staged pages, and gives them what they need of the store.
+/// Creates `StagedPages`, and gives them access to the store.
 pub(crate) struct Stager {
     volume: Volume,
     locks: Arc<Locks>,
@@ -69,8 +70,8 @@ impl Stager {
         }
     }
 
-    /// Reclaims space for staged pages of an unknown size, if there is little. The view of their transaction keeps all log that
-    /// is freed later, so `renew_view` should replace it. The caller has no lock.
+    /// If space is short, reclaims it before an unknown number of pages is staged. The transaction's view pins all log
+    /// that is freed later, so `renew_view` should replace the view. The caller holds no lock.
     pub fn reclaim_if_short(&self, renew_view: impl FnMut()) {
         if self.volume.appended().0 >= LOG_LEAST && !self.volume.has_space_for(SPACE_WANTED) {
             self.reclaim(renew_view);
@@ -81,9 +82,9 @@ impl Stager {
         if self.volume.is_driven() || !self.volume.is_here() {
             return;
         }
-        // An error of the merge becomes the condition, and `Store::wait_freed` reports one of the freeing.
+        // A merge error becomes the `MergeStuck` condition, and `Store::wait_freed` reports a freeing error.
         drop(self.merger.merge_all(MergeDepth::OutOfJournals));
-        // Other threads may detach more pages meanwhile.
+        // Bound the loop, because other threads may keep detaching pages.
         let most = self.freeing.pages() + self.volume.cleaner().pages_at_most();
         while self.freeing.pages() < most && matches!(self.freeing.free_some(), Ok(true)) {}
         let freed = Some(self.volume.pages_turned_over() - self.volume.pages_allocated());
@@ -113,7 +114,7 @@ impl Stager {
     }
 
     fn view(&self, timeline: u64) -> StagedPagesView {
-        // In this order a rewind in between is noticed.
+        // Take the view before reading the timeline, so that a rewind in between is detected.
         let view = self.volume.newest();
         StagedPagesView { view, is_rewound: self.volume.begin().timeline() != timeline }
     }
@@ -124,17 +125,17 @@ impl Stager {
         self.merger.retry_while_full(|| self.begin(catalogue, || like.again()))
     }
 
-    /// The caller has no lock. `mtr` is called under that of the trees.
+    /// Starts a set of staged pages. The caller holds no lock, and `mtr` is called under the tree lock.
     pub fn begin(self: &Arc<Self>, catalogue: Catalogue, mtr: impl FnOnce() -> Mtr) -> Result<StagedPages, StoreError> {
         let _trees = self.locks.lock_trees()?;
         self.begin_locked(catalogue, mtr())
     }
 
-    /// The caller holds the lock of the trees.
+    /// Like `begin`, for a caller that holds the tree lock.
     pub fn begin_locked(self: &Arc<Self>, catalogue: Catalogue, mtr: Mtr) -> Result<StagedPages, StoreError> {
         let mut edit = Edit::new(&self.volume, mtr.again());
         let first = edit.alloc()?;
-        // Before the entry can be seen.
+        // Protect the pages before the freeing thread can see their catalog entry.
         self.freeing.keep_staged(first);
         let staged = StagedPages { stager: self.lifetime.pin(self), catalogue, mtr, first, last: first, used: IDS_AT };
         catalogue.begin_staging(&mut edit, first).map_err(|e| unless_rewound(e, &staged.mtr))?;
@@ -143,15 +144,15 @@ impl Stager {
     }
 }
 
-/// Reclaims space when it is dropped, if staged pages were refused meanwhile. They are dead log then, which the next
-/// transaction could not reclaim under its own view. So every further try would be refused, too.
+/// Reclaims space on drop, if a full volume refused staged pages meanwhile. The pages staged until then are dead log,
+/// which the next transaction could not reclaim under its own view, so every retry would be refused too.
 pub(crate) struct RefusalGuard {
     stager: Pinned<Stager>,
     refusals: u64,
 }
 
 impl RefusalGuard {
-    /// The transaction goes on to its commit, which gains the space that it needs.
+    /// Disarms the guard. The transaction proceeds to its commit, which gains the space that it needs.
     pub fn dismiss(mut self) {
         self.refusals = u64::MAX;
     }
@@ -165,20 +166,20 @@ impl Drop for RefusalGuard {
     }
 }
 
-/// New pages that are written ahead of a commit. Dropping it leaves them to be freed.
+/// New pages that are written ahead of a commit. They are freed after the drop, unless the commit has taken them over.
 pub(crate) struct StagedPages {
     stager: Pinned<Stager>,
     catalogue: Catalogue,
-    /// MTRs that are made like it notice a rewind since the staging began.
+    /// The template for staging MTRs, so that they detect any rewind since staging began.
     mtr: Mtr,
     first: PageId,
-    /// The list page that is being filled, and the offset behind its last id.
+    /// The list page that is being filled, and the offset after its last id.
     last: PageId,
     used: usize,
 }
 
 impl StagedPages {
-    /// A state that has the pages.
+    /// A state that contains the staged pages.
     pub fn pages(&self) -> TxnSnapshot {
         self.stager.pages(self.mtr.timeline())
     }
@@ -202,8 +203,8 @@ impl StagedPages {
         Ok(())
     }
 
-    /// Makes new pages, or changes those that were made before, in an MTR of its own. `make` changes at most
-    /// [`BATCH`] bytes of pages. The caller has no lock.
+    /// Makes new pages, or changes those that were made before, in an MTR of its own. `make` changes at most [`BATCH`]
+    /// bytes of pages. The caller holds no lock.
     pub fn make<R>(&mut self, make: impl FnOnce(&mut Edit) -> Result<R, StoreError>) -> Result<R, StoreError> {
         self.mtr.check_timeline()?;
         let mut edit = Edit::new(&self.stager.volume, self.mtr.again());
@@ -229,7 +230,7 @@ impl StagedPages {
         }
     }
 
-    /// Writes bytes behind the others. They are at most [`PART`]. The caller has no lock.
+    /// Appends `part`, of at most [`PART`] bytes, to `contents`. The caller holds no lock.
     pub fn append(&mut self, contents: &mut Blocks, part: &[u8]) -> Result<(), StoreError> {
         let before = (*contents, self.last, self.used);
         self.stager.merger.clone().retry_while_full(|| {
@@ -239,7 +240,7 @@ impl StagedPages {
         })
     }
 
-    /// Names a page in the list.
+    /// Adds a page to the list of staged pages.
     fn name(&mut self, edit: &mut Edit, page: PageId) -> Result<(), StoreError> {
         if self.used == edit.page_size() {
             let next = edit.alloc()?;
@@ -251,10 +252,10 @@ impl StagedPages {
         Ok(())
     }
 
-    /// From this commit on the pages belong to the structures that lead to them. The lists are freed.
+    /// Hands the staged pages over to the structures that refer to them, as part of `commit`. The list pages are freed.
     pub fn end(&self, commit: &mut impl PagesMut) -> Result<(), StoreError> {
         if !self.catalogue.end_staging(commit, self.first)? {
-            // The pages were given up, and may be others' by now.
+            // The pages were abandoned, and their ids may have been reused.
             return Err(StoreError::Conflict);
         }
         self.catalogue.detach(commit, Part::List(self.first))
