@@ -1,38 +1,38 @@
-//! The pin by which a volume holds the state that a fork began with.
+//! The pin with which a parent retains the state that a fork started from.
 //!
-//! Its name begins with a control character, which that of no snapshot has. So releases that know no forks keep the
-//! state, too.
+//! The pin's name begins with a control character, which no snapshot name does. Releases without forks treat the pin as
+//! a snapshot, so they keep the state too.
 
 use crate::engine::checkpoint::retention::{PINS_MAX, Pin, Retention};
 use crate::error::HistoryError;
 use uuid::{Builder, Uuid, Version};
 
 const PREFIX: char = '\u{1}';
-/// Pins that forks leave to snapshots and rewinds.
+/// The number of pins that are reserved for snapshots and rewinds, and that forks cannot use.
 const PINS_LEFT: usize = 32;
 
-/// Whether backups leave out the fork with this identity. The version of the UUID records that, so the pin and each of the
+/// Whether backups exclude the fork with this ID. The flag is stored as the UUID's version, so the pin and each of the
 /// fork's superblocks have it.
 pub fn is_left_out(id: Uuid) -> bool {
     id.get_version() == Some(Version::Custom)
 }
 
-/// Makes a new identity that of a fork that backups leave out.
+/// Marks a new fork ID as excluded from backups.
 pub fn left_out(id: Uuid) -> Uuid {
     Builder::from_bytes(id.into_bytes()).with_version(Version::Custom).into_uuid()
 }
 
-/// When the fork with this identity was created, in microseconds. An identity begins with that time, in milliseconds.
+/// The creation time of the fork with this ID, in microseconds. A fork ID begins with that time, in milliseconds.
 pub fn created_us(id: Uuid) -> u64 {
     (id.as_u128() >> 80) as u64 * 1000
 }
 
-/// Names the fork of a pin.
+/// Identifies the fork that a pin belongs to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ForkPin {
     /// The identity of the fork's log, which its restored copies and standbys share.
     pub id: Uuid,
-    /// None for a scratch fork.
+    /// The fork's name; `None` for a scratch fork.
     pub name: Option<String>,
 }
 
@@ -41,7 +41,7 @@ impl ForkPin {
         format!("{PREFIX}{} {}", self.id, self.name.as_deref().unwrap_or_default())
     }
 
-    /// None if it is the name of another pin.
+    /// Parses a pin's name. Returns `None` if the pin is not a fork's.
     pub fn decode(text: &str) -> Option<ForkPin> {
         let (id, name) = text.strip_prefix(PREFIX)?.split_once(' ')?;
         Some(ForkPin { id: id.parse().ok()?, name: (!name.is_empty()).then(|| name.into()) })
@@ -69,7 +69,7 @@ impl Retention {
         self.forks().filter_map(|(fork, _)| Some((fork.id, fork.name?)))
     }
 
-    /// Adds the pin of a fork, unless it is there. A pin with an address must be of a state that is kept.
+    /// Adds a fork's pin, unless it exists already. If the pin has an address, that state must still be restorable.
     pub fn hold_fork(&mut self, pin: Pin) -> Result<(), HistoryError> {
         if self.pins.iter().any(|other| other.name == pin.name) {
             return Ok(());

@@ -4,10 +4,10 @@
 use crate::base::lsn::{Lsn, format};
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 
-/// The most ranges that a manifest lists. A range that would exceed it waits until it touches another one.
+/// The maximum number of freed ranges in a manifest. At the limit, a range is freed only once it adjoins a listed one.
 pub const RANGES_MAX: usize = 8 << 10;
 
-/// The freed ranges, in order. No two of them touch.
+/// The freed ranges, sorted. No two are adjacent or overlap.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct FreedRanges(Vec<LogRange>);
 
@@ -19,7 +19,7 @@ pub struct LogRange {
 }
 
 impl FreedRanges {
-    /// None unless these are whole frames, in order, with space between them.
+    /// Returns `None` unless the ranges consist of whole frames, are sorted and not adjacent, and fit in a manifest.
     pub fn from_ranges(ranges: Vec<LogRange>) -> Option<FreedRanges> {
         let whole = |l: Lsn| l.0.is_multiple_of(format::FRAME) && l.0 < format::NUMBER_LIMIT;
         let valid = ranges.iter().all(|r| r.from < r.to && whole(r.from) && whole(r.to));
@@ -43,7 +43,7 @@ impl FreedRanges {
         self.0[..behind].last().is_some_and(|r| from < r.to)
     }
 
-    /// `[from, to)` without freed addresses at its two ends; none if nothing remains.
+    /// Trims freed addresses from both ends of `[from, to)`. Returns `None` if nothing remains.
     pub fn trimmed(&self, from: Lsn, to: Lsn) -> Option<(Lsn, Lsn)> {
         let range_at = |lsn: Lsn| self.0.iter().find(|r| r.from <= lsn && lsn < r.to);
         let from = range_at(from).map_or(from, |r| r.to);
@@ -74,7 +74,7 @@ impl FreedRanges {
         self.0.len() >= RANGES_MAX && !self.0.iter().any(touches)
     }
 
-    /// Adds `range`, and joins it with those that it touches.
+    /// Adds `range`, merging it with adjacent and overlapping ranges.
     pub fn add(&mut self, range: LogRange) {
         let first = self.0.partition_point(|r| r.to < range.from);
         let behind = self.0.partition_point(|r| r.from <= range.to);
@@ -101,8 +101,8 @@ impl FreedRanges {
         extended.into_iter().for_each(|range| self.add(range));
     }
 
-    /// The epochs that a manifest lists. If there are more than `most`, the oldest ones that lie below `redo` and are
-    /// freed whole are left out, until `most` remain. The newest `most / 2` always stay. See
+    /// The epochs to list in a manifest. If there are more than `most`, the oldest epochs that lie below `redo` and are
+    /// completely freed are omitted, until `most` remain. The newest `most / 2` always stay. See
     /// [`EpochHistory::may_have_forgotten`].
     pub fn listed_epochs(&self, history: &EpochHistory, redo: Lsn, most: usize) -> Vec<EpochEntry> {
         let entries = history.entries();
@@ -116,12 +116,12 @@ impl FreedRanges {
         entries.iter().enumerate().filter(|(i, e)| is_listed(*i, e)).map(|(_, e)| *e).collect()
     }
 
-    /// The history's entries without the freed ranges. One epoch may be in several pieces, or absent.
+    /// The epoch entries of `history` minus the freed ranges. An epoch may be split into several entries, or be absent.
     pub fn kept(&self, history: &EpochHistory) -> Vec<EpochEntry> {
         self.outside(history.entries())
     }
 
-    /// The entries without these ranges.
+    /// Subtracts the freed ranges from `entries`.
     pub fn outside(&self, entries: &[EpochEntry]) -> Vec<EpochEntry> {
         let mut kept = Vec::new();
         for entry in entries {

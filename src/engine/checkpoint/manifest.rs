@@ -35,7 +35,7 @@ struct RawRange {
     to: U64,
 }
 
-/// The most epochs that a manifest lists, because its record must fit into one frame.
+/// The maximum number of epochs in a manifest, whose record must fit into one frame.
 pub const ENTRIES_MAX: usize = 24 << 10;
 
 /// The page table as of `redo`, and everything else that recovery needs.
@@ -54,15 +54,15 @@ pub struct Manifest {
     pub freed: FreedRanges,
     /// When the checkpoint began, by the wall clock: microseconds since 1970.
     pub wall_us: u64,
-    /// The same by the volume's own clock, which never goes back.
+    /// When the checkpoint began, by the volume's monotonic clock.
     pub age_us: u64,
     /// The state to which this manifest rewinds the volume; 0 for an ordinary checkpoint.
     pub rewound: Lsn,
     /// The retained states, without this checkpoint as a base. A pin whose base is this checkpoint has 0 for the base's
     /// address, which is known only once the manifest is appended: see [`Manifest::past_at`].
     pub past: Retention,
-    /// The form of cold log that was chosen. It is only the default of a restore or a new standby, and stands in the
-    /// record and not in the payload.
+    /// The chosen form of cold log, used only as the default for a restore or a new standby. `Manifest::to_record`
+    /// stores it, and `Manifest::encode` does not.
     pub cold: Cold,
 }
 
@@ -100,8 +100,8 @@ impl Manifest {
         out.into()
     }
 
-    /// None if the payload is not a valid manifest. Its record had a correct checksum, so another version wrote it, or
-    /// there is a bug.
+    /// Returns `None` if the payload is not a valid manifest. The record's checksum was correct, so the cause is
+    /// another release or a bug.
     pub fn decode(payload: &[u8]) -> Option<Manifest> {
         let (raw, rest) = RawManifest::read_from_prefix(payload).ok()?;
         let (entries, top, runs) = (raw.entries.get() as usize, raw.top.get() as usize, raw.runs.get() as usize);

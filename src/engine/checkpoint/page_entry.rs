@@ -5,7 +5,7 @@ use crate::base::lsn::Lsn;
 
 /// Entries in a node of the page table.
 pub const FANOUT: u64 = 2048;
-/// The greatest chain depth that an entry can hold. It also stands for every greater depth.
+/// The maximum chain depth that an entry can hold. Greater depths are stored as this value.
 pub const ENTRY_DEPTH_MAX: u8 = 7;
 
 /// The LSN of a page's newest record, with the record's depth in the low three bits, which are free because an LSN is a
@@ -28,7 +28,7 @@ impl PageEntry {
         PageEntry(raw)
     }
 
-    /// True if there is no such page.
+    /// True if the entry's page does not exist.
     pub fn is_empty(self) -> bool {
         self.0 == 0
     }

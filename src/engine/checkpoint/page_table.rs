@@ -12,9 +12,9 @@ use zerocopy::{FromBytes, IntoBytes};
 
 pub use crate::engine::checkpoint::page_entry::{ENTRY_DEPTH_MAX, FANOUT, PageEntry};
 
-/// The most upper nodes that a table has: with them it covers all page ids.
+/// The maximum number of upper nodes, which is enough to cover all page ids.
 pub const TOP_MAX: u64 = PageId::LIMIT / FANOUT / FANOUT;
-/// The level in the records of runs. Leaves have level 0 and upper nodes level 1.
+/// The level that marks a table record as part of a run. Leaves have level 0 and upper nodes level 1.
 pub const RUN_LEVEL: u8 = 2;
 
 /// The page table of one checkpoint: the addresses of its upper nodes, and the changes that no leaf has yet.
@@ -22,14 +22,14 @@ pub const RUN_LEVEL: u8 = 2;
 pub struct TableRoot {
     /// The upper nodes, by `page / FANOUT^2`.
     pub top: Vec<Lsn>,
-    /// The records of runs, in the order in which they were written.
+    /// The addresses of the runs' records, in the order in which they were written.
     pub runs: Vec<Lsn>,
-    /// The changes that are in these runs, and in no leaf.
+    /// The changes that are in the runs, but not yet in a leaf.
     pub pending: PendingChanges,
 }
 
 impl TableRoot {
-    /// The upper node above a page; none if there is no such node.
+    /// The address of the upper node that covers `page`, if that node exists.
     pub fn upper(&self, page: PageId) -> Option<Lsn> {
         self.top.get((page.0 / FANOUT / FANOUT) as usize).copied().filter(|l| !l.is_none())
     }

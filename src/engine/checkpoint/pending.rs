@@ -9,18 +9,18 @@ use std::sync::Arc;
 
 /// Bytes of a full leaf.
 const LEAF_BYTES: u64 = FANOUT * 8;
-/// A leaf is written if that costs at most this many bytes of log for each change that it takes.
+/// A leaf is written if that costs at most this many bytes of log per change in the leaf.
 const LEAF_BYTES_PER_CHANGE: u64 = 32;
-/// Memory that the changes of one leaf take beside the changes themselves.
+/// Bytes of memory per leaf with pending changes, in addition to the changes themselves.
 const LEAF_OVERHEAD: u64 = 80;
-/// The low bits of a packed change: the distance of its entry from the lowest one of the leaf. The high bits are the
-/// page's index.
+/// The number of low bits of a packed change that hold its entry, as a distance from the lowest entry among the leaf's
+/// changes. The high bits hold the page's index in the leaf.
 const DISTANCE_BITS: u32 = 53;
 /// The distance that marks a freed page.
 const FREED_PAGE: u64 = (1 << DISTANCE_BITS) - 1;
-/// Changes in one record of a run. The record has about 64 KiB, so that a commit behind it does not wait long.
+/// The number of changes per record of a run. That makes about 64 KiB, so the next commit does not wait long.
 const PART_CHANGES: usize = 8 << 10;
-/// The most records of runs that a manifest lists. A checkpoint that would need more than half of them writes all
+/// The maximum number of run records in a manifest. A checkpoint that would need more than half as many rewrites all
 /// pending changes as one new run.
 pub const RUNS_MAX: usize = 4096;
 
@@ -78,7 +78,7 @@ impl PendingChanges {
         self.changes
     }
 
-    /// Bytes of memory that they take.
+    /// The memory that the pending changes use, in bytes.
     pub fn bytes(&self) -> u64 {
         memory(self.leaves.len() as u64, self.changes)
     }
@@ -139,11 +139,11 @@ pub struct LeafChoice {
     pub run: Vec<EntryChange>,
 }
 
-/// Chooses the leaves that a checkpoint writes for `changes`, which are in order of page.
+/// Chooses the leaves that a checkpoint writes for `changes`, which are sorted by page.
 ///
-/// If all leaves together take at most `cheap` bytes, all are written. Otherwise only those with enough changes are,
-/// and then the fullest ones until the rest takes at most `most` bytes of memory. The leaves in `relocating` are always
-/// written.
+/// If the changed leaves total at most `cheap` bytes, all are written. Otherwise the leaves with enough changes are
+/// written, and then the fullest others until the remaining changes fit in `most` bytes of memory. The leaves in
+/// `relocating` are always written.
 pub fn leaves_to_write(
     pending: &PendingChanges,
     changes: &[EntryChange],
@@ -151,7 +151,7 @@ pub fn leaves_to_write(
     cheap: u64,
     most: u64,
 ) -> LeafChoice {
-    // By leaf: its new changes, and the number of all its changes.
+    // For each leaf: its new changes, and the count of its new and pending changes.
     let mut changed: BTreeMap<u64, (&[EntryChange], u64)> = BTreeMap::new();
     for of_leaf in changes.chunk_by(|a, b| a.0.0 / FANOUT == b.0.0 / FANOUT) {
         changed.insert(of_leaf[0].0.0 / FANOUT, (of_leaf, of_leaf.len() as u64));
@@ -187,14 +187,14 @@ pub fn leaves_to_write(
     LeafChoice { leaves, pending: next, run }
 }
 
-/// The leaves to write if not all are, in order: those in `relocating`, those with enough changes, and the fullest ones
-/// until the rest takes at most `most` bytes of memory. `counts` has the number of changes and the leaf.
+/// Selects a sorted subset of leaves to write: those in `relocating`, those with enough changes, and the fullest others
+/// until the remaining changes fit in `most` bytes of memory. `counts` holds (number of changes, leaf) pairs.
 fn fullest_leaves(mut counts: Vec<(u64, u64)>, relocating: &[u64], most: u64) -> Vec<u64> {
     // All pending changes must fit into the runs that one manifest can list.
     let most = most.min(memory(0, (RUNS_MAX * PART_CHANGES) as u64));
     let (mut leaves_left, mut changes_left) = (counts.len() as u64, counts.iter().map(|(count, _)| count).sum::<u64>());
     counts.sort_unstable_by(|a, b| b.cmp(a));
-    // Relocated leaves come first, because they are written anyway and make room.
+    // Relocated leaves come first, because they are written anyway and that frees memory.
     let (relocated, others): (Vec<_>, Vec<_>) =
         counts.into_iter().partition(|(_, leaf)| relocating.binary_search(leaf).is_ok());
     let always = relocated.len();
@@ -224,22 +224,22 @@ fn pack_changes(changes: &BTreeMap<usize, PageEntry>) -> Option<PackedChanges> {
     std::iter::once(Some(lowest)).chain(changes.iter().map(word)).collect()
 }
 
-/// The index and the entry in a word of `packed`.
+/// Unpacks one word of `packed` into the page's index in the leaf and its entry.
 fn unpack_change(packed: &PackedChanges, word: u64) -> (usize, PageEntry) {
     let distance = word & FREED_PAGE;
     let entry = if distance == FREED_PAGE { PageEntry::default() } else { PageEntry::from_raw(packed[0] + distance) };
     ((word >> DISTANCE_BITS) as usize, entry)
 }
 
-/// The changes of each of a run's records.
+/// Splits a run into chunks, one per record.
 pub fn parts(run: &[EntryChange]) -> std::slice::Chunks<'_, EntryChange> {
     // A change takes about 7 bytes, and 15 at most.
     run.chunks(PART_CHANGES)
 }
 
-/// Encodes changes as the payload of a run's record: their number, their lowest entry, then for each change the
-/// distance of its page from the page before, and the distance of its entry from the lowest one plus 1, or 0 for a
-/// freed page.
+/// Encodes changes as the payload of a run's record: the count, the lowest entry, and two numbers per change. The first
+/// is the distance from the previous page. The second is the distance from the lowest entry plus 1, or 0 for a freed
+/// page.
 pub fn encode(changes: &[EntryChange]) -> Vec<u8> {
     let lowest = changes.iter().filter(|c| !c.1.is_empty()).map(|c| c.1.raw()).min().unwrap_or(0);
     let (mut out, mut before) = (Vec::with_capacity(changes.len() * 7), 0);
@@ -278,7 +278,7 @@ fn put_number(out: &mut Vec<u8>, mut n: u64) {
     out.push(n as u8);
 }
 
-/// Removes a number from the front. None if the bytes end before it does, or if it exceeds 64 bits.
+/// Consumes a varint from the front of `bytes`. Returns `None` if it is truncated or exceeds 64 bits.
 fn take_number(bytes: &mut &[u8]) -> Option<u64> {
     let mut n = 0;
     for shift in (0..64).step_by(7) {

@@ -1,26 +1,26 @@
-//! Turns a checkpoint's manifest into a log record, and back. In an encrypted volume the record begins with a *preamble*
-//! that is not encrypted. It holds the keyring and an *outline* of the manifest: the redo point, the epochs and the freed
-//! ranges. Recovery and repair need no more. In place of the number of pages the outline has the form of cold log.
+//! Turns a checkpoint's manifest into a log record, and back. In an encrypted volume the record begins with an
+//! unencrypted *preamble*, which holds the keyring and an *outline* of the manifest: the redo point, the epochs and the
+//! freed ranges. That is all that recovery and repair need. The outline's `pages` field stores the form of cold log.
 
 use crate::base::cold::Cold;
 use crate::engine::checkpoint::manifest::Manifest;
 use crate::engine::format::record::{RecordFields, RecordKind};
 use bytes::{Buf, Bytes};
 
-/// The keyring, the outline, and the payload behind the preamble.
+/// Splits a manifest record's payload into the keyring, the outline, and the body after the preamble.
 fn split_preamble<'a>(fields: &RecordFields, payload: &'a [u8]) -> Option<[&'a [u8]; 3]> {
     let (mut preamble, body) = payload.split_at_checked(fields.preamble_len())?;
     let [_, keyring, outline] = [(); 3].map(|()| preamble.try_get_u32_le().ok());
     Some([preamble.split_off(..keyring? as usize)?, preamble.split_off(..outline? as usize)?, body])
 }
 
-/// The keyring in a manifest's record; none if the volume is plain.
+/// The keyring in a manifest's record; `None` if the volume is not encrypted.
 pub fn keyring<'a>(fields: &RecordFields, payload: &'a [u8]) -> Option<&'a [u8]> {
     split_preamble(fields, payload).map(|[keyring, ..]| keyring)
 }
 
 impl Manifest {
-    /// The fields and the payload of its record.
+    /// Encodes the manifest as the fields and payload of a log record.
     pub(super) fn to_record(&self, keyring: Option<&[u8]>) -> (RecordFields, Bytes) {
         let fields = RecordFields { kind: RecordKind::Manifest, prev: self.rewound, ..RecordFields::filler() };
         let Some(keyring) = keyring else {
@@ -38,7 +38,7 @@ impl Manifest {
         (RecordFields { offset: len as u32, ..fields }, payload.into())
     }
 
-    /// The manifest in a record; only its outline if the record was read without a key.
+    /// Decodes the manifest in a record. Returns only the outline if the record was read without a key.
     pub fn of_record(fields: &RecordFields, payload: &[u8]) -> Option<Manifest> {
         if fields.preamble_len() == 0 {
             let manifest = Manifest::decode(payload).filter(|_| fields.kind == RecordKind::Manifest)?;

@@ -1,5 +1,5 @@
-//! The records that a checkpoint appends. Each is decoded as an open decodes it, before it can be appended (I83, see the
-//! protocol page).
+//! The records that a checkpoint appends. Before a record can be appended, it is decoded just as an open would decode
+//! it (I83).
 
 use crate::engine::checkpoint::fork_pin::ForkPin;
 use crate::engine::checkpoint::manifest::Manifest;
@@ -10,7 +10,7 @@ use crate::engine::format::record::{RecordFields, RecordKind};
 use crate::error::Undecodable;
 use bytes::Bytes;
 
-/// A record whose payload decodes to what it was made from.
+/// A checkpoint record whose payload has been checked to decode to the original value.
 #[derive(Clone)]
 pub struct CheckpointRecord {
     fields: RecordFields,
@@ -37,7 +37,7 @@ impl CheckpointRecord {
     /// A manifest, with the keyring of an encrypted volume.
     pub fn manifest(manifest: &Manifest, keyring: Option<&[u8]>) -> Result<CheckpointRecord, Undecodable> {
         let (fields, payload) = manifest.to_record(keyring);
-        // The pending changes stand in the runs.
+        // Pending changes are stored in the runs, not in the manifest.
         let mut expected = manifest.clone();
         expected.root.pending = PendingChanges::default();
         let is_same = Manifest::of_record(&fields, &payload) == Some(expected);

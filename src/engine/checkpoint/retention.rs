@@ -1,9 +1,9 @@
 //! The past states that can be restored, and the parts of the log that must be kept for them. Each manifest carries
 //! this list (`retention_bytes`); `snapshots` finds and reads the states.
 //!
-//! A state is all that lies below an address. It is made from its *base*, the last checkpoint whose redo point is not
-//! above it, and the log from there up to the state. Whether a range of the log is needed is decided by bases, not by
-//! addresses. After a range was cleaned, the page tables of later checkpoints do not point into it, but those of older
+//! A state is the log below an address. It is reconstructed from its *base*, the last checkpoint whose redo point is
+//! not above that address, plus the log in between. Bases, not addresses, decide whether a range of the log is needed
+//! (I45). After a range was cleaned, the page tables of later checkpoints do not point into it, but those of older
 //! bases may. After a rewind an old extent may belong to the newest state again.
 //!
 //! A commit's *stamp* is the wall-clock time that its record carries.
@@ -15,21 +15,22 @@ use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::quorum::epochs::EpochEntry;
 use std::time::Duration;
 
-/// The most bases. Beyond it the older half is thinned out: all its states stay, but they take longer to make.
+/// The maximum number of bases. Beyond that, the older half is thinned out: its states remain, but take longer to
+/// reconstruct.
 pub const BASES_MAX: usize = 1024;
-/// The most snapshots and states before rewinds.
+/// The maximum number of pins: snapshots, states before rewinds, and forks.
 pub const PINS_MAX: usize = 256;
-/// The most bytes of a snapshot's name.
+/// The maximum length of a snapshot's name, in bytes.
 pub const NAME_MAX: usize = 255;
-/// The most retained ranges. Beyond it nothing is cleaned.
+/// The maximum number of retained ranges. At the limit, cleaning stops.
 pub const RETAINED_MAX: usize = 2048;
-/// A rewind can be undone for this time, whatever the history window is.
+/// How long a rewind can be undone, regardless of the history window.
 pub const UNDO_TIME: Duration = Duration::from_secs(24 * 3600);
-/// A pause between two writers may always age the window by this time.
+/// Downtime between writers ages the history window by at most half its length or this time, whichever is longer.
 const PAUSE_COUNTED: Duration = Duration::from_secs(60);
-/// The most rewinds that can be undone.
+/// The maximum number of rewinds that can be undone.
 const UNDO_MAX: usize = 16;
-/// The lowest and the highest stamp where there is no commit.
+/// The (lowest, highest) commit timestamps of a range that has no commits.
 pub const NO_STAMPS: (u64, u64) = (u64::MAX, 0);
 
 /// The states that can be restored, and the log that is retained for them.
@@ -37,36 +38,36 @@ pub const NO_STAMPS: (u64, u64) = (u64::MAX, 0);
 pub struct Retention {
     /// The history window that the user has set.
     pub window: Window,
-    /// True if the byte limit has made the window shorter than its time.
+    /// True if the byte limit has made the history window shorter than its configured duration.
     pub cut_short: bool,
     /// The checkpoints of the window, oldest first.
     pub bases: Vec<RestoreBase>,
-    /// Snapshots and states before rewinds.
+    /// Snapshots, states before rewinds, and the states that forks started from.
     pub pins: Vec<Pin>,
     /// Cleaned ranges that may be needed by a state.
     pub retained: Vec<RetainedRange>,
 }
 
-/// A checkpoint from which states are made.
+/// A base: a checkpoint from which past states are reconstructed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RestoreBase {
-    /// The address of its manifest; 0 for the empty volume before the first one.
+    /// The address of the checkpoint's manifest; 0 for the empty volume before the first checkpoint.
     pub lsn: Lsn,
-    /// Its redo point: its page table has all changes below.
+    /// The checkpoint's redo point. Its page table has all changes below this address.
     pub redo: Lsn,
-    /// The state to which it rewound the volume; 0 for an ordinary checkpoint.
+    /// The state to which the checkpoint rewound the volume; 0 for an ordinary checkpoint.
     pub rewound: Lsn,
-    /// When it began, by the wall clock: microseconds since 1970.
+    /// When the checkpoint began, by the wall clock: microseconds since 1970.
     pub wall_us: u64,
-    /// When it began, by the volume's own clock, which never goes back.
+    /// When the checkpoint began, by the volume's monotonic clock.
     pub age_us: u64,
-    /// The lowest stamp of the commits between its redo point and the next base's.
+    /// The lowest timestamp of the commits between this base's redo point and the next base's.
     pub lowest_stamp: u64,
-    /// The highest stamp of these commits.
+    /// The highest timestamp of the commits between this base's redo point and the next base's.
     pub highest_stamp: u64,
 }
 
-/// A state that is kept whatever the window is: a snapshot, the state before a rewind, or that of a fork.
+/// A state that is kept regardless of the history window: a snapshot, the state before a rewind, or a fork's origin.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Pin {
     /// The snapshot's name; empty for a state before a rewind.
@@ -74,9 +75,9 @@ pub struct Pin {
     pub lsn: Lsn,
     pub wall_us: u64,
     pub age_us: u64,
-    /// The address of its base's manifest.
+    /// The address of the manifest of the pin's base.
     pub base: Lsn,
-    /// The redo point of its base.
+    /// The redo point of the pin's base.
     pub redo: Lsn,
 }
 
@@ -90,9 +91,9 @@ pub struct RetainedRange {
 /// Bytes of log that are kept for past states only, counted in one copy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RetainedBytes {
-    /// Needed by states of the window, and by no pin.
+    /// Bytes that the history window needs, and no pin does.
     pub window: u64,
-    /// Needed by pins.
+    /// Bytes that pins need.
     pub pins: u64,
 }
 
@@ -108,18 +109,18 @@ impl Retention {
         self.bases[..count].last().copied()
     }
 
-    /// The base of a pin. The window may not have it any more.
+    /// The base of a pin, even if that base has left the history window.
     pub fn base_of(&self, pin: &Pin) -> RestoreBase {
         let (lowest_stamp, highest_stamp) = (0, u64::MAX);
         let (lsn, redo, rewound) = (pin.base, pin.redo, Lsn::NONE);
-        // The base's own time is not known any more. If no commit lies between it and the pin, that of the pin is
-        // right.
+        // The time of a base outside the window is unknown. The pin's time is correct if no commit lies between the
+        // base and the pin.
         let (wall_us, age_us) = (pin.wall_us, pin.age_us);
         let own = RestoreBase { lsn, redo, rewound, wall_us, age_us, lowest_stamp, highest_stamp };
         self.bases.iter().find(|b| b.redo == pin.redo).copied().unwrap_or(own)
     }
 
-    /// True if the state at `at` can be made from the base with the redo point `redo`.
+    /// True if the state at `at` can be reconstructed from the base with the redo point `redo`.
     pub fn can_restore(&self, redo: Lsn, at: Lsn) -> bool {
         let by_pin = |p: &Pin| p.redo == redo && at <= p.lsn;
         self.bases.iter().any(|b| b.redo == redo) || self.pins.iter().any(by_pin)
@@ -129,7 +130,7 @@ impl Retention {
         self.pins.iter().find(|p| p.name == name && p.is_snapshot())
     }
 
-    /// Where the states of a base end: where those of the next one begin, or `Lsn::MAX` for the newest.
+    /// The address at which the states of `base` end and those of the next base begin; `Lsn::MAX` for the newest base.
     pub fn end_of(&self, base: &RestoreBase) -> Lsn {
         let next = self.bases.partition_point(|b| b.redo <= base.redo);
         self.bases.get(next).map_or(Lsn::MAX, |next| if next.rewound.is_none() { next.redo } else { next.lsn })
@@ -140,8 +141,8 @@ impl Retention {
         self.bases.iter().rev().filter(move |b| b.lowest_stamp <= wall_us || b.redo == self.newest_redo()).copied()
     }
 
-    /// Adds a new checkpoint as the newest base. `stamps` are the lowest and the highest stamp of the commits since the
-    /// one before. `cleaned` are ranges to which the table of this checkpoint does not lead.
+    /// Adds a new checkpoint as the newest base. `stamps` are the lowest and highest commit timestamps since the
+    /// previous checkpoint. `cleaned` are ranges that the new page table does not reference.
     pub fn checkpoint(&mut self, base: RestoreBase, stamps: (u64, u64), cleaned: &[LogRange]) {
         if let Some(last) = self.bases.last_mut() {
             (last.lowest_stamp, last.highest_stamp) =
@@ -154,17 +155,18 @@ impl Retention {
         self.drop_expired(base.age_us);
     }
 
-    /// Adds the newest base. It replaces one with the same redo point, which has no states of its own: the first
-    /// checkpoint of a fork may begin where the log does.
+    /// Adds the newest base, replacing a previous base with the same redo point, which has no states of its own. That
+    /// happens when a fork's log begins with a checkpoint (I98).
     pub(super) fn add_base(&mut self, base: RestoreBase) {
         seeded_bug!(BaseTwice: return self.bases.push(base));
         self.bases.pop_if(|last| last.redo == base.redo);
         self.bases.push(base);
     }
 
-    /// The volume's own clock for a writer that opens when the wall clock shows `wall_us`. Only the wall clock tells
-    /// how long the volume was closed, and it may be wrong. So the pause ages the bases by half of the window at most,
-    /// and the states before rewinds by half of [`UNDO_TIME`].
+    /// Returns the volume's monotonic time for a writer that opens at the wall-clock time `wall_us`. Only the wall
+    /// clock tells how long the volume was closed, and it may be wrong. So the downtime ages the bases by at most half
+    /// the window or `PAUSE_COUNTED`, whichever is longer, and the states before rewinds by at most half of
+    /// [`UNDO_TIME`].
     pub fn resume(&mut self, wall_us: u64) -> u64 {
         let Some(newest) = self.bases.last().copied().filter(|base| !base.lsn.is_none()) else { return 0 };
         // The last writer's clock may have been behind.
@@ -178,17 +180,17 @@ impl Retention {
         newest.age_us.saturating_add(step)
     }
 
-    /// The newest state is now made from the older base with the redo point `redo`. Ranges that were cleaned after it
-    /// may be needed, so they are an ordinary part of the log again.
+    /// Records a rewind to a state of the older base with the redo point `redo`. That state may need the ranges that
+    /// were cleaned after the base, so they become ordinary log again.
     pub fn made_from(&mut self, redo: Lsn) {
         seeded_bug!(DeadByLsn: return);
         seeded_bug!(RewindDropsForks: self.pins.retain(|p| !p.is_fork() || p.redo <= redo));
         self.retained.retain(|r| r.since <= redo);
     }
 
-    /// Retains the ranges that the newest base's manifest frees. After a crash no superblock may name that manifest, so
-    /// they are not free yet. No state needs them, and the next checkpoint frees them again. `kept` is the history
-    /// without the ranges that a named manifest has freed.
+    /// Retains the ranges that the newest base's manifest frees. After a crash, that manifest may not be referenced by
+    /// any superblock, so the ranges are not free yet (I40). No state needs them, and the next checkpoint frees them
+    /// again. `kept` is the epoch history minus the ranges that a referenced manifest has freed.
     pub fn retain_unnamed(&mut self, freed: &FreedRanges, kept: &[EpochEntry]) {
         let since = self.newest_redo();
         // Addresses that belong to no epoch hold nothing, so they do not count as retained.
@@ -210,8 +212,8 @@ impl Retention {
         self.window = window;
     }
 
-    /// Moves the retained ranges that no state needs into `freed`, and returns them. Those for which `freed` has no
-    /// space wait.
+    /// Moves the retained ranges that no state needs into `freed`, and returns them. A range stays retained if `freed`
+    /// is too full for it.
     pub fn release(&mut self, freed: &mut FreedRanges) -> Vec<LogRange> {
         let mut released = Vec::new();
         for r in std::mem::take(&mut self.retained) {
@@ -225,7 +227,7 @@ impl Retention {
         released
     }
 
-    /// True if a part of `range` is retained: it is cleaned already.
+    /// True if part of `range` is retained, and thus has been cleaned already.
     pub fn overlaps_retained(&self, range: LogRange) -> bool {
         self.retained.iter().any(|r| r.range.from < range.to && range.from < r.range.to)
     }
@@ -244,7 +246,7 @@ impl Retention {
         held
     }
 
-    /// The retained bytes that forks need, and no other pin.
+    /// The retained bytes that are needed by the pins of forks, and by no other pin.
     pub fn bytes_retained_by_forks(&self) -> u64 {
         let is_theirs = |r: &&RetainedRange| self.pins_need(r) && self.pins.iter().all(|p| p.is_fork() || !p.needs(r));
         self.retained.iter().filter(is_theirs).map(|r| r.range.to - r.range.from).sum()
@@ -256,7 +258,7 @@ impl Retention {
     }
 
     pub fn window_needs(&self, r: &RetainedRange) -> bool {
-        // The last record that a base's states need is its manifest, or lies further up.
+        // A base's states need the log at least up to and including the base's manifest.
         self.bases.iter().any(|b| needs(b.redo, self.end_of(b).max(b.lsn + 1), r))
     }
 
@@ -281,7 +283,7 @@ impl Retention {
         while self.bases.len() > 1 && (self.bases[1].age_us <= from || self.window.time_us == 0) {
             self.bases.remove(0);
         }
-        // Once cut, the window stays too short until states as old as its time are kept again.
+        // `cut_short` stays set until the oldest base is as old as the window's configured duration.
         self.cut_short &= self.window.time_us > 0 && self.bases.first().is_some_and(|b| b.age_us > from);
         while self.bases.len() > 1 && self.retained_bytes().window > self.window.bytes {
             self.bases.remove(0);
@@ -289,8 +291,8 @@ impl Retention {
         }
     }
 
-    /// If there are too many bases, drops every other one of the older half. Its states are then made from the base
-    /// before.
+    /// If there are too many bases, drops every second base in the older half. The states of a dropped base are then
+    /// reconstructed from the previous one.
     fn thin_out(&mut self) {
         if self.bases.len() <= BASES_MAX {
             return;
@@ -320,18 +322,18 @@ impl Retention {
 }
 
 impl Pin {
-    /// True for a state before a rewind, which is there to undo the rewind.
+    /// True if the pin holds the state before a rewind, so that the rewind can be undone.
     pub fn is_undo(&self) -> bool {
         self.name.is_empty()
     }
 
     pub fn needs(&self, r: &RetainedRange) -> bool {
-        // The last record that it needs is its own, or its base's manifest.
+        // A pin needs the log up to its own state or its base's manifest, whichever is later.
         needs(self.redo, self.lsn.max(self.base + 1), r)
     }
 }
 
-/// True if states below `end` that are made from the base with the redo point `redo` may need the range.
+/// True if the range may be needed to reconstruct states below `end` from the base with the redo point `redo`.
 fn needs(redo: Lsn, end: Lsn, r: &RetainedRange) -> bool {
     redo < r.since && r.range.from < end
 }

@@ -19,7 +19,7 @@ struct RawRetention {
     bases: U32,
     pins: U32,
     retained: U32,
-    /// 1 if the byte limit has made the window shorter than its time, else 0.
+    /// 1 if the byte limit has made the history window shorter than its configured duration, else 0.
     cut_short: U32,
 }
 
@@ -88,7 +88,7 @@ impl Retention {
         out.resize(out.len().next_multiple_of(8), 0);
     }
 
-    /// Decodes the retained states, and returns the bytes behind them, too. None if the bytes are not valid.
+    /// Decodes the retained states, and also returns the remaining bytes. Returns `None` if the input is invalid.
     pub fn decode(bytes: &[u8]) -> Option<(Retention, &[u8])> {
         let (raw, rest) = RawRetention::read_from_prefix(bytes).ok()?;
         let (bases, pins, retained) = (raw.bases.get() as usize, raw.pins.get() as usize, raw.retained.get() as usize);
@@ -111,7 +111,7 @@ impl Retention {
             })
         };
         let mut bases: Vec<RestoreBase> = bases.iter().map(base).collect::<Option<_>>()?;
-        // Release 0.3.0 lists the empty volume also before a checkpoint with the same redo point.
+        // Release 0.3.0 lists the empty volume as a base even if the first checkpoint has the same redo point.
         let lists_empty = matches!(&bases[..], [empty, first, ..] if empty.lsn.is_none() && empty.redo == first.redo);
         seeded_bug!(WindowOfNewFork: lists_empty = false);
         if lists_empty {
