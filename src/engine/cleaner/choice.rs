@@ -1,41 +1,43 @@
-//! Chooses the cleaner's next job. `writer::cleaner` gathers the facts, and does the job.
+//! Chooses the cleaner's next job. `writer::cleaner` gathers the facts and does the job; the parent module describes
+//! the steps of cleaning.
 
 use crate::base::lsn::Lsn;
 use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::cleaner::liveness::{ExtentUsage, Liveness, LivenessSum};
 use std::collections::BTreeSet;
 
-/// The cleaner works while the log is larger than this share of what is live, plus one extent.
+/// The cleaner works while the log exceeds the live data times this fraction, plus one unit of cleaning.
 pub const KEPT_PER_LIVE: (u64, u64) = (6, 5);
 /// An extent is cleaned only if at least 1/`LEAST_DEAD` of it is dead.
 pub const LEAST_DEAD: u64 = 8;
-/// The same for single frames: a frame must free more than the checkpoint takes that frees it.
+/// Replaces `LEAST_DEAD` for requests when space is low. Cleaning a frame must gain more than the checkpoint that frees
+/// it costs.
 pub const LEAST_DEAD_LOW_SPACE: u64 = 6;
 
-/// How much space is needed.
+/// The facts that determine how urgently space must be reclaimed.
 pub struct SpacePressure {
-    /// The sum over the extents that may be cleaned.
+    /// The kept and live bytes of all extents that may be cleaned.
     pub sum: LivenessSum,
-    /// The unit of cleaning.
+    /// The number of bytes that are cleaned at once.
     pub unit: u64,
     pub largest_unit: u64,
-    /// See [`room`](super::room::room).
+    /// The extra dead log that is allowed while commits are running: see [`room`](super::room::room).
     pub room: u64,
-    /// A caller waits for the extents of which at least one part in this many is dead.
+    /// `Some(n)` if a caller is waiting for the cleaning of all extents that are at least 1/n dead.
     pub requested: Option<u64>,
     /// Space is so short that single frames are cleaned.
     pub low_space: bool,
-    /// The log grows faster than it is sampled, or is in too many pieces.
+    /// The log grows faster than it is sampled, or consists of too many separate ranges.
     pub is_urgent: bool,
 }
 
 impl SpacePressure {
-    /// Cleaning is due, but by so little that it may wait for a pause between commits.
+    /// True if cleaning is due, but the excess is small enough to wait for a pause between commits.
     pub fn may_put_off(&self) -> bool {
         self.is_due() && !self.is_over(self.largest_unit + self.room) && !self.is_urgent && !self.low_space
     }
 
-    /// Only the room lets cleaning wait.
+    /// True if cleaning can be deferred only by using the extra allowance in `room`.
     pub fn needs_room(&self) -> bool {
         self.is_over(self.largest_unit)
     }
@@ -58,7 +60,7 @@ impl SpacePressure {
     }
 }
 
-/// All that the choice depends on.
+/// The inputs from which the cleaner's next job is chosen.
 pub struct CleanerFacts<'a> {
     pub pressure: SpacePressure,
     /// Cleaning waits for a pause between commits.
@@ -69,34 +71,34 @@ pub struct CleanerFacts<'a> {
     /// The first addresses of extents that could not be read.
     pub unreadable: &'a BTreeSet<Lsn>,
     pub freed: &'a FreedRanges,
-    /// A request is only for extents below this address.
+    /// A caller's request covers only extents below this address.
     pub requested_below: Lsn,
-    /// The pages above this address are about to be freed.
+    /// Many pages above this address are about to be freed, so that log is not cleaned.
     pub spared: Lsn,
     /// The backup needs the log from this address on.
     pub held_from: Lsn,
-    /// Log below this address is in fragments, and its relocated pages would stay full copies.
+    /// Log below this address is erasure coded, but pages relocated from it would remain full copies.
     pub costly_below: Lsn,
-    /// The next range that an older key has sealed.
+    /// The next range that is encrypted with an old key.
     pub old: Option<LogRange>,
     /// Appends wait for the cleaner.
     pub is_throttled: bool,
     /// The number of cleaned ranges that wait for a checkpoint.
     pub waiting: u64,
     pub waiting_max: u64,
-    /// Past states can keep no more ranges.
+    /// The list of ranges retained for past states is full.
     pub retention_is_full: bool,
     pub samples_are_due: bool,
-    /// A request is worth another checkpoint to move the redo point.
+    /// A caller's request needs another checkpoint to advance the redo point.
     pub redo_lags: bool,
 }
 
 /// What the cleaner does next.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CleanerJob {
-    /// Empty a range that an older key has sealed.
+    /// Relocate the live pages of a range that is encrypted with an old key.
     Reseal(LogRange),
-    /// Empty a range of which `dead`/256 is thought to be dead.
+    /// Relocate the live pages of a range, of which an estimated `dead`/256 is dead.
     Clean {
         run: LogRange,
         dead: u64,
@@ -113,18 +115,18 @@ pub enum CleanerJob {
 pub fn choose(facts: &CleanerFacts<'_>) -> CleanerJob {
     let pressure = &facts.pressure;
     let requested = pressure.requested.is_some();
-    // Without space little is relocated before it is freed.
+    // When space is low, each cleaned range is freed before the next is cleaned.
     let most = if pressure.low_space { 1 } else { facts.waiting_max };
     let full = facts.waiting >= most || facts.retention_is_full;
     let can_free = |run: LogRange| !facts.unreadable.contains(&run.from) && !facts.freed.is_full_for(run);
     let old = facts.old.filter(|run| run.to <= facts.held_from && can_free(*run));
-    // A volume that is short of space reclaims first.
+    // Re-encryption has priority, unless space is low or appends are throttled.
     if let Some(run) = old.filter(|_| !full && !pressure.low_space && !facts.is_throttled) {
         return CleanerJob::Reseal(run);
     }
     let wanted = pressure.is_urgent || pressure.is_due() && !facts.put_off;
     let below = if requested { facts.requested_below } else { Lsn::MAX };
-    // Copies take up to three times the space of fragments.
+    // Copies take up to three times the space of fragments, so an erasure-coded extent must be over 2/3 dead.
     let gains =
         |extent: &ExtentUsage| extent.run.from >= facts.costly_below || 3 * facts.liveness.dead_share(extent) > 2 * 256;
     let may = |extent: &ExtentUsage| {

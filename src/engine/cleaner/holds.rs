@@ -1,24 +1,24 @@
-//! Decides for which checkpoints the freed log is kept, because members still read older page tables.
+//! Decides which checkpoints' freed log must not be punched yet, because members still read older page tables (I70).
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// A member that says nothing for this time after a checkpoint no longer holds what the checkpoint frees.
+/// A member that is silent for this long after a checkpoint loses its hold on the log that the checkpoint freed.
 pub const HOLD_TIME: Duration = Duration::from_secs(10);
 
-/// A member's last word.
+/// A member's latest report of the log that it still needs.
 #[derive(Clone, Copy, Debug)]
 pub struct Hold {
-    /// The redo point of the oldest page table that it reads.
+    /// The redo point of the oldest page table that the member reads.
     pub redo: Lsn,
     pub said_at: Duration,
 }
 
 /// A checkpoint that has freed log.
 struct FreeingCheckpoint {
-    /// That of its page index. 0 stands for all checkpoints of earlier writers.
+    /// The generation of the checkpoint's page index. 0 stands for all checkpoints of earlier writers.
     generation: u64,
     redo: Lsn,
     at: Duration,
@@ -33,7 +33,7 @@ impl HeldCheckpoints {
         self.0.push_back(FreeingCheckpoint { generation, redo, at: now });
     }
 
-    /// The generation of the oldest checkpoint that is held. None is held for longer than `most`.
+    /// The generation of the oldest checkpoint whose freed log is still held. No hold lasts longer than `most`.
     pub fn oldest(&mut self, holds: &[Hold], now: Duration, most: Duration) -> Option<u64> {
         while let Some(first) = self.0.front() {
             let is_held =
@@ -50,7 +50,7 @@ impl HeldCheckpoints {
         None
     }
 
-    /// Ends all holds, and returns the newest redo point.
+    /// Ends all holds, and returns the redo point of the newest checkpoint that was held.
     pub fn end(&mut self) -> Option<Lsn> {
         self.0.drain(..).next_back().map(|last| last.redo)
     }

@@ -9,31 +9,31 @@ use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::quorum::epochs::EpochEntry;
 use std::collections::BTreeMap;
 
-/// The most extents that are sampled. Those beyond count as live until lower ones are freed.
+/// The maximum number of sampled extents. Higher extents count as live until lower ones are freed.
 const SAMPLES_MAX: usize = 64 << 10;
-/// The smallest unit of cleaning, unless the largest one is smaller.
+/// The minimum unit of cleaning, unless the configured maximum is smaller.
 const UNIT_MIN: u64 = 8 << 20;
 
 /// The newest sample of each extent.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Liveness {
-    /// By the extent's first address.
+    /// The samples, keyed by the extent's first address.
     samples: BTreeMap<Lsn, LivenessSample>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct LivenessSample {
-    /// The bytes that were read.
+    /// The size of the sample, in bytes.
     read: u64,
-    /// The live bytes among them.
+    /// The live bytes in the sample.
     live: u64,
-    /// The progress at which the sample was taken: see [`Liveness::due`].
+    /// The value of `progress` when the sample was taken: see [`Liveness::due`].
     taken_at: u64,
-    /// Bytes of the extent that are known to have died since.
+    /// Bytes of the extent that are known to have died since the sample was taken.
     died: u64,
-    /// Those that are known to have died before.
+    /// Bytes of the extent that are known to have died before the sample was taken.
     died_before: u64,
-    /// The mean length of its images, which may be packed, with their deltas.
+    /// The mean length of a sampled image, which may be compressed, together with its deltas.
     image_len: Option<u64>,
 }
 
@@ -41,11 +41,11 @@ struct LivenessSample {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ExtentUsage {
     pub run: LogRange,
-    /// Bytes in it that are not freed.
+    /// The extent's bytes that are not freed.
     pub bytes: u64,
 }
 
-/// A sum over extents.
+/// The kept and live bytes of a set of extents.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LivenessSum {
     /// Bytes that are not freed.
@@ -55,14 +55,14 @@ pub struct LivenessSum {
 }
 
 impl Liveness {
-    /// Records a sample of the extent at `extent`: of `read` bytes `live` were live.
+    /// Records a sample of the extent at `extent`, in which `live` of `read` bytes were live.
     pub fn record(&mut self, extent: Lsn, read: u64, live: u64, progress: u64) {
         let sample = LivenessSample { read, live, taken_at: progress, died: 0, died_before: 0, image_len: None };
         self.samples.insert(extent, sample);
     }
 
-    /// The same for a sample of a small part, which may be the last live one. Known deaths go on to count: a full volume
-    /// makes no progress, so no further sample would correct the estimate.
+    /// Records a sample of a small part of an extent, which may be its only live part. Bytes known to be dead therefore
+    /// still count as dead: a full volume makes no progress, so no later sample would correct the estimate.
     pub fn record_part(&mut self, extent: Lsn, read: u64, live: u64, progress: u64) {
         let died = self.samples.get(&extent).map_or(0, |sample| sample.died_before + sample.died);
         self.record(extent, read, live, progress);
@@ -94,8 +94,8 @@ impl Liveness {
     /// nothing is dead yet.
     pub fn due(&self, extents: &[ExtentUsage], live: u64, progress: u64) -> Option<ExtentUsage> {
         let taken_at = |e: &ExtentUsage| self.samples.get(&e.run.from).map(|sample| sample.taken_at);
-        // Between two samples of an extent all live data may have died once. The size of the log would be too long an
-        // interval, because it grows with the log until something is freed.
+        // An extent is sampled again once progress equals the live data, all of which may have died by then. The size
+        // of the log would be too long an interval, because the log keeps growing until something is freed.
         let interval = |e: &ExtentUsage| live.max(e.run.to - e.run.from);
         let is_due = |e: &&ExtentUsage| taken_at(e).is_none_or(|at| progress.saturating_sub(at) >= interval(e));
         extents.iter().filter(is_due).min_by_key(|e| taken_at(e).unwrap_or(e.run.from.0)).copied()
@@ -145,8 +145,8 @@ impl Liveness {
     }
 }
 
-/// The extents of `unit` bytes that lie whole below `below` and hold a part of `kept`, lowest first. At most as many as
-/// are sampled.
+/// The extents of `unit` bytes that lie entirely below `below` and overlap `kept`, lowest first. Returns at most
+/// `SAMPLES_MAX` extents.
 pub fn extents(kept: &[EpochEntry], below: Lsn, unit: u64) -> Vec<ExtentUsage> {
     let mut all: Vec<ExtentUsage> = Vec::new();
     let end = below.floor(unit);
@@ -170,9 +170,9 @@ pub fn extents(kept: &[EpochEntry], below: Lsn, unit: u64) -> Vec<ExtentUsage> {
     all
 }
 
-/// The number of bytes that are cleaned at once, if `live` bytes are live and `now` is the present number. That is an
-/// eighth of what is live, but at least 8 MiB and at most `most`, so that cleaning a small volume needs little extra
-/// space. The number changes only by a factor of four or more.
+/// The number of bytes to clean at once, given `live` bytes of live data and the current unit `now`. The unit is about
+/// an eighth of the live data, but at least 8 MiB and at most `most`, so that cleaning a small volume needs little
+/// extra space. It changes only by a factor of four or more.
 pub fn cleaning_unit(now: u64, live: u64, most: u64) -> u64 {
     let wanted = (live / 8).max(1).next_power_of_two().clamp(UNIT_MIN.min(most), most);
     if now >= wanted * 4 || wanted >= now * 4 { wanted } else { now }

@@ -1,5 +1,5 @@
-//! Cleaned ranges on their way to be punched. First a manifest must free them, and then the views with an older page
-//! table must be closed. This queue keeps the order; the slots punch the holes.
+//! The queue of cleaned ranges that wait to be punched. First a manifest must free a range, and then all views with an
+//! older page table must be closed (I41). This queue enforces that order; the slots punch the holes.
 
 use crate::base::lsn::Lsn;
 use crate::engine::checkpoint::freed::LogRange;
@@ -12,7 +12,7 @@ pub struct CleanedQueue {
     held: Vec<HeldByViews>,
 }
 
-/// A range to which no page's chain leads that was written at or above `since`.
+/// A range that no page's chain references in any state at or above `since`.
 struct CleanedRange {
     range: LogRange,
     since: Lsn,
@@ -41,7 +41,7 @@ impl CleanedQueue {
         self.cleaned.iter().filter(|c| c.since <= redo).map(|c| c.range).collect()
     }
 
-    /// Removes cleaned ranges that a named manifest lists.
+    /// Removes cleaned ranges from the queue once four superblocks reference a manifest that lists them.
     pub fn confirm_cleaned(&mut self, ranges: &[LogRange]) {
         self.cleaned.retain(|c| !ranges.contains(&c.range));
     }
@@ -51,12 +51,12 @@ impl CleanedQueue {
         self.cleaned.clear();
     }
 
-    /// True if a range was freed by the manifest of a newer page index than `generation`.
+    /// True if a range that still waits for views was freed by a page index newer than `generation`.
     pub fn held_since(&self, generation: u64) -> bool {
         self.held.iter().any(|h| h.generation > generation)
     }
 
-    /// Adds ranges that are freed by a named manifest, which belongs to the page index `generation`.
+    /// Adds ranges freed by a manifest that the superblocks reference. `generation` identifies its page index.
     pub fn mark_freed(&mut self, ranges: &[LogRange], generation: u64) {
         self.held.extend(ranges.iter().map(|range| HeldByViews { range: *range, generation }));
     }

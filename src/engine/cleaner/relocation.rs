@@ -24,7 +24,7 @@ pub enum Relocation {
 /// The records from which a page is read.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Chain {
-    /// Newest first.
+    /// The page's deltas, newest first.
     pub deltas: Vec<ChainLink>,
     pub image: Lsn,
 }
@@ -36,7 +36,7 @@ pub struct ChainLink {
     pub patch: Patch,
 }
 
-/// Roughly the bytes that a record takes beside its payload.
+/// The approximate size of a record without its payload.
 const RECORD_OVERHEAD: usize = 80;
 
 pub fn plan(chain: Chain, extent: LogRange, page_size: usize) -> Relocation {

@@ -1,41 +1,41 @@
-//! Decides how much old log a reseal may rewrite before it must free some, and how much space it asks for.
+//! Decides how much old log a re-encryption may rewrite before it must free some, and how much free space it asks for.
 
 use crate::base::lsn::format::{EXTENT, FRAME};
 use crate::engine::format::stripe::STRIPE;
 
-/// The space in a slot for the fillers up to a frame's end, a checkpoint, and the space that is kept ahead of the log.
+/// The space that a slot needs for fillers up to the end of a frame, a checkpoint, and preallocation.
 const OVERHEAD: u64 = 3 * FRAME;
-/// The cleaner frees log before it has rewritten so much.
+/// The cleaner frees log before it has rewritten this many bytes.
 const UNFREED_MAX: u64 = 16 * EXTENT;
-/// A refusal asks for so much more in each slot than a step needs.
+/// The margin per slot that an out-of-space error adds to the space that one step needs.
 const MARGIN: u64 = 8 * FRAME;
 
-/// The work that is left, in bytes of one slot.
+/// The remaining re-encryption work, in bytes per slot.
 #[derive(Clone, Copy, Debug)]
 pub struct ResealWork {
     /// Old log that is not cleaned yet.
     pub left: u64,
-    /// The most by which the slot grows for good: past states keep the old log, or fragments become copies.
+    /// The maximum permanent growth of the slot, because past states keep the old log or fragments become copies.
     pub growth: u64,
     pub has_fragments: bool,
 }
 
-/// The slowest is the least.
+/// How fast re-encryption may proceed. The variants are ordered from slowest to fastest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Pace {
     Stop,
-    /// So many addresses are rewritten, freed and coded before the next.
+    /// Each step rewrites, frees and erasure codes this many bytes of log before the next step begins.
     Steps(u64),
     AtOnce,
 }
 
 impl ResealWork {
-    /// The least that can be freed.
+    /// The smallest amount of log that can be freed.
     pub fn unit(&self) -> u64 {
         if self.has_fragments { STRIPE } else { FRAME }
     }
 
-    /// The pace of a slot that can get `room` more bytes.
+    /// The re-encryption pace for a slot that can grow by `room` bytes.
     pub fn pace(&self, room: u64) -> Pace {
         if room >= self.room_for(UNFREED_MAX) + EXTENT {
             return Pace::AtOnce;
@@ -44,12 +44,14 @@ impl ResealWork {
         Pace::Steps(((spare / 4 / self.unit() + 1) * self.unit()).min(EXTENT))
     }
 
-    /// The room with which a slot gets through. Only whole stripes are coded, so one more may be in copies later.
+    /// The free space that a slot needs to finish re-encrypting. Only whole stripes are erasure coded, so one more
+    /// stripe may be stored as copies later.
     pub fn room_to_ask_for(&self) -> u64 {
         self.room_for(self.unit()) + self.unit() + MARGIN + self.left / 32
     }
 
-    /// Rewritten records are longer by their seals, and by the ends of blocks.
+    /// The space that a step of `step` bytes needs. Encryption overhead and block padding make rewritten records
+    /// longer.
     fn room_for(&self, step: u64) -> u64 {
         let written = self.left.min(step) + self.growth;
         written + written / 8 + OVERHEAD

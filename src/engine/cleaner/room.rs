@@ -1,15 +1,16 @@
-//! Decides how much more dead log may gather while the disks have space. The later an extent is cleaned, the less of it
-//! is live and must be relocated.
+//! Decides how much extra dead log may accumulate while the disks have space. The later an extent is cleaned, the less
+//! of it is live and must be relocated.
 
 use crate::engine::quorum::mounts::{SlotMount, SlotMounts};
 
-/// The most room for each live byte. With [`KEPT_PER_LIVE`](super::choice::KEPT_PER_LIVE) that makes twice the live data.
+/// The maximum extra dead log per live byte. With [`KEPT_PER_LIVE`](super::choice::KEPT_PER_LIVE), the log may reach
+/// twice the live data.
 const ROOM_PER_LIVE: (u64, u64) = (4, 5);
-/// The free bytes of a disk that give no room.
+/// The free space of each disk that is never used for extra dead log.
 const FREE_LEAST: u64 = 512 << 20;
 
-/// The bytes of dead log that the disks can spare: no more than stay free on the fullest one. `free` has the index of
-/// each live slot, and the free bytes of its disk if they are known.
+/// The extra dead log per slot that the disks can spare: the smallest share of free space that any slot has. `free`
+/// yields the index of each live slot, and the free bytes of its disk if they are known.
 pub fn spare_bytes(free: impl Iterator<Item = (usize, Option<u64>)>, mounts: &SlotMounts) -> u64 {
     let id = |mount: &Option<SlotMount>| mount.map(|mount| mount.file_system).filter(|id| *id != 0);
     let share = |(slot, free): (usize, Option<u64>)| {
@@ -19,7 +20,7 @@ pub fn spare_bytes(free: impl Iterator<Item = (usize, Option<u64>)>, mounts: &Sl
     free.filter_map(share).min().unwrap_or(0)
 }
 
-/// The bytes by which the log may exceed its usual bound beside commits.
+/// The number of bytes by which the log may exceed its usual bound while commits are running.
 pub fn room(live: u64, spare_bytes: u64) -> u64 {
     spare_bytes.min(live / ROOM_PER_LIVE.1 * ROOM_PER_LIVE.0)
 }
