@@ -1,8 +1,8 @@
-//! The board: a copy of the newest durable log, and VDL, in memory that other processes can read.
+//! The shared log tail (`Board`): VDL and a copy of the newest durable log, in memory that other processes can read.
 //!
-//! Only the writer stores to it, and it waits for no reader. A reader copies bytes, and then checks that they were not
-//! replaced meanwhile. The writer may die between any two stores. All loads are relaxed, with fences between them,
-//! because only those are defined on read-only memory.
+//! Only the writer stores to this memory, and it never waits for a reader. A reader copies bytes, and then checks that
+//! they were not overwritten meanwhile. The writer may die between any two stores. All loads are relaxed, with fences
+//! between them, because only relaxed loads are defined on read-only memory.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
@@ -18,18 +18,18 @@ const TO: usize = 4;
 const SYNCHRONOUS: usize = 5;
 pub const HEADER_WORDS: usize = 8;
 
-/// The bytes of a writer's board.
+/// The size of a writer's shared log tail, in bytes.
 pub const BOARD_BYTES: usize = 8 << 20;
 
 pub struct Board(Box<dyn AsRef<[AtomicU64]> + Send + Sync>);
 
 impl Board {
-    /// A board in memory that is zeroed, or that a writer keeps.
+    /// Wraps memory that is either zeroed or already a writer's shared log tail.
     pub fn over(words: impl AsRef<[AtomicU64]> + Send + Sync + 'static) -> Board {
         Board(Box::new(words))
     }
 
-    /// A board for `bytes` of log that only this process can read.
+    /// A log tail for `bytes` of log that only this process can read.
     #[cfg(any(test, feature = "sim"))]
     pub fn private(bytes: usize) -> Board {
         Board::over((0..HEADER_WORDS + bytes / 8).map(|_| AtomicU64::new(0)).collect::<Vec<_>>())
@@ -39,7 +39,7 @@ impl Board {
         (*self.0).as_ref()
     }
 
-    /// The words that hold `len` bytes from `at` on: up to the ring's end, and from its start.
+    /// The words that hold `len` bytes from `at`, as two slices: before and after the ring wraps around.
     fn ring(&self, at: Lsn, len: usize) -> [&[AtomicU64]; 2] {
         let ring = &self.words()[HEADER_WORDS..];
         let (before, behind) = ring.split_at((at.0 / 8 % ring.len() as u64) as usize);
@@ -72,7 +72,7 @@ impl Board {
         self.bell().fetch_add(1, Release);
     }
 
-    /// Commits wait for the bucket.
+    /// True if commits wait for the bucket.
     pub fn is_synchronous(&self) -> bool {
         !self.load(SYNCHRONOUS).is_none()
     }
@@ -81,7 +81,7 @@ impl Board {
         self.words()[SYNCHRONOUS].store(is_on.into(), Release);
     }
 
-    /// Adds log at or behind the end of what the board has. The address and the length are multiples of 8.
+    /// Appends log at or after the end of the shared log tail. The address and the length are multiples of 8.
     pub fn append(&self, at: Lsn, bytes: &[u8]) {
         let (words, end) = (self.words(), at + bytes.len() as u64);
         let oldest = Lsn(end.0.saturating_sub((words.len() - HEADER_WORDS) as u64 * 8));
@@ -97,7 +97,7 @@ impl Board {
         words[TO].store(end.0, Release);
     }
 
-    /// A copy of `len` bytes of log, if the board has them.
+    /// Copies `len` bytes of log from `at`, if the shared log tail has them.
     pub fn read(&self, at: Lsn, len: usize) -> Option<Vec<u8>> {
         let is_kept = || self.load(FROM) <= at;
         if at.0.checked_add(len as u64)? > self.load(TO).0 || !is_kept() {

@@ -1,4 +1,5 @@
-//! The log buffer: MTRs get their addresses, are encoded into the ring side by side, and become visible in order.
+//! The log buffer: MTRs get their addresses, are encoded into the ring concurrently, and become visible in order. The
+//! parent module describes the steps.
 //!
 //! Under the append lock an MTR reserves its addresses; threads then fill their reservations without the lock;
 //! publishing makes a record readable once all before it are filled. Records are closed into groups here, which the
@@ -21,13 +22,13 @@ pub struct LogBuffer {
     seed: u32,
     epoch: u64,
     block: u64,
-    /// The addresses below this epoch that hold no log.
+    /// The number of addresses below this epoch that hold no log.
     pub skipped: u64,
     pub ring: Ring,
     state: Mutex<BufferState>,
-    /// Everything below is filled. It is raised only under the append lock.
+    /// All records below this address are filled. It advances only under the append lock.
     published: AtomicU64,
-    /// A copy of the state's, for readers that take no lock.
+    /// A copy of `BufferState::vdl`, for readers that take no lock.
     vdl: AtomicU64,
     /// Notified when `published` rises.
     filled: Condvar,
@@ -38,34 +39,34 @@ pub struct BufferState {
     /// The next byte to reserve.
     tail: Lsn,
     group: Option<OpenGroup>,
-    /// Groups are filled up to a multiple of this, which is a multiple of the block.
+    /// Groups are padded to a multiple of this size, which is itself a multiple of the block size.
     padded_to: u64,
     /// Reservations that are not published yet, oldest first.
     pending: VecDeque<PendingReservation>,
     next_ticket: u64,
     /// Closed groups that the replicator has not taken yet.
     closed: VecDeque<ClosedGroup>,
-    /// Four slots have allocated the space below.
+    /// Four slots have allocated the space below this address.
     space: Lsn,
     /// The end of the log that [`Headroom::limited`] appends must not pass.
     limit: Lsn,
-    /// Bytes below both that are left to appends with [`Headroom::uses_set_aside`].
+    /// Bytes below both `space` and `limit` that are reserved for appends with [`Headroom::uses_set_aside`].
     set_aside: u64,
     /// `space` has fallen since bytes were last set aside.
     has_shrunk: bool,
-    /// Everything below is durable. The ring keeps what is above.
+    /// The log below this address is durable. The ring keeps everything above it.
     vdl: Lsn,
-    /// Nothing can be reserved any more.
+    /// True once the buffer refuses all reservations.
     shut: bool,
-    /// Threads in [`LogBuffer::wait_published`].
+    /// The number of threads waiting in [`LogBuffer::wait_published`].
     waiting: usize,
 }
 
-/// The group that takes records now.
+/// The group to which records are being appended.
 #[derive(Clone, Copy)]
 struct OpenGroup {
     begin: Lsn,
-    /// The end of its last record that ends an MTR.
+    /// The end of the group's last record that ends an MTR.
     cpl: Option<Lsn>,
 }
 
@@ -75,7 +76,7 @@ struct PendingReservation {
     filled: bool,
 }
 
-/// The addresses of one MTR. It must be published in any case, because everything behind it waits for that.
+/// The addresses of one MTR. A reservation must always be published, because all later ones wait for it.
 #[must_use]
 pub struct Reservation {
     ticket: u64,
@@ -83,12 +84,12 @@ pub struct Reservation {
     pub records: Vec<(Lsn, u64)>,
     /// The end of the last record.
     pub end: Lsn,
-    /// The VDL known now, for the record that ends the MTR.
+    /// The VDL at the time of the reservation, which is stored in the MTR's last record.
     pub vdl: Lsn,
     frames: ReservedFrames,
 }
 
-/// The frames of an MTR. Nearly always there is one, which takes no allocation.
+/// The frames of an MTR. There is nearly always just one, which needs no allocation.
 struct ReservedFrames {
     first: Arc<Frame>,
     others: Vec<Arc<Frame>>,
@@ -100,23 +101,23 @@ impl ReservedFrames {
     }
 }
 
-/// The space that an append leaves to appends which free space.
+/// The space that an append must leave for appends that free space.
 #[derive(Clone, Copy, Debug)]
 pub struct Headroom {
-    /// Bytes of allocated space that must remain behind the MTR.
+    /// Bytes of allocated space that must remain after the MTR.
     pub bytes: u64,
-    /// Whether the volume's size limit holds for the MTR.
+    /// Whether the volume's size limit applies to the MTR.
     pub limited: bool,
     /// The MTR may take the space that was set aside.
     pub uses_set_aside: bool,
 }
 
 impl Headroom {
-    /// It leaves only what was set aside.
+    /// No headroom: the append leaves only the space that was set aside.
     pub const NONE: Headroom = Headroom { bytes: 0, limited: false, uses_set_aside: false };
 }
 
-/// Why nothing was reserved.
+/// Why a reservation failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReserveError {
     /// The ring is full. There is space again once VDL has moved.
@@ -163,13 +164,14 @@ impl LogBuffer {
         }
     }
 
-    /// The bytes of log that the volume has ever written below `at`. Each open after a crash skips 64 MiB of addresses or more.
+    /// The bytes of log that the volume has ever written below `at`. Each open after a crash skips 64 MiB of addresses
+    /// or more.
     #[inline]
     pub fn written_below(&self, at: Lsn) -> u64 {
         at.0.saturating_sub(self.skipped)
     }
 
-    /// Takes the append lock. Its holder decides what comes next in the log. No I/O is done under it.
+    /// Takes the append lock, whose holder decides what comes next in the log. No I/O is done under this lock.
     pub fn lock(&self) -> AppendGuard<'_> {
         AppendGuard { log: self, state: self.state.lock() }
     }
@@ -179,7 +181,7 @@ impl LogBuffer {
         self.fill_with(of, index, |out, seed, lsn| record::encode(out, seed, lsn, self.epoch, fields, cpl, payload));
     }
 
-    /// The same by `encode`, which gets the record's memory, the seed of its checksum, and its address.
+    /// Encodes one record of a reservation by calling `encode` with the record's memory, checksum seed and address.
     pub fn fill_with(&self, of: &Reservation, index: usize, encode: impl FnOnce(&mut [u8], u32, Lsn)) {
         let (lsn, len) = of.records[index];
         let base = lsn.floor(format::FRAME);
@@ -208,13 +210,13 @@ impl LogBuffer {
         }
     }
 
-    /// Everything below is filled, and can be read from the ring while it is there.
+    /// All records below this address are filled, and can be read as long as the ring holds them.
     pub fn published(&self) -> Lsn {
         Lsn(self.published.load(Ordering::Acquire))
     }
 
-    /// Waits until everything below `end` is published, `most` at a time without progress. False if it is not. The wait
-    /// is short, because other threads only have to finish their fills.
+    /// Waits until the log below `end` is published. Returns false if no MTR is published for the time `most`. The wait
+    /// is short, because other threads only have to finish encoding.
     pub fn wait_published(&self, end: Lsn, most: Duration) -> bool {
         if self.published() >= end {
             return true;
@@ -237,8 +239,7 @@ impl LogBuffer {
             return None;
         }
         let frame = self.ring.get(lsn)?;
-        // Only the record's own bytes may be read: the header of an open group may lie behind it, and is not written
-        // yet.
+        // Read only the record's own bytes: an open group's header may follow the record, and is not written yet.
         let frame_rest = published.min(frame.base() + format::FRAME) - lsn;
         if frame_rest < record::HEADER as u64 {
             return None;
@@ -252,7 +253,7 @@ impl LogBuffer {
         }
     }
 
-    /// Copies the groups from `from` to `to` to the board, as far as the ring has them.
+    /// Copies the groups from `from` to `to` to the shared log tail, as far as the ring has them.
     ///
     /// # Safety
     /// The caller has taken these groups by [`LogBuffer::next_closed`].
@@ -273,7 +274,7 @@ impl LogBuffer {
         self.lock().close_group()
     }
 
-    /// Takes the next closed group of which everything is published.
+    /// Takes the next closed group, if it is completely published.
     pub fn next_closed(&self) -> Option<ClosedGroup> {
         let mut state = self.state.lock();
         let filled_to = state.filled_to();
@@ -307,13 +308,13 @@ impl LogBuffer {
         self.state.lock().limit = limit;
     }
 
-    /// Undoes [`AppendGuard::set_aside`].
+    /// Releases `bytes` of the space reserved by [`AppendGuard::set_aside`].
     #[cfg(any(test, feature = "mount"))]
     pub fn release_set_aside(&self, bytes: u64) {
         self.state.lock().set_aside -= bytes;
     }
 
-    /// VDL has moved: the ring may reuse the frames below.
+    /// Records a new VDL. The ring may reuse the frames below it.
     pub fn set_vdl(&self, vdl: Lsn) {
         let mut state = self.state.lock();
         assert!(state.vdl <= vdl && vdl <= state.tail, "VDL never goes back, and stays within the log");
@@ -321,7 +322,7 @@ impl LogBuffer {
         self.vdl.store(vdl.0, Ordering::Release);
     }
 
-    /// VDL without the lock. No view that was taken before has a higher one.
+    /// Reads VDL without the lock. The result is at least the VDL of any view taken earlier.
     pub fn vdl(&self) -> Lsn {
         Lsn(self.vdl.load(Ordering::Acquire))
     }
@@ -331,7 +332,7 @@ impl LogBuffer {
         self.state.lock().tail
     }
 
-    /// Closes a group at `end`: writes its header, and a filler from `filler_at` on unless that is the end already.
+    /// Closes a group at `end`: writes its header, and a filler from `filler_at` to `end` if they differ.
     fn close_group_at(&self, state: &mut BufferState, group: OpenGroup, filler_at: Lsn, end: Lsn) {
         let OpenGroup { begin, cpl } = group;
         assert!((begin.0 | end.0).is_multiple_of(self.block), "a group is whole blocks");
@@ -356,14 +357,14 @@ impl LogBuffer {
 }
 
 impl BufferState {
-    /// Everything below is filled.
+    /// The address below which all reservations are filled.
     fn filled_to(&self) -> Lsn {
         seeded_bug!(PublishOutOfOrder: return self.tail);
         self.pending.front().map_or(self.tail, |p| p.begin)
     }
 }
 
-/// The append lock, held.
+/// A guard that holds the append lock.
 pub struct AppendGuard<'a> {
     log: &'a LogBuffer,
     state: MutexGuard<'a, BufferState>,
@@ -375,21 +376,21 @@ impl AppendGuard<'_> {
         self.state.tail
     }
 
-    /// Four slots have allocated the space below.
+    /// The address below which four slots have allocated space.
     pub fn space(&self) -> Lsn {
         self.state.space
     }
 
-    /// The bytes that an append must leave because they are set aside. If they were lost with a slot, appends that free
-    /// space take what is left: nothing else could bring them back.
+    /// The set-aside bytes that an append must leave. If that space was lost with a slot, appends that free space may
+    /// use what remains, because nothing else could regain it.
     pub fn kept_from(&self, is_limited: bool) -> u64 {
-        // The sum alone does not tell: it counts a commit of the queue twice until that has released its bytes.
+        // Check `has_shrunk` too: the sum counts a queued commit twice until that commit releases its set-aside bytes.
         let are_lost = self.state.has_shrunk && self.state.tail + self.state.set_aside > self.state.space;
         if are_lost && !is_limited { 0 } else { self.state.set_aside }
     }
 
-    /// Sets more bytes aside, if they lie within the limit and leave `headroom` of the allocated space. The error has
-    /// all bytes that would be set aside then.
+    /// Sets more bytes aside, if they fit within the size limit and leave `headroom` of the allocated space. The error
+    /// is the total that would have been set aside.
     #[cfg(any(test, feature = "mount"))]
     pub fn set_aside(&mut self, bytes: u64, headroom: u64) -> Result<(), u64> {
         let all = self.state.set_aside + bytes;
@@ -406,7 +407,7 @@ impl AppendGuard<'_> {
         self.state.vdl
     }
 
-    /// [`LogBuffer::close_group`] under this lock. Afterwards the tail is at the begin of a block.
+    /// [`LogBuffer::close_group`] with the append lock already held. Afterwards the tail is at the start of a block.
     pub fn close_group(&mut self) -> bool {
         let (log, state) = (self.log, &mut *self.state);
         let Some(group) = state.group else { return false };
@@ -417,7 +418,8 @@ impl AppendGuard<'_> {
         true
     }
 
-    /// Has groups end at multiples of `sector`. If the last closed one does not, another one is closed at once.
+    /// Pads future groups to multiples of `sector`. If the last closed group does not end on such a boundary, another
+    /// group is closed at once (I84).
     pub fn pad_groups_to(&mut self, sector: u64) {
         self.state.padded_to = sector;
         let next = self.state.group.unwrap_or(OpenGroup { begin: self.state.tail, cpl: None });
@@ -480,7 +482,7 @@ impl AppendGuard<'_> {
             return Err(ReserveError::Shut);
         }
         let mut layout = Layout::of(state);
-        // From the first frame on, which may get only a filler, up to the last record's.
+        // The MTR spans from its first frame, which may get only a filler, to the frame of its last record.
         let mut base = layout.next_begin().floor(format::FRAME);
         let mut last = base;
         for &len in lengths {

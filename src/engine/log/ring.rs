@@ -1,8 +1,8 @@
 //! The ring: the newest 16 MiB of the log in memory, as a table of reference-counted frames.
 //!
-//! A frame that a hung write or a reader still holds is replaced by a spare one, and reused only after that. So a slow
-//! slot neither stops the volume nor gets newer bytes at an old offset. [`Ring::open`] fails when too many frames are
-//! held.
+//! A frame that a hung write or a reader still holds is replaced by a spare, and is reused only once it is released. So
+//! a slow slot neither stops the volume nor gets newer bytes at an old offset. [`Ring::open`] fails when too many
+//! frames are held.
 #![allow(unsafe_code)]
 
 use crate::base::bugs::seeded_bug;
@@ -10,9 +10,9 @@ use crate::base::lsn::{Lsn, format};
 use crate::base::sync::{Arc, Mutex};
 use std::ops::Range;
 
-/// Frames in the table: they cover twice the LAL.
+/// The number of frames in the ring's table, which covers twice the LAL.
 pub const FRAMES: usize = if cfg!(quorate_loom) { 2 } else { 16 };
-/// The most frames outside the table, which writes in flight and readers still hold.
+/// The maximum number of replaced frames that writes in flight and readers may still hold.
 const SPARES: usize = if cfg!(quorate_loom) { 1 } else { 12 };
 /// Bytes of log that the table covers.
 pub const SPAN: u64 = FRAMES as u64 * format::FRAME;
@@ -26,7 +26,7 @@ struct FrameTable {
     frames: Vec<Option<Arc<Frame>>>,
     /// Frames that were replaced in the table. Each is reused once nothing else holds it.
     held: Vec<Arc<Frame>>,
-    /// Frames that were ever allocated: none is freed before the ring is.
+    /// The number of frames allocated so far. Frames are freed only with the ring.
     made: usize,
 }
 
@@ -64,7 +64,7 @@ impl Ring {
         table.frames[Self::index(base)].as_ref().filter(|f| f.base == base).cloned()
     }
 
-    /// Memory that the frames take.
+    /// The memory that the frames use, in bytes.
     pub fn bytes(&self) -> u64 {
         self.table.lock().made as u64 * format::FRAME
     }
@@ -87,7 +87,7 @@ impl FrameTable {
     }
 }
 
-/// Writes in flight and readers hold too many frames.
+/// No frame is available: writes in flight and readers hold too many, or the allocation failed.
 #[derive(Debug, PartialEq, Eq)]
 pub struct NoFrame;
 
@@ -110,7 +110,7 @@ impl Frame {
         at..at + len
     }
 
-    /// Fills a range.
+    /// Calls `f` to write `len` bytes of the frame, starting at `from`.
     ///
     /// # Safety
     /// The caller holds the only reservation of the range, and it is not yet published.
@@ -119,7 +119,7 @@ impl Frame {
         unsafe { self.memory.write(self.range(from, len), f) }
     }
 
-    /// Reads a range.
+    /// Calls `f` with `len` bytes of the frame, starting at `from`.
     ///
     /// # Safety
     /// The range was published, and the caller has seen that, through the append lock or [`LogBuffer::published`].
@@ -130,7 +130,7 @@ impl Frame {
         unsafe { self.memory.read(self.range(from, len), f) }
     }
 
-    /// The memory of the byte at `from`, for the kernel. It is valid as long as the frame is held.
+    /// A pointer to the byte at `from`, for the kernel. It is valid as long as the frame is held.
     #[cfg(not(quorate_loom))]
     pub fn pointer(&self, from: Lsn) -> *const u8 {
         let at = self.range(from, 0).start;
@@ -183,7 +183,7 @@ mod memory {
     }
 }
 
-/// Maps that one simulated process leaves to the next one, because new memory costs a page fault for each page.
+/// Memory maps that one simulated process leaves to the next, because new memory costs a page fault per page.
 #[cfg(all(feature = "sim", not(quorate_loom)))]
 pub mod kept {
     use memmap2::MmapRaw;
@@ -195,13 +195,13 @@ pub mod kept {
         static KEPT: RefCell<Option<Vec<MmapRaw>>> = const { RefCell::new(None) };
     }
 
-    /// From now on this thread keeps maps.
+    /// Makes this thread keep released memory maps for reuse.
     pub fn begin() {
         KEPT.with(|kept| _ = kept.borrow_mut().get_or_insert_default());
     }
 
     pub(super) fn keep(map: MmapRaw) {
-        // This fails while the thread ends: then the map is freed.
+        // `try_with` fails while the thread is exiting, and the map is then freed.
         let _ =
             KEPT.try_with(|kept| kept.borrow_mut().as_mut().filter(|kept| kept.len() < MAPS_MAX).map(|k| k.push(map)));
     }
