@@ -1,5 +1,5 @@
-//! Finds the newest record of a page, caches pages, and puts a page together from its chain: the newest record, deltas
-//! below it, and the image that they change. Records themselves come from [`LogReader`].
+//! Finds the newest record of a page, caches pages, and rebuilds a page from its chain: the newest record, the deltas
+//! below it, and the image that they change. The records themselves come from [`LogReader`].
 
 use crate::base::lsn::{Lsn, PageId};
 use crate::engine::checkpoint::page_table::{self, PageEntry, TableRoot};
@@ -27,16 +27,16 @@ pub struct Pages {
     pub reader: LogReader,
     /// The writer's log buffer, which still holds the newest records.
     log_buffer: Option<Arc<LogBuffer>>,
-    /// The same for a follower.
+    /// A follower's shared log tail, which holds the newest durable records.
     pub board: ArcSwapOption<Board>,
-    /// Tests set it: records below are read from the slots although the log buffer may hold them, and table entries are
-    /// looked up again. Otherwise simulated volumes would hardly read their disks.
+    /// For tests: records below this address are read from the slots even if the log buffer has them. While it is set,
+    /// the entry cache is bypassed. Otherwise simulated volumes would hardly read their disks.
     from_slots: AtomicU64,
     cache: PageCache,
     pub summaries: Summaries,
-    /// The most memory of these two together.
+    /// The memory limit of `cache` and `summaries` together, in bytes.
     cache_max: AtomicU64,
-    /// The bytes that are read of an image at first: a little more than the longest recent one.
+    /// The number of bytes first read for an image: a little more than the longest recent image.
     image_len: AtomicU64,
     pub superseded: SupersededVersions,
     map: ArcSwap<PageIndex>,
@@ -49,21 +49,21 @@ pub struct PageIndex {
     /// The layer that a running checkpoint is writing.
     pub frozen: Option<Arc<Layer>>,
     pub root: Arc<TableRoot>,
-    /// Redo point of the root's checkpoint: the table holds all changes below.
+    /// The redo point of the root's checkpoint. The page table holds all changes below this address.
     pub redo: Lsn,
     /// Number of pages in the table, without pending changes.
     pub pages: u64,
-    /// Counts checkpoints: a head that was found in an older index may have been superseded.
+    /// Incremented by each checkpoint. A `PageHead` found in an older index may have been superseded.
     pub generation: u64,
     /// Entries that were recently looked up in `root`.
     pub entry_cache: Arc<EntryCache>,
 }
 
-/// The newest record of a page, and what is known of the chain below it.
+/// A page's newest record (its *head*), and what is known of the chain below that record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PageHead {
     pub lsn: Lsn,
-    /// The image below it; none where it is not known.
+    /// The address of the chain's image; `Lsn::NONE` if unknown.
     pub base: Lsn,
     /// Number of deltas above the image.
     pub depth: u8,
@@ -89,29 +89,29 @@ impl Weighter<Lsn, CachedPage> for ByLength {
 
 type PageCache = Cache<Lsn, CachedPage, ByLength, foldhash::fast::FixedState>;
 
-/// Bytes that are read of a delta at first. Most are shorter, and a longer one is read again, whole.
+/// The number of bytes first read for a delta. Most deltas are shorter, and a longer one is read again in full.
 const DELTA: usize = 1024;
 
-/// The most bytes that an image's record has beside its payload, without padding.
+/// The maximum size of an image record apart from its payload and padding.
 const BESIDE_PAYLOAD: u64 = 128;
 
-/// The most bytes of a delta that replaces all deltas above an image.
+/// The maximum size of a cumulative delta, which replaces all deltas above an image.
 pub(crate) const fn merged_max(page_size: usize) -> usize {
     page_size / 8 * 3
 }
 
-/// The most pages that are read at once.
+/// The maximum number of pages that are prefetched in one batch.
 pub(crate) const PREFETCH_MAX: usize = 16;
 
-/// A read fails at a chain of more deltas. Writers keep chains to 32.
+/// A read fails if a chain has more deltas than this. Writers limit chains to 32.
 pub(crate) const CHAIN_MAX: usize = 64;
 
-/// The writes after a read from the disks that leave one delta above the image. A page that is written more often stays
-/// in its program's memory, and gets shorter deltas in a longer chain.
+/// How many writes log a cumulative delta after a page was read from disk. A page that is written more often than that
+/// stays in its program's memory, and gets shorter deltas in a longer chain.
 #[cfg(feature = "mount")]
 const FOLDS_AFTER_READ: u8 = 3;
 
-/// Summaries take memory from pages in steps of one part in this many.
+/// Summaries take memory from the page cache in steps of 1/`CACHE_STEPS` of the total.
 const CACHE_STEPS: u64 = 64;
 
 /// The bytes of the smallest cache, for pages of this size.
@@ -155,7 +155,7 @@ impl Pages {
         self.map.load_full()
     }
 
-    /// Empties the cache, and has records below `below` read from the slots from now on.
+    /// Empties the cache, and makes later reads of records below `below` go to the slots.
     #[cfg(any(test, feature = "sim"))]
     pub fn forget(&self, below: Lsn) {
         self.cache.clear();
@@ -171,12 +171,12 @@ impl Pages {
         self.cache.weight() + self.summaries.memory()
     }
 
-    /// The most bytes that the cache takes.
+    /// The cache's memory limit, in bytes.
     pub fn cache_max(&self) -> u64 {
         self.cache_max.load(Ordering::Relaxed)
     }
 
-    /// Changes that bound, and evicts what exceeds it.
+    /// Changes the cache's memory limit, and evicts what exceeds it.
     pub fn resize_cache(&self, bytes: u64) {
         self.cache_max.store(bytes.max(least_cache(self.reader.page_size().into())), Ordering::Relaxed);
         self.share_memory();
@@ -200,7 +200,7 @@ impl Pages {
         }
     }
 
-    /// Whether another page would push none out of the cache.
+    /// Whether another page can be cached without evicting one.
     pub fn has_room(&self) -> bool {
         self.cache.weight() < self.cache.capacity() / 8 * 7
     }
@@ -210,8 +210,8 @@ impl Pages {
         self.share_memory();
     }
 
-    /// Keeps the digest of a version that a program is reading, and may overwrite later. `is_cold` tells that it had to
-    /// come from the disks.
+    /// Reads a page version and keeps its digest, because the program may overwrite the page later. `is_cold` is true
+    /// if the version was not cached.
     #[cfg(feature = "mount")]
     pub fn keep_digest(&self, page: PageId, head: PageHead, is_cold: bool) -> Result<Bytes, ReadError> {
         let cached = self.cached(head.lsn).map_or_else(|| self.put_together(page, head, &mut Vec::new()), Ok)?;
@@ -227,7 +227,7 @@ impl Pages {
         Ok(bytes)
     }
 
-    /// The chain of the version at `lsn`, if that is cached or has a summary.
+    /// The chain of the version at `lsn`, if that version is cached or has a summary.
     pub fn known_chain(&self, lsn: Lsn) -> Option<KnownChain> {
         self.cached(lsn).map(|page| page.with(())).or_else(|| Some(self.summaries.get(lsn)?.with(())))
     }
@@ -255,7 +255,7 @@ impl Pages {
         self.cache.get(&lsn)
     }
 
-    /// Adds the base and the exact depth of the chain, if the table did not tell them and the page is cached.
+    /// Fills in the base and exact depth of `head` from the cache, if they are missing and the version is cached.
     pub fn with_cached_depth(&self, head: PageHead) -> PageHead {
         match (head.deeper || head.base.is_none()).then(|| self.known_chain(head.lsn)).flatten() {
             Some(CachedPage { base, depth, .. }) => PageHead { base, depth, deeper: false, ..head },
@@ -280,7 +280,7 @@ impl Pages {
         Ok(if original_lsn.is_none() { head } else { original_lsn })
     }
 
-    /// [`Pages::head`] in the newest index.
+    /// Looks up a page with [`Pages::head`] in the newest page index.
     pub fn newest(&self, page: PageId, at: impl Fn() -> Lsn) -> Result<Option<PageHead>, ReadError> {
         self.head(&self.map.load(), page, at)
     }
@@ -387,7 +387,8 @@ impl Pages {
         }
     }
 
-    /// An image of `len` bytes was read. The guess falls slowly, because a second read costs more than a longer one.
+    /// Updates the size estimate for images after one of `len` bytes was read. The estimate falls slowly, because a
+    /// second read costs more than a longer one.
     fn note_image(&self, len: u64) {
         let (guess, most) = (self.probable_len(0) as u64, u64::from(self.reader.page_size()) + BESIDE_PAYLOAD);
         self.image_len.store((len + len / 8).max(guess - guess / 512).min(most), Ordering::Relaxed);
@@ -405,7 +406,7 @@ impl Pages {
         self.cache.contains_key(&lsn)
     }
 
-    /// Whether the log buffer or the board still holds the record. Otherwise the slots have it.
+    /// Whether the log buffer or the shared log tail still holds the record. Otherwise the slots have it.
     fn is_in_buffer(&self, lsn: Lsn) -> bool {
         self.buffer(lsn).is_some_and(|buffer| buffer.with_record(lsn, |_| ()).is_some())
             || self.board.load().as_ref().is_some_and(|board| board.read(lsn, 8).is_some())
@@ -418,7 +419,7 @@ impl Pages {
         let mut ahead: Vec<_> = read(cold.iter().map(|(_, h)| (h.lsn, self.probable_len(h.depth.into()))).collect());
         ahead.extend(read(ahead.iter().flat_map(|(_, record)| self.below(&record.fields)).collect()));
         for (page, head) in cold {
-            // The page's own read tells of an error.
+            // Ignore errors: the caller's own read of the page will report them.
             drop(self.put_together(page, head, &mut ahead));
         }
     }
@@ -442,8 +443,7 @@ impl Pages {
         Ok((cached.contents.into_bytes(), if cached.original_lsn.is_none() { head.lsn } else { cached.original_lsn }))
     }
 
-    /// The page as it was after the record at `head`, which is not cached afterwards. Its records probably lie in the
-    /// window.
+    /// Reads the page version at `head` without caching it, taking its records from `window` where possible.
     pub(super) fn read_once(&self, page: PageId, head: PageHead, window: &mut LogWindow) -> Result<Bytes, ReadError> {
         if let Some(cached) = self.cached(head.lsn) {
             return Ok(cached.contents.into_bytes());
@@ -459,8 +459,7 @@ impl Pages {
         self.read_uncached(page, head, chain)
     }
 
-    /// The page as it was after the record at `head`, which is not cached afterwards. The records `at_hand` are not read
-    /// again.
+    /// Reads the page version at `head` without caching it. The records in `at_hand` are not read again.
     pub fn read_uncached(
         &self,
         page: PageId,
@@ -471,7 +470,7 @@ impl Pages {
         Ok(version.contents.into_bytes())
     }
 
-    /// Makes a page from its chain, and caches it.
+    /// Rebuilds a page from its chain, and caches it.
     fn put_together(
         &self,
         page: PageId,
@@ -485,7 +484,8 @@ impl Pages {
         self.apply_chain(page, head, ahead).inspect(|made| self.keep(head.lsn, made.clone()))
     }
 
-    /// Makes a page from its chain. Of the records in `ahead` only those count to which the chain leads.
+    /// Rebuilds a page from its chain. `ahead` holds prefetched records, which are used only if the chain leads to
+    /// them.
     fn apply_chain(
         &self,
         page: PageId,
@@ -526,7 +526,7 @@ impl Pages {
             }
             deltas.push((at, patch));
             if ahead.is_empty() {
-                // A single record is read when the chain leads to it.
+                // Prefetch the rest of the chain only if it has several records. The next iteration reads a single one.
                 let below = Some(self.below(&fields)).filter(|below| below.len() > 1);
                 *ahead = below.map_or_else(Vec::new, |below| self.reader.records(&below));
             }

@@ -7,11 +7,11 @@ use crate::engine::format::record::{RecordFields, RecordKind};
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// Patches wait to be applied while they take at most this part of a page.
+/// Patches stay unapplied while they take at most 1/`UNAPPLIED_SHARE` of the page size.
 const UNAPPLIED_SHARE: usize = 4;
-/// The memory that a waiting patch takes beside its payload.
+/// The memory that an unapplied patch uses in addition to its payload.
 const PATCH_OVERHEAD: usize = 96;
-/// The number of parts of a page that [`ChangedParts`] tells apart.
+/// The number of equal parts into which [`ChangedParts`] divides a page.
 const PARTS: usize = 512;
 
 /// A version of a page, or a node of the page table. The cache finds it by the address of its record.
@@ -20,18 +20,18 @@ pub struct CachedPage<C = PageContents> {
     pub contents: C,
     /// If the record was relocated: the address of the original, by which users know this version. Otherwise 0.
     pub original_lsn: Lsn,
-    /// The image below it, if that is known.
+    /// The address of the chain's image, if known.
     pub base: Lsn,
     /// Number of deltas above the image.
     pub depth: u8,
     /// The steps down to the image, if they are known.
     pub steps: ChainSteps,
-    /// The parts in which it may differ from the image.
+    /// The parts of the page in which this version may differ from its image.
     pub changed: ChangedParts,
 }
 
 impl CachedPage {
-    /// The version of the image at `lsn`.
+    /// A cached version for the image record at `lsn`.
     pub fn image(lsn: Lsn, bytes: Bytes, original_lsn: Lsn) -> CachedPage {
         let (steps, changed) = Default::default();
         CachedPage { contents: bytes.into(), original_lsn, base: lsn, depth: 0, steps, changed }
@@ -42,13 +42,14 @@ impl CachedPage {
 pub type KnownChain = CachedPage<()>;
 
 impl<C> CachedPage<C> {
-    /// The same chain with other contents.
+    /// Copies this version's chain information, and attaches other contents.
     pub fn with<D>(&self, contents: D) -> CachedPage<D> {
         let CachedPage { original_lsn, base, depth, steps, changed, .. } = *self;
         CachedPage { contents, original_lsn, base, depth, steps, changed }
     }
 
-    /// The page once the record at `lsn` is its newest one. `changed` has that record's parts already.
+    /// Updates the chain information for a new newest record at `lsn`. `changed` must already include that record's
+    /// parts.
     pub fn ending_at(self, lsn: Lsn, record: &RecordFields) -> CachedPage<C> {
         let RecordFields { original_lsn, depth, .. } = *record;
         let after = CachedPage { original_lsn, depth, steps: record.steps_from(lsn), ..self };
@@ -59,7 +60,7 @@ impl<C> CachedPage<C> {
     }
 }
 
-/// The bytes of an earlier version, and the patches since.
+/// A cached page's contents: the bytes of an earlier version, and the patches not yet applied to them.
 #[derive(Clone)]
 pub struct PageContents {
     bytes: Bytes,
@@ -107,7 +108,7 @@ impl PageContents {
         page.into()
     }
 
-    /// Bytes of memory, as if no other version shared them.
+    /// The memory that the contents use, counting shared bytes in full.
     pub fn memory(&self) -> usize {
         self.bytes.len() + self.unapplied.as_ref().map_or(0, |patches| patches.memory)
     }
@@ -126,7 +127,7 @@ impl ChangedParts {
         });
     }
 
-    /// The bytes of all changed parts.
+    /// The total size of the changed parts, in bytes.
     pub fn bytes(&self, page_size: usize) -> usize {
         self.0.iter().map(|bits| bits.count_ones() as usize).sum::<usize>() * (page_size / PARTS)
     }

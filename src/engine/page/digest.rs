@@ -1,4 +1,4 @@
-//! Keyed digests of pages. They tell in which pieces a new version differs, without the old one.
+//! Keyed digests of pages. A digest shows which 128-byte pieces a new version changes, without needing the old version.
 //!
 //! A piece's hash is the top 72 bits of the sum of `key[i] * word[i]` modulo 2^128, over its words of 32 bits. That is
 //! Dietzfelbinger's multiply-shift scheme for vectors: two different pieces have the same hash under at most one key in
@@ -7,12 +7,12 @@
 
 use std::sync::Arc;
 
-/// The bytes that have one hash.
+/// The number of bytes that each hash covers.
 const PIECE: usize = 128;
 const WORDS: usize = PIECE / size_of::<u32>();
 const HASH_BYTES: usize = 9;
 
-/// The secret of all digests of one open volume.
+/// The secret key for all digests of one open volume.
 pub struct DigestKey([u128; WORDS]);
 
 /// The hashes of a page's pieces.
@@ -43,7 +43,7 @@ impl DigestKey {
 }
 
 impl Digest {
-    /// The ranges of the page in which the two differ, in order: where each begins and ends.
+    /// The (start, end) ranges of the page in which the two digests differ, in order.
     pub fn differences(&self, other: &Digest) -> Vec<(usize, usize)> {
         let mut all: Vec<(usize, usize)> = Vec::new();
         for from in (0..self.0.len()).filter(|i| self.0[*i] != other.0[*i]).map(|i| i * PIECE) {

@@ -42,7 +42,7 @@ impl EntryCache {
         &self.0[page.0 as usize % SLOTS]
     }
 
-    /// The page's entry, if it is cached; 0 says that the table has none.
+    /// The page's entry, if it is cached. `Some(0)` means that the page table has no entry for the page.
     pub fn get(&self, page: PageId) -> Option<u64> {
         let slot = self.slot(page);
         let sequence = slot.sequence.load(Ordering::Acquire);

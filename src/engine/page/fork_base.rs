@@ -15,7 +15,7 @@ use std::any::Any;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The version of every page that a fork has from its parent. It is older than all versions in a log.
+/// The version number of every page that a fork inherits from its parent. It is lower than any LSN in a log.
 pub(crate) const INHERITED: Lsn = Lsn(8);
 
 /// The state that a fork began with.
@@ -24,14 +24,14 @@ pub(crate) struct ForkBase {
     /// No page of the state has this id, or a higher one.
     end: u64,
     page_size: u64,
-    /// Why the parent does not hold the state, if it does not.
+    /// Why the parent does not retain the fork's base state; `None` if it does.
     pub unheld: Option<String>,
     /// Tells the parent that the fork is in use, until it is dropped.
     _hold: Box<dyn Any + Send + Sync>,
 }
 
 impl ForkBase {
-    /// `next_page` is above all pages that the parent's own log has in this state.
+    /// `next_page` is higher than every page id in the parent's own log in `state`.
     pub fn new(state: ReadPoint, next_page: u64, hold: impl Any + Send + Sync) -> ForkBase {
         let end = next_page.max(state.reads().base().map_or(1, |base| base.marks().end));
         let page_size = state.reads().pages.reader.page_size().into();
@@ -42,17 +42,18 @@ impl ForkBase {
         &self.state
     }
 
-    /// The ids of the pages with the marks.
+    /// The ids of the pages that record which inherited pages the fork has freed.
     pub fn marks(&self) -> Range<u64> {
         self.end..self.end + self.end.div_ceil(self.page_size)
     }
 
-    /// The page and the offset of a page's mark. None if the parent cannot have the page.
+    /// The location (page, offset) of the byte that marks `page` as freed. `None` if the parent cannot have that page.
     pub fn mark_of(&self, page: PageId) -> Option<(PageId, usize)> {
         (page.0 < self.end).then(|| (PageId(self.end + page.0 / self.page_size), (page.0 % self.page_size) as usize))
     }
 
-    /// Whether the parent's page counts while the fork has no record of it. `read` reads a page of the fork.
+    /// Whether the parent's version of `page` is visible, given that the fork has no record of it. `read` reads a page
+    /// of the fork.
     pub fn shows(&self, page: PageId, read: impl FnOnce(PageId) -> Result<Page, ReadError>) -> Result<bool, ReadError> {
         let Some((marks, at)) = self.mark_of(page) else { return Ok(false) };
         Ok(found(read(marks))?.is_none_or(|marks| marks[at] == 0))
@@ -63,12 +64,12 @@ impl ForkBase {
         self.state.has(page).map_err(of_parent)
     }
 
-    /// The parent's page.
+    /// Reads a page from the parent's state.
     pub fn read(&self, page: PageId) -> Result<Page, ReadError> {
         Ok(Page::new(page, INHERITED, self.state.read(page).map_err(of_parent)?.into_bytes()))
     }
 
-    /// The pages whose marks differ between two states, in one page of marks.
+    /// The pages whose freed marks differ between two states, among those that the page `marks` covers.
     pub fn differing(&self, marks: PageId, one: &ReadPoint, other: &ReadPoint) -> Result<Vec<PageId>, ReadError> {
         let both = [found(one.read(marks))?, found(other.read(marks))?];
         let differs = |at: &u64| {
@@ -87,18 +88,19 @@ fn found(read: Result<Page, ReadError>) -> Result<Option<Page>, ReadError> {
     }
 }
 
-/// A new view of the fork would not help, as it does after these errors of its own.
+/// Maps the parent's `ReadPointGone` and `Closed` to `ParentGone`, because a new view of the fork would not help.
 fn of_parent(e: ReadError) -> ReadError {
     if matches!(e, ReadError::ReadPointGone(_) | ReadError::Closed) { ReadError::ParentGone } else { e }
 }
 
 impl Reads {
-    /// None if the volume is not a fork, or is closed.
+    /// The parent state that this fork reads from. `None` if the volume is not a fork, or is closed.
     pub fn base(&self) -> Option<Arc<ForkBase>> {
         self.base.load_full()
     }
 
-    /// The keys of a fork's root, as they were when the fork was opened. None if it is plain, or this is not a fork.
+    /// The keys of a fork's root, as they were when the fork was opened. `None` if the root is not encrypted, or the
+    /// volume is not a fork.
     pub fn root_keyring(&self) -> Option<Arc<Keyring>> {
         let root = std::iter::successors(self.base(), |base| base.state.reads().base()).last()?;
         root.state.reads().pages.reader.key_store.ring()
@@ -118,12 +120,12 @@ impl Reads {
         }
     }
 
-    /// Fails in a fork that has no base: that of a closed fork is dropped.
+    /// For a volume without a base: fails with `Closed` if it is a fork, because closing a fork drops its base.
     fn check_not_detached(&self) -> Result<(), ReadError> {
         if self.pages.reader.geometry().is_fork { Err(ReadError::Closed) } else { Ok(()) }
     }
 
-    /// None if the volume is not a fork.
+    /// The parent state that this fork reads from; `None` if the volume is not a fork. Fails if the fork is closed.
     pub fn needed_base(&self) -> Result<Option<Arc<ForkBase>>, ReadError> {
         self.pages.reader.key_store.check_key()?;
         self.base().map_or_else(|| self.check_not_detached().map(|()| None), |base| Ok(Some(base)))
@@ -148,15 +150,15 @@ impl ReadPoint {
         }
     }
 
-    /// Has the parent cache those of the pages that a fork has not written.
+    /// Prefetches into the parent's cache those of `pages` that the fork has not written.
     pub(super) fn prefetch_inherited(&self, pages: &[PageId]) {
         if let Some(base) = self.reads().base() {
             base.state.prefetch(&pages.iter().copied().filter(|page| self.head(*page).is_none()).collect::<Vec<_>>());
         }
     }
 
-    /// Reads pages that were written one after the other, each in many small parts. It reads their part of the log
-    /// once, in place of each record, and caches nothing.
+    /// Reads pages that were written sequentially, each in many small records. Their part of the log is read once
+    /// instead of record by record, and nothing is cached.
     pub fn read_in_order<E: From<ReadError>>(
         &self,
         ids: &[PageId],
@@ -177,7 +179,7 @@ impl ReadPoint {
         Ok(())
     }
 
-    /// The number of pages in this state. In a fork it reads the page table of all that the fork has written.
+    /// The number of pages in this state. In a fork, counting reads the fork's entire own page table.
     pub fn page_count(&self) -> Result<u64, ReadError> {
         let Some(base) = self.reads().needed_base()? else { return self.own_page_count() };
         let mut count = base.state.page_count().map_err(of_parent)?;

@@ -25,8 +25,8 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Reads records from the slots. A copy counts if it verifies, names its own address, and belongs to an epoch that
-/// holds the address.
+/// Reads records from the slots. A copy is accepted if its checksum verifies, it holds its own address, and its epoch
+/// covers that address (I17).
 pub struct LogReader {
     geometry: Geometry,
     seed: u32,
@@ -34,7 +34,7 @@ pub struct LogReader {
     history: RwLock<EpochHistory>,
     pub key_store: Arc<KeyStore>,
     fallback: Option<Arc<BucketFallback>>,
-    /// The form of cold log that was chosen when the volume was opened. A copy of the volume takes it over.
+    /// The form of cold log that was chosen when the volume was opened. A copy of the volume inherits this setting.
     pub cold: Cold,
 }
 
@@ -47,7 +47,7 @@ pub struct OwnedRecord {
 }
 
 impl OwnedRecord {
-    /// Opens the record if it is sealed, and unpacks it if it is packed.
+    /// Decrypts and decompresses the record as needed.
     pub fn open(r: &record::Record<'_>, key_store: &KeyStore) -> Result<OwnedRecord, RecordFault> {
         key_store.open_in_buffer(r, OwnedRecord::of)?
     }
@@ -73,7 +73,7 @@ pub struct RecordBrief {
 }
 
 impl RecordBrief {
-    /// The first address behind the record.
+    /// The first address after the record.
     pub fn end(&self) -> Lsn {
         self.lsn + self.len
     }
@@ -121,12 +121,12 @@ impl LogReader {
         LogReader { cold, ..self }
     }
 
-    /// A reader that opens sealed records.
+    /// Adds the keys with which the reader decrypts records.
     pub fn with_keys(self, key_store: &Arc<KeyStore>) -> LogReader {
         LogReader { key_store: key_store.clone(), ..self }
     }
 
-    /// A reader that asks a bucket for log that no slot has.
+    /// Adds a bucket that the reader asks for log that no slot has.
     pub fn with_fallback(self, fallback: Option<Arc<BucketFallback>>) -> LogReader {
         LogReader { fallback, ..self }
     }
@@ -158,7 +158,7 @@ impl LogReader {
         let lookup = self.source.lookup();
         let range = |lsn: Lsn, len: usize| (lsn, len.max(record::HEADER).min(rest_of_frame(lsn)));
         let mut left: Vec<(Lsn, usize)> = wanted.iter().map(|(lsn, hint)| range(*lsn, *hint)).collect();
-        // Records that are longer than the hint are read a second time, whole.
+        // Records that are longer than the hint are read again in full.
         for _ in 0..2 {
             let mut longer = Vec::new();
             lookup.read_expected(&left, &mut |i, bytes| {
@@ -175,14 +175,14 @@ impl LogReader {
         }
         for (lsn, hint) in wanted {
             if !found.iter().any(|(at, _)| at == lsn) {
-                // The same slot is asked first, so that its bad copy is reported.
+                // Reuse the lookup so that the same slot is asked first, and its bad copy is reported.
                 found.extend(self.record_by(&lookup, *lsn, *hint).ok().map(|record| (*lsn, record)));
             }
         }
         found
     }
 
-    /// The buckets, if a record is on no slot of a volume that may have log only there.
+    /// The fallback bucket, if no slot has the record at `lsn` and the volume's log may exist only in the bucket.
     pub fn only_source_of(&self, lsn: Lsn) -> Option<&Arc<BucketFallback>> {
         let lookup = self.source.lookup();
         let may_lack = self.is_restoring() || self.source.dirs.iter().all(Option::is_none);
@@ -212,7 +212,7 @@ impl LogReader {
         });
         match in_bucket {
             Some(Ok(Some(record))) => {
-                // A restore fills its holes anyway.
+                // A restore fills the slots' gaps anyway, so missing copies are not reported.
                 faults.retain(|(_, fault)| !self.is_restoring() || !matches!(fault, SlotFault::NoCopy));
                 self.source.report_bad_copies(lsn, &faults);
                 return Ok(record);
@@ -243,7 +243,7 @@ impl LogReader {
         self.geometry.volume
     }
 
-    /// The error for a record of which no slot has a good copy: the writer may have freed it meanwhile.
+    /// The error for a record with no good copy on any slot: `ReadPointGone` if the writer has freed it meanwhile.
     pub fn lost_record(&self, page: PageId, lsn: Lsn, faults: ReadFaults) -> ReadError {
         if self.newest_freed().holds(lsn) {
             return ReadError::ReadPointGone(lsn);
@@ -252,13 +252,14 @@ impl LogReader {
         if let ReadError::Lost { slots, .. } = &error
             && error.kind() == ErrorKind::Damaged
         {
-            // Repair confirms the loss, and makes it a condition.
+            // Repair confirms the loss, and raises a condition.
             self.source.report_bad_copies(lsn, &slots.0);
         }
         error
     }
 
-    /// The error for a record of which no slot has a good copy: the bucket's fault, if only the bucket should have it.
+    /// The error for a record with no good copy on any slot: `Backup` if only the bucket should have it, otherwise
+    /// `Lost`.
     pub fn unreadable(&self, page: PageId, lsn: Lsn, faults: ReadFaults) -> ReadError {
         match faults.iter().find_map(|(_, fault)| if let SlotFault::Bucket(e) = fault { Some(e) } else { None }) {
             Some(e) if self.is_restoring() || faults.len() == 1 => ReadError::Backup(e.clone()),
@@ -266,17 +267,17 @@ impl LogReader {
         }
     }
 
-    /// The ranges of the log that the volume's writer has freed until now.
+    /// The ranges of the log that the volume's writer has freed so far.
     pub fn newest_freed(&self) -> FreedRanges {
         self.newest_manifest().1
     }
 
-    /// The same, with the address of the manifest that says so.
+    /// The address of the newest manifest, and the ranges that it lists as freed.
     pub fn newest_manifest(&self) -> (Lsn, FreedRanges) {
         newest_freed::newest(&self.source.dirs, &self.geometry)
     }
 
-    /// A part of the log may be only in a bucket.
+    /// True if part of the log may exist only in a bucket.
     pub fn is_restoring(&self) -> bool {
         self.fallback.as_ref().is_some_and(|fallback| fallback.has_upstream())
     }
@@ -296,7 +297,7 @@ impl LogReader {
     /// frame, and no gap between epochs lies between them.
     pub fn part(&self, from: Lsn, to: Lsn) -> Result<ReadPart, ReadFaults> {
         let attempt = |place: &LogPlace<'_>| {
-            // The last group may end behind `to`, because an epoch can end within a group.
+            // The last group may end after `to`, because an epoch can end within a group.
             let bytes = place.read_shared(rest_of_frame(from)).map_err(|e| match e.kind() {
                 io::ErrorKind::NotFound => SlotFault::NoCopy,
                 _ => SlotFault::Io(e),
@@ -314,7 +315,7 @@ impl LogReader {
                 .key_store
                 .verify(bytes.get(pos..).unwrap_or_default(), at, self.seed, brief)
                 .map_err(|b| SlotFault::Damaged(b.fault.to_string()))?;
-            // A volume that has left a branch may still have its groups in a gap.
+            // A gap on a slot may still hold groups from a branch that the volume has abandoned.
             if !self.history.read().holds(sum.header.epoch, at) {
                 return Err(SlotFault::Damaged(format!("epoch {} does not hold it", EpochNumber(sum.header.epoch))));
             }
@@ -325,8 +326,8 @@ impl LogReader {
         Ok(ReadPart { from, bytes, records, key_store: self.key_store.clone(), seed: self.seed })
     }
 
-    /// The records from `from` to `to`, which lie in one frame, and the address up to which they were read. That is
-    /// lower if no slot has all groups whole. The caller goes on up to `until`.
+    /// Reads the records from `from` to `to`, which lie in one frame. Also returns the address reached, which is below
+    /// `to` if no slot has all the groups intact. `until` is how far the caller intends to read on.
     pub fn stretch(&self, from: Lsn, to: Lsn, until: Lsn) -> Result<(Vec<RecordBrief>, Lsn), ReadFaults> {
         let faults = match self.part(from, to) {
             Ok(part) => return Ok((part.records, to)),
@@ -339,14 +340,14 @@ impl LogReader {
         self.find_groups(from, to, &opened).map_or_else(|| self.in_bucket(from, to, until, faults, &opened), Ok)
     }
 
-    /// Whole groups from `from` on, as they stand in the log: at least one, and none that begins at or above `to` or in
-    /// the next frame. No key is needed.
+    /// The raw bytes of whole groups from `from` on: at least one, and none that begins at or above `to` or in the next
+    /// frame. No key is needed.
     #[cfg(feature = "backup")]
     pub fn groups(&self, from: Lsn, to: Lsn) -> Result<Vec<u8>, ReadFaults> {
         self.own_groups(from, to).or_else(|faults| self.in_bucket(from, to, to, faults, &Some))
     }
 
-    /// The same from the slots alone.
+    /// Like `groups`, but reads only the slots and never a bucket.
     pub fn own_groups(&self, from: Lsn, to: Lsn) -> Result<Vec<u8>, ReadFaults> {
         let none = || Slot::ALL.map(|slot| (slot, SlotFault::NoCopy)).into();
         self.find_groups(from, to, &Some).ok_or_else(none)
@@ -364,7 +365,7 @@ impl LogReader {
         (at > from).then(|| bytes[..(at - from) as usize].to_vec())
     }
 
-    /// The first groups on the slots that `accept` takes.
+    /// Searches the slots and their tail files for valid groups at `from`, and returns the first result of `accept`.
     fn find_groups<T>(&self, from: Lsn, to: Lsn, accept: &dyn Fn(Vec<u8>) -> Option<T>) -> Option<T> {
         let attempt = |place: &LogPlace<'_>| {
             self.groups_in(place, from, to).map_err(SlotFault::Io)?.and_then(accept).ok_or(SlotFault::NoCopy)
@@ -374,11 +375,11 @@ impl LogReader {
         found.map(|(found, _)| found).or_else(|| self.source.in_tail_files(in_tail))
     }
 
-    /// Fails only if the disk hangs.
+    /// Reads the valid groups at `from` from one place. Fails only if the disk hangs.
     fn groups_in(&self, place: &LogPlace<'_>, from: Lsn, to: Lsn) -> io::Result<Option<Vec<u8>>> {
         let mut len = ((to.ceil(self.geometry.block()) - from) as usize).min(rest_of_frame(from));
         let mut found = None;
-        // The first group may be longer than the stretch.
+        // The first group may extend past `to`, which takes a second read.
         for _ in 0..2 {
             let asked = len;
             let read = place.read_with(asked, &mut |bytes| {
@@ -457,13 +458,13 @@ impl LogReader {
             });
             match read {
                 Err(e) if e.kind() == io::ErrorKind::NotFound => return Err(SlotFault::NoCopy),
-                // An unreadable sector may lie behind the record, and the guessed length reach into it. The header
-                // tells the true length.
+                // The guessed length may reach into an unreadable sector after the record. Read only the header to get
+                // the true length.
                 Err(e) if is_guess && len > record::HEADER && e.kind() != io::ErrorKind::TimedOut => {
                     (len, is_guess) = (record::HEADER, false);
                 }
                 Err(e) => return Err(SlotFault::Io(e)),
-                // The record is longer than the guess: it is read again, whole.
+                // The record is longer than the guess, so read it again in full.
                 Ok(()) if claimed > len && claimed <= frame_rest => (len, is_guess) = (claimed, false),
                 Ok(()) => return found,
             }

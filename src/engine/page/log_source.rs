@@ -1,5 +1,5 @@
-//! The one way to the log on the slots, whether they have copies or fragments of it. It chooses which place to ask first,
-//! turns to the next if the caller rejects the bytes, and reports bad copies for repair.
+//! All page reads reach the slots through this module, whether the slots hold copies or fragments. It chooses where to
+//! read first, tries the next place if the caller rejects the bytes, and reports bad copies for repair.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::locks::Mutex;
@@ -20,14 +20,14 @@ use std::sync::{Arc, OnceLock};
 /// Why each slot's copy is bad.
 pub type ReadFaults = Vec<(Slot, SlotFault)>;
 
-/// Further addresses are dropped: a later read or the scrub finds them again.
+/// The maximum number of bad copies queued for repair. Others are dropped: a later read or the scrub finds them again.
 const BAD_COPIES_MAX: usize = 256;
 /// Number of reads for which a slot is asked last after a read of it timed out.
 const HUNG_READS: u64 = 10_000;
 /// A slot whose reads take more than this many times as long as those of the fastest slot is slow.
 const SLOW_FACTOR: u64 = 2;
-/// In one of this many reads slow slots are asked in their turn, so that it shows when they are fast again. That is too
-/// seldom to count at the 99th percentile.
+/// One in this many reads treats slow slots like the others, to detect when they are fast again. That is too rare to
+/// affect the 99th percentile.
 const SLOW_RETRY: u64 = 31;
 
 pub struct LogSource {
@@ -36,17 +36,17 @@ pub struct LogSource {
     stripes: KnownStripes,
     /// Slots that are asked last, because they are unavailable or have a gap. One bit a slot.
     last: AtomicU8,
-    /// The address from which each slot may still wait for its write.
+    /// For each slot, the address from which its log writes may still be outstanding.
     unwritten: [AtomicU64; SLOTS],
     /// Number of reads so far.
     reads: AtomicU64,
     /// A slot on which a read timed out is asked last until `reads` reaches this number.
     hung_until: [AtomicU64; SLOTS],
-    /// Number of bad copies in whose place another copy was read.
+    /// The number of bad copies that reads have skipped.
     pub bad_copies: AtomicU64,
     /// Addresses of records that have a bad copy on a slot that should have a good one, until repair takes them.
     unreported: Mutex<Vec<Lsn>>,
-    /// Called when an address was added.
+    /// Called when an address was added to `unreported`.
     on_bad_copy: OnceLock<Box<dyn Fn() + Send + Sync>>,
     /// See [`LogSource::follow_new_disks`].
     follows_new_disks: AtomicBool,
@@ -59,7 +59,7 @@ pub enum LogPlace<'a> {
 }
 
 impl LogPlace<'_> {
-    /// Passes at most `len` bytes to `f`. It gives up on a disk that hangs.
+    /// Reads at most `len` bytes and passes them to `f`. Times out if the disk hangs.
     pub fn read_with(&self, len: usize, f: &mut dyn FnMut(&[u8])) -> io::Result<()> {
         match self {
             LogPlace::Segment { dir, name, offset } => dir.read_with(*name, *offset, len, f),
@@ -74,7 +74,8 @@ impl LogPlace<'_> {
         }
     }
 
-    /// Reads around bad sectors after a read has failed. Fragments are decoded instead, which is a place of its own.
+    /// Reads a segment around bad sectors after a read has failed. Returns nothing for fragments, which are decoded
+    /// instead.
     pub fn read_around(&self, len: usize) -> Arc<Vec<u8>> {
         match self {
             LogPlace::Segment { dir, name, offset } => {
@@ -85,7 +86,7 @@ impl LogPlace<'_> {
     }
 }
 
-/// Reads a place, and verifies what it has read.
+/// A callback that reads from one `LogPlace` and verifies the bytes.
 pub type PlaceAttempt<'a, T> = &'a dyn Fn(&LogPlace<'_>) -> Result<T, SlotFault>;
 
 /// The bytes from an address to the end of its frame.
@@ -116,29 +117,30 @@ impl LogSource {
         }
     }
 
-    /// From now on a read that finds no good copy turns to the directories that have replaced those of the slots. Only
-    /// for a state that the volume holds, because every history that goes on in the slots has the same log there.
+    /// Lets a read that finds no good copy retry in directories that have replaced the slots' original ones. Use this
+    /// only for a state that the volume retains, because every history that continues in the slots has the same log
+    /// there.
     pub fn follow_new_disks(&self) {
         self.follows_new_disks.store(true, Ordering::Relaxed);
     }
 
-    /// Asks these slots only when no other has a good copy; all others are asked in their turn.
+    /// Makes reads try these slots only if no other has a good copy. The other slots take turns.
     pub fn set_read_last(&self, slots: SlotSet) {
         let bits = slots.iter().fold(0, |bits, s| bits | 1 << s.0);
         self.last.store(bits, Ordering::Relaxed);
     }
 
-    /// A live slot that lacks a record from its cursor on is only behind, so its copy does not count as bad.
+    /// Records a live slot's cursor. A slot that lacks a record at or above its cursor is only lagging, not damaged.
     pub fn set_cursor(&self, slot: Slot, cursor: Option<Lsn>) {
         self.unwritten[slot.index()].store(cursor.unwrap_or(Lsn::MAX).0, Ordering::Relaxed);
     }
 
-    /// Sets the function that is called when a read meets a bad copy. Only the first call counts.
+    /// Sets the function that is called when a read finds a bad copy. Only the first function that is set takes effect.
     pub fn on_bad_copy(&self, hook: impl Fn() + Send + Sync + 'static) {
         let _ = self.on_bad_copy.set(Box::new(hook));
     }
 
-    /// The addresses of bad copies that were met since the last call. Empty if a read is adding one just now.
+    /// Takes the addresses of the bad copies found since the last call. Returns none if a read is adding one right now.
     pub fn take_bad_copies(&self) -> Vec<Lsn> {
         match self.unreported.try_lock() {
             Some(mut found) => std::mem::take(&mut *found),
@@ -146,8 +148,8 @@ impl LogSource {
         }
     }
 
-    /// Reports the record at `lsn` for repair. `faults` are those of the copies that were bad before another one was
-    /// good; a slot that is asked last, or that did not answer in time, does not trigger a repair.
+    /// Reports the record at `lsn` for repair. `faults` lists the bad copies that the read found. A slot that is tried
+    /// last, or that timed out, does not trigger a repair.
     pub fn report_bad_copies(&self, lsn: Lsn, faults: &ReadFaults) {
         self.bad_copies.fetch_add(faults.len() as u64, Ordering::Relaxed);
         let last = self.last.load(Ordering::Relaxed);
@@ -164,8 +166,8 @@ impl LogSource {
         }
     }
 
-    /// Begins a read. The slots take turns in being the first; slow ones come behind the others, and last those that
-    /// hang, have gaps or are unavailable.
+    /// Begins a read by ordering the slots. The first slot rotates. Slow slots come after the others, and slots that
+    /// hang, have gaps or are unavailable come last.
     pub fn lookup(&self) -> LogLookup<'_> {
         let reads = self.reads.fetch_add(1, Ordering::Relaxed);
         let hangs = |s: &Slot| self.hung_until[s.index()].load(Ordering::Relaxed) > reads;
@@ -189,7 +191,8 @@ impl LogSource {
         LogLookup { source: self, slots }
     }
 
-    /// The first group in a tail file that `accept` takes. The end of an earlier epoch may still lie there alone.
+    /// The first group in a tail file that `accept` takes. The end of an earlier epoch may still exist only in tail
+    /// files.
     pub fn in_tail_files<T>(&self, accept: impl Fn(Lsn, &[u8]) -> Option<T>) -> Option<T> {
         for dir in self.dirs.iter().flatten() {
             for name in dir.list().unwrap_or_default().into_iter().filter(|n| matches!(n, FileName::Tail(_))) {
@@ -204,7 +207,7 @@ impl LogSource {
     }
 }
 
-/// One read, with its order of the slots.
+/// The state of one read, including the order in which it tries the slots.
 pub struct LogLookup<'a> {
     source: &'a LogSource,
     slots: FragmentReads<'a>,
@@ -220,7 +223,7 @@ impl Drop for LogLookup<'_> {
 }
 
 impl LogLookup<'_> {
-    /// The first result of `attempt` for the log at `at`, and the bad copies that were met before it.
+    /// The first successful result of `attempt` for the log at `at`, and the bad copies that were found before it.
     ///
     /// It fails only after it has asked for copies, then for fragments, and then for copies again, because slots may swap
     /// in either direction meanwhile (K8).
@@ -234,7 +237,7 @@ impl LogLookup<'_> {
                 self.slots.silent.set(self.slots.silent.get().without(slot));
             }
         }
-        // Also if none was replaced just now, because another read may have been first.
+        // Retry even if this read followed no replacement, because another read may have done so first.
         self.in_any_form(at, attempt)
     }
 
@@ -256,7 +259,7 @@ impl LogLookup<'_> {
         if let Some(found) = self.in_fragments(at, attempt).or_else(|| self.in_copies(at, attempt).ok()) {
             return Ok(found);
         }
-        // A file of fragments that is open here may have been removed and made again.
+        // A fragment file that this process has open may have been deleted and recreated.
         self.slots.slots().flat_map(|slot| &self.source.dirs[slot.index()]).for_each(|dir| dir.forget_fragments());
         if let Some(found) = self.in_fragments(at, attempt) {
             return Ok(found);
@@ -309,7 +312,7 @@ impl LogLookup<'_> {
             }
             match self.in_copy(slot, at, attempt) {
                 Ok(found) => {
-                    // A hole beside a fragment is not a bad copy.
+                    // A hole in a segment is not a bad copy if the slot has the fragment (K8).
                     faults.retain(|(slot, _)| !behind.contains(*slot) && !self.has_fragment(*slot, at));
                     return Ok((found, faults));
                 }
@@ -319,14 +322,14 @@ impl LogLookup<'_> {
         Err(faults)
     }
 
-    /// Tries each header that a slot has.
+    /// Reads the log at `at` from fragments, trying each distinct stripe header that a slot has.
     pub fn in_fragments<T>(&self, at: Lsn, attempt: PlaceAttempt<'_, T>) -> Option<(T, ReadFaults)> {
         let mut tried = Vec::new();
         for header in self.slots.slots().filter_map(|slot| self.slots.header(slot, at)) {
             if tried.contains(&header) {
                 continue;
             }
-            // A cell may verify and be wrong.
+            // A cell may pass its checksum and still be wrong, so also try leaving out each slot in turn.
             let mut left_out = [None].into_iter().chain(Slot::ALL.map(Some));
             if let Some(found) = left_out.find_map(|left_out| self.decoded(at, &header, left_out, attempt)) {
                 self.source.stripes.found(at, Some(header));
@@ -346,7 +349,7 @@ impl LogLookup<'_> {
     ) -> Option<(T, ReadFaults)> {
         self.slots.bad.set(left_out.into_iter().collect());
         let found = attempt(&LogPlace::Fragments(&|len| Ok(self.slots.decoded(header, left_out, at, len)))).ok()?;
-        // A slot that has not swapped needs no fragment.
+        // A slot that still has a good full copy needs no fragment.
         let bad = self.slots.bad.get().iter().filter(|slot| self.in_copy(*slot, at, attempt).is_err());
         Some((found, bad.map(|slot| (slot, SlotFault::Damaged("its fragment fails verification".into()))).collect()))
     }
@@ -360,8 +363,8 @@ impl LogLookup<'_> {
         self.slots.slots().find_map(|slot| self.slots.header(slot, at)).map(|header| header.fragment_len() as u64)
     }
 
-    /// Reads ranges side by side, each from the one place where it is expected. Passes the number of each range that
-    /// could be read, and its unchecked bytes, to `f`.
+    /// Reads ranges in parallel, each from the one place where it is expected. Calls `f` with the index and the
+    /// unverified bytes of each range that could be read.
     pub fn read_expected(&self, ranges: &[(Lsn, usize)], f: &mut dyn FnMut(usize, &[u8])) {
         let Some(first) = self.slots.slots().next() else { return };
         let mut parts = Vec::with_capacity(ranges.len());
@@ -391,7 +394,8 @@ impl LogLookup<'_> {
         });
     }
 
-    /// A frame from the place where it is expected, unchecked. `frame` gets no bytes if that cannot be read.
+    /// Reads a frame from the place where it is expected, without verifying it. `frame` is left empty if the read
+    /// fails.
     pub fn read_frame(&self, at: Lsn, frame: &mut Vec<u8>) {
         frame.clear();
         let len = format::FRAME as usize;

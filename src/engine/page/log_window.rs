@@ -1,4 +1,4 @@
-//! The last frames of the log that a reader of many small records has come to.
+//! A small cache of whole log frames, for a reader that visits many small records close together.
 
 use crate::base::lsn::{Lsn, format};
 use crate::engine::page::log_reader::{LogReader, OwnedRecord};
@@ -6,7 +6,7 @@ use crate::engine::remote::fallback::BucketFallback;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// The most frames that are kept.
+/// The maximum number of frames in a `LogWindow`.
 const FRAMES_MAX: usize = 4;
 /// A frame is read whole once two records lie this close together.
 const CLOSE: u64 = 64 << 10;
@@ -14,15 +14,15 @@ const CLOSE: u64 = 64 << 10;
 #[derive(Default)]
 pub struct LogWindow {
     frames: VecDeque<KeptFrame>,
-    /// The record that was asked for last.
+    /// The address of the last record that was requested.
     last: Lsn,
-    /// The buckets, once frames have come from them.
+    /// The fallback bucket, once a frame has been requested from it.
     buckets: Option<Arc<BucketFallback>>,
 }
 
 struct KeptFrame {
     at: Lsn,
-    /// Empty if it could not be read.
+    /// The frame's bytes; empty if it could not be read.
     bytes: Vec<u8>,
     was_fetched: bool,
 }
@@ -34,8 +34,8 @@ impl KeptFrame {
 }
 
 impl LogWindow {
-    /// The record at `lsn`, if its frame is worth reading and has a good copy on the slot that was asked, or only in a
-    /// bucket.
+    /// The record at `lsn`, from a frame that is cached or worth reading whole. One slot is tried, and the bucket if
+    /// the record exists only there. On `None`, the caller reads the single record.
     pub fn record(&mut self, reader: &LogReader, lsn: Lsn) -> Option<OwnedRecord> {
         let at = lsn.floor(format::FRAME);
         let is_close = std::mem::replace(&mut self.last, lsn).0.abs_diff(lsn.0) <= CLOSE;
@@ -49,7 +49,7 @@ impl LogWindow {
             let buckets = (!frame.was_fetched).then(|| reader.only_source_of(lsn))??;
             frame.was_fetched = true;
             let end = at + format::FRAME;
-            // The read of the single record tells of an error.
+            // Ignore errors: the caller's read of the single record will report them.
             frame.bytes = self.buckets.insert(buckets.clone()).frame(at, end, end).ok()??;
             frame.record(reader, lsn)
         })

@@ -1,7 +1,7 @@
-//! Finds out which ranges of the log the running writer has freed until now.
+//! Finds out which ranges of the log the running writer has freed so far.
 //!
-//! A reader, or a writer that was overtaken, may stand on an older page table. When no slot has a copy of a record that
-//! this table names, the newest manifest tells whether the record was freed or is lost.
+//! A reader or a fenced writer may be using an older page table. If no slot has a record that this table points to, the
+//! newest manifest tells whether the record was freed or is lost.
 
 use crate::base::lsn::{Lsn, format};
 use crate::engine::checkpoint::freed::FreedRanges;

@@ -17,7 +17,7 @@ pub struct Layer {
 /// One version of a page.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PageVersion {
-    /// The address of its record.
+    /// The address of the version's record.
     pub lsn: Lsn,
     /// The image below the record; none where it is not known.
     pub base: Lsn,
@@ -37,11 +37,12 @@ type Versions = Vec<PageVersion>;
 /// Approximate bytes of memory that one page takes in a layer, for `health` and the overlay's limit.
 const ENTRY_BYTES: usize = 80;
 
-/// A part of the pages. It has cache lines of its own, because a reader's lock writes to them.
+/// A shard of a layer's pages. It has its own cache lines, because taking a read lock writes to them.
 #[repr(align(64))]
 struct Shard {
     map: RwLock<ShardMap>,
-    /// The shard is not empty. An empty one is not locked, because most reads are of pages that are in no layer.
+    /// True if the shard has any pages. Lookups skip the lock of an empty shard, because most reads are of pages in no
+    /// layer.
     any: AtomicBool,
 }
 
@@ -77,8 +78,8 @@ impl Layer {
 
     fn find(&self, page: PageId, which: impl FnOnce(&Versions) -> Option<PageVersion>) -> Option<PageVersion> {
         let shard = self.shard(page);
-        // No version is missed: a reader that may ask for it has seen its MTR published, or holds the append lock;
-        // `push` came before both.
+        // Skipping the lock misses no version: a reader that may need one has seen its MTR published or holds the
+        // append lock, and `push` happens before both.
         if !shard.any.load(Ordering::Acquire) {
             return None;
         }

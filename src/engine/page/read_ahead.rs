@@ -1,4 +1,4 @@
-//! Reads that their caller does not wait for. One thread does them in their order, and ends when it has been idle.
+//! Background prefetching. One thread performs the queued reads in order, and exits when it has been idle.
 
 use crate::base::locks::{Condvar, Mutex};
 use crate::engine::disk::limits::start_thread;
@@ -13,7 +13,7 @@ const IDLE_MAX: Duration = Duration::from_millis(100);
 
 type ReadBatch = Box<dyn FnOnce() + Send>;
 
-/// The queue of the thread.
+/// The queue of the prefetch thread.
 #[derive(Default)]
 pub struct ReadAhead {
     queue: Mutex<Queue>,

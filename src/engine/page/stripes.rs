@@ -15,10 +15,10 @@ use std::io;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The most stripes that are remembered, with up to 2 KiB each.
+/// The maximum number of remembered stripes. Each takes up to 2 KiB.
 const KNOWN_MAX: u64 = 4096;
 
-/// What earlier reads have found. It only decides what is tried first.
+/// The form in which earlier reads found each stripe. This is only a hint for what to try first.
 #[derive(Default)]
 pub struct KnownStripes {
     /// The end of the highest stripe that had fragments.
@@ -28,9 +28,9 @@ pub struct KnownStripes {
 
 #[derive(Default)]
 struct RecentStripes {
-    /// By the stripe's number modulo [`KNOWN_MAX`]: its address, and its header if it has fragments.
+    /// Each stripe's address, and its header if it has fragments, keyed by the stripe's number modulo [`KNOWN_MAX`].
     found: BTreeMap<u64, (Lsn, Option<StripeHeader>)>,
-    /// The code of the last stripe that was found, if that was flat.
+    /// The erasure code of the last stripe that was found, if that stripe was flat.
     flat: Option<ErasureCode>,
 }
 
@@ -38,7 +38,8 @@ struct RecentStripes {
 pub enum ExpectedForm {
     Copies,
     Fragments(StripeHeader),
-    /// Fragments whose header is not known. Most stripes are flat like their neighbors, and need none.
+    /// Fragments whose header has not been read. Most stripes are flat like their neighbors, so their layout can be
+    /// guessed.
     Unseen(Option<StripeHeader>),
 }
 
@@ -66,7 +67,7 @@ impl KnownStripes {
         }
     }
 
-    /// The stripe was read from fragments with this header, or from a copy.
+    /// Records that the stripe at `at` was read from fragments with `header`, or from a copy if that is `None`.
     pub fn found(&self, at: Lsn, header: Option<StripeHeader>) {
         let at = at.floor(STRIPE);
         let mut recent = self.recent.write();
@@ -78,7 +79,7 @@ impl KnownStripes {
     }
 }
 
-/// The fragments as one read sees them.
+/// One read's access to the fragments, with what it has learned about the slots.
 pub struct FragmentReads<'a> {
     pub dirs: &'a SlotDirs,
     pub geometry: &'a Geometry,
@@ -88,7 +89,7 @@ pub struct FragmentReads<'a> {
     pub avoided: SlotSet,
     /// Slots that have not answered in time. They are not asked again.
     pub silent: Cell<SlotSet>,
-    /// Slots of which a cell was needed and was bad.
+    /// The slots on which a needed cell was bad.
     pub bad: Cell<SlotSet>,
 }
 
@@ -109,7 +110,7 @@ impl FragmentReads<'_> {
         self.order.into_iter().filter(|slot| self.dirs[slot.index()].is_some() && !self.silent.get().contains(*slot))
     }
 
-    /// Notes a slot that has not answered in time.
+    /// Marks the slot as not answering if `e` is a timeout.
     pub fn failed(&self, slot: Slot, e: &io::Error) {
         if e.kind() == io::ErrorKind::TimedOut {
             self.silent.set(self.silent.get().with(slot));
@@ -149,7 +150,7 @@ impl FragmentReads<'_> {
         })
     }
 
-    /// A range from the data fragments alone. The cells' checksums are not looked at, because records have their own.
+    /// Reads a range from the data fragments alone. Cell checksums are not verified, because records have their own.
     pub fn unchecked(&self, header: &StripeHeader, at: Lsn, len: usize) -> io::Result<Vec<u8>> {
         let mut dense = Vec::with_capacity(len);
         for located in self.locate(header, at, len) {
@@ -184,7 +185,8 @@ impl FragmentReads<'_> {
         expanded(header, at, len, dense)
     }
 
-    /// Reads side by side, and then around bad sectors, which count by column.
+    /// Reads cells from several slots in parallel. A failed read is repeated around bad sectors, so only their columns
+    /// are lost.
     fn read_cells(&self, parts: &[(Slot, FilePart)], cells: &mut [Option<Vec<u8>>; SLOTS]) {
         disk::read_across(self.dirs, parts, &mut |i, read| match read {
             Ok(bytes) => cells[parts[i].0.index()] = Some(bytes.to_vec()),

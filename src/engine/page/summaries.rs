@@ -1,4 +1,5 @@
-//! Remembers enough of pages that a program will overwrite to log only its changes, after the pages have left the cache.
+//! Summaries of pages that a program may overwrite. They let a write log only its changes after the page has left the
+//! cache.
 //!
 //! A summary is found by the address of its version's record. No address is used twice, so none is ever out of date.
 
@@ -19,7 +20,7 @@ const ENTRY_OVERHEAD: usize = 96;
 pub enum PageSummary {
     Digest {
         digest: Digest,
-        /// So many further writes leave one delta above the image, because the page is read from the disks.
+        /// How many more writes log a cumulative delta, because the page was recently read from disk.
         folds_left: u8,
     },
     /// The first bytes of a page that is being overwritten from front to back.
@@ -28,18 +29,18 @@ pub enum PageSummary {
 
 type Entry = CachedPage<PageSummary>;
 
-/// The summaries that were made last.
+/// The most recently created page summaries.
 #[derive(Default)]
 pub struct Summaries {
     entries: Mutex<Entries>,
-    /// Changed only under the lock.
+    /// The bytes that all summaries use. Changed only under the lock of `entries`.
     memory: AtomicU64,
     key: OnceLock<Option<DigestKey>>,
 }
 
 #[derive(Default)]
 struct Entries {
-    /// Each has its number in `by_age`.
+    /// The summaries by address, each with its key in `by_age`.
     by_lsn: HashMap<Lsn, (u64, Box<Entry>), foldhash::fast::FixedState>,
     by_age: BTreeMap<u64, Lsn>,
 }
@@ -53,7 +54,7 @@ fn memory_of(entry: &Entry) -> u64 {
 }
 
 impl Summaries {
-    /// None if the system gives no random key. Pages are logged whole then.
+    /// The digest of `page`. Returns `None` if the system provides no random key; pages are then logged as images.
     pub fn digest(&self, page: &[u8]) -> Option<Digest> {
         self.key.get_or_init(|| DigestKey::random().ok()).as_ref().map(|key| key.digest(page))
     }
@@ -79,7 +80,7 @@ impl Summaries {
         }
     }
 
-    /// Follows a version that was relocated. That makes it no younger.
+    /// Moves a summary to the new address of a relocated version. The summary keeps its age.
     pub fn relocate(&self, from: Lsn, to: Lsn, change: impl FnOnce(Entry) -> Entry) {
         let mut entries = self.entries.lock();
         if let Some((age, entry)) = self.take(&mut entries, from) {
@@ -88,7 +89,7 @@ impl Summaries {
         }
     }
 
-    /// Drops the oldest summaries beyond so many bytes.
+    /// Drops the oldest summaries until the rest use at most `bytes`.
     pub fn shrink_to(&self, bytes: u64) {
         let mut entries = self.entries.lock();
         while self.memory() > bytes

@@ -5,7 +5,7 @@ use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use std::collections::VecDeque;
 
-/// The oldest entries beyond this number are forgotten: the cache drops what is not read.
+/// The maximum number of remembered versions. The oldest are forgotten, and the cache evicts them once they go unread.
 const MOST: usize = 4096;
 
 /// Replaced versions whose successors are not known to be durable yet, oldest first. A view that is taken now still

@@ -32,22 +32,22 @@ pub(crate) struct Pinned {
     since: Duration,
     /// None once the view is revoked.
     map: Mutex<Option<Arc<PageIndex>>>,
-    /// It is among the [`OpenViews`].
+    /// True if the view is registered in [`OpenViews`].
     is_listed: bool,
 }
 
-/// Memory that the readers of the structure in the pages keep beside the cache.
+/// State that a layer above the volume, such as a store, derives from the pages and keeps in memory beside the cache.
 pub(crate) trait SharedStructure: std::any::Any + Send + Sync {
-    /// About its bytes.
+    /// The structure's approximate memory use, in bytes.
     fn memory(&self) -> u64;
 
-    /// The cleaner has moved a page: the record `to` has the same version as `from`.
+    /// Called when the cleaner has relocated a page: the record at `to` holds the same version as the one at `from`.
     fn relocated(&self, page: PageId, from: Lsn, to: Lsn);
 
-    /// Reads what it lacks of a state, so that a later use need not. Returns false if that has failed.
+    /// Loads what the structure lacks of `state`, so that later uses need not. Returns false on failure.
     fn follow(&self, state: ReadPoint) -> bool;
 
-    /// The work that its commits have left in a state. None if that cannot be read.
+    /// The debt that the structure's commits have left in `state`. `None` if it cannot be read.
     fn debt(&self, state: ReadPoint) -> Option<crate::health::Debt>;
 }
 
@@ -56,10 +56,10 @@ pub(crate) struct Reads {
     pub pages: Pages,
     pub views: Mutex<OpenViews>,
     pub closed: AtomicBool,
-    /// The error of views without an index, while the member that reads here is stuck.
+    /// The error that views without a page index return while this member is stuck.
     pub stuck: Mutex<Option<Stuck>>,
     pub structure: Mutex<Option<Arc<dyn SharedStructure>>>,
-    /// In a fork: the state that it began with.
+    /// In a fork: the parent state that the fork started from.
     pub base: ArcSwapOption<ForkBase>,
     opener: Opener,
     ahead: Arc<ReadAhead>,
@@ -93,7 +93,7 @@ impl Reads {
         self.pages.cached_bytes() + structure.map_or(0, |structure| structure.memory())
     }
 
-    /// Shares the structure of another reading side of the same volume, unless this one has its own.
+    /// Adopts the `SharedStructure` of another reader of the same volume, unless this reader already has one.
     pub fn inherit_structure(&self, other: &Reads) {
         let inherited = other.structure.lock().clone();
         let mut own = self.structure.lock();
@@ -106,8 +106,8 @@ impl Reads {
         if self.closed.load(Ordering::SeqCst) { Err(ReadError::Closed) } else { Ok(()) }
     }
 
-    /// Fails in a forked child of the process that opened the volume. Each call on a handle asks this before it takes a
-    /// lock, which a thread of the parent may have held at the fork.
+    /// Fails in a forked child of the process that opened the volume. Each call on a handle checks this before it takes
+    /// a lock, which a thread of the parent may have held at the fork.
     pub fn check_here(&self) -> Result<(), ReadError> {
         if self.opener.is_here() { Ok(()) } else { Err(ReadError::Forked) }
     }
@@ -129,8 +129,7 @@ impl Reads {
         };
         for _ in 0..RETRIES {
             match read() {
-                // The record may have been relocated and its old address freed meanwhile: the newer index names the new
-                // one.
+                // The record may have been relocated and its old address freed meanwhile. Retry with the newest index.
                 Err(ReadError::Lost { .. } | ReadError::Corrupt { .. } | ReadError::ReadPointGone(_)) => (),
                 other => return other,
             }
@@ -143,7 +142,8 @@ impl Reads {
         self.read_inherited(page, &|marks| self.read(marks, at))
     }
 
-    /// A state that a pin of the retention keeps. It is not an open view: it holds nothing itself, and is never revoked.
+    /// A state that a pin in the manifest retains. It is not an open view: it retains nothing itself, and is never
+    /// revoked.
     pub fn kept_state(self: &Arc<Self>, map: PageIndex, lsn: Lsn) -> ReadPoint {
         let map = Mutex::new(Some(Arc::new(map)));
         ReadPoint(Arc::new(Pinned { reads: self.clone(), lsn, since: Duration::ZERO, map, is_listed: false }))
@@ -204,7 +204,7 @@ impl OpenViews {
         self.at.keys().copied().collect()
     }
 
-    /// Whether a view reads above `old` and not above `new`, so that it sees the former and not the latter.
+    /// Whether a view has a read point in `(old, new]`, so that it sees the record at `old` but not the one at `new`.
     pub fn any_between(&self, old: Lsn, new: Lsn) -> bool {
         old < new && self.at.range((Bound::Excluded(old), Bound::Included(new))).next().is_some()
     }
@@ -255,7 +255,7 @@ impl Pinned {
 }
 
 impl ReadPoint {
-    /// The page in this state.
+    /// Reads a page in this state.
     pub fn read(&self, page: PageId) -> Result<Page, ReadError> {
         let map = self.map()?;
         let pages = &self.0.reads.pages;
@@ -387,8 +387,8 @@ impl ReadPoint {
         Ok(count)
     }
 
-    /// Calls `each` with the ids of these pages, in order. It reads one node of the page table at a time, so the memory
-    /// that it takes is bounded by the size of the layers.
+    /// Calls `each` with the id of every page in the volume's own log, in order. One page table node is read at a time,
+    /// so memory use is bounded by the size of the overlay.
     pub(super) fn each_own_page(&self, mut each: impl FnMut(PageId) -> Result<(), ReadError>) -> Result<(), ReadError> {
         let map = self.map()?;
         let pages = &self.0.reads.pages;
@@ -441,8 +441,8 @@ impl ReadPoint {
         &self.0.reads
     }
 
-    /// Fails if the view is revoked. A lookup in the layers counts only if this succeeds after it, because the versions
-    /// of a revoked view may already be dropped.
+    /// Fails if the view is revoked. An overlay lookup is valid only if this check succeeds afterwards, because the
+    /// versions of a revoked view may already have been dropped.
     pub fn check_not_revoked(&self) -> Result<(), ReadError> {
         if self.0.map.lock().is_some() { Ok(()) } else { Err(ReadError::ReadPointGone(self.0.lsn)) }
     }
