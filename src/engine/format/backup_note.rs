@@ -1,11 +1,11 @@
-//! The note in which a backup tells how far it has come. It stands in a file of each AZ, and goes to a running writer.
+//! The backup note, which records a backup's progress. It is stored in a file in each AZ, and sent to a running writer.
 
 use crate::base::lsn::Lsn;
 use crate::config::backup::{Backup, Late};
 use crate::error::{RemoteError, Undecodable};
 use std::time::Duration;
 
-/// The length of the file. It is rewritten in place, so that no name changes in the AZ.
+/// The length of the backup note's file. The file is rewritten in place, so that no directory entry changes in the AZ.
 pub const FILE_BYTES: usize = 4096;
 const TROUBLE_MAX: usize = 500;
 
@@ -14,32 +14,33 @@ pub struct BackupNote {
     pub bucket: String,
     /// The newest term in which this volume owned the backup.
     pub term: u64,
-    /// The end of the last piece, and the newest state that can be restored.
+    /// The end of the last log object. `shipped` is the newest state that can be restored.
     pub position: Lsn,
     pub shipped: Lsn,
-    /// The end of the acknowledged commits, if the bucket's line is synchronous. Otherwise 0.
+    /// The end of the acknowledged commits, if the bucket's lineage uses synchronous commit. Otherwise 0.
     pub acknowledged: Lsn,
-    /// A synchronous volume could not be opened, because of `trouble`.
+    /// A volume with synchronous commit could not be opened. `trouble` holds the error.
     pub is_away: bool,
     /// The end of the newest gap in the backup, until the states before it expire. Otherwise 0. It is only reported.
     pub gap_below: Lsn,
     pub rpo: Duration,
     pub hold: u64,
     pub late: Late,
-    /// A standby has claimed the backup for a promotion, so commits wait. In a fence: the switch has not shipped all.
+    /// A standby has claimed the backup for a promotion, so commits wait. With `is_fenced`: a switchover has not yet
+    /// shipped the whole log.
     pub is_paused: bool,
-    /// The volume was given up for a standby.
+    /// The volume is fenced: a standby has replaced it.
     pub is_fenced: bool,
-    /// So many small pieces lie behind the last manifest that a restore would be slow.
+    /// So many small log objects follow the last manifest that a restore would be slow.
     pub wants_checkpoint: bool,
-    /// The times of the note in microseconds, and of the last drill that passed in seconds, since 1970.
+    /// When the note was written, in microseconds since 1970. `proved` is when a restore test last passed, in seconds.
     pub told_us: u64,
     pub proved: u64,
     pub trouble: Option<String>,
 }
 
 impl BackupNote {
-    /// The note of a backup that begins. It goes on from the last note if that is of the same bucket.
+    /// The note for a backup that is starting. It continues from `last` if that note is for the same bucket.
     pub fn of(backup: &Backup, last: Option<&BackupNote>) -> BackupNote {
         let bucket = backup.bucket.name().to_string();
         let last = last.filter(|last| last.bucket == bucket).cloned().unwrap_or_default();
@@ -57,7 +58,7 @@ impl BackupNote {
         }
     }
 
-    /// It is the fence of a switch that has not shipped all.
+    /// True if the volume is fenced for a switchover that has not yet shipped the whole log.
     pub fn is_switching(&self) -> bool {
         self.is_fenced && self.is_paused
     }
@@ -69,7 +70,7 @@ impl BackupNote {
         }
     }
 
-    /// Three lines: numbers, the bucket, and the last error.
+    /// Encodes the note as three lines: the numbers, the bucket, and the last error.
     pub fn encode(&self) -> String {
         let flags = [self.late == Late::Hold, self.is_paused, self.is_fenced, self.wants_checkpoint].map(u64::from);
         let rpo = self.rpo.as_millis() as u64;
@@ -114,7 +115,7 @@ impl BackupNote {
         })
     }
 
-    /// A line with the checksum, the three lines, and spaces.
+    /// The contents of the note's file: a checksum line, the three lines of `encode`, and spaces as padding.
     pub fn to_file(&self) -> Result<Vec<u8>, Undecodable> {
         let text = self.encode();
         let mut bytes = format!("{:08x}\n{text}\n", crc32fast::hash(text.as_bytes())).into_bytes();

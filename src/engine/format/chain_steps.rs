@@ -1,15 +1,15 @@
-//! Where the records of a page's chain lie, as steps from each record down to the next one. A delta names them, so that
-//! a reader can read all of them at once.
+//! The addresses of a page's chain, stored as *steps*: the distance from each record to the previous one. A delta lists
+//! the steps of its chain, so that a reader can read all records in parallel.
 
 use crate::base::lsn::{Lsn, format};
 use zerocopy::little_endian::U32;
 use zerocopy::{FromBytes, IntoBytes};
 
-/// The steps from a record of a page down to the image, newest first. Empty for an image, and where they are not known.
+/// The steps from a page's record down to its image, newest first. Empty for an image, or if the steps are unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ChainSteps {
     count: u8,
-    /// In units of 8 bytes, because an LSN is a multiple of 8. The unused ones are 0.
+    /// The distances in units of 8 bytes, because an LSN is a multiple of 8. Unused elements are 0.
     steps: [u32; ChainSteps::MAX],
 }
 
@@ -17,7 +17,7 @@ pub struct ChainSteps {
 const STEP: usize = size_of::<U32>();
 
 impl ChainSteps {
-    /// A cached page gets a new image when its chain has one delta more.
+    /// The maximum number of steps. A cached page gets a new image when its chain has one more delta than this.
     pub const MAX: usize = 15;
     pub const NONE: ChainSteps = ChainSteps { count: 0, steps: [0; ChainSteps::MAX] };
 
@@ -30,8 +30,8 @@ impl ChainSteps {
         count * STEP
     }
 
-    /// The steps of a record that lies `distance` bytes above one that has these steps and `depth` deltas down to the
-    /// image. None if these are not known, or if there is one too many or it is too long.
+    /// The steps of a new record that lies `distance` bytes above the record with these steps, which is `depth` deltas
+    /// above its image. Returns `NONE` if these steps are unknown, or the new step would be one too many or too long.
     pub fn above(&self, depth: usize, distance: u64) -> ChainSteps {
         match u32::try_from(distance / 8) {
             Ok(step) if step > 0 && self.len() == depth && depth < ChainSteps::MAX => {
@@ -70,8 +70,8 @@ impl ChainSteps {
         len
     }
 
-    /// Reads `count` steps down from the record at `from`, and returns the bytes behind them. None if no chain has such
-    /// steps.
+    /// Decodes `count` steps down from the record at `from`, and also returns the remaining bytes. Returns `None` if no
+    /// chain could have such steps.
     pub fn decode(bytes: &[u8], count: usize, from: Lsn) -> Option<(ChainSteps, &[u8])> {
         let (raw, rest) = <[U32]>::ref_from_prefix_with_elems(bytes, count).ok()?;
         let mut steps = ChainSteps { count: count as u8, ..ChainSteps::NONE };

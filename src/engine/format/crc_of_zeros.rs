@@ -6,9 +6,9 @@
 /// The polynomial of CRC-32, without its term x^32.
 const POLYNOMIAL: u32 = 0xEDB8_8320;
 const ONE: u32 = 1 << 31;
-/// The most words of eight bytes that one multiplication covers.
+/// The maximum number of 8-byte words that one multiplication covers.
 const WORDS_MAX: usize = 512;
-/// The factor for each number of words.
+/// The factor that extends a CRC over n zero words, indexed by n.
 static FACTORS: [u32; WORDS_MAX + 1] = factors();
 
 const fn times_x(value: u32) -> u32 {
@@ -37,7 +37,7 @@ fn multiply(left: u32, right: u32) -> u32 {
     product
 }
 
-/// The CRC of the bytes that have `crc`, followed by so many words of eight zeros.
+/// Extends `crc` over `words` 8-byte words of zeros.
 pub(super) fn extend(crc: u32, mut words: usize) -> u32 {
     let mut register = !crc;
     while words > 0 {

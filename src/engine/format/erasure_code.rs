@@ -9,7 +9,7 @@ use crate::base::lsn::SLOTS;
 pub const CELL: usize = 4096;
 pub type CellBytes = [u8; CELL];
 
-/// One factor for each source. A code with two sources has 0 as the third.
+/// One coefficient per source fragment. A code with two sources has 0 as the third.
 pub type Factors = [u8; 3];
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -32,7 +32,7 @@ impl Cold {
 }
 
 impl ErasureCode {
-    /// The number of data fragments. Any fragments of this number give the data.
+    /// The number k of data fragments. Any k fragments are enough to recover the data.
     pub fn data(self) -> usize {
         match self {
             ErasureCode::TwoOfSix => 2,
@@ -40,7 +40,7 @@ impl ErasureCode {
         }
     }
 
-    /// The factors that make a fragment from the data fragments.
+    /// The coefficients that compute `fragment` from the data fragments.
     pub fn encoding(self, fragment: usize) -> Factors {
         match self {
             ErasureCode::TwoOfSix => TWO_OF_SIX[fragment],
@@ -48,7 +48,8 @@ impl ErasureCode {
         }
     }
 
-    /// The factors that make the data fragment `wanted` from [`data`](Self::data) different `sources`, by Cramer's rule.
+    /// The coefficients that recover the data fragment `wanted` from [`data`](Self::data) different `sources`, by
+    /// Cramer's rule.
     pub fn decoding(self, wanted: usize, sources: &[usize]) -> Factors {
         let rows = [0, 1, 2].map(|i| sources.get(i).map_or([0, 0, 1], |source| self.encoding(*source)));
         let scale = reciprocal(determinant(rows));
@@ -60,7 +61,7 @@ impl ErasureCode {
     }
 }
 
-/// Words that are summed at a time. They fit into the vector registers.
+/// The number of words that are summed at a time, chosen to fit into the vector registers.
 const WORDS: usize = 32;
 const LANE: usize = 8 * WORDS;
 
@@ -107,7 +108,7 @@ fn by_horner(factors: Factors, sources: &[&CellBytes], out: &mut CellBytes) {
     }
 }
 
-/// Each of the eight bytes times 2.
+/// Multiplies each of the eight bytes by 2 in GF(2^8).
 #[inline(always)]
 fn doubled(bytes: u64) -> u64 {
     let high = bytes & 0x8080_8080_8080_8080;
@@ -118,7 +119,7 @@ fn product(a: u8, b: u8) -> u8 {
     (0..8).rev().fold(0, |sum, bit| doubled(sum.into()) as u8 ^ (a * (b >> bit & 1)))
 }
 
-/// The power 254.
+/// The multiplicative inverse in GF(2^8), computed as `a` to the power 254.
 fn reciprocal(a: u8) -> u8 {
     let power_127 = (0..6).fold(a, |power, _| product(product(power, power), a));
     product(power_127, power_127)

@@ -5,30 +5,30 @@ use crate::engine::format::stripe::STRIPE;
 use std::ffi::OsStr;
 use std::fmt;
 
-/// Above the number of every protection group, even with the smallest groups.
+/// An upper bound on protection group numbers, even with the smallest group size.
 const PGS_MAX: u64 = format::NUMBER_LIMIT / format::EXTENT;
 
-/// The files beside the slots of an AZ: the note of a backup, its fence, and the beginning of a condition's name.
+/// The backup note's file in an AZ. The backup's fence file and the prefix of condition files follow.
 pub const NOTE: &str = "backup";
 pub const FENCE: &str = "fenced";
 pub const CONDITION: &str = "condition-";
-/// It takes the place of the note if the backup is stopped while an AZ is away.
+/// The file that replaces the backup note if the backup is stopped while an AZ is unavailable.
 pub const NOTE_ENDED: &str = "backup-ended";
-/// The beginning of the name of a break in the history.
+/// The prefix of a file that records a break in the history.
 pub const BREAK: &str = "break-";
-/// The beginning of the name of a fork that a promoted volume never got.
+/// The prefix of a file that records a fork which a promoted volume never received.
 pub const LEFT_OUT: &str = "left-out-";
-/// The beginning of the name of a file that lists a named fork.
+/// The prefix of a file that lists a named fork.
 pub const HAS_FORK: &str = "has-fork-";
-/// The secrets that the command `serve` keeps there. They end in `.new` while they are written.
+/// The secrets that `serve` keeps in an AZ. Their names end in `.new` while they are written.
 const SECRETS: [&str; 3] = [PASSWORD, TOKEN_KEY, TLS_KEYS];
-/// The password that `serve` has made.
+/// The file with the password that `serve` has generated.
 pub const PASSWORD: &str = "password";
-/// The key that signs its tokens.
+/// The file with the key with which `serve` signs tokens.
 pub const TOKEN_KEY: &str = "token.key";
-/// Its certificate authority, and its certificate.
+/// The file with the certificate authority and the certificate of `serve`.
 pub const TLS_KEYS: &str = "tls.keys";
-/// The file of the settings in a slot.
+/// The settings file in a slot.
 pub const SETTINGS: &str = "settings";
 
 /// Whether the volume itself puts a file of this name beside the slots of an AZ.
@@ -42,8 +42,8 @@ pub fn is_beside_slots(name: &str) -> bool {
         || SECRETS.contains(&name.trim_end_matches(".new"))
 }
 
-/// Whether a file system or a file manager puts an entry of this name in directories on its own. It is nobody's data, so a
-/// directory with nothing else counts as empty. A trash folder and a snapshot folder hold data, but only deleted or past data.
+/// Whether file systems or file managers create an entry of this name on their own. A directory with only such entries
+/// counts as empty. Trash and snapshot folders are included, because they hold only deleted or past data.
 pub fn is_litter(name: impl AsRef<OsStr>) -> bool {
     const NAMES: [&str; 18] = [
         "lost+found",
@@ -88,7 +88,7 @@ pub enum FileName {
 }
 
 impl FileName {
-    /// None if it is not the name of a slot's file.
+    /// Returns `None` if `name` is not the name of a slot's file.
     pub fn parse(name: &str) -> Option<FileName> {
         if name == "reserve" {
             return Some(FileName::Reserve);

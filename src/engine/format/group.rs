@@ -130,12 +130,12 @@ pub fn verify<'a>(
     Ok(summary)
 }
 
-/// The highest VDL that a valid record behind the damaged one at `from` carries.
+/// The highest VDL in the valid records after the damaged record at `from`.
 fn vdl_behind(group: &[u8], from: usize, header: &GroupHeader, seed: u32) -> Lsn {
     let (mut pos, mut vdl) = (from, Lsn::NONE);
     while pos + record::HEADER <= group.len() {
         let here = header.lsn + pos as u64;
-        // Only a header that names its own address is worth computing a checksum: this is tried at every 8 bytes.
+        // This loop tries every 8 bytes, so compute a checksum only if the header holds its own address.
         let record = (record::claimed_lsn(&group[pos..]) == Some(here))
             .then(|| record::decode(&group[pos..], here, seed).ok())
             .flatten()

@@ -6,16 +6,16 @@ use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::error::{Stuck, StuckKind};
 use uuid::Uuid;
 
-/// The version of these messages and of the board. A member with another one follows the files.
+/// The version of the member messages and the shared log tail. A member with another version follows the files instead.
 const VERSION: u64 = 1;
-/// The newest epochs that a welcome lists.
+/// How many of the newest epochs a `Welcome` lists.
 const EPOCHS: usize = 64;
-/// The most bytes of a cause that are sent.
+/// The maximum length of the cause that a stuck member sends, in bytes.
 const CAUSE_MAX: usize = 1000;
 const STUCK_KINDS: [(StuckKind, &str); 3] =
     [(StuckKind::LockedOut, "locked"), (StuckKind::Diverged, "diverged"), (StuckKind::Unreadable, "unreadable")];
 
-/// One word: the kind, the time, the state, and the cause in hexadecimal digits, with colons between them.
+/// Encodes why a member is stuck as one word: the kind, time, LSN and hex-encoded cause, separated by colons.
 pub fn encode_stuck(stuck: &Stuck) -> String {
     let kind = STUCK_KINDS.iter().find(|(kind, _)| *kind == stuck.kind).map_or("", |(_, word)| word);
     let cause: String = stuck.cause.bytes().take(CAUSE_MAX).map(|byte| format!("{byte:02x}")).collect();
@@ -39,31 +39,32 @@ pub enum MemberMessage {
         tier: Option<u8>,
         address: String,
     },
-    /// The answer, with the board's descriptor.
+    /// The writer's answer to `Hello`, sent with the file descriptor of the shared log tail.
     Welcome(EpochHistory),
     /// The redo point of the oldest page table that the member reads, and its newest state.
     Hold {
         redo: Lsn,
         seen: Lsn,
-        /// It goes as the free text, which older writers pass over.
+        /// Why the member is stuck. It is sent as the message's free text, which older writers ignore.
         stuck: Option<Stuck>,
     },
-    /// The member has met a bad copy of this record.
+    /// The member has read a bad copy of the record at this address.
     BadCopy(Lsn),
-    /// The other side answers with a pong. A member catches up first.
+    /// Asks the other side for a `Pong`. A member catches up before it answers.
     Ping,
     Pong,
-    /// An heir will say [`Leaves`](Self::Leaves) before it goes, and sends something within this many microseconds. Older
-    /// writers take both messages for a ping.
+    /// A failover candidate promises to send [`Leaves`](Self::Leaves) before it exits, and to send some message within
+    /// this many microseconds. Older writers treat both messages as a ping.
     Stays(u64),
     Leaves,
-    /// A member's second message, from release 0.3.0 on. Older writers take it for a ping.
+    /// The member can read fragments. This is its second message, from release 0.3.0 on. Older writers treat it as a
+    /// ping.
     ReadsFragments,
-    /// The heir may claim the volume until this wall clock time, in microseconds.
+    /// The failover candidate may claim the volume until this wall clock time, in microseconds.
     Take(u64),
-    /// The heir has opened this epoch.
+    /// The failover candidate has opened this epoch.
     Took(u64),
-    /// The heir could not open the volume.
+    /// The failover candidate could not open the volume.
     Failed(String),
 }
 

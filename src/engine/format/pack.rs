@@ -1,20 +1,20 @@
-//! Packed payloads: the length of the plain bytes, and then one LZ4 block.
+//! Compressed (packed) payloads: the uncompressed length, followed by one LZ4 block.
 
 use crate::base::lsn::format;
 use bytes::Bytes;
 use lz4_flex::block;
 use std::ops::Range;
 
-/// Shorter payloads save too little for the time that packing takes.
+/// The shortest payload that is compressed. Shorter ones save too little for the time it takes.
 pub const LEN_MIN: usize = 1024;
-/// The longest payload that is packed.
+/// The longest payload that is compressed.
 const LEN_MAX: usize = format::PAGE_MAX as usize;
-/// An LZ4 block must end with this many plain bytes.
+/// An LZ4 block must end with this many literal bytes.
 const LAST_LITERALS: usize = 5;
 /// Zeros are looked for in steps of this many bytes.
 const STEP: usize = 32;
 
-/// The packed payload. None unless that saves an eighth.
+/// Compresses a payload. Returns `None` unless that saves an eighth.
 pub fn pack(plain: &[u8]) -> Option<Bytes> {
     if !(LEN_MIN..=LEN_MAX).contains(&plain.len()) {
         return None;
@@ -23,8 +23,8 @@ pub fn pack(plain: &[u8]) -> Option<Bytes> {
     (packed.len() <= plain.len() - plain.len() / 8).then(|| packed.into_boxed_slice().into())
 }
 
-/// The packed payload without its longest run of zeros, and with all other bytes as they are. That takes hardly any time,
-/// and tells nothing of the other bytes. None unless it saves an eighth.
+/// Compresses only the payload's longest run of zeros. That is very fast, and the result's length reveals nothing about
+/// the other bytes. Returns `None` unless the run is an eighth of the payload.
 pub fn without_zeros(plain: &[u8]) -> Option<Bytes> {
     if !(LEN_MIN..=LEN_MAX).contains(&plain.len()) {
         return None;
@@ -33,7 +33,7 @@ pub fn without_zeros(plain: &[u8]) -> Option<Bytes> {
     if zeros.len() < plain.len() / 8 {
         return None;
     }
-    // The first zero stays, and a match at distance 1 repeats it. A match counts from 4.
+    // The first zero is a literal, and a match at distance 1 repeats it. LZ4 stores a match's length minus 4.
     let (before, repeated, after) = (&plain[..=zeros.start], zeros.len() - 1 - 4, &plain[zeros.end..]);
     let mut packed = Vec::with_capacity(plain.len() - zeros.len() + plain.len() / 255 + 16);
     packed.extend((plain.len() as u32).to_le_bytes());
@@ -76,14 +76,14 @@ fn push_long_length(packed: &mut Vec<u8>, len: usize) {
     }
 }
 
-/// The plain bytes. None if `packed` is not a packed payload.
+/// Decompresses a payload. Returns `None` if `packed` is invalid.
 pub fn unpack(packed: &[u8]) -> Option<Bytes> {
     let (len, block) = block::uncompressed_size(packed).ok().filter(|(len, _)| *len <= LEN_MAX)?;
     let plain = with_zeros(block, len).or_else(|| block::decompress(block, len).ok());
     plain.filter(|plain| plain.len() == len).map(Bytes::from)
 }
 
-/// Takes a length off the block that begins with four bits of a token.
+/// Decodes an LZ4 length from the token's four bits `short`, consuming any continuation bytes from `block`.
 fn take_length(block: &mut &[u8], short: u8) -> Option<usize> {
     if short < 15 {
         return Some(short.into());
@@ -92,8 +92,8 @@ fn take_length(block: &mut &[u8], short: u8) -> Option<usize> {
     Some(15 + 255 * full + usize::from(block.split_off(..=full)?[full]))
 }
 
-/// The plain bytes of a block that [`without_zeros`] has made, and none for other blocks. The general decoder writes a run of
-/// zeros byte by byte.
+/// A fast decoder for blocks made by [`without_zeros`], which returns `None` for other blocks. The general decoder
+/// writes a run of zeros byte by byte.
 fn with_zeros(mut block: &[u8], len: usize) -> Option<Vec<u8>> {
     let token = *block.split_off_first()?;
     let before = take_length(&mut block, token >> 4).and_then(|len| block.split_off(..len))?;

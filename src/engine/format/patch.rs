@@ -1,7 +1,7 @@
 //! The payload of a delta: bytes for one range of a page, or for several.
 //!
-//! Bytes for one range stand alone, and the record's `offset` says where they go. Bytes for several ranges follow a
-//! table of these ranges, and the record says how many there are.
+//! For a single range, the payload is just the bytes, and the record's `offset` says where they go. For several, the
+//! payload starts with a table of the ranges, and the record's `ranges` says how many there are.
 
 use crate::engine::format::record::RecordFields;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -15,11 +15,11 @@ pub struct Patch {
     pub offset: u32,
     /// The number of ranges, or 0 for a single one.
     pub ranges: u32,
-    /// The table of the ranges, unless there is a single one; then their bytes.
+    /// The new bytes, preceded by the table of ranges if there are several.
     pub payload: Bytes,
 }
 
-/// An entry of the table. A page has at most 64 KiB, so that one of several ranges is shorter.
+/// An entry in a patch's table of ranges. 16 bits suffice, because one of several ranges is shorter than a 64 KiB page.
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
 struct RawPatchRange {
@@ -34,7 +34,7 @@ const RANGE: usize = size_of::<RawPatchRange>();
 pub enum WrongRanges {
     /// The range at this offset, with this length, goes past the page's end.
     Outside(u32, usize),
-    /// The range at this offset begins before the one before it ends.
+    /// The range at the first offset begins before the previous range ends, at the second offset.
     Order(u32, u32),
 }
 
@@ -92,7 +92,7 @@ impl Patch {
         }
     }
 
-    /// Changes the page. It must be as long as [`Patch::end`].
+    /// Applies the patch to `page`, which must be at least [`Patch::end`] bytes long.
     pub fn apply(&self, page: &mut [u8]) {
         let Some((ranges, mut bytes)) = table(self.ranges, &self.payload) else {
             let at = self.offset as usize;
@@ -106,8 +106,8 @@ impl Patch {
     }
 }
 
-/// Whether a payload has a table of so many ranges, which are not empty, in ascending order and apart, and exactly their
-/// bytes. True for a single range.
+/// Whether `payload` is a table of `ranges` nonempty, ascending, disjoint ranges, followed by exactly their bytes.
+/// Always true for a single range.
 pub fn is_valid(ranges: u32, payload: &[u8]) -> bool {
     if ranges == 0 {
         return true;

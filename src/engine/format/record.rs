@@ -26,7 +26,7 @@ pub struct Record<'a> {
 }
 
 impl Record<'_> {
-    /// The first address behind the record.
+    /// The first address after the record.
     pub fn end(&self) -> Lsn {
         self.lsn + self.len
     }
@@ -36,24 +36,24 @@ impl Record<'_> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RecordFields {
     pub kind: RecordKind,
-    /// The number of deltas above the page's image, up to this record; of a page-table record its level.
+    /// The number of deltas above the page's image, including this record. In a page table record: the level.
     pub depth: u8,
     /// The offset in the page at which a delta of one range begins.
     pub offset: u32,
     /// The number of ranges that a delta changes; 0 for a single one.
     pub ranges: u32,
-    /// The page id; of a page-table record its number.
+    /// The page id. In a page table record: the number of the node or of the run's part.
     pub page: u64,
     /// The page's previous record; none if there is none.
     pub prev: Lsn,
-    /// The image below a delta. None if it is not known: then `prev` leads to it.
+    /// The image below a delta. `Lsn::NONE` if unknown; following `prev` then leads to the image.
     pub base: Lsn,
     /// Set in the last record of a relocated page: the LSN by which users know this version of the page, because
     /// relocating does not change the contents. Such a record has no `base`.
     pub original_lsn: Lsn,
     /// The steps from `prev` down to the image, if the writer knew them. Readers check where they lead.
     pub steps: ChainSteps,
-    /// The payload of an image or a delta is packed.
+    /// True if the payload of an image or a delta is compressed.
     pub packed: bool,
 }
 
@@ -73,7 +73,7 @@ impl RecordFields {
         }
     }
 
-    /// The bytes at the beginning of a manifest's payload that are never sealed.
+    /// The number of bytes at the start of a manifest's payload that are never encrypted.
     pub fn preamble_len(&self) -> usize {
         if self.kind == RecordKind::Manifest { self.offset as usize } else { 0 }
     }
@@ -105,7 +105,7 @@ pub enum RecordKind {
     Table = 5,
     /// The result of a checkpoint.
     Manifest = 6,
-    /// Any of the others, encrypted: see [`sealed`].
+    /// An encrypted record of any other kind: see [`sealed`].
     Sealed = 7,
 }
 
@@ -161,7 +161,7 @@ pub enum RecordFault {
     NotAGroup,
 }
 
-/// The length of a record in the log, without the padding that its group may add. `payload` counts the steps, too.
+/// The length of a record in the log, without the padding that its group may add. `payload` includes the chain steps.
 pub fn encoded_len(payload: usize, cpl: bool) -> u64 {
     (HEADER + if cpl { CPL } else { 0 } + payload).next_multiple_of(8) as u64
 }
@@ -172,7 +172,7 @@ pub fn encoded_len(payload: usize, cpl: bool) -> u64 {
 #[inline]
 pub fn assert_readable(lsn: Lsn, fields: &RecordFields, cpl: Option<Cpl>) {
     assert!(lsn.0 < format::NUMBER_LIMIT && fields.page < PageId::LIMIT, "a volume can have the address and the page");
-    // An opener takes missing log below this VDL for a loss, and refuses the volume.
+    // An opener treats missing log below this VDL as lost, and refuses the volume (I20).
     assert!(cpl.is_none_or(|cpl| cpl.vdl <= lsn), "a record is not durable before it is written");
     if fields.kind == RecordKind::Delta {
         assert!(!fields.prev.is_none(), "a delta has a record below it");
@@ -280,7 +280,7 @@ pub fn decode(bytes: &[u8], at: Lsn, seed: u32) -> Result<Record<'_>, RecordFaul
     if sealed::KINDS.contains(&raw.kind) { sealed::decode(record) } else { decode_checked(record) }
 }
 
-/// Decodes a plain record whose checksum or tag is right. `record` is all of it.
+/// Decodes an unencrypted record whose checksum or tag has been verified. `record` is exactly the record's bytes.
 #[inline]
 pub fn decode_checked(record: &[u8]) -> Result<Record<'_>, RecordFault> {
     let (raw, _) = RawHeader::ref_from_prefix(record).map_err(|_| RecordFault::Short)?;
@@ -319,7 +319,7 @@ pub fn decode_checked(record: &[u8]) -> Result<Record<'_>, RecordFault> {
     }
     let payload = body.get(..raw.payload_len.get() as usize).ok_or(RecordFault::Length)?;
     let ranges = raw.ranges.get();
-    // The ranges of a packed delta are checked when it is unpacked.
+    // The ranges of a compressed delta are checked when it is decompressed.
     let is_patch =
         || kind == RecordKind::Delta && raw.offset.get() == 0 && (packed || patch::is_valid(ranges, payload));
     if ranges != 0 && !is_patch() {
@@ -360,8 +360,8 @@ pub fn claimed_lsn(header: &[u8]) -> Option<Lsn> {
     Some(Lsn(raw.lsn.get()))
 }
 
-/// The page that a damaged record at `at` probably belongs to, for error messages. None unless the header's address,
-/// epoch and kind are those of a page's record there, and its length fits into `space` bytes.
+/// The page that a damaged record at `at` probably belongs to, for error messages. Returns `None` unless the header's
+/// address, epoch and kind match a page record there, and its length is at most `frame_rest`.
 pub fn claimed_page(header: &[u8], at: Lsn, epoch: u64, frame_rest: usize) -> Option<PageId> {
     let (raw, _) = RawHeader::read_from_prefix(header).ok()?;
     let of_a_page =
@@ -386,9 +386,9 @@ const CPL: usize = size_of::<RawCpl>();
 const FLAG_CPL: u8 = 1;
 /// The record is the last one of a relocated page: `base` holds the original LSN.
 const FLAG_RELOCATED: u8 = 2;
-/// Before the payload of a delta stand the steps of its chain. Format 1 has no such records.
+/// The delta's payload is preceded by the steps of its chain. Format 1 has no such records.
 const FLAG_STEPS: u8 = 4;
-/// The payload is packed. Format 1 has no such records.
+/// The payload is compressed. Format 1 has no such records.
 const FLAG_PACKED: u8 = 8;
 
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]

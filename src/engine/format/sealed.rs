@@ -1,5 +1,5 @@
-//! The layout of a sealed record: a header with all that recovery and repair need, the preamble of a manifest, and the
-//! ciphertext of an ordinary record without its first 24 bytes.
+//! The layout of an encrypted (sealed) record: a header with all that recovery and repair need, the preamble if it is a
+//! manifest, and the ciphertext of an ordinary record without its first 24 bytes.
 
 use crate::base::lsn::{Lsn, format};
 use crate::engine::format::record::{self, Cpl, HEADER, Record, RecordFault, RecordFields, RecordKind};
@@ -7,9 +7,9 @@ use std::borrow::Cow;
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// A sealed record is longer than a plain one by this many bytes.
+/// Encryption makes a record longer by this many bytes.
 pub const OVERHEAD: usize = 40;
-/// The kinds of a sealed record without a preamble, and with one.
+/// The kind bytes of an encrypted record without a preamble, and with one.
 pub const KINDS: [u8; 2] = [7, 8];
 /// The bytes of the header that the tag covers.
 const ASSOCIATED: std::ops::Range<usize> = 4..48;
@@ -30,7 +30,7 @@ struct RawSealed {
     tag: [u8; 16],
 }
 
-/// Names the key of a record.
+/// Identifies the key with which a record is encrypted.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Run {
     /// The number of the data key.
@@ -39,7 +39,7 @@ pub struct Run {
     pub epoch: u64,
 }
 
-/// The parts of a sealed record.
+/// The parts of an encrypted record.
 pub struct SealedParts<'a> {
     header: &'a RawSealed,
     pub run: Run,
@@ -69,7 +69,7 @@ fn associated<'a>(header: &'a RawSealed, preamble: &[u8]) -> Cow<'a, [u8]> {
     if preamble.is_empty() { header.into() } else { [header, preamble].concat().into() }
 }
 
-/// Fills `out` with a sealed record. `seal` gets the associated data, and returns the tag and the ciphertext.
+/// Fills `out` with an encrypted record. `seal` gets the associated data, and returns the tag and the ciphertext.
 pub fn encode<'t>(
     out: &mut [u8],
     seed: u32,
@@ -98,7 +98,8 @@ pub fn encode<'t>(
     record::set_checksum(out, seed);
 }
 
-/// A sealed record whose checksum is right, as it shows without a key. Its payload is the whole record.
+/// Decodes the header of an encrypted record whose checksum has been verified. The result's payload is the whole
+/// record.
 pub fn decode(record: &[u8]) -> Result<Record<'_>, RecordFault> {
     let RawSealed { lsn, epoch, ends_mtr, reserved, key, vdl, .. } = *SealedParts::of(record)?.header;
     if ends_mtr > 1 || reserved != [0; 2] || key.get() == 0 {
@@ -112,7 +113,7 @@ pub fn decode(record: &[u8]) -> Result<Record<'_>, RecordFault> {
     Ok(Record { lsn: Lsn(lsn.get()), len: record.len() as u64, epoch: epoch.get(), fields, cpl, payload: record })
 }
 
-/// A sealed manifest as one that has only its preamble. Other records stay as they are.
+/// Turns an encrypted manifest into a manifest record that has only its preamble. Other records are returned unchanged.
 pub fn without_key<'a>(record: &Record<'a>) -> Record<'a> {
     let parts = (record.fields.kind == RecordKind::Sealed).then(|| SealedParts::of(record.payload).ok()).flatten();
     let Some(payload) = parts.map(|parts| parts.preamble).filter(|preamble| !preamble.is_empty()) else {

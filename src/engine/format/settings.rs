@@ -1,24 +1,24 @@
-//! The text of a file of settings: a checksum, the volume and the version, and a line for each setting.
+//! The text of a settings file: a checksum, the volume and the version, and a line for each setting.
 
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
-/// The most bytes of a file.
+/// The maximum size of a settings file, in bytes.
 pub const RECORD_BYTES_MAX: usize = 64 << 10;
 
-/// The values of settings by their names. The command gives them their meanings.
+/// The values of settings, by name. Only the `quorate` command interprets them.
 pub type SettingValues = BTreeMap<String, String>;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SettingsRecord {
     pub volume: Uuid,
-    /// Each change has a higher one.
+    /// The version of the settings, which increases with each change.
     pub version: u64,
     pub settings: SettingValues,
 }
 
 impl SettingsRecord {
-    /// None if the file would not be read as this record.
+    /// Encodes the settings file. Returns `None` if it would be too long, or would not decode to the same settings.
     pub fn encode(&self) -> Option<String> {
         let mut text = format!("{} {}\n", self.volume, self.version);
         text.extend(self.settings.iter().map(|(name, value)| format!("{name}={value}\n")));

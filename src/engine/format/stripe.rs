@@ -17,7 +17,7 @@ use crate::engine::format::erasure_code::{CELL, CellBytes, ErasureCode, Factors,
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The addresses of a stripe. It begins at a multiple of this.
+/// The length of a stripe in log addresses. A stripe begins at a multiple of this length.
 pub const STRIPE: u64 = 8 << 20;
 /// The length of a buffer for a stripe's input or dense bytes.
 pub const BUFFER: usize = StripeHeader::BUFFER;
@@ -29,7 +29,8 @@ pub const PAYLOAD: usize = CELL - 4;
 /// Zeros are left out in units of this many bytes.
 const UNIT: usize = 32;
 const ZEROS: CellBytes = [0; CELL];
-/// The slots of the fragments of stripe 0: data fragments lie in different AZs. Each later stripe moves on by one slot.
+/// The slot of each fragment of stripe 0, with the data fragments in different AZs. Each later stripe rotates by one
+/// slot.
 const SLOT_ORDER: [u64; SLOTS] = [0, 2, 4, 1, 3, 5];
 
 const MAGIC: &[u8; 8] = b"QUORCOLD";
@@ -40,7 +41,7 @@ const LENGTHS_AT: usize = 64;
 /// The first cell of each fragment.
 pub type StripeHeader = SizedHeader<{ STRIPE as usize / CELL }>;
 
-/// The header of a stripe of `BLOCKS` times 4 KiB. Only fuzzing uses another size than that of [`StripeHeader`].
+/// The header of a stripe of `BLOCKS` times 4 KiB. Only fuzzing uses a size other than that of [`StripeHeader`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SizedHeader<const BLOCKS: usize> {
     pub at: Lsn,
@@ -49,27 +50,27 @@ pub struct SizedHeader<const BLOCKS: usize> {
     seed: u32,
     /// The checksum of the input.
     digest: u32,
-    /// The units that are kept of each 4 KiB; none if the stripe is flat.
+    /// For each 4 KiB of input, the number of `UNIT`s before its trailing zeros. `None` if the stripe is flat.
     lengths: Option<Arc<[u8; BLOCKS]>>,
     pub columns: usize,
 }
 
-/// Dense bytes that lie in one data fragment.
+/// A contiguous range of a stripe's dense bytes within one data fragment.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CellRun {
     pub fragment: usize,
     pub columns: Range<usize>,
-    /// Their place in the payloads of these columns.
+    /// The range's offsets within the concatenated payloads of `columns`.
     pub bytes: Range<usize>,
 }
 
 impl CellRun {
-    /// The place of the columns in each fragment.
+    /// The byte range that the run's columns occupy in each fragment.
     pub fn cells(&self) -> Range<usize> {
         (1 + self.columns.start) * CELL..(1 + self.columns.end) * CELL
     }
 
-    /// Appends its bytes from the cells of its data fragment, unchecked.
+    /// Appends the run's bytes to `dense`, taking them from its data fragment's `cells` without verifying them.
     pub fn extract(&self, cells: &[u8], dense: &mut Vec<u8>) {
         for (i, cell) in cells.as_chunks::<CELL>().0.iter().enumerate() {
             let [from, to] = [self.bytes.start, self.bytes.end].map(|n| n.saturating_sub(i * PAYLOAD).min(PAYLOAD));
@@ -78,17 +79,17 @@ impl CellRun {
     }
 }
 
-/// What decoding has met.
+/// The damage found while decoding cells.
 #[derive(Default, Debug)]
 pub struct CellFaults {
     /// Columns with too few cells that verify.
     pub lost: Vec<usize>,
-    /// Slots of which a cell was needed and did not verify.
+    /// The slots on which a needed cell failed verification.
     pub bad: SlotSet,
 }
 
 impl<const BLOCKS: usize> SizedHeader<BLOCKS> {
-    /// The bytes of the input.
+    /// The length of the stripe's input, in bytes.
     pub const LEN: usize = BLOCKS * CELL;
     /// The length of a buffer for the input or the dense bytes. The last cells reach beyond the stripe.
     pub const BUFFER: usize = Self::LEN + 4 * CELL;
@@ -110,7 +111,7 @@ impl<const BLOCKS: usize> SizedHeader<BLOCKS> {
         Self { at, code, seed, digest, lengths: (*lengths != Self::FLAT).then(|| Arc::new(*lengths)), columns }
     }
 
-    /// Tells where the bytes of any flat stripe lie. No cell verifies by it.
+    /// A placeholder header that locates the bytes of any flat stripe. It cannot be used to verify cells.
     pub fn of_flat(at: Lsn, code: ErasureCode) -> Self {
         let columns = Self::LEN.div_ceil(code.data() * PAYLOAD);
         Self { at, code, seed: 0, digest: 0, lengths: None, columns }
@@ -137,7 +138,7 @@ impl<const BLOCKS: usize> SizedHeader<BLOCKS> {
         crc32fast::hash(&input[..Self::LEN]) == self.digest
     }
 
-    /// The bytes of each fragment.
+    /// The length of each fragment, in bytes.
     pub fn fragment_len(&self) -> usize {
         (1 + self.columns) * CELL
     }
@@ -201,8 +202,8 @@ impl<const BLOCKS: usize> SizedHeader<BLOCKS> {
         cell[PAYLOAD..] == self.checksum(self.fragment_on(slot), number, cell)
     }
 
-    /// Decodes the payloads of a run's columns, each from any cells that verify. `cells` has these columns of the slots
-    /// that were read. Lost columns of `out` stay as they are.
+    /// Decodes the payloads of a run's columns, each from any cells that verify. `cells` holds these columns for each
+    /// slot that was read. The bytes of lost columns in `out` are left unchanged.
     pub fn decode_run(&self, run: &CellRun, cells: &[Option<&[u8]>; SLOTS], out: &mut [u8]) -> CellFaults {
         let mut faults = CellFaults::default();
         let mut last: (Vec<usize>, Factors) = Default::default();
@@ -240,7 +241,8 @@ impl<const BLOCKS: usize> SizedHeader<BLOCKS> {
         faults
     }
 
-    /// Decodes whole fragments into a buffer of zeros, which then has the input. Returns the lost columns, in order.
+    /// Decodes the stripe's input from whole fragments into `buffer`, which must be zeroed. Returns the lost columns,
+    /// sorted.
     pub fn decode_all(&self, fragments: &[Option<&[u8]>; SLOTS], buffer: &mut [u8]) -> Vec<usize> {
         let cells = fragments.map(|fragment| fragment?.get(CELL..));
         let len = self.columns * PAYLOAD;
@@ -274,7 +276,8 @@ impl<const BLOCKS: usize> SizedHeader<BLOCKS> {
         })
     }
 
-    /// Puts the zeros back. `buffer` has the dense bytes of `range` and then zeros, and afterwards that range of the input.
+    /// Restores the omitted zeros in place. `buffer` starts with the dense bytes of `range`, followed by zeros.
+    /// Afterwards it holds that range of the input.
     pub fn expand(&self, range: Range<usize>, buffer: &mut [u8]) {
         let Some(lengths) = &self.lengths else { return };
         let dense_len = self.dense_offset(range.end) - self.dense_offset(range.start);
@@ -304,7 +307,7 @@ pub fn slot_of(at: Lsn, fragment: usize) -> Slot {
     Slot(((at.0 / STRIPE + SLOT_ORDER[fragment]) % SLOTS as u64) as u8)
 }
 
-/// The units of a block that are left without the zeros at its end.
+/// The length of a block without its trailing zeros, in `UNIT`s.
 fn units_of(block: &[u8]) -> u8 {
     block.chunks_exact(UNIT).rposition(|unit| *unit != ZEROS[..UNIT]).map_or(0, |last| last as u8 + 1)
 }

@@ -1,8 +1,8 @@
 //! The superblock `epoch-<n>` of a slot: the decision of epoch `n`, the newest manifest, and the gaps of all slots.
 //!
-//! The file has two places, each with a copy. A new version is written over the copy that is damaged or older, made
-//! durable, and then written over the other one. So one torn write or bad sector never brings back an old version. This
-//! file encodes and decodes copies; writing them is left to `slot`.
+//! The file has two *places*, each with a copy. A new version overwrites the damaged or older copy, is made durable,
+//! and then overwrites the other copy. So one torn write or bad sector never brings back an old version (I14). This
+//! module encodes and decodes the copies; `slot` writes them.
 
 use crate::base::cold::Cold;
 use crate::base::lsn::{Lsn, SLOTS, Slot, format};
@@ -30,28 +30,29 @@ pub struct Superblock {
     pub slot: Slot,
     /// The epoch whose opener created the file: the number in its name.
     pub number: u64,
-    /// The version of this file's contents: one more with each write.
+    /// The version of the file's contents, incremented with each write.
     pub version: u64,
     /// The number of times that the slot was formatted. Informative.
     pub incarnation: u64,
-    /// The epochs from the one that holds the redo point on.
+    /// The epoch history, starting with the epoch that contains the redo point.
     pub history: EpochHistory,
     pub join: Join,
     /// The clean mark: the end of the log, if the writer closed with nothing in flight.
     pub clean: Option<Lsn>,
     /// The newest manifest; none before the first.
     pub manifest: Lsn,
-    /// The redo point of that manifest.
+    /// The redo point of the newest manifest.
     pub redo: Lsn,
     pub durability: Durability,
-    /// The volume is a clone that is not whole yet.
+    /// The volume is a clone that is not complete yet (I49).
     pub unfinished: bool,
     /// The possible gaps of all slots, for repair. Votes do not depend on them.
     pub gaps: Vec<(Slot, Gap)>,
-    /// The stretch in which the slots' copies were not compared since a writer died.
+    /// The range in which the slots' copies have not been compared since a writer died.
     pub unchecked: Gap,
     pub scrub: ScrubMark,
-    /// Where the slots' directories lay. A blank one elsewhere may be a mount point without its disk.
+    /// Where each slot's directory was mounted. A blank directory elsewhere may be a mount point without its disk
+    /// (I50).
     pub mounts: SlotMounts,
     /// The bucket that has log which the slots lack.
     pub upstream: Option<Upstream>,
@@ -60,12 +61,12 @@ pub struct Superblock {
 }
 
 impl Superblock {
-    /// The volume follows a bucket.
+    /// True if the volume follows a bucket.
     pub fn is_standby(&self) -> bool {
         self.upstream.as_ref().is_some_and(|upstream| upstream.follows)
     }
 
-    /// Encodes a copy, as long as a place. The error holds [`HistoryTooLong`] or [`Undecodable`].
+    /// Encodes one copy of the superblock, `PLACE` bytes long. The error holds [`HistoryTooLong`] or [`Undecodable`].
     pub fn encode(&self) -> io::Result<Vec<u8>> {
         let bytes = self.to_place().map_err(io::Error::other)?;
         Undecodable::unless(Superblock::decode(&bytes).is_ok(), "a superblock").map_err(io::Error::other)?;
@@ -151,7 +152,7 @@ impl Superblock {
         Ok(out)
     }
 
-    /// Decodes and checks the copy in one place.
+    /// Decodes and checks one of the two copies in a superblock file.
     pub fn decode(place: &[u8]) -> Result<Superblock, SuperFault> {
         let place = place.get(..PLACE).ok_or(SuperFault::Damaged)?;
         let (raw, rest) = RawSuper::read_from_prefix(place).map_err(|_| SuperFault::Damaged)?;
@@ -233,7 +234,7 @@ impl Superblock {
         })
     }
 
-    /// The valid copy of a file with the higher version.
+    /// Of the two copies in a superblock file, the valid one with the higher version.
     pub fn newest(file: &[u8]) -> Result<Superblock, SuperFault> {
         Superblock::newest_of(Superblock::places(file))
     }
@@ -243,12 +244,13 @@ impl Superblock {
         match places {
             [Ok(a), Ok(b)] => Ok(if a.version >= b.version { a } else { b }),
             [Ok(one), Err(_)] | [Err(_), Ok(one)] => Ok(one),
-            // An unknown format explains more than damage does.
+            // Report an unknown format in preference to damage, because it is more informative.
             [Err(SuperFault::Damaged), Err(fault)] | [Err(fault), Err(_)] => Err(fault),
         }
     }
 
-    /// Decodes both copies. They are mostly equal, and comparing them is cheaper than a second checksum.
+    /// Decodes both copies in a superblock file. They are usually equal, and comparing them is cheaper than a second
+    /// checksum.
     pub fn places(file: &[u8]) -> SuperblockCopies {
         let first = Superblock::decode(file);
         let equal = file.len() >= 2 * PLACE && file[..PLACE] == file[PLACE..2 * PLACE];
@@ -256,8 +258,8 @@ impl Superblock {
         [first, second]
     }
 
-    /// The offset in the file to which the next version is written first, which is where the damaged or older copy
-    /// lies; and the newest version, 0 if there is none.
+    /// Returns the offset of the damaged or older copy, which the next version overwrites first, and the newest version
+    /// number, or 0 if neither copy is valid.
     pub fn next_place(places: &SuperblockCopies) -> (usize, u64) {
         let [a, b] = places.each_ref().map(|place| place.as_ref().map(|s| s.version).ok());
         (if a <= b { 0 } else { PLACE }, a.max(b).unwrap_or(0))
@@ -274,7 +276,7 @@ pub struct Geometry {
     pub page_size: u32,
     pub block_size: u32,
     pub pg_size: u64,
-    /// Pages without a record are those of another volume.
+    /// The volume is a fork: pages without a record are read from its parent.
     pub is_fork: bool,
 }
 
@@ -312,38 +314,39 @@ pub enum Durability {
 /// The form of cold log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ColdSetting {
-    /// The code of the fragments that slots may have. It changes only while none has any (K13).
+    /// The erasure code of the fragments that slots may have. It changes only while no slot has fragments (K13).
     pub present: Cold,
     pub wanted: Cold,
-    /// The number of changes in this epoch. It tells which slot's superblock has the newest setting.
+    /// How often the setting was changed in this epoch, which identifies the superblock with the newest setting.
     pub changes: u32,
 }
 
 impl ColdSetting {
     const CHANGES_MAX: u32 = (1 << 24) - 1;
 
-    /// Slots may have fragments.
+    /// True if slots may have fragments.
     pub fn is_on(self) -> bool {
         self.present != Cold::Off
     }
 
-    /// Fragments are to be swapped for copies.
+    /// True if the fragments must be converted back to copies.
     pub fn goes_back(self) -> bool {
         self.present != self.wanted
     }
 
-    /// The setting after a new choice.
+    /// The setting after the user has chosen the form `wanted`.
     pub fn with(self, wanted: Cold) -> ColdSetting {
         let present = if self.is_on() { self.present } else { wanted };
         ColdSetting { present, wanted, changes: (self.changes + 1).min(ColdSetting::CHANGES_MAX) }
     }
 
-    /// The setting once all six slots have copies alone.
+    /// The setting once all six slots hold nothing but copies.
     pub fn after_going_back(self) -> ColdSetting {
         ColdSetting { present: self.wanted, ..self.with(self.wanted) }
     }
 
-    /// Whether the fragments of a slot count whose own superblock has `own`. An old directory may have another code.
+    /// Whether the fragments of a slot whose superblock has the setting `own` can be trusted. An old directory may use
+    /// another erasure code.
     pub fn trusts(self, own: ColdSetting) -> bool {
         self.is_on() && own.present == self.present
     }
@@ -365,11 +368,11 @@ impl ColdSetting {
 /// Whether commits wait for the bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct CommitSetting {
-    /// Set if they do.
+    /// The length of the lease; set only if commits wait for the bucket.
     pub lease: Option<Duration>,
-    /// A person has switched that off without the bucket.
+    /// An operator has forced synchronous commit off without reaching the bucket.
     pub is_forced: bool,
-    /// The number of changes in this epoch. It tells which slot's superblock has the newest setting.
+    /// How often the setting was changed in this epoch, which identifies the superblock with the newest setting.
     pub changes: u32,
 }
 
@@ -387,7 +390,7 @@ pub struct ScrubMark {
 #[error("{0} epochs since the last checkpoint: a superblock holds {ENTRIES_MAX}")]
 pub struct HistoryTooLong(pub usize);
 
-/// The copies in a file's two places.
+/// The two decoded copies of a superblock file.
 pub type SuperblockCopies = [Result<Superblock, SuperFault>; 2];
 
 const CRC_AT: usize = 8;
@@ -424,10 +427,10 @@ pub fn geometry_is_sane(g: &Geometry) -> bool {
         && g.pg_size <= format::PG_MAX
 }
 
-/// Length of one of a file's two places, and of the copy in it.
+/// The length of each of the two copies in a superblock file.
 pub const PLACE: usize = 16 << 10;
 const MAGIC: [u8; 8] = *b"QUORSUPR";
-/// The incompatible feature of a clone that is not whole yet. Releases that do not know it refuse the volume.
+/// The incompatible feature of a clone that is not complete yet. Releases that do not know it refuse the volume.
 const UNFINISHED_CLONE: u64 = 1 << 3;
 /// The incompatible feature of a volume that follows a bucket.
 const STANDBY: u64 = 1 << 1;
@@ -439,9 +442,9 @@ const FRAGMENTS: u64 = 1 << 5;
 const SMALL_BLOCKS: u64 = 1 << 6;
 /// The incompatible feature of a volume whose commits wait for its bucket.
 const SYNCHRONOUS: u64 = 1 << 7;
-/// The upstream stands behind the longest lists of epochs and gaps.
+/// The offset of the upstream bucket's fields, after the longest possible lists of epochs and gaps.
 const UPSTREAM_AT: usize = 14_848;
-/// The most epoch entries of a superblock. A checkpoint is forced long before that.
+/// The maximum number of epoch entries in a superblock. A checkpoint is forced at half as many.
 pub const ENTRIES_MAX: usize = 512;
 const ALL_GAPS_MAX: usize = GAPS_MAX * SLOTS;
 
@@ -490,8 +493,8 @@ struct RawSuper {
     mounts: [U64; SLOTS],
 }
 
-/// Bit 63: a mount of its own; bits 56 to 62: the depth; the rest: the file system. It is 0 for no slot, because a slot
-/// that lies on `/` has a depth.
+/// Bit 63: a dedicated mount; bits 56 to 62: the depth; the rest: the file system. No slot encodes to 0, because a slot
+/// on `/` has a nonzero depth.
 fn encode_mount(mount: SlotMount) -> u64 {
     u64::from(mount.own) << 63 | u64::from(mount.depth.min(127)) << 56 | mount.file_system & FILE_SYSTEM
 }

@@ -1,7 +1,7 @@
 //! The tail file `tail-<n>`: copies of groups at the log's end that the opener of epoch `n` put onto a slot.
 //!
-//! They are not written into the segment, because a write of the last writer may still be in flight there (I23, see the
-//! protocol page). A header names the groups, which follow back to back, each as it stands in the log.
+//! The groups are not written into the segment, because a write of the last writer may still be in flight there (I23).
+//! A header lists the groups, which follow back to back, byte for byte as in the log.
 
 use crate::base::lsn::{Lsn, format};
 use crate::engine::format::group;
@@ -34,7 +34,8 @@ pub type Seeds = (uuid::Uuid, u32);
 /// The address of each group, and its range in the tail file's bytes.
 pub type Stretches = Arc<[(Lsn, Range<usize>)]>;
 
-/// The longest tail file. It holds all that a writer can have beyond VDL, and the group that holds VDL.
+/// The maximum size of a tail file: enough for all log that a writer can have beyond VDL, and the group that contains
+/// VDL.
 pub const BYTES_MAX: usize = (2 * format::LAL + 2 * format::FRAME) as usize;
 
 /// Encodes a tail file.
