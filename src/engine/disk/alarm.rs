@@ -14,12 +14,12 @@ impl Alarm {
         Wake::new().map(Alarm)
     }
 
-    /// Ends the present sleep, or else the next one.
+    /// Ends the current sleep, or the next one if no thread is sleeping.
     pub fn ring(&self) {
         self.0.set();
     }
 
-    /// It may return early.
+    /// Sleeps until the alarm rings, one of `others` is readable, or `most` has passed. May return early.
     pub fn sleep<'a>(&'a self, others: impl IntoIterator<Item = BorrowedFd<'a>>, most: Option<Duration>) {
         let all = others.into_iter().chain([self.0.descriptor()]);
         let mut all: Vec<_> = all.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN)).collect();

@@ -1,4 +1,4 @@
-//! Decides in which blocks the log may be written on a file system. The decisions are pure.
+//! Decides which block sizes the log may use on a file system (I84). The decisions are pure.
 //!
 //! A write must not cover a sector that holds an earlier commit, because a power cut could tear that sector in all six
 //! copies at once. With blocks of 512 bytes this holds only if everything down to the drive writes just those bytes, in
@@ -11,7 +11,8 @@ use crate::engine::format::superblock;
 use crate::os::{self, BlockDevice, DeviceKind, DirectIo};
 use std::os::fd::AsFd;
 
-/// With the value 1 the user vouches for layers, loop devices and unknown drivers. Their reported sizes still count.
+/// If this environment variable is 1, the user vouches for layers, loop devices and unknown drivers. Their reported
+/// sizes are still checked.
 const TRUST_DEVICES: &str = "QUORATE_TRUST_DEVICES";
 const SMALL: u32 = SMALL_BLOCK as u32;
 
@@ -19,7 +20,7 @@ const SMALL: u32 = SMALL_BLOCK as u32;
 pub(crate) struct StorageStack {
     file_system: &'static str,
     direct_io: DirectIo,
-    /// Empty if the system does not report them.
+    /// The block devices below the file system; empty if the system does not report them.
     devices: Vec<BlockDevice>,
     are_devices_trusted: bool,
 }
@@ -82,8 +83,8 @@ impl StorageStack {
             && self.devices.iter().all(|device| device.physical_sector == SMALL)
     }
 
-    /// The largest unit in which one of the drives writes, or 0. A size that no block of the log can have is left out: it
-    /// is the chunk of a RAID controller.
+    /// The largest write unit of any of the drives, or 0. A size that no log block can have is ignored, because it is
+    /// the chunk size of a RAID controller.
     pub fn write_unit(&self) -> u32 {
         let drives = self.devices.iter().filter(|device| device.kind != DeviceKind::Layer);
         let sizes = drives.flat_map(|device| [device.physical_sector, device.minimum_io]);

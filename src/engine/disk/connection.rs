@@ -8,7 +8,7 @@ use crate::os;
 use std::io::{self, IoSlice};
 use std::os::fd::{BorrowedFd, OwnedFd};
 
-/// The most bytes of text in a message.
+/// The maximum length of a message's text, in bytes.
 pub const TEXT_MAX: usize = 64 << 10;
 pub const HEADER: usize = 64;
 const LAYOUT: u32 = 1;
@@ -18,11 +18,11 @@ pub enum Kind {
     Request = 1,
     Answer = 2,
     Refusal = 3,
-    /// The text is a [`MemberMessage`].
+    /// A message between a member and the writer, whose text is a [`MemberMessage`].
     Member = 4,
 }
 
-/// Sends a message, and a descriptor with it. It never waits.
+/// Sends a message, optionally with a file descriptor. Never blocks.
 pub fn send(socket: &OwnedFd, kind: Kind, text: &str, file: Option<BorrowedFd<'_>>) -> io::Result<()> {
     if text.len() > TEXT_MAX {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "the message is too long"));
@@ -47,15 +47,16 @@ pub fn receive(socket: &OwnedFd, waits: bool) -> io::Result<(Kind, String, Optio
     Ok((kind, text.to_string(), file))
 }
 
-/// Sends a message to a member or to its writer. One that does not read loses it, and a broken connection shows at the
-/// next [`next_message`].
+/// Sends a message to a member or its writer, ignoring errors. A peer that does not read loses the message, and a
+/// broken connection is reported by the next [`next_message`].
 pub fn send_message(socket: &OwnedFd, message: &MemberMessage) {
     let _ = send(socket, Kind::Member, &message.encode(), None);
 }
 
-/// The next message, if one has arrived. After an error the connection is of no use.
+/// The next message, if one has arrived. After an error the connection is unusable.
 pub fn next_message(socket: &OwnedFd) -> io::Result<Option<MemberMessage>> {
-    // A peer that has closed with unread messages causes one reset. Its own last messages come behind that.
+    // A peer that closed with unread messages causes one reset error. The peer's own last messages can be read after
+    // it.
     let again = |e: io::Error| if e.kind() == io::ErrorKind::ConnectionReset { receive(socket, false) } else { Err(e) };
     match receive(socket, false).or_else(again) {
         Err(e) if e.kind() == io::ErrorKind::WouldBlock => Ok(None),

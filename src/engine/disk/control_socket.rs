@@ -1,4 +1,4 @@
-//! The control socket: a socket in each AZ, by which another process asks the one that has the volume open for writing.
+//! The control socket: a socket in each AZ, through which other processes send requests to the writer.
 //!
 //! A connection carries one request and one answer, the messages of a member for as long as it stays, or a transaction.
 
@@ -22,9 +22,9 @@ use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
 use std::time::Duration;
 
-/// Connections that wait while another one is served.
+/// The maximum number of connections that wait while another one is served.
 const WAITING_MAX: i32 = 32;
-/// How long a process that has connected may take to ask, and to take its answer.
+/// How long a connected process may take to send its request.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// The pause after a connection that could not be accepted, for example because this process has no descriptor left.
 const REST: Duration = Duration::from_millis(500);
@@ -32,9 +32,10 @@ const REST: Duration = Duration::from_millis(500);
 const REMOVAL_MAX: Duration = Duration::from_millis(500);
 const STACK: usize = 512 << 10;
 
-/// Begins a request whose connection carries a transaction of SQLite. The name of the writer follows.
+/// The prefix of a request whose connection carries a SQLite transaction. The writer's name follows.
 pub const TRANSACTION: &str = "transaction\n";
-/// Takes that name and the connection, in a process that commits such transactions.
+/// The handler for SQLite transactions, in a process that commits them. It receives the writer's name and the
+/// connection.
 pub static ON_TRANSACTION: std::sync::OnceLock<fn(&str, OwnedFd)> = std::sync::OnceLock::new();
 
 /// The socket in one AZ.
@@ -42,9 +43,9 @@ pub struct Listener {
     socket: OwnedFd,
     az: PathBuf,
     name: String,
-    /// The file under that name. A later socket may take its place.
+    /// The identity of the socket's file, which a later socket with the same name may replace.
     file: Stat,
-    /// This user and root may send requests.
+    /// The user who, besides root, may send requests.
     owner: u32,
 }
 
@@ -67,9 +68,9 @@ pub fn listen(az: &Path, epoch: u64, file_mode: u32) -> io::Result<Listener> {
         }
     }
     let socket = os::socket::bind(&directory, az, &name)?;
-    // Connecting takes permission to write. Users who may read the slots' files get it, so that they can join.
+    // Connecting requires write permission. Grant it to users who may read the slots' files, so that they can join.
     rustix::fs::chmodat(&directory, &name, os::mode(file_mode | (file_mode & 0o044) >> 1), AtFlags::empty())?;
-    // The volume's owner may ask a writer that runs as root.
+    // Give the socket to the volume's owner, who may then send requests to a writer that runs as root.
     Owner::of(&directory)?.take_socket(&directory, &name)?;
     rustix::net::listen(&socket, WAITING_MAX)?;
     let file = rustix::fs::statat(&directory, &name, AtFlags::SYMLINK_NOFOLLOW)?;
@@ -83,7 +84,7 @@ pub fn is_in(az: &Path, epoch: u64) -> bool {
 
 impl Drop for Listener {
     fn drop(&mut self) {
-        // A socket that stays answers nobody, and the next writer removes it.
+        // Errors are ignored: a leftover socket answers nobody, and the next writer removes it.
         let path = self.az.join(&self.name);
         if rustix::fs::lstat(&path).is_ok_and(|now| (now.st_dev, now.st_ino) == (self.file.st_dev, self.file.st_ino)) {
             let _ = rustix::fs::unlink(&path);
@@ -91,9 +92,9 @@ impl Drop for Listener {
     }
 }
 
-/// Serves the sockets of all AZs. Dropping it ends that, and removes them.
+/// Serves the control sockets of all AZs. Dropping the server stops it, and removes the sockets.
 pub struct ControlServer {
-    /// A byte announces `new` sockets. Dropping it ends the thread.
+    /// A pipe to the server's thread. Writing a byte announces `new` sockets, and closing the pipe ends the thread.
     wake: Option<io::PipeWriter>,
     new: Arc<Mutex<Vec<Listener>>>,
     closed: crossbeam_channel::Receiver<()>,
@@ -101,8 +102,8 @@ pub struct ControlServer {
 }
 
 impl ControlServer {
-    /// Answers requests one after the other, and that for the status at once. The threads sleep while nobody asks.
-    /// `admit` gets the connection and the first message of a member.
+    /// Starts the server. Requests are answered in order, except that a status request is answered at once. The threads
+    /// sleep while idle. `admit` gets the connection and the first message of a member.
     pub fn open(
         sockets: Vec<Listener>,
         answer: impl Fn(&str) -> Result<String, String> + Send + Sync + 'static,
@@ -124,7 +125,7 @@ impl ControlServer {
         Ok(ControlServer { wake: Some(wake), new, closed, thread: thread.thread().id() })
     }
 
-    /// From now on answers through this socket, too. One that was in the same AZ before is given up.
+    /// Adds a socket to the server, replacing any earlier one in the same AZ.
     pub fn add(&self, socket: Listener) {
         self.new.lock().push(socket);
         let _ = self.wake.as_ref().map(|mut wake| wake.write_all(b"+"));
@@ -134,7 +135,8 @@ impl ControlServer {
 impl Drop for ControlServer {
     fn drop(&mut self) {
         drop(self.wake.take());
-        // A request may hold the last handle of the volume, and then closes it itself.
+        // A request may hold the volume's last handle and close the volume on the server's thread, which must not wait
+        // for itself.
         if self.thread != std::thread::current().id() {
             let _ = self.closed.recv_timeout(REMOVAL_MAX);
         }
@@ -152,7 +154,7 @@ fn serve(
             let same = sockets.iter().position(|old| old.az == socket.az);
             let old = same.map(|at| sockets.swap_remove(at));
             sockets.push(socket);
-            // Removing the old one may hang with its disk.
+            // Drop the old socket on another thread, because removing its file may hang with its disk.
             drop(start_thread("quorate-az", 256 << 10, Duration::ZERO, move || drop(old)));
         }
         let mut all: Vec<PollFd<'_>> = vec![PollFd::new(woken, PollFlags::IN)];
@@ -206,8 +208,8 @@ fn serve_one(
 
 type Answerer = dyn Fn(&str) -> Result<String, String> + Send + Sync;
 
-/// The requests that may take long. They have a thread of their own from the first one on, so that a process that is
-/// busy with one is not taken for one that hangs.
+/// The queue of requests that may take long. The first one starts a separate thread for them, so that a busy process is
+/// not mistaken for a hung one.
 struct RequestQueue {
     answer: Arc<Answerer>,
     queue: Option<SyncSender<(OwnedFd, String)>>,
@@ -242,13 +244,14 @@ fn reply(answer: &Answerer, connection: &OwnedFd, request: &str) -> io::Result<(
     }
 }
 
-/// Connects to the control socket of epoch `epoch` in an AZ. This, and each wait for a message, takes at most `most`.
+/// Connects to the control socket of `epoch` in an AZ. `most` is the timeout for connecting and for each received
+/// message.
 pub fn connect(az: &Path, epoch: u64, most: Duration) -> io::Result<OwnedFd> {
     os::socket::connect(&open_directory(az)?, az, &name_of(epoch), most)
 }
 
-/// Asks the process that has the control socket of epoch `epoch` in an AZ, and waits up to `most` for its answer. The inner error
-/// is what that process says.
+/// Sends a request to the control socket of `epoch` in an AZ, and waits up to `most` for the answer. The inner error is
+/// the other process's refusal.
 pub fn ask(az: &Path, epoch: u64, request: &str, most: Duration) -> io::Result<Result<String, String>> {
     let socket = connect(az, epoch, most)?;
     send(&socket, Kind::Request, request, None)?;

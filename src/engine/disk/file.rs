@@ -35,31 +35,32 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-/// A slot's directory on files.
+/// A slot's directory on a real file system.
 pub struct FileDir {
     path: PathBuf,
     /// The block size of direct I/O, in bytes.
     block: usize,
     /// Files are opened without O_DIRECT, which tmpfs refuses (`allow_volatile`).
     buffered: bool,
-    /// The files' data goes through the page cache, with O_DIRECT or without it.
+    /// True if file data goes through the page cache, whether or not O_DIRECT is set.
     cached: AtomicBool,
     sectors: sectors::Sectors,
     quota: quota::QuotaMargin,
-    /// The directory, held open so that work that began in it ends in it, even if another one takes its place.
+    /// The slot's directory, held open so that an operation finishes there even if the directory is replaced.
     held: Mutex<Option<Arc<OwnedFd>>>,
-    /// Where the slot's directory is made if it is missing, held open since [`SlotDir::site`] reported what lies there.
+    /// The directory in which a missing slot directory will be created, held open since [`SlotDir::site`] examined it.
     above: Mutex<Option<Above>>,
     files: Mutex<OpenFiles>,
     pub meter: IoMeter,
     reads: TimedReads,
-    /// The volume is open: jobs wait for a file descriptor for as long as it takes.
+    /// True once the volume is open. Jobs then wait indefinitely for a file descriptor.
     pub patient: AtomicBool,
-    /// The last time at which a wait for a descriptor was in vain.
+    /// When a wait for a file descriptor last timed out.
     starved_at: Mutex<Option<Instant>>,
-    /// Nanoseconds that a page read takes: a moving average to which each read adds one eighth.
+    /// The moving average of a page read's duration, in nanoseconds. Each read has a weight of one eighth.
     pace: AtomicU64,
-    /// Shared by the volume's slots, which punch by turns, because an append needs four of them.
+    /// A lock shared by the volume's slots, so that they take turns punching. An append needs four slots that are not
+    /// blocked.
     pub punching: Arc<Mutex<()>>,
     /// The mode of new files.
     pub mode: AtomicU32,
@@ -67,7 +68,7 @@ pub struct FileDir {
     pub owner: OnceLock<Owner>,
     /// Log writes to the segment that was zeroed last can share a flush.
     pub shares_flushes: AtomicBool,
-    /// Nothing is opened any more.
+    /// True once the directory is closed, after which no file is opened.
     closed: AtomicBool,
 }
 
@@ -75,17 +76,17 @@ pub struct FileDir {
 const PUNCH_TURN: Duration = Duration::from_millis(20);
 /// The longest pause after a punch. Without a bound a slow disk would never catch up.
 const PUNCH_REST: Duration = Duration::from_millis(20);
-/// A punch that took no longer had little or nothing to free, and is followed by no pause.
+/// A punch that took at most this long freed little or nothing, and is not followed by a pause.
 const PUNCH_SHORT: Duration = Duration::from_micros(100);
 
 /// Counts the calls and bytes of one slot.
 #[derive(Debug, Default)]
 pub struct IoMeter {
-    /// Calls that write, sync, allocate, punch, create or remove, those through io_uring included.
+    /// The number of calls that write, sync, allocate, punch, create or remove, including those through io_uring.
     pub writes: AtomicU64,
     pub bytes_written: AtomicU64,
     pub bytes_read: AtomicU64,
-    /// Holes that the file system refused to punch.
+    /// The number of punches that the file system refused.
     pub punches_refused: AtomicU64,
     /// The free bytes of the file system after the last allocation, and at least 1. 0 before the first one.
     pub disk_free: AtomicU64,
@@ -99,7 +100,7 @@ impl IoMeter {
 }
 
 impl FileDir {
-    /// The directory must exist, or its AZ must: then the first write creates it.
+    /// Either the slot's directory or its AZ must exist. In the latter case the first write creates the directory.
     pub fn new(path: PathBuf, block: usize, buffered: bool, reads: TimedReads) -> FileDir {
         FileDir {
             path,
@@ -140,8 +141,7 @@ impl FileDir {
         if self.closed.load(Ordering::SeqCst) { Err(io::Error::other("the volume is closed")) } else { Ok(()) }
     }
 
-    /// Makes the next read of a range come from the disk, for those who look for damage there. The kernel keeps what was
-    /// not written to the disk yet.
+    /// Drops a range from the page cache, so that a check for damage reads the disk. The kernel keeps dirty pages.
     fn drop_cached(&self, fd: &OwnedFd, offset: u64, len: usize) -> io::Result<()> {
         if self.cached.load(Ordering::Relaxed) {
             let len = NonZeroU64::new(len as u64);
@@ -150,14 +150,14 @@ impl FileDir {
         Ok(())
     }
 
-    /// The read of the blocks that hold part number `i`.
+    /// Builds the block-aligned read that covers `part`, and tags it with the index `i`.
     fn aligned_read(&self, i: usize, part: &FilePart) -> io::Result<FileRead> {
         let head = part.offset % self.block as u64;
         let len = (head as usize + part.len).next_multiple_of(self.block);
         Ok(FileRead { part: i, fd: self.open_within(part.name, false, READ_MAX)?, offset: part.offset - head, len })
     }
 
-    /// A part's bytes in the blocks that were read for it.
+    /// Extracts a part's bytes from the aligned blocks that were read for it.
     fn bytes_of<'a>(&self, part: &FilePart, blocks: &'a [u8]) -> &'a [u8] {
         let bytes = blocks.get((part.offset % self.block as u64) as usize..).unwrap_or_default();
         let bytes = &bytes[..bytes.len().min(part.len)];
@@ -170,7 +170,7 @@ impl FileDir {
         bytes.as_ptr().addr().is_multiple_of(self.block) && bytes.len().is_multiple_of(self.block)
     }
 
-    /// Other files than segments are filled up to a whole block.
+    /// Writes `bytes` at `offset`, padded to a whole block unless they are small blocks of a segment.
     fn write(&self, (name, fd): (FileName, &OwnedFd), offset: u64, bytes: &[u8], mode: WriteMode) -> io::Result<()> {
         if matches!(name, FileName::Segment(_)) && self.are_small_blocks(offset, bytes.len()) {
             self.meter.count_writes(1, bytes.len() as u64);
@@ -179,8 +179,9 @@ impl FileDir {
         self.write_chunks(fd, offset, bytes, mode)
     }
 
-    /// The length of a superblock without the blocks of zeros at its end, if the file has those already, or gets them by
-    /// allocating. After any error it is the whole length, so that a bad sector is written, too.
+    /// How many bytes of a superblock must be written. Trailing blocks of zeros are skipped if the file has them
+    /// already or gets them by allocating. After any error the full length is used, so that a bad sector is rewritten
+    /// too.
     fn len_to_write(&self, name: FileName, fd: &OwnedFd, offset: u64, bytes: &[u8]) -> usize {
         let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| (last + 1).next_multiple_of(self.block));
         // Other file systems are not known to make an allocation durable with the next write.
@@ -279,7 +280,7 @@ impl SlotDir for FileDir {
         let (begun, mut done) = (clock::now(), Ok(()));
         self.read_parts(&[FilePart { name, offset, len }], &mut |_, bytes| match bytes {
             Ok(bytes) => {
-                // Measured before `f` runs, because its time does not depend on the disk.
+                // Measure before calling `f`, whose run time does not depend on the disk.
                 let took = clock::since(begun).as_nanos() as u64;
                 let pace = self.pace.load(Ordering::Relaxed);
                 self.pace.store(if pace == 0 { took } else { pace - pace / 8 + took / 8 }, Ordering::Relaxed);
@@ -358,20 +359,20 @@ impl SlotDir for FileDir {
         let read = Bytes::from_owner(map);
         let each = |i: usize| match got >= (i + 1) * frame {
             true => Ok(read.slice(i * frame..(i + 1) * frame)),
-            // The file ends before, or has a bad sector.
+            // The read was short: the file ends before this frame does, or has a bad sector.
             false => self.read_owned(name, offset + (i * frame) as u64, frame),
         };
         (0..count).map(each).collect()
     }
 
     fn holes(&self, name: FileName, range: Range<u64>, most: usize) -> io::Result<Vec<Range<u64>>> {
-        // A volume that is opened has this asked of all its segments, so none is kept open for it.
+        // An open checks all segments for holes, so a file opened for this check is not kept open.
         let open = self.files.lock().get(name);
         let new = || self.with_descriptor(self.patience(), || self.open_file(name, false)).map(Arc::new);
         let fd = open.map_or_else(new, Ok)?;
         let (mut holes, mut at) = (Vec::new(), range.start);
         while holes.len() < most {
-            // The place after the file's end counts as a hole.
+            // The space past the end of the file counts as a hole.
             let from = os::file::next_hole(&fd, at)?.unwrap_or(at);
             if from >= range.end {
                 break;
@@ -383,7 +384,8 @@ impl SlotDir for FileDir {
     }
 
     fn has_holes(&self) -> io::Result<bool> {
-        // It is tried behind the end of the reserve, which needs no space. That file has no data that a late call could cut off.
+        // Test past the end of the reserve file, which needs no space. That file has no data that a late truncation
+        // could cut off.
         let fd = self.open(FileName::Reserve, true)?;
         let len = rustix::fs::fstat(&fd)?.st_size as u64;
         let at = len.next_multiple_of(4 * format::FRAME);
@@ -437,7 +439,7 @@ impl SlotDir for FileDir {
         // Only formatting makes a slot's directory.
         self.directory()?;
         let fd = self.open(name, true)?;
-        // This reads sysfs, and on a full disk the reserve is allocated in many small steps.
+        // `find_sectors` reads sysfs. Skip it for the reserve, which a full disk allocates in many small steps.
         if name != FileName::Reserve {
             self.find_sectors(&fd);
         }
@@ -494,7 +496,7 @@ impl SlotDir for FileDir {
     fn punch(&self, name: FileName, offset: u64, len: u64) -> io::Result<()> {
         let fd = self.open(name, false)?;
         self.meter.count_writes(1, 0);
-        // A disk that hangs keeps its turn forever, so the others go on without one.
+        // A hung disk holds the punch lock forever, so after a timeout the other slots go on without it.
         let turn = self.punching.try_lock_for(PUNCH_TURN);
         let begun = clock::now();
         let punched = os::file::punch(&fd, offset, len);
@@ -547,7 +549,8 @@ impl SlotDir for FileDir {
     }
 }
 
-/// Reads parts of several slots in one call, where the kernel can. Returns the numbers of those that were passed to `f`.
+/// Reads parts from several slots in one call, if the kernel can. Returns the indexes of the parts that were passed to
+/// `f`.
 pub fn read_together(
     dirs: &SlotDirs,
     parts: &[(Slot, FilePart)],

@@ -1,16 +1,17 @@
-//! Judges the file systems below a volume: whether other machines write to them, and whether they keep their files.
+//! Classifies the file systems below a volume: whether other machines write to them, and whether they survive a
+//! restart.
 
 use crate::os::Locality::{Local, Remote, Volatile};
 use crate::os::file_system::locality;
 use std::path::Path;
 
-/// Whether other machines may write to the file system, without an event on this one: all but those that are known to be
-/// local.
+/// Whether other machines may write to the file system without causing an event on this machine. That is assumed unless
+/// the file system is known to be local.
 pub(crate) fn is_remote(kind: &str) -> bool {
     !matches!(locality(kind), Local | Volatile)
 }
 
-/// Whether a volume may lie there only if the user allows it.
+/// Whether a volume on this kind of file system needs the user's explicit permission.
 pub(crate) fn needs_permission(kind: &str) -> bool {
     locality(kind) == Remote
 }

@@ -1,5 +1,5 @@
-//! Limits of the process and the machine that a volume has met. They belong to no slot: the volume waits, does the same
-//! in a plainer way, or tries again, and reports the limit.
+//! Process and machine limits that a volume has hit. They are not the fault of any slot: the volume waits, falls back
+//! to a simpler method, or retries, and reports the limit.
 
 use crate::base::clock;
 use crate::base::locks::Mutex;
@@ -12,10 +12,10 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::thread::Thread;
 use std::time::Duration;
 
-/// The limits that one open volume has met.
+/// The limits that one open volume has hit.
 #[derive(Default)]
 pub(crate) struct ProcessLimits {
-    /// One bit for each limit that holds now.
+    /// One bit for each limit that currently applies.
     now: AtomicU8,
     news: Mutex<Vec<Event>>,
     /// Wakes the thread that delivers events. Set once the volume is open.
@@ -31,22 +31,22 @@ impl ProcessLimits {
         }
     }
 
-    /// The limit no longer keeps anything from working.
+    /// Records that `limit` has stopped being an obstacle.
     pub fn over(&self, limit: Limit) {
         let bit = 1 << limit as u8;
-        // Nearly always it was not met, and nothing is written.
+        // Load first: the limit was nearly always not hit, and then no shared memory is written.
         if self.now.load(Ordering::Relaxed) & bit != 0 && self.now.fetch_and(!bit, Ordering::Relaxed) & bit != 0 {
             self.report(Event::LimitOver { limit });
         }
     }
 
-    /// The limits that hold now.
+    /// The limits that currently apply.
     pub fn now(&self) -> Vec<Limit> {
         let now = self.now.load(Ordering::Relaxed);
         ALL.into_iter().filter(|limit| now & 1 << *limit as u8 != 0).collect()
     }
 
-    /// Events since the last call.
+    /// Takes the limit events that were recorded since the last call.
     pub fn take_news(&self) -> Vec<Event> {
         std::mem::take(&mut *self.news.lock())
     }
@@ -64,7 +64,7 @@ pub(crate) fn is_out_of_files(e: &io::Error) -> bool {
     matches!(Errno::from_io_error(e), Some(Errno::MFILE | Errno::NFILE))
 }
 
-/// The time between two attempts.
+/// The pause between two attempts to get a thread or a file descriptor.
 pub(crate) const PAUSE: Duration = Duration::from_millis(10);
 
 /// How long an open waits for a thread, or for a file descriptor.
@@ -87,7 +87,7 @@ pub(crate) fn start_thread<F>(name: &str, stack: usize, most: Duration, work: F)
 where
     F: FnOnce() + Send + 'static,
 {
-    // A failed attempt drops what it was given, so the work lies where the next attempt finds it.
+    // A failed spawn drops its closure, so the work is kept in a shared cell for the next attempt.
     let place = std::sync::Arc::new(Mutex::new(Some(work)));
     let begun = clock::now();
     loop {

@@ -10,7 +10,7 @@ use std::io;
 use std::ops::Range;
 
 const BLOCK: usize = BLOCK_MIN as usize;
-/// The zeros at the end of a block are left out in pieces of this size. A small commit is mostly padding.
+/// Trailing zeros of a block are omitted in units of this size, because a small commit is mostly padding.
 const ZEROS: [u8; 128] = [0; 128];
 
 /// The files of one slot.
@@ -20,10 +20,10 @@ pub(crate) struct MemoryFiles(RwLock<BTreeMap<FileName, SparseFile>>);
 /// A file that takes memory only for what was written.
 #[derive(Default)]
 struct SparseFile {
-    /// By their numbers. Bytes that are not here are zeros.
+    /// The stored blocks, by block number. Bytes that are not stored are zeros.
     blocks: BTreeMap<u64, Box<[u8]>>,
     len: u64,
-    /// The bytes of all blocks.
+    /// The total size of the stored blocks, in bytes.
     held: u64,
 }
 

@@ -1,5 +1,5 @@
-//! The interface to one slot's directory, [`SlotDir`], and to several at once, [`Fleet`]. The files below
-//! implement them with system calls.
+//! The interface to one slot's directory, [`SlotDir`], and to several at once, [`Fleet`]. The submodules implement them
+//! with system calls.
 //!
 //! The simulator implements both in memory. This module knows files' names and bytes; the protocol is left to the
 //! modules above.
@@ -45,17 +45,17 @@ use std::time::Duration;
 /// The directories that can be reached, by slot.
 pub(crate) type SlotDirs = [Option<Arc<dyn SlotDir>>; SLOTS];
 
-/// Where a slot lies now, or would lie.
+/// The location of a slot's directory, or where it would be created.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SlotSite {
-    /// None if it cannot be told.
+    /// The mount that holds the slot; `None` if unknown.
     pub mount: Option<SlotMount>,
-    /// Its directory is there.
+    /// True if the slot's directory exists.
     pub exists: bool,
     pub path: PathBuf,
 }
 
-/// A part of a file that is read for a reader of pages.
+/// A byte range of a slot's file, for a page read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FilePart {
     pub name: FileName,
@@ -63,12 +63,12 @@ pub(crate) struct FilePart {
     pub len: usize,
 }
 
-/// One slot's directory. Each call may block for as long as the device likes, and none is tried again here.
+/// One slot's directory. Any call may block indefinitely, and this layer retries none.
 pub(crate) trait SlotDir: Send + Sync {
     /// The slot's files. Files with other names are left out.
     fn list(&self) -> io::Result<Vec<FileName>>;
 
-    /// Where the slot lies. If its directory is missing, and the next call creates it, it is created there.
+    /// The slot's location. If its directory is missing and the next call creates it, it is created at this location.
     fn site(&self) -> io::Result<SlotSite> {
         Ok(SlotSite::default())
     }
@@ -79,15 +79,14 @@ pub(crate) trait SlotDir: Send + Sync {
     /// Reads at most `most` bytes; fewer only at the end of the file. Takes memory only for bytes that exist.
     fn read(&self, name: FileName, offset: u64, most: usize) -> io::Result<Vec<u8>>;
 
-    /// Reads at most `len` bytes for a reader of pages, which waits for a limited time, and passes them to `f` without
-    /// a copy.
+    /// Reads at most `len` bytes for a page read, with a timeout, and passes them to `f` without a copy.
     fn read_with(&self, name: FileName, offset: u64, len: usize, f: &mut dyn FnMut(&[u8])) -> io::Result<()> {
         f(&self.read(name, offset, len)?);
         Ok(())
     }
 
-    /// Reads several parts as [`SlotDir::read_with`] does, side by side where that is possible. Passes each part's
-    /// number and its bytes to `f`, in any order.
+    /// Reads several parts as [`SlotDir::read_with`] does, in parallel if possible. Passes each part's index and bytes
+    /// to `f`, in any order.
     fn read_parts(&self, parts: &[FilePart], f: &mut dyn FnMut(usize, io::Result<&[u8]>)) {
         for (i, part) in parts.iter().enumerate() {
             if let Err(e) = self.read_with(part.name, part.offset, part.len, &mut |bytes| f(i, Ok(bytes))) {
@@ -101,7 +100,7 @@ pub(crate) trait SlotDir: Send + Sync {
         EPOCHS_LISTED
     }
 
-    /// Nanoseconds that a page read has taken lately; 0 if there was none.
+    /// The average duration of recent page reads, in nanoseconds; 0 if there were none.
     fn pace(&self) -> u64 {
         0
     }
@@ -123,14 +122,15 @@ pub(crate) trait SlotDir: Send + Sync {
         self.read_shared(name, offset, most).map(owned)
     }
 
-    /// Reads `count` frames that follow each other, in one call if possible: beside writes each call waits long.
+    /// Reads `count` consecutive frames, in one call if possible, because each call waits long while the disk is
+    /// written.
     fn read_frames(&self, name: FileName, offset: u64, count: usize) -> io::Result<Vec<bytes::Bytes>> {
         let frame = |i| self.read_owned(name, offset + i as u64 * format::FRAME, format::FRAME as usize);
         (0..count).map(frame).collect()
     }
 
-    /// The superblocks in bytes that were just read from a file, if the directory knows them. A directory in memory
-    /// does, which saves decoding them.
+    /// The decoded superblocks for bytes just read from a file, if the directory has them cached. A directory in memory
+    /// does, which saves decoding.
     fn places(&self, _: FileName, _bytes: &std::sync::Arc<Vec<u8>>) -> Option<SuperblockCopies> {
         None
     }
@@ -146,7 +146,7 @@ pub(crate) trait SlotDir: Send + Sync {
         Ok(Vec::new())
     }
 
-    /// Whether 512 bytes of the file can be read although their neighbours cannot.
+    /// Whether a 512-byte sector of the file can be read even if its neighbors cannot.
     fn has_small_sectors(&self, _name: FileName) -> bool {
         false
     }
@@ -164,7 +164,7 @@ pub(crate) trait SlotDir: Send + Sync {
         self.write_at(name, offset, bytes)
     }
 
-    /// Writes several ranges. They are durable when the call returns, and may land in any order before.
+    /// Writes several ranges in any order. All are durable when the call returns.
     fn write_many(&self, name: FileName, writes: &[(u64, &[u8])]) -> io::Result<()> {
         writes.iter().try_for_each(|(offset, bytes)| self.write_at(name, *offset, bytes))
     }
@@ -177,8 +177,8 @@ pub(crate) trait SlotDir: Send + Sync {
         Ok(())
     }
 
-    /// Writes zeros over allocated space. A durable call covers the file's earlier zeros, too. [`io::ErrorKind::Unsupported`] where
-    /// zeros would not speed up later writes.
+    /// Writes zeros over allocated space. A durable call also makes the file's earlier zeros durable. Fails with
+    /// [`io::ErrorKind::Unsupported`] if zeros would not speed up later writes.
     fn zero(&self, name: FileName, offset: u64, len: usize, _mode: WriteMode) -> io::Result<()> {
         self.write_at(name, offset, &vec![0; len])
     }
@@ -210,7 +210,7 @@ pub(crate) trait SlotDir: Send + Sync {
     /// Opens the files of fragments again before their next use.
     fn forget_fragments(&self) {}
 
-    /// The directory, if it lies on a file system.
+    /// This directory as a `FileDir`, if it is on a real file system.
     fn on_files(&self) -> Option<&file::FileDir> {
         None
     }
@@ -220,7 +220,7 @@ pub(crate) trait SlotDir: Send + Sync {
 pub(crate) fn read_across(dirs: &SlotDirs, parts: &[(Slot, FilePart)], f: &mut dyn FnMut(usize, io::Result<&[u8]>)) {
     let slots: SlotSet = parts.iter().map(|(slot, _)| *slot).collect();
     let done = if slots.len() > 1 { file::read_together(dirs, parts, f) } else { Vec::new() };
-    // Only a slot's own read tells that it hangs.
+    // Read the remaining parts slot by slot, because only a slot's own read shows that it hangs.
     for (slot, dir) in slots.iter().filter_map(|slot| Some((slot, dirs[slot.index()].as_ref()?))) {
         let left = || (0..parts.len()).filter(|i| parts[*i].0 == slot && !done.contains(i));
         let own: Vec<FilePart> = left().map(|i| parts[i].1).collect();
@@ -230,7 +230,7 @@ pub(crate) fn read_across(dirs: &SlotDirs, parts: &[(Slot, FilePart)], f: &mut d
     }
 }
 
-/// A slot that ends with its process.
+/// A slot whose files disappear when its process ends.
 pub(crate) trait TemporaryDir: SlotDir {
     /// The bytes that the files' contents take.
     fn bytes(&self) -> u64;
@@ -244,8 +244,8 @@ pub(crate) trait TemporaryDir: SlotDir {
     }
 }
 
-/// Several slots' directories. A call runs on all of them side by side and has a time limit, so that a slot that hangs
-/// only does not answer.
+/// Several slots' directories. A call runs on all of them in parallel with a timeout, so a hung slot merely fails to
+/// answer.
 pub(crate) trait Fleet {
     /// Calls `call` on each slot of `set`, and returns the answers: `None` for slots that are not in `set`, and an
     /// error of kind `TimedOut` for one that hangs.
@@ -255,10 +255,10 @@ pub(crate) trait Fleet {
         call: impl Fn(Slot, &dyn SlotDir) -> io::Result<T> + Send + Sync + 'static,
     ) -> [Option<io::Result<T>>; SLOTS];
 
-    /// The directories themselves, for reading records.
+    /// The slots' directories, for reading records directly.
     fn dirs(&self) -> SlotDirs;
 
-    /// The volume is open: slots that answer again are asked again.
+    /// Signals that the open has finished, so slots that respond again are used again.
     fn finish_open(&self) {}
 
     /// The mounts that the slots of a new volume lie on.
@@ -266,14 +266,14 @@ pub(crate) trait Fleet {
         [None; SLOTS]
     }
 
-    /// The number of a new epoch, above `highest`. On disks it is drawn; the tests of single steps count by ones, as the
-    /// first release does.
+    /// The number of a new epoch, above `highest`. On real disks it is partly random (I8). Tests of single steps
+    /// increment by one, as the first release does.
     fn next_epoch(&self, highest: u64) -> io::Result<u64> {
         Ok(highest + 1)
     }
 }
 
-/// Time that a slot has to answer a call of an open. After that it counts as unreachable.
+/// How long a slot has to answer a call during an open, before it counts as unreachable.
 pub const ANSWER_MAX: Duration = Duration::from_secs(5);
 
 /// The smallest step in which space is allocated for the log. Larger steps are refused if they take more than an eighth
@@ -290,7 +290,7 @@ pub fn fault_of(e: io::Error) -> SlotFault {
     }
 }
 
-/// Makes `Bytes` of shared bytes, without a copy.
+/// Converts a shared vector to `Bytes` without a copy.
 pub(crate) fn owned(bytes: std::sync::Arc<Vec<u8>>) -> bytes::Bytes {
     struct SharedVec(std::sync::Arc<Vec<u8>>);
     impl AsRef<[u8]> for SharedVec {

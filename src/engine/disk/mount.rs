@@ -11,10 +11,10 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 
-/// Directories above a slot that are examined, at most.
+/// The maximum number of ancestor directories of a slot that are examined.
 const DEPTH_MAX: u8 = 100;
 
-/// The mount of a directory that lies `depth` names above a slot's, or is the slot's own (0). None if it is unknown.
+/// The mount of `dir`, which is `depth` levels above a slot's directory, or is that directory (0). `None` if unknown.
 ///
 /// Goes up from the open directory itself, because a path may lead to another one at any time.
 pub(crate) fn mount_of(dir: impl AsFd, depth: u8) -> io::Result<Option<SlotMount>> {
@@ -43,7 +43,7 @@ pub(crate) fn is_mount_point(dir: impl AsFd) -> bool {
     matches!(mount_of(dir, 0), Ok(Some(SlotMount { own: true, depth: 0, .. })))
 }
 
-/// Whether an open directory is the root of an empty file system that was mounted there, and that keeps its files.
+/// Whether an open directory is the root of a mounted file system that is empty and survives a restart.
 pub(crate) fn is_new_disk(dir: &OwnedFd) -> bool {
     let keeps = || os::file_system::name(dir).is_ok_and(|kind| !file_system::is_volatile(kind));
     let is_expected = |name: &[u8]| matches!(name, b"." | b"..") || is_litter(OsStr::from_bytes(name));

@@ -9,14 +9,14 @@ use std::io::Read;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
-/// No more of a file is read.
+/// The maximum number of bytes read from fstab or a unit file.
 const FILE_MAX: u64 = 1 << 20;
 
 /// A directory at which a disk should be mounted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct MountPoint {
     pub path: PathBuf,
-    /// The file that says so.
+    /// The fstab or unit file that lists the mount point.
     pub named_in: PathBuf,
 }
 
@@ -40,7 +40,7 @@ fn read(path: &Path) -> Vec<u8> {
     File::open(path).and_then(|file| file.take(FILE_MAX).read_to_end(&mut bytes)).map(|_| bytes).unwrap_or_default()
 }
 
-/// A tmpfs is not a disk: no volume is out of sight while it is not mounted.
+/// The mount points in an fstab. Swap and tmpfs are skipped, because an unmounted tmpfs cannot hide a volume.
 fn in_fstab(text: &[u8]) -> impl Iterator<Item = PathBuf> {
     text.split(|byte| *byte == b'\n').filter_map(|line| {
         let mut fields = line.split(u8::is_ascii_whitespace).filter(|field| !field.is_empty());
@@ -50,7 +50,7 @@ fn in_fstab(text: &[u8]) -> impl Iterator<Item = PathBuf> {
     })
 }
 
-/// A backslash and three octal digits stand for a byte, such as a space.
+/// Decodes fstab's escapes, in which a backslash and three octal digits stand for a byte, such as a space.
 fn unescape(mut field: &[u8]) -> PathBuf {
     let mut bytes = Vec::new();
     while let [first, rest @ ..] = field {
@@ -62,7 +62,8 @@ fn unescape(mut field: &[u8]) -> PathBuf {
     OsString::from_vec(bytes).into()
 }
 
-/// A tmpfs does not count: images of containers enable one for `/tmp`, and run without systemd.
+/// The mount point in a systemd unit. A tmpfs is skipped: container images enable one for `/tmp`, but run without
+/// systemd.
 fn in_unit(text: &[u8]) -> Option<PathBuf> {
     let text = String::from_utf8_lossy(text);
     let value = |key: &str| {
@@ -72,7 +73,7 @@ fn in_unit(text: &[u8]) -> Option<PathBuf> {
     value("Where").filter(|path| path.starts_with('/') && value("Type") != Some("tmpfs")).map(PathBuf::from)
 }
 
-/// The path without links, as far as it exists.
+/// Resolves symbolic links in the part of `path` that exists.
 pub(crate) fn resolved(path: &Path) -> PathBuf {
     let real = |above: &Path| Some(fs::canonicalize(above).ok()?.join(path.strip_prefix(above).ok()?));
     path.ancestors().find_map(real).unwrap_or_else(|| path.into())
@@ -80,14 +81,14 @@ pub(crate) fn resolved(path: &Path) -> PathBuf {
 
 /// The mount point whose disk should hold `path`, if that disk is not mounted.
 pub(crate) fn unmounted<'a>(path: &Path, named: &'a [MountPoint]) -> Option<&'a MountPoint> {
-    // This mounts a disk that is mounted on demand.
+    // Opening the path also mounts a disk that is mounted on demand.
     let open =
         |path: &Path| rustix::fs::open(path, os::file::TO_INSPECT | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty());
     let is_mounted = |path: &Path| open(path).is_ok_and(is_mount_point);
     nearest(&resolved(path), named, is_mounted).or_else(|| nearest(path, named, is_mounted))
 }
 
-/// Only the mount points between a path and the nearest mounted disk above it matter.
+/// The nearest listed mount point above `path` that is not mounted. The search stops at the first mounted disk.
 fn nearest<'a>(path: &Path, named: &'a [MountPoint], is_mounted: impl Fn(&Path) -> bool) -> Option<&'a MountPoint> {
     // The path `a/../b` does not lie below `a`.
     let above = path.ancestors().take_while(|above| above.file_name().is_some() && !is_mounted(above));

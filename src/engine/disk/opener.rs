@@ -1,9 +1,9 @@
 //! Tells a process that opened a volume from a child that it forked.
 //!
 //! A forked child has a copy of the volume's memory, but none of its threads, and locks that another thread held stay
-//! locked in it. So each call on a volume asks first whether this is the process that opened it. Asking the kernel for
-//! the process's number would take longer than reading a cached page. Instead the number lies in a page of memory that
-//! the kernel fills with zeros in a forked child.
+//! locked in it. So each call on a volume first checks that this is the process that opened it. Asking the kernel for
+//! the process ID would take longer than reading a cached page. Instead the ID is kept in a memory page that the kernel
+//! zeroes in a forked child.
 
 use crate::base::bugs::seeded_bug;
 use crate::os;
@@ -16,7 +16,7 @@ use zerocopy::FromBytes;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Opener {
     id: u64,
-    /// Holds the number of this process. None where the kernel keeps no such pages.
+    /// The memory page with this process's ID. `None` if the kernel cannot wipe pages on fork.
     page: Option<&'static AtomicU64>,
 }
 
@@ -26,7 +26,7 @@ static PAGE: OnceLock<Option<&'static AtomicU64>> = OnceLock::new();
 static MAPPING: AtomicPtr<MmapMut> = AtomicPtr::new(std::ptr::null_mut());
 
 impl Opener {
-    /// This process, which opens a volume now.
+    /// Identifies the current process as the one that opens a volume.
     pub fn new() -> Opener {
         let id = u64::from(std::process::id());
         let page = *PAGE.get_or_init(new_page);

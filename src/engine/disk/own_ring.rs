@@ -1,20 +1,20 @@
-//! An io_uring that only the process that made it frees.
+//! An io_uring that is freed only by the process that created it.
 
 use crate::engine::disk::opener::Opener;
 use crate::os::ring::Ring;
 use std::io;
 use std::ops::{Deref, DerefMut};
 
-/// A ring whose memory a forked child does not get. In the child other memory may lie at its addresses by
-/// now, so dropping it there must unmap nothing.
+/// An io_uring whose memory a forked child does not inherit. The child may have mapped other memory at those addresses,
+/// so dropping the ring there must unmap nothing.
 pub(crate) struct OwnRing {
-    /// None once it is dropped in a forked child.
+    /// The ring; `None` only while it is being dropped in a forked child.
     ring: Option<Ring>,
     maker: Opener,
 }
 
 impl OwnRing {
-    /// An error if the kernel has no io_uring, denies it, or cannot wait for a limited time.
+    /// Fails if the kernel has no io_uring, denies it, or does not support waiting with a timeout.
     pub fn new(entries: u32) -> io::Result<OwnRing> {
         Ok(OwnRing { ring: Some(Ring::new(entries)?), maker: Opener::new() })
     }

@@ -9,7 +9,7 @@
 //! Only root can give a file away. Any other account can write another's volume only through the group or the world
 //! permissions of its directories. Its new files get the same permissions, so that the owner can write them.
 //!
-//! All changes go through descriptors, so that a link that the service puts in a path makes root change nothing else.
+//! All changes go through file descriptors, so that the service cannot redirect root's changes with a symbolic link.
 
 use crate::base::lsn::Slot;
 use crate::os;
@@ -30,7 +30,7 @@ const WORLD_WRITES: u32 = 0o002;
 pub(crate) struct Owner {
     user: u32,
     group: u32,
-    /// The permissions of its directories. With 0, new directories follow the umask.
+    /// The permissions of the volume's directories. With 0, new directories follow the umask.
     directory_mode: u32,
 }
 
@@ -46,7 +46,7 @@ impl Owner {
         Ok(of_slots.into_iter().find(|owner| !owner.is_root()).unwrap_or(own))
     }
 
-    /// The same by the directory's path.
+    /// The owner of new entries in a volume's directory, given by its path.
     pub fn at(directory: &Path) -> io::Result<Owner> {
         let own = Owner::of_stat(&rustix::fs::stat(directory)?);
         Ok(Owner::of_slots(CWD, directory, own).into_iter().find(|owner| !owner.is_root()).unwrap_or(own))
@@ -57,7 +57,8 @@ impl Owner {
         rustix::fs::stat(az).map(|stat| Owner::of_slots(CWD, az, Owner::of_stat(&stat))).unwrap_or_default()
     }
 
-    /// A link counts for the owner of the AZ. It is not followed, because it may lead to a disk that hangs.
+    /// The owner of each slot in `az`. A symbolic link is attributed to the AZ's owner and not followed, because it may
+    /// lead to a hung disk.
     fn of_slots(base: impl AsFd, az: &Path, of_az: Owner) -> Vec<Owner> {
         let owner = |slot: Slot| {
             let stat = rustix::fs::statat(&base, az.join(format!("slot-{slot}")), AtFlags::SYMLINK_NOFOLLOW).ok()?;
@@ -92,7 +93,7 @@ impl Owner {
         self.user == 0
     }
 
-    /// The same owner, whose new entries take no permissions from other directories.
+    /// This owner without a directory mode, so that new entries take no permissions from other directories.
     pub fn without_mode(self) -> Owner {
         Owner { directory_mode: 0, ..self }
     }
@@ -106,7 +107,7 @@ impl Owner {
             || mode & WORLD_WRITES != 0
     }
 
-    /// Whether a directory certainly keeps the owner out. The owner's further groups are not known.
+    /// Whether the owner is certainly denied access to a directory. The owner's supplementary groups are not known.
     pub fn is_shut_out_of(self, directory: &Stat) -> bool {
         !self.is_root() && directory.st_uid != self.user && permissions(directory) & 0o011 == 0
     }
@@ -116,7 +117,7 @@ impl Owner {
         let flags = flags | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         let file = rustix::fs::openat(&directory, name, flags, os::mode(mode))?;
         if let Err(e) = self.give(&file) {
-            // The owner could not open the file. The first error says more than that of the removal.
+            // Remove the file, which the owner could not open. Report the first error, not that of the removal.
             let _ = rustix::fs::unlinkat(&directory, name, AtFlags::empty());
             return Err(e);
         }
@@ -128,14 +129,14 @@ impl Owner {
         rustix::fs::mkdirat(&above, name, Mode::from(0o777))?;
         let new = rustix::fs::openat(&above, name, DIRECTORY | OFlags::NOFOLLOW, Mode::empty())?;
         if let Err(e) = self.give(&new) {
-            // The owner could not write the directory. The first error says more than that of the removal.
+            // Remove the directory, which the owner could not write. Report the first error, not that of the removal.
             let _ = rustix::fs::unlinkat(&above, name, AtFlags::REMOVEDIR);
             return Err(e);
         }
         Ok(new)
     }
 
-    /// The same by its path.
+    /// Creates a directory at `path` for the owner. It must not exist.
     pub fn make_dir(self, path: &Path) -> io::Result<()> {
         Ok(self.create_directory(CWD, path.as_os_str()).map(drop)?)
     }
@@ -169,7 +170,8 @@ impl Owner {
         Ok(())
     }
 
-    /// Gives the owner a file of root that the owner cannot write. A file with a second name may be anything, and is left.
+    /// Transfers a root-owned file to the owner if the owner cannot write it. A file with several hard links is left
+    /// alone, because it could be any file.
     pub fn take_file_of_root(self, directory: impl AsFd, name: &OsStr) -> io::Result<()> {
         let is_wanted = |stat: Stat| {
             kind(&stat) == FileType::RegularFile && stat.st_uid == 0 && stat.st_nlink == 1 && !self.can_write(&stat)
@@ -188,7 +190,7 @@ impl Owner {
         Ok(())
     }
 
-    /// Makes an open file or directory the owner's, durably and as far as this process may.
+    /// Transfers an open file or directory to the owner, durably and as far as this process is permitted.
     fn give(self, file: impl AsFd) -> Result<(), Errno> {
         let stat = rustix::fs::fstat(&file)?;
         let is_directory = kind(&stat) == FileType::Directory;
@@ -203,7 +205,7 @@ impl Owner {
         if (stat.st_uid, stat.st_gid, own_mode) == (user, self.group, mode) {
             return Ok(());
         }
-        // In a container root can lack this right, or not know the owner.
+        // In a container, root may lack the right to change owners, or the owner's ID may not be mapped.
         let is_given = is_permitted(os::file::set_owner(&file, Uid::from_raw(user), Gid::from_raw(self.group)))?;
         let is_open_to_all = !is_root() && self.directory_mode & WORLD_WRITES != 0;
         if mode != own_mode && (is_given || is_open_to_all) {
@@ -212,7 +214,7 @@ impl Owner {
         os::file::sync_all(&file)
     }
 
-    /// The permissions of those who may write the owner's directories.
+    /// The group and world permission bits for a new entry, granted to whoever may write the owner's directories.
     fn shared_permissions(self, is_directory: bool) -> u32 {
         let writers = self.directory_mode & (GROUP_WRITES | WORLD_WRITES);
         let readers = writers << 1;
@@ -240,7 +242,7 @@ pub(crate) fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
-/// False if this process or the file system does not permit the change.
+/// Maps the result of an ownership or mode change to false if this process or the file system does not permit it.
 fn is_permitted(change: Result<(), Errno>) -> Result<bool, Errno> {
     match change {
         Err(Errno::PERM | Errno::INVAL | Errno::OPNOTSUPP) => Ok(false),

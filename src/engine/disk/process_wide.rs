@@ -6,7 +6,8 @@ use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// A lock that is held for longer was held when this process was forked, or its holder is waiting for a thread.
+/// The timeout for the lock on the shared values. A lock held for longer was held when this process was forked, or its
+/// holder is waiting for a thread.
 const LOCK_MAX: Duration = Duration::from_millis(50);
 
 pub(crate) struct ProcessWide<K, V>(Mutex<Vec<(K, Opener, Weak<V>)>>);

@@ -1,12 +1,12 @@
-//! Page reads through io_uring: a reader takes a ring for itself, has it do one read or several side by side, and waits
-//! for their completion for a limited time.
+//! Page reads through io_uring. A reader takes a ring for its exclusive use, submits one or more parallel reads, and
+//! waits for them with a timeout.
 //!
-//! Reads that do not end in time keep their ring and buffer until they end, because the kernel may still write to
-//! them.
+//! Reads that time out keep their ring and buffer until they complete, because the kernel may still write to the
+//! buffer.
 //!
-//! The kernel lets no thread end while one of its own threads works for it (`io_wq_put_and_exit`), and a user's thread
-//! must be able to end while a disk hangs. So reads are marked `RWF_NOWAIT`: one that needs such a thread fails, and
-//! a thread of the volume's does it.
+//! A thread cannot exit while a kernel worker performs I/O for it (`io_wq_put_and_exit`), but an application's thread
+//! must be able to exit while a disk hangs. So reads are marked `RWF_NOWAIT`: a read that needs a kernel worker fails,
+//! and one of the volume's own threads performs it instead.
 #![allow(unsafe_code)]
 
 use crate::base::clock;
@@ -25,17 +25,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// Rings that no read uses now, shared by a volume's slots. The one that was used last is taken first, because its
-/// buffer is in the processor's caches, and the kernel remembers a thread's last ring.
+/// The idle io_uring instances, shared by a volume's slots. The most recently used is taken first, because its buffer
+/// is in the CPU caches, and the kernel remembers a thread's last ring.
 pub struct IdleRings(Mutex<Vec<ReadRing>>);
 
 /// The page reads of one slot.
 pub struct ReadRings {
     idle: Arc<IdleRings>,
     limits: Arc<ProcessLimits>,
-    /// Reads that did not end in time, with the memory that the kernel may still write to.
+    /// The rings of reads that timed out, with the buffers that the kernel may still write to.
     stuck: Mutex<Vec<ReadRing>>,
-    /// Their number, to be read without the lock.
+    /// The length of `stuck`, readable without the lock.
     stuck_count: AtomicUsize,
     /// True only in a test where an empty pipe stands for a disk that hangs.
     may_wait: bool,
@@ -43,32 +43,32 @@ pub struct ReadRings {
 
 /// A ring with the buffer that its reads go to.
 struct ReadRing {
-    /// Dropped before the buffer, which is registered with it.
+    /// The io_uring instance. It is dropped before the buffer, which is registered with it.
     ring: OwnRing,
     buffer: MmapMut,
-    /// The kernel keeps the buffer's pages pinned, and need not pin them for each read. That saves a sixth of a read
-    /// from RAM.
+    /// True if the buffer is registered, so that the kernel need not pin its pages for each read. That saves a sixth of
+    /// a read from RAM.
     registered: bool,
-    /// The files of reads that did not end in time.
+    /// The files of reads that timed out, kept open until the reads complete.
     files: Vec<Arc<OwnedFd>>,
-    /// The number of reads that the kernel has taken and not ended.
+    /// The number of reads that were submitted and have not completed.
     under_way: usize,
 }
 
-/// Rings of one slot with stuck reads. With this many the slot is not read any more, and each read fails at once with `TimedOut`,
-/// until one of them ends.
+/// The maximum number of rings with stuck reads per slot. At the limit, each read of the slot fails at once with
+/// `TimedOut`, until one of those rings completes.
 const STUCK_MAX: usize = 8;
 
-/// The most reads of a ring at a time: all of a page's chain that a record names.
+/// The maximum number of concurrent reads per ring: enough for the longest chain that a record lists.
 const READS_MAX: usize = ChainSteps::MAX + 1;
-/// The least memory of a ring: enough for the chain of a page of 16 KiB.
+/// The minimum size of a ring's buffer: enough for the chain of a 16 KiB page.
 const BUFFER: usize = 128 << 10;
 
-/// Idle rings that a volume keeps. A ring beyond that is freed after its read.
+/// The maximum number of idle rings per volume. Further rings are freed after their read.
 const IDLE_MAX: usize = 32;
 
 impl IdleRings {
-    /// None if the kernel has no io_uring, or denies it.
+    /// Returns `None` if the kernel has no io_uring, or denies it.
     pub fn new(limits: &ProcessLimits) -> Option<IdleRings> {
         let first = ReadRing::new(BUFFER);
         if let Err(limit @ (Limit::LockedMemory | Limit::Files)) = first.as_ref().map_err(limit_of) {
@@ -135,7 +135,7 @@ impl ReadRings {
         for (read, result) in reads.iter().zip(results) {
             match usize::try_from(result) {
                 Ok(got) if got == read.len => f(read.part, Ok(&ring.buffer[at..at + got])),
-                // The file ends here, or the rest would have to be waited for.
+                // A short read: the file ends here, or reading the rest would block.
                 Ok(_) => left.push(read.clone()),
                 Err(_) if [-libc::EAGAIN, -libc::EOPNOTSUPP].contains(&result) => left.push(read.clone()),
                 Err(_) => match io::Error::from_raw_os_error(-result) {
@@ -244,16 +244,16 @@ impl ReadRing {
     }
 }
 
-/// How the reads of a ring have ended.
+/// The outcome of a ring's batch of reads.
 enum ReadsEnd {
     Ended,
-    /// The kernel has not taken some reads, and none is under way.
+    /// The kernel did not accept some reads, and none is in flight.
     Refused(io::Error),
-    /// The kernel may still write to the buffer.
+    /// Some reads are still in flight, so the kernel may still write to the buffer.
     Stuck,
 }
 
-/// The limit because of which there is no new ring.
+/// The limit that prevented the creation of a ring.
 fn limit_of(e: &io::Error) -> Limit {
     match e.kind() {
         io::ErrorKind::OutOfMemory => Limit::LockedMemory,

@@ -1,7 +1,7 @@
 //! A temporary file of blocks, for data that no record depends on. It has no name, and is never flushed.
 //!
-//! It has copies on two disks, so that it survives what the volume survives. Each copy has a thread, because a call on a hung
-//! disk does not return.
+//! The file has copies on two disks, so that it survives the same faults as the volume. Each copy has its own thread,
+//! because a call on a hung disk does not return.
 
 use crate::base::clock;
 use crate::engine::disk::limits::start_thread;
@@ -14,12 +14,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// A copy that takes longer for a call is slow. Writes then fail, and reads turn to the other copy.
+/// A copy is slow if a call takes longer than this. Writes then fail, and reads switch to the other copy.
 const SLOW: Duration = Duration::from_secs(2);
-/// The free bytes of a disk that are left to the volume.
+/// The free disk space that a scratch file leaves to the volume.
 const LEFT_FREE: u64 = 64 << 20;
 
-/// A call on a copy. The file could not be created if it gets an error.
+/// A call on one copy. It receives the file, or the error that prevented the file's creation.
 type Call = Box<dyn FnOnce(Result<&File, &io::Error>) + Send>;
 
 struct FileCopy(Sender<Call>);
@@ -63,7 +63,7 @@ pub(crate) struct ScratchFile {
 }
 
 impl ScratchFile {
-    /// Fails only without threads. A directory that takes no file fails the first write.
+    /// Fails only if threads cannot be started. If a file cannot be created in a directory, the first write fails.
     pub fn new(directories: [&Path; 2]) -> io::Result<ScratchFile> {
         let [first, second] = directories.map(|directory| FileCopy::start(directory.into()));
         Ok(ScratchFile { copies: [first?, second?], preferred: 0 })

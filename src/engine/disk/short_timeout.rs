@@ -1,14 +1,15 @@
-//! How long a thread waits for the answers of disks. With the short timeout it does not wait long for the last ones.
+//! How long a thread waits for disks to answer. With the *short timeout*, it waits only briefly for the remaining disks
+//! once enough have answered.
 
 use crate::base::clock;
 use crate::engine::disk::ANSWER_MAX;
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-/// Once enough disks have answered, the others get as long again, and at least this time.
+/// With the short timeout, once enough disks have answered, the others get as long again, but at least this time.
 const GRACE: Duration = Duration::from_millis(50);
 
-/// A long wait for the disks that are needed, and after them for the others.
+/// The timeout of a long wait for the required disks. The other disks then get `LONG_GRACE`.
 const LONG_MAX: Duration = Duration::from_secs(30);
 const LONG_GRACE: Duration = Duration::from_secs(1);
 
@@ -32,12 +33,12 @@ pub fn is_on() -> bool {
     IS_ON.get()
 }
 
-/// The end of the wait for one question to several disks.
+/// The deadline for the answers to one call on several disks.
 pub struct AnswerDeadline {
     at: Instant,
     asked: Instant,
     missing: usize,
-    /// The time that the others get after enough answers, without the short timeout.
+    /// The time that the remaining disks get once enough have answered, without the short timeout.
     grace: Duration,
 }
 
@@ -47,7 +48,7 @@ impl AnswerDeadline {
         AnswerDeadline { at: asked + ANSWER_MAX, asked, missing: enough, grace: ANSWER_MAX }
     }
 
-    /// For flushes on disks that may be busy.
+    /// A longer deadline, for flushes on disks that may be busy.
     pub fn long(enough: usize) -> AnswerDeadline {
         let usual = AnswerDeadline::new(enough);
         let most = if enough == 0 {

@@ -1,7 +1,7 @@
-//! Page reads with a time limit, so that a disk that hangs costs a reader one pause.
+//! Page reads with a timeout, so that a hung disk delays a reader only once.
 //!
-//! With io_uring the reader waits for its own completion (`read_rings`). A read for which the kernel would need a thread,
-//! or that gets no ring, is done by two threads for each slot, and the reader waits for them.
+//! With io_uring the reader waits for its own completion (`read_rings`). A read that would need a kernel worker, or
+//! that gets no ring, goes to one of two threads per slot, and the reader waits for that thread.
 
 use crate::base::clock;
 use crate::base::locks::Mutex;
@@ -14,13 +14,13 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time that a page read may take. After that the reader gives it up and asks another slot.
+/// The timeout of a page read, after which the reader asks another slot.
 pub const READ_MAX: Duration = Duration::from_secs(1);
 
 /// The page reads of one slot.
 pub struct TimedReads {
     rings: Option<ReadRings>,
-    /// For reads together with other slots. One that is stuck there says nothing about this slot.
+    /// The rings for batches that span several slots. A stuck batch does not show that this slot hangs.
     shared_rings: Option<ReadRings>,
     /// The queue of the reading threads, which the first read that needs them starts.
     threads: Mutex<Option<Sender<ReadRequest>>>,
@@ -30,14 +30,14 @@ pub struct TimedReads {
 /// A read of a part of a file. Offset and length are aligned for direct I/O.
 #[derive(Clone)]
 pub struct FileRead {
-    /// The caller's number of the part.
+    /// The caller's index of the part.
     pub part: usize,
     pub fd: Arc<OwnedFd>,
     pub offset: u64,
     pub len: usize,
 }
 
-/// A read, and where its part's number and the result go.
+/// A read, and the channel that receives its part's index and result.
 type ReadRequest = (FileRead, Sender<(usize, io::Result<Vec<u8>>)>);
 
 /// Resources for page reads that the slots of a volume share.
@@ -64,8 +64,8 @@ impl TimedReads {
         }
     }
 
-    /// Does all reads, side by side, and passes the number of each part and its bytes to `f`. Those that take longer
-    /// than [`READ_MAX`] get an error of kind `TimedOut`.
+    /// Performs all reads in parallel, and passes each part's index and bytes to `f`. Reads that take longer than
+    /// [`READ_MAX`] get an error of kind `TimedOut`.
     pub fn read(&self, reads: &[FileRead], f: &mut dyn FnMut(usize, io::Result<&[u8]>)) {
         let left = self.rings.as_ref().map(|rings| rings.read(reads, READ_MAX, f));
         match left {
@@ -75,7 +75,8 @@ impl TimedReads {
         }
     }
 
-    /// Does those of the reads that need no thread: this slot's threads must not wait for another slot's disk.
+    /// Performs only the reads that io_uring can do without a thread, because this slot's threads must not wait for
+    /// another slot's disk.
     pub fn read_of_several_slots(&self, reads: &[FileRead], f: &mut dyn FnMut(usize, io::Result<&[u8]>)) {
         if let Some(rings) = &self.shared_rings {
             rings.read(reads, READ_MAX, f);
@@ -125,14 +126,14 @@ impl TimedReads {
     }
 }
 
-/// Starts two threads, or one if there can be no second.
+/// Starts a slot's two read threads, or only one if the second cannot be started.
 fn start_threads() -> io::Result<Sender<ReadRequest>> {
     let (send, queue) = bounded::<ReadRequest>(16);
     let start = |queue: Receiver<ReadRequest>| {
         start_thread("quorate-read", 256 << 10, Duration::ZERO, move || {
             for (read, answer) in queue {
                 let result = (read.part, read_now(&read));
-                // The file is not kept open beyond the reader's call.
+                // Drop the file before answering, so that it is not kept open beyond the reader's call.
                 drop(read);
                 // The reader may have given up.
                 let _ = answer.send(result);

@@ -14,14 +14,14 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The free bytes of a disk that are left to the parent.
+/// The free disk space that a scratch fork leaves to its parent.
 const LEFT_FREE: u64 = 16 << 20;
 
 pub(crate) struct UnnamedFiles {
-    /// The segments lie on its file system.
+    /// The directory on whose file system the segments are created.
     directory: PathBuf,
     segments: RwLock<BTreeMap<FileName, Arc<File>>>,
-    /// Claims and superblocks.
+    /// The slot's other files, such as claims and superblocks, which are kept in memory.
     others: MemoryFiles,
 }
 
@@ -51,7 +51,7 @@ impl UnnamedFiles {
         Ok(self.segments.read().get(&name).ok_or(io::ErrorKind::NotFound)?.clone())
     }
 
-    /// Only the thread of the slots makes files.
+    /// Opens or creates a segment. There is no race, because a single thread creates all files.
     fn segment_or_new(&self, name: FileName) -> io::Result<Arc<File>> {
         self.segment(name).or_else(|_| {
             let file = Arc::new(unnamed_file(&self.directory)?);
@@ -80,7 +80,8 @@ impl TemporaryDir for UnnamedFiles {
 impl SlotDir for UnnamedFiles {
     fn list(&self) -> io::Result<Vec<FileName>> {
         let others = self.others.list()?;
-        // The first segment is made ahead, and a slot without a superblock must be blank.
+        // The first segment is created in advance, but stays hidden because a slot without a superblock must look
+        // blank.
         let segments: Vec<FileName> = self.segments.read().keys().copied().filter(|_| !others.is_empty()).collect();
         Ok([segments, others].concat())
     }

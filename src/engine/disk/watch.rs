@@ -4,9 +4,9 @@
 //! it returns. A claim is on four slots, so watching any three of the six is enough. With fewer, and on systems that report
 //! changes late, the answer is `Unsure`, and the slots' workers read the claims.
 //!
-//! The kernel may have no inotify instance to give, or drop events when too many wait. Then another thread begins to
-//! watch anew. The new watch knows nothing of older claims, so it is trusted once the workers have read them after it
-//! began.
+//! The kernel may have no inotify instance available, or drop events when its queue overflows. Another thread then sets
+//! up a new watch. The new watch has not seen older claims, so it is trusted only once the workers have read the claims
+//! after it began.
 
 use crate::base::clock;
 use crate::base::locks::Mutex;
@@ -32,17 +32,17 @@ use std::time::{Duration, Instant};
 /// Watches for claims above an epoch, and for lost slots.
 pub struct DirectoryWatch {
     plan: Arc<WatchPlan>,
-    /// None until there is one.
+    /// The active watcher; `None` until one could be created, and after its queue has overflowed.
     events: Option<Arc<Watcher>>,
     /// A new instance that another thread has made.
     next: Arc<Mutex<Option<Instance>>>,
     is_beginning: Arc<AtomicBool>,
     /// When another thread was last asked for a new instance.
     asked_at: Option<Instant>,
-    /// Dropping what it holds ends the calls of `wake`.
+    /// The subscription that calls `wake`. Dropping it ends those calls.
     pub listener: Arc<Mutex<Option<Subscription>>>,
     doubt: Doubt,
-    /// The highest claim that was reported. Fence checks tell it from then on.
+    /// The highest claim that an event has reported. All later fence checks return it.
     claimed: Option<u64>,
     seen: Seen,
 }
@@ -51,13 +51,13 @@ pub struct DirectoryWatch {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Doubt {
     No,
-    /// The claims must be read.
+    /// A claim may have been missed, so the claims must be read from disk.
     Yes,
-    /// They are being read. If they show no successor the watch is trusted.
+    /// The claims are being read from disk. If they show no successor, the watch is trusted.
     Asked,
 }
 
-/// All that a new instance needs.
+/// Everything needed to create a new watcher.
 struct WatchPlan {
     directories: [PathBuf; SLOTS],
     limits: Arc<ProcessLimits>,
@@ -80,7 +80,7 @@ struct Seen {
     overflowed: bool,
     /// Slots whose directory has disappeared since the last [`DirectoryWatch::take_lost`].
     lost: SlotSet,
-    /// Segments that have disappeared since then.
+    /// Log files that have disappeared since the last `take_lost`.
     removed: Vec<(Slot, FileName)>,
 }
 
@@ -88,17 +88,18 @@ struct Seen {
 #[derive(Clone, Copy, Default)]
 struct SlotWatch {
     directory: Option<i32>,
-    /// The AZ's directory, which reports that another directory was put in the slot's place. If the slot's name is a
-    /// link, nothing else does.
+    /// The watch on the AZ's directory, which reports that the slot's directory was replaced. If the slot is a symbolic
+    /// link, no other watch reports that.
     az: Option<i32>,
     /// Device and inode of the directory.
     identity: Option<(u64, u64)>,
 }
 
-/// The time between two attempts to begin anew.
+/// The time between two attempts to create a new watcher.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// Removed segments that are remembered one by one. Beyond that a slot with a removed segment counts as lost.
+/// The maximum number of removed segments that are remembered individually. Beyond it, the segment's slot counts as
+/// lost.
 const REMOVED_MAX: usize = 4096;
 
 impl DirectoryWatch {
@@ -131,21 +132,21 @@ impl DirectoryWatch {
 
     /// Watches a slot's directory again after it was lost.
     pub fn add(&mut self, slot: Slot) {
-        // A new instance watches all slots.
+        // Without an active watcher there is nothing to do, because the next one watches all slots.
         if let Some(watch) = self.events.as_ref().and_then(|e| watch_slot(e, &self.plan.directories[slot.index()]).ok())
         {
             self.seen.slots[slot.index()] = watch;
         }
     }
 
-    /// Reads the claims that were reported.
+    /// Checks for a successor, using only the reported events. Returns `Unsure` if the claims must be read from disk.
     pub fn fence_check(&mut self) -> FenceCheck {
         self.read_events();
         if let Some(claimed) = self.claimed {
             return FenceCheck::Claimed(claimed);
         }
         if std::mem::take(&mut self.seen.overflowed) {
-            // Events that a watched directory has disappeared may be among the lost ones.
+            // The lost events may include the removal of a watched directory, so start a new watcher.
             (self.events, self.doubt) = (None, Doubt::Yes);
             self.plan.limits.met(Limit::Inotify);
         }
@@ -160,24 +161,26 @@ impl DirectoryWatch {
         FenceCheck::Unsure
     }
 
-    /// A successor's claim was reported.
+    /// True if an event has reported a successor's claim.
     pub fn has_seen_claim(&mut self) -> bool {
         self.read_events();
-        // The thread that listens may not have seen these events, and the caller does not deal with them.
+        // This call may have consumed events before the watch thread saw them, and the caller does not handle lost
+        // slots.
         if self.seen.lost != SlotSet::NONE || !self.seen.removed.is_empty() {
             (self.plan.wake)();
         }
         self.claimed.is_some()
     }
 
-    /// The slots' claims were read since the last fence check, and show no successor.
+    /// Records that the slots' claims were read from disk since the last fence check, and show no successor.
     pub fn claims_read(&mut self) {
         if self.events.is_some() && self.doubt == Doubt::Asked {
             self.doubt = Doubt::No;
         }
     }
 
-    /// Takes a new instance, or has another thread make one, because a directory may hang.
+    /// Switches to a new watcher if one is ready. Otherwise has another thread create one, because a directory may
+    /// hang.
     fn begin_anew(&mut self) {
         let next = self.next.lock().take();
         if let Some(instance) = next {
@@ -198,7 +201,7 @@ impl DirectoryWatch {
         }
     }
 
-    /// From now on this instance reports what happens.
+    /// Makes `instance` the active watcher.
     fn take(&mut self, instance: Instance) {
         for slot in Slot::ALL {
             let (old, new) = (self.seen.slots[slot.index()].identity, instance.slots[slot.index()].identity);
@@ -211,7 +214,7 @@ impl DirectoryWatch {
         *self.listener.lock() = instance.listener;
     }
 
-    /// Reads what has happened. Fence checks report a claim that is found here.
+    /// Processes the pending directory events. Later fence checks report any claim that is found here.
     pub fn read_events(&mut self) {
         let Some(events) = &self.events else { return };
         events.read(|change| self.claimed = self.claimed.max(self.seen.note(change)));
@@ -248,7 +251,7 @@ impl Seen {
         }
     }
 
-    /// The directory of an AZ or of a slot has disappeared.
+    /// Records that the directory of an AZ or a slot has disappeared.
     fn note_gone(&mut self, watch: Option<i32>) {
         for slot in Slot::ALL {
             let watches = &mut self.slots[slot.index()];
@@ -258,7 +261,7 @@ impl Seen {
         }
     }
 
-    /// A slot's name has disappeared from its AZ, or a file from a slot.
+    /// Records that a slot's name has disappeared from its AZ, or a file from a slot.
     fn note_removed(&mut self, watch: Option<i32>, name: &str) {
         for slot in Slot::ALL {
             let watches = self.slots[slot.index()];
@@ -285,7 +288,7 @@ impl Seen {
 }
 
 impl Instance {
-    /// An error if the kernel has no inotify, no instance, or no watch to give.
+    /// Creates a watcher for all slots. Fails if the kernel has no inotify, or is out of instances or watches.
     fn new(plan: &Arc<WatchPlan>) -> io::Result<Instance> {
         let made = (|| {
             let events = Arc::new(Watcher::new()?);
@@ -304,7 +307,7 @@ impl Instance {
     }
 }
 
-/// Watches a slot's directory, if it is there. An error if the kernel has no watch to give.
+/// Watches a slot's directory, if it exists. Fails if the kernel is out of watches.
 fn watch_slot(events: &Watcher, directory: &Path) -> io::Result<SlotWatch> {
     // The AZ comes first, so that a directory that is replaced between the two calls is reported.
     let az = directory.parent().map(|az| events.add(az, Interest::Removals)).transpose()?.flatten();

@@ -1,7 +1,7 @@
-//! The thread that wakes idle volumes when their directories change. One serves all volumes of the process.
+//! The thread that wakes idle volumes when their directories change. One thread serves all volumes of the process.
 //!
-//! A system without a descriptor to wait for lists the directories instead. That may hang with a disk, so each volume has a
-//! thread of its own there.
+//! On a system without a descriptor to wait on, the directories are polled instead. Listing a directory may hang with
+//! its disk, so there each volume has its own thread.
 
 use crate::base::clock;
 use crate::base::locks::Mutex;
@@ -32,20 +32,20 @@ struct Subscribers {
     is_changed: bool,
 }
 
-/// Dropping it ends the thread.
+/// A handle to the watch thread. Dropping it ends the thread.
 struct WatchThread {
     subscribers: Arc<Mutex<Subscribers>>,
     changed: PipeWriter,
     opener: Opener,
 }
 
-/// Dropping it ends the calls for one volume.
+/// One volume's subscription to directory events. Dropping it ends the volume's wake-ups.
 pub struct Subscription {
     thread: Arc<WatchThread>,
     own: Arc<Subscriber>,
 }
 
-/// Has `wake` called whenever `events` has some.
+/// Calls `wake` whenever the watcher `events` has events to read.
 pub fn subscribe(events: Arc<Watcher>, wake: impl Fn() + Send + Sync + 'static) -> io::Result<Subscription> {
     let thread = THREAD.get_or_make(events.descriptor().map(drop), WatchThread::start)?;
     let own = Arc::new(Subscriber { events, wake: Box::new(wake) });
@@ -75,7 +75,8 @@ impl WatchThread {
         let mut subscribers = self.subscribers.lock();
         change(&mut subscribers.all);
         if !subscribers.is_changed {
-            // The pipe is empty, and the thread keeps its end open for as long as this one is.
+            // The write cannot block or fail: the pipe is empty, and the thread keeps the read end open while the write
+            // end is.
             subscribers.is_changed = (&self.changed).write_all(b"+").is_ok();
         }
     }
@@ -105,7 +106,7 @@ fn run(subscribers: &Mutex<Subscribers>, mut pipe: &PipeReader) {
     }
 }
 
-/// Waits until the pipe is readable or subscribers have events, and returns those.
+/// Waits until the pipe is readable or a subscriber has events, and returns the subscribers that have some.
 fn wait<'a>(all: &'a [Arc<Subscriber>], pipe: &PipeReader) -> io::Result<Vec<&'a Subscriber>> {
     if let [only] = all
         && only.events.descriptor().is_none()
@@ -120,7 +121,7 @@ fn wait<'a>(all: &'a [Arc<Subscriber>], pipe: &PipeReader) -> io::Result<Vec<&'a
     Ok(ready.map(|(subscriber, _)| &**subscriber).collect())
 }
 
-/// The pipe has a byte, or its other end is closed.
+/// True if the pipe holds a byte, or its write end is closed.
 fn is_readable(pipe: &PipeReader) -> bool {
     poll(&mut [PollFd::new(pipe, PollFlags::IN)], Some(&Default::default())).is_ok_and(|ready| ready > 0)
 }

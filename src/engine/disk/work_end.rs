@@ -1,5 +1,4 @@
-//! Waits for the end of another thread's work for a limited time. A join has no limit, and the thread may hang with its
-//! disk.
+//! Waits with a timeout for another thread's work to end. A join has no timeout, and the thread may hang with its disk.
 
 use crate::base::clock;
 use crate::base::locks::{Condvar, Mutex};
@@ -17,15 +16,15 @@ struct WorkState {
     changed: Condvar,
 }
 
-/// Goes with the work. Dropping it tells that the work has ended, or will never begin.
+/// The guard that the working thread holds. Dropping it signals that the work has ended, or will never begin.
 pub struct WorkGuard(Arc<WorkState>);
 
-/// Stays with the thread that waits.
+/// The handle with which a thread waits for the work to end.
 #[derive(Clone)]
 pub struct WorkEnd(Arc<WorkState>);
 
 impl WorkGuard {
-    /// Does the work. All that it owns is dropped before its end is told.
+    /// Runs `work`, and drops everything that it owns before signaling its end.
     pub fn run(self, work: impl FnOnce()) {
         self.0.facts.lock().0 = Some(std::thread::current().id());
         work();

@@ -1,5 +1,5 @@
-//! Finds a slot's directory and holds it open. Makes it on a blank disk, and never where a disk is not mounted.
-//! Creates its files, and gives the directories of a new disk to the volume's owner.
+//! Finds a slot's directory and holds it open. Creates it on a blank disk, but never where a disk is not mounted. Also
+//! creates the slot's files, and gives the directories of a new disk to the volume's owner.
 
 use crate::config::placement::FORKS;
 use crate::engine::disk::file::FileDir;
@@ -16,26 +16,27 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// The nearest directory above a missing slot's that is there.
+/// The nearest existing ancestor of a missing slot directory.
 pub(super) struct Above {
     pub dir: OwnedFd,
-    /// Names from there to the slot: 1 in its AZ; 2 if the AZ's directory is missing, too; 3 in the AZ of a fork's parent.
+    /// The number of path components from `dir` to the slot: 1 if `dir` is its AZ, 2 if the AZ's directory is missing
+    /// too, and 3 if `dir` is the AZ of a fork's parent.
     pub names: u8,
 }
 
 impl FileDir {
-    /// The slot's directory as it was when it was first used since [`SlotDir::reopen`].
+    /// The slot's directory, opened at its first use since [`SlotDir::reopen`].
     pub(super) fn directory(&self) -> io::Result<Arc<OwnedFd>> {
         if let Some(dir) = &*self.held.lock() {
             return Ok(dir.clone());
         }
-        // Without the lock, because a disk may hang.
+        // Open the directory without holding the lock, because a disk may hang.
         let dir = self.open_directory()?;
         self.check_owner_will_have_access()?;
         self.hold(dir)
     }
 
-    /// Keeps the directory open, unless another thread was first.
+    /// Stores `dir` as the slot's open directory, unless another thread has already stored one.
     fn hold(&self, dir: OwnedFd) -> io::Result<Arc<OwnedFd>> {
         let mut held = self.held.lock();
         self.check_not_closed()?;
@@ -47,8 +48,8 @@ impl FileDir {
         self.with_descriptor(self.patience(), || Ok(open_dir(&self.path)?))
     }
 
-    /// The slot's directory. If it is missing in an AZ that is there, it is created: a blank disk has replaced a lost
-    /// one. The target of a link is never created.
+    /// The slot's directory. If it is missing but its AZ exists, a blank disk has replaced a lost one, and the
+    /// directory is created. The target of a symbolic link is never created.
     pub(super) fn directory_or_new(&self) -> io::Result<Arc<OwnedFd>> {
         match self.directory() {
             Err(e) if e.kind() == io::ErrorKind::NotFound => {
@@ -75,7 +76,8 @@ impl FileDir {
         }
     }
 
-    /// The AZ that `forks` lies in, if the fork's parent has this slot there. Without it the AZ may lack its disk.
+    /// Opens the AZ that contains `forks`, if the fork's parent has this slot there. Otherwise the AZ's disk may not be
+    /// mounted.
     fn open_parent_az(&self, forks: &Path) -> Option<OwnedFd> {
         let az = open_dir(forks.parent().filter(|_| forks.ends_with(FORKS))?).ok()?;
         rustix::fs::openat(&az, self.path.file_name()?, DIRECTORY, Mode::empty()).ok().map(|_| az)
@@ -106,7 +108,7 @@ impl FileDir {
         self.give_directories_to_owner()?;
         let owner = self.owner_in(dir)?;
         if matches!(name, FileName::Claim(_)) && owner::is_root() && !owner.is_root() {
-            // Root may have been killed between creating a file and giving it away, or may have copied the slot.
+            // Root may have been killed between creating a file and changing its owner, or may have copied the slot.
             for entry in std::fs::read_dir(&self.path)? {
                 let name = entry?.file_name();
                 if name.to_str().and_then(FileName::parse).is_some() {
@@ -131,7 +133,7 @@ impl FileDir {
         Ok(file)
     }
 
-    /// The owner of new files in the slot. Root follows the directory, which may have been given away since the open.
+    /// The owner for new files in the slot. Root uses the directory's owner, which may have changed since the open.
     fn owner_in(&self, dir: &OwnedFd) -> io::Result<Owner> {
         let of_directory = Owner::of(dir)?;
         match self.owner.get() {
@@ -140,8 +142,8 @@ impl FileDir {
         }
     }
 
-    /// The directories of the AZ and the slot that root can write and the volume's owner cannot, each with that owner.
-    /// They are what an administrator has made on a new disk.
+    /// The AZ and slot directories that root can write but the volume's owner cannot, each paired with the volume's
+    /// owner. An administrator creates such directories on a new disk.
     fn foreign_directories(&self) -> impl Iterator<Item = (&Path, Owner)> {
         let owner = self.owner.get().copied().filter(|owner| !owner.is_root() && owner::is_root());
         self.path.ancestors().take(2).filter_map(move |path| {
@@ -161,8 +163,8 @@ impl FileDir {
         Ok(())
     }
 
-    /// Refuses a blank slot in a foreign directory behind a link. The volume's owner can point the link anywhere, so root
-    /// does not give that directory away.
+    /// Refuses a blank slot that the volume's owner cannot write, if it is reached through a symbolic link. The owner
+    /// can point the link anywhere, so root must not change the ownership of its target.
     fn check_owner_will_have_access(&self) -> io::Result<()> {
         let Some((link, owner)) = self.foreign_directories().find(|(path, _)| path.is_symlink()) else { return Ok(()) };
         if !self.is_blank() {
@@ -179,8 +181,8 @@ impl FileDir {
         !entries.any(|entry| entry.file_name().to_str().and_then(FileName::parse).is_some())
     }
 
-    /// Checks that the slot may be created in its AZ: nothing is there but what this AZ may hold. Otherwise another
-    /// disk may be mounted in its place.
+    /// Checks that the slot may be created in its AZ, which must contain only entries that belong there. Otherwise the
+    /// wrong disk may be mounted.
     pub(super) fn check_slot_may_be_made(&self) -> io::Result<()> {
         let Some(az) = self.path.parent() else { return Err(io::ErrorKind::NotFound.into()) };
         if self.path.is_symlink() {

@@ -19,16 +19,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Files that are kept open for a slot. One more closes the one that was used least recently.
+/// The maximum number of files kept open per slot. Opening another closes the least recently used one.
 pub(super) const FILES_MAX: usize = 64;
 
 /// The files that are kept open.
 #[derive(Default)]
 pub(super) struct OpenFiles {
     open: HashMap<FileName, OpenFile, foldhash::fast::FixedState>,
-    /// Counts the uses of all files.
+    /// A counter that is incremented with each use of a file, for LRU order.
     clock: u64,
-    /// Counts how often files were taken out because their names may stand for other files now.
+    /// How often open files were dropped because their names may refer to different files.
     forgotten: u64,
 }
 
@@ -39,17 +39,18 @@ struct OpenFile {
     flush_device: Option<Option<DeviceFlush>>,
 }
 
-/// The way to flush the disk below a file system.
+/// The means to flush the disk below a file system (I82).
 #[derive(Clone)]
 pub(crate) struct DeviceFlush {
-    /// The number of the file system.
+    /// The device number of the file system.
     pub device: NonZeroU64,
-    /// A file there whose blocks do not change. The flush of a segment that is being zeroed would also commit the journal.
+    /// A file on that file system whose blocks do not change. Flushing a segment that is being zeroed would also commit
+    /// the journal.
     pub file: Arc<OwnedFd>,
 }
 
 impl OpenFile {
-    /// No call uses it, and neither commits nor page reads will.
+    /// True if no call is using the file, and neither commits nor page reads need it.
     fn is_idle(&self, name: FileName) -> bool {
         matches!(name, FileName::Epoch(_) | FileName::Reserve) && Arc::strong_count(&self.fd) == 1
     }
@@ -63,14 +64,14 @@ impl OpenFiles {
         Some(file.fd.clone())
     }
 
-    /// Closes the file that was used least recently of those that no call uses. False if there is none.
+    /// Closes the least recently used file that no call is using. Returns false if there is none.
     fn close_one(&mut self) -> bool {
         let unused = self.open.iter().filter(|(_, file)| Arc::strong_count(&file.fd) == 1);
         let oldest = unused.min_by_key(|(_, file)| file.last_used).map(|(name, _)| *name);
         oldest.is_some_and(|name| self.open.remove(&name).is_some())
     }
 
-    /// Takes all files out.
+    /// Removes and returns all open files.
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = Arc<OwnedFd>> {
         self.forgotten += 1;
         self.open.drain().map(|(_, file)| file.fd)
@@ -99,7 +100,7 @@ impl FileDir {
     /// Closes the files that a volume needs only while it changes.
     pub fn close_idle_files(&self) {
         let idle = Vec::from_iter(self.files.lock().open.extract_if(|name, file| file.is_idle(*name)));
-        // Without the lock, because a disk may hang.
+        // Close the files without holding the lock, because a disk may hang.
         drop(idle);
     }
 
@@ -117,11 +118,11 @@ impl FileDir {
             }
             files.forgotten
         };
-        // Without the lock, because a disk may hang, and threads that use open files must go on.
+        // Open the file without holding the lock, because a disk may hang, and threads that use open files must go on.
         let fd = Arc::new(self.with_descriptor(most, || self.open_file(name, create))?);
         let mut files = self.files.lock();
         if files.forgotten != forgotten {
-            // The name may stand for another file by now. The next call opens that one.
+            // The name may refer to another file by now, so do not cache this descriptor.
             return Ok(fd);
         }
         if let Some(fd) = files.get(name) {
@@ -137,8 +138,8 @@ impl FileDir {
         Ok(fd)
     }
 
-    /// The flush that writes over zeroed blocks of this open file can share with other files of its file system, if there is one.
-    /// It makes no call that could hang.
+    /// The flush, if any, that writes to zeroed blocks of this open file can share with other files on its file system.
+    /// This function makes no call that could hang.
     pub fn flush_device(&self, name: FileName, fd: &Arc<OwnedFd>) -> Option<DeviceFlush> {
         self.files.lock().open.get(&name).filter(|file| Arc::ptr_eq(&file.fd, fd))?.flush_device.clone()?
     }
@@ -185,8 +186,8 @@ impl FileDir {
         result
     }
 
-    /// How long the slot's worker waits for a descriptor: as long as it takes while a writer has the volume open.
-    /// Otherwise only the first of several calls waits, or their sum would look like a disk that hangs.
+    /// How long the slot's worker waits for a file descriptor. It waits indefinitely while a writer has the volume
+    /// open. Otherwise only the first of several calls waits, because their sum would look like a hung disk.
     pub(super) fn patience(&self) -> Duration {
         if self.patient.load(Ordering::Relaxed) {
             return NEVER;
@@ -202,7 +203,7 @@ impl FileDir {
         let open = |flags| os::file::open_in(&dir, &path, flags);
         let fd = match open(flags) {
             Err(Errno::NOENT) if create => match self.create_file(&dir, name, flags) {
-                // Another thread has made it just now.
+                // Another thread has just created the file.
                 Err(e) if e.kind() == io::ErrorKind::AlreadyExists => open(flags)?,
                 created => created?,
             },
@@ -216,8 +217,8 @@ impl FileDir {
         let is_cached = self.buffered || os::file_system::direct_io(&fd) == DirectIo::Cached;
         self.cached.store(is_cached, Ordering::Relaxed);
         if is_cached {
-            // After a failed flush the page cache has data that the disk has not. Dropping it makes reads come from the
-            // disk.
+            // After a failed flush, the page cache may hold data that never reached the disk. Drop the cache so that
+            // reads come from the disk (I36).
             os::file::drop_cache(&fd, 0, None)?;
         }
         Ok(fd)

@@ -1,13 +1,13 @@
-//! Keeps the log short of a btrfs quota. There, even a write to allocated space needs free quota for metadata, so a log
-//! that allocated all of it could not be written.
+//! Keeps the log from exhausting a btrfs quota. On btrfs, even a write to allocated space needs free quota for
+//! metadata, so a log that allocated the whole quota could not be written.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The quota that commits leave unused.
 const COMMIT_MARGIN: u64 = 16 << 20;
-/// The same for log that frees space.
+/// The quota that appends which free space leave unused.
 const FREEING_MARGIN: u64 = 8 << 20;
-/// If less is left, something other than the log has used the margin.
+/// If less quota than this is left, something other than the log has used up the margin.
 const INTACT_MIN: u64 = 7 << 20;
 
 /// The free quota with which `len` bytes can always be allocated. The disk's other slot may allocate as much meanwhile.
@@ -17,7 +17,8 @@ pub fn enough_for(len: u64) -> u64 {
 
 #[derive(Default)]
 pub struct QuotaMargin {
-    /// Without a margin, log that frees space may use all that is left. Otherwise nothing could be deleted.
+    /// True while the quota margin exists. Without it, appends that free space may use all that is left, or nothing
+    /// could be deleted.
     is_intact: AtomicBool,
 }
 

@@ -17,21 +17,21 @@ pub(super) const SMALL: DirectIo = DirectIo::Aligned(SMALL_BLOCK as u32);
 
 #[derive(Default)]
 pub(super) struct Sectors {
-    /// Small blocks are allowed where the last allocation was made.
+    /// True if the disk of the last allocation allows 512-byte blocks (I84).
     are_small: AtomicBool,
-    /// Held while a larger sector is read, changed and written. Repair and the log can meet in one.
+    /// Held during the read-modify-write of a larger sector, because repair and log writes can share one.
     rewriting: Mutex<()>,
 }
 
 impl Sectors {
-    /// The slot may lie on another disk now.
+    /// Forgets the sector size, because the slot may have moved to another disk.
     pub fn forget(&self) {
         self.are_small.store(false, Ordering::Relaxed);
     }
 }
 
 impl FileDir {
-    /// None if the file cannot be read and written in units of 512 bytes.
+    /// The storage stack below the file; `None` if the file does not support direct I/O in units of 512 bytes.
     fn stack_below(&self, fd: &OwnedFd) -> Option<StorageStack> {
         (!self.buffered && os::file_system::direct_io(fd) == SMALL).then(|| StorageStack::below(fd, SMALL))
     }
@@ -68,8 +68,8 @@ impl FileDir {
         }
     }
 
-    /// Writes small blocks for a repair or a standby. A larger sector that cannot be read has lost all its groups, and only a
-    /// write of all of it lets repair bring them back.
+    /// Writes small blocks for a repair or a standby. If a larger sector is unreadable, all its groups are lost, and
+    /// repair can restore them only by overwriting the whole sector.
     pub(super) fn write_small_blocks(
         &self,
         fd: &OwnedFd,
@@ -93,7 +93,8 @@ impl FileDir {
         if takes_small { SMALL_BLOCK as usize } else { self.block }
     }
 
-    /// Writes whole sectors, and keeps their other bytes. `on_error` gets the error of reading those.
+    /// Writes whole sectors, preserving their bytes outside the range. `on_error` handles a failure to read those
+    /// bytes.
     fn write_sectors(
         &self,
         fd: &OwnedFd,
@@ -123,7 +124,8 @@ impl FileDir {
         Ok(())
     }
 
-    /// Reads only the small sectors of a range, because a power cut may have torn the next one on all slots.
+    /// Reads only the 512-byte sectors that cover a range, because a power cut may have torn the next sector on all
+    /// slots.
     pub(super) fn read_sectors(
         &self,
         name: FileName,
