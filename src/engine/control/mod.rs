@@ -1,7 +1,8 @@
-//! The requests that a process may send to the one that has the volume open for writing, and their replies.
+//! The requests that other processes send to the writer, and its replies.
 //!
-//! Both are lines of text on the control socket. Processes of different releases talk to each other, so a form never
-//! changes. A new request gets a new name, and a reply may get further words at its end where its decoder allows that.
+//! Requests and replies are lines of text on the control socket. Processes of different releases talk to each other, so
+//! an encoding never changes. A new request gets a new name, and a reply may gain words at its end if its decoder
+//! allows that.
 
 pub(crate) mod reply;
 pub(crate) mod request;
@@ -38,7 +39,7 @@ pub(crate) fn answer(text: &str, perform: impl FnOnce(Request) -> Result<String,
     Request::decode(text).and_then(perform).map_err(|refusal| refusal.encode())
 }
 
-/// Numbers with spaces between them.
+/// Formats numbers separated by spaces.
 fn numbers(all: impl IntoIterator<Item = u64>) -> String {
     all.into_iter().map(|number| number.to_string()).collect::<Vec<_>>().join(" ")
 }

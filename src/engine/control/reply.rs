@@ -72,7 +72,7 @@ impl Reply for Lsn {
     }
 }
 
-/// A snapshot without its name.
+/// The reply to a snapshot request: the new snapshot, without its name.
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) struct NewSnapshot {
     pub lsn: Lsn,
@@ -106,8 +106,8 @@ impl Reply for Backtrack {
     }
 }
 
-/// A line for each member: numbers, which end with the bytes of its address. Named words follow, which older releases
-/// pass over.
+/// One line per member: numbers that end with the bytes of its address, followed by `name=value` words that older
+/// releases ignore.
 impl Reply for Vec<MemberInfo> {
     fn encode(&self) -> String {
         let line = |member: &MemberInfo| {
@@ -133,11 +133,11 @@ impl Reply for Vec<MemberInfo> {
     }
 }
 
-/// How far cold log has got its chosen form.
+/// The progress of converting cold log to its chosen form.
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) struct ColdProgress {
     pub is_done: bool,
-    /// Its `trouble` is not sent.
+    /// The state of cold log. Its `trouble` field is not sent.
     pub cold: ColdHealth,
     pub device_bytes: u64,
 }
@@ -157,11 +157,11 @@ impl Reply for ColdProgress {
     }
 }
 
-/// The figures of repair and reclaiming that only the writer knows.
+/// The repair and reclaim statistics that only the writer knows.
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) struct UpkeepProgress {
     pub is_done: bool,
-    /// The three groups are in the order of [`UpkeepProgress::of`].
+    /// The elements of `repair`, `disks` and `space` are in the order that [`UpkeepProgress::of`] gives them.
     repair: [u64; 9],
     disks: [u64; 3],
     space: [u64; 7],
@@ -194,7 +194,7 @@ impl UpkeepProgress {
         }
     }
 
-    /// Enters the figures into the health that a reader has found.
+    /// Copies the writer's statistics into the `Health` that a reader has gathered.
     pub fn enter(self, health: &mut Health) {
         let Health { repair: r, space: s, .. } = health;
         let [bytes_left, bytes_done, rate, left, mends, mended_bytes, superblocks, differences, lost] = self.repair;
@@ -214,7 +214,7 @@ impl UpkeepProgress {
     }
 }
 
-/// The numbers, and on a line of its own why the volume has ended.
+/// One line of numbers, and a second line with the reason why the volume has ended, if it has.
 impl Reply for UpkeepProgress {
     fn encode(&self) -> String {
         let figures = numbers([&[self.is_done.into()][..], &self.repair, &self.disks, &self.space].concat());

@@ -1,4 +1,4 @@
-//! A request to the writer. Its text is a name, and then its arguments, one a line.
+//! A request to the writer. Its text is a name followed by its arguments, one per line.
 
 use super::{micros, numbers};
 use crate::base::cold::Cold;
@@ -12,16 +12,16 @@ use crate::health::status::STATUS;
 use std::time::{Duration, SystemTime};
 use uuid::Uuid;
 
-/// Most are methods of `Volume`. Each comment ends with the type of the reply, unless that is `()`.
+/// A request to the writer. Most correspond to methods of `Volume`. The reply is `()` unless a variant says otherwise.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Request {
-    /// The conditions of a writer or a standby: the `String` of a `ProcessStatus`.
+    /// Asks for the conditions of a writer or standby. Reply: a `ProcessStatus` as a `String`.
     Status,
-    /// `String`.
+    /// Asks for the writer's metrics. Reply: `String`.
     Metrics,
-    /// `Vec<MemberInfo>`.
+    /// Lists the members. Reply: `Vec<MemberInfo>`.
     Members,
-    /// `NewSnapshot`.
+    /// Creates a snapshot. Reply: `NewSnapshot`.
     Snapshot {
         name: String,
     },
@@ -29,7 +29,7 @@ pub(crate) enum Request {
         name: String,
     },
     ForgetRewinds,
-    /// Stops the writer's server cleanly. It starts again if the volume still takes writes after `hold`.
+    /// Stops the writer's database server cleanly. The server restarts if the volume still accepts writes after `hold`.
     StopServer {
         hold: Duration,
     },
@@ -37,16 +37,16 @@ pub(crate) enum Request {
         time: Duration,
         bytes: u64,
     },
-    /// `Backtrack`.
+    /// Rewinds the volume. Reply: `Backtrack`.
     Backtrack {
         to: StateName,
     },
-    /// Makes a clone that shares the files' extents. The address of its state, or 0 if that is not possible: `Lsn`.
+    /// Makes a reflink clone. Reply: the `Lsn` of the cloned state, or 0 if a reflink clone is not possible.
     ShareTo {
         at: Option<StateName>,
         paths: Vec<String>,
     },
-    /// Pins a state for a fork. A named one was made under `data_key`.
+    /// Pins a state for a fork. For a named fork, `data_key` is the number of the data key that it was created with.
     HoldFork {
         fork: ForkPin,
         at: Option<StateName>,
@@ -55,21 +55,21 @@ pub(crate) enum Request {
     ReleaseFork {
         id: Uuid,
     },
-    /// The new keyring, sealed with the present one.
+    /// Changes the keys. `message` is the new keyring, encrypted with the current one.
     Rekey {
         message: Vec<u8>,
-        /// The sender takes the change to the whole family. Release 0.3.0 neither sends nor accepts that.
+        /// The sender also applies the key change to all forks. Release 0.3.0 neither sends nor accepts such a request.
         walks_family: bool,
     },
-    /// Whether it has finished: `bool`.
+    /// Re-encrypts old log. Reply: a `bool` for whether it has finished.
     Reseal {
         most: Duration,
     },
-    /// Has the SQLite extension close the volume. Whether it has: `bool`.
+    /// Asks the SQLite extension to close the volume. Reply: a `bool` for whether it did.
     LetGo {
         only_if_idle: bool,
     },
-    /// The heir's epoch: `u64`.
+    /// Hands the volume over to a failover candidate. Reply: the new writer's epoch, as a `u64`.
     HandOver {
         to: Option<u32>,
         most: Duration,
@@ -78,7 +78,7 @@ pub(crate) enum Request {
         time: Duration,
         slots: Vec<Slot>,
     },
-    /// The newest note of a backup; none ends the backup. The end of the acknowledged commits: `Lsn`.
+    /// Delivers the newest backup note; `None` ends the backup. Reply: the `Lsn` at which the acknowledged commits end.
     Backup {
         note: Option<BackupNote>,
     },
@@ -88,23 +88,23 @@ pub(crate) enum Request {
     SetCold {
         cold: Cold,
     },
-    /// Waits for the log below `to`: `ColdProgress`.
+    /// Waits until the cold log below `to` has its chosen form. Reply: `ColdProgress`.
     WaitCold {
         most: Duration,
         to: Lsn,
     },
     Scrub,
-    /// Answer: nothing. `Scrub` and `WaitRepaired` leave the forks out.
+    /// Scrubs the forks, which `Scrub` and `WaitRepaired` leave out.
     ScrubForks,
-    /// Answer: whether all forks are scrubbed and complete.
+    /// Waits for the scrub of the forks. Reply: whether all forks are scrubbed and complete.
     WaitForksScrubbed {
         most: Duration,
     },
-    /// `UpkeepProgress`.
+    /// Waits for repair to finish. Reply: `UpkeepProgress`.
     WaitRepaired {
         most: Duration,
     },
-    /// `UpkeepProgress`.
+    /// Reclaims space. Reply: `UpkeepProgress`.
     Compact {
         most: Duration,
     },
@@ -114,13 +114,13 @@ pub(crate) enum Request {
         lease: Option<Duration>,
         keep: Option<Duration>,
     },
-    /// Switches it off without the bucket.
+    /// Switches synchronous commit off without reaching the bucket.
     ForceAsynchronous,
-    /// Whether a commit without changes was acknowledged in time: `bool`.
+    /// Makes an empty commit. Reply: a `bool` for whether it was acknowledged in time.
     Confirm {
         most: Duration,
     },
-    /// Only a standby takes it.
+    /// Stops following the bucket. Only a standby accepts this request.
     StopFollowing,
 }
 
@@ -135,7 +135,7 @@ pub(crate) enum StateName {
 /// Stands for an argument that is not given.
 const NONE: &str = "-";
 
-/// The kind and the value. None is the newest state.
+/// Encodes a state's name as two arguments, its kind and its value. `None` stands for the newest state.
 fn encode_state(state: Option<&StateName>) -> Vec<String> {
     match state {
         None => vec!["newest".into(), NONE.into()],
@@ -156,7 +156,7 @@ fn decode_state(kind: &str, value: &str) -> Option<Option<StateName>> {
 }
 
 impl Request {
-    /// Fails if an argument has a line feed.
+    /// Encodes the request as text. Fails if an argument contains a line feed.
     pub fn encode(&self) -> Result<String, Refusal> {
         let (name, arguments) = self.name_and_arguments();
         if arguments.iter().any(|argument| argument.contains('\n')) {
