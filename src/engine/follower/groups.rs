@@ -1,4 +1,4 @@
-//! Finds the next group of the log for a follower: on the board, in a segment, in a tail file, or in fragments.
+//! Finds the next group of the log for a follower: in the shared log tail, a segment, a tail file, or fragments.
 
 use crate::base::lsn::{Lsn, PageId, SLOTS, Slot, format};
 use crate::engine::disk::{SlotDir, SlotDirs};
@@ -19,7 +19,7 @@ pub(super) struct GroupSource {
     dirs: SlotDirs,
     /// The slot that is asked first. It changes when the slot lacks a group.
     slot: usize,
-    /// The last read, and its address.
+    /// The address and the bytes of the last read, which may contain further groups.
     ahead: (Lsn, Arc<Vec<u8>>),
 }
 
@@ -28,7 +28,8 @@ impl GroupSource {
         GroupSource { geometry, dirs, slot: 0, ahead: Default::default() }
     }
 
-    /// The group of `epoch` at `at`. The log below `exists` is known to be there; above it only one slot is asked.
+    /// The group of `epoch` at `at`. The log below `exists` is known to exist; above it, one slot without the group is
+    /// taken as the end of the log.
     pub fn find(&mut self, pages: &Pages, at: Lsn, epoch: u64, exists: Lsn) -> Result<Option<ScannedGroup>, ReadError> {
         let (seed, block) = (self.geometry.seed(), self.geometry.block());
         let verify =
@@ -47,11 +48,11 @@ impl GroupSource {
             if let Some(dir) = &self.dirs[self.slot] {
                 let read = |len: usize| read_in_time(&**dir, name, offset, len.min(frame_rest));
                 let bytes = read(len).and_then(|bytes| match len_of(&bytes) {
-                    // More groups are likely behind this one.
+                    // More groups are likely to follow, so read ahead.
                     Some(whole) if whole > len || at >= exists => read(whole + (64 << 10)),
                     _ => Ok(bytes),
                 });
-                // One slot that refuses does not tell that the log ends here.
+                // A permission error on one slot does not mean that the log ends here.
                 let is_refused = bytes.as_ref().is_err_and(|e| e.kind() == io::ErrorKind::PermissionDenied);
                 let (is_sealed, fault) = match bytes.map(|bytes| (verify(&bytes), bytes)) {
                     Ok((Ok(found), bytes)) => {
@@ -62,7 +63,7 @@ impl GroupSource {
                     Err(e) => (false, SlotFault::Io(e)),
                 };
                 faults.push((Slot(self.slot as u8), fault));
-                // Nor does a hole beside a fragment.
+                // A hole in a segment does not mean that the log ends here if the slot has the fragment.
                 let is_coded = || pages.reader.source.lookup().has_fragment(Slot(self.slot as u8), at);
                 if at >= exists && !is_sealed && !is_refused && !is_coded() {
                     self.slot = (self.slot + 1) % SLOTS;
@@ -88,7 +89,7 @@ impl GroupSource {
     }
 }
 
-/// Gives up on a disk that hangs, and reads around bad sectors on one that answers.
+/// Reads a range with a timeout. After any other error, reads around the bad sectors.
 fn read_in_time(dir: &dyn SlotDir, name: FileName, offset: u64, len: usize) -> io::Result<Arc<Vec<u8>>> {
     let mut copy = Vec::new();
     match dir.read_with(name, offset, len, &mut |bytes| copy = bytes.to_vec()) {

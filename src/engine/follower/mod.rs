@@ -1,7 +1,7 @@
 //! Follows the log that another process writes, and shows its acknowledged states.
 //!
-//! A follower has no threads. Its caller tells it the history of epochs and how far the log is acknowledged. It reads
-//! the groups from the board or from the slots, and verifies each one.
+//! A follower has no threads. Its caller supplies the epoch history and how far the log is acknowledged. The follower
+//! reads the groups from the shared log tail or from the slots, and verifies each one.
 
 mod groups;
 mod replay;
@@ -31,22 +31,22 @@ use std::time::Duration;
 
 pub(crate) struct Follower {
     pub reads: Arc<Reads>,
-    /// The slots whose claims count.
+    /// The slots whose claims a fence check considers.
     pub claimable: SlotSet,
-    /// A view is made under this lock, so its page table is held, and its versions stay.
+    /// The newest visible state. Views are created under this lock, so their page table and versions are retained.
     shown: Mutex<Shown>,
     replay: Mutex<Replay>,
     /// The end of the log when the superblocks were last read.
     pub last_changes: Mutex<LastChanges>,
     /// The last epoch and its end, if the volume was closed when the superblocks were last read.
     closed: Mutex<Option<(u64, Lsn)>>,
-    /// As they were when the superblocks were last read.
+    /// Whether the volume was a standby, and was synchronous, when the superblocks were last read.
     was_standby: AtomicBool,
     was_synchronous: AtomicBool,
     options: Options,
 }
 
-/// The newest state that is shown. It never goes back.
+/// The newest state that a follower shows. It never moves backward.
 #[derive(Clone)]
 pub(crate) struct Shown {
     pub lsn: Lsn,
@@ -88,7 +88,8 @@ impl Follower {
         self.take_recovered(fleet, &crate::engine::recovery::open::recover(fleet)?)
     }
 
-    /// Goes on by the superblocks. They bring newer epochs and keys, and skip log that may be freed.
+    /// Advances the follower from freshly read superblocks, which supply newer epochs and keys. Skips log that may be
+    /// freed.
     pub fn take_recovered(&self, fleet: &impl VolumeAccess, recovered: &Recovered) -> Result<(), FollowError> {
         if recovered.survey.geometry.volume != self.reads.pages.reader.volume() {
             return Err(ReadError::OtherVolume.into());
@@ -99,7 +100,7 @@ impl Follower {
         let (settled, is_decided) =
             if self.options.sees_unshipped { on_slots } else { acknowledged(fleet, recovered, on_slots) };
         seeded_bug!(FollowsUndecided: is_decided = true);
-        // Without a decision `settled` may be a join point, which does not tell whose epoch it belongs to.
+        // Without a final decision, `settled` may be a join point, which does not identify its epoch.
         let settled = if is_decided { settled } else { recovered.named_end.max(recovered.closed_vdl) };
         let history = if is_decided { recovered.history.clone() } else { recovered.history.up_to(settled) };
         let mut replay = self.replay.lock();
@@ -123,13 +124,14 @@ impl Follower {
         self.was_standby.load(Ordering::SeqCst)
     }
 
-    /// The volume's commits wait for its bucket.
+    /// True if the volume's commits wait for its bucket.
     pub fn is_synchronous(&self) -> bool {
         let board = self.reads.pages.board.load();
         board.as_ref().map_or_else(|| self.was_synchronous.load(Ordering::SeqCst), |board| board.is_synchronous())
     }
 
-    /// Goes on with a writer, whose decision stands. False if its history does not reach back far enough.
+    /// Starts following a writer whose decision is final. Returns false if `history` does not reach back to the
+    /// follower's last epoch.
     pub fn attach(&self, mut history: EpochHistory, board: Option<Arc<Board>>) -> Result<bool, FollowError> {
         let (replay, known) = (self.replay.lock(), self.history());
         if !history.contains_epoch(known.last().epoch) {
@@ -159,23 +161,23 @@ impl Follower {
         Ok(())
     }
 
-    /// Epochs whose decisions stand.
+    /// The epochs whose decisions are final.
     pub fn history(&self) -> EpochHistory {
         self.reads.pages.reader.history()
     }
 
-    /// VDL of the last epoch, if its board is here.
+    /// The last epoch's VDL, if the follower has that epoch's shared log tail.
     pub fn board_vdl(&self) -> Option<Lsn> {
         self.reads.pages.board.load().as_ref().map(|board| board.vdl())
     }
 
-    /// Applies the log below an address that is acknowledged. Waits at most `most` for another thread that does so.
+    /// Applies the log below the address `acknowledged`. Waits at most `most` if another thread is applying log.
     pub fn reach(&self, acknowledged: Lsn, most: Duration) -> Result<(), FollowError> {
         let replay = (self.seen() < acknowledged).then(|| self.replay.try_lock_for(most)).flatten();
         replay.map_or(Ok(()), |mut replay| replay.advance(self, acknowledged, false))
     }
 
-    /// Reads on in the slots' files, and applies all that later records call acknowledged.
+    /// Reads ahead in the slots' files, and applies everything that later records prove to be acknowledged.
     pub fn read_files(&self) -> Result<(), FollowError> {
         self.replay.lock().advance(self, Lsn::NONE, true)
     }
@@ -190,7 +192,7 @@ impl Follower {
 
     pub fn view(&self, now: Duration) -> ReadPoint {
         if !self.reads.is_here() {
-            // Its reads tell that this process was forked.
+            // In a forked child, reads of this view fail with `Forked`.
             return self.reads.view_at(Lsn::NONE, now);
         }
         seeded_bug!(ViewInTwoSteps: {
@@ -248,11 +250,12 @@ impl Follower {
         })
     }
 
-    /// All that an opener need not read again. It asks after its claim, when the board's VDL can hardly move any more.
+    /// What the follower knows of the log, so that an opener need not read it again (I71). The opener calls this after
+    /// its claim, when the shared log tail's VDL can hardly advance any more.
     pub fn witness(&self) -> Option<Witness> {
         let mut replay = self.replay.lock();
         let (acknowledged, epoch) = (self.board_vdl()?, self.history().last().epoch);
-        // After an error the opener reads the log itself, and names what is missing.
+        // After an error the opener reads the log itself, and reports what is missing.
         let read = replay.advance(self, acknowledged, false).ok().map(|()| replay.known_log());
         Some(Witness { epoch, acknowledged: replay.acknowledged, read })
     }

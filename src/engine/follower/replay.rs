@@ -16,26 +16,28 @@ use crate::engine::recovery::scan::LoggedChange;
 use crate::error::{FollowError, ReadError};
 use std::sync::Arc;
 
-/// The most log that one call reads ahead of what it must reach.
+/// The maximum amount of log that one call reads beyond the acknowledged address.
 const AHEAD_MAX: u64 = 4 * format::LAL;
 
 pub(super) struct Replay {
     source: GroupSource,
-    /// The next group that is read, and the epoch of the one before it.
+    /// The address of the next group to read. `epoch` is the epoch of the previous group.
     next: Lsn,
     epoch: u64,
-    /// The group that ends the MTR at `state.lsn`, or an earlier one that ends an MTR; or the epoch's begin.
+    /// Where an opener resumes scanning: the group that ends the MTR at `state.lsn` or an earlier MTR, or the epoch's
+    /// start.
     resume: Lsn,
-    /// The changes from `from` to `next`. They reach back two checkpoints, because the newer one may not be named yet.
+    /// The changes from `from` to `next`. They reach back two checkpoints, because the superblocks may not reference
+    /// the newer one yet.
     changes: Vec<LoggedChange>,
     from: Lsn,
-    /// The number of changes that `state` has.
+    /// How many of `changes` have been applied to `state`.
     applied: usize,
     /// The end of the last MTR that was read.
     complete: Lsn,
-    /// The end of an MTR that no later epoch drops.
+    /// The end of an MTR that no later epoch can discard.
     pub acknowledged: Lsn,
-    /// The range of commit times since the last manifest but two, but one, and the last one.
+    /// The ranges of commit times since the third-last, the second-last and the last manifest.
     stamps: [(u64, u64); 3],
     state: Shown,
     /// Cached versions that the last changes have replaced, each with its successor.
@@ -45,7 +47,7 @@ pub(super) struct Replay {
 }
 
 impl Replay {
-    /// Begins with the empty volume.
+    /// Starts a replay from the empty volume.
     pub fn new(source: GroupSource, EpochEntry { epoch, begin, .. }: EpochEntry) -> Replay {
         let first = Manifest::first(begin);
         let (index, past) = (Arc::new(index_of(&first, &[], begin)), Arc::new(first.past_at(Lsn::NONE)));
@@ -70,7 +72,8 @@ impl Replay {
         &self.state
     }
 
-    /// Goes on at the redo point of a named manifest, if the state has an older page table. That one may be freed.
+    /// Skips to the redo point of a manifest that the superblocks reference, if the state has an older page table,
+    /// which may have been freed.
     pub fn skip_to(&mut self, redo: Lsn) {
         if self.state.index.redo < redo {
             self.changes.clear();
@@ -79,13 +82,13 @@ impl Replay {
         }
     }
 
-    /// Shows the state at `acknowledged`. With `reads_ahead` it goes on as far as a slot has groups.
+    /// Advances the visible state to `acknowledged`. With `reads_ahead`, continues as far as a slot has groups.
     pub fn advance(&mut self, follower: &Follower, acknowledged: Lsn, reads_ahead: bool) -> Result<(), FollowError> {
         let (pages, history) = (&follower.reads.pages, follower.history());
         self.acknowledged = self.acknowledged.max(acknowledged).max(history.last().begin);
         let until = if reads_ahead { self.acknowledged + AHEAD_MAX } else { self.acknowledged };
         loop {
-            // The end of an epoch may cut off changes that were read before it was known.
+            // Discard changes that were read before the epoch's end was known, and that lie beyond it.
             if let Some(ended) = history.entries().iter().rfind(|e| e.epoch == self.epoch && e.end <= self.next) {
                 let end = ended.end;
                 seeded_bug!(DroppedTailShown: end = Lsn::MAX);
@@ -122,9 +125,9 @@ impl Replay {
     /// Applies the MTRs that are read and acknowledged, and shows the state.
     fn apply(&mut self, follower: &Follower) -> Result<(), ReadError> {
         let (end, seen) = (self.complete.min(self.acknowledged), follower.seen());
-        // A view that is made from now on reads at `seen`.
+        // A view created from here on reads at `seen`.
         let (pages, pins) = (&follower.reads.pages, follower.reads.views.lock().pins());
-        // A version stays cached until its successor is made from it, and while a view reads it.
+        // An old version stays cached until its successor has been built from it, and while a view reads it.
         let is_needless =
             |(old, new): &(Lsn, Lsn)| pages.is_cached(*new) && !pins.iter().any(|pin| old < pin && pin <= new);
         self.replaced.drain(..).filter(is_needless).for_each(|(old, _)| pages.evict(old));
