@@ -1,4 +1,4 @@
-//! Finds the writer by the names in the volume's directories, and notices when these change.
+//! Finds the writer from the file names in the volume's directories, and notices when those names change.
 
 use crate::engine::disk::Fleet;
 use crate::engine::disk::short_timeout::with_short_timeout;
@@ -13,20 +13,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub(super) struct Directories {
-    /// None where the kernel does not report changes.
+    /// The watcher of the directories; `None` if the kernel does not report changes.
     pub events: Option<Arc<Watcher>>,
-    /// A check holds one of these while it is in an AZ, so that threads do not pile up on a disk that hangs.
+    /// One lock per AZ, held while a check accesses that AZ, so that threads do not pile up on a hung disk.
     turns: Arc<[crate::base::locks::Mutex<()>; 3]>,
 }
 
-/// The process with the highest lock.
+/// The process that holds the lock file with the highest epoch.
 pub(super) struct FoundWriter {
     pub epoch: u64,
     pub address: String,
     pub has_control_socket: bool,
     /// See [`LockText::marks`](crate::engine::slot::lock_holder::LockText::marks).
     pub marks: bool,
-    /// The AZs in which it has its lock.
+    /// The AZs in which the writer holds its lock file.
     pub azs: Vec<PathBuf>,
 }
 
@@ -36,14 +36,15 @@ impl Directories {
         Directories { events, turns: Arc::default() }
     }
 
-    /// Whether a name has come or gone since the last call, or a lock file was closed.
+    /// Whether a file was created or removed, or a lock file was closed, since the last call.
     pub fn have_changed(&self) -> bool {
         let mut has_changed = false;
         self.events.iter().for_each(|events| events.read(|_| has_changed = true));
         has_changed
     }
 
-    /// The highest claim, and the writer. The directories are watched from before they are read.
+    /// Finds the highest claim and the writer. Each directory is watched before it is read, so that no change is
+    /// missed.
     pub fn check(&self, m: &Membership) -> (u64, Option<FoundWriter>) {
         let (events, turns, paths, slots) =
             (self.events.clone(), self.turns.clone(), m.azs.paths.clone(), m.azs.slots());
@@ -54,7 +55,7 @@ impl Directories {
             let _turn = turns[i].lock();
             let of_slots = slots[2 * i..2 * i + 2].iter().map(|slot| (slot.as_path(), Interest::Entries));
             for (path, interest) in [(az, Interest::EntriesAndWrites)].into_iter().chain(of_slots) {
-                // A directory that is missing is watched from a later check on.
+                // If a directory is missing, a later check adds its watch.
                 let _ = events.as_ref().map(|events| events.add(path, interest));
             }
             highest_in(az).map(|(epoch, text)| (epoch, text, az.to_path_buf()))

@@ -1,24 +1,25 @@
-//! Decides when a member whose follower fails is stuck. Most errors pass: a writer has freed log, or changed the keys.
+//! Decides when a member whose follower fails is stuck. Most errors are transient: the writer has freed log, or changed
+//! the keys.
 
 use crate::base::lsn::Lsn;
 use crate::engine::format::record::RecordFault;
 use crate::error::{FollowError, KeyError, OpenError, ReadError, Stuck, StuckKind, older_releases};
 use std::time::Duration;
 
-/// An error lasts if it has come this often, and for this time.
+/// An error is persistent once it has occurred this often, and has lasted for `PASSING`.
 const ERRORS_MIN: u32 = 4;
 pub(super) const PASSING: Duration = Duration::from_secs(1);
-/// After this time it lasts even if no further attempt has ended.
+/// After this time an error is persistent, even if no further attempt has finished.
 const UNDECIDED_MAX: Duration = Duration::from_secs(30);
 
-/// The errors of a follower since it has last followed the log. Times are those of the member's clock.
+/// A follower's errors since it last followed the log successfully. Times are by the member's clock.
 pub(super) struct FollowFailure {
     pub began: Duration,
     errors: u32,
     is_lasting: bool,
-    /// A thread of the member has ended.
+    /// One of the member's threads has panicked, so the failure is permanent.
     pub is_final: bool,
-    /// The state that the member has shown, and the end of its epoch in the log. Nothing mends that.
+    /// After a divergence: the state that the member has shown, and the end of its epoch in the log. This is permanent.
     pub diverged: Option<(Lsn, Lsn)>,
     newest: Stuck,
 }
@@ -36,7 +37,7 @@ impl FollowFailure {
     }
 
     pub fn add(&mut self, now: Duration, error: &FollowError) {
-        // Another thread may meet a record of the new key after the key was found to be missing.
+        // Another thread may read a record encrypted with the new key after that key was found to be missing.
         if self.diverged.is_some() || self.newest.kind == StuckKind::LockedOut && is_of_unknown_key(error) {
             return;
         }
@@ -60,7 +61,7 @@ impl FollowFailure {
         self.is_lasting |= self.errors >= ERRORS_MIN && now >= self.began + PASSING;
     }
 
-    /// No attempt will follow.
+    /// Marks the failure as permanent.
     pub fn give_up(&mut self) {
         self.is_lasting = true;
         self.is_final = true;

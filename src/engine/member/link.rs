@@ -1,4 +1,4 @@
-//! A member's connection to one writer, with the board, and the threads that sleep on the board's futexes.
+//! A member's connection to one writer: the socket, the shared log tail, and the threads that sleep on its futexes.
 
 use crate::base::backoff::Backoff;
 use crate::base::clock;
@@ -22,18 +22,19 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, fence};
 use std::time::Duration;
 
-/// The longest wait for a welcome.
+/// The timeout for the writer's `Welcome` message.
 const WELCOME_MAX: Duration = Duration::from_secs(1);
 /// Unless a task waits, the log is applied in batches this far apart.
 const BATCH: Duration = Duration::from_millis(50);
-/// The least time between two reports to the writer.
+/// The minimum time between two reports to the writer.
 const REPORT: Duration = Duration::from_millis(100);
 /// The time between two reports of a member that is stuck.
 const STUCK_REPORT: Duration = Duration::from_millis(500);
-/// The pause of an heir that could not read the structure in the pages.
+/// How long a failover candidate pauses after failing to update its `SharedStructure`.
 const STRUCTURE_PAUSE: Duration = Duration::from_secs(5);
 
-/// The state up to which an heir has read the structure in the pages, and the earliest time for the next one.
+/// The state up to which a failover candidate has updated its `SharedStructure`, and the earliest time of the next
+/// update.
 #[derive(Default)]
 struct FollowedStructure {
     seen: Lsn,
@@ -41,7 +42,7 @@ struct FollowedStructure {
 }
 
 impl FollowedStructure {
-    /// Reads on if that is due. Returns the time until it is.
+    /// Updates the `SharedStructure` if that is due. Returns the time until a pending update is due.
     fn step(&mut self, m: &Membership, seen: Lsn) -> Duration {
         if self.seen == seen || m.is_failing() || m.structure_to_follow().is_none() {
             return NEVER;
@@ -61,10 +62,11 @@ pub(super) struct Link {
     pub address: String,
     pub socket: OwnedFd,
     pub board: Arc<Board>,
-    /// The follower reads this board. Otherwise the link only tells the writer that the member is stuck.
+    /// True if the follower reads this link's shared log tail. Otherwise the link only reports that the member is
+    /// stuck.
     is_attached: AtomicBool,
     has_ended: AtomicBool,
-    /// Threads of this process that sleep on the board, or are about to.
+    /// The number of this process's threads that sleep on the shared log tail's futexes, or are about to.
     sleepers: AtomicUsize,
 }
 
@@ -107,7 +109,7 @@ impl Link {
         self.is_attached.store(true, SeqCst);
     }
 
-    /// Starts the threads. They run until [`Link::end`].
+    /// Starts the threads that follow the log and detect the writer's exit. They run until [`Link::end`].
     pub fn start(self: &Arc<Self>, m: &Arc<Membership>) -> io::Result<()> {
         let (link, member) = (self.clone(), m.clone());
         start_thread("quorate-follow", 512 << 10, PATIENCE, move || member.or_give_up(|| link.follow(&member)))?;
@@ -136,7 +138,7 @@ impl Link {
         bell
     }
 
-    /// Sleeps until the bell is no longer `seen`, or the link ends.
+    /// Sleeps until the futex that changes with VDL differs from `seen`, the link ends, or `most` has passed.
     pub fn sleep(&self, seen: u64, most: Duration) {
         self.sleep_on(self.board.bell(), seen, most);
     }
@@ -149,7 +151,8 @@ impl Link {
         self.sleepers.fetch_sub(1, SeqCst);
     }
 
-    /// Wakes all sleepers. A member cannot change the futexes, so a thread that is about to sleep misses a single wake.
+    /// Ends the link and wakes all sleepers. A member cannot change the futexes, so a thread that is about to sleep
+    /// would miss a single wake-up, and the wake-up is repeated.
     pub fn end(&self) {
         if !self.has_ended.swap(true, SeqCst) {
             send_message(&self.socket, &MemberMessage::Leaves);
@@ -162,7 +165,7 @@ impl Link {
         }
     }
 
-    /// Keeps up with the log, and tells the writer what this member holds.
+    /// Keeps up with the log, and tells the writer which page tables this member still reads.
     fn follow(&self, m: &Membership) {
         let (mut said, mut said_at, mut last_bell) = (None, clock::now(), self.bell());
         let mut structure = FollowedStructure::default();

@@ -1,6 +1,6 @@
 //! One process's membership in a volume: its role, and the calls that work in every role.
 //!
-//! The [`Supervisor`] changes the role. Callers apply the board's newest log themselves, so they wait for no thread.
+//! The [`Supervisor`] changes the role. Callers apply the shared log tail themselves, so they wait for no other thread.
 
 mod directories;
 mod failure;
@@ -47,11 +47,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Waker;
 use std::time::{Duration, Instant};
 
-/// The longest wait of a caller for another thread that applies the log.
+/// How long a caller waits for another thread that is applying the log.
 const APPLYING: Duration = Duration::from_millis(100);
-/// A commit is usually proved by a later record within this time.
+/// A later record usually proves a commit durable within this time.
 const PROOF_MAX: Duration = Duration::from_millis(500);
-/// A join reads the volume again this often, because a writer may open it or free log meanwhile.
+/// How often a join tries to read the volume, because a writer may open it or free log meanwhile.
 const TRIES: usize = 4;
 
 pub(crate) struct Membership {
@@ -67,13 +67,13 @@ pub(crate) struct Membership {
     thread: std::sync::OnceLock<std::thread::ThreadId>,
     /// Wakes the supervisor.
     alarm: Arc<Alarm>,
-    /// `status` has a failure. The log cannot be followed before the superblocks are read again.
+    /// True while `status` has a failure. The log cannot be followed until the superblocks are read again.
     is_failing: AtomicBool,
-    /// The last writer that was found marks the commits of SQLite, which earlier releases do not.
+    /// True if the last writer that was found marks SQLite's commits, which earlier releases do not.
     pub writer_marks: AtomicBool,
-    /// Moves with the role, and with the state where no bell tells of it.
+    /// Signals changes of the role, and those changes of the state that the shared log tail's futex does not signal.
     progress: Progress,
-    /// Tasks by the address that they wait for, and a number of their own.
+    /// The wakers of async tasks, keyed by the LSN that they wait for and a unique number.
     pub tasks: Mutex<BTreeMap<(Lsn, u64), Waker>>,
 }
 
@@ -92,7 +92,7 @@ impl Opener {
 
 struct Status {
     role: Role,
-    /// No writer has refused a board since the last one gave it, so a fresh view waits for one.
+    /// True if a fresh view should wait for a shared log tail, because the writer is expected to provide one.
     expects_board: bool,
     /// The last epoch whose slots were read after its writer was killed.
     read_after_kill: Option<u64>,
@@ -102,10 +102,11 @@ struct Status {
 
 #[derive(Clone)]
 enum Role {
-    /// After the volume has ended the role stays until the follower has reached its last state.
+    /// This member is the writer. After the volume has ended, the role stays until the follower has reached its last
+    /// state.
     Writer(Arc<OpenVolume>),
     Linked(Arc<Link>),
-    /// The writer has this epoch and address, and is followed by its files.
+    /// The member follows the writer with this epoch and address by reading the slots' files.
     Files(u64, String),
     Vacant(Instant),
 }
@@ -208,7 +209,7 @@ impl Membership {
         }
     }
 
-    /// Wakes the threads that wait without a bell, and the tasks that wait for `reached` or less.
+    /// Wakes the threads that wait on `progress`, and the tasks that wait for an LSN up to `reached`.
     fn announce(&self, reached: Lsn) {
         self.progress.moved();
         self.wake_tasks(reached);
@@ -225,11 +226,11 @@ impl Membership {
     /// Wakes a task when the member shows `key.0`, or changes its role.
     pub fn register(&self, key: (Lsn, u64), waker: Waker) {
         self.tasks.lock().insert(key, waker);
-        // The link's thread may rest.
+        // Wake the link's thread, which may be pausing between batches.
         self.progress.moved();
     }
 
-    /// Keeps an error of the follower, and has the supervisor try again. Returns whether there was none.
+    /// Records a follower's error, if there is one, and has the supervisor retry. Returns true if `result` is `Ok`.
     fn note(&self, result: Result<(), FollowError>) -> bool {
         let Err(e) = result else { return true };
         let seen = self.follower.seen();
@@ -241,7 +242,7 @@ impl Membership {
         false
     }
 
-    /// The follower has reached the log's end again. A divergence stays.
+    /// Clears the failure once the follower has caught up again. A divergence or panic is never cleared.
     fn end_failure(&self) {
         let mut status = self.status.lock();
         if status.failure.take_if(|failure| failure.diverged.is_none() && !failure.is_final).is_some() {
@@ -254,9 +255,9 @@ impl Membership {
         self.is_failing.load(Ordering::SeqCst)
     }
 
-    /// Set while the follower's error lasts.
+    /// Why the member is stuck, while the follower has a persistent error.
     pub fn stuck(&self) -> Option<Stuck> {
-        // In a forked child the lock may be held for ever.
+        // In a forked child the status lock may be held forever.
         if !self.is_failing() || !self.follower.reads.is_here() {
             return None;
         }
@@ -268,12 +269,12 @@ impl Membership {
         self.stuck().map_or(Ok(()), |stuck| Err(ReadError::Stuck(Box::new(stuck))))
     }
 
-    /// The same, with the error of its own that a divergence has.
+    /// Fails while the member is stuck, with `Diverged` if a divergence is the cause.
     fn check_following(&self) -> Result<(), FollowError> {
         self.check_not_stuck().or_else(|e| self.check_not_diverged().and(Err(e.into())))
     }
 
-    /// Waits until an error of the follower has passed or lasts, for at most `most` from its first time.
+    /// Waits until a follower's error has cleared or become persistent, for at most `most` after it first occurred.
     pub fn await_outcome_of_error(&self, most: Duration) {
         while self.is_failing() && self.check_open().is_ok() {
             let turn = self.progress.turn();
@@ -286,13 +287,13 @@ impl Membership {
         }
     }
 
-    /// Reads the superblocks again. Fails if the slots no longer have all that the member has shown.
+    /// Reads the superblocks again. Fails if the slots lack log that the member has already shown.
     fn refresh(&self) -> Result<(), FollowError> {
-        // A writer's board may bring more while the slots are read.
+        // Take `seen` first, because the shared log tail may advance it while the slots are read.
         let seen = self.follower.seen();
         let known = self.follower.history().last();
         let recovered = recover(&*self.workers).map_err(|e| match e {
-            // The volume was whole when the member joined, and only a standby hides it again.
+            // The volume was complete when the member joined, and only a standby marks it as unfinished again.
             OpenError::UnfinishedClone(_) => OpenError::of_kind(
                 ErrorKind::Retry,
                 "the volume cannot be read until its standby has fetched the bucket's newest state",
@@ -312,13 +313,13 @@ impl Membership {
         self.follower.take_recovered(&*self.workers, &recovered)
     }
 
-    /// Reads to the end that the slots have now, whatever writers have come and gone.
+    /// Reads to the current end of the log on the slots, regardless of changes of the writer.
     #[cfg(feature = "backup")]
     pub fn read_to_end(&self) {
         self.note(self.refresh());
     }
 
-    /// A standby in this process has written the state at `lsn`, which no later record proves yet.
+    /// Advances to the state at `lsn`, which a standby in this process has written and no later record proves yet.
     #[cfg(feature = "backup")]
     pub fn reach_applied(&self, epoch: u64, lsn: Lsn) {
         if self.check_open().is_ok() && !self.is_failing() && self.follower.history().last().epoch == epoch {
@@ -327,19 +328,20 @@ impl Membership {
         }
     }
 
-    /// Applies all that the board has.
+    /// Applies the log up to the shared log tail's VDL.
     fn catch_up(&self) {
         if let Some(vdl) = self.follower.board_vdl().filter(|_| !self.is_failing()) {
             self.note(self.follower.reach(vdl, APPLYING));
         }
     }
 
-    /// The structure in the pages, if this member is an heir and has read one.
+    /// The `SharedStructure` to keep up to date, if this member is a failover candidate and has loaded one.
     fn structure_to_follow(&self) -> Option<Arc<dyn SharedStructure>> {
         self.options.tier.and_then(|_| self.follower.reads.structure.lock().clone())
     }
 
-    /// Has an heir read what its first commit would need. Returns false if that has failed: the next read tells why.
+    /// Preloads what a failover candidate's first commit would need. On failure returns false, and the next read tells
+    /// why.
     pub fn follow_structure(&self) -> bool {
         self.structure_to_follow().is_none_or(|structure| structure.follow(self.follower.view(self.now())))
     }
@@ -360,14 +362,14 @@ impl Membership {
         Ok(())
     }
 
-    /// The volume that has this member's newest state. None if the follower has it.
+    /// The open volume that has this member's newest state, or `None` if the follower has that state.
     pub fn source(&self) -> Option<Arc<OpenVolume>> {
         self.follower.reads.check_open().ok()?;
         let Role::Writer(volume) = self.role() else {
             self.catch_up();
             return None;
         };
-        // The user may have closed it.
+        // The user may have closed the volume.
         let is_replaced = volume.writer.reads.check_open().is_err() && self.note(self.follow_own(&volume));
         (!is_replaced).then_some(volume)
     }
@@ -410,8 +412,8 @@ impl Membership {
         Ok((seen >= lsn).then_some(seen))
     }
 
-    /// The address of the newest state that is known. Unlike [`reached`](Membership::reached) it applies no log, and
-    /// waits for nothing.
+    /// The address of the newest known state. Unlike [`reached`](Membership::reached), this applies no log and never
+    /// waits.
     pub fn known(&self) -> Result<Lsn, FollowError> {
         self.check_open()?;
         self.check_following()?;
@@ -420,7 +422,7 @@ impl Membership {
             .map_or_else(|| self.follower.seen(), |writer| writer.tickets.vdl().max(self.follower.seen())))
     }
 
-    /// The writer of the member's role, which may have ended. Dropping it closes no volume.
+    /// The `Writer`, if that is this member's role. It may have ended. Dropping the result does not close the volume.
     pub fn own_writer(&self) -> Option<Arc<Writer>> {
         match &self.status.lock().role {
             Role::Writer(volume) => Some(volume.writer.clone()),
@@ -463,7 +465,7 @@ impl Membership {
             match role {
                 _ if left.is_zero() => return Err(FollowError::Late { seen: self.seen() }),
                 Role::Linked(link) if was_level => link.sleep(own_turn, left),
-                // Another thread may still apply the log, and rings no bell.
+                // Poll, because another thread may still be applying the log, and does not signal the futex.
                 Role::Linked(link) => link.sleep(own_turn, left.min(Duration::from_millis(10))),
                 Role::Writer(v) if !v.writer.tickets.is_over() => v.writer.progress.wait(own_turn, left),
                 _ => self.progress.wait(turn, left),
@@ -471,8 +473,8 @@ impl Membership {
         }
     }
 
-    /// Waits for the state at `lsn`. No record proves the last one in the files, so after a while its copies are
-    /// counted.
+    /// Waits for the state at `lsn`. No later record proves the last commit in the files, so after a while the slots
+    /// are read again to count its copies (I27).
     pub fn wait_until(&self, lsn: Lsn, most: Duration) -> Result<Lsn, FollowError> {
         let begun = clock::now();
         loop {
@@ -503,30 +505,30 @@ impl Membership {
         }
     }
 
-    /// The epoch of the board that this member has, if its writer was killed.
+    /// The epoch of this member's shared log tail, if that epoch's writer was killed.
     fn killed_epoch(&self) -> Option<u64> {
         let epoch = self.follower.history().last().epoch;
         let board = self.follower.reads.pages.board.load();
         board.as_ref().filter(|board| was_killed(board.liveness_futex().load(Ordering::Acquire))).map(|_| epoch)
     }
 
-    /// The writer was killed, and the slots were not read since. They may have a commit that the board lacks, and that
-    /// another member shows already.
+    /// True if the writer was killed and the slots have not been read since. They may have a commit that the shared log
+    /// tail lacks, and that another member already shows.
     pub fn is_unread_after_kill(&self) -> bool {
         let killed = self.killed_epoch();
         killed.is_some() && self.own_writer().is_none() && self.status.lock().read_after_kill != killed
     }
 
-    /// Waits until a living writer's board has reached `lsn`. A member that has read the slots may be ahead of it, and
-    /// other members go by the board.
+    /// Waits until a live writer's shared log tail has reached `lsn`. A member that has read the slots may be ahead of
+    /// the shared log tail, which other members rely on.
     pub fn wait_for_board(&self, lsn: Lsn, most: Duration) -> Result<(), FollowError> {
         let is_behind =
             || self.follower.board_vdl().is_some_and(|vdl| vdl < lsn) && matches!(self.role(), Role::Linked(_));
         if is_behind() { self.wait(most, || Ok((!is_behind()).then_some(()))) } else { Ok(()) }
     }
 
-    /// Reaches every commit that was acknowledged before this call. It waits for no writer: without the board of the
-    /// newest one it reads the slots. That can fail beside an open or a close, and is tried again for `most`.
+    /// Applies every commit that was acknowledged before this call, without waiting for a writer. Without the newest
+    /// shared log tail it reads the slots, which can fail during an open or a close, and is retried for `most`.
     #[cfg(feature = "sqlite")]
     pub fn reach_acknowledged(&self, most: Duration) -> Result<(), FollowError> {
         let begun = clock::now();
@@ -547,8 +549,8 @@ impl Membership {
         }
     }
 
-    /// The commits in the files that this member does not show, and that may have been acknowledged. A board tells
-    /// exactly which were, also after its writer has died.
+    /// The commits in the files that this member does not show, and that may have been acknowledged (I81). There are
+    /// none with a shared log tail, which tells exactly what was acknowledged, even after its writer has died.
     pub fn unsettled(&self) -> Option<Unsettled> {
         self.check_open().ok()?;
         self.check_not_stuck().ok()?;
@@ -573,7 +575,7 @@ impl Membership {
         }
     }
 
-    /// This member writes the volume, or has the board of a writer that has not ended.
+    /// True if this member is the writer, or has the shared log tail of a live writer.
     #[cfg(feature = "backup")]
     pub fn knows_living_writer(&self) -> bool {
         matches!(self.role(), Role::Linked(link) if !link.is_writer_gone()) || self.writer().is_ok()
@@ -609,7 +611,7 @@ impl Membership {
         is_fit && self.check_not_stuck().is_ok() && supervisor.write(self, volume.clone()).is_ok()
     }
 
-    /// Runs the work of a thread. After a panic the member is stuck for good, so that nobody waits for that work.
+    /// Runs a thread's work. After a panic the member is permanently stuck, so that nobody waits for that work.
     fn or_give_up(&self, work: impl FnOnce()) {
         if let Err(why) = panics::caught(work) {
             self.note(Err(OpenError::panicked(why).into()));
@@ -672,7 +674,7 @@ impl Membership {
     /// Ends the membership. Returns the volume if this member writes it.
     pub fn detach(&self) -> Option<Arc<OpenVolume>> {
         self.follower.reads.check_here().ok()?;
-        // A waker or an event's callback may drop the last handle, in the thread that has the lock.
+        // A waker or an event callback may drop the last handle on the supervisor's thread, which may hold the lock.
         let _supervisor = (self.thread.get() != Some(&std::thread::current().id())).then(|| self.supervisor.lock());
         self.follower.reads.closed.store(true, Ordering::SeqCst);
         let volume = self.writer().ok();

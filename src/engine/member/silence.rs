@@ -1,17 +1,18 @@
-//! Decides when a writer that lives is silent: stopped, hung, or dumping core.
+//! Decides when a writer that is still alive counts as silent: stopped, hung, or dumping core.
 
 use crate::base::bugs::seeded_bug;
 use std::time::Duration;
 
-/// This many pings in a row have no answer.
+/// A writer is silent once this many consecutive pings are unanswered.
 const PINGS: u32 = 3;
-/// A fail-over for silence doubles the limit for this time, so that a starved machine does not fail over for ever.
+/// After a failover for silence, the timeout is doubled for this long, so that a starved machine does not keep failing
+/// over.
 const DOUBLED_FOR: Duration = Duration::from_secs(600);
 pub(super) const DOUBLED_MAX: Duration = Duration::from_secs(10);
 
 pub(super) struct Silence {
     usual: Duration,
-    /// The present limit, and the time at which it ends.
+    /// The doubled timeout, and the time at which it reverts to `usual`.
     doubled: (Duration, Duration),
     pub next_turn: Duration,
     unanswered: u32,
@@ -26,15 +27,15 @@ impl Silence {
         if now < self.doubled.1 { self.doubled.0 } else { self.usual }
     }
 
-    /// The writer has answered, or is another one.
+    /// Resets the count of unanswered pings, because the writer has answered or is a new one.
     pub fn heard(&mut self) {
         self.unanswered = 0;
     }
 
-    /// Takes a turn. Unless VDL `has_moved`, the caller sends a ping.
+    /// Records one ping interval. Unless VDL `has_moved`, the caller then sends a ping.
     pub fn turn(&mut self, now: Duration, has_moved: bool) {
         let pause = self.limit(now) / PINGS;
-        // If the heir did not run in time, the writer may not have run either.
+        // If this failover candidate did not run in time, the writer may not have run either.
         let is_late = now > self.next_turn + pause / 2;
         seeded_bug!(LateTurnCounts: is_late = false);
         self.unanswered = if has_moved { 0 } else { self.unanswered.saturating_add(u32::from(!is_late)) };
@@ -45,7 +46,8 @@ impl Silence {
         self.unanswered > PINGS
     }
 
-    /// The writer was replaced. It counts as silent if it had missed a ping, because another heir may have been faster.
+    /// Records that the writer was replaced. One missed ping counts as a failover for silence, because another
+    /// candidate may have acted first.
     pub fn replaced(&mut self, now: Duration) {
         if std::mem::take(&mut self.unanswered) > 1 {
             self.doubled = ((self.limit(now) * 2).min(DOUBLED_MAX).max(self.usual), now + DOUBLED_FOR);

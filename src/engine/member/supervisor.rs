@@ -1,5 +1,5 @@
-//! Changes a member's role: connects to the writer, follows the files where that fails, and opens the volume when the
-//! writer is dead or silent. Claims decide which heir wins. Tiers and locks only keep heirs out of each other's way.
+//! Changes a member's role: connects to the writer, follows the files if that fails, and opens the volume when the
+//! writer is dead or silent. Claims decide which failover candidate wins (I8). Tiers and locks only reduce contention.
 
 use crate::base::backoff::Backoff;
 use crate::base::bugs::seeded_bug;
@@ -30,15 +30,15 @@ const MINUTE: Duration = Duration::from_secs(60);
 const TIER_WAIT: Duration = Duration::from_millis(20);
 /// The longest pause between two reads of the files.
 const POLL_MAX: Duration = Duration::from_millis(100);
-/// After a writer's end the members leave the disks to the heir for this time.
+/// After a writer ends, members leave the disks to the failover candidate for this long.
 const HEIR_FIRST: Duration = Duration::from_millis(250);
-/// An opener that has no control socket after this time, and after `silent_after`, is overruled. The time doubles until
-/// one has.
+/// An opener that has no control socket after this time, and after `silent_after`, is overruled. The timeout doubles
+/// each time, until the member connects to a writer.
 const OPENER_MAX: Duration = Duration::from_secs(2);
-/// The opener of a synchronous volume gets this much more, because it waits for the bucket.
+/// The opener of a synchronous volume gets this much extra time, because it waits for the bucket.
 const BUCKET_MAX: Duration = Duration::from_secs(10);
 
-/// The time of the next attempt. The pauses double.
+/// The time of the next attempt, with exponential backoff.
 struct Retry {
     at: Duration,
     pauses: Backoff,
@@ -49,7 +49,7 @@ impl Retry {
         Retry { at, pauses: Backoff::new(TIER_WAIT, Duration::MAX) }
     }
 
-    /// For the reads of the files, whose pauses are shorter.
+    /// The backoff for polling the slots' files, which has shorter pauses.
     fn poll() -> Retry {
         Retry { at: Duration::ZERO, pauses: Backoff::new(MILLISECOND, POLL_MAX) }
     }
@@ -65,16 +65,17 @@ pub(super) struct Supervisor {
     silence: Silence,
     /// VDL at the last turn of `silence`.
     vdl: Lsn,
-    /// The writers up to this epoch are dead or given up, although they may hold their locks.
+    /// The writers up to this epoch are dead or overruled, although they may still hold their locks.
     gone: u64,
-    /// The highest claim and the writer's epoch: at the last check, and when the superblocks were last read.
+    /// The highest claim and the writer's epoch at the last check. `refreshed` has both as of the last superblock read.
     found: (u64, Option<u64>),
     refreshed: Option<(u64, Option<u64>)>,
-    /// The time since which `found` is the same, and the writer has given no sign of life.
+    /// The last time that `found` changed or the writer showed a sign of life.
     found_at: Duration,
-    /// The member's state at the last check for a board.
+    /// The member's state when it last failed to get the writer's shared log tail.
     seen: Lsn,
-    /// A writer has had a control socket here, so one without a control socket is still opening the volume.
+    /// True once a writer has had a control socket here. A writer without one is then taken to be still opening the
+    /// volume.
     knows_doors: bool,
     /// The volume that this member has written, while the follower has not reached its last state.
     unreached: Option<Arc<OpenVolume>>,
@@ -82,7 +83,7 @@ pub(super) struct Supervisor {
     check: Retry,
     poll: Retry,
     refresh: Retry,
-    /// Set while this heir wants to open the volume.
+    /// The next attempt to become the writer, while this failover candidate wants to.
     attempt: Option<Retry>,
 }
 
@@ -134,7 +135,7 @@ impl Supervisor {
     /// Does what is due. Returns the time of the next step.
     pub fn step(&mut self, m: &Arc<Membership>) -> Duration {
         if self.directories.have_changed() {
-            // An opener makes many files in a row.
+            // Wait briefly before checking, because an opener creates many files in a row.
             self.check = Retry::at(self.check.at.min(m.now() + 5 * MILLISECOND));
         }
         let next = match m.role() {
@@ -183,7 +184,7 @@ impl Supervisor {
         }
         self.gone = w.epoch;
         self.lose_writer(m);
-        // All other heirs come first.
+        // As the former writer, let all other failover candidates try first.
         self.attempt = m.options.tier.map(|_| attempt_of(m, TIER_MAX + 1));
         Duration::ZERO
     }
@@ -198,7 +199,7 @@ impl Supervisor {
             is_claimed = self.directories.check(m).0 > link.epoch;
             self.check.at = m.now() + self.calm();
         }
-        // A member that has come unstuck connects again, for the board.
+        // A member that has stopped being stuck reconnects to get the shared log tail.
         if link.is_writer_gone() || is_claimed || !is_connected || !link.is_attached() && !m.is_failing() {
             self.gone = if link.is_writer_gone() { link.epoch } else { self.gone };
             self.lose_writer(m);
@@ -313,19 +314,21 @@ impl Supervisor {
         self.seen = m.follower.seen();
     }
 
-    /// Waits for the board of a writer that hangs or is still opening, and gives that writer up after a while.
+    /// Waits for the shared log tail of a writer that hangs or is still opening, and overrules that writer after a
+    /// timeout.
     fn without_board(&mut self, m: &Membership, epoch: u64, claim: u64, why: &io::Error) {
         let last = m.follower.history().last();
         let seen = m.follower.seen();
         let is_mute = why.kind() == ErrorKind::WouldBlock;
         self.knows_doors |= is_mute;
         let has_no_socket = matches!(why.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused);
-        // A control socket that is busy with a long request is mute, too.
+        // A control socket that is busy with a long request does not answer either, so progress in the log counts as
+        // life.
         if !has_no_socket && (!is_mute || seen != self.seen) {
             self.found_at = m.now();
         }
-        // A writer that has written is no longer an opener. Nor is one that has decided, where no control socket may be
-        // possible.
+        // A writer has finished opening once it has written log, or once it has decided if control sockets may not work
+        // here.
         let works = has_no_socket && last.epoch == claim && (seen > last.begin || !self.knows_doors);
         let is_overdue = |most| m.now() > self.found_at + most;
         let mut status = m.status.lock();
@@ -353,7 +356,7 @@ impl Supervisor {
         }
         let (link, history) = Link::connect(m, writer)?;
         let attach = || m.follower.attach(history.clone(), Some(link.board.clone()));
-        // A member that is stuck keeps the connection without the board, so that the writer knows of it.
+        // A stuck member keeps the connection without using the shared log tail, so that the writer knows about it.
         if m.stuck().is_none() {
             match attach().and_then(|done| Ok(done || m.refresh().and_then(|()| attach())?)) {
                 Ok(true) => link.set_attached(),
@@ -420,7 +423,7 @@ impl Supervisor {
         }
     }
 
-    /// Opens the volume for writing. With a board as its witness it tries with the short timeout first.
+    /// Opens the volume for writing. If a shared log tail proves the VDL (I71), the short timeout is tried first.
     pub fn promote(
         &mut self,
         m: &Membership,
@@ -446,7 +449,7 @@ impl Supervisor {
 
     /// Makes the member the writer of a volume that this process has opened.
     pub fn write(&mut self, m: &Membership, volume: Arc<OpenVolume>) -> Result<Arc<OpenVolume>, OpenError> {
-        // The member must not go back behind a state that it has shown.
+        // The member must never go back to a state older than one that it has shown.
         let attached = m.follower.attach(volume.writer.reads.pages.reader.history(), None).map(drop);
         let kind = attached.as_ref().err().map(FollowError::kind);
         m.note(attached);
@@ -465,13 +468,13 @@ impl Supervisor {
     }
 }
 
-/// Whether a copy that is missing is a fault. A slot may be behind by as much as the writer's ring has.
+/// Whether every slot should have the record at `lsn` by now. A slot may lag by as much as the writer's ring holds.
 pub(super) fn is_on_all_slots(lsn: Lsn, vdl: Lsn) -> bool {
     seeded_bug!(LagReported: return true);
     lsn + 2 * format::LAL < vdl
 }
 
-/// The member has a board, or needs none.
+/// Sets a role in which the member has a shared log tail or needs none, and clears its last error.
 fn settle(m: &Membership, role: Role) {
     let mut status = m.status.lock();
     (status.expects_board, status.trouble) = (true, None);
@@ -483,7 +486,7 @@ fn attempt_of(m: &Membership, tier: u8) -> Retry {
     Retry::at(m.now() + TIER_WAIT * tier.into())
 }
 
-/// Up to 10 ms, so that two heirs do not meet again.
+/// A random delay of up to 10 ms, so that two failover candidates do not collide again.
 fn jitter() -> Duration {
     Duration::from_micros(getrandom::u64().unwrap_or(0) % 10_000)
 }
