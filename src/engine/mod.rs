@@ -3,20 +3,20 @@
 //!
 //! A module imports only those below it in this list.
 
-/// Ships the log to a bucket, finds states there, and keeps a volume that follows one.
+/// Ships the log to a bucket, finds states there, and maintains a standby that follows a bucket.
 #[cfg(feature = "backup")]
 pub(crate) mod shipping;
 
-/// One process that has joined a volume: it follows the writer, and may become the writer.
+/// A member: a process that follows the writer, and may become the writer.
 pub(crate) mod member;
 
-/// One volume that is open for writing: append, commit, replicate, checkpoint, clean, rewind, close.
+/// A volume that is open for writing: append, commit, replicate, checkpoint, clean, rewind, close.
 pub(crate) mod writer;
 
 /// Follows the log of another process.
 pub(crate) mod follower;
 
-/// One volume that is open for reading.
+/// A volume that is open for reading.
 pub(crate) mod reader;
 
 /// The requests that other processes send to the writer, and its replies.
@@ -25,16 +25,16 @@ pub(crate) mod control;
 /// Finds a past state, and compares two states.
 pub(crate) mod snapshots;
 
-/// Opening: surveys the slots, scans the log's end, and decides it. Also verifies a whole volume.
+/// Opens a volume: surveys the slots, scans the log, and decides where the log ends. Also verifies a whole volume.
 pub(crate) mod recovery;
 
 /// Reads pages: overlay, page cache, version chains, records from the copies.
 pub(crate) mod page;
 
-/// One copy's directory: placement, locks, the jobs of its worker, replacing it.
+/// A slot's directory: its placement, its locks, the jobs of its worker, and its replacement.
 pub(crate) mod slot;
 
-/// Files, io_uring, worker threads, inotify. It knows names and bytes, and no protocol.
+/// Files, io_uring, worker threads, inotify. This layer handles names and bytes, and knows nothing of the protocol.
 pub(crate) mod disk;
 
 /// The log in a bucket: its objects, reading them, and the rules of ownership.
@@ -43,16 +43,16 @@ pub(crate) mod remote;
 /// Decides what to repair next, and which copy is right. Pure.
 pub(crate) mod repair;
 
-/// Decides which extent to clean, and what must move. Pure.
+/// Decides which extent to clean, and which records to relocate. Pure.
 pub(crate) mod cleaner;
 
 /// Page table, runs, freed ranges, retention, manifest. Pure.
 pub(crate) mod checkpoint;
 
-/// The log's end in memory: the append lock, and the ring.
+/// The tail of the log in memory: the append lock and the ring.
 pub(crate) mod log;
 
-/// Keys, and the sealing of records.
+/// Keys, and the encryption of records.
 pub(crate) mod seal;
 
 /// Log records, groups, superblocks, tail files and file names as bytes. Pure.
