@@ -1,8 +1,8 @@
-//! Recovery's choice between two histories of one volume: which one goes on, and which slots went on apart from it.
+//! Chooses the active branch when a volume's history has diverged, and finds the slots that have diverged from it.
 //!
-//! Two histories arise when older copies of some slots are put back, work goes on with them, and the other slots
-//! return. An epoch's number is its identity, so a history that has an epoch also has all that came before that epoch.
-//! Reading the slots is left to the survey.
+//! Branches arise when some slots are restored from old images, work continues on them, and the other slots return. An
+//! epoch's number is unique, so a history that contains an epoch also contains everything before it. The survey reads
+//! the slots.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{EpochNumber, Lsn, SLOTS, Slot, SlotSet};
@@ -11,37 +11,37 @@ use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::quorum::{READ_QUORUM, WRITE_QUORUM};
 use std::cmp::Ordering;
 
-/// The facts that a slot witnesses: which epochs of its newest decision wrote something, and how far that was durable.
+/// A slot's evidence: which epochs of its newest decision wrote something, and how far their log was durable.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SlotEvidence {
-    /// The number of the decision.
+    /// The number of the slot's newest decision.
     pub number: u64,
-    /// Its history.
+    /// The history of that decision.
     pub history: EpochHistory,
-    /// The index of the newest entry that counts. The slot has nothing of the later ones.
+    /// The index of the newest history entry that is evidence. The slot holds nothing from later epochs.
     newest: usize,
-    /// How far that epoch was known to be durable. None if it wrote nothing.
+    /// How far the epoch at `newest` was known to be durable. None if that epoch wrote nothing.
     used: Option<Lsn>,
-    /// A history with fewer epochs lists them all.
+    /// The limit on the epochs that a manifest lists. A shorter history has dropped none.
     epochs_listed: usize,
 }
 
-/// Whether a history has all that a slot witnesses.
+/// Whether a history covers all of a slot's evidence.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Containment {
     Contains,
     Lacks,
-    /// The slot is older than the epochs that the history lists. The manifest lists more.
+    /// The slot's evidence is older than the first epoch of the history. The manifest may list older epochs.
     Older,
 }
 
 impl SlotEvidence {
-    /// `known` tells how far an epoch was durable, as far as the slot knows; none if the slot has nothing of that
-    /// epoch.
+    /// Builds a slot's evidence. `known` returns how far the slot knows an epoch to be durable, or none if the slot
+    /// holds nothing from that epoch.
     ///
-    /// The epochs that a decision closes count once its own has written something. Before that it is a proposal: its
-    /// opener may have died, and the next one need not have seen it. Epochs without a draw always count, because two
-    /// openers may have used one number for different histories.
+    /// The log that a decision closes is evidence only once the decision's own epoch has written something. Until then
+    /// the decision is a proposal: its opener may have died without the next opener seeing it. A decision whose number
+    /// has no random part is always evidence, because two openers may have used that number for different histories.
     pub fn new(
         number: u64,
         history: EpochHistory,
@@ -58,8 +58,8 @@ impl SlotEvidence {
         SlotEvidence { number, history, newest, used, epochs_listed }
     }
 
-    /// Whether `history` has all that the slot witnesses: each epoch that wrote something, up to where that was known
-    /// to be durable.
+    /// Whether `history` covers the slot's evidence: each epoch that wrote something, as far as it was known to be
+    /// durable.
     pub fn is_in(&self, history: &EpochHistory) -> Containment {
         let listed_from = history.entries()[0].epoch;
         let mut is_joined = false;
@@ -72,14 +72,14 @@ impl SlotEvidence {
             };
             match (to, listed) {
                 (Some(to), Some(e)) if to > e.end => return Containment::Lacks,
-                // Nobody else has the number, so this epoch stands for all that came before it. Manifests may have
-                // dropped some of that.
+                // The epoch's number is unique, so a match covers all earlier epochs, even those that manifests have
+                // dropped.
                 (_, Some(e)) if EpochNumber(e.epoch).is_drawn() => return Containment::Contains,
                 (_, Some(_)) => is_joined |= to.is_some(),
                 (None, None) => (),
                 (Some(_), None) if own.epoch < listed_from && !is_joined => return Containment::Older,
                 (Some(_), None) if own.epoch < listed_from => (),
-                // Manifests have dropped the epoch after all that it wrote was freed.
+                // Manifests drop an old epoch once all its log is freed.
                 (Some(_), None) if history.may_have_forgotten(own.epoch, self.epochs_listed) => (),
                 (Some(_), None) => return Containment::Lacks,
             }
@@ -87,7 +87,7 @@ impl SlotEvidence {
         Containment::Contains
     }
 
-    /// Whether the slot went on apart from a history that is listed as far back as a manifest does.
+    /// Whether the slot has diverged from `history`, which must reach as far back as a manifest's list.
     pub fn is_apart_from(&self, history: &EpochHistory) -> bool {
         match self.is_in(history) {
             Containment::Contains => false,
@@ -97,31 +97,30 @@ impl SlotEvidence {
     }
 }
 
-/// A history that may go on, and the slots that it has everything of.
+/// A branch that may be the active one, and the slots whose evidence it covers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PossibleHistory {
-    /// The number of its newest decision.
+    /// The number of the branch's newest decision.
     pub number: u64,
     pub slots: SlotSet,
-    /// The slots that went on apart from it.
+    /// The slots that have diverged from this branch.
     pub apart: SlotSet,
 }
 
-/// The histories of a volume, and the one that goes on.
+/// The branches of a volume, and the active one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ChosenHistory {
-    /// The one with the highest number comes first. Never empty.
+    /// All branches, highest decision first. Never empty.
     pub all: Vec<PossibleHistory>,
-    /// None if the slots do not tell which one is in work.
+    /// The active branch. None if the slots' evidence does not identify it.
     pub chosen: Option<PossibleHistory>,
 }
 
-/// Chooses the history that goes on. `slot_evidence` are those of the slots that belong to the volume, and `decisions`
-/// the numbers and histories of all superblocks on them.
+/// Chooses the active branch. `slot_evidence` covers the slots that belong to the volume, and `decisions` has the
+/// numbers and histories of all their superblocks.
 ///
-/// Without copies that were put back the highest decision has everything of every slot, and is chosen. Otherwise each
-/// history is taken for the one in work in turn: the fewest slots must then have been lost or put back (I62, see the
-/// protocol page).
+/// Unless old images were restored, the highest decision covers the evidence of every slot, and is chosen. Otherwise
+/// the branch is chosen that implies the fewest lost or restored slots (I62, see the protocol page).
 pub fn choose_history(
     slot_evidence: &[Option<SlotEvidence>; SLOTS],
     decisions: &[(u64, &EpochHistory)],
@@ -136,14 +135,14 @@ pub fn choose_history(
     if let Some(whole) = whole {
         return ChosenHistory { all: vec![whole.clone()], chosen: Some(whole) };
     }
-    // A history counts if no other one has more of the slots; of equal ones the highest counts.
+    // Keep a branch unless another one covers its slots and more. Of branches with the same slots, keep the highest.
     let exceeds = |a: &PossibleHistory, b: &PossibleHistory| {
         b.slots.minus(a.slots) == SlotSet::NONE && (a.slots != b.slots || a.number > b.number)
     };
     let all: Vec<PossibleHistory> =
         branches.iter().filter(|b| !branches.iter().any(|a| exceeds(a, b))).cloned().collect();
     let shared = all.iter().fold(SlotSet::ALL, |shared, b| shared.and(b.slots));
-    // The slots that must have been lost or put back if this history is the one in work.
+    // The number of slots that must have been lost or restored if this branch is the active one.
     let amiss = |b: &PossibleHistory| {
         let own = b.slots.minus(shared).len();
         (SLOTS - voters.len() + b.apart.len()).max(WRITE_QUORUM.saturating_sub(own))

@@ -1,4 +1,4 @@
-//! A closed group of the log: the unit in which slots are written, and in which the quorum counts.
+//! A closed group of the log: the unit in which slots are written and cursors advance.
 
 use crate::base::lsn::Lsn;
 

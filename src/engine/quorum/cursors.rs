@@ -1,7 +1,7 @@
-//! The quorum as the writer counts it: how far each slot's copy is durable, and from that VCL and VDL.
+//! The writer's quorum state: how far each slot's copy is durable, and the resulting VCL and VDL.
 //!
-//! It also decides what each slot is written next, what can be zeroed ahead of the log, and when an unavailable slot
-//! may rejoin. It does no I/O: the replicator does what it decides, and reports the results back.
+//! This module also decides the next write to each slot, what can be zeroed ahead of the log, and when an unavailable
+//! slot may rejoin. It does no I/O: the replicator carries out its decisions, and reports the results.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
@@ -14,8 +14,8 @@ use std::collections::VecDeque;
 
 /// The quorum's state during one writer's epoch.
 ///
-/// VCL is the fourth highest cursor of the live slots. It moves only after a clear fence check that began when four
-/// slots had everything below (I1 and I2, see the protocol page).
+/// VCL is the fourth highest cursor of the live slots. It advances only after a clear fence check that began when four
+/// slots had all log below the new VCL (I1 and I2, see the protocol page).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct QuorumState {
     begin: Lsn,
@@ -25,7 +25,7 @@ pub struct QuorumState {
     /// Closed groups, from the one that holds VDL on.
     closed: VecDeque<ClosedGroup>,
     slots: [SlotState; SLOTS],
-    /// The higher epoch that a fence check found: this writer was overtaken.
+    /// The higher epoch that a fence check found, if this writer is fenced.
     fenced: Option<u64>,
 }
 
@@ -37,11 +37,11 @@ struct SlotState {
     cursor: Lsn,
     /// The log write in flight. It may still land after the slot became unavailable.
     write: Option<(Lsn, Lsn)>,
-    /// Space on the slot is allocated from the cursor up to here.
+    /// The end of the space that is allocated on the slot ahead of its cursor.
     allocated: Lsn,
-    /// The range that is being zeroed. It may still be zeroed after the slot became unavailable.
+    /// The range that is being zeroed. The zeros may still land after the slot became unavailable.
     zeroing: Option<(Lsn, Lsn)>,
-    /// The last run of addresses that were zeroed without a gap, since the slot became live.
+    /// The last contiguous range that was zeroed since the slot became live.
     zeroed: (Lsn, Lsn),
     /// The highest end of all writes that this epoch submitted to the slot.
     submitted: Lsn,
@@ -54,16 +54,16 @@ struct SlotState {
 /// The result of a fence check, which reads the slots' claims.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FenceCheck {
-    /// At least three slots that have claims answered, and none is above the own epoch.
+    /// At least three slots with claims answered, and no claim is above the writer's epoch.
     Clear,
-    /// Another opener has claimed this higher epoch: the writer was overtaken.
+    /// Another opener has claimed this higher epoch: the writer is fenced.
     Claimed(u64),
     /// Fewer than three slots answered: wait, and check again.
     Unsure,
 }
 
 impl FenceCheck {
-    /// The result for epoch `own`, from the highest claim of each slot that answered.
+    /// Evaluates a fence check for epoch `own`, given the highest claim of each slot that answered.
     pub fn judge(own: u64, claims: &[Option<u64>; SLOTS]) -> FenceCheck {
         match claims.iter().flatten().max() {
             Some(&highest) if highest > own => FenceCheck::Claimed(highest),
@@ -76,16 +76,16 @@ impl FenceCheck {
 /// The part of the log that is read back on a slot before it rejoins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RejoinRead {
-    /// The begin of the group that holds VDL.
+    /// The start of the group that holds VDL.
     pub from: Lsn,
-    /// The end of all that this epoch submitted to the slot; equal to `from` if there is nothing to read.
+    /// The highest end of this epoch's writes to the slot; equal to `from` if there is nothing to read.
     pub to: Lsn,
     /// The end of the closed log.
     pub end: Lsn,
 }
 
 impl QuorumState {
-    /// A writer whose epoch begins at `begin`. Slots that did not take part in its opening start unavailable.
+    /// The state of a new epoch that starts at `begin`. Slots that did not take part in the open start unavailable.
     pub fn new(begin: Lsn, took_part: SlotSet) -> QuorumState {
         let slot = |s: Slot| SlotState {
             unavailable: (!took_part.contains(s)).then_some(Away::Absent),
@@ -122,7 +122,7 @@ impl QuorumState {
         self.vdl
     }
 
-    /// The higher epoch that a fence check found. From then on nothing is written or acknowledged.
+    /// The higher epoch that a fence check found. Once it is set, nothing is written or acknowledged.
     pub fn fenced(&self) -> Option<u64> {
         self.fenced
     }
@@ -147,9 +147,9 @@ impl QuorumState {
         self.slots[slot.index()].write
     }
 
-    // Closed groups, and VCL and VDL, which follow them.
+    // Closed groups, VCL and VDL.
 
-    /// Takes the next closed group, which can be written to the slots from now on.
+    /// Adds the next closed group, which may then be written to the slots.
     pub fn close_group(&mut self, group: ClosedGroup) {
         assert!(group.begin == self.closed_end && group.end > group.begin, "groups tile the log");
         self.closed_end = group.end;
@@ -161,7 +161,7 @@ impl QuorumState {
         self.closed_end
     }
 
-    /// Whether to close what was appended since the last group: four slots have nothing left to write.
+    /// Whether the open group should be closed, because four live slots are idle and have all closed groups.
     pub fn wants_group(&self) -> bool {
         let idle = |s: &SlotState| s.unavailable.is_none() && s.write.is_none() && s.cursor == self.closed_end;
         self.slots.iter().filter(|s| idle(s)).count() >= WRITE_QUORUM
@@ -174,7 +174,7 @@ impl QuorumState {
         (quorum > self.vcl && self.fenced.is_none()).then_some(quorum)
     }
 
-    /// Takes the result of a fence check that began when four slots were durable up to `quorum`. True if VDL moved.
+    /// Applies the result of a fence check that began when four slots were durable up to `quorum`. True if VDL moved.
     pub fn fence_checked(&mut self, quorum: Lsn, check: FenceCheck) -> bool {
         match check {
             FenceCheck::Claimed(epoch) => {
@@ -198,7 +198,7 @@ impl QuorumState {
         }
     }
 
-    /// The begin of the group that holds VDL, or of the next one if VDL is where a group ends.
+    /// The start of the group that holds VDL, or of the next group if VDL is at a group's end.
     pub fn vdl_group(&self) -> Lsn {
         self.closed.front().map_or(self.closed_end, |g| g.begin)
     }
@@ -239,7 +239,7 @@ impl QuorumState {
         (to > s.cursor).then_some((s.cursor, to))
     }
 
-    /// The write was submitted to the slot.
+    /// Records that a write was submitted to the slot.
     pub fn submitted(&mut self, slot: Slot, from: Lsn, to: Lsn) {
         let s = &mut self.slots[slot.index()];
         assert!(s.write.is_none() && s.cursor == from, "a slot has one write at a time, from its cursor on");
@@ -247,7 +247,7 @@ impl QuorumState {
         s.submitted = s.submitted.max(to);
     }
 
-    /// The slot's write ended: durable, or with an error that makes the slot unavailable.
+    /// Records the end of the slot's write. A failure makes the slot unavailable.
     pub fn wrote(&mut self, slot: Slot, failed: Option<Away>) {
         let Some((_, to)) = self.slots[slot.index()].write.take() else { return };
         match failed {
@@ -257,7 +257,8 @@ impl QuorumState {
         }
     }
 
-    /// Whether the log may get a clean mark: every live slot has all of it, and nothing is in flight to any slot.
+    /// Whether the clean mark may be written: every live slot has the entire log, and no write or zeroing is in flight
+    /// to any slot.
     pub fn is_clean(&self) -> bool {
         self.vcl == self.closed_end
             && self.slots.iter().all(|s| {
@@ -268,9 +269,9 @@ impl QuorumState {
             })
     }
 
-    // Space ahead of the log: allocated, and then zeroed in part.
+    // Allocating and zeroing space ahead of the log.
 
-    /// Space on the slot is allocated up to `to`.
+    /// Records that space on the slot is allocated up to `to`.
     pub fn allocated(&mut self, slot: Slot, to: Lsn) {
         let s = &mut self.slots[slot.index()];
         s.allocated = s.allocated.max(to);
@@ -280,12 +281,12 @@ impl QuorumState {
         self.slots[slot.index()].allocated
     }
 
-    /// Appends are accepted up to here: four live slots have allocated the space.
+    /// The address up to which appends are accepted, because four live slots have allocated the space.
     pub fn space(&self) -> Lsn {
         self.fourth_highest(|s| s.allocated).unwrap_or(Lsn::NONE)
     }
 
-    /// The slot's directory has lost its files, or is another one: its space must be allocated again.
+    /// Forgets the slot's allocated and zeroed space, because its directory was emptied or replaced.
     pub fn forget_space(&mut self, slot: Slot) {
         let s = &mut self.slots[slot.index()];
         (s.allocated, s.zeroed) = (s.cursor, (s.cursor, s.cursor));
@@ -304,7 +305,7 @@ impl QuorumState {
         (to <= limit && to > from).then_some((from, to))
     }
 
-    /// Zeroing of the range has started: no log write touches it before [`QuorumState::zeroed`].
+    /// Records that zeroing of the range has started. No log write touches the range before [`QuorumState::zeroed`].
     pub fn zeroes(&mut self, slot: Slot, from: Lsn, to: Lsn) {
         let s = &mut self.slots[slot.index()];
         assert!(
@@ -314,7 +315,7 @@ impl QuorumState {
         s.zeroing = Some((from, to));
     }
 
-    /// The slot's zeroing has ended, with success if `done`.
+    /// Records the end of the slot's zeroing, which succeeded if `done`.
     pub fn zeroed(&mut self, slot: Slot, done: bool) {
         let s = &mut self.slots[slot.index()];
         if let Some((from, to)) = s.zeroing.take().filter(|_| done && s.unavailable.is_none()) {
@@ -339,7 +340,7 @@ impl QuorumState {
 
     // Slots that become unavailable and rejoin.
 
-    /// The slot takes no log writes from now on, and its cursor does not count. The first reason stays.
+    /// Makes the slot unavailable: it gets no log writes, and its cursor is ignored. An earlier reason is kept.
     pub fn mark_unavailable(&mut self, slot: Slot, why: Away) {
         let s = &mut self.slots[slot.index()];
         if s.unavailable.is_none() {
@@ -359,8 +360,8 @@ impl QuorumState {
         (s.unavailable.is_some() && drained && self.fenced.is_none()).then_some(read)
     }
 
-    /// Makes the slot a live one again. It holds the newest claim and decision, and its groups up to `verified` were
-    /// read back and flushed. False if VDL has moved past what was read: it must be read again.
+    /// Makes the slot live again. It must hold the newest claim and decision, and its groups up to `verified` must have
+    /// been read back and flushed. False if VDL has passed `verified`, so that the slot must be read again.
     pub fn rejoin(&mut self, slot: Slot, verified: Lsn) -> bool {
         let group = self.vdl_group();
         let closed_end = self.closed_end;
@@ -379,14 +380,14 @@ impl QuorumState {
         seeded_bug!(RejoinAtTail: cursor = Some(closed_end));
         seeded_bug!(RejoinRewrites: cursor = Some(group));
         let Some(cursor) = cursor else { return false };
-        // Only what was read back is known to be there. Log that the slot acknowledged beyond that is part of the gap,
-        // because the disk may be another one now.
+        // Only what was read back is known to be on the slot. Any further log that the slot once acknowledged is part
+        // of the gap, because the disk may have been swapped.
         let missing = Gap { from: s.missing_from.min(verified), to: cursor.min(group) };
         seeded_bug!(LossForgotten: missing = Gap { from: s.missing_from, ..missing });
         seeded_bug!(AbsenceForgotten: missing = Gap::NONE);
         s.gaps.add(missing);
         s.cursor = cursor;
-        // Log in the gap may have been freed. Repair allocates space for the rest.
+        // Allocate no space for the gap, whose log may have been freed. Repair allocates what it needs.
         s.allocated = s.allocated.max(cursor);
         s.zeroed = (self.begin, self.begin);
         s.unavailable = None;
@@ -395,7 +396,7 @@ impl QuorumState {
 
     // Gaps.
 
-    /// All that the slot may lack, including the present gap of an unavailable slot.
+    /// The ranges that the slot may lack, including the current gap of an unavailable slot.
     pub fn gaps(&self, slot: Slot) -> Vec<Gap> {
         let s = &self.slots[slot.index()];
         let mut gaps = s.gaps.clone();
@@ -405,12 +406,12 @@ impl QuorumState {
         gaps.as_slice().to_vec()
     }
 
-    /// All that the slot may lack, including what a live slot has still to be written below `redo`. It must be listed,
-    /// because after a kill an opener looks for missing groups from the redo point on only.
+    /// The ranges that the slot may lack, including log below `redo` that a live slot has not received yet. That log
+    /// must be listed, because after a kill an opener looks for missing groups only from the redo point on.
     pub fn gaps_below(&self, slot: Slot, redo: Lsn) -> Vec<Gap> {
         let Some(cursor) = self.cursor(slot) else { return self.gaps(slot) };
         let mut gaps = self.slots[slot.index()].gaps.clone();
-        // Empty if the cursor is past the redo point.
+        // This range is empty if the cursor is past the redo point.
         let unwritten = Gap { from: cursor, to: redo };
         seeded_bug!(LagForgotten: unwritten = Gap::NONE);
         gaps.add(unwritten);
@@ -422,19 +423,19 @@ impl QuorumState {
         &self.slots[slot.index()].gaps
     }
 
-    /// The slot may lack this stretch, too: an earlier epoch left it, or the slot's own superblock lists it.
+    /// Adds a range that the slot may lack, such as one that an earlier epoch left or the slot's superblock lists.
     pub fn mark_possible_gap(&mut self, slot: Slot, gap: Gap) {
         self.slots[slot.index()].gaps.add(gap);
     }
 
-    /// Every group that begins in the stretch verifies on the slot, and is durable.
+    /// Removes `stretch` from the slot's gaps. Every group that begins in it must be valid and durable on the slot.
     pub fn repaired(&mut self, slot: Slot, stretch: Gap) {
         self.slots[slot.index()].gaps.remove(stretch);
     }
 }
 
-/// Hashes for the state explorer, which takes states that differ only in the order of equal slots for one: the part of
-/// a slot is hashed apart from the rest.
+/// Hashes for the state explorer. Each slot is hashed separately, so that states which differ only in the order of
+/// their slots can be treated as one.
 #[cfg(any(test, feature = "sim"))]
 impl QuorumState {
     pub fn hash_slot(&self, slot: Slot, hasher: &mut impl std::hash::Hasher) {

@@ -1,7 +1,7 @@
 //! The epoch history: which addresses of the log belong to which writer.
 //!
-//! Each open for writing ends the last epoch and begins a new one. A record counts only if it lies within its epoch's
-//! entry. This file also counts the extents that the epochs take, and finds where the next one may begin.
+//! Each open for writing ends the last epoch and begins a new one. A record is valid only within its epoch's entry.
+//! This file also counts the extents that the epochs occupy, and finds where the next epoch may begin.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, format};
@@ -21,7 +21,7 @@ pub struct EpochEntry {
     pub end: Lsn,
 }
 
-/// The entries are not a history that a writer can have left.
+/// The error for epoch entries that no writer can have produced.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("its epoch history is out of order")]
 pub struct InvalidHistory;
@@ -35,7 +35,7 @@ impl EpochHistory {
     /// Checks entries that were read from a disk.
     pub fn from_entries(entries: Vec<EpochEntry>) -> Result<EpochHistory, InvalidHistory> {
         let limit = format::NUMBER_LIMIT;
-        // This allows only the last entry to be open: one that followed an open entry would begin above the limit.
+        // Only the last entry can be open, because an entry after an open one would begin above the limit.
         let ordered = entries.windows(2).all(|w| w[0].epoch < w[1].epoch && w[0].end <= w[1].begin);
         let numbers = |e: &EpochEntry| e.epoch > 0 && e.epoch < limit && !e.begin.is_none() && e.begin.0 < limit;
         let sane = entries.iter().all(|e| e.begin <= e.end && numbers(e));
@@ -72,8 +72,8 @@ impl EpochHistory {
         self.0.iter().any(|e| e.epoch == epoch)
     }
 
-    /// Whether `epoch` may have been an epoch of this log that manifests have dropped. They drop the oldest entries
-    /// when there are more than `most`, and always keep the newest half of that number.
+    /// Whether manifests may have dropped `epoch` from this history. They drop the oldest entries when there are more
+    /// than `most`, and always keep the newest `most / 2`.
     pub fn may_have_forgotten(&self, epoch: u64, most: usize) -> bool {
         let newest = self.0.len().checked_sub((most / 2).max(1)).filter(|_| self.0.len() >= most);
         newest.is_some_and(|i| epoch < self.0[i].epoch) && !self.contains_epoch(epoch)
@@ -85,7 +85,7 @@ impl EpochHistory {
         self.0[..i].last().filter(|e| lsn < e.end).copied()
     }
 
-    /// Whether `lsn` lies above the end of an epoch and below the begin of the next. No state of this log has it.
+    /// Whether `lsn` lies between the end of one epoch and the start of the next, where the log has no state.
     pub fn is_skipped(&self, lsn: Lsn) -> bool {
         self.0.windows(2).any(|w| w[0].end < lsn && lsn < w[1].begin)
     }
@@ -95,8 +95,8 @@ impl EpochHistory {
         self.at(lsn).is_some_and(|e| e.epoch == epoch)
     }
 
-    /// Whether all that `epoch` had appended up to `end` belongs to the log. `end` is where an MTR ended or the epoch
-    /// began.
+    /// Whether everything that `epoch` appended up to `end` belongs to the log. `end` is the end of an MTR, or the
+    /// start of the epoch.
     pub fn includes(&self, epoch: u64, end: Lsn) -> bool {
         self.0.iter().any(|e| e.epoch == epoch && e.begin <= end && end <= e.end)
     }
@@ -119,7 +119,7 @@ impl EpochHistory {
         &self.0[first..]
     }
 
-    /// The history as it was while `end` was written. The first entry always stays.
+    /// The history as it was when the log ended at `end`. The first entry is always kept.
     pub fn up_to(&self, end: Lsn) -> EpochHistory {
         let last = self.0.partition_point(|e| e.begin < end).saturating_sub(1);
         EpochHistory(self.0[..last].iter().copied().chain([EpochEntry { end: Lsn::MAX, ..self.0[last] }]).collect())
@@ -133,8 +133,8 @@ impl EpochHistory {
     }
 }
 
-/// The number of extents that hold something of the log below `to`. `kept` are the stretches that are not freed, in
-/// order and without overlap.
+/// The number of extents that hold log below `to`. `kept` lists the ranges that are not freed, in order and without
+/// overlap.
 pub fn extent_count(kept: &[EpochEntry], to: Lsn) -> u64 {
     let (mut count, mut next) = (0, 0);
     for e in kept {

@@ -1,12 +1,13 @@
-//! The gaps of one slot: the stretches of the log that it may lack, for repair to read and copy.
+//! The gaps of one slot: the ranges of the log that it may lack, for repair to read and copy.
 //!
-//! The list may name a stretch that is present, which costs a read. It must name everything that is missing, because a
-//! slot without a gap counts as a full copy (I33, see the protocol page). So a list that grows too long gets coarser.
+//! Listing a range that is present only costs a read. But every missing range must be listed, because a slot without
+//! gaps counts as a complete copy (I33, see the protocol page). So if the list grows too long, neighboring gaps are
+//! merged.
 
 use crate::base::lsn::Lsn;
 use crate::health::Gap;
 
-/// The most gaps that are kept of a slot. With one more, the two that lie closest become one.
+/// The most gaps that are kept for one slot. Beyond that, the two closest gaps are merged.
 pub const GAPS_MAX: usize = 16;
 
 /// Gaps in order of address, which neither overlap nor touch.

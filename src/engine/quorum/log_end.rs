@@ -1,7 +1,7 @@
-//! Recovery's decision where the log ends, from the groups that were found on the slots.
+//! Decides where the log ends, from the groups that were found on the slots.
 //!
-//! An opener closes the last writer's epoch at this end, and begins its own behind it. A reader learns from [`settled`]
-//! which part of the log no later opener can drop. Reading the slots is left to the scan.
+//! An opener closes the last writer's epoch at this end, and begins its own epoch above it. A reader learns from
+//! [`settled`] which part of the log no later opener can drop. The scan reads the slots.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, Slot, SlotSet};
@@ -9,16 +9,16 @@ use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::{self, EpochEntry};
 use std::collections::BTreeMap;
 
-/// The end of the open epoch, and what follows from it. Here the union is all valid groups on any reachable slot.
+/// The end of the open epoch, and the values derived from it. The *union* is all valid groups on any reachable slot.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct LogEnd {
     /// The highest VDL that anything proves: a record of the epoch, a join point, or the manifest's end.
     pub vdl_floor: Lsn,
-    /// VCL of the union: each group below is whole on some slot.
+    /// The VCL of the union: each group below it is complete on some slot.
     pub vcl: Lsn,
-    /// The open epoch ends here: at the highest CPL that is not above `vcl`.
+    /// The end of the open epoch: the highest CPL at or below `vcl`.
     pub end: Lsn,
-    /// The groups between `vdl_floor` and `end`, whole. Each must be on four slots before the decision.
+    /// The entire groups between `vdl_floor` and `end`. Each must be on four slots before the decision is written.
     pub tail: Vec<(Lsn, Lsn)>,
     /// Where the next epoch begins.
     pub next_begin: Lsn,
@@ -30,7 +30,7 @@ pub type FoundGroups = BTreeMap<Lsn, GroupCopies>;
 /// The copies of the group at one address. At least one slot has a valid record or group header there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct GroupCopies {
-    /// The end of the group; none if it is whole on no slot.
+    /// The end of the group; `Lsn::NONE` if no slot has a complete copy.
     pub end: Lsn,
     /// Slots on which the whole group verifies, in the segment or in a tail file.
     pub whole: SlotSet,
@@ -40,7 +40,8 @@ pub struct GroupCopies {
     pub vdl: Lsn,
 }
 
-/// No reachable slot has a good copy of a group below the VDL floor. The log does not end there: it is damaged.
+/// The error when no reachable slot has a good copy of a group below the VDL floor. The log is damaged at that group,
+/// and does not end there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("no reachable slot has a good copy of LSN {at}, although the log continues to {vdl_floor}")]
 pub struct Lost {
@@ -76,17 +77,17 @@ pub fn decide_log_end(open: EpochEntry, from: Lsn, found: &FoundGroups, proven_v
     Ok(LogEnd { vdl_floor, vcl, end, tail, next_begin })
 }
 
-/// The groups of the tail that are not whole on `slot`.
+/// The groups of the log's tail that are missing or damaged on `slot`.
 pub fn lacking(log_end: &LogEnd, found: &FoundGroups, slot: Slot) -> Vec<(Lsn, Lsn)> {
     let missing = |begin: &Lsn| found.get(begin).is_none_or(|g| !g.whole.contains(slot));
     log_end.tail.iter().filter(|(begin, _)| missing(begin)).copied().collect()
 }
 
-/// For a reader: the address below which no later opener can drop anything, and whether the chosen decision itself is
-/// as certain (I27, see the protocol page).
+/// For a reader: the address below which no later opener can drop anything, and whether the chosen decision is final
+/// (I27, see the protocol page).
 ///
-/// `holders` are the slots that have the decision, and `flushed` those on which all that was read is durable.
-/// `unclaimed` makes a fence check, which must begin after all of that was read.
+/// `holders` are the slots that have the decision, and `flushed` the slots that were flushed after being read.
+/// `unclaimed` runs a fence check, which must begin after those reads.
 pub fn settled(
     open: EpochEntry,
     log_end: &LogEnd,
@@ -103,7 +104,7 @@ pub fn settled(
     if decided {
         settled = settled.max(open.begin.min(log_end.end));
         let on_four = |begin: &Lsn| found.get(begin).filter(|g| g.whole.and(flushed).len() >= WRITE_QUORUM);
-        // Only the unbroken run counts: behind a gap, four copies prove nothing.
+        // Use only contiguous groups: after a gap, four copies prove nothing.
         let end = log_end.tail.iter().map_while(|(begin, _)| on_four(begin)).filter_map(|group| group.cpl).max();
         seeded_bug!(SettledAcrossGap: end = log_end.tail.iter().filter_map(|(begin, _)| on_four(begin)?.cpl).max());
         if let Some(end) = end

@@ -1,14 +1,14 @@
-//! Decides whether a blank slot may be formatted where it lies. If its disk is only not mounted, the copy would fill
-//! another disk, and the mount would hide it later.
+//! Decides whether a blank slot may be formatted at its location. If the slot is blank only because its disk is not
+//! mounted, the new copy would fill another disk, and a later mount would hide it.
 
 use crate::base::lsn::{SLOTS, Slot};
 
 /// The mount that a slot's directory lies on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SlotMount {
-    /// It is another mount than `/`.
+    /// The mount is not the root file system `/`.
     pub own: bool,
-    /// Number of names from the mount's root to the slot's directory.
+    /// The number of path components from the mount's root to the slot's directory.
     pub depth: u8,
     /// A hash of the file system's identity; 0 if that is not known.
     pub file_system: u64,
@@ -22,17 +22,17 @@ pub type SlotMounts = [Option<SlotMount>; SLOTS];
 pub enum BlankSlot {
     /// A new or emptied directory: it is formatted.
     New,
-    /// The same, on a disk that was mounted over the slot's former directory. The older copy there is hidden.
+    /// A new directory on a disk that was mounted over the slot's former directory, which hides the older copy.
     Covers,
-    /// The mount point of a disk that is not mounted: nothing is made there.
+    /// The slot's disk is not mounted, so nothing may be created at its mount point.
     NotMounted,
 }
 
-/// Judges a slot without files. `known`: where the slots lay; `now`: where the slot lies now, if that can be told;
-/// `exists`: its directory is there, which is the user's word that the copy shall lie there.
+/// Classifies a slot without files. `known` has the recorded mounts, and `now` the slot's current mount, if known.
+/// `exists` says that the slot's directory is there, which means that the user wants the copy in it.
 pub fn judge_blank(slot: Slot, known: &SlotMounts, now: Option<SlotMount>, exists: bool) -> BlankSlot {
     let Some(now) = now else { return BlankSlot::New };
-    // A volume that no release with this rule has written yet: the slot should lie as the others do.
+    // Older releases recorded no mounts. Without a record, expect the slot to be mounted like the other slots.
     let like_others = || {
         let peers =
             Slot::ALL.into_iter().filter(|s| *s != slot).filter_map(|s| Some((s.az() == slot.az(), known[s.index()]?)));
@@ -46,7 +46,7 @@ pub fn judge_blank(slot: Slot, known: &SlotMounts, now: Option<SlotMount>, exist
     }
 }
 
-/// Whether the slot lies on the mount that holds the mount point of its former one.
+/// Whether the slot has fallen through to a mount above its former one, as happens when that one is unmounted.
 fn is_above(now: SlotMount, was: SlotMount) -> bool {
     let is_same = now.file_system == was.file_system && now.file_system != 0;
     !now.own || now.depth > was.depth && !is_same

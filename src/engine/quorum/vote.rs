@@ -1,20 +1,18 @@
-//! Recovery's choice among the superblocks of the reachable slots: which decision is right, and which slots have a
-//! vote.
+//! Chooses the decision among the superblocks of the reachable slots, and finds the slots that have a vote.
 //!
-//! A decision is the epoch history that an opener chose and recorded on four slots. A slot has a vote if a missing
-//! record on it is evidence that the record was not acknowledged. Reading the superblocks is left to the survey.
+//! A decision is the epoch history that an opener chose and recorded on four slots. A slot has a vote if a record's
+//! absence from it is evidence that the record was not acknowledged. The survey reads the superblocks.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::quorum::READ_QUORUM;
 use crate::engine::quorum::epochs::EpochHistory;
 
-/// Chooses the decision with the highest number, on however few slots it is found: it cannot be wrong, only missing
+/// Chooses the decision with the highest number, however few slots have it. A decision can be missing but not wrong
 /// (I13, see the protocol page).
 ///
-/// Superblocks keep only the end of the history. A join point whose decision is older than that may or may not be in
-/// the history. It counts as a vote here, and [`ChosenDecision::recount`] corrects that once the manifest's history is
-/// known.
+/// Superblocks keep only the end of the history, so the decision that set an old join point may not be listed. Such a
+/// slot gets a vote here, and [`ChosenDecision::recount`] corrects that once the manifest's history is known.
 pub fn choose_decision(votes: &Votes) -> Result<ChosenDecision, NoDecision> {
     let known = votes.iter().flatten();
     let decisions = known.clone().filter_map(|v| v.decision.as_ref());
@@ -39,7 +37,7 @@ pub fn choose_decision(votes: &Votes) -> Result<ChosenDecision, NoDecision> {
     })
 }
 
-/// The chosen decision, and the slots that count under it.
+/// The chosen decision, and the slots that have a vote under it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ChosenDecision {
     pub decision: Decision,
@@ -49,7 +47,7 @@ pub struct ChosenDecision {
     pub claim: u64,
     /// Slots with a vote.
     pub voters: SlotSet,
-    /// The highest join point that counts: VDL had reached it.
+    /// The highest valid join point. VDL is known to have reached it.
     pub join: Lsn,
 }
 
@@ -101,14 +99,14 @@ pub struct Decision {
     pub clean: Option<Lsn>,
 }
 
-/// Since when a slot is a member of the volume.
+/// The point from which a slot has a vote.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Join {
     /// A full member: the slot's vote counts for all records.
     Full,
-    /// The slot is formatted, and no decision has brought it in yet. It has no vote.
+    /// The slot is formatted, but no decision has admitted it yet. It has no vote.
     Unset,
-    /// Decision `by` brought the slot in at the join point `at`. Its vote counts for records from there on.
+    /// Decision `by` admitted the slot at the join point `at`. The slot has a vote for records from there on.
     At { at: Lsn, by: u64 },
 }
 
@@ -120,7 +118,7 @@ impl Join {
         match self {
             Join::Full => Some(Lsn::NONE),
             Join::Unset => None,
-            // A join point does not count if its decision was passed over.
+            // A join point is void if its decision is not in the chosen history.
             Join::At { at, by } => history.contains_epoch(by).then_some(at),
         }
     }
