@@ -1,5 +1,5 @@
-//! Evaluates the slots' answers to a step of an open: which of them succeeded, a second try on full disks, and the error if
-//! they are too few.
+//! Evaluates the slots' answers to a step of an open: finds the slots that succeeded, retries on full disks, and builds
+//! the error if too few succeeded.
 
 use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use crate::base::sort::sort_few_by_key;
@@ -10,15 +10,15 @@ use crate::engine::slot::reserve;
 use crate::error::{OpenError, SlotFaults};
 use std::io;
 
-/// One answer a slot; none for a slot that was not asked.
+/// One answer per slot; none for a slot that was not asked.
 pub type Answers<T> = [Option<io::Result<T>>; SLOTS];
 
 pub fn succeeded<T>(answers: &Answers<T>) -> SlotSet {
     Slot::ALL.into_iter().filter(|s| matches!(answers[s.index()], Some(Ok(_)))).collect()
 }
 
-/// Makes a call that four of `slots` must carry out. If full disks prevent that, all slots give up their reserves, because
-/// two share a disk, and the full ones try again.
+/// Makes a call that must succeed on four of `slots`. If full disks prevent that, the slots give up their reserves, and
+/// the full ones retry. Slots that succeeded give theirs up too, because two slots share a disk.
 pub fn each_with_last_space<F: Fleet>(
     fleet: &F,
     slots: SlotSet,
@@ -28,7 +28,7 @@ pub fn each_with_last_space<F: Fleet>(
     let is_full = |slot: &Slot| matches!(&answers[slot.index()], Some(Err(e)) if reserve::is_out_of_space(e));
     let (done, full): (SlotSet, SlotSet) = (succeeded(&answers), slots.iter().filter(is_full).collect());
     if done.len() < WRITE_QUORUM && done.len() + full.len() >= WRITE_QUORUM {
-        // A reserve that stays shows in the second answers.
+        // Ignore errors: a reserve that cannot be removed makes the retry fail.
         fleet.each(done.union(full), |_, dir| reserve::give_up(dir));
         let mut again = fleet.each(full, call);
         full.iter().for_each(|slot| answers[slot.index()] = again[slot.index()].take());

@@ -1,5 +1,5 @@
-//! Finds out whether some slots went on apart from the others, because older copies of slots were put back. Such slots
-//! take no part in an open (I60 to I63, see the protocol page).
+//! Finds out whether some slots have diverged from the others, because old images of slots were restored. Diverged
+//! slots take no part in an open (I60 to I63, see the protocol page).
 
 use crate::base::lsn::{EpochNumber, SLOTS, Slot, SlotSet};
 use crate::base::sort::sort_few_by_key;
@@ -16,11 +16,11 @@ use crate::engine::slot::slot_files::SlotFiles;
 use crate::error::{Branches, OpenError, SlotFault};
 use std::collections::BTreeMap;
 
-/// The history that an open goes on from.
+/// The branch from which an open continues.
 pub struct Judgement {
-    /// The number of its newest decision.
+    /// The number of the branch's newest decision.
     pub number: u64,
-    /// The slots that went on apart from it.
+    /// The slots that have diverged from the branch.
     pub apart: Vec<(Slot, SlotFault)>,
 }
 
@@ -37,8 +37,8 @@ impl<'a> Evidence<'a> {
         Evidence { newest, superblocks: files.into_iter().flatten().flat_map(|f| &f.superblocks).collect(), dirs }
     }
 
-    /// Chooses the history that goes on, or the one with the epoch `branch`. None if all slots have one decision,
-    /// so that there is nothing to choose.
+    /// Chooses the active branch, or the branch that contains the epoch `branch`. None if no branch is requested and
+    /// all slots have the same decision.
     pub fn judge<F: Fleet>(&self, fleet: &F, branch: Option<u64>) -> Result<Option<Judgement>, OpenError> {
         let mut known = self.newest.iter().flatten().map(|s| (s.number, &s.history));
         let first = known.next();
@@ -63,7 +63,7 @@ impl<'a> Evidence<'a> {
         Ok(Some(Judgement { number: chosen.number, apart: chosen.apart.iter().map(apart).collect() }))
     }
 
-    /// All histories, the one that goes on first.
+    /// All branches, the active one first.
     pub fn list<F: Fleet>(&self, fleet: &F) -> Vec<Branch> {
         let decisions = self.decisions();
         self.listed(&choose(&self.slot_evidence(fleet, &decisions), &decisions))
@@ -83,7 +83,7 @@ impl<'a> Evidence<'a> {
         Slot::ALL.map(|slot| {
             let newest = self.newest[slot.index()]?;
             let answer = answers[slot.index()].take().and_then(Result::ok).flatten();
-            // A slot that does not answer any more has told its superblock before.
+            // If a slot has stopped answering, use the superblock that the survey read from it.
             Some(answer.unwrap_or_else(|| by_superblock(newest)))
         })
     }
@@ -104,7 +104,7 @@ impl<'a> Evidence<'a> {
             let others = || histories.iter().filter(move |(other, _)| *other != number);
             let is_own = |epoch: &u64| !others().any(|(_, history)| history.contains_epoch(*epoch));
             let own = histories.iter().find(|(other, _)| *other == number);
-            // All epochs before a common one are common, too. A history may have forgotten it.
+            // All epochs before a shared epoch are shared too, even if the other history has dropped them.
             let newest_first = own.into_iter().flat_map(|(_, own)| own.entries().iter().rev().map(|entry| entry.epoch));
             newest_first.take_while(is_own).collect()
         };
@@ -153,7 +153,7 @@ impl<'a> Evidence<'a> {
     }
 }
 
-/// All that a slot may witness, by its superblock alone.
+/// The most evidence that a slot can hold, judging by its superblock alone.
 fn by_superblock(newest: &Superblock) -> SlotEvidence {
     SlotEvidence::new(newest.number, newest.history.clone(), EPOCHS_LISTED, |entry| Some(entry.begin))
 }

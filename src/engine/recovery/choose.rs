@@ -1,4 +1,4 @@
-//! Lists the branches of a volume, and lets the user choose the one that goes on.
+//! Lists the branches of a volume, and lets the user choose the one to continue with.
 
 use crate::base::lsn::EpochNumber;
 use crate::base::states::Branch;
@@ -19,7 +19,7 @@ use crate::error::{Branches, OpenError};
 use std::path::PathBuf;
 use std::time::SystemTime;
 
-/// The ways in which the volume has gone on, the one in work first. Changes nothing.
+/// The volume's branches, the active one first. Changes nothing.
 pub(crate) fn branches(at: &Placement, options: &Options) -> Result<Vec<Branch>, OpenError> {
     let azs = Azs::open(at, options.allow_volatile, options.allow_remote)?;
     let workers = start(&azs, options)?;
@@ -29,7 +29,7 @@ pub(crate) fn branches(at: &Placement, options: &Options) -> Result<Vec<Branch>,
     Ok(all)
 }
 
-/// Completes the error of an open by what the user needs: the directory, and when branches had their last commits.
+/// Adds what the user needs to an open's error: the directory, or the time of each branch's last commit.
 pub(crate) fn explain(e: OpenError, azs: &Azs, options: &Options) -> OpenError {
     match e {
         OpenError::Diverged(Branches(mut all)) => {
@@ -49,8 +49,8 @@ fn last_commit(azs: &Azs, options: &Options, epoch: u64) -> Option<SystemTime> {
     stamp.filter(|stamp| *stamp > 0).map(time_of)
 }
 
-/// Sets the slots aside that went on apart from the branch that alone has `epoch`. Returns their directories' new
-/// paths.
+/// Sets aside the slots that have diverged from the branch that `epoch` identifies. Returns the new paths of their
+/// directories.
 pub(crate) fn set_other_branches_aside(
     at: &Placement,
     options: &Options,
@@ -70,13 +70,13 @@ pub(crate) fn set_other_branches_aside(
         );
         return Err(OpenError::Options(what));
     }
-    // Nothing is made at the mount point of a disk that is missing.
+    // Leave out unreachable AZs, so that no file is created at the mount point of a missing disk.
     let in_reach = branch.slots.iter().chain(&branch.apart).copied().collect();
     let azs = Azs::open(at, options.allow_volatile, options.allow_remote)?.only(in_reach);
     if let (Some(holder), _) = locks::holder(&azs) {
         return Err(OpenError::Locked { pid: holder.pid, epoch: holder.epoch });
     }
-    // Held until the directories are renamed, so that no process opens the volume meanwhile.
+    // Hold the locks until the directories are renamed, so that no process opens the volume meanwhile.
     let _locks = Locks::take(&azs, epoch, false, "")?;
     locks::give_way(&azs, epoch, 0)?;
     if !branch.apart.is_empty() {

@@ -65,13 +65,13 @@ pub fn claim<F: Fleet>(fleet: &F, survey: &Survey, writable: SlotSet, number: u6
     Err(too_few("the epoch could not be claimed on four slots", answers, Some(survey)))
 }
 
-/// Takes back the claims of epoch `number`, whose opener gives up before its decision, so that a refused open leaves
-/// nothing. A claim that cannot be taken back does no harm, as after a kill.
+/// Withdraws the claims of epoch `number`, whose opener gives up before its decision, so that a failed open leaves no
+/// files. A claim that cannot be removed is harmless, like that of a killed opener.
 pub fn take_back<F: Fleet>(fleet: &F, claimed: SlotSet, number: u64) {
     seeded_bug!(ClaimStays: return);
     fleet.each(claimed, move |_, dir| {
-        // Another opener may count on the groups in the tail file. It stays, and with the claim the epoch's number:
-        // the next opener must not write a file of that name.
+        // Keep the claim if the slot has this epoch's tail file. Another opener may rely on the groups in that file, so
+        // the next opener must not reuse the number and overwrite it.
         let has_tail = dir.list()?.contains(&FileName::Tail(number));
         seeded_bug!(TailUnclaimed: has_tail = false);
         if !has_tail {
@@ -84,7 +84,7 @@ pub fn take_back<F: Fleet>(fleet: &F, claimed: SlotSet, number: u64) {
 /// Formats a blank slot with the highest known claim and a copy of the newest superblock.
 fn format_slot(dir: &dyn SlotDir, slot: Slot, newest: &Superblock, highest_claim: u64) -> io::Result<()> {
     let superblock = Superblock { slot, join: Join::Unset, version: 0, incarnation: 1, clean: None, ..newest.clone() };
-    // A claim that is not above the superblock's own epoch tells nothing new.
+    // A claim at or below the superblock's own epoch adds no information.
     let has_claim = highest_claim > newest.number;
     seeded_bug!(FormatWithoutClaim: has_claim = false);
     seeded_bug!(SuperblockBeforeClaim: return superblock_before_claim(dir, &superblock, has_claim, highest_claim));
@@ -98,7 +98,7 @@ fn format_slot(dir: &dyn SlotDir, slot: Slot, newest: &Superblock, highest_claim
 /// Creates the claim of another opener on a slot that is being formatted.
 fn copy_claim(dir: &dyn SlotDir, claim: u64) -> io::Result<()> {
     match dir.create_new(FileName::Claim(claim)) {
-        // An earlier formatting that was not finished has left it there.
+        // An interrupted formatting has already created the claim.
         Err(e) if e.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         other => other,
     }

@@ -56,7 +56,7 @@ pub fn complete_tail<F: Fleet>(
         seeded_bug!(OpenerCountsUnflushed: return Ok(()));
         flush_copies(dir, &segments)
     });
-    // A slot that succeeded has all groups of the tail now, in its segments or in its tail files.
+    // Each slot that succeeded has all groups of the tail, in its segments or in its tail files.
     if succeeded(&answers).len() < WRITE_QUORUM {
         let what = "the log's tail could not be completed on four slots";
         return Err(too_few(what, answers, Some(&recovered.survey)));
@@ -64,11 +64,11 @@ pub fn complete_tail<F: Fleet>(
     Ok(())
 }
 
-/// Writes a tail file. On a full disk no part of one stays: its space is allocated first, and nobody can count on a file
-/// that has no header yet.
+/// Writes a tail file. Its space is allocated first, and on a full disk the file is removed again. That is safe,
+/// because no opener can rely on a file without a header.
 fn write_tail(dir: &dyn SlotDir, name: FileName, bytes: &[u8]) -> io::Result<()> {
     let len = bytes.len() as u64;
-    // In small steps, because a disk that is nearly full refuses large ones.
+    // Allocate in small steps, because a nearly full disk refuses large ones.
     let allocate = || {
         let mut steps = (0..len).step_by(SPACE_LEAST as usize);
         steps.try_for_each(|at| dir.allocate(name, at, SPACE_LEAST.min(len - at)))
@@ -117,7 +117,7 @@ fn flush_copies(dir: &dyn SlotDir, files: &[FileName]) -> io::Result<()> {
     Ok(())
 }
 
-/// Puts a filler in the place of all that lies behind the log's end in a group.
+/// For a seeded bug: replaces the part of a group beyond the log's end with a filler.
 #[cfg(quorate_bugs)]
 fn fill_behind_end(group: bytes::Bytes, at: crate::base::lsn::Lsn, recovered: &Recovered) -> bytes::Bytes {
     use crate::engine::format::record;

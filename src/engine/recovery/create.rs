@@ -22,7 +22,7 @@ pub fn create<F: VolumeAccess>(fleet: &F, geometry: Geometry, durability: Durabi
     create_as(fleet, geometry, durability, false)
 }
 
-/// Does the same for a clone, which is marked as unfinished until it has all pages.
+/// Like `create`, but for a clone, which is marked as unfinished until it has all pages.
 pub fn create_clone<F: VolumeAccess>(
     fleet: &F,
     geometry: Geometry,
@@ -74,7 +74,7 @@ fn create_as<F: VolumeAccess>(
     if succeeded(&answers) != SlotSet::ALL {
         return Err(too_few("a new volume needs all six slots", answers, None));
     }
-    // Another process may have opened the new volume already: then this one gives up.
+    // Give up if another process has already opened the new volume.
     fence_check(fleet, 1, SlotSet::ALL)?;
     let superblocks: Vec<Option<Superblock>> = Slot::ALL.iter().map(|s| Some(superblock(*s, &history))).collect();
     let survey = Survey::take(fleet)?;

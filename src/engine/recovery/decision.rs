@@ -43,7 +43,7 @@ pub fn write_decision<F: Fleet>(
     Ok(Opened { geometry, number, history, begin, took_part, superblocks, covering: SlotSet::NONE, recovered, sealer })
 }
 
-/// The superblock of each slot that took part. `missing`: what each slot's files lack.
+/// Builds the new superblock of each slot that took part. `missing` lists the log that each slot's files lack.
 fn superblocks(
     recovered: &Recovered,
     missing: &[Vec<Gap>; SLOTS],

@@ -1,4 +1,4 @@
-//! Keeps a volume from going on with a history that does not hold the states of its named forks.
+//! Keeps a volume from continuing with a history that lacks the pins of its named forks.
 
 use crate::config::options::Options;
 use crate::config::placement::Placement;
@@ -10,18 +10,18 @@ use crate::engine::slot::workers::start;
 use crate::error::OpenError;
 use uuid::Uuid;
 
-/// Fails if a fork has a directory in these AZs, and no pin in the history that is to go on.
+/// Fails if a fork has a directory in these AZs, but no pin in `goes_on`, the history to continue with.
 pub(crate) fn check(azs: &Azs, goes_on: &Retention, options: &Options) -> Result<(), OpenError> {
     let is_held = |name: &String| {
         let pin = goes_on.forks().find(|(fork, _)| fork.name.as_ref() == Some(name));
-        // Each history may have made a fork of this name.
+        // Compare identities, because each branch may have created a fork of this name.
         pin.is_some_and(|(fork, _)| identity(azs, name, options).is_none_or(|id| id == fork.id))
     };
     let lost: Vec<String> = fork_places::names(azs)?.into_iter().filter(|name| !is_held(name)).collect();
     if lost.is_empty() { Ok(()) } else { Err(OpenError::ForksAtRisk(lost)) }
 }
 
-/// None if the fork's slots do not tell it.
+/// The identity of the fork `name`. None if it cannot be read from the fork's slots.
 fn identity(parent: &Azs, name: &str, options: &Options) -> Option<Uuid> {
     let at = Placement::from(parent.paths.clone()).fork(name).ok()?;
     let azs = Azs::open(&at, options.allow_volatile, options.allow_remote).ok()?;

@@ -1,5 +1,5 @@
-//! The fragments of one stripe as `verify` sees them: each cell is checked, the stripe is decoded, encoded again, and
-//! compared.
+//! Checks the fragments of one stripe for `verify`: verifies each cell, decodes the stripe, encodes it again, and
+//! compares the result with the fragments.
 
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::disk::Fleet;
@@ -20,7 +20,7 @@ pub struct CheckedFragments {
 }
 
 impl CheckedFragments {
-    /// None if no slot has a fragment with a header.
+    /// Reads and checks a stripe's fragments. None if no slot has a fragment with a valid header.
     pub fn read(fleet: &impl Fleet, slots: SlotSet, spec: &StripeSpec) -> Option<CheckedFragments> {
         let own = spec.clone();
         let answers = fleet.each(slots, move |_, dir| read_fragment(dir, &own));
@@ -45,7 +45,7 @@ impl CheckedFragments {
         (header.epoch == epoch).then(|| &bytes[..header.len as usize])
     }
 
-    /// The difference of a slot that has no good copy of a group, and whose fragment does not give it either.
+    /// The `Difference` to report for a slot that can supply a group neither from its copy nor from its fragment.
     pub fn difference(&self, slot: Slot, lsn: Lsn, end: Lsn) -> Difference {
         let useless = || (DifferenceKind::Missing, "its fragment is valid, but too few others are".into());
         let (kind, what) = self.faults[slot.index()].clone().unwrap_or_else(useless);

@@ -6,12 +6,12 @@ use crate::engine::format::group;
 use crate::engine::format::record::{self, Record, RecordFault, RecordKind};
 use crate::error::SlotFault;
 
-/// The loss in a group that is whole on no slot.
+/// The lost record in a group of which no slot has a complete copy.
 pub struct LostRecord {
-    /// The record; or the group, if its records cannot be told apart.
+    /// The address of the record; or of the group, if its records cannot be told apart.
     pub lsn: Lsn,
-    /// The page that the copies name. None if nothing is left of them, they do not agree, or the record belongs to no
-    /// page.
+    /// The page that the damaged copies name. None if nothing is left of the copies, if they disagree, or if the record
+    /// belongs to no page.
     pub page: Option<PageId>,
     pub faults: Vec<(Slot, SlotFault)>,
 }
@@ -23,7 +23,7 @@ pub fn find(copies: &[(Slot, &[u8])], at: Lsn, epoch: u64, seed: u32, block: u64
     let len = copies.iter().find_map(|(_, bytes)| header(bytes)).map(|h| h.len);
     let (lsn, page) = match len {
         Some(len) => lost_in_group(copies, at, epoch, seed, len),
-        // No slot has the group's header: the loss is named by the group's first record, if anything is left of that.
+        // No slot has the group's header, so report the group's first record, if anything is left of it.
         None => {
             let first = at + group::HEADER as u64;
             let page = copies
@@ -38,8 +38,8 @@ pub fn find(copies: &[(Slot, &[u8])], at: Lsn, epoch: u64, seed: u32, block: u64
     LostRecord { lsn, page, faults: copies.iter().filter_map(fault).collect() }
 }
 
-/// The first record of a group of `len` bytes that no slot has. If each record is on some slot: the first that is not
-/// on all.
+/// The first record that no slot has in a group of `len` bytes. If every record is on some slot, the first record that
+/// is not on all slots.
 fn lost_in_group(copies: &[(Slot, &[u8])], at: Lsn, epoch: u64, seed: u32, len: u64) -> (Lsn, Option<PageId>) {
     let mut here = at + group::HEADER as u64;
     let mut not_on_all = None;
@@ -54,8 +54,7 @@ fn lost_in_group(copies: &[(Slot, &[u8])], at: Lsn, epoch: u64, seed: u32, len: 
     not_on_all.unwrap_or((at, None))
 }
 
-/// A slot's record at `lsn`, if it verifies. It can do so in a damaged group, because each record has a checksum of its
-/// own.
+/// A slot's record at `lsn`, if it verifies. Each record has its own checksum, so it can verify in a damaged group.
 fn valid_record<'a>(bytes: &'a [u8], at: Lsn, lsn: Lsn, epoch: u64, seed: u32) -> Option<Record<'a>> {
     record::decode(bytes.get((lsn - at) as usize..)?, lsn, seed).ok().filter(|r| r.epoch == epoch)
 }
@@ -76,8 +75,8 @@ fn claimed_page(copies: &[(Slot, &[u8])], at: Lsn, lsn: Lsn, epoch: u64) -> Opti
     (2 * votes(page) > claims.len()).then_some(page)
 }
 
-/// The fault of a slot's copy of the group, and above all of the record at `lsn`. None if the group is whole. Zeros are
-/// no copy: the space was allocated and never written.
+/// What is wrong with a slot's copy of the group, and especially with the record at `lsn`. None if the group is valid.
+/// Zeros are reported as a missing copy, because the space was allocated and never written.
 fn fault(bytes: &[u8], at: Lsn, lsn: Lsn, epoch: u64, seed: u32, len: usize) -> Option<SlotFault> {
     let zeros = |from: usize, len: usize| bytes.iter().skip(from).take(len).all(|b| *b == 0);
     if zeros(0, len) {

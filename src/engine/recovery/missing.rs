@@ -1,4 +1,4 @@
-//! Asks the slots what their files lack of the log, when a volume is opened: files may have vanished while it was closed.
+//! Finds the log that each slot's files lack when a volume is opened. Files may have vanished while it was closed.
 
 use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use crate::engine::disk::Fleet;
@@ -21,7 +21,8 @@ pub fn missing<F: Fleet>(fleet: &F, recovered: &Recovered, slots: SlotSet) -> [O
         .map(|answer| answer?.ok())
 }
 
-/// As [`missing`], for an opener, which must list everything that a slot may lack: one that did not answer may lack all.
+/// Like [`missing`], but for an opener, which must list every possible gap. A slot that did not answer gets the entire
+/// log as its gap.
 pub fn possibly_missing<F: Fleet>(fleet: &F, recovered: &Recovered, slots: SlotSet) -> [Vec<Gap>; SLOTS] {
     let everything = Gap { from: recovered.history.entries()[0].begin, to: recovered.log_end.end };
     missing(fleet, recovered, slots).map(|gaps| gaps.unwrap_or_else(|| vec![everything]))

@@ -1,8 +1,8 @@
 //! Opens a volume for writing, in the steps that the protocol page of the manual names. Most steps have a file of their
 //! own.
 //!
-//! Slots are called through a [`Fleet`]. On real disks the calls of one step run side by side on the slots' workers; in
-//! the simulator each call is a point at which other processes may go on, or this one may be killed.
+//! Slots are called through a [`Fleet`]. On real disks the calls of one step run in parallel on the slots' workers. In
+//! the simulator, each call is a point at which other processes may run, or the opener may be killed.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
@@ -24,7 +24,7 @@ use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::{reserve, superblock_io};
 use crate::error::OpenError;
 
-// Other modules find all that an open offers here.
+// Re-exported, so that other modules find all ways to open a volume here.
 pub use crate::engine::recovery::create::{create, create_clone};
 pub use crate::engine::recovery::recover::{Recovered, RecoveredState, recover};
 
@@ -36,20 +36,20 @@ pub struct Opened {
     pub history: EpochHistory,
     /// Where the new epoch begins.
     pub begin: Lsn,
-    /// Slots that have the decision. They start as live ones, with their cursors at `begin`.
+    /// The slots that have the decision. They start live, with their cursors at `begin`.
     pub took_part: SlotSet,
     /// The superblock of each slot that took part. The writer writes new versions of them.
     pub superblocks: Vec<Option<Superblock>>,
     /// Slots that were formatted on disks that were mounted over their former directories.
     pub covering: SlotSet,
     pub recovered: Recovered,
-    /// None on a plain volume, and without a key.
+    /// Encrypts the epoch's records. None for an unencrypted volume, or if it was opened without a key.
     pub sealer: Option<Sealer>,
 }
 
 impl Opened {
-    /// Claims and superblocks of epochs below this one are obsolete. The decision that the open found stays, unless it
-    /// has an earlier format.
+    /// The epoch below which claims and superblocks are obsolete. The previous decision is kept, unless a superblock
+    /// has an older format.
     pub fn obsolete_below(&self) -> u64 {
         match self.recovered.survey.has_older_format() {
             true => self.number,
@@ -60,18 +60,18 @@ impl Opened {
 
 /// A step of an open that concerns the writer's locks.
 pub enum LockStep {
-    /// The epoch is claimed next, on these slots: the locks are taken now. A volume whose commits wait for its bucket
-    /// has its newest superblock here.
+    /// The opener is about to claim `epoch` on `slots`, so the locks must be taken. `synchronous` is the newest
+    /// superblock if the volume uses synchronous commit.
     Claim { epoch: u64, slots: SlotSet, synchronous: Option<Box<Superblock>> },
-    /// The decision is written next. From then on this process may be the last writer, as that of epoch `previous` was
-    /// so far. `whole`: that one closed the volume, and all six slots have everything.
+    /// The opener is about to write its decision, and so succeed the writer of epoch `previous`. `whole` means that the
+    /// previous writer closed the volume cleanly, and that all six slots are complete.
     Decide { previous: u64, whole: bool },
 }
 
-/// No epoch begins at this address or above, because the checkpoints of the last one need addresses, too.
+/// No epoch may begin at or above this address, which leaves addresses for the last epoch's checkpoints.
 const LAST_BEGIN: u64 = format::NUMBER_LIMIT - (1 << 40);
 
-/// The superblocks that a writer leaves on a slot: its own, and that of the decision which it found.
+/// The number of superblocks that a writer keeps on a slot: its own, and that of the previous decision.
 pub const EPOCHS_KEPT: usize = 2;
 
 /// Opens the volume for writing, after a clean close, after a kill, or by taking over from a living writer.
@@ -84,7 +84,8 @@ pub fn open<F: VolumeAccess>(
     open_warm(fleet, &|| None, lock)
 }
 
-/// The same for a process that has followed the last writer. `witness` is called after the claim.
+/// Like `open`, for a process that has followed the last writer. `witness` is called after the claim, and returns what
+/// the process knows of that writer's epoch.
 pub fn open_warm<F: VolumeAccess>(
     fleet: &F,
     witness: &dyn Fn() -> Option<Witness>,
@@ -100,7 +101,7 @@ pub fn open_warm<F: VolumeAccess>(
     open_any(fleet, before, witness, lock)
 }
 
-/// Opens a clone that is not finished, to finish it; or a standby, to promote it.
+/// Opens an unfinished clone in order to finish it, or a standby in order to promote it.
 pub fn open_clone<F: VolumeAccess>(
     fleet: &F,
     lock: impl FnMut(LockStep) -> Result<(), OpenError>,
@@ -142,7 +143,7 @@ fn open_any<F: VolumeAccess>(
     Ok(Opened { covering: covering.and(opened.took_part), ..opened })
 }
 
-/// The last writer closed the volume, and left nothing to merge, to compare or to copy on any slot.
+/// Whether the last writer closed the volume cleanly, and left nothing to merge, compare or copy on any slot.
 fn was_left_whole(recovered: &Recovered) -> bool {
     let survey = &recovered.survey;
     let is_whole = |slot: Slot| {
@@ -156,7 +157,7 @@ fn was_left_whole(recovered: &Recovered) -> bool {
 fn begin_epoch<F: Fleet>(fleet: &F, recovered: Recovered, claimed: SlotSet, number: u64) -> Result<Opened, OpenError> {
     let took_part: SlotSet = claimed.iter().filter(|s| recovered.survey.files(*s).is_some()).collect();
     seeded_bug!(DecisionBeforeTail: return decision_before_tail(fleet, recovered, took_part, number));
-    // From the decision on another opener may follow it, so the claims stay.
+    // Withdraw the claims only if the open fails before the decision. After that, another opener may build on it.
     let prepared = prepare(fleet, &recovered, took_part, number);
     prepared.inspect_err(|_| take_back(fleet, claimed, number))?;
     let opened = write_decision(fleet, recovered, took_part, number)?;
@@ -167,15 +168,15 @@ fn begin_epoch<F: Fleet>(fleet: &F, recovered: Recovered, claimed: SlotSet, numb
     Ok(opened)
 }
 
-/// Removes obsolete epochs at once where killed openers have left some. The writer removes them only after it has
-/// replayed the log, so each process that is killed before that would take more of a full disk's reserve.
+/// Removes obsolete epochs right away from slots where killed openers have left some. A writer would remove them only
+/// after replaying the log, so each process killed before that would use up more of a full disk's reserve.
 fn remove_left_epochs<F: Fleet>(fleet: &F, opened: &Opened) {
     let has_many =
         |slot: &Slot| opened.recovered.survey.files(*slot).is_some_and(|f| f.superblocks.len() > EPOCHS_KEPT);
     let (slots, below) = (opened.took_part.iter().filter(has_many).collect::<SlotSet>(), opened.obsolete_below());
     if slots != SlotSet::NONE {
-        // All are asked, because an heir stops waiting for a slot only after four answers. After a failure the writer
-        // tries again.
+        // Ask all slots, because a failover candidate stops waiting for a slot only after four answers. If the removal
+        // fails, the writer tries again later.
         fleet.each(opened.took_part, move |slot, dir| match slots.contains(slot) {
             true => superblock_io::remove_old_epochs(dir, below),
             false => Ok(()),
@@ -183,8 +184,8 @@ fn remove_left_epochs<F: Fleet>(fleet: &F, opened: &Opened) {
     }
 }
 
-/// Removes the superblocks of an earlier format from at least four slots, before anything is logged. Releases that know
-/// only that format would otherwise go by them, and take the new log for damage (I65, see the protocol page).
+/// Removes superblocks in an older format from at least four slots, before anything is logged. An older release would
+/// otherwise use them, and treat the new log as damage (I65, see the protocol page).
 fn raise_format<F: Fleet>(fleet: &F, opened: Opened) -> Result<Opened, OpenError> {
     let survey = &opened.recovered.survey;
     if !survey.has_older_format() {
@@ -199,7 +200,7 @@ fn raise_format<F: Fleet>(fleet: &F, opened: Opened) -> Result<Opened, OpenError
     if took_part.len() < WRITE_QUORUM {
         return Err(too_few("four slots could not be upgraded to the current format", answers, Some(survey)));
     }
-    // The others start unavailable. They lose their old superblocks when they rejoin.
+    // Slots on which the removal failed start unavailable. Their old superblocks are removed when they rejoin.
     Ok(Opened { took_part, ..opened })
 }
 
@@ -218,7 +219,7 @@ fn check_limits(recovered: &Recovered) -> Result<(), OpenError> {
     if log_end.next_begin.0 >= LAST_BEGIN {
         return Err(OpenError::OutOfAddresses(log_end.vcl));
     }
-    // With one epoch more no manifest could list them all, and then the volume could not even be read.
+    // With one more epoch, no manifest could list all epochs, and the volume could not even be read.
     let epochs = recovered.history.entries().len();
     if epochs >= manifest::ENTRIES_MAX {
         let what = format!(
@@ -232,7 +233,7 @@ fn check_limits(recovered: &Recovered) -> Result<(), OpenError> {
 /// Reads the claims of `slots`. Succeeds if enough of them answer, and none has a claim above `number`.
 pub fn fence_check<F: Fleet>(fleet: &F, number: u64, slots: SlotSet) -> Result<(), OpenError> {
     let answers = fleet.each(slots, |_, dir| superblock_io::highest_claim(dir));
-    // A blank slot answers 0. It does not count, because it may have replaced one that had a claim.
+    // Ignore blank slots, which answer 0. A blank slot may have replaced one that had a claim.
     let mut claims = [None; SLOTS];
     for (claim, answer) in claims.iter_mut().zip(&answers) {
         *claim = answer.as_ref().and_then(|a| a.as_ref().ok().copied()).filter(|c| *c > 0);

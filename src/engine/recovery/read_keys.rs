@@ -17,10 +17,10 @@ use crate::error::OpenError;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// How often the superblocks are read, because a writer may free the manifest that they have named.
+/// The most attempts to read the keys. A writer may free the manifest after the superblocks were read.
 const TRIES: usize = 3;
 
-/// The list of a volume's keys. None if it is plain.
+/// The list of a volume's keys. None if the volume is not encrypted.
 pub fn list_at(at: &Placement) -> Result<Option<KeyList>, OpenError> {
     Ok(unlock(at, None, survey(at, None)?)?.list())
 }
@@ -36,7 +36,7 @@ pub fn of_root(fork: &[PathBuf; 3], keys: Option<&Keys>) -> Result<Arc<KeyStore>
     Err(OpenError::Fork { path: fork[0].clone(), why: "it is not in its parent's directories".into() })
 }
 
-/// Refuses keys that do not open the root, if these AZs are a fork's. The fork itself may still take them.
+/// If these AZs belong to a fork, refuses keys that do not open its root. The fork itself may still accept such keys.
 pub fn check_root(azs: &Azs, options: &Options) -> Result<(), OpenError> {
     if options.caretaker && options.keys.is_none() {
         return Ok(());
@@ -44,7 +44,7 @@ pub fn check_root(azs: &Azs, options: &Options) -> Result<(), OpenError> {
     match of_root(&azs.paths, options.keys.as_ref()) {
         Ok(root) => Ok(root.check_key()?),
         Err(e @ OpenError::Key(_)) => Err(e),
-        // It is not a fork, or the open of its parent reports the fault.
+        // Either the volume is not a fork, or the open of its parent will report the error.
         Err(_) => Ok(()),
     }
 }
@@ -54,7 +54,7 @@ fn survey(at: &Placement, keys: Option<&Keys>) -> Result<(Survey, SlotDirs), Ope
     let workers =
         start(&azs, &Options { keys: keys.cloned(), caretaker: true, io_uring: false, ..Options::default() })?;
     let survey = match Survey::take(&*workers) {
-        // A rescue reads a fork whose parent has branches.
+        // Accept a parent that has branches, so that a rescue can read its fork.
         Err(OpenError::Diverged(_)) => Survey::take_all(&*workers),
         taken => taken,
     };

@@ -1,5 +1,5 @@
-//! Reads what the volume's slots hold together, and decides where the log ends: the steps of an open that change
-//! nothing. Readers and writers use it alike.
+//! Reads the volume from all slots, and decides where the log ends. These steps of an open change nothing, and both
+//! readers and writers use them.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId, format};
@@ -21,7 +21,7 @@ use crate::engine::recovery::unlock;
 use crate::engine::slot::access::VolumeAccess;
 use crate::error::{OpenError, ReadError, SlotFaults};
 
-/// The volume as all slots together hold it: the log up to its end, and the states that are made from it.
+/// A volume as recovered from all reachable slots: the log up to its end, and the states built from it.
 pub struct Recovered {
     pub survey: Survey,
     pub choice: ChosenDecision,
@@ -29,16 +29,16 @@ pub struct Recovered {
     pub history: EpochHistory,
     /// The address of the manifest that superblocks name, and its redo point. Both are 0 before the first checkpoint.
     pub named: (Lsn, Lsn),
-    /// The end of that manifest's record.
+    /// The end of the record of the manifest in `named`.
     pub named_end: Lsn,
-    /// The newest commit that a scanned record of the same closed epoch proves acknowledged, or 0. The history up to there
-    /// is final, even if the chosen decision is not.
+    /// The newest commit of a closed epoch that a scanned record of that epoch proves acknowledged, or 0. The history
+    /// up to this commit is final, even if the chosen decision is not.
     pub closed_vdl: Lsn,
-    /// The ranges that the named manifest frees. Those that only a newer one frees are still needed, because the next
-    /// opener may read the named one again (I40: see the protocol page).
+    /// The ranges freed by the manifest that superblocks reference. Ranges freed only by a newer manifest are still
+    /// needed, because the next opener may read the referenced one again (I40: see the protocol page).
     pub freed: FreedRanges,
-    /// The state of the named manifest, and those of newer manifests in the log, in order. Each one replaced the one
-    /// before, whether superblocks name it or not.
+    /// The states of the referenced manifest and of all newer manifests in the log, in order. Each manifest supersedes
+    /// the previous one, whether or not superblocks reference it.
     pub states: Vec<RecoveredState>,
     /// Page changes from the named manifest's redo point to the log's end.
     pub changes: Vec<LoggedChange>,
@@ -47,12 +47,11 @@ pub struct Recovered {
     pub seen: FoundGroups,
     /// The bytes of the tail's groups. An opener copies them to slots that lack them.
     pub groups: Groups,
-    /// The log was closed clean, so nothing was scanned.
+    /// The volume was closed cleanly, so no log was scanned.
     pub clean: bool,
     /// Bytes of log that were read.
     pub bytes_read: u64,
-    /// The lowest and the highest wall clock of the commits since the newest state's redo point. The range may be too
-    /// wide.
+    /// The lowest and highest timestamps of the commits since the newest state's redo point. The range may be too wide.
     pub stamps: (u64, u64),
 }
 
@@ -61,9 +60,9 @@ pub struct RecoveredState {
     pub manifest: Manifest,
     /// The address of the manifest; 0 before the first checkpoint.
     pub lsn: Lsn,
-    /// The end of the manifest's record: from there on it holds.
+    /// The end of the manifest's record, where the manifest takes effect.
     since: Lsn,
-    /// Changes from here on are not in the manifest's page table.
+    /// The address from which changes are not in the manifest's page table.
     redo: Lsn,
 }
 
@@ -121,7 +120,7 @@ impl RecoveredState {
     }
 }
 
-/// All that a follower knows of an epoch.
+/// What a process that has followed a writer knows of that writer's epoch.
 pub struct Witness {
     pub epoch: u64,
     /// The log does not end below this address, although no record may say so.
@@ -129,8 +128,8 @@ pub struct Witness {
     pub read: Option<KnownLog>,
 }
 
-/// The changes between the begins of two groups. The group at `to` begins an epoch or a checkpoint, or ends an
-/// acknowledged MTR.
+/// The changes between two group boundaries, which a follower has already read. The group at `to` begins an epoch or a
+/// checkpoint, or ends an acknowledged MTR.
 pub struct KnownLog {
     pub from: Lsn,
     pub to: Lsn,
@@ -138,7 +137,7 @@ pub struct KnownLog {
     pub stamps: (u64, u64),
 }
 
-/// How often the volume is read again because a running writer has finished a checkpoint meanwhile.
+/// The most attempts to read a volume whose running writer keeps finishing checkpoints meanwhile.
 const TRIES: usize = 8;
 
 /// Reads the volume, and decides where the log ends. Changes nothing.
@@ -166,7 +165,7 @@ pub fn recover_any<F: VolumeAccess>(
             Err(error) => error,
             recovered => return recovered,
         };
-        // A running writer may have freed what its newest manifest does not need. Then that one is read.
+        // A running writer may have freed log that its newest manifest does not need, so retry with that manifest.
         match Survey::take(fleet) {
             Ok(again) if newest_manifest(&again) > before => survey = again,
             _ => return Err(error),
@@ -191,7 +190,7 @@ fn recover_from<F: Fleet>(fleet: &F, survey: Survey, witness: Option<&Witness>) 
     put_together(survey, choice, dirs, named, log)
 }
 
-/// Reads the states that the log holds beside that of the named manifest.
+/// Builds the result of a recovery, and reads the manifests in the log that are newer than the referenced one.
 pub(super) fn put_together(
     survey: Survey,
     choice: ChosenDecision,
@@ -231,7 +230,7 @@ pub(super) fn put_together(
 pub(super) struct NamedManifest {
     pub manifest: Manifest,
     pub lsn: Lsn,
-    /// The end of its record. Superblocks name a manifest only when VDL has passed it.
+    /// The end of the manifest's record. Superblocks reference a manifest only after VDL has passed it.
     pub end: Lsn,
     /// The chosen history, with the older epochs that only the manifest lists.
     pub history: EpochHistory,
@@ -248,15 +247,15 @@ fn read_named_manifest(survey: &Survey, dirs: &SlotDirs, choice: &ChosenDecision
     }
 }
 
-/// Stands for the manifest before the first checkpoint.
+/// An empty manifest for a volume that has no checkpoint yet.
 pub(super) fn no_manifest(history: EpochHistory) -> NamedManifest {
     let manifest = Manifest::first(history.entries()[0].begin);
     NamedManifest { manifest, lsn: Lsn::NONE, end: Lsn::NONE, history }
 }
 
-/// The manifests that superblocks name, the newest one of the newest epoch first. They lie in the chosen history, and
-/// so do the epochs that named them. An overtaken writer may name a later one, whose keys do not open its successor's
-/// log.
+/// The manifests that superblocks reference, starting with the newest manifest of the newest epoch. Both the manifest
+/// and the referencing epoch must be in the chosen history. The epoch decides the order, because a fenced writer may
+/// reference a later manifest whose keys do not open its successor's log.
 pub(super) fn named_manifests(survey: &Survey, history: &EpochHistory) -> Vec<Lsn> {
     newest_first(survey.manifests(), history)
 }
@@ -269,7 +268,7 @@ fn newest_first(mut named: Vec<(Lsn, Lsn, u64)>, history: &EpochHistory) -> Vec<
     named.into_iter().rev().filter(is_in).map(|(lsn, ..)| lsn).collect()
 }
 
-/// Reads the manifest at `lsn`. `history`: the chosen one, as superblocks have it.
+/// Reads the manifest at `lsn`. `history` is the chosen history as superblocks list it.
 pub(super) fn read_manifest(
     survey: &Survey,
     dirs: &SlotDirs,
@@ -289,14 +288,14 @@ pub(super) fn read_manifest(
         sort_few_by_key(&mut faults, |(slot, _)| *slot);
         lost(lsn, faults)
     })?;
-    // The keys are those of this copy, whichever manifest was tried before.
+    // Use the keyring of this manifest, whichever manifest was tried before.
     match preamble::keyring(&record.fields, &record.payload) {
         Some(keyring) => survey.key_store.unlock(survey.geometry.log, keyring)?,
         None => survey.key_store.set_ring(None),
     }
     let mut manifest = decode_manifest(lsn, &record)?;
     history.extend_back(&manifest.history);
-    // Runs may lie in epochs that only the manifest lists.
+    // The page table's runs may lie in epochs that only the manifest lists.
     let reader = survey.reader(dirs.clone(), &history);
     manifest.root.pending = reader.pending(&manifest.root)?;
     Ok(NamedManifest { manifest, lsn, end: lsn + record.len, history })
@@ -332,8 +331,8 @@ fn closed_log<F: Fleet>(
 ) -> Result<ScannedLog, OpenError> {
     let log_end =
         LogEnd { vdl_floor: end, vcl: end, end, tail: Vec::new(), next_begin: end.ceil(survey.geometry.block()) };
-    // A later epoch, whose decision is lost, began behind the clean end; or further up if its opener did not see the
-    // clean mark.
+    // Look for a later epoch whose decision is lost. It would begin right after the clean mark, or higher up if its
+    // opener did not see the mark.
     let begins = [log_end.next_begin, reach(end), reach(end) + format::EXTENT];
     Scanner::new(fleet, survey).check_no_successor(choice.decision.history.last().epoch, begins)?;
     Ok(ScannedLog {

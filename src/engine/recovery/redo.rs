@@ -10,7 +10,7 @@ use crate::engine::recovery::recover::Recovered;
 use crate::engine::recovery::scan::LoggedChange;
 use std::sync::Arc;
 
-/// The index of the state below `at`. It also has the older versions that reads from `from` on may ask for.
+/// The page index of the state below `at`. It also has the older page versions that reads at or above `from` may need.
 pub(crate) fn redo_map(recovered: &Recovered, at: Lsn, from: Lsn) -> PageIndex {
     let (state, changes) = recovered.at(at);
     index_of(&state.manifest, changes, from)
@@ -21,7 +21,7 @@ pub(crate) fn version_of(c: &LoggedChange) -> PageVersion {
     PageVersion { lsn: c.lsn, base, depth: c.depth, free: c.kind == RecordKind::Free }
 }
 
-/// A manifest's page table, with changes above it.
+/// A page index made of a manifest's page table and the changes since.
 pub(crate) fn index_of(manifest: &Manifest, changes: &[LoggedChange], from: Lsn) -> PageIndex {
     let layer = Layer::new();
     for change in changes.iter().filter(|change| change.kind != RecordKind::Manifest) {

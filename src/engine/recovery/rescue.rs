@@ -1,5 +1,5 @@
-//! Reads a volume of which fewer slots are good than an open needs. It shows the newest state that they hold without a
-//! break. Whether that is the volume's newest one, they cannot tell. Nothing is written or decided.
+//! Reads a volume that has too few good slots for an open. A rescue shows the newest state that the remaining slots
+//! hold without a gap, and cannot tell whether the volume had a newer one. Nothing is written or decided.
 
 use crate::base::lsn::{Lsn, Slot, SlotSet};
 use crate::engine::disk::Fleet;
@@ -26,7 +26,7 @@ pub fn rescue<F: VolumeAccess>(fleet: &F) -> Result<Recovered, OpenError> {
     let dirs = survey.answering_dirs(fleet);
     let history = &choice.decision.history;
     let mut newest_error = None;
-    // An older checkpoint serves as well: more of the log is read then.
+    // If a manifest cannot be read, fall back to an older checkpoint. That only means scanning more log.
     let named = recover::named_manifests(&survey, history).into_iter().find_map(|lsn| {
         let read = recover::read_manifest(&survey, &dirs, history.clone(), lsn);
         read.map_err(|e| newest_error.get_or_insert(e)).ok()
@@ -41,7 +41,7 @@ pub fn rescue<F: VolumeAccess>(fleet: &F) -> Result<Recovered, OpenError> {
     recover::put_together(survey, choice, dirs, named, log)
 }
 
-/// The decision with the highest number. Its slots may be too few for an open.
+/// The decision with the highest number, even if too few slots have a vote for an open.
 pub(super) fn newest_decision(votes: &Votes) -> Option<ChosenDecision> {
     let known = || votes.iter().flatten();
     let best = known().filter_map(|v| v.decision.as_ref()).max_by_key(|d| (d.number, d.clean))?;
@@ -66,7 +66,7 @@ fn scan<F: Fleet>(fleet: &F, survey: &Survey, named: &NamedManifest, proven_by_s
     for entry in named.history.since(redo) {
         let mut found = FoundGroups::new();
         vcl = scanner.scan_run(redo.max(entry.begin), entry.epoch, &mut found, &mut changes);
-        // Records behind the end of an epoch were dropped.
+        // Ignore records beyond the end of an epoch, which the next opener discarded.
         end = found.values().filter_map(|group| group.cpl).filter(|cpl| *cpl <= entry.end).max().unwrap_or(end);
         changes.retain(|c| c.lsn < entry.begin || c.end <= entry.end);
         seen.append(&mut found);

@@ -1,5 +1,5 @@
-//! Scans the log group by group over all reachable slots together, from the redo point to its end: collects the page
-//! changes, and finds out which slots have which groups. The `quorum` module decides from that where the log ends.
+//! Scans the log group by group on all reachable slots, from the redo point to its end. The scan collects the page
+//! changes, and finds out which slots have which groups. The `quorum` module then decides where the log ends.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId, SLOTS, Slot, SlotSet, format};
@@ -34,18 +34,18 @@ pub struct Scanner<'a, F> {
     source: LogSource,
     /// The last bytes that came from fragments, and their address.
     decoded: (Lsn, FrameBytes),
-    /// The other slots, and why they are not read.
+    /// The slots that are not read, and why.
     absent: Vec<(Slot, SlotFault)>,
     frames: HashMap<Slot, CachedFrames>,
     /// The groups in each slot's tail files.
     tails: [Groups; SLOTS],
-    /// The slot on which the last group was found. It is tried first for the next one.
+    /// The slot on which the last group was found. It is tried first for the next group.
     last_source: Slot,
     /// Bytes that were read from all slots.
     pub bytes_read: u64,
-    /// The lowest and the highest wall clock of the commits that were found.
+    /// The lowest and highest timestamps of the commits that were found.
     pub stamps: (u64, u64),
-    /// The VDL floor comes from the last writer's board, so no record proves more.
+    /// The VDL floor comes from the last writer's shared log tail, so no record can prove a higher one.
     pub has_witness: bool,
 }
 
@@ -56,7 +56,7 @@ pub struct LoggedChange {
     pub end: Lsn,
     pub page: PageId,
     pub kind: RecordKind,
-    /// The image below a page's record. Of a manifest: the state to which it rewinds the volume, or none.
+    /// For a page's record, the address of its image. For a manifest, the state to which it rewinds the volume, if any.
     pub base: Lsn,
     pub depth: u8,
 }
@@ -98,8 +98,8 @@ impl<'a, F: Fleet> Scanner<'a, F> {
         }
     }
 
-    /// Scans a closed epoch from `from` on. Fails if an address of it has no copy. Returns the highest VDL that its
-    /// records name, if that lies within the epoch.
+    /// Scans a closed epoch from `from` on, and fails if any of its groups has no copy. Returns the highest VDL in its
+    /// records, if that lies within the epoch.
     pub fn scan_closed_epoch(
         &mut self,
         entry: EpochEntry,
@@ -134,20 +134,20 @@ impl<'a, F: Fleet> Scanner<'a, F> {
         let open = history.last();
         let mut seen = FoundGroups::new();
         let end = self.scan_run(from.max(open.begin), open.epoch, &mut seen, changes);
-        // A writer had nothing in flight further than a LAL behind that end. Records there may prove that one before
-        // was durable.
+        // The writer had nothing in flight more than a LAL beyond `end`. Records in that range may prove that an
+        // earlier record was durable.
         self.scan_beyond(history, end, &mut seen)?;
         let mut first = log_end::decide_log_end(open, from, &seen, vdl_floor);
         if let Err(lost) = first {
-            // A running writer may have gone on between the reading of two frames. The group is lost only if it is
-            // still missing after the record was read that proves it.
+            // A running writer may have appended log between the reads of two frames. A group is lost only if it is
+            // still missing after the record that proves it durable was read.
             self.frames.clear();
             self.scan_run(lost.at, open.epoch, &mut seen, changes);
             first = log_end::decide_log_end(open, from, &seen, vdl_floor);
         }
         let first = first.map_err(|lost| self.lost_error(lost, open.epoch))?;
         let groups = self.read_tail(&first, open.epoch, &mut seen);
-        // A slot may have failed since its groups were found. Then the log is what the others hold.
+        // Decide again, because a slot may have failed since its groups were found.
         let log_end = log_end::decide_log_end(open, from, &seen, vdl_floor);
         let log_end = log_end.map_err(|lost| self.lost_error(lost, open.epoch))?;
         changes.retain(|c| c.lsn < open.begin || c.end <= log_end.end);
@@ -170,8 +170,8 @@ impl<'a, F: Fleet> Scanner<'a, F> {
         at
     }
 
-    /// Looks for groups in a LAL behind `end`, whole or damaged, because their records may know a higher VDL. Fails if
-    /// a slot has a group of a newer epoch.
+    /// Looks for valid or damaged groups within a LAL after `end`, because their records may carry a higher VDL. Fails
+    /// if a slot has a group of a newer epoch.
     fn scan_beyond(&mut self, history: &EpochHistory, end: Lsn, seen: &mut FoundGroups) -> Result<(), OpenError> {
         let open = history.last();
         if self.has_witness {
@@ -219,8 +219,8 @@ impl<'a, F: Fleet> Scanner<'a, F> {
         self.check_no_successor(open.epoch, [reach(end), reach(end) + format::EXTENT])
     }
 
-    /// Fails if a slot has a group of a newer epoch at one of the addresses `begins`, where that epoch would have
-    /// begun: then its decision is lost, and its log is not (I18: see the protocol page).
+    /// Fails if a slot has a group of a newer epoch at one of `begins`, the addresses where that epoch would have
+    /// started. Such an epoch has lost its decision, but not its log (I18: see the protocol page).
     pub fn check_no_successor<const N: usize>(&self, epoch: u64, begins: [Lsn; N]) -> Result<(), OpenError> {
         let (geometry, seed) = (self.geometry, self.seed);
         let answers = self.fleet.each(self.slots, move |_, dir| {
@@ -261,7 +261,7 @@ impl<'a, F: Fleet> Scanner<'a, F> {
         groups
     }
 
-    /// The group of `epoch` at `at` on any slot. Adds its changes and commit times to those that were found.
+    /// Finds the group of `epoch` at `at` on any slot, and collects its changes and timestamps.
     fn find_group(&mut self, at: Lsn, epoch: u64, changes: &mut Vec<LoggedChange>) -> Option<(Slot, GroupSummary)> {
         let first = self.last_source;
         let slots = self.slots;
@@ -274,8 +274,8 @@ impl<'a, F: Fleet> Scanner<'a, F> {
         Some((slot, found.sum))
     }
 
-    /// A rescue may begin at an older checkpoint, and a running writer may overtake a reader. A coded stripe must not
-    /// pass for the end of the log then.
+    /// Decodes the group of `epoch` at `at` from fragments, so that a coded stripe is not mistaken for the end of the
+    /// log. A scan can meet one if a rescue starts at an older checkpoint, or if a running writer overtakes a reader.
     fn in_fragments(&mut self, at: Lsn, epoch: u64) -> Option<ScannedGroup> {
         let verify = |bytes: &[u8]| check(&self.key_store, bytes, at, self.seed, epoch).ok();
         let at_hand = at.0.checked_sub(self.decoded.0.0).and_then(|from| self.decoded.1.get(from as usize..));
@@ -375,11 +375,11 @@ impl<'a, F: Fleet> Scanner<'a, F> {
     }
 }
 
-/// A group that is whole.
+/// A valid group, with the changes that it contains.
 pub struct ScannedGroup {
     pub sum: GroupSummary,
     pub changes: Vec<LoggedChange>,
-    /// The lowest and the highest wall clock of its commits.
+    /// The lowest and highest timestamps of the group's commits.
     pub stamps: (u64, u64),
 }
 

@@ -24,14 +24,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// All six slots, judged together.
+/// The result of surveying all six slots.
 #[derive(Debug)]
 pub struct Survey {
     pub geometry: Geometry,
     pub statuses: [SlotStatus; SLOTS],
     /// The highest claim on each slot; 0 where there is none.
     claims: [u64; SLOTS],
-    /// Where the slots lie; the mounts of slots that are missing are those that superblocks remember.
+    /// The mount of each slot. For a missing slot, it is the mount that the superblocks record.
     pub mounts: SlotMounts,
     /// Blank slots on disks that were mounted over the slots' former directories.
     pub covering: SlotSet,
@@ -43,9 +43,9 @@ pub struct Survey {
 
 #[derive(Debug)]
 pub enum SlotStatus {
-    /// The slot belongs to this volume, and lies where it should.
+    /// The slot belongs to this volume, and is in the right position.
     Ours(SlotFiles),
-    /// The directory holds nothing, or what an unfinished formatting left: it can be formatted.
+    /// The slot can be formatted: its directory is empty, or holds only the files of an interrupted formatting.
     Blank,
     /// The slot cannot take part.
     Fault(SlotFault),
@@ -57,16 +57,16 @@ impl Survey {
     /// # Errors
     /// [`OpenError::NoVolume`], with an empty path, if all reachable slots are blank; [`OpenError::Quorum`] if the
     /// slots do not tell which volume this is.
-    /// [`OpenError::Diverged`] if the slots do not tell which history is in work.
+    /// [`OpenError::Diverged`] if the slots do not tell which branch is active.
     pub fn take(fleet: &impl VolumeAccess) -> Result<Survey, OpenError> {
         let mut survey = Survey::take_all(fleet)?;
         survey.leave_out_apart(fleet)?;
         Ok(survey)
     }
 
-    /// As [`Survey::take`], with slots that went on apart among the others.
+    /// Like [`Survey::take`], but does not exclude diverged slots.
     pub fn take_all(fleet: &impl VolumeAccess) -> Result<Survey, OpenError> {
-        // Where a superblock cannot be read the names of files may still tell the claims.
+        // If a superblock cannot be read, the file names may still show the claims.
         let both = fleet.each(SlotSet::ALL, |_, dir| {
             let files = read_files(dir);
             let claim = files.as_ref().map_or_else(|_| highest_claim(dir).unwrap_or(0), |files| files.claim);
@@ -126,7 +126,7 @@ impl Survey {
         Ok(survey)
     }
 
-    /// Finds out where the slots lie, and which of the blank ones are only not mounted.
+    /// Records the slots' mounts, and finds the slots that are blank only because their disk is not mounted.
     fn judge_mounts(&mut self, sites: &[SlotSite; SLOTS]) {
         let known = self.newest_superblock().map_or([None; SLOTS], |newest| newest.mounts);
         seeded_bug!(MountForgotten: known = [None; SLOTS]);
@@ -144,13 +144,13 @@ impl Survey {
         }
     }
 
-    /// Whether as many slots belong to other volumes as to this one.
+    /// Whether at least as many slots belong to other volumes as to this volume.
     pub fn is_of_several_volumes(&self) -> bool {
         let is_foreign = |s: &&SlotStatus| matches!(s, SlotStatus::Fault(SlotFault::Foreign(_)));
         self.statuses.iter().filter(is_foreign).count() >= self.ours().len()
     }
 
-    /// Slots that went on apart take no part, and decisions that the volume's history passes over do not count.
+    /// Excludes diverged slots, and ignores decisions above that of the chosen branch.
     fn leave_out_apart(&mut self, fleet: &impl VolumeAccess) -> Result<(), OpenError> {
         let Some(judgement) = self.evidence(fleet).judge(fleet, fleet.branch())? else { return Ok(()) };
         for status in &mut self.statuses {
@@ -167,18 +167,18 @@ impl Survey {
         Ok(())
     }
 
-    /// All that the slots tell of the volume's history.
+    /// The slots' evidence of the volume's history.
     pub fn evidence(&self, fleet: &impl Fleet) -> Evidence<'_> {
         Evidence::new(Slot::ALL.map(|s| self.files(s)), self.answering_dirs(fleet))
     }
 
-    /// The directories from which an open reads records: without those of slots that did not answer in time, so that
-    /// none is waited for twice.
+    /// The directories from which an open reads records. Diverged slots are excluded, and so are slots that timed out,
+    /// so that the open does not wait for them twice.
     pub fn answering_dirs(&self, fleet: &impl Fleet) -> SlotDirs {
         self.dirs_but(fleet, |fault| matches!(fault, SlotFault::TimedOut(_) | SlotFault::Apart { .. }))
     }
 
-    /// The directories from which an open volume reads: without those of slots that went on apart.
+    /// The directories from which an open volume reads: all except those of diverged slots.
     pub fn own_dirs(&self, fleet: &impl Fleet) -> SlotDirs {
         self.dirs_but(fleet, |fault| matches!(fault, SlotFault::Apart { .. }))
     }
@@ -199,7 +199,7 @@ impl Survey {
             .with_fallback(self.fallback.clone())
     }
 
-    /// The source of the log for those who read the segments themselves, and need it only for fragments.
+    /// A log source for callers that read the segments themselves, and need it only to decode fragments.
     pub fn source(&self, fleet: &impl Fleet) -> LogSource {
         LogSource::new(self.geometry, self.dirs_but(fleet, |_| true))
     }
@@ -243,12 +243,12 @@ impl Survey {
         newest.max_by_key(|s| (s.number, s.commit.changes)).map(|s| s.commit).unwrap_or_default()
     }
 
-    /// Set if commits wait for the bucket.
+    /// The length of the lease, if the volume uses synchronous commit.
     pub fn lease(&self) -> Option<std::time::Duration> {
         self.commit().lease
     }
 
-    /// The same for a volume that is not a standby. Its slots may have log that the bucket never gets.
+    /// Like `lease`, but none on a standby. A synchronous primary's slots may hold log that never reaches the bucket.
     pub fn primary_lease(&self) -> Option<std::time::Duration> {
         self.lease().filter(|_| !self.upstream().is_some_and(|upstream| upstream.follows))
     }
@@ -258,15 +258,15 @@ impl Survey {
         self.newest_superblock()?.upstream.as_ref()
     }
 
-    /// Whether the volume is a clone that is not whole yet. The mark is taken away once it is whole, so one superblock
-    /// without it is enough (I49, see the protocol page).
+    /// Whether the volume is an unfinished clone. The mark is cleared only once the clone is complete, so one unmarked
+    /// superblock proves that it is finished (I49, see the protocol page).
     pub fn is_unfinished_clone(&self) -> bool {
         let mut all = Slot::ALL.into_iter().filter_map(|s| self.files(s)).flat_map(|f| &f.superblocks).peekable();
         all.peek().is_some() && all.all(|s| s.unfinished)
     }
 
-    /// Whether a slot has a superblock of an earlier format, which the releases of that time can read. So is one that
-    /// does not tell of fragments.
+    /// Whether a slot has a superblock that older releases can read. A superblock that disagrees with the newest one on
+    /// whether there are fragments also counts as such.
     pub fn has_older_format(&self) -> bool {
         let mut all = Slot::ALL.into_iter().filter_map(|s| self.files(s)).flat_map(|f| &f.superblocks);
         let is_coded = self.cold().is_on();
@@ -286,9 +286,8 @@ impl Survey {
         })
     }
 
-    /// The slots whose claims count: all but those of another volume, which has epochs of its own. A slot that lies in
-    /// the wrong place or has no good superblock counts, because it may hold a claim from a time when it could take
-    /// part.
+    /// The slots whose claims count: all except those of another volume, which has its own epochs. A slot in the wrong
+    /// position or without a good superblock is included, because it may hold a claim from before that fault.
     pub fn claimable(&self) -> SlotSet {
         let is_foreign = |s: &Slot| matches!(self.statuses[s.index()], SlotStatus::Fault(SlotFault::Foreign(_)));
         Slot::ALL.into_iter().filter(|s| !is_foreign(s)).collect()
@@ -328,7 +327,7 @@ impl Survey {
     }
 }
 
-/// The status of one slot by itself: whether it is this volume's is decided later.
+/// The status of one slot on its own. Whether it belongs to this volume is decided later.
 fn status(answer: Option<io::Result<SlotFiles>>) -> SlotStatus {
     match answer {
         None => SlotStatus::Fault(SlotFault::Missing),
@@ -355,8 +354,8 @@ fn faults(statuses: &[SlotStatus; SLOTS]) -> SlotFaults {
     SlotFaults(Slot::ALL.into_iter().zip(statuses).filter_map(fault).collect())
 }
 
-/// A copy of a fault for another error's list. `SlotFault` is not `Clone`, because it can hold an [`io::Error`]; of
-/// that the copy has the code of the operating system, or else the kind and the text.
+/// Copies a fault for another error's list. `SlotFault` is not `Clone`, because it can hold an [`io::Error`]. The copy
+/// of such an error keeps its OS error code, or else its kind and text.
 pub fn clone_fault(fault: &SlotFault) -> SlotFault {
     match fault {
         SlotFault::Missing => SlotFault::Missing,

@@ -1,5 +1,5 @@
-//! Unlocks an encrypted volume with the keyring of its named manifest. The keyrings of newer manifests do not count: no
-//! record is sealed with a key before four superblocks name a manifest that has it.
+//! Unlocks an encrypted volume with the keyring of the manifest that superblocks reference. Newer manifests are
+//! ignored, because a key encrypts no record until four superblocks reference a manifest that contains it.
 
 use crate::base::lsn::{Lsn, Slot};
 use crate::engine::checkpoint::preamble;
@@ -14,11 +14,12 @@ use crate::engine::seal::keyring::{Keyring, PLAIN};
 use crate::error::{KeyError, OpenError};
 use std::sync::Arc;
 
-/// The most epochs behind the last checkpoint at an open without a key. Such an open writes no checkpoint, and a
-/// superblock lists 512.
+/// The most epochs since the last checkpoint that an open without a key accepts. Such an open writes no checkpoint, and
+/// a superblock can list only 512 epochs.
 const KEYLESS_EPOCHS_MAX: usize = 400;
 
-/// Unlocks by the manifest at `lsn`. One good copy is enough. Returns whether a copy could be read.
+/// Unlocks the volume with the keyring of the manifest at `lsn`. One good copy is enough. Returns whether a copy could
+/// be read.
 pub fn by_manifest(survey: &Survey, dirs: &SlotDirs, history: &EpochHistory, lsn: Lsn) -> Result<bool, KeyError> {
     let has_keys = survey.key_store.user_keys.lock().is_some();
     let (mut seen, mut result) = (Vec::new(), Ok(false));
@@ -50,7 +51,7 @@ fn by_keyring(survey: &Survey, keyring: &[u8]) -> Result<(), KeyError> {
     }
 }
 
-/// None if the volume is not a named fork, or its root is plain.
+/// The keyring of the fork's root. None if the volume is not a named fork, or its root is not encrypted.
 fn root_keyring(survey: &Survey) -> Result<Option<Arc<Keyring>>, KeyError> {
     let keys = survey.key_store.user_keys.lock().clone();
     let Some((azs, keys)) = survey.fork_azs.as_ref().zip(keys) else { return Ok(None) };
@@ -78,7 +79,7 @@ pub fn before_claim<F: Fleet>(fleet: &F, survey: &Survey) -> Result<(), OpenErro
     if is_known { Ok(check_sealed(survey)?) } else { Ok(()) }
 }
 
-/// Fails if keys were given for a plain volume. A fork may be plain if its root was.
+/// Fails if keys were given for an unencrypted volume. A fork may be unencrypted if its root once was.
 pub fn check_sealed(survey: &Survey) -> Result<(), KeyError> {
     let key_store = &survey.key_store;
     if !key_store.insists || key_store.ring().is_some() {

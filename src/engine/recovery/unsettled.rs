@@ -1,5 +1,5 @@
-//! Finds the commits at the log's end that a reader cannot call settled, and that may have been acknowledged (I81: see
-//! the protocol page).
+//! Finds the commits at the end of the log that a reader cannot prove settled, but that may have been acknowledged
+//! (I81: see the protocol page).
 
 use crate::base::lsn::{Lsn, SLOTS, SlotSet};
 use crate::base::states::Unsettled;
@@ -40,8 +40,8 @@ impl LastChanges {
         }
     }
 
-    /// The changes that the state at `shown` lacks. A damaged copy looks like one that was never written, so each of
-    /// them may have been acknowledged.
+    /// The unsettled changes above `shown`, if any. A damaged copy looks like one that was never written, so any of
+    /// these changes may have been acknowledged.
     pub fn above(&self, shown: Lsn) -> Option<Unsettled> {
         (shown < self.any).then_some(Unsettled {
             settled: shown,
@@ -51,8 +51,8 @@ impl LastChanges {
         })
     }
 
-    /// The same, unless all of them are on too few slots, or wait for a bucket. Beside a running writer that is the usual
-    /// state of its newest commits.
+    /// Like `above`, but none if all the changes are on too few slots, or wait for a bucket. That is the normal state
+    /// of a running writer's newest commits.
     pub fn with_quorum_above(&self, shown: Lsn) -> Option<Unsettled> {
         self.above(shown).filter(|_| shown < self.with_quorum && !self.is_synchronous)
     }

@@ -1,9 +1,9 @@
 //! Verifies a volume without changing it: checks every record of every copy and the newest superblocks, and compares
 //! the copies of each group byte for byte. It also lists the records of the log.
 //!
-//! The settled part of all epochs is compared. Addresses between two epochs hold nothing that counts. A copy is
-//! `damaged` if something else is there in its place, `missing` if nothing is, and `differs` if it verifies but most
-//! other copies are different. A write that a kill or a power cut has left unfinished is missing, and not damaged.
+//! The settled part of all epochs is compared, and addresses between epochs are ignored. A copy is `damaged` if other
+//! bytes are in its place, and `missing` if nothing is. It `differs` if it verifies, but most other copies are
+//! different. A write that a kill or a power cut left unfinished is reported as missing, not as damaged.
 
 use crate::base::clock;
 use crate::base::lsn::{Lsn, PageId, Slot, SlotSet, format};
@@ -28,7 +28,7 @@ use std::time::Duration;
 
 /// Delay after which a bad copy is read again, because a running writer may be writing it just now.
 const RECHECK_DELAY: Duration = Duration::from_millis(100);
-/// The unit in which a write reaches the disk or does not.
+/// The unit in which writes reach the disk atomically.
 const SECTOR: usize = 512;
 
 /// Verifies the newest superblocks, and the log up to `settled`.
@@ -40,7 +40,7 @@ pub fn verify<F: Fleet>(fleet: &F, recovered: &Recovered, settled: Lsn) -> Verif
         }
     }
     let slots = recovered.survey.ours();
-    // The slots of a standby or a restore are not written as a writer's are.
+    // Allow for unfinished writes only after a writer. A standby or a restore writes its slots differently.
     let is_unclosed = !recovered.clean && recovered.survey.upstream().is_none();
     verify_superblocks(fleet, slots, recovered.choice.decision.number, is_unclosed, &mut found);
     let mut walk = Walk::new(fleet, recovered);
@@ -67,19 +67,19 @@ pub fn verify<F: Fleet>(fleet: &F, recovered: &Recovered, settled: Lsn) -> Verif
     found
 }
 
-/// The stretch that the next writer compares on all slots, if this one does not close the volume (I33).
+/// The range that the next writer compares on all slots if the last writer does not close the volume (I33).
 fn last_writes(recovered: &Recovered) -> Gap {
     let own = Gap { from: recovered.named.1.max(recovered.history.last().begin), to: Lsn::MAX };
     recovered.survey.newest_superblock().map_or(own, |newest| newest.unchecked.hull(own))
 }
 
-/// Whether `found` is what a write of `whole` into empty space may leave: each sector is right, zeros, or not there.
+/// Whether `found` could be a torn write of `whole` into empty space: each sector is correct, zeros or absent.
 fn is_part_of(found: &[u8], whole: &[u8]) -> bool {
     let mut sectors = found.chunks(SECTOR).zip(whole.chunks(SECTOR));
     sectors.all(|(found, right)| right.starts_with(found) || found.iter().all(|byte| *byte == 0))
 }
 
-/// A deviation of a whole file; or of the whole slot, if `file` is empty.
+/// A difference that concerns a whole file, or the whole slot if `file` is empty.
 fn whole_file(slot: Slot, file: String, kind: DifferenceKind, what: String) -> Difference {
     Difference { slot, file, lsn: Lsn::NONE, end: Lsn::NONE, kind, page: None, what, unfinished: false }
 }
@@ -144,16 +144,16 @@ fn superblock_faults(slot: Slot, dir: &dyn SlotDir, number: u64, is_unclosed: bo
     Ok(wrong)
 }
 
-/// Compares the copies of one group after the other.
+/// Compares the copies of the log, one group at a time.
 struct GroupComparison<'w, 'a, F> {
     walk: &'w mut Walk<'a, F>,
     slots: SlotSet,
     seed: u32,
     block: u64,
     pg_size: u64,
-    /// One wait is left for slots to which a running writer has not written the last groups yet.
+    /// The comparison may still wait once for a running writer to finish writing the last groups.
     may_wait: bool,
-    /// No slot had the group before, although it was read twice.
+    /// No slot had the previous group, even on a second read.
     is_in_hole: bool,
     /// The frame of a coded stripe that was last read twice, and on which slots.
     reread: Option<(Lsn, SlotSet)>,
@@ -161,7 +161,7 @@ struct GroupComparison<'w, 'a, F> {
     last_writes: Gap,
     /// The slots on which the last groups of this epoch were taken for unfinished writes.
     lagging: SlotSet,
-    /// The groups among them that are there in part.
+    /// The unfinished writes that reached their slot in part.
     torn: Vec<(Slot, Lsn)>,
 }
 
@@ -174,10 +174,12 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
         found.bytes += self.walk.load_fragments(bad, at);
         let slots = self.walk.with_copies(at);
         let bad = bad.and(slots);
-        // A slot that has gone back to its copy had all of it before its fragment was read.
+        // Reread each frame of a coded stripe only once: a slot that swapped back had its entire copy before its
+        // fragment was read.
         let is_known = self.walk.fragments(at).is_some()
             && self.reread.replace((at.floor(format::FRAME), bad)) == Some((at.floor(format::FRAME), bad));
-        // A hole is passed block by block, and each second read would take a whole frame of each slot.
+        // Do not reread within a hole. It is crossed block by block, and each reread would fetch a frame from every
+        // slot.
         if bad.len() > 0 && !is_known && !(self.is_in_hole && bad == self.slots) {
             // A running writer may just be writing the last groups, so the slot is read again.
             if self.may_wait && entry.end == Lsn::MAX {
@@ -212,7 +214,8 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
                 found.add(fragments.difference(*slot, at, end));
                 continue;
             }
-            // A slot is written in order, so only its end can be unfinished. Tail files are an opener's.
+            // A slot is written in order, so a valid group shows that earlier writes were finished. A group in a tail
+            // file does not, because an opener wrote it.
             if self.lagging.contains(*slot) && matches!(copy, Ok(WholeCopy { name: FileName::Segment(_), .. })) {
                 self.lagging = self.lagging.without(*slot);
                 let earlier = found.differences.iter_mut().filter(|d| d.slot == *slot && d.lsn >= entry.begin);
@@ -240,7 +243,7 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
                     (kind, FileName::segment_of(at, self.pg_size).0, (*from).min(end), what.clone())
                 }
             };
-            // For a copy that is there, the deviation begins with the record that holds the first wrong byte.
+            // Unless the copy is missing, report the difference from the record that holds the first wrong byte.
             let (mut lsn, mut page) = (from, None);
             if kind != DifferenceKind::Missing
                 && let Some(record) = best.and_then(|b| record_at(b, at, self.seed, from))
@@ -253,7 +256,8 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
     }
 }
 
-/// Whole log follows the difference on its slot. So a write that looked torn is damaged.
+/// Marks a difference as not being an unfinished write, because valid log follows it on its slot. A write that looked
+/// torn is then damaged.
 fn mark_finished(difference: &mut Difference, looked_torn: bool) {
     difference.unfinished = false;
     if looked_torn {
@@ -275,8 +279,8 @@ fn record_at(group: &[u8], at: Lsn, seed: u32, lsn: Lsn) -> Option<(Lsn, Option<
     found
 }
 
-/// Calls `each` with the records from `from` to `to`, in order, until it breaks. For a stretch without a good copy it
-/// gets one error, and the log goes on behind that.
+/// Calls `each` with the records from `from` to `to`, in order, until `each` breaks. A range without a good copy yields
+/// one error, and the iteration continues after it.
 pub fn each_record<F: Fleet>(
     fleet: &F,
     recovered: &Recovered,
@@ -337,7 +341,7 @@ fn any_copy<F: Fleet>(walk: &mut Walk<'_, F>, slots: SlotSet, at: Lsn, epoch: u6
     decoded(walk).ok_or(faults)
 }
 
-/// Removes deviations, or the parts of them, that lie in ranges which a writer has freed meanwhile.
+/// Removes the differences, or the parts of them, that lie in ranges which a writer has freed meanwhile.
 pub(crate) fn drop_freed(found: &mut Verification, freed: &FreedRanges) {
     found.differences.retain_mut(|d| {
         let left = freed.trimmed(d.lsn, d.end);

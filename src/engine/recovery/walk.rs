@@ -1,5 +1,5 @@
-//! Reads the log frame by frame from all slots side by side, and finds each slot's copy of a group: in the segment,
-//! else in a tail file. `verify` compares the copies. Only one frame a slot and one stripe are in memory, whatever the
+//! Reads the log frame by frame from all slots in parallel, and finds each slot's copy of a group, in the segment or
+//! else in a tail file. `verify` compares the copies. Memory holds only one frame per slot and one stripe, whatever the
 //! volume's size.
 
 use crate::base::lsn::{EpochNumber, Lsn, SLOTS, Slot, SlotSet, format};
@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-/// The frames that were read last, one a slot.
+/// A pass over the log that caches the last frame read from each slot.
 pub struct Walk<'a, F> {
     fleet: &'a F,
     geometry: Geometry,
@@ -30,12 +30,13 @@ pub struct Walk<'a, F> {
     slots: SlotSet,
     kept: Vec<EpochEntry>,
     code: Option<ErasureCode>,
-    /// The stripe at hand, and the slots for whose bad copies its fragments were read.
+    /// The current stripe, and the slots whose bad copies caused its fragments to be read.
     stripe: (Lsn, SlotSet),
     fragments: Option<CheckedFragments>,
 }
 
-/// A frame of one slot's segment: none if the file does not exist, shorter at its end; or why it cannot be read.
+/// A frame of one slot's segment, or why it cannot be read. None if the file does not exist, and short at the file's
+/// end.
 type SlotFrame = Result<Option<Arc<Vec<u8>>>, String>;
 
 /// Where a group lies in a tail file.
@@ -52,12 +53,12 @@ type TailGroups = BTreeMap<(Lsn, u64), TailPosition>;
 /// Why a slot's copy of a group is bad.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BadCopy {
-    /// Something else is there in place of the group. If false, nothing is there.
+    /// True if other bytes are in the group's place, false if nothing is.
     pub damaged: bool,
     /// Where the fault lies.
     pub at: Lsn,
     pub what: String,
-    /// The group's length, if its header verifies all the same.
+    /// The group's length, if at least its header verifies.
     pub len: Option<u64>,
 }
 
@@ -107,8 +108,8 @@ impl<'a, F: Fleet> Walk<'a, F> {
         }
     }
 
-    /// The `bad` slots have no good copy at `at`. Reads the stripe's fragments, and does so again for each further slot,
-    /// which may have swapped since. Returns the number of bytes that were read.
+    /// Reads the stripe's fragments because the `bad` slots have no good copy at `at`. Rereads them for each new bad
+    /// slot, which may have swapped its copy for a fragment since. Returns the number of bytes read.
     pub fn load_fragments(&mut self, bad: SlotSet, at: Lsn) -> u64 {
         let at = at.floor(STRIPE);
         let known = if self.stripe.0 == at { self.stripe.1 } else { SlotSet::NONE };
@@ -127,7 +128,7 @@ impl<'a, F: Fleet> Walk<'a, F> {
         self.fragments.as_ref().filter(|_| self.stripe.0 == at.floor(STRIPE))
     }
 
-    /// The slots that need a copy at `at`, because no whole fragment of theirs is known.
+    /// The slots that must have a copy at `at`, because they are not known to have an intact fragment.
     pub fn with_copies(&self, at: Lsn) -> SlotSet {
         self.slots.minus(self.fragments(at).map_or(SlotSet::NONE, |fragments| fragments.whole))
     }
