@@ -1,5 +1,5 @@
-//! Chooses the stripe that changes its form next. A *pass* goes up the settled log: it surveys the slots' files, queues
-//! the stripes that have the wrong form, and comes back later to those that it had to skip.
+//! Chooses the next stripe to convert between copies and fragments. A *pass* moves up the settled log: it surveys the
+//! slots' files, queues the stripes that have the wrong form, and later retries the stripes that it had to skip.
 
 use crate::base::backoff::Backoff;
 use crate::base::bugs::seeded_bug;
@@ -13,23 +13,23 @@ use crate::health::Gap;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The most stripes of one survey.
+/// The most stripes that one survey covers.
 const SURVEY_MAX: u64 = 1024;
-/// The pauses after a stripe was skipped. They double until one succeeds.
+/// The delay before skipped stripes are retried. It doubles until a swap succeeds.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(60));
-/// Log is coded after it has been settled for once to twice this time. Much of it is dead by then.
+/// Log is coded once it has been settled for one to two times this duration. Much of it is dead by then.
 const AGE: Duration = Duration::from_secs(60);
-/// Younger log is coded while there is more of it than this, and than a sixteenth of all log.
+/// Log younger than `AGE` is coded too, as far as it exceeds both this size and a sixteenth of the entire log.
 const YOUNG_MAX: u64 = 256 << 20;
 
-/// The data that a slot has at a stripe's two places. It may be damaged or incomplete.
+/// What a slot has of a stripe, in its segment and in its fragment file. The data may be damaged or incomplete.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct StripePlace {
     pub has_copy: bool,
     pub fragment_bytes: u64,
 }
 
-/// Damage counts as a gap once it is known, so both get the same advice.
+/// The advice for both damage and gaps, because known damage is treated as a gap.
 const REPAIR: &str = "`quorate repair` fixes it, or reports why it cannot";
 
 /// Why a stripe cannot change its form now.
@@ -61,29 +61,30 @@ pub struct CodingFacts<'a> {
     pub freed: &'a FreedRanges,
     /// The freed ranges that no view reads.
     pub punchable: &'a FreedRanges,
-    /// Stripes below this address are due. It is not above the redo point.
+    /// Stripes below this address are due for conversion. The address is at or below the redo point.
     pub due: Lsn,
     /// The slots that take jobs.
     pub usable: SlotSet,
     /// Whether a slot may lack something in a stretch.
     pub lacks: &'a dyn Fn(Slot, Gap) -> bool,
-    /// Gaps are being filled, so it pays to wait for them.
+    /// Repair is filling gaps, so a stripe with a gap is waited for instead of skipped.
     pub repair_goes_on: bool,
-    /// No earlier process lives, and none of its writes can land (K6).
+    /// No earlier writer is alive, and none of their writes can land (K6).
     pub is_quiet: bool,
-    /// Commits are being made, and there is no hurry.
+    /// Coding should yield to running commits, because it is not urgent.
     pub gives_way: bool,
 }
 
 impl CodingFacts<'_> {
-    /// K4: a slot swaps only while all six have the stripe.
+    /// Why a range cannot be swapped, if a slot is unavailable or has a gap in it (K4).
     fn obstacle(&self, stretch: Gap) -> Option<CodingTrouble> {
         let away = SlotSet::ALL.minus(self.usable).iter().next().map(CodingTrouble::Away);
         seeded_bug!(SwapBesideGap: return away);
         away.or_else(|| Slot::ALL.into_iter().find(|slot| (self.lacks)(*slot, stretch)).map(CodingTrouble::Incomplete))
     }
 
-    /// Going back writes no freed groups, so it must wait for the views that read them.
+    /// Whether converting a stripe back to copies must wait for a view. The conversion omits freed groups, which the
+    /// view may still read.
     fn is_held(&self, at: Lsn) -> bool {
         let mut frames = (0..STRIPE).step_by(crate::base::lsn::format::FRAME as usize).map(|offset| at + offset);
         self.setting.goes_back() && frames.any(|frame| self.freed.holds(frame) && !self.punchable.holds(frame))
@@ -97,12 +98,12 @@ pub enum PassStep {
         stripes: usize,
     },
     Swap(Lsn),
-    /// All six slots have copies alone, so the code may change (K13).
+    /// All six slots hold only copies, so the erasure code may change (K13).
     WentBack,
-    /// Something else ends soon, and then the pass goes on.
+    /// The pass must wait for repair to fill a gap, or for earlier writers to end.
     Wait,
     Stuck(CodingTrouble),
-    /// All stripes that are due have their form.
+    /// All stripes that are due have the wanted form.
     Done,
 }
 
@@ -110,12 +111,12 @@ pub enum PassStep {
 pub struct CodingPass {
     /// The slots and the setting with which the pass began.
     begun_with: (SlotSet, ColdSetting),
-    /// The log below is surveyed.
+    /// The address up to which the log has been surveyed.
     at: Lsn,
     queue: VecDeque<Lsn>,
     skipped: Option<SkippedStripes>,
     backoff: Backoff,
-    /// After a slot's failure nothing begins before this time.
+    /// After a slot's failure, no step starts before this time.
     rests_until: Duration,
     /// The end of the highest stripe that was seen with a fragment.
     pub coded_below: Lsn,
@@ -152,7 +153,7 @@ impl CodingPass {
         *self = CodingPass { coded_below: self.coded_below, ..CodingPass::default() };
     }
 
-    /// The next step. It stays the same until its end is reported, or the facts change.
+    /// The pass's next step. The same step is returned until its end is reported, or the facts change.
     pub fn next(&mut self, facts: &CodingFacts<'_>) -> PassStep {
         if self.begun_with != (facts.usable, facts.setting) {
             self.begin_again();
@@ -197,7 +198,7 @@ impl CodingPass {
         }
     }
 
-    /// Takes the places of a survey, of each slot that was asked. Returns the gaps that nobody knew of (K9).
+    /// Applies the result of a survey, and queues the stripes that have the wrong form. Returns newly found gaps (K9).
     pub fn surveyed(
         &mut self,
         from: Lsn,
@@ -230,7 +231,7 @@ impl CodingPass {
         gaps
     }
 
-    /// The stripe has its form.
+    /// Records that the stripe at `at` has been swapped.
     pub fn swapped(&mut self, at: Lsn) {
         self.queue.pop_front_if(|first| *first == at);
         self.coded_below = self.coded_below.max(at + STRIPE);
@@ -239,10 +240,10 @@ impl CodingPass {
         }
     }
 
-    /// The stripe, or the survey that begins with it, is left for later.
+    /// Postpones the stripe at `at`, or the survey that begins with it.
     pub fn skip(&mut self, at: Lsn, why: CodingTrouble, now: Duration) {
         self.queue.pop_front_if(|first| *first == at);
-        // The next stripe would fail as well.
+        // After a slot's failure the whole pass pauses, because the next stripe would fail as well.
         let is_of_slot = matches!(why, CodingTrouble::Full(_) | CodingTrouble::Failed(..));
         if self.skipped.is_none() || is_of_slot {
             self.backoff.advance();
@@ -256,7 +257,7 @@ impl CodingPass {
         skipped.count += 1;
     }
 
-    /// Repair has changed the stripe, so it is surveyed again.
+    /// Makes the pass survey a stripe again, because repair has changed it.
     pub fn look_again(&mut self, at: Lsn) {
         if at < self.at && !self.queue.contains(&at) {
             self.at = at;
@@ -264,7 +265,7 @@ impl CodingPass {
         }
     }
 
-    /// Freed log was punched.
+    /// Retries stripes that a full disk or a view held up, because freed log was punched.
     pub fn has_space_again(&mut self) {
         if self
             .skipped
@@ -275,20 +276,20 @@ impl CodingPass {
         }
     }
 
-    /// The cause of a failure may be gone.
+    /// Retries skipped stripes at once, because the cause of their failure may be gone.
     pub fn end_pause(&mut self) {
         self.rests_until = Duration::ZERO;
         self.backoff.reset();
         self.skipped.iter_mut().for_each(|skipped| skipped.retry_at = Duration::ZERO);
     }
 
-    /// When skipped stripes are tried again. A slot that comes back begins a new pass by itself.
+    /// When skipped stripes are retried. None if they wait for an unavailable slot, whose return starts a new pass.
     pub fn retry_at(&self, now: Duration) -> Option<Duration> {
         let skipped = self.skipped.as_ref().filter(|skipped| !matches!(skipped.why, CodingTrouble::Away(_)))?;
         Some(if now < self.rests_until { self.rests_until } else { skipped.retry_at })
     }
 
-    /// All stripes below `to` have their form.
+    /// Whether all stripes below `to` have the wanted form.
     pub fn is_past(&self, to: Lsn) -> bool {
         let left = self.queue.front().copied().into_iter().chain(self.skipped.as_ref().map(|skipped| skipped.first));
         left.fold(self.at, Lsn::min) >= to
@@ -313,22 +314,22 @@ impl SkippedStripes {
     }
 }
 
-/// Tells which of the settled log is old enough to be coded.
+/// Tracks how much of the settled log is old enough to be coded.
 #[derive(Debug)]
 pub struct LogAge {
     old_below: Lsn,
-    /// The log below this address is old from this time on.
+    /// An address, and the time from which the log below it counts as old.
     aging: Option<(Lsn, Duration)>,
     settled: Lsn,
 }
 
 impl LogAge {
-    /// All log of earlier processes is old.
+    /// Treats all log of earlier processes, up to `settled`, as old.
     pub fn new(settled: Lsn) -> LogAge {
         LogAge { old_below: settled, aging: None, settled }
     }
 
-    /// The log below `to` is coded as soon as it is settled.
+    /// Lets the log below `to` be coded as soon as it is settled.
     pub fn hurry(&mut self, to: Lsn) {
         self.old_below = self.old_below.max(to);
     }
@@ -348,7 +349,7 @@ impl LogAge {
         self.old_below.min(settled).floor(STRIPE)
     }
 
-    /// When more log is due.
+    /// The time at which more log becomes old enough to be coded.
     pub fn next_at(&self) -> Option<Duration> {
         self.aging.map(|(_, at)| at)
     }

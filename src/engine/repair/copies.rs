@@ -1,4 +1,4 @@
-//! Plain data for repair: a part of the log, the groups that a slot has of it, and the pieces that are written to a
+//! Plain data for repair: a part of the log, a slot's valid groups in that part, and the runs of groups to write to a
 //! slot.
 
 use crate::base::lsn::Lsn;
@@ -12,11 +12,11 @@ use std::sync::Arc;
 pub struct LogPart {
     pub from: Lsn,
     pub to: Lsn,
-    /// The epoch entries that have addresses in it.
+    /// The epoch entries that overlap the part.
     pub entries: Arc<[EpochEntry]>,
 }
 
-/// The groups of a part that a slot has, in order of address.
+/// A slot's valid groups in a part of the log, in order of address.
 pub type SlotCopy = Vec<GroupCopy>;
 
 /// A group that verifies at its address and belongs to the epoch of that address.
@@ -24,7 +24,7 @@ pub type SlotCopy = Vec<GroupCopy>;
 pub struct GroupCopy {
     pub at: Lsn,
     pub len: u64,
-    /// A hash of its bytes. Two valid copies should be equal, and this shows whether they are.
+    /// A hash of the group's bytes, which shows whether two valid copies are equal.
     pub hash: u64,
     /// The buffer that holds the group at `range`; none if the slot was only asked which groups it has.
     pub bytes: Option<Bytes>,
@@ -33,7 +33,7 @@ pub struct GroupCopy {
     pub in_tail: bool,
 }
 
-/// Adds groups from a bucket that no slot has to the first copy, so that they are judged as a source.
+/// Adds the groups from a bucket that no slot has to the first slot's copy, so that `judge` uses them as a source.
 pub fn add_fetched(copies: &mut [Option<SlotCopy>], mut fetched: SlotCopy) {
     let has = |copy: &SlotCopy, at| copy.binary_search_by_key(&at, |group| group.at).is_ok();
     fetched.retain(|group| !copies.iter().flatten().any(|copy| has(copy, group.at)));

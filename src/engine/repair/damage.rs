@@ -1,4 +1,4 @@
-//! The damage that repair has found and cannot mend. A stretch counts until it is compared again, or freed.
+//! Tracks damage that repair has found and cannot fix. A range stays listed until it is compared again, or freed.
 
 use crate::base::lsn::{Lsn, SLOTS};
 use crate::engine::checkpoint::freed::bytes_in;
@@ -6,9 +6,9 @@ use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::repair::judge::Verdict;
 use crate::health::Gap;
 
-/// The most stretches of each kind. The last one grows to take in all further ones.
+/// The most ranges that are listed for each kind of damage. The last range grows to cover any further damage.
 const STRETCHES_MAX: usize = 256;
-/// An acknowledged record is on four slots, so fewer answers than this prove nothing.
+/// The number of slots that must answer to prove a loss, because an acknowledged record is on four.
 const ANSWERS_NEEDED: usize = 3;
 
 #[derive(Clone, Debug, Default)]
@@ -17,19 +17,19 @@ pub struct KnownDamage {
     pub no_copy: Vec<Gap>,
     /// The first bytes of groups with copies that verify and differ.
     pub differing: Vec<Gap>,
-    /// This process has scrubbed the whole log, so it knows better than earlier ones.
+    /// This process has scrubbed the entire log, so its findings replace those of earlier processes.
     pub is_complete: bool,
-    /// The present scrub has left out a part, or an earlier process has read it.
+    /// The current scrub has skipped a part of the log, or an earlier process scrubbed that part.
     scrub_has_holes: bool,
 }
 
 impl KnownDamage {
-    /// `is_mid_scrub`: an earlier process has begun the present scrub.
+    /// Starts without known damage. `is_mid_scrub` says that an earlier process began the current scrub.
     pub fn new(is_mid_scrub: bool) -> KnownDamage {
         KnownDamage { scrub_has_holes: is_mid_scrub, ..KnownDamage::default() }
     }
 
-    /// The copies of `answers` slots were compared in a stretch.
+    /// Records the verdict on a range that was compared on `answers` slots.
     pub fn compared(&mut self, stretch: Gap, verdict: &Verdict, answers: usize, is_scrub: bool) {
         if answers >= ANSWERS_NEEDED || verdict.nowhere.is_empty() {
             forget(&mut self.no_copy, stretch);
@@ -37,14 +37,14 @@ impl KnownDamage {
         } else {
             self.scrub_has_holes |= is_scrub;
         }
-        // A slot that a scrub leaves out gets a gap, and is compared when it is back.
+        // A scrub need not reach all slots: a slot that it misses gets a gap, and is compared when it returns.
         if answers == SLOTS || is_scrub && answers >= ANSWERS_NEEDED {
             forget(&mut self.differing, stretch);
         }
         verdict.differs.iter().for_each(|group| add(&mut self.differing, Gap { from: group.at, to: group.at + 1 }));
     }
 
-    /// A scrub starts at the beginning of the log.
+    /// Records that a scrub starts at the beginning of the log.
     pub fn scrub_begins(&mut self) {
         self.scrub_has_holes = false;
     }

@@ -9,8 +9,8 @@ use crate::engine::repair::copies::{GroupCopy, LogPart, RepairPiece, SlotCopy};
 use crate::health::Gap;
 use bytes::Bytes;
 
-/// Compares the copies of a part. A slot should have the groups that begin below its limit. A slot without a copy was
-/// not read: it is not a source and gets nothing.
+/// Compares the slots' copies of a part of the log. Each slot should have the groups that begin below its limit. A slot
+/// whose entry in `copies` is none was not read, and is neither a source nor a target.
 pub fn judge(part: &LogPart, copies: &[Option<SlotCopy>; SLOTS], limits: &[Lsn; SLOTS]) -> Verdict {
     let mut verdict = Verdict::default();
     for entry in part.entries.iter() {
@@ -55,14 +55,14 @@ pub fn judge(part: &LogPart, copies: &[Option<SlotCopy>; SLOTS], limits: &[Lsn; 
     verdict
 }
 
-/// The repairs of a part.
+/// The result of comparing a part of the log: what to copy, and what cannot be repaired.
 #[derive(Debug, Default)]
 pub struct Verdict {
-    /// The pieces to write to each slot.
+    /// The runs of groups to write to each slot.
     pub repairs: [Vec<RepairPiece>; SLOTS],
     /// Groups that verify on two slots and differ.
     pub differs: Vec<Differs>,
-    /// Stretches that none of the slots that were read has.
+    /// The ranges that are missing on all slots that were read.
     pub nowhere: Vec<Gap>,
     /// True if a slot lacks a group that another one has, but nobody kept the group's bytes: the part must be read
     /// again with them.
@@ -77,12 +77,12 @@ pub struct Differs {
 }
 
 impl Verdict {
-    /// The slots that get a piece.
+    /// The slots that have groups to be written.
     pub fn to_repair(&self) -> SlotSet {
         Slot::ALL.into_iter().filter(|s| !self.repairs[s.index()].is_empty()).collect()
     }
 
-    /// True if `repairs` put right everything that is wrong.
+    /// Whether `repairs` fixes everything that is wrong in the part.
     pub fn suffices(&self) -> bool {
         self.is_complete() && !self.needs_bytes
     }
@@ -98,7 +98,7 @@ fn next_group(copy: &SlotCopy, at: Lsn) -> Option<Lsn> {
     copy.get(copy.partition_point(|g| g.at <= at)).map(|g| g.at)
 }
 
-/// Adds a group to the pieces. Groups that follow each other in one buffer and in the log become one piece.
+/// Adds a group to a slot's writes. Groups that are adjacent both in one buffer and in the log become one write.
 fn add(pieces: &mut Vec<RepairPiece>, group: &GroupCopy, bytes: &Bytes) {
     if let Some(last) = pieces.last_mut()
         && last.bytes.as_ptr() == bytes.as_ptr()

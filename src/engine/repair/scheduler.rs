@@ -1,10 +1,11 @@
 //! Chooses the part of the log that repair compares next, and when. Time and events come in, and a [`RepairJob`] goes
 //! out.
 //!
-//! The order is: frames in which a read met a bad copy, stretches that are unchecked since a writer died, gaps, and the
-//! scrub. While commits are made a job has one frame, and pauses between jobs keep repair to its share of the time;
-//! otherwise a job has several frames. The first reading is a *survey*, which keeps the bytes of one source at most. If
-//! a survey finds something that it cannot repair, its frames are read again one by one, with all bytes.
+//! The priorities are: frames in which a read met a bad copy, ranges that are unchecked since a writer died, gaps, and
+//! the scrub. While commits are running, a job has one frame, and pauses between jobs limit repair to its share of the
+//! time. Otherwise a job has several frames. The first read of a part is a *survey*, which keeps the bytes of at most
+//! one source. If a survey finds something that it cannot repair, its frames are reread one by one, keeping the bytes
+//! of all slots.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
@@ -17,7 +18,7 @@ use crate::health::Gap;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// The most frames with reported bad copies that wait. A later read or the scrub finds the others again.
+/// The most frames with reported bad copies that are queued. A later read or the scrub finds any others again.
 const BAD_COPIES_MAX: usize = 1024;
 /// The most frames that are remembered as unrepairable.
 const UNREPAIRABLE_MAX: usize = 4096;
@@ -25,9 +26,9 @@ const UNREPAIRABLE_MAX: usize = 4096;
 const ACTIVE: Duration = Duration::from_millis(100);
 /// The longest pause between two jobs.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// Frames of a job while no commits are made.
+/// The number of frames in a job while no commits are running.
 pub const IDLE_FRAMES: u64 = 8;
-/// The bytes that a scrub reads without waiting for its pace.
+/// The bytes that a scrub reads in one burst, between the pauses that pace it.
 const BURST: u64 = format::EXTENT;
 
 #[derive(Debug)]
@@ -36,16 +37,16 @@ pub struct RepairScheduler {
     bad_copies: VecDeque<Lsn>,
     /// Frames that could not be repaired, with the slots that were read for them.
     unrepairable: BTreeMap<Lsn, SlotSet>,
-    /// A survey was not enough here, so frames are read one by one with all bytes.
+    /// The range in which a survey was not enough, so that its frames are reread one by one, keeping all bytes.
     in_full: Gap,
     scrub: Option<ScrubRound>,
     /// How far the scrub has come, as superblocks store it.
     pub mark: ScrubMark,
-    /// True if only reported bad copies are repaired.
+    /// While repair is paused, only bad copies that reads report are repaired.
     pub paused: bool,
-    /// Per cent of the time that repair takes while commits are made.
+    /// The percentage of the time that repair may take while commits are running.
     share: u32,
-    /// No job begins before.
+    /// The earliest time at which the next job may start.
     ready_at: Duration,
     /// When the log's tail was last seen to move.
     active_at: Option<Duration>,
@@ -60,22 +61,22 @@ pub struct RepairScheduler {
 #[derive(Clone, Copy, Debug)]
 struct ScrubRound {
     to: Lsn,
-    /// True if it was requested, and so does not wait for its pace.
+    /// A requested scrub is urgent, and is not paced.
     urgent: bool,
-    /// It reads up to here, then waits for its pace.
+    /// The end of the current burst, where the scrub pauses until the next burst is due.
     burst: Lsn,
 }
 
 /// Why a part is compared.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RepairReason {
-    /// A read met a bad copy there.
+    /// A read met a bad copy in the part.
     BadCopy,
     /// A writer died, and its last writes may have reached some slots only.
     Check,
-    /// A slot has a gap there.
+    /// A slot has a gap in the part.
     Gap,
-    /// The scrub has come there.
+    /// The scrub has reached the part.
     Scrub,
 }
 
@@ -83,12 +84,12 @@ pub enum RepairReason {
 #[derive(Clone, Debug)]
 pub struct RepairJob {
     pub why: RepairReason,
-    /// The stretch that is done with this job. It may begin before the part, where there is no log.
+    /// The range that this job completes. It may begin before the part, at addresses that hold no log.
     pub stretch: Gap,
     pub part: LogPart,
     /// The slots that the job is for.
     pub targets: SlotSet,
-    /// The slots that are read first. Others follow if these are not enough.
+    /// The slots that are read first. The other slots are read only if needed.
     pub read: SlotSet,
     /// The slots whose bytes are kept.
     pub keep: SlotSet,
@@ -100,7 +101,7 @@ pub struct RepairJob {
 }
 
 impl RepairJob {
-    /// True if not all bytes are kept.
+    /// Whether the job is a survey, which does not keep the bytes of all slots.
     pub fn is_survey(&self) -> bool {
         self.keep != SlotSet::ALL
     }
@@ -118,20 +119,20 @@ pub struct RepairInputs<'a> {
     pub writer: &'a QuorumState,
     /// The stretch that is unchecked since a writer died.
     pub unchecked: Gap,
-    /// Live slots that are not reading for repair.
+    /// The live slots that are not busy with a read for repair.
     pub able: SlotSet,
-    /// Those of them that have disk space for what they lack.
+    /// The slots in `able` that have disk space for what they lack.
     pub with_space: SlotSet,
-    /// A bucket may have what no slot has.
+    /// The volume has a bucket, which may have groups that no slot has.
     pub has_bucket: bool,
-    /// The job that is being written to the slots, while the next one is read. It must not begin again.
+    /// The job that is being written while the next job is read. Its part must not be chosen again.
     pub in_hand: Option<&'a RepairJob>,
     pub now: Duration,
 }
 
 impl RepairInputs<'_> {
-    /// Where to continue a stretch that begins at `from`: behind the job in hand, if that has the same reason and
-    /// covers `from`.
+    /// Where to continue a range that begins at `from`: after the job being written, if that job has the same reason
+    /// and covers `from`.
     fn behind(&self, why: RepairReason, from: Lsn) -> Lsn {
         match self.in_hand {
             Some(job) if job.why == why && job.stretch.from <= from && from < job.stretch.to => job.stretch.to,
@@ -210,7 +211,7 @@ impl RepairScheduler {
         Choice { why, stretch: Gap { from, to: part.to }, part, targets: slots, read: slots, keep }
     }
 
-    /// The lowest part that a slot lacks. All other slots that lack it get it at the same time.
+    /// The lowest part of the log that a slot lacks. All slots that lack this part are repaired in the same job.
     fn next_gap(&self, inputs: &RepairInputs<'_>, to: Lsn, without_log: &mut Vec<(Slot, Gap)>) -> Option<Choice> {
         let why = RepairReason::Gap;
         let sources: Vec<Slot> = inputs.able.iter().filter(|slot| inputs.writer.past_gaps(*slot).is_empty()).collect();
@@ -228,7 +229,7 @@ impl RepairScheduler {
                         }
                         continue 'gaps;
                     };
-                    // An unrepairable frame is skipped until a slot is able that was not read for it.
+                    // Skip an unrepairable frame until a slot that has not been tried for it can be read.
                     let tried = self.unrepairable.get(&part.from.floor(format::FRAME));
                     if tried.is_some_and(|read| inputs.able.minus(*read).len() == 0) {
                         from = part.to;
@@ -245,7 +246,7 @@ impl RepairScheduler {
         let (stretch, part, survey) = lowest?;
         let lacks = |slot: &Slot| inputs.writer.past_gaps(*slot).touches(part.from, part.to);
         let targets: SlotSet = inputs.with_space.iter().filter(lacks).collect();
-        // Slots without a gap take turns as the source, so that one does not bear all reads.
+        // Slots without a gap take turns as the source, to spread the reads.
         let turn = (part.from.0 / (IDLE_FRAMES * format::FRAME)) as usize;
         let (read, keep) = match sources.get(turn % sources.len().max(1)) {
             Some(source) => (targets.with(*source), SlotSet::NONE.with(*source)),
@@ -267,7 +268,7 @@ impl RepairScheduler {
             let (targets, read, keep) = (inputs.able, inputs.able, kept_of_all(survey));
             return Some(Choice { why, stretch: Gap { from, to: part.to }, part, targets, read, keep });
         }
-        // With a job in hand the scrub has not come to the end yet.
+        // The scrub has not reached `end` while one of its jobs is still being written.
         if from <= self.mark.at {
             self.mark.at = self.mark.at.max(end);
             if end >= round.to {
@@ -336,7 +337,7 @@ impl RepairScheduler {
         !self.bad_copies.is_empty()
     }
 
-    /// Has the frames of a survey read again one by one, with all bytes.
+    /// Schedules a survey's frames to be reread one by one, keeping all bytes.
     pub fn reread_in_full(&mut self, job: &RepairJob) {
         self.in_full = Gap { from: job.stretch.from.min(job.part.from), to: job.part.to };
     }
@@ -349,7 +350,7 @@ impl RepairScheduler {
         }
     }
 
-    /// Has unrepairable frames tried again, because a slot is back or a scrub was requested.
+    /// Lets unrepairable frames be tried again, because a slot has returned or a scrub was requested.
     pub fn retry_unrepairable(&mut self) {
         self.unrepairable.clear();
     }
@@ -402,7 +403,7 @@ impl RepairScheduler {
     }
 }
 
-/// The slots whose bytes are kept if all are read.
+/// The slots whose bytes are kept in a job that reads all slots.
 fn kept_of_all(survey: bool) -> SlotSet {
     if survey { SlotSet::NONE } else { SlotSet::ALL }
 }
