@@ -1,6 +1,6 @@
 //! A volume that is open for reading only. It works beside a running writer, on a damaged volume, and with three of the
-//! six slots. Opening and reading are done by the modules below; this file decides what of the log is settled, and
-//! reports health.
+//! six slots. This file determines how much of the log is settled, and reports health. Lower modules do the opening and
+//! reading.
 
 pub(crate) mod acknowledged;
 mod lost;
@@ -55,19 +55,19 @@ pub(crate) struct ReadOnlyVolume {
     reads: Arc<Reads>,
     slots: ReaderSlots,
     recovered: Recovered,
-    /// No later open can drop anything below (I27: see the protocol page).
+    /// No later open can drop log below this address (I27: see the protocol page).
     settled: Lsn,
     /// The newest state that is shown: `settled`, or the end of the log.
     shown: Lsn,
     /// No later open can choose another decision.
     decision_settled: bool,
-    /// See [`outcome`].
+    /// The limit on the epochs that a manifest lists: see [`outcome`].
     epochs_told: usize,
-    /// The past states that are kept, as the log below `shown` lists them.
+    /// The retained past states, as of `shown`.
     past: Retention,
-    /// Fewer slots are good than an open needs.
+    /// The volume was opened by a rescue, because a normal open failed.
     is_rescue: bool,
-    /// The gaps of each slot by its files, and by its superblock if that is older than the others.
+    /// Each slot's gaps, derived from its files, and from its superblock if that is out of date.
     missing: [Gaps; SLOTS],
     /// The first address in the gaps that cannot be read.
     lost_at: OnceLock<Option<Lsn>>,
@@ -109,7 +109,7 @@ impl Fleet for SlotsInTurn {
 
 impl VolumeAccess for SlotsInTurn {}
 
-/// How often the volume is read again because a writer has opened it meanwhile.
+/// The most attempts to read a volume that writers keep opening meanwhile.
 const TRIES: usize = 8;
 
 /// Opens the volume at `at` for reading.
@@ -121,7 +121,8 @@ pub(crate) fn open(at: &Placement, options: &Options) -> Result<ReadOnlyVolume, 
     Ok(volume)
 }
 
-/// The same, but a fork can read only its own pages, and does not count as in use.
+/// Opens the volume for reading, without its parent. A fork can then read only its own pages, and is not marked as in
+/// use.
 pub(crate) fn open_without_parent(at: &Placement, options: &Options) -> Result<ReadOnlyVolume, OpenError> {
     open_with_root_keys(at, options, None)
 }
@@ -151,7 +152,7 @@ pub(crate) fn open_with_root_keys(
             Ok(recovered) => break recovered,
             // A writer has claimed an epoch while the superblocks were read.
             Err(_) if claims != before && tries < TRIES => before = claims,
-            // A writer had claimed an epoch before, and has written its decision and records since.
+            // A writer claimed its epoch earlier, and wrote its decision and records after the superblocks were read.
             Err(OpenError::UnknownEpoch { .. }) if tries < TRIES => (),
             Err(e)
                 if options.rescue
@@ -164,7 +165,8 @@ pub(crate) fn open_with_root_keys(
         }
     };
     let settled = match is_rescue {
-        // Nothing is flushed on disks that may be dying, and too few slots are left to be sure of more.
+        // A rescue flushes nothing, because the disks may be dying, and has too few slots to prove more than the VDL
+        // floor.
         true => (recovered.log_end.vdl_floor.min(recovered.log_end.end), false),
         false => acknowledged::awaited(&*workers, &azs, &recovered, settled(&*workers, &recovered)),
     };
@@ -180,8 +182,8 @@ pub(crate) fn open_with_root_keys(
     Ok(volume)
 }
 
-/// Whether the commit `lost` is in the log, by the history that an open chose; none if that is not settled yet, or if
-/// nothing tells of its epoch. Manifests may drop old epochs from their list when it has more than `epochs_told`.
+/// Whether the commit `lost` is in the log, according to the chosen history. None if that is not settled yet, or if its
+/// epoch is unknown: manifests may drop old epochs when they list more than `epochs_told`.
 pub(crate) fn outcome(
     history: &EpochHistory,
     settled: Lsn,
@@ -199,10 +201,10 @@ pub(crate) fn outcome(
     }
 }
 
-/// Up to where the log is settled, and whether the chosen decision is (I27: see the protocol page).
+/// How far the log is settled, and whether the chosen decision is final (I27: see the protocol page).
 ///
-/// A copy of a group or of the decision counts only when it was flushed after it was read. Until then it may lie in a
-/// device's cache, where a late write of a killed process left it, and be lost at a power cut.
+/// A copy of a group or of the decision counts only if it was flushed after being read. A killed process's late write
+/// may have left it in a device's cache, where a power cut would lose it.
 pub(crate) fn settled<F: Fleet>(fleet: &F, r: &Recovered) -> (Lsn, bool) {
     if r.clean {
         return (r.log_end.end, true);
@@ -212,7 +214,7 @@ pub(crate) fn settled<F: Fleet>(fleet: &F, r: &Recovered) -> (Lsn, bool) {
     log_end::settled(r.history.last(), &r.log_end, &r.seen, r.choice.holders, flushed, unclaimed)
 }
 
-/// Whether no epoch above the chosen decision is claimed, by a fence check that begins now.
+/// Runs a fence check, and returns whether no epoch above the chosen decision is claimed.
 fn is_unclaimed<F: Fleet>(fleet: &F, recovered: &Recovered) -> bool {
     seeded_bug!(SettledUnderClaim: return true);
     fence_check(fleet, recovered.choice.decision.number, recovered.survey.claimable()).is_ok()
@@ -226,7 +228,7 @@ impl ReadOnlyVolume {
         slots: ReaderSlots,
         options: &Options,
     ) -> Result<ReadOnlyVolume, OpenError> {
-        // Only an opener for writing needs them.
+        // Only a writer's open needs the bytes of the tail's groups.
         recovered.groups.clear();
         // The index serves views at `settled`, and at `visible` if the same manifest holds there.
         let map = redo_map(&recovered, settled, settled);
@@ -269,13 +271,14 @@ impl ReadOnlyVolume {
         Ok(volume)
     }
 
-    /// Notes what the slots' files lack, and what older superblocks may not know of.
+    /// Records each slot's gaps: the log missing from its files, and the log it may lack if its superblock is out of
+    /// date.
     fn note_missing(&mut self, files_lack: [Option<Vec<Gap>>; SLOTS]) {
         let (r, mark) = (&self.recovered, self.recovered.choice.decision.clean);
         let (number, unchecked) = (r.choice.decision.number, r.survey.newest_superblock().map(|s| s.unchecked));
         for (slot, lacks) in Slot::ALL.into_iter().zip(files_lack) {
             let mut gaps = Gaps::from(lacks.unwrap_or_default());
-            // While a writer is at work, its superblocks are of several versions.
+            // While a writer is running, the slots' superblocks may differ in version, so compare only their epochs.
             let is_old =
                 |own: &Superblock| own.number < number || r.clean && (own.manifest, own.clean) != (r.named.0, mark);
             if let Some(own) = r.survey.files(slot).and_then(|f| f.newest()).filter(|own| is_old(own)) {
@@ -305,7 +308,7 @@ impl ReadOnlyVolume {
         if self.shown > self.settled { self.view_visible() } else { self.reads.view_at(self.settled, Duration::ZERO) }
     }
 
-    /// From now on views and past states reach up to the end of the log.
+    /// Extends views and past states to the end of the log, including unsettled commits.
     pub fn show_visible(&mut self) {
         self.shown = self.visible();
         self.past = self.recovered.at(self.shown).0.past();
@@ -321,7 +324,7 @@ impl ReadOnlyVolume {
         last.with_quorum_above(self.settled).or_else(|| last.above(self.settled).filter(|_| !has_writer()))
     }
 
-    /// A view of all that is in the log now, including commits that the next writer may drop.
+    /// A view of the entire log, including commits that the next writer may drop.
     pub fn view_visible(&self) -> ReadPoint {
         match &self.visible_map {
             Some(map) => self.reads.view_of(map.clone(), self.visible(), Duration::ZERO),
@@ -329,12 +332,12 @@ impl ReadOnlyVolume {
         }
     }
 
-    /// The past states that are kept, as far as the log is shown.
+    /// The retained past states, as of the state that is shown.
     pub(crate) fn past(&self) -> &Retention {
         &self.past
     }
 
-    /// Calls `find` with a finder of past states, of those that are shown.
+    /// Calls `find` with a finder for the states up to the one that is shown.
     pub(crate) fn look_back<R>(
         &self,
         find: impl FnOnce(&StateFinder<'_>) -> Result<R, HistoryError>,
@@ -359,12 +362,12 @@ impl ReadOnlyVolume {
         self.settled
     }
 
-    /// The end of the log as it is now. The next writer may drop what lies between `settled` and here.
+    /// The end of the log as of the open. The next writer may drop the log between `settled` and this address.
     pub fn visible(&self) -> Lsn {
         self.recovered.log_end.end
     }
 
-    /// Whether a commit is in the log; none while that is not settled, or if nothing tells of its epoch.
+    /// Whether a commit is in the log; none if that is not settled, or if the commit's epoch is unknown.
     pub fn outcome(&self, lost: Unknown) -> Option<bool> {
         outcome(&self.recovered.history, self.settled, self.decision_settled, self.epochs_told, lost)
     }
@@ -406,9 +409,8 @@ impl ReadOnlyVolume {
         found
     }
 
-    /// Calls `each` with the records of the log, from the one that holds `from` to
-    /// [`visible`](ReadOnlyVolume::visible), until it breaks. For a stretch without a good copy `each` gets one error,
-    /// and the log goes on behind that.
+    /// Calls `each` with the log's records, from the one that holds `from` to [`visible`](ReadOnlyVolume::visible),
+    /// until `each` breaks. A range without a good copy yields one error, and the iteration continues after it.
     pub fn log(&self, from: Lsn, mut each: impl FnMut(Result<LogRecord, ReadError>) -> ControlFlow<()>) {
         let _ = match &self.slots {
             ReaderSlots::Real { workers, .. } => {
@@ -507,8 +509,8 @@ impl ReadOnlyVolume {
         }
     }
 
-    /// The gaps of a slot. Superblocks list them: the newest one, and the slot's own if it has the same epoch, because
-    /// that of a slot which has just rejoined is written before the others. Other losses were found at the open.
+    /// The gaps of a slot: those found at the open, and those that the newest superblock lists. The slot's own
+    /// superblock is included if it has the same epoch, because a slot that has just rejoined is updated first.
     fn gaps_of(&self, slot: Slot) -> Vec<Gap> {
         let survey = &self.recovered.survey;
         let newest = survey.newest_superblock();
@@ -522,7 +524,7 @@ impl ReadOnlyVolume {
     /// The good slots, and up to where commits were acknowledged.
     fn rescue(&self) -> Rescue {
         let (survey, log_end) = (&self.recovered.survey, &self.recovered.log_end);
-        // The mark of a clean close also covers the padding behind the last commit.
+        // The clean mark also covers the padding after the last commit.
         let is_all_here = log_end.vdl_floor <= log_end.vcl;
         let acknowledged = if is_all_here { log_end.vdl_floor.min(log_end.end) } else { log_end.vdl_floor };
         Rescue { slots: survey.ours().iter().collect(), acknowledged }
@@ -533,13 +535,13 @@ impl ReadOnlyVolume {
         self.recovered.survey.newest_superblock().map_or(0, |superblock| superblock.scrub.begun_us)
     }
 
-    /// Records a finding of `verify` in the AZs, or ends it if there is no `cause`.
+    /// Records a condition that `verify` found in the AZs, or clears it if there is no `cause`.
     pub fn record_finding(&self, kind: ConditionKind, cause: Option<String>) -> Result<(), OpenError> {
         let Some((_, azs)) = self.real_slots() else { return Ok(()) };
         condition_files::set(&azs.only(self.recovered.survey.ours()), kind, cause)
     }
 
-    /// The volume's health, as far as the superblocks and the log's end tell it.
+    /// The volume's health, derived from the superblocks and the end of the log.
     pub fn health(&self) -> Health {
         let r = &self.recovered;
         let geometry = &r.survey.geometry;
@@ -554,8 +556,8 @@ impl ReadOnlyVolume {
             slots: slots.to_vec(),
             azs: real.map(|(_, azs)| az_health(azs)).unwrap_or_default(),
             shared_devices: real.map(|(_, azs)| azs.shared_devices()).unwrap_or_default(),
-            // Only the AZs of this volume's slots are asked: a lock in another volume's AZ tells nothing, and one that
-            // hangs would hold up the call.
+            // Check only AZs with this volume's slots. A lock in another volume's AZ is irrelevant, and a hung AZ would
+            // block the call.
             holder: real.and_then(|(_, azs)| locks::holder(&azs.only(r.survey.ours())).0),
             volume: geometry.volume,
             epoch: r.choice.decision.number,
@@ -593,7 +595,7 @@ impl ReadOnlyVolume {
             backup: real.and_then(|(_, azs)| azs.backup.fence.as_ref().or(azs.backup.note.as_ref())).map(|note| {
                 let (reader, now) = (&self.reads.pages.reader, micros_of(crate::base::time::wall_now()));
                 let lag = unshipped::age(reader, note, self.settled, now);
-                // The note of a synchronous volume may be behind its bucket, which has all that is settled.
+                // The backup note of a synchronous volume may lag behind the bucket, which has all settled log.
                 let lag = lag.filter(|_| r.survey.lease().is_none() || note.acknowledged.is_none()).unwrap_or_default();
                 unshipped::health(note, lag, &r.kept(), self.settled)
             }),
@@ -628,7 +630,7 @@ impl ReadOnlyVolume {
     }
 }
 
-/// The progress of repair, as far as a superblock tells it.
+/// The progress of repair, as recorded in a superblock.
 fn repair_health(superblock: &Superblock, slots: &[SlotHealth], history: &[EpochEntry]) -> RepairHealth {
     let in_gaps = slots
         .iter()

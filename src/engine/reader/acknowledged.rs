@@ -1,4 +1,5 @@
-//! Keeps readers of a synchronous volume from showing log that its bucket lacks. Four copies prove nothing there.
+//! Keeps readers of a synchronous volume from showing log that is not in its bucket. In this mode, four local copies do
+//! not prove that a commit was acknowledged.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::clock;
@@ -10,7 +11,7 @@ use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::backup_files;
 use std::time::Duration;
 
-/// A running writer notes a commit soon after it has acknowledged it. A reader waits this long for that.
+/// How long a reader waits for a running writer to record an acknowledged commit in the backup note.
 const NOTED_MAX: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -25,15 +26,15 @@ pub(crate) fn acknowledged(
     }
     seeded_bug!(ReaderAheadOfBucket: return (settled, is_decided));
     let begin = r.history.last().begin;
-    // The first records of an epoch name its begin before the bucket has the log up to there.
+    // An epoch's first records carry its start as their VDL, even before the bucket has the log up to there.
     let by_records = r.seen.values().map(|group| group.vdl).filter(|vdl| *vdl > begin);
     let by_note = fleet.az_paths().and_then(|azs| backup_files::read_note(&azs)).map(|note| note.acknowledged);
     let proven = by_records.chain(by_note).fold(r.named_end, Lsn::max);
-    // The bucket knows of an epoch only by its records.
+    // An epoch reaches the bucket only with its records, so its decision is final only if one of them is acknowledged.
     (settled.min(proven), is_decided && proven > begin)
 }
 
-/// The same with all commits that a running writer has acknowledged by now.
+/// Like `acknowledged`, but waits briefly for a running writer to record its latest commits in the backup note.
 pub(super) fn awaited(fleet: &impl VolumeAccess, azs: &Azs, r: &Recovered, settled: (Lsn, bool)) -> (Lsn, bool) {
     let begun = clock::now();
     loop {

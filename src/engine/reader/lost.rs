@@ -1,5 +1,5 @@
-//! Finds log that cannot be read, without a scrub. A gap only says that a slot may lack something, so a stretch in which
-//! too many slots have one is read.
+//! Finds unreadable log without a scrub. A gap only means that a slot may lack log, so ranges in which too many slots
+//! have gaps are read to find out.
 
 use crate::base::lsn::{Lsn, format};
 use crate::engine::reader::ReadOnlyVolume;
@@ -8,14 +8,14 @@ use crate::engine::repair::scheduler::part_at;
 use crate::health::condition::{Condition, ConditionKind};
 use crate::health::{Gap, SlotHealth};
 
-/// The frames that are read at the beginning of a stretch, beside its last one. They cover a stripe, because a fragment
-/// that is left still gives its own part.
+/// The number of frames read at the start of a suspect range, in addition to its last frame. They span a stripe,
+/// because a surviving fragment can still supply its own part of the stripe.
 const FIRST_FRAMES: usize = 10;
 /// The most frames that are read in all.
 const FRAMES_MAX: usize = 32;
 
 impl ReadOnlyVolume {
-    /// The condition of log that the slots' files lack. The slots are read at the first call only.
+    /// The `NoGoodCopy` condition, if some log cannot be read from any slot. Only the first call reads the slots.
     pub(super) fn lost_log(&self, slots: &[SlotHealth]) -> Option<Condition> {
         let at = (*self.lost_at.get_or_init(|| self.first_lost(slots)))?;
         let cause = format!("the log at LSN {at} cannot be read: too few slots have its copy or its fragment");
@@ -24,7 +24,7 @@ impl ReadOnlyVolume {
 
     fn first_lost(&self, slots: &[SlotHealth]) -> Option<Lsn> {
         if self.recovered.survey.upstream().is_some() {
-            // The bucket may have it. The conditions of a restore report that.
+            // The bucket may have the missing log. A restore reports that through its own conditions.
             return None;
         }
         let usable: Vec<&[Gap]> = slots.iter().filter(|slot| slot.fault.is_none()).map(|slot| &slot.gaps[..]).collect();
@@ -41,13 +41,13 @@ impl ReadOnlyVolume {
         })
     }
 
-    /// The first group in a part of one frame that no slot gives.
+    /// The address of the first unreadable group in `at..to`, which must lie within one frame.
     fn unreadable_in(&self, mut at: Lsn, to: Lsn) -> Option<Lsn> {
         let reader = &self.reads.pages.reader;
         while at < to {
             match reader.own_groups(at, to) {
                 Ok(groups) => at = at + groups.len() as u64,
-                // A running writer may have freed it since the open.
+                // A running writer may have freed the group since the open.
                 Err(_) => return Some(at).filter(|at| !reader.newest_freed().holds(*at)),
             }
         }

@@ -17,10 +17,10 @@ use std::time::Duration;
 
 const SAMPLES_MAX: u64 = 256;
 const SAMPLE_BYTES: u64 = 32 << 10;
-/// Slow disks give fewer samples.
+/// The time limit for sampling, so slow disks yield fewer samples.
 const SAMPLING_MAX: Duration = Duration::from_secs(1);
 
-/// The log that is kept, and the part of it that coding would reach.
+/// The log that is not freed, and the part of it that can be erasure coded.
 struct LogLayout {
     kept: Vec<EpochEntry>,
     codable: Vec<EpochEntry>,
@@ -28,7 +28,7 @@ struct LogLayout {
 }
 
 impl LogLayout {
-    /// The last stripe stays in copies, and so does one of which a part is freed.
+    /// Treats the last stripe and all partly freed stripes as not codable.
     fn new(kept: Vec<EpochEntry>, freed: &FreedRanges, end: Lsn) -> LogLayout {
         let mut in_copies = FreedRanges::default();
         for range in freed.ranges() {
@@ -43,7 +43,7 @@ impl LogLayout {
         bytes_in(&self.kept, Lsn::NONE, self.end)
     }
 
-    /// The blocks of a sample.
+    /// The range of blocks that sample `number` reads.
     fn sample(&self, number: u64) -> Option<LogRange> {
         let mut offset = spread(number, self.bytes());
         for entry in &self.kept {
@@ -59,14 +59,14 @@ impl LogLayout {
         None
     }
 
-    /// Each sample has its share of padding.
+    /// Estimates the disk space of the log in `form`. Each sample is a range with its share of padding.
     fn space(&self, form: Cold, samples: &[(LogRange, f64)]) -> FormSpace {
         let is_coded = form != Cold::Off;
         let for_fragments = if is_coded { reserve::cold_size(self.bytes()) } else { 0 };
         let reserve_bytes = SLOTS as u64 * (reserve::full_size(self.bytes()) + for_fragments);
         let codable = if is_coded { bytes_in(&self.codable, Lsn::NONE, self.end) } else { 0 };
         let theirs = samples.iter().filter(|(range, _)| bytes_in(&self.codable, range.from, range.to) > 0);
-        // A stripe with less padding is flat.
+        // A stripe with less than a sixteenth of padding is coded flat, which means with its padding.
         let left_out = Some(padding_in(codable, theirs)).filter(|padding| *padding >= codable / 16).unwrap_or(0);
         let fragments = (codable - left_out) * form.cost();
         let copies = SLOTS as u64 * (self.bytes() - codable);
@@ -74,7 +74,7 @@ impl LogLayout {
     }
 }
 
-/// The place of a sample below `end`. Steps of the golden ratio spread any number of them evenly, and follow no period.
+/// The offset of a sample below `end`. Golden-ratio steps spread any number of samples evenly, without a period.
 fn spread(number: u64, end: u64) -> u64 {
     let fraction = (number + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     ((u128::from(fraction) * u128::from(end)) >> 64) as u64
@@ -104,12 +104,12 @@ impl ReadOnlyVolume {
         }
     }
 
-    /// The records of the checkpoint's pages, by a sample of them, and all log since.
+    /// Estimates the live bytes: the records of the checkpoint's pages, by sampling, plus all log since its redo point.
     fn live_bytes(&self, layout: &LogLayout) -> u64 {
         let manifest = &self.recovered.newest().manifest;
         let view = self.view();
         let begun = clock::now();
-        // A restore would wait for its bucket.
+        // Sample no pages during a restore, because the reads would wait for the bucket.
         let count = if self.reads.pages.reader.is_restoring() { 0 } else { manifest.next_page.min(SAMPLES_MAX) };
         let lengths: Vec<u64> = (0..count)
             .take_while(|_| self.reads.is_here() && clock::since(begun) < SAMPLING_MAX)
@@ -135,7 +135,7 @@ impl ReadOnlyVolume {
         Some(len)
     }
 
-    /// All log within the history window, and the older log that reclaiming has left for past states.
+    /// The bytes of log within the history window, plus older log that is retained for past states.
     fn bytes_of_past_states(&self, layout: &LogLayout) -> u64 {
         let oldest = self.past.bases.first().filter(|_| self.past.window.time_us > 0);
         let window = oldest.map_or(layout.end, |base| base.redo);
@@ -143,7 +143,8 @@ impl ReadOnlyVolume {
         older.sum::<u64>() + bytes_in(&layout.kept, window, layout.end)
     }
 
-    /// None if no slot has these blocks: a writer may have freed them, or a restore has not fetched them yet.
+    /// The share of padding in a range. None if no slot has its blocks: a writer may have freed them, or a restore has
+    /// not fetched them yet.
     fn share_of_padding(&self, range: LogRange) -> Option<f64> {
         let attempt = |place: &LogPlace<'_>| {
             let bytes = place.read_shared((range.to - range.from) as usize).map_err(SlotFault::Io)?;
