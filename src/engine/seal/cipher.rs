@@ -22,7 +22,7 @@ pub fn open(key: &Secret, nonce: &Nonce, associated: &[u8], text: &mut [u8], tag
     without_traces(|| library::open(key.key(), nonce, associated, text, tag))
 }
 
-/// A key for one purpose.
+/// Derives a key for one purpose with HKDF.
 pub fn derive(key: &Secret, salt: &[u8], purpose: &[&[u8]]) -> Secret {
     let mut derived = Secret::zeroed(32);
     let done = without_traces(|| portable::derive(key.bytes(), salt, purpose, derived.bytes_mut()));
@@ -35,8 +35,8 @@ pub fn draw(bytes: &mut [u8]) -> Result<(), KeyError> {
         .map_err(|e| KeyError::Unavailable { id: "new".into(), why: format!("cannot get random bytes: {e}") })
 }
 
-/// Encrypts keys: the ciphertext, and then the tag. The nonce is 0, as in SIV key wrapping: equal results show only that
-/// all inputs were equal.
+/// Encrypts keys, and returns the ciphertext followed by the tag. The nonce is 0, as in SIV key wrapping: equal results
+/// reveal only that all inputs were equal.
 pub fn wrap(key: &Secret, associated: &[u8], mut keys: Secret) -> Vec<u8> {
     let tag = seal(key, &[0; 12], associated, keys.bytes_mut());
     [keys.bytes(), &tag].concat()
@@ -86,7 +86,7 @@ pub(super) mod aws_lc {
     }
 }
 
-/// Without the feature no key can be made, so nothing calls these.
+/// Stubs for builds without the feature `encrypt`. No key can exist in such a build, so they are never called.
 #[cfg(not(feature = "encrypt"))]
 mod portable {
     use super::{Nonce, Tag};

@@ -1,7 +1,8 @@
-//! Compares the keys of a named fork with those of its *root*: the one parent above it that is not a fork.
+//! Compares the keys of a named fork with those of its *root*: the ancestor that is not a fork.
 //!
-//! A fork's data key is derived from one of the root's, and has the same number. So every key of the root opens the fork.
-//! The root keeps that data key, because the pin of the fork, or of a parent of it, keeps log from that time or before.
+//! A fork's data key is derived from one of the root's data keys, and has the same number. So every user key of the
+//! root opens the fork. The root keeps that data key, because the pin of the fork or of its ancestor retains log from
+//! that time or before.
 
 use crate::base::lsn::Lsn;
 use crate::engine::seal::keyring::KeyList;
@@ -9,17 +10,17 @@ use crate::engine::seal::keyring::KeyList;
 /// Where a fork's newest data key comes from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ForkKey {
-    /// From the root's newest one; or both are plain.
+    /// The key is derived from the root's newest data key, or neither volume is encrypted.
     Present,
-    /// A change of the root's keys has not reached the fork, or has not ended there.
+    /// A change of the root's keys has not reached the fork, or is unfinished in the fork.
     Former,
-    /// The root lacks it: release 0.3.0 has drawn it, or the root is in an older state. Only the user keys that the fork
-    /// lists open it.
+    /// The root lacks the key: release 0.3.0 generated it at random, or the root is in an older state. Only the user
+    /// keys that the fork lists can unwrap it.
     Own { has_same_user_keys: bool },
 }
 
 impl ForkKey {
-    /// A plain volume has no list.
+    /// Compares the key lists of a fork and its root. An unencrypted volume has no list.
     pub fn of(fork: Option<&KeyList>, root: Option<&KeyList>) -> ForkKey {
         let (fork, root) = match (fork, root) {
             (None, None) => return ForkKey::Present,

@@ -1,8 +1,8 @@
-//! A user key in a key service, which a program of the user reaches.
+//! A user key in a key service, accessed through a program that the user provides.
 //!
-//! The program wraps a random *intermediate key*, and that wraps the data key as a key file would. So a wrong answer is
-//! detected whatever the service checks, and a fork shares the answer for its root. The stored bytes are the wrapped data
-//! key, and then the program's output.
+//! The program wraps a random *intermediate key*, which wraps the data key as a key file would. So a wrong answer is
+//! detected whatever the service checks, and a fork can reuse the answer for its root. The stored bytes are the wrapped
+//! data key, followed by the program's output.
 
 use crate::base::clock;
 use crate::base::locks::Mutex;
@@ -26,7 +26,8 @@ const CACHED_MAX: usize = 256;
 /// A failed unwrap is not repeated within this time. A command opens a volume several times, and a member retries.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// Shared by all handles, so that a process that has opened a volume can open it again while the service is away.
+/// The key programs and their cached keys. All handles share them, so that a process can reopen a volume while the key
+/// service is down.
 static PROGRAMS: Mutex<BTreeMap<PathBuf, Arc<KeyProgram>>> = Mutex::new(BTreeMap::new());
 
 struct KeyProgram {
@@ -38,7 +39,7 @@ struct KeyProgram {
 
 #[derive(Clone)]
 struct IntermediateKey {
-    /// Of the data key that it wraps. A fork's data key has the number of its root's.
+    /// The number of the data key that this key wraps. A fork's data key has the same number as its root's.
     number: u32,
     wrapped: Vec<u8>,
     key: Arc<dyn KeyProvider>,
@@ -50,7 +51,7 @@ struct FailedUnwrap {
     fault: KeyFault,
 }
 
-/// The provider for a program. The first call asks it for its id.
+/// The key provider for a program. The first call asks the program for its key id.
 pub fn load(path: &Path) -> LoadedProvider {
     let failed = |fault| describe(path, "id", &fault);
     let path = std::path::absolute(path).map_err(|e| format!("{e}; specify the program's full path"))?;
@@ -59,7 +60,7 @@ pub fn load(path: &Path) -> LoadedProvider {
     }
     let output = program_run::run(&path, "id", &[], OUTPUT_MAX).map_err(failed)?;
     let id = output.bytes().trim_ascii();
-    // A program that ignores its argument may print a key, and ids are public.
+    // Refuse an id that looks like a key: ids are public, and a program that ignores its argument may print a key.
     if !(1..=255).contains(&id.len()) || !id.iter().all(u8::is_ascii_graphic) || RawKey::parse(id).is_ok() {
         return Err(failed(ProgramFault::Answer("a name of 1 to 255 ASCII characters without spaces, and not a key")));
     }
@@ -91,7 +92,7 @@ impl KeyProgram {
         cached.truncate(CACHED_MAX);
     }
 
-    /// Draws an intermediate key, and checks that the service gives it back.
+    /// Generates an intermediate key, has the service wrap it, and checks that the service can unwrap it.
     fn draw(&self, number: u32) -> Result<IntermediateKey, KeyFault> {
         let line = RawKey::draw_line().map_err(|e| KeyFault::Unavailable(e.to_string()))?;
         let digits = line.bytes().trim_ascii();

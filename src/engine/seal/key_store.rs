@@ -1,4 +1,4 @@
-//! The keys that one handle of a volume has. All records are read through them.
+//! The keys of one handle of a volume. All records are read through this key store.
 
 use crate::base::locks::{Mutex, RwLock};
 use crate::base::lsn::Lsn;
@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use uuid::Uuid;
 
-/// The most runs whose keys are cached. Each takes a page of memory.
+/// The most encryption runs (see `sealer`) whose keys are cached. Each key takes a page of memory.
 const RUNS_MAX: usize = 256;
 
 static HAS_UNLOCKED_VOLUME: AtomicBool = AtomicBool::new(false);
@@ -28,13 +28,13 @@ pub fn has_unlocked_volume() -> bool {
     HAS_UNLOCKED_VOLUME.load(Ordering::Acquire)
 }
 
-/// The default has no keys, and shows what can be read without them.
+/// The keys of one handle. The default value has none, and shows only what can be read without a key.
 #[derive(Default)]
 pub struct KeyStore {
     pub user_keys: Mutex<Option<Keys>>,
-    /// An encrypted volume is refused without a key.
+    /// Whether opening an encrypted volume without a key is refused.
     needs_key: bool,
-    /// A plain volume is refused.
+    /// Whether an unencrypted volume is refused, because keys were given.
     pub insists: bool,
     ring: ArcSwapOption<Keyring>,
     /// Set if the volume is encrypted, and was opened without a key.
@@ -54,7 +54,7 @@ impl KeyStore {
         })
     }
 
-    /// None on a plain volume, and without a key.
+    /// The unlocked keyring. None for an unencrypted volume, or if it was opened without a key.
     pub fn ring(&self) -> Option<Arc<Keyring>> {
         self.ring.load_full()
     }
@@ -76,12 +76,12 @@ impl KeyStore {
         self.root.get_or_init(|| root);
     }
 
-    /// None on a plain volume.
+    /// The volume's key list. None for an unencrypted volume.
     pub fn list(&self) -> Option<KeyList> {
         self.ring().map(|ring| ring.list.clone()).or_else(|| self.locked.get().cloned())
     }
 
-    /// Those of this handle's user keys that open the volume. None on a plain volume.
+    /// The user keys of this handle that open the volume. None for an unencrypted volume.
     pub fn fitting_keys(&self) -> Result<Option<Keys>, KeyError> {
         self.check_key()?;
         let Some(list) = self.list() else { return Ok(None) };
@@ -102,14 +102,14 @@ impl KeyStore {
         if own.is_empty() { Err(refusal) } else { Ok(Some(Keys(own))) }
     }
 
-    /// This handle's user keys, and others. None on a plain volume.
+    /// This handle's user keys, combined with `others`. None for an unencrypted volume.
     pub fn user_keys_and(&self, others: &Keys) -> Option<Keys> {
         self.list()?;
-        // An error names the last one.
+        // Put the handle's own keys last, because an error names the last key that was tried.
         [others].into_iter().chain(&*self.user_keys.lock()).cloned().reduce(Keys::and)
     }
 
-    /// Makes a plain fork of an encrypted volume a handle without a key.
+    /// Marks the handle of an unencrypted fork as lacking a key, because its parent is encrypted.
     pub fn lock_as(&self, parent: KeyList) {
         self.locked.get_or_init(|| KeyList { older: vec![(PLAIN, Lsn::MAX)], ..parent });
     }
@@ -142,13 +142,13 @@ impl KeyStore {
         self.locked.get().map_or(Ok(()), |list| Err(KeyError::Missing { needed: list.ids() }))
     }
 
-    /// Takes the keyring of a manifest. The user keys are asked only for a data key that is not known yet.
-    /// A fork's handle that has copied the keys of its root knows it.
+    /// Unlocks and installs the keyring of a manifest. The user keys are used only if the data key is not known yet. A
+    /// fork's data key is known if the handle has copied the keys of the fork's root.
     pub fn unlock(&self, log: Uuid, keyring: &[u8]) -> Result<(), KeyError> {
         self.unlock_by(self.ring().as_deref(), log, keyring)
     }
 
-    /// The same with the data keys of another keyring.
+    /// Like `unlock`, but looks for the data key in the keyring `known`.
     pub fn unlock_by(&self, known: Option<&Keyring>, log: Uuid, keyring: &[u8]) -> Result<(), KeyError> {
         let (list, wrapped) = KeyList::decode(log, keyring).ok_or(KeyError::Damaged)?;
         let keys = self.user_keys.lock().clone();
@@ -168,13 +168,13 @@ impl KeyStore {
         Ok(())
     }
 
-    /// Calls `f` with the plain record. A record fails if its key does not count at its address, and so does a plain
-    /// one where records must be sealed. Without a key a sealed record stays as it is.
+    /// Calls `f` with the decrypted record. Fails if the record's key is not valid at its address, or if the record is
+    /// unencrypted where encryption is required. Without a key, an encrypted record is passed on undecrypted.
     pub fn open<R>(&self, record: &Record<'_>, f: impl FnOnce(&Record<'_>) -> R) -> Result<R, RecordFault> {
         self.open_in_buffer(record, |plain, _| f(plain))
     }
 
-    /// The same. `f` also gets the buffer in which the payload was decrypted, to keep it without a copy.
+    /// Like `open`, but `f` also gets the buffer with the decrypted payload, so that it can keep it without copying.
     pub fn open_in_buffer<R>(
         &self,
         record: &Record<'_>,
@@ -203,7 +203,7 @@ impl KeyStore {
         sealer.open(record, f)
     }
 
-    /// As [`group::verify`], with plain records. A group with a record that does not open is damaged.
+    /// Like [`group::verify`], but decrypts the records. A group is damaged if one of its records cannot be decrypted.
     pub fn verify(
         &self,
         bytes: &[u8],

@@ -1,4 +1,4 @@
-//! The keyring: the data keys of a volume. Each user key wraps the newest one, and that one wraps all.
+//! The keyring: the data keys of a volume. Each user key wraps the newest data key, which wraps the older ones.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
@@ -11,13 +11,13 @@ use bytes::{Buf, BufMut};
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// The number that stands for records that are not sealed.
+/// The data key number that stands for unencrypted records.
 pub const PLAIN: u32 = 0;
 /// AES-256-GCM-SIV with HKDF-SHA-256.
 const SUITE: u16 = 1;
 const USER_KEYS_MAX: usize = 8;
 const DATA_KEYS_MAX: usize = 120;
-/// A fork must be able to follow its root, and may have a few keys that the root lacks.
+/// The most data keys of a fork. A fork must be able to follow its root, and may have a few keys that the root lacks.
 const FORK_DATA_KEYS_MAX: usize = DATA_KEYS_MAX + 8;
 pub const WRAPPED_MAX: usize = 1024;
 
@@ -25,11 +25,11 @@ pub const WRAPPED_MAX: usize = 1024;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyList {
     pub newest: KeyUse,
-    /// The id of each user key, and the newest data key as it has wrapped it. A fork has no bytes for the keys of its
-    /// root that were not at hand.
+    /// The id of each user key, and the newest data key as wrapped by it. In a fork, the bytes are empty for user keys
+    /// of the root that were not available.
     pub wrapped: Vec<(String, Vec<u8>)>,
-    /// The older data keys, each with the address from which it no longer counts. That is [`Lsn::MAX`] until a writer
-    /// begins to use the newest one.
+    /// The numbers of the older data keys, each with the address at which it stops being valid. That address is
+    /// [`Lsn::MAX`] until a writer begins to use the newest key.
     pub older: Vec<(u32, Lsn)>,
 }
 
@@ -51,7 +51,7 @@ impl KeyList {
         out
     }
 
-    /// The list, and the wrapped data keys behind it.
+    /// Decodes a key list. Also returns the remaining bytes, which are the wrapped older data keys.
     pub fn decode(log: Uuid, mut bytes: &[u8]) -> Option<(KeyList, &[u8])> {
         bytes.try_get_u16_le().ok().filter(|suite| *suite == SUITE)?;
         let users = bytes.try_get_u8().ok().filter(|count| usize::from(*count) <= USER_KEYS_MAX)?;
@@ -77,12 +77,12 @@ impl KeyList {
         self.wrapped.iter().filter(|(_, wrapped)| !wrapped.is_empty()).map(|(id, _)| id.clone()).collect()
     }
 
-    /// Only the newest data key counts from this address on.
+    /// The address from which only the newest data key is valid.
     pub fn newest_from(&self) -> Lsn {
         self.older.iter().map(|(_, until)| *until).max().unwrap_or(Lsn::NONE)
     }
 
-    /// The newest data key, by the first of `keys` that unwraps it.
+    /// Unwraps the newest data key with the first of `keys` that fits.
     pub fn unwrap(&self, keys: Option<&Keys>) -> Result<Secret, KeyError> {
         let (mut unavailable, mut wrong) = (None, None);
         for source in keys.iter().flat_map(|keys| &keys.0) {
@@ -108,12 +108,12 @@ impl KeyList {
 pub struct Keyring {
     pub list: KeyList,
     pub newest: Arc<Secret>,
-    /// In the order of [`KeyList::older`].
+    /// The older data keys, in the order of [`KeyList::older`].
     older: Vec<Arc<Secret>>,
 }
 
 impl Keyring {
-    /// Draws a data key, and wraps it with each of `keys`.
+    /// Generates a data key, and wraps it with each of `keys`.
     pub fn new(log: Uuid, keys: &Keys) -> Result<Keyring, KeyError> {
         if keys.0.len() > USER_KEYS_MAX {
             return Err(KeyError::Limit("a volume can have at most 8 user keys"));
@@ -124,7 +124,7 @@ impl Keyring {
         let mut list = KeyList { newest, wrapped: Vec::new(), older: Vec::new() };
         for source in &keys.0 {
             let key = source()?;
-            // A provider that may encrypt and not decrypt would lock the user out.
+            // Test the unwrap, because a provider that may encrypt but not decrypt would lock the user out.
             let wrapped = key.wrap(&newest, secret.key()).and_then(|wrapped| {
                 if key.unwrap(&newest, &wrapped)?.key() == secret.key() { Ok(wrapped) } else { Err(KeyFault::Wrong) }
             });
@@ -143,8 +143,9 @@ impl Keyring {
         Ok(Keyring { list, newest: Arc::new(secret), older: Vec::new() })
     }
 
-    /// The keyring for a fork of this root. Those of `keys` that open the root wrap its data key, too, so that an open
-    /// need not read the root's. A key that fails to wrap still opens the fork through the root.
+    /// The keyring for a fork of this root. Each of `keys` that opens the root also wraps the fork's data key, so that
+    /// opening the fork need not read the root's keyring. A key that fails to wrap it still opens the fork through the
+    /// root.
     pub fn of_fork(&self, log: Uuid, keys: Option<&Keys>) -> Keyring {
         let secret = derive_for_fork(&self.newest, log);
         seeded_bug!(ForkKeyUnrelated: secret = derive_for_fork(&secret, log));
@@ -165,7 +166,8 @@ impl Keyring {
         Some(if of.log == self.list.newest.log { own } else { Arc::new(derive_for_fork(&own, of.log)) })
     }
 
-    /// This keyring as the successor of another one, or of a plain volume. No log is kept below `kept_from`.
+    /// Makes this keyring the successor of `before`, which is none for an unencrypted volume. No log is kept below
+    /// `kept_from`.
     pub fn after(mut self, before: Option<&Keyring>, kept_from: Lsn, is_fork: bool) -> Result<Keyring, KeyError> {
         let (number, secret) = match before {
             Some(before) => (before.list.newest.number, before.newest.clone()),
@@ -175,7 +177,7 @@ impl Keyring {
         self.list.older.push((number, Lsn::MAX));
         self.older.push(secret);
         if let Some(at) = self.list.older.iter().position(|(older, _)| *older == self.list.newest.number) {
-            // A fork goes back to a key if its root was restored to an older state.
+            // A fork returns to an older data key if its root was restored to an older state.
             self.list.older.remove(at);
             if self.older.remove(at).key() != self.newest.key() {
                 return Err(KeyError::Limit("the randomly chosen key number is already in use; try again"));
@@ -194,7 +196,7 @@ impl Keyring {
         ring
     }
 
-    /// Adds the keys that an earlier keyring had, because views may still read by them.
+    /// Adds the retired keys of an earlier keyring, because views may still need them.
     pub fn keep_retired(&mut self, earlier: &Keyring) {
         for (entry, secret) in earlier.needed(Lsn::NONE) {
             if entry.1 != Lsn::MAX && self.key_at(entry.0, Lsn::NONE).is_none() {
@@ -204,13 +206,13 @@ impl Keyring {
         }
     }
 
-    /// A data key, wherever it counts.
+    /// The data key with this number, regardless of the addresses at which it is valid.
     pub fn data_key(&self, number: u32) -> Option<Arc<Secret>> {
         let older = self.list.older.iter().map(|(number, _)| *number).zip(&self.older);
         older.chain([(self.list.newest.number, &self.newest)]).find(|key| key.0 == number).map(|key| key.1.clone())
     }
 
-    /// A data key, if it counts at this address.
+    /// The data key with this number, if it is valid at `lsn`.
     pub fn key_at(&self, number: u32, lsn: Lsn) -> Option<&Secret> {
         if number == self.list.newest.number {
             return Some(&self.newest);
@@ -227,7 +229,7 @@ impl Keyring {
             .filter(move |((_, until), _)| kept_from < *until)
     }
 
-    /// The bytes of the keyring, without the keys that count only below `kept_from`.
+    /// Encodes the keyring, omitting keys that are valid only below `kept_from`.
     pub fn encode(&self, kept_from: Lsn) -> Result<Vec<u8>, Undecodable> {
         let (older, secrets): (_, Vec<_>) = self.needed(kept_from).unzip();
         let list = KeyList { older, ..self.list.clone() }.encode();
@@ -247,7 +249,7 @@ impl Keyring {
         Ok(Keyring { list, newest, older })
     }
 
-    /// A new keyring as a message to the writer. Only a process that has the `present` one can make it.
+    /// Encodes a new keyring as a message to the writer. Only a process that has the `present` keyring can create it.
     pub fn to_message(&self, present: Option<&Keyring>) -> Vec<u8> {
         let list = self.list.encode();
         let key = cipher::wrap(&for_messages(present), &list, Secret::new(self.newest.key()));

@@ -1,5 +1,5 @@
-//! Encryption at rest. Each record is sealed by itself, and its checksum covers the ciphertext, so that repair needs no
-//! key. The keys lie in the manifests, and are replicated and repaired with them.
+//! Encryption at rest. Each record is encrypted (*sealed*) separately, and its checksum covers the ciphertext, so that
+//! repair needs no key. The keys are stored in the manifests, and are replicated and repaired with them.
 
 pub(crate) mod cipher;
 pub(crate) mod family;

@@ -14,11 +14,11 @@ use std::time::Duration;
 const STDERR_MAX: usize = 64 << 10;
 /// An error quotes this many bytes from the end of the standard error.
 const QUOTED_MAX: usize = 600;
-/// So many hexadecimal digits in a row may be a part of a key, as `set -x` prints it.
+/// Error messages hide runs of this many hexadecimal digits, which may be part of a key that `set -x` printed.
 const HIDDEN_DIGITS: usize = 16;
 const POLL: Duration = Duration::from_millis(2);
 
-/// Each message follows the program's command line.
+/// A failure of a key program. Each message is printed after the program's command line.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ProgramFault {
     #[error("cannot be started: {0}; check its path, its permissions and its first line")]
@@ -38,10 +38,11 @@ pub(super) enum ProgramFault {
     Answer(&'static str),
 }
 
-/// Returns the standard output. The input must fit into a pipe.
+/// Runs a key program, and returns its standard output. The input must fit into a pipe.
 pub(super) fn run(program: &Path, operation: &str, input: &[u8], output_max: usize) -> Result<Secret, ProgramFault> {
     let mut group = ProcessGroup::new()?;
-    // Writing before the start cannot raise SIGPIPE, which a program that has loaded this library may not ignore.
+    // Write the input before the program starts, so that it cannot raise SIGPIPE. The host application may not ignore
+    // that signal.
     let (stdin, mut feed) = io::pipe()?;
     feed.write_all(input)?;
     drop(feed);
@@ -53,7 +54,7 @@ pub(super) fn run(program: &Path, operation: &str, input: &[u8], output_max: usi
     let child = group.program.insert(command.spawn().map_err(ProgramFault::Start)?);
     let begun = clock::now();
     loop {
-        // A child of the program may keep the pipes open, so the exit ends the run.
+        // Wait for the exit, not for the end of the output: a child of the program may keep the pipes open.
         let status = child.try_wait()?;
         output.read()?;
         errors.read()?;
@@ -68,7 +69,8 @@ pub(super) fn run(program: &Path, operation: &str, input: &[u8], output_max: usi
     }
 }
 
-/// A colon and the end of the text in one line, without anything that looks like a key. Empty if the text is.
+/// Formats the end of `stderr` as one line after a colon, hiding anything that looks like a key. Empty if there is no
+/// text.
 fn quote(stderr: &[u8]) -> String {
     let runs = stderr.chunk_by(|a, b| a.is_ascii_hexdigit() && b.is_ascii_hexdigit());
     let safe: Vec<u8> =
@@ -78,9 +80,10 @@ fn quote(stderr: &[u8]) -> String {
     if line.is_empty() { line } else { format!(": {line}") }
 }
 
-/// It is killed when it is dropped, and when this process dies.
+/// A process group that is killed when this value is dropped, or when this process dies.
 struct ProcessGroup {
-    /// Waits for the end of a pipe from this process. It also keeps the group's number from being reused.
+    /// A shell that kills the group when its pipe from this process closes. It also keeps the group's id from being
+    /// reused.
     leader: Child,
     program: Option<Child>,
 }

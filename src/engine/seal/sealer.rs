@@ -1,7 +1,7 @@
-//! Seals and opens the records of one run: all that one open volume writes under one data key.
+//! Encrypts and decrypts the records of one *run*: everything that one open volume writes under one data key.
 //!
-//! The nonce is the LSN. A run uses no address twice, and its key depends on a number that it has drawn. So copies of a
-//! volume that go on apart have different keys.
+//! The nonce is the LSN. A run uses no address twice, and its key depends on a random number. So diverging copies of a
+//! volume use different keys.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
@@ -39,8 +39,8 @@ impl Sealer {
         Sealer { run, key: cipher::derive(data_key, salt.as_flattened(), &[b"quorate record 1", log.as_bytes()]) }
     }
 
-    /// As [`record::encode`], but `out` is longer by [`OVERHEAD`]. It never holds plain bytes, because other processes
-    /// can read it.
+    /// Like [`record::encode`], but encrypts, and `out` is longer by [`OVERHEAD`]. `out` never holds plaintext, because
+    /// other processes can read it.
     pub fn encode(&self, out: &mut [u8], seed: u32, lsn: Lsn, fields: &RecordFields, cpl: Option<Cpl>, payload: &[u8]) {
         let (preamble, payload) = payload.split_at(fields.preamble_len());
         let mut plain = vec![0; out.len() - OVERHEAD - preamble.len()];
@@ -51,7 +51,7 @@ impl Sealer {
         });
     }
 
-    /// Calls `f` with the record that a sealed one contains, and with the buffer of its payload if that has no preamble.
+    /// Decrypts a record, and calls `f` with it. Unless the payload has a preamble, `f` also gets the payload's buffer.
     pub fn open<R>(
         &self,
         outer: &Record<'_>,

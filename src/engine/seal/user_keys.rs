@@ -15,7 +15,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-/// Files of keys and passphrases are shorter.
+/// Key files and passphrase files must be shorter than this many bytes.
 const FILE_MAX: usize = 4096;
 /// KiB of memory, passes and lanes of Argon2id: the second choice of RFC 9106. They are part of the format.
 const ARGON2: (u32, u32, u32) = (64 << 10, 3, 4);
@@ -68,7 +68,8 @@ impl Keys {
             (_, Some(path)) => Keys::in_file(path.into(), |text| {
                 Passphrase::parse(without_mark(text).split(|byte| b"\r\n".contains(byte)).next().unwrap_or_default())
             }),
-            // Earlier releases accept a key file whose name starts like this.
+            // An existing key file takes precedence, because earlier releases accept file names that start with
+            // `program:`.
             _ if name.is_file() => Keys::file(&name),
             _ => behind(b"program:").map_or_else(|| Keys::file(&name), Keys::program),
         }
@@ -101,7 +102,7 @@ impl Keys {
     }
 }
 
-/// A name for messages. The user may have given the key itself in the place of its file or variable.
+/// A key's name for messages. Hides the name if the user gave the key itself instead of its file or variable.
 fn without_key(name: String) -> String {
     let digits = name.trim().trim_start_matches('$');
     let is_key = digits.len() == 64 && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
