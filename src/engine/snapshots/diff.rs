@@ -19,11 +19,11 @@ pub fn changed_pages(one: &ReadPoint, other: &ReadPoint) -> Result<Vec<PageId>, 
     let a = DiffSide { pages: &one.reads().pages, index: &one_index, at: one.lsn() };
     let b = DiffSide { pages: &other.reads().pages, index: &other_index, at: other.lsn() };
     let changed = pages_with_other_records(&a, &b).map_err(|e| with_read_point(e, one.lsn().min(other.lsn())))?;
-    // A result counts only if both states could be read until the end.
+    // The result is valid only if neither view was revoked during the comparison.
     one.check_not_revoked()?;
     other.check_not_revoked()?;
     let Some(base) = one.reads().needed_base()? else { return Ok(changed) };
-    // Only its mark tells that a fork has freed a page of its parent.
+    // A fork records only in its mark pages that it has freed a page of its parent, so compare the marks too.
     let (marks, mut changed): (BTreeSet<PageId>, BTreeSet<PageId>) =
         changed.iter().partition(|page| base.marks().contains(&page.0));
     for page in marks {
@@ -60,7 +60,7 @@ impl DiffSide<'_> {
 /// The pages whose newest records are not the same, in order.
 fn pages_with_other_records(a: &DiffSide<'_>, b: &DiffSide<'_>) -> Result<Vec<PageId>, ReadError> {
     let mut candidates: BTreeSet<PageId> = if std::ptr::eq(a.index, b.index) {
-        // A watch compares states that are a few commits apart.
+        // Look only at changes between the two states, which for a watch are a few commits apart.
         let (older, newer) = if a.at < b.at { (a, b) } else { (b, a) };
         newer.changed_since(older.at).collect()
     } else {

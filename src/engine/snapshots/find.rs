@@ -27,7 +27,7 @@ pub struct StateFinder<'a> {
     pub history: &'a EpochHistory,
     /// The states that are kept.
     pub past: &'a Retention,
-    /// The search ends here, because nothing above is durable.
+    /// The end of the durable log, where a search stops.
     pub durable: Lsn,
 }
 
@@ -92,15 +92,15 @@ impl StateFinder<'_> {
         Ok(FoundState { moment: Moment { lsn, time: time_of(wall_us), clock: clock.unwrap_or_default() }, base })
     }
 
-    /// An older base with a higher stamp shows that the clock went back between the two.
+    /// Detects a step back of the clock before `base`: an older base has a higher stamp than `stamp`.
     fn step_before(&self, base: &RestoreBase, stamp: u64) -> Option<Clock> {
         let before = self.past.bases.iter().take_while(|b| b.redo < base.redo).map(|b| b.highest_stamp);
         let highest = before.filter(|highest| *highest < u64::MAX && *highest > stamp).max()?;
         Some(Clock::WentBack { by: Duration::from_micros(highest - stamp), at: base.redo })
     }
 
-    /// A later time that is lower shows that the commits behind a state may have been made before it, by a right clock.
-    /// `clock` has the highest stamp of the base, and the lowest one that was read behind it.
+    /// Detects a step back of the clock after a state, which means that later commits may really have been made before
+    /// the state's time. `clock` has the highest stamp of the base, and the lowest stamp that was read after it.
     fn step_behind(&self, base: &RestoreBase, clock: &ClockWatch) -> Option<Clock> {
         let later = self.past.bases.iter().filter(|b| b.redo > base.redo).map(|b| (b.redo, b.wall_us));
         let highest = later.clone().next().map_or(0, |(_, next)| next).max(clock.highest);
@@ -129,7 +129,7 @@ impl StateFinder<'_> {
     fn map_over(&self, manifest: Manifest, found: &FoundState, generation: u64) -> Result<PageIndex, HistoryError> {
         let FoundState { base, moment } = found;
         let layer = Layer::new();
-        // The records of an MTR count once its last one, which has the stamp, is read.
+        // Apply an MTR's records only once its last record, which has the stamp, is read.
         let mut mtr: Vec<RecordBrief> = Vec::new();
         self.walk(base.redo, moment.lsn, |r| {
             match r.fields.kind {
@@ -194,7 +194,7 @@ impl StateFinder<'_> {
     }
 }
 
-/// Adds the version that a record makes of its page.
+/// Adds a record to the layer as a new version of its page.
 fn push(layer: &Layer, r: &RecordBrief) {
     let fields = &r.fields;
     let base = if fields.kind == RecordKind::Image { r.lsn } else { fields.base };
@@ -207,7 +207,7 @@ fn push(layer: &Layer, r: &RecordBrief) {
 struct ClockWatch {
     highest: u64,
     lowest: Option<Stamped>,
-    /// The greatest step back.
+    /// The clock's largest step back.
     anomaly: Clock,
 }
 

@@ -52,7 +52,8 @@ pub(crate) fn health(past: &Retention) -> HistoryHealth {
     }
 }
 
-/// The keys, and the log below `tail` that the newest data key has not sealed. None for a plain volume.
+/// Reports a volume's keys, and the log below `tail` that is not encrypted with the newest data key. None for an
+/// unencrypted volume.
 pub fn sealing(key_store: &KeyStore, kept: &[EpochEntry], past: &Retention, tail: Lsn) -> Option<Sealing> {
     let list = key_store.list()?;
     let (from, below) = (list.newest_from().min(tail), |end: Lsn| bytes_in(kept, Lsn::NONE, end.min(tail)));
@@ -72,8 +73,8 @@ pub fn sealing(key_store: &KeyStore, kept: &[EpochEntry], past: &Retention, tail
     })
 }
 
-/// Names no holders if the old log has no page. A volume that was created with a key begins with a few plain manifests and
-/// fillers. This may read the log's first frame.
+/// Stops reporting that forks or past states retain log under an old key, if that log holds no page. A volume that was
+/// created with a key begins with a few unencrypted manifests and fillers. This may read the log's first frame.
 pub fn ignore_log_without_pages(sealing: &mut Sealing, reader: &LogReader) {
     let is_held = sealing.held_by_history || !sealing.held_by_forks.is_empty();
     let Some(end) = reader.key_store.list().map(|list| list.newest_from()) else { return };

@@ -1,5 +1,5 @@
-//! Chooses the commit that a time means, and notices a wall clock that went back. A stamp is the time in a commit's
-//! record, in microseconds since 1970.
+//! Chooses the commit that corresponds to a time, and detects a wall clock that went back. A *stamp* is the time in a
+//! commit's record, in microseconds since 1970.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
@@ -9,12 +9,15 @@ use std::time::Duration;
 /// The end of a commit, and its stamp.
 pub type Stamped = (Lsn, u64);
 
-/// A clock that went back by more than this was wrong. Its commits would otherwise answer for all earlier times.
+/// A step back beyond this shows that the clock was wrong. Commits with such stamps would otherwise match all earlier
+/// times.
 const FAR: u64 = 24 * 3600 * 1_000_000;
-/// Smaller steps tell nothing: threads take their times before their addresses, and a piece has whole seconds.
+/// Smaller steps back are ignored: threads take their stamps before their addresses, and a log object records whole
+/// seconds.
 const ROUGH: u64 = 2_000_000;
 
-/// Whether a time that both stamps have passed means the earlier commit in the log, and not the later one.
+/// Whether a search by time prefers the `earlier` commit in the log to the `later` one when both stamps qualify,
+/// because the clock went far back between them.
 pub fn outranks(earlier: u64, later: u64) -> bool {
     earlier > later.saturating_add(FAR)
 }
@@ -25,8 +28,9 @@ pub fn step_back(earlier: u64, (at, later): Stamped) -> Option<Clock> {
     (by >= ROUGH).then(|| Clock::WentBack { by: Duration::from_micros(by), at })
 }
 
-/// The step back that leaves a doubt whether `state` is the right one for a time. `known` is in the order of the log.
-/// Either an earlier commit has a later stamp, or the next commit has a later stamp than one behind it.
+/// The step back of the clock, if any, that casts doubt on `state` as the answer for a time. `known` is in log order.
+/// Either an earlier commit has a later stamp than `state`, or the next commit has a later stamp than a commit after
+/// it.
 #[cfg(any(test, feature = "backup"))]
 pub fn doubt(known: &[Stamped], state: Stamped) -> Clock {
     let (before, behind) = known.split_at(known.partition_point(|(end, _)| *end <= state.0));

@@ -16,14 +16,15 @@ pub fn next_stretch(history: &EpochHistory, from: Lsn, to: Lsn) -> Option<EpochE
     history.since(from).iter().map(clipped).find(|e| e.begin < e.end)
 }
 
-/// The age of the first commit behind the note's position, by its own time if that can be read. None if there is none.
+/// The age of the first commit after the backup note's position, by its own timestamp if that can be read. None if all
+/// log is shipped.
 pub fn age(reader: &LogReader, note: &BackupNote, durable: Lsn, wall_us: u64) -> Option<Duration> {
     let first = next_stretch(&reader.history(), note.position, durable)?;
     let mut stamp = None;
     if let Ok(groups) = reader.own_groups(first.begin, first.begin + 1) {
         let first_commit =
             |r: &crate::engine::format::record::Record<'_>| stamp = stamp.or(r.cpl.map(|cpl| cpl.wall_us));
-        // Without the key the time of the note stands in.
+        // Without the key the commit's time cannot be read, so the time of the backup note is used.
         let _ = reader.key_store.verify(&groups, first.begin, reader.geometry().seed(), first_commit);
     }
     let since = stamp.into_iter().chain([note.told_us]).find(|time| *time > 0).unwrap_or(wall_us);
@@ -32,7 +33,7 @@ pub fn age(reader: &LogReader, note: &BackupNote, durable: Lsn, wall_us: u64) ->
     Some(if is_ahead { note.rpo } else { Duration::from_micros(wall_us.saturating_sub(since)) })
 }
 
-/// `kept` is the history without the freed ranges.
+/// Reports the health of a backup. `kept` is the history without the freed ranges.
 pub fn health(note: &BackupNote, lag: Duration, kept: &[EpochEntry], durable: Lsn) -> BackupHealth {
     let not_deleted = note.trouble.as_deref().and_then(older_releases::not_deleted);
     let trouble = note.trouble.clone().filter(|_| not_deleted.is_none());
