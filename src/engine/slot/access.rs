@@ -6,7 +6,8 @@ use crate::engine::seal::key_store::KeyStore;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// A survey of the slots takes this. The steps that follow it take only a [`Fleet`].
+/// The slots together with a process's keys, bucket and branch. A survey needs all of these, and later steps need only
+/// a [`Fleet`].
 pub(crate) trait VolumeAccess: Fleet {
     /// The keys of the process. None in tests that know only plain volumes.
     fn key_store(&self) -> Option<Arc<KeyStore>> {
@@ -18,12 +19,12 @@ pub(crate) trait VolumeAccess: Fleet {
         None
     }
 
-    /// The directories of the AZs, above which a fork finds its keys. None on simulated disks.
+    /// The directories of the AZs, from which a fork finds its root's keys. None on simulated disks.
     fn az_paths(&self) -> Option<[PathBuf; 3]> {
         None
     }
 
-    /// The epoch whose history a reader wants; none for the one in work.
+    /// The epoch whose branch a reader wants; none for the active branch.
     fn branch(&self) -> Option<u64> {
         None
     }

@@ -1,5 +1,4 @@
-//! The files that a writer has in each AZ's directory beside the slots: its lock, and the control socket by which
-//! others ask it.
+//! The files that a writer keeps in each AZ's directory beside the slots: its lock file and its control socket.
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::{Slot, SlotSet};
@@ -16,7 +15,7 @@ pub(crate) struct AzFiles {
     epoch: u64,
     file_mode: u32,
     pub locks: Mutex<Locks>,
-    /// None if it is switched off, or could not be made.
+    /// The control socket's server. None if it is disabled, or could not be started.
     pub server: Mutex<Option<ControlServer>>,
 }
 
@@ -30,16 +29,16 @@ impl AzFiles {
         self.renew(azs, &azs.paths[slot.az()]);
         let locked = self.locks.lock().azs();
         let sources = Slot::ALL.into_iter().filter(|slot| locked.contains(&azs.paths[slot.az()])).collect();
-        // After a failure a condition reports the settings that are lacking, and a scrub or the next open tries again.
+        // Ignore a failure: a condition reports the missing settings, and a scrub or the next open tries again.
         drop(new_disks::fill(&azs.slots(), sources, SlotSet::NONE.with(slot), volume, self.file_mode));
     }
 
-    /// Makes the files again that an AZ lacks, because another directory is in its place. Otherwise nobody would find the
-    /// writer once all three AZs were replaced.
+    /// Recreates the writer's files in an AZ whose directory was replaced. Otherwise no process could find the writer
+    /// once all three AZs were replaced.
     fn renew(&self, azs: &Azs, az: &Path) {
         Locks::renew(&self.locks, az);
         let all = self.locks.lock().azs();
-        // After a failure the other AZs still have the note, and the next open or upload tries again.
+        // Ignore a failure: the other AZs still have the backup note, and the next open or upload tries again.
         drop(backup_files::renew(az, &all, self.file_mode, azs.writer.clone()));
         if self.server.lock().is_none() || control_socket::is_in(az, self.epoch) {
             return;

@@ -7,8 +7,8 @@ use crate::engine::quorum::mounts::{BlankSlot, SlotMount, SlotMounts, judge_blan
 use crate::error::SlotFault;
 use std::io;
 
-/// The mount that a slot lies on, and whether it covers the slot's former directory. `is_blank`: the slot will be
-/// formatted. `known`: where the slots lay.
+/// Returns a slot's mount, and whether that mount hides the slot's former directory. `is_blank` says that the slot will
+/// be formatted, and `known` has the recorded mounts.
 ///
 /// # Errors
 /// [`SlotFault::NotMounted`], if the slot is blank because its disk is not mounted.

@@ -1,7 +1,7 @@
-//! An answer of another thread, with its type hidden.
+//! A type-erased answer from another thread.
 //!
-//! A channel is compiled again for each type that it carries, and dozens of types are asked of slots and AZs. With one
-//! type for all of them, the library is about a tenth smaller and builds faster.
+//! A channel is compiled again for each type that it carries, and calls on slots and AZs return dozens of types. With
+//! one type for all of them, the library is about a tenth smaller and builds faster.
 
 use std::any::Any;
 

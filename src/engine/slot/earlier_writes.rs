@@ -1,8 +1,9 @@
-//! Whether writes of earlier processes may still land. A killed process can have some in flight for seconds.
+//! Finds out whether writes of earlier processes may still land. A killed process can have writes in flight for
+//! seconds.
 //!
-//! The lock files tell it. The kernel keeps a process's record lock until its last write has ended, and the word `quiet`
-//! says that nothing older was in flight then. Without that word a free lock proves nothing: a chain of short lives would
-//! hide an older write.
+//! The evidence is in the lock files. The kernel keeps a process's record lock until its last write has ended, and the
+//! word `quiet` in the file says that no older write was in flight. Without that word a free lock proves nothing,
+//! because a series of short-lived processes could hide an older write.
 
 use crate::base::clock;
 use crate::base::lsn::{Slot, SlotSet};
@@ -21,15 +22,16 @@ use std::time::Duration;
 
 /// The processes that had the volume open for writing before this one.
 pub(crate) trait EarlierWriters: Send + Sync {
-    /// None of them holds its lock any more.
+    /// Whether no earlier writer still holds its lock.
     fn are_gone(&self) -> bool;
-    /// All of their writes are known to have ended.
+    /// Whether all writes of earlier writers are known to have ended.
     fn have_no_writes(&self) -> bool;
-    /// All of their writes have ended. The next process should know it.
+    /// Records for the next process that all writes of earlier writers have ended.
     fn remember_quiet(&self) {}
 }
 
-/// Questions that an open asks, [`PAUSE`] apart, while writes are in flight: after a kill the kernel needs a moment.
+/// How often an open checks for writes in flight, [`PAUSE`] apart. After a kill, the kernel needs a moment to finish
+/// them.
 const ASKS: usize = 5;
 const PAUSE: Duration = Duration::from_millis(2);
 
@@ -49,8 +51,8 @@ fn lock_evidence(azs: &Azs, previous: u64, own: u64) -> LockEvidence {
     answers.into_iter().flatten().max().unwrap_or(LockEvidence::Unknown)
 }
 
-/// Answers an open, and takes a moment for it. `whole`: the last writer closed the volume with nothing left to compare, so
-/// that it knew of no write in flight.
+/// Whether all earlier writes have ended. For use in an open, so it waits only briefly. `whole` says that the last
+/// writer closed the volume with nothing left to compare, and so knew of no write in flight.
 pub(crate) fn have_ended(azs: &Azs, previous: u64, own: u64, whole: bool) -> bool {
     for _ in 0..ASKS {
         match lock_evidence(azs, previous, own) {
@@ -67,7 +69,7 @@ fn in_az(az: &Path, previous: u64, own: u64) -> LockEvidence {
         let Ok(mut file) = File::open(path) else { return LockEvidence::Unknown };
         match os::lock::is_free(&file) {
             Ok(false) => LockEvidence::InFlight,
-            // On a remote file system the lock may be another machine's business.
+            // Trust a free lock only on a local file system. On a remote one, another machine may manage the lock.
             Ok(true) if epoch == previous && os::file_system::name(&file).is_ok_and(|kind| !is_remote(kind)) => {
                 let mut text = String::new();
                 let is_quiet = file.read_to_string(&mut text).is_ok()

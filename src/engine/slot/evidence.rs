@@ -1,4 +1,4 @@
-//! Reads what one slot witnesses of the volume's history, by its newest superblock and the last epoch's groups.
+//! Reads one slot's evidence of the volume's history, from its newest superblock and the last epoch's groups.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, format};
@@ -12,7 +12,7 @@ use crate::engine::slot::read_around::read_or_empty;
 use crate::error::SlotFault;
 use std::collections::BTreeMap;
 
-/// Where each epoch ends, by the history that ends it first.
+/// The lowest end that any history gives each epoch.
 pub type EpochEnds = BTreeMap<u64, Lsn>;
 
 /// The ends of all epochs that `histories` have closed.
@@ -24,8 +24,8 @@ pub fn ends<'a>(histories: impl IntoIterator<Item = &'a EpochHistory>) -> EpochE
     ends
 }
 
-/// The evidence of the slot with the superblock `newest`. Behind the `ends` it is searched for groups that were
-/// durable all the same.
+/// Reads the evidence of the slot whose newest superblock is `newest`. The log beyond `ends` is searched for groups
+/// that were nevertheless durable.
 pub fn read(dir: &dyn SlotDir, newest: &Superblock, ends: &EpochEnds) -> SlotEvidence {
     let geometry = newest.geometry;
     let has_group = |entry: &EpochEntry, at: Lsn| {
@@ -33,7 +33,7 @@ pub fn read(dir: &dyn SlotDir, newest: &Superblock, ends: &EpochEnds) -> SlotEvi
         let bytes = read_or_empty(dir, name, offset, geometry.block() as usize).unwrap_or_default();
         group::decode_header(&bytes, at, geometry.seed()).is_ok_and(|h| h.epoch == entry.epoch)
     };
-    // A slot that rejoined has no group at the epoch's begin yet, but where its gaps end.
+    // A slot that has rejoined may lack the epoch's first group, so also look at the edges of its gaps.
     let own_gaps = newest.gaps.iter().filter(|(slot, _)| *slot == newest.slot).flat_map(|(_, gap)| [gap.from, gap.to]);
     let gap_ends: Vec<Lsn> = own_gaps.collect();
     let wrote_something = |entry: &EpochEntry| {
@@ -53,16 +53,15 @@ pub fn read(dir: &dyn SlotDir, newest: &Superblock, ends: &EpochEnds) -> SlotEvi
     })
 }
 
-/// Why the slot with the superblock `newest` is left alone: it witnesses something that `history` lacks. None if it may
-/// rejoin.
+/// The fault of a slot that has diverged from `history`, given its newest superblock. None if the slot may rejoin.
 pub fn apart(dir: &dyn SlotDir, newest: &Superblock, history: &EpochHistory) -> Option<SlotFault> {
     let is_apart = read(dir, newest, &ends([history])).is_apart_from(history);
     seeded_bug!(ApartRejoins: is_apart = false);
     is_apart.then(|| SlotFault::Apart { epoch: newest.number, volume: history.last().epoch })
 }
 
-/// The highest VDL in groups of `epoch` behind `end`. A record tells of a VDL that is less than a LAL and an MTR below
-/// it.
+/// The highest VDL in groups of `epoch` beyond `end`. The VDL in a record is less than a LAL plus an MTR below the
+/// record, which bounds the search.
 fn known_beyond(dir: &dyn SlotDir, geometry: &Geometry, epoch: u64, end: Lsn) -> Lsn {
     let (mut at, mut highest) = (end.ceil(geometry.group_alignment()), Lsn::NONE);
     let until = end.0.saturating_add(format::LAL + format::MTR_MAX);

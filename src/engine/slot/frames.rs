@@ -16,8 +16,8 @@ use std::hash::{BuildHasher, Hasher};
 use std::io;
 use std::ops::Range;
 
-/// Finds the groups of `part` that verify on a slot. With `keep` their bytes are returned, too. With `flush` they are
-/// durable: they may have been written by a process that was killed before it flushed them.
+/// Finds the groups of `part` that verify on a slot. With `keep`, their bytes are returned too. With `flush`, they are
+/// made durable, because a killed process may have written them without a flush.
 ///
 /// A group that cannot be read counts as missing.
 pub fn read(dir: &dyn SlotDir, part: &LogPart, geometry: &Geometry, keep: bool, flush: bool) -> io::Result<SlotCopy> {
@@ -26,8 +26,8 @@ pub fn read(dir: &dyn SlotDir, part: &LogPart, geometry: &Geometry, keep: bool, 
     })
 }
 
-/// Finds a group in the bytes of a frame, as [`verified_group`] does: gets the bytes, the group's offset in them, its address
-/// and epoch.
+/// A function that finds a group in a frame, like [`verified_group`]. Its arguments are the frame's bytes, and the
+/// group's offset, address and epoch.
 pub type Find<'a> = &'a dyn Fn(&[u8], usize, Lsn, u64) -> Option<GroupCopy>;
 
 /// Reads as [`read`] does, and finds groups by `find`.
@@ -120,7 +120,7 @@ fn find_in_frame(
     complete
 }
 
-/// The part's groups in a frame that a bucket has given. They count as groups that no segment has.
+/// The part's groups in a frame from a bucket. They are marked as not being in any segment.
 pub fn from_bucket(frame: Vec<u8>, part: &LogPart, geometry: &Geometry) -> SlotCopy {
     let (bytes, mut copy) = (Bytes::from(frame), SlotCopy::new());
     let find: Find<'_> = &|bytes, offset, at, epoch| {
@@ -173,11 +173,10 @@ fn find_in_tail_files(
     Ok(())
 }
 
-/// Writes the groups of `pieces` that do not verify on the slot, durably. Returns the number of bytes that were
-/// written.
+/// Durably writes those groups of `pieces` that do not verify on the slot. Returns the number of bytes written.
 ///
-/// The directory must have the superblock of `epoch`: a blank one in the slot's place is formatted by a rejoin first
-/// (C59, see the protocol page). `is_coded_later`: a full disk lends the space from its reserve.
+/// The directory must have the superblock of `epoch`, because a blank directory must first be formatted by a rejoin
+/// (C59, see the protocol page). With `is_coded_later`, a full disk borrows the space from the slot's reserve.
 pub fn write(
     dir: &dyn SlotDir,
     pieces: &[RepairPiece],
@@ -210,8 +209,7 @@ pub fn write(
             runs.push((name, offset + run.start as u64, &bytes[run]));
         }
     }
-    // Space comes first, so that a repair on a disk that is nearly full fails before it writes: the last space is the
-    // log's.
+    // Allocate before writing, so that a repair on a nearly full disk fails early and leaves the last space to new log.
     if let Some(last) = pieces.last().filter(|_| !runs.is_empty()) {
         reserve::refill_if_possible(dir, last.at.0)?;
         if is_coded_later {
@@ -228,16 +226,16 @@ pub fn write(
         let writes: Vec<(u64, &[u8])> = file.iter().map(|(_, offset, bytes)| (*offset, *bytes)).collect();
         dir.write_many(file[0].0, &writes)?;
     }
-    // Groups that verify may have been written late by an earlier process, and lie in the device's cache only (C72).
-    // Segments that were just written are flushed already.
+    // Flush groups that already verify: an earlier process's late write may have left them only in the device's cache
+    // (C72). Segments that were just written are already flushed.
     to_flush.retain(|name| runs.iter().all(|run| run.0 != *name));
     seeded_bug!(RepairUnflushed: to_flush.clear());
     to_flush.into_iter().try_for_each(|name| dir.flush(name))?;
     Ok(runs.iter().map(|(_, _, bytes)| bytes.len() as u64).sum())
 }
 
-/// Compares the groups of `bytes`, which belong at address `at`, with what is `there`. Returns the runs of groups that
-/// do not verify there. The others must not be written again (I4).
+/// Returns the runs of groups in `bytes`, which belong at address `at`, that do not verify in `there`. Groups that
+/// verify must not be rewritten (I4).
 fn bad_runs(there: &[u8], bytes: &[u8], at: Lsn, seed: u32) -> Vec<Range<usize>> {
     let mut runs: Vec<Range<usize>> = Vec::new();
     let mut pos = 0;

@@ -19,7 +19,7 @@ use std::sync::mpsc::{Sender, channel};
 /// The six slots.
 pub(crate) struct MemorySlots {
     pub files: [Arc<dyn TemporaryDir>; SLOTS],
-    /// They count log writes.
+    /// Count each slot's log writes.
     pub meters: [IoMeter; SLOTS],
     pub key_store: Arc<KeyStore>,
     pub completions: Completions,
@@ -73,7 +73,8 @@ impl MemorySlots {
 /// The disk of a temporary volume. Once it is closed or dropped its thread removes all files, and ends.
 pub(crate) struct MemoryDisk {
     slots: Arc<MemorySlots>,
-    /// None once it is closed. The writer bounds it: a slot has one write at a time, and few jobs.
+    /// The thread's work; none once the disk is closed. The queue stays short, because a slot has one write at a time,
+    /// and few jobs.
     queue: Option<Sender<MemoryWork>>,
     end: WorkEnd,
 }
@@ -114,7 +115,7 @@ impl WriterDisk for MemoryDisk {
         self.slots.completions.take(done);
     }
 
-    /// No other writer can reach the slots.
+    /// A fence check is always clear, because no other writer can reach these slots.
     fn fence_check(&mut self, _quorum: Lsn) -> Option<FenceCheck> {
         Some(FenceCheck::Clear)
     }

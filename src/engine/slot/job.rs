@@ -1,6 +1,6 @@
 //! The blocking work that a writer gives a slot's worker: one [`Job`] for each kind, and [`run`], which does it.
 //!
-//! Log writes go another way (`writer_disk`), and so do page reads.
+//! Log writes (see `writer_disk`) and page reads are not jobs.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, Slot};
@@ -29,22 +29,23 @@ pub enum Job {
     /// Allocates space for the addresses, and creates segments where they are missing. A full disk gives up its reserve
     /// for log that frees space.
     Allocate { from: Lsn, to: Lsn, need: SpaceNeed, parts: ReserveParts, pg_size: u64, epoch: u64 },
-    /// Gives back the space of these addresses, which lie ahead of a log that is shut.
+    /// Releases the preallocated space at these addresses, which lie beyond the end of a log that accepts no more
+    /// appends.
     GiveBack { from: Lsn, to: Lsn, pg_size: u64, epoch: u64 },
-    /// Writes zeros over allocated space. If it `flushes`, they and all earlier zeros of their segment are durable.
+    /// Writes zeros over allocated space. With `flushes`, these and all earlier zeros in the segment become durable.
     Zero { from: Lsn, to: Lsn, pg_size: u64, epoch: u64, flushes: bool },
     /// Writes the next version of this epoch's superblock. If the slot is `whole`, it gives up its join point.
     WriteSuperblock { superblock: Box<Superblock>, whole: bool },
-    /// Reads the highest claim that the slot holds of this volume, for the writer with this history.
+    /// Reads the slot's highest claim for this volume, for a fence check by the writer with this history.
     ReadClaims(Uuid, EpochHistory),
-    /// Gives the slot the newest claim and decision, and reads back what was sent to it. A `stale` slot may hold an
-    /// older state than it once had. `kept`: the parts of the log that hold something.
+    /// Gives the slot the newest claim and decision, and reads back the log that was sent to it. A `stale` slot may
+    /// hold an older state than it once had. `kept` lists the log that is not freed.
     Rejoin { read: RejoinRead, superblock: Box<Superblock>, stale: bool, kept: Vec<EpochEntry> },
     /// Merges tail files into the segments, and punches the `unused` addresses between the old end of the log and its
     /// new start. Waits for writes of earlier processes there, and in the segments of `possible_gaps`.
     Merge { geometry: Geometry, history: EpochHistory, unused: (Lsn, Lsn), possible_gaps: Vec<Gap> },
-    /// Allocates the first part of the reserve, which an open gets on a full disk. With a size it resizes the parts for
-    /// removals and for merges instead.
+    /// Allocates the first part of the reserve, which an open uses on a full disk. If `for_store` is set, resizes the
+    /// parts for removals and for merges instead.
     Reserve { for_store: Option<u64> },
     /// Removes claims and superblocks of epochs below `below`, which a newer decision made obsolete.
     RemoveOldEpochs { below: u64 },
@@ -52,9 +53,9 @@ pub enum Job {
     ReadPart { part: LogPart, geometry: Geometry, keep: bool, flush: bool },
     /// Writes the groups that do not verify on the slot.
     Repair { pieces: Vec<RepairPiece>, geometry: Geometry, epoch: u64, is_coded_later: bool },
-    /// This slot's part in the repair of a stripe that has fragments.
+    /// The slot's part in the repair of a stripe that has fragments.
     Stripe(Slot, StripeJob),
-    /// This slot's part in changing the form of cold log.
+    /// The slot's part in converting cold log between copies and fragments.
     Coding(Slot, StripeJob),
     /// Punches the freed ranges `runs`, and removes segments that lie whole in `all`, the ranges freed so far.
     Punch { runs: Vec<LogRange>, all: Vec<LogRange>, geometry: Geometry, epoch: u64 },
@@ -111,7 +112,7 @@ impl Job {
 /// The result of a job.
 #[derive(Debug)]
 pub enum JobOutput {
-    /// Space is allocated up to this address.
+    /// The address up to which space is allocated.
     Allocated(Lsn),
     GivenBack,
     Zeroed,
@@ -126,7 +127,7 @@ pub enum JobOutput {
     PartRead(Lsn, SlotCopy),
     /// Number of bytes that were written.
     Repaired(u64),
-    /// Whether something had to be repaired.
+    /// Whether the superblock or the claim had to be repaired.
     SuperblockChecked(bool),
     Punched,
     Stripe(StripeAnswer),
@@ -247,7 +248,7 @@ fn allocate(
     Ok(())
 }
 
-/// The addresses `from` to `to` by segment: its name, the offset in it, the length.
+/// Splits the addresses `from..to` by segment, into file name, offset and length.
 fn in_segments(from: Lsn, to: Lsn, pg_size: u64) -> impl Iterator<Item = (FileName, u64, u64)> + Clone {
     let mut at = from;
     std::iter::from_fn(move || {
@@ -260,7 +261,7 @@ fn in_segments(from: Lsn, to: Lsn, pg_size: u64) -> impl Iterator<Item = (FileNa
 
 fn give_back(dir: &dyn SlotDir, (from, to): (Lsn, Lsn), pg_size: u64, epoch: u64) -> io::Result<()> {
     let names = dir.list()?;
-    // Another directory in the slot's place has no space that this epoch allocated.
+    // If the slot's directory was replaced, it holds no space that this epoch allocated.
     if !names.contains(&FileName::Epoch(epoch)) {
         return Err(io::Error::new(io::ErrorKind::NotFound, "the slot has lost its superblock"));
     }
@@ -272,7 +273,7 @@ fn zero(dir: &dyn SlotDir, from: Lsn, to: Lsn, pg_size: u64, epoch: u64, mode: W
     let _lock = EpochLock::take(dir, epoch)?;
     let (name, offset) = FileName::segment_of(from, pg_size);
     let names = dir.list()?;
-    // Another directory in the slot's place has no space that this epoch allocated.
+    // If the slot's directory was replaced, it holds no space that this epoch allocated.
     if !names.contains(&FileName::Epoch(epoch)) || !names.contains(&name) {
         return Err(io::Error::new(io::ErrorKind::NotFound, "the slot has lost its segment or superblock"));
     }

@@ -12,7 +12,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-/// The kinds of contents that all slots' directories together may have.
+/// What an interrupted creation or clone may have left in the slots' directories.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum LeftOver {
     /// Nothing, or claims and too few superblocks for an open: no volume was ever there.
@@ -31,7 +31,8 @@ pub(crate) fn examine(slots: &[PathBuf; SLOTS]) -> Option<LeftOver> {
     let (mut found, mut has_log) = (LeftOver::Formatting, false);
     let mut first_superblocks = 0;
     for slot in slots {
-        // The slot was moved to another directory, so it had been in use. Only a fork can begin with such a slot.
+        // A link means that the slot was moved, so the volume has been in use. Only a fork can be created with a linked
+        // slot.
         let is_of_fork = slot.ancestors().nth(2).is_some_and(|forks| forks.ends_with(FORKS));
         if slot.is_symlink() && !(is_of_fork && slot.is_dir()) {
             return None;
@@ -57,7 +58,8 @@ pub(crate) fn examine(slots: &[PathBuf; SLOTS]) -> Option<LeftOver> {
             }
         }
     }
-    // A creation makes all six directories first. Without one of them a volume may be out of sight.
+    // A creation makes all six directories first. If one is missing, the rest of a volume may be on a disk that is
+    // away.
     let is_cut_short = found == LeftOver::Formatting && slots.iter().all(|slot| slot.is_dir());
     if first_superblocks >= if is_cut_short { READ_QUORUM } else { 1 } {
         return None;
@@ -77,8 +79,8 @@ pub(crate) fn read_superblock(path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Removes all files of the slots. Superblocks go last, because they have the mark by which the next try recognises
-/// what is left if this is cut short as well.
+/// Removes all files of the slots. Superblocks go last, so that if the removal is interrupted, the next attempt still
+/// recognizes the files as left over.
 pub(crate) fn clear(slots: &[PathBuf; SLOTS]) -> Result<(), (PathBuf, io::Error)> {
     for superblocks in [false, true] {
         for slot in slots {

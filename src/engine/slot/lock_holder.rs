@@ -1,9 +1,9 @@
-//! The text of a lock file, which names the process that took the lock: its number, its epoch, the boot, and the
-//! namespace that its number belongs to. Words may follow on the line; unknown ones do not matter. The process's address
-//! follows from the second line on, if it has one.
+//! The text of a lock file, which identifies the process that took the lock: its PID, epoch, boot ID and PID namespace.
+//! More words may follow on the line, and unknown words are ignored. The process's address, if it has one, starts on
+//! the second line.
 //!
-//! A number alone tells little: in a container the same number means another process, and a lock outlives its process in
-//! a child that was forked while the volume was open.
+//! A PID alone is not enough. In a container it names another process, and a lock can outlive its process in a child
+//! that was forked while the volume was open.
 
 use crate::health::Holder;
 use crate::os::process;
@@ -14,11 +14,11 @@ use std::fs::Metadata;
 pub(crate) struct LockText {
     pid: u32,
     boot: String,
-    /// Empty in locks of older releases.
+    /// The PID namespace. Empty in the locks of older releases.
     namespace: String,
     /// The process takes requests as soon as it has opened the volume.
     pub takes_requests: bool,
-    /// No write of an earlier process is in flight, and a record lock on this file covers those of this one.
+    /// No write of an earlier process is in flight, and a record lock on this file covers this process's writes.
     pub quiet: bool,
     /// Each commit of SQLite gives the first block of its file a new version.
     pub marks: bool,
@@ -33,7 +33,7 @@ const QUIET: &str = "quiet";
 const MARKS: &str = "marks";
 
 impl LockText {
-    /// This process.
+    /// The lock text for this process.
     pub fn own() -> LockText {
         LockText {
             pid: std::process::id(),
@@ -71,7 +71,7 @@ impl LockText {
         })
     }
 
-    /// Whether the number names a process here, as far as the text tells.
+    /// Whether the PID belongs to the same boot and namespace as `own`, as far as the text shows.
     fn is_of(&self, own: &LockText) -> HolderOrigin {
         match self.boot == own.boot {
             true if self.namespace.is_empty() => HolderOrigin::Unknown,
@@ -81,18 +81,18 @@ impl LockText {
     }
 }
 
-/// Where the process lives that took a lock.
+/// Where the process that took a lock runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum HolderOrigin {
     Here,
     /// In another container, or on another machine.
     Elsewhere,
-    /// The text is of a release that did not tell.
+    /// The text comes from an older release, which recorded no namespace.
     Unknown,
 }
 
-/// The holder of a lock that is held, by the text in its file. Its number is 0 unless that process lives and is of this
-/// namespace.
+/// Identifies the holder of a held lock from the text in its file. The PID is 0 unless that process is alive and in
+/// this namespace.
 pub(crate) fn parse_holder(epoch: u64, text: &str, lock: &Metadata) -> Holder {
     let unnamed = Holder { pid: 0, epoch, inherited: false };
     let Some(text) = LockText::decode(text) else { return unnamed };
@@ -103,7 +103,7 @@ pub(crate) fn parse_holder(epoch: u64, text: &str, lock: &Metadata) -> Holder {
     let name = format!("lock-{epoch}");
     match process::has_open(text.pid, &name, lock) {
         Some(true) => Holder { pid: text.pid, ..unnamed },
-        // Another user's process does not show its files.
+        // Trust the PID if the process's open files cannot be listed, as for another user's process.
         None if origin == HolderOrigin::Here => Holder { pid: text.pid, ..unnamed },
         Some(false) if origin == HolderOrigin::Here => match process::holder_of(&name, lock) {
             None if process::is_exiting(text.pid) => Holder { pid: text.pid, ..unnamed },

@@ -1,7 +1,7 @@
 //! The writer's lock files: `lock-<epoch>` in each AZ, held while the volume is open for writing.
 //!
-//! Locks protect against mistakes, such as opening a volume twice, and name the process that has it open. Which writer
-//! may go on is decided by the claims in the slots' directories.
+//! Locks protect against mistakes, such as opening a volume twice, and name the process that has it open. The claims in
+//! the slots' directories decide which writer may continue.
 
 use crate::base::clock;
 use crate::base::locks::Mutex;
@@ -30,7 +30,7 @@ pub(crate) struct Locks {
     epoch: u64,
     text: LockText,
     is_released: bool,
-    /// The end of [`Locks::remove_old`].
+    /// Signals the end of the background work of [`Locks::remove_old`].
     removal: Option<WorkEnd>,
     opener: Opener,
 }
@@ -39,17 +39,17 @@ pub(crate) struct Locks {
 struct HeldLock {
     path: PathBuf,
     file: File,
-    /// The same file, opened once more, with a record lock that lasts until the last write of this process has ended: its
-    /// threads and its io_uring refer to it. `file` must not be used for that, because a process that was killed beside a
-    /// disk that hangs would then lock out its successor. None where there are no such locks.
+    /// The lock file, opened a second time, with a record lock. That lock lasts until this process's last write has
+    /// ended, because its threads and its io_uring refer to the descriptor. `file` cannot serve this purpose: a process
+    /// killed while a disk hangs would then lock out its successor. None where record locks are unavailable.
     writes: Option<File>,
 }
 
-/// Attempts to take a lock, a millisecond apart. After the last one another opener of the same epoch has it, and this
-/// open fails.
+/// The number of attempts to take a lock, a millisecond apart. If all fail, another opener of the same epoch has the
+/// lock, and this open fails.
 const LOCK_TRIES: usize = 20;
 
-/// Checks, a millisecond apart, of the lock of another opener that should give way.
+/// How often an opener checks, a millisecond apart, whether an opener with a lower epoch has released its lock.
 const GIVE_WAY_TRIES: usize = 50;
 
 /// A close waits this long for its lock files to be removed. After that they are removed in the background, or by the
@@ -76,13 +76,13 @@ impl Locks {
         self.held.iter().filter_map(|held| held.writes.as_ref().map(AsRawFd::as_raw_fd)).collect()
     }
 
-    /// The text says that no write of an earlier process is in flight.
+    /// Whether the lock's text says that no write of an earlier process is in flight.
     pub fn is_quiet(&self) -> bool {
         self.text.quiet
     }
 
-    /// Enters into the lock files that no write of an earlier process is in flight. The disks may hang, so `locks` is not
-    /// locked meanwhile.
+    /// Records in the lock files that no write of an earlier process is in flight. The disks may hang, so the mutex
+    /// `locks` is not held during the writes.
     pub fn tell_quiet(locks: &Mutex<Locks>) {
         let (paths, epoch, line) = {
             let mut locks = locks.lock();
@@ -93,11 +93,11 @@ impl Locks {
             let mut azs = covered.filter_map(|held| held.path.parent().map(Path::to_path_buf));
             ([(); 3].map(|()| azs.next()), locks.epoch, locks.text.encode(locks.epoch))
         };
-        // The line only grows, so nobody reads half of it. Without it the next process waits.
+        // The line only grows, so no process reads half of it. If the write fails, the next writer merely has to wait.
         let tell = move |az: &Path| {
             let write = || File::options().write(true).open(lock_path(az, epoch))?.write_all(line.as_bytes());
             write().or_else(|e| {
-                // On a full disk the line gets the block of an earlier lock file, which has nothing left to tell.
+                // On a full disk, make space by removing earlier lock files, which are obsolete.
                 remove_unused(az, |number| number < epoch && is_out_of_space(&e));
                 write()
             })
@@ -105,13 +105,13 @@ impl Locks {
         each_az(paths.each_ref().map(Option::as_ref), tell);
     }
 
-    /// Takes the lock in an AZ if another directory is in its place: on a new disk, or where the AZ was moved to. Its disk
-    /// may hang, so `locks` is not locked meanwhile.
+    /// Takes the lock in an AZ again if its directory was replaced, by a new disk or by a move. The disk may hang, so
+    /// the mutex `locks` is not held meanwhile.
     pub fn renew(locks: &Mutex<Locks>, az: &Path) {
         let (epoch, text, held) = {
             let locks = locks.lock();
             let held = locks.held.iter().find(|held| held.path.parent() == Some(az));
-            // The io_uring does not refer to a file that is opened now.
+            // The new lock file must not say `quiet`, because the io_uring does not refer to it.
             let mut text = locks.text.clone();
             text.quiet = false;
             (locks.epoch, text.encode(locks.epoch), held.and_then(|held| held.file.try_clone().ok()))
@@ -121,7 +121,8 @@ impl Locks {
         if held.is_some_and(is_in_place) {
             return;
         }
-        // The worker of the AZ's other slot may have taken it, or the disk is full: the claims are enough.
+        // Ignore a failure, because the claims are enough. The worker of the AZ's other slot may have taken the lock,
+        // or the disk may be full.
         let Ok(Some(taken)) = take_in(az, epoch, &text) else { return };
         let mut locks = locks.lock();
         if locks.is_released {
@@ -132,7 +133,7 @@ impl Locks {
         locks.held.push(HeldLock { writes: None, ..taken });
     }
 
-    /// The process is killed.
+    /// Simulates a kill of the process: closes the lock files without removing them.
     #[cfg(test)]
     pub fn die(mut self) {
         self.held.clear();
@@ -154,13 +155,14 @@ impl Locks {
         in_background(move || guard.run(remove));
     }
 
-    /// The end of the last [`Locks::remove_old`].
+    /// A handle for waiting until the last [`Locks::remove_old`] has finished.
     pub fn removal(&self) -> Option<WorkEnd> {
         self.removal.clone()
     }
 
-    /// Gives the locks up. Closing the files is not enough, because a child between fork and exec has a copy of the
-    /// descriptors. `stay`: no write of this process is in flight, and the files stay for the next one to see that.
+    /// Releases the locks. Closing the files is not enough, because a child between fork and exec has a copy of the
+    /// descriptors. `stay` says that no write of this process is in flight, and keeps the files as proof for the next
+    /// writer.
     pub fn release(&mut self, stay: bool) {
         let held = std::mem::take(&mut self.held);
         self.is_released = true;
@@ -173,12 +175,13 @@ impl Locks {
             held.iter().filter_map(|held| held.writes.as_ref()).for_each(os::lock::unlock);
             return;
         }
-        // In the background, because a disk that hangs must not hold up a close.
+        // Remove the files in the background, because a hung disk must not block a close.
         let (send, done) = crossbeam_channel::bounded::<()>(1);
         in_background(move || {
             for HeldLock { path, writes, .. } in held {
                 if fs::remove_file(path).is_err() {
-                    // The file still tells the next process about writes, some of which may hang.
+                    // The file remains, so keep its record lock: it warns the next process of writes that may still
+                    // hang.
                     std::mem::forget(writes);
                 }
             }
@@ -226,14 +229,14 @@ pub(crate) fn served_since(azs: &Azs) -> Option<std::time::SystemTime> {
     found.into_iter().flatten().flatten().max()?.1
 }
 
-/// [`holder`], of the epochs above `overruled`.
+/// Like [`holder`], but considers only epochs above `overruled`.
 pub(crate) fn holder_above(azs: &Azs, overruled: u64) -> (Option<Holder>, SlotSet) {
     let (held, silent) = each_az(azs.present(), move |az| holder_in(az, |epoch| epoch > overruled));
     (held.into_iter().flatten().flatten().max_by_key(|holder| (holder.epoch, holder.pid)), silent)
 }
 
-/// Gives way to another opener that has taken its lock at the same time. The higher epoch goes on once the lower one has
-/// given up, unless that one was first and has the volume open.
+/// Resolves a race with another opener that took its lock at the same time. The lower epoch gives up, and the higher
+/// one waits for that. If the lower one was first and has the volume open, the higher one fails.
 pub(crate) fn give_way(azs: &Azs, epoch: u64, overruled: u64) -> Result<(), OpenError> {
     for tries in 0.. {
         let (held, _) = each_az(azs.present(), move |az| holder_in(az, |other| other != epoch && other > overruled));
@@ -290,12 +293,12 @@ fn holder_in(az: &Path, counts: impl Fn(u64) -> bool) -> Option<Holder> {
 
 /// Removes the lock files of the epochs that `is_old` accepts, unless a process holds them or has a write in flight.
 fn remove_unused(az: &Path, is_old: impl Fn(u64) -> bool) {
-    // A shared lock, because an exclusive one would look like an earlier writer to whoever asks now: a full volume waits for
-    // space only if there is none.
+    // Test with a shared lock. An exclusive lock would look like an earlier writer to a concurrent check, and a full
+    // volume waits for space only if there is no earlier writer.
     let is_free = |file: File| file.try_lock_shared().is_ok() && os::lock::is_free(&file).unwrap_or(true);
     for (number, path) in lock_files(az) {
         if is_old(number) && File::open(&path).is_ok_and(is_free) {
-            // The next writer tries again.
+            // If the removal fails, the next writer tries again.
             let _ = fs::remove_file(path);
         }
     }
@@ -348,7 +351,7 @@ fn open_or_make(path: &Path) -> io::Result<File> {
     }
 }
 
-/// Runs `call` on a thread of its own, because a disk may hang. If there can be none it runs here.
+/// Runs `call` on its own thread, because a disk may hang. If no thread can be started, runs it on the calling thread.
 fn in_background(call: impl FnOnce() + Send + 'static) {
     if let Err(none) = start_thread("quorate-az", 256 << 10, Duration::ZERO, call) {
         (none.work)();

@@ -13,9 +13,9 @@ use crate::engine::slot::reserve::{is_out_of_space, with_reserve_of_tails};
 use crate::health::Gap;
 use std::io;
 
-/// Epochs whose unused addresses are punched.
+/// The number of newest epochs between which unused addresses are punched.
 const OLDER_MAX: usize = 512;
-/// Bytes that one call punches there. Most of it is a hole already.
+/// The bytes that one call punches between older epochs. Most of that range is already a hole.
 const PUNCH_OLDER: u64 = 8 * PUNCH;
 
 /// Merges the slot's tail files, and punches the `unused` addresses between the old end of the log and its new start, and
@@ -40,8 +40,8 @@ pub fn merge_tail_files(
         }
         Ok(())
     };
-    // Punching comes first, because on a full disk the tail files need that space. If a punch needs space itself, the next
-    // try finds that of the tail files.
+    // Punch first, because on a full disk the merge needs that space. If a punch itself needs space, the next attempt
+    // can use the space of the removed tail files.
     let mut punched = Ok(());
     let older = unused_before(history, unused.0);
     seeded_bug!(OlderSpaceStays: older = Vec::new());
@@ -99,12 +99,12 @@ pub fn merge_tail_files(
     names.iter().copied().filter(has_possible_gap).try_for_each(drain).and(punched)
 }
 
-/// The addresses below `to` between the ends of epochs and the next ones. A process that was killed soon after its open
-/// has not merged, so they may still hold the space ahead of the logs before it.
+/// The unused addresses below `to` between consecutive epochs. They may still hold preallocated space, because a
+/// process that is killed soon after its open has not punched them.
 fn unused_before(history: &EpochHistory, to: Lsn) -> Vec<(Lsn, Lsn)> {
     let entries = history.entries();
     let newest = &entries[entries.len().saturating_sub(OLDER_MAX)..];
-    // The group that holds an epoch's end may go on behind it, but not into the next frame.
+    // The group that holds an epoch's end may extend beyond that end, but not into the next frame.
     let gap = |pair: &[EpochEntry]| (pair[0].end.ceil(format::FRAME), pair[1].begin.min(to));
     newest.windows(2).map(gap).filter(|(from, to)| from < to).collect()
 }

@@ -1,5 +1,5 @@
-//! Finds out what a slot's directory lacks of the log that it should hold, by its files, their lengths and their holes.
-//! Of the log itself hardly anything is read, so that an open can afford this whatever the volume's size.
+//! Finds the log that a slot's directory lacks, from its files' names, lengths and holes. Hardly any log is read, so
+//! that an open can afford this check whatever the volume's size.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, Slot, format};
@@ -14,22 +14,24 @@ use crate::engine::slot::read_around::read_or_empty;
 use crate::health::Gap;
 use std::io;
 
-/// Holes of a slot that are looked at. A directory that was copied by a tool that leaves zeros out may have millions.
+/// The most holes that are examined on a slot. A directory that was copied by a tool that skips zeros may have
+/// millions.
 const HOLES_MAX: usize = 4 << 10;
-/// Frames that are read because they have a hole that may stand for zeros.
+/// The most frames that are read to find out whether a hole in them merely stands for zeros.
 const FRAMES_MAX: usize = 8;
-/// Frames before gaps that are looked at. A writer zeroes less than an extent and a LAL ahead of its log.
+/// The most frames that are checked for zeros before gaps. A writer zeroes less than an extent plus a LAL ahead of its
+/// log.
 const ZEROED_MAX: u64 = 2 * (format::EXTENT + format::LAL) / format::FRAME;
-/// Segments whose first group is read, to see whether they belong to this volume: the newest ones. Each keeps a
-/// descriptor.
+/// The number of newest segments whose first group is read, to check that they belong to this volume. Each keeps a
+/// descriptor open.
 const SEGMENTS_MAX: usize = 16;
 /// Bytes that are read at a time while groups are verified. A longer group is read again, as a whole.
 const PIECE: u64 = 64 << 10;
-/// How often the files are looked at, because a running writer has swapped a stripe meanwhile.
+/// The most attempts to examine the files, while a running writer keeps swapping stripes.
 const TRIES: usize = 8;
 
-/// The gaps of the slot in `kept`, the parts of the log that hold something, below `end`. The rest of the log up to
-/// `end` may still be damaged: that is for the scrub to find. `coded` is the slot's number if its fragments count (K9).
+/// The slot's gaps below `end` within `kept`, the log that is not freed. Other log may still be damaged, which the
+/// scrub will find. `coded` is the slot's number if its fragments can be trusted (K9).
 pub fn missing(
     dir: &dyn SlotDir,
     kept: &[EpochEntry],
@@ -75,7 +77,7 @@ fn missing_copies(dir: &dyn SlotDir, kept: &[EpochEntry], end: Lsn, geometry: &G
             }
         }
     }
-    // A segment of another volume has no holes where this one has none.
+    // Holes do not reveal a segment of another volume, so read group headers.
     let is_same_segment = |a: &EpochEntry, b: &EpochEntry| segment(a, geometry) == segment(b, geometry);
     for parts in parts.chunk_by(is_same_segment).rev().take(SEGMENTS_MAX) {
         foreign(dir, parts, geometry).into_iter().for_each(|gap| lacks.add(gap));
@@ -91,8 +93,8 @@ fn missing_copies(dir: &dyn SlotDir, kept: &[EpochEntry], end: Lsn, geometry: &G
     Ok(lacks.as_slice().to_vec())
 }
 
-/// The frames before gaps whose groups do not verify. A file that is older than the log has no hole where its writer
-/// had zeroed ahead.
+/// The frames just before gaps whose groups do not verify. An outdated file has zeros instead of a hole where its
+/// writer had zeroed ahead of the log.
 fn zeroed_before(dir: &dyn SlotDir, gaps: &[Gap], parts: &[EpochEntry], geometry: &Geometry) -> Vec<Gap> {
     let mut probes = 0..ZEROED_MAX;
     let mut found = Vec::new();
@@ -120,7 +122,7 @@ fn zeroed_before(dir: &dyn SlotDir, gaps: &[Gap], parts: &[EpochEntry], geometry
     found
 }
 
-/// The entries below `end`, each of which lies in one segment.
+/// The epoch entries below `end`, split at segment boundaries.
 fn entries_by_segment(kept: &[EpochEntry], end: Lsn, pg_size: u64) -> Vec<EpochEntry> {
     let mut parts = Vec::new();
     for entry in kept {
@@ -138,7 +140,7 @@ fn segment(part: &EpochEntry, geometry: &Geometry) -> FileName {
     FileName::segment_of(part.begin, geometry.pg_size).0
 }
 
-/// A file that was removed since the directory was listed is one hole.
+/// Treats a file that was removed since the directory was listed as one hole.
 fn or_whole(
     holes: io::Result<Vec<std::ops::Range<u64>>>,
     all: &std::ops::Range<u64>,
@@ -149,21 +151,21 @@ fn or_whole(
     }
 }
 
-/// Whether a group's header belongs into the hole. One stands at the start of each frame, and of each part of the log.
-/// Anywhere else the hole may stand for zeros.
+/// Whether the hole covers a place where a group header must be: the start of a frame, or of a part of the log. Any
+/// other hole may stand for zeros.
 fn lies_over_a_group(hole: Gap, begin: Lsn) -> bool {
     hole.from == begin || hole.from.ceil(format::FRAME) < hole.to
 }
 
-/// The hole and the frame before it: a file that is older than the log has zeros before its hole that were written
-/// ahead.
+/// Extends a hole by the preceding frame, because an outdated file has zeros before its hole that were written ahead of
+/// the log.
 fn widened(hole: Gap, part: &EpochEntry) -> Gap {
     let from = Lsn(hole.from.floor(format::FRAME).0.saturating_sub(format::FRAME));
     Gap { from: from.max(part.begin), to: hole.to }
 }
 
-/// Looks for the first groups in the first and the last frame of a segment's `parts`. Returns the frame in which there
-/// is none, or all parts if there are none at all.
+/// Checks that the first and last frames of a segment's `parts` start with a group of this volume. Returns the frame
+/// that does not, or all parts if neither does.
 fn foreign(dir: &dyn SlotDir, parts: &[EpochEntry], geometry: &Geometry) -> Vec<Gap> {
     let ([first, ..], [.., last]) = (parts, parts) else { return Vec::new() };
     let last_frame = Lsn(last.end.0 - 1).floor(format::FRAME).max(last.begin);
@@ -176,7 +178,7 @@ fn foreign(dir: &dyn SlotDir, parts: &[EpochEntry], geometry: &Geometry) -> Vec<
     }
 }
 
-/// Whether the header of a group of `epoch` stands at `at`.
+/// Whether a group of `epoch` has a valid header at `at`.
 fn has_group(dir: &dyn SlotDir, at: Lsn, epoch: u64, geometry: &Geometry) -> bool {
     let (name, offset) = FileName::segment_of(at, geometry.pg_size);
     let block = read_or_empty(dir, name, offset, geometry.block() as usize).unwrap_or_default();
@@ -196,7 +198,7 @@ pub fn verified_end(dir: &dyn SlotDir, from: Lsn, to: Lsn, geometry: &Geometry, 
     while at < to {
         let (name, offset) = FileName::segment_of(at, geometry.pg_size);
         let frame_rest = format::FRAME - at.0 % format::FRAME;
-        // Groups that cannot be read count as those that do not verify.
+        // Treat unreadable groups like groups that do not verify.
         let bytes = read_or_empty(dir, name, offset, most.min(frame_rest) as usize).unwrap_or_default();
         let mut pos = 0;
         while let Ok(sum) = group::verify(&bytes[pos..], at, geometry.seed(), |_| ())

@@ -5,14 +5,14 @@
 //! | files | |
 //! |---|---|
 //! | `placement`, `new_place`, `left_over`, `locks`, `lock_holder`, `az_files`, `replace`, `reflink` | directories: finding, clearing, locking, replacing and cloning them |
-//! | `writer_disk`, `real`, `uring`, `submit_queue`, `shared_flush`, `workers`, `in_memory` | the writer's way to the slots: log writes, and jobs for the workers |
+//! | `writer_disk`, `real`, `uring`, `submit_queue`, `shared_flush`, `workers`, `in_memory` | log writes and jobs |
 //! | `job` | the jobs; `rejoin`, `merge`, `punch` and `frames` (repair) do the longer ones |
 //! | `cold` | fragments in place of copies: the jobs for a stripe, and their order |
 //! | `side` | small files beside the log: settings, the notes of a backup, conditions, breaks and secrets |
 //! | `forks` | the directories of named forks: creating, resetting and removing them |
 //! | `reserve` | space that a full disk gives back to an open |
 //! | `blank`, `slot_files`, `superblock_io`, `possible_gaps`, `missing`, `read_around` | reading a slot at an open |
-//! | `evidence`, `set_aside` | what a slot witnesses of the volume's history; making space for another one |
+//! | `evidence`, `set_aside` | a slot's evidence of the volume's history; setting a diverged slot aside |
 
 pub(crate) mod access;
 pub(crate) mod az_files;

@@ -24,15 +24,15 @@ use std::time::Duration;
 /// The contents of the directories of all slots.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SlotContents {
-    /// Nothing, or the beginnings of a creation.
+    /// No files, or only those of an interrupted creation.
     Nothing,
-    /// Nothing, but a lock file or a reserve tells that a volume was here.
+    /// No volume, but a lock file or a reserve shows that there was one.
     Emptied,
     /// Anything else: a volume or a part of one, a clone or restore, a link, files that cannot be read.
     Something,
 }
 
-/// The answer for a place at which no volume could be opened.
+/// The verdict on a location at which no volume could be opened.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum PlaceVerdict {
     /// A creation may be tried. It refuses directories that are missing or hold other files.
@@ -43,7 +43,7 @@ pub(crate) enum PlaceVerdict {
     NotMounted(MountPoint),
 }
 
-/// `unmounted`: a disk that should hold a slot.
+/// Decides whether a volume may be created. `unmounted` is a disk that should hold a slot, but is not mounted.
 fn decide(contents: SlotContents, unmounted: Option<MountPoint>) -> PlaceVerdict {
     match (contents, unmounted) {
         (SlotContents::Something, _) => PlaceVerdict::Open,
@@ -53,7 +53,7 @@ fn decide(contents: SlotContents, unmounted: Option<MountPoint>) -> PlaceVerdict
     }
 }
 
-/// Looks at a place, and changes nothing.
+/// Examines a location to decide whether a volume may be created there. Changes nothing.
 pub(crate) fn judge(at: &Placement) -> Result<PlaceVerdict, OpenError> {
     let azs = az_paths(at)?;
     let slots = Slot::ALL.map(|slot| slot_path(&azs, slot));
@@ -77,7 +77,8 @@ fn unmounted(paths: &[PathBuf]) -> Option<MountPoint> {
     let mut named = mount_table::named(Path::new("/"));
     let written = named.clone();
     let resolve = |point: &MountPoint| MountPoint { path: mount_table::resolved(&point.path), ..point.clone() };
-    // With a time limit, because the disk of another mount point may hang. The names then count as they are written.
+    // Resolve the mount points with a timeout, because one of their disks may hang. After a timeout, the unresolved
+    // paths are used.
     let ([resolved, ..], _) =
         each_az([Some(&PathBuf::new()), None, None], move |_| written.iter().map(resolve).collect::<Vec<_>>());
     named.extend(resolved.into_iter().flatten());
@@ -90,7 +91,7 @@ impl From<MountPoint> for OpenError {
     }
 }
 
-/// Whether the directories of all AZs answer in time, be it with an error.
+/// Whether the directories of all AZs answer in time, even if with an error.
 pub(crate) fn answers(at: &Placement) -> Result<bool, OpenError> {
     let (_, silent) = each_az(az_paths(at)?.each_ref().map(Some), |az| drop(fs::read_dir(az).map(Iterator::count)));
     Ok(silent == SlotSet::NONE)
@@ -116,7 +117,7 @@ pub(crate) fn in_new_directory<R, E: From<OpenError>>(
         Err(e) => return Err(io_at(directory)(e).into()),
     }
     let prepared = sync_name(directory).map_err(io_at(directory));
-    // Only an empty directory can be removed.
+    // On failure, remove the new directory. That succeeds only if it is empty.
     prepared.map_err(E::from).and_then(|()| make()).inspect_err(|_| drop(fs::remove_dir(directory)))
 }
 
@@ -131,18 +132,18 @@ pub(crate) fn sync_name(directory: &Path) -> io::Result<()> {
         return Ok(());
     }
     match sync_dir(&directory.join("..")) {
-        // The directory above may not be listed.
+        // This process may lack permission to open the parent directory.
         Err(e) if e.kind() == io::ErrorKind::PermissionDenied => os::file::sync_name(opened),
         synced => synced,
     }
 }
 
-/// The right to judge a place and to create a volume there: a lock on its first directory. It spares callers that
-/// begin together the errors of a race. Their data is protected by the writer's locks and claims.
+/// A lock on a location's first directory, held while examining the location and creating a volume there. It only
+/// spares concurrent callers the errors of a race: the writer's locks and claims protect the data.
 pub(crate) struct CreationTurn(Option<File>);
 
 impl CreationTurn {
-    /// Waits for at most `most`. It goes on without the lock then, and where there can be none.
+    /// Waits at most `most` for the lock. Proceeds without the lock after that, or if locking is not possible.
     pub fn take(at: &Placement, most: Duration) -> CreationTurn {
         let directory = at.paths().first().and_then(|first| open_directory(first).ok());
         let begun = clock::now();
@@ -156,7 +157,7 @@ impl CreationTurn {
 
 impl Drop for CreationTurn {
     fn drop(&mut self) {
-        // Closing is not enough, because a child between fork and exec has a copy of the descriptor.
+        // Unlock explicitly, because a child between fork and exec has a copy of the descriptor.
         self.0.iter().for_each(|directory| drop(directory.unlock()));
     }
 }

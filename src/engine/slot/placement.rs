@@ -58,15 +58,15 @@ pub(crate) struct Probe {
     pub file_system: &'static str,
     /// The number of the file system.
     pub device: u64,
-    /// Alignment that direct I/O needs there; none where it is refused.
+    /// The alignment that direct I/O needs on the file system; none if the file system is volatile.
     pub direct: Option<u32>,
-    /// The file system uses the page cache all the same.
+    /// The file system uses the page cache even for direct I/O.
     pub cached: bool,
-    /// Its contents do not survive a restart.
+    /// The file system's contents do not survive a restart.
     pub volatile: bool,
-    /// Why it takes no small blocks, if it does not.
+    /// Why the file system does not support small blocks; none if it does.
     no_small_blocks: Option<&'static str>,
-    /// The unit in which its drives write; 0 if it is not known.
+    /// The unit in which the file system's drives write; 0 if it is not known.
     write_unit: u32,
 }
 
@@ -98,7 +98,7 @@ impl Azs {
         }
         for path in placement.paths() {
             let found = probe(path, allow_volatile, allow_remote)?;
-            // Superblocks are written in pieces of that size.
+            // Superblocks are written in units of `superblock::PLACE`, so direct I/O must not need a larger alignment.
             if found.direct.is_some_and(|block| block as usize > superblock::PLACE) {
                 let (path, kind) = (path.clone(), found.file_system);
                 let why = "its disk requires blocks larger than 16 KiB; choose a disk with smaller logical blocks";
@@ -145,7 +145,7 @@ impl Azs {
         Ok(Azs { file_mode, owner, ..self })
     }
 
-    /// Finds the directories of an existing volume. An AZ that is missing stays out.
+    /// Finds the directories of an existing volume. A missing AZ is left out.
     pub fn open(placement: &Placement, allow_volatile: bool, allow_remote: bool) -> Result<Azs, OpenError> {
         let paths = az_paths(placement)?;
         if placement.is_single() {
@@ -175,7 +175,7 @@ impl Azs {
             }
         }
         if probes.iter().all(Option::is_none) {
-            // Whether a volume is there is not known if the system does not let this process look.
+            // Prefer an I/O error to `NoVolume`: a volume may exist where this process cannot look.
             return Err(if let Some(refused) = refused {
                 refused
             } else if placement.is_single() {
@@ -221,7 +221,7 @@ impl Azs {
         Ok(())
     }
 
-    /// The same AZs, where those without any of `slots` count as missing.
+    /// A copy of these AZs in which each AZ without any of `slots` counts as missing.
     pub fn only(&self, slots: SlotSet) -> Azs {
         let mut azs = self.clone();
         for (az, probe) in azs.probes.iter_mut().enumerate() {
@@ -254,7 +254,8 @@ impl Azs {
         self.probes.iter().flatten().filter_map(|p| p.direct).max().unwrap_or(4096).clamp(4096, 64 << 10)
     }
 
-    /// The block of a new volume. No drive writes in larger units, so a write does not disturb the one before it.
+    /// The block size for a new volume. It is at least the write unit of every drive, so that a write cannot disturb
+    /// the previous one.
     pub fn new_block(&self, wants_small: bool) -> u32 {
         let allows = |probe: &Option<Probe>| probe.as_ref().is_some_and(|probe| probe.no_small_blocks.is_none());
         if wants_small && self.probes.iter().all(allows) {
@@ -263,7 +264,7 @@ impl Azs {
         self.probes.iter().flatten().map(|probe| probe.write_unit).fold(self.block(), u32::max)
     }
 
-    /// Whether an AZ refuses direct I/O, so that the volume uses the page cache.
+    /// Whether the volume uses the page cache, because an AZ is on a volatile file system.
     pub fn buffered(&self) -> bool {
         self.probes.iter().flatten().any(|p| p.direct.is_none())
     }
@@ -289,7 +290,8 @@ pub(crate) fn each_az<T: Send + 'static>(
     (std::array::from_fn(|az| answers[az].take()), silent)
 }
 
-/// Finds out what a directory lies on. Refuses volatile and remote file systems unless they are allowed.
+/// Examines the file system and the disks below a directory. Refuses volatile and remote file systems unless they are
+/// allowed.
 pub(crate) fn probe(path: &Path, allow_volatile: bool, allow_remote: bool) -> Result<Probe, OpenError> {
     let sys = |e: Errno| OpenError::Io { path: path.to_path_buf(), source: e.into() };
     let dir =
@@ -309,7 +311,8 @@ pub(crate) fn probe(path: &Path, allow_volatile: bool, allow_remote: bool) -> Re
             "write-through, exclusive creation and locks are not known to work there; allow it with `allow_remote`",
         );
     }
-    // Where nothing can be made, as on read-only media, nothing is written either.
+    // The probe fails where no file can be created, as on read-only media. That is harmless, since nothing is written
+    // there.
     let direct_io = direct_io_below(path).unwrap_or(DirectIo::Unknown);
     let block = if let DirectIo::Aligned(block) = direct_io { block } else { format::BLOCK_MIN as u32 };
     let (disks, cached) = (os::file_system::disks(&dir).map_err(sys)?, direct_io == DirectIo::Cached);
@@ -321,7 +324,8 @@ pub(crate) fn probe(path: &Path, allow_volatile: bool, allow_remote: bool) -> Re
     Ok(Probe { disks, file_system: kind, device, direct, cached, volatile, no_small_blocks, write_unit })
 }
 
-/// How direct I/O works in an AZ. Any file in a slot's directory is asked, because a reader may make none.
+/// How direct I/O works in an AZ. Probes an existing file of a slot if possible, because a reader may be unable to
+/// create one.
 fn direct_io_below(path: &Path) -> io::Result<DirectIo> {
     let files = Slot::ALL.iter().filter_map(|s| fs::read_dir(path.join(format!("slot-{s}"))).ok()).flatten();
     let own = files.flatten().filter(|entry| !is_litter(entry.file_name()));
@@ -367,7 +371,7 @@ fn must_be_directory(path: &Path) -> Result<(), OpenError> {
     if meta.is_dir() { Ok(()) } else { Err(OpenError::NotADirectory(path.to_path_buf())) }
 }
 
-/// `left_over`: directories of slots whose files do not matter, because they were left over.
+/// Fails unless a directory is empty, apart from leftovers. Files in the slot directories `left_over` are ignored.
 fn must_be_empty(path: &Path, left_over: &[PathBuf]) -> Result<(), OpenError> {
     must_be_directory(path)?;
     for entry in fs::read_dir(path).map_err(io_at(path))? {
@@ -405,7 +409,7 @@ fn make_dir(path: &Path, owner: Owner) -> Result<(), OpenError> {
     }
     must_be_directory(path)?;
     let stat = rustix::fs::stat(path).map_err(|e| io_at(path)(e.into()))?;
-    // A directory behind a link is left to the slot, which refuses it.
+    // Do not change the owner of a directory behind a link. The slot refuses that directory later.
     if owner::is_root() && !owner.can_write(&stat) && !path.is_symlink() {
         owner.take_directory(path).map_err(io_at(path))?;
     }

@@ -16,7 +16,7 @@ pub struct PossibleGaps {
     pub gaps: Vec<(Slot, Gap)>,
     /// The stretch that repair must still compare on all slots.
     pub unchecked: Gap,
-    /// Where the scrub goes on.
+    /// The position at which the scrub resumes.
     pub scrub: ScrubMark,
 }
 
@@ -31,7 +31,7 @@ pub(crate) struct GapEvidence<'a> {
     pub number: u64,
     /// The clean mark of that decision.
     pub mark: Option<Lsn>,
-    /// The last writer closed the log clean.
+    /// The last writer closed the volume cleanly.
     pub clean: bool,
     pub manifest: Lsn,
     pub redo: Lsn,
@@ -63,7 +63,7 @@ impl GapEvidence<'_> {
                     own.iter().chain(&self.missing[slot.index()]).for_each(|gap| lacks.add(*gap));
                 }
                 (None, true) => lacks.add(Gap { from: self.history.entries()[0].begin, to: self.end }),
-                // The slot cannot be read now, so it misses the check of the others.
+                // An unreadable slot misses the comparison of the unchecked range, so that range becomes its gap.
                 (None, false) => lacks.add(unchecked),
             }
             gaps.extend(lacks.as_slice().iter().map(|gap| (slot, *gap)));
@@ -73,8 +73,8 @@ impl GapEvidence<'_> {
     }
 }
 
-/// The gaps that `slot` may have below `to`, by its `own` superblock; everything if it has none. A `stale` superblock
-/// is older than one that the slot should have got, so that the directory may be an old image.
+/// The gaps that `slot` may have below `to`, according to its `own` superblock; the entire log if it has none. `stale`
+/// says that the slot should have a newer superblock, so its directory may be an old image.
 pub fn of_slot(own: Option<&Superblock>, slot: Slot, history: &EpochHistory, to: Lsn, stale: bool) -> Vec<Gap> {
     let everything = Gap { from: history.entries()[0].begin, to };
     let Some(own) = own else { return vec![everything] };
@@ -83,8 +83,8 @@ pub fn of_slot(own: Option<&Superblock>, slot: Slot, history: &EpochHistory, to:
     let listed: Vec<Gap> = listed.collect();
     let lacks_all = match own.join {
         Join::Full => false,
-        // A slot has its join point until its gaps are repaired. With a join point and no listed gap, nothing tells
-        // what it has.
+        // A slot keeps its join point until its gaps are repaired. With a join point but no listed gap, its contents
+        // are unknown.
         Join::At { .. } => listed.is_empty() || own.join.needs_one(history),
         Join::Unset => true,
     };

@@ -11,12 +11,12 @@ use crate::engine::format::superblock::{Geometry, Superblock};
 use crate::engine::slot::superblock_io::read_super;
 use std::io;
 
-/// Bytes that one call punches at least. Log writes to the file wait during the call, and a whole extent would take 20
-/// to 30 ms on ext4.
+/// The smallest step in which a range is punched. Log writes to the file wait during a punch, and a whole extent would
+/// take 20 to 30 ms on ext4.
 pub const PUNCH: u64 = 2 << 20;
 
-/// One call punches this part of what is due (1/32) if that is more than [`PUNCH`]. Most of a call's time goes into
-/// waiting for the file, so a slot that lags behind catches up with fewer, larger calls.
+/// One call punches 1/32 of the bytes that are due, if that is more than [`PUNCH`]. Most of a call's time goes into
+/// waiting for the file, so a lagging slot catches up with fewer, larger calls.
 const PUNCH_PART: u64 = 32;
 
 /// Punches the freed ranges `runs`, in segments that exist, and removes the segments that lie whole in `all`, the

@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 type Block = [u8; format::BLOCK_MIN as usize];
 
-/// Stands for a block of the log that cannot be read. Zeros would not do, because they may be the right bytes (C79, see
-/// the protocol page).
+/// The filler for a block of the log that cannot be read. Zeros would hide the damage, because they may be the correct
+/// bytes (C79, see the protocol page).
 const UNREADABLE: Block = {
     let (text, mut block, mut i) = (b"this block cannot be read\n", [0; format::BLOCK_MIN as usize], 0);
     while i < block.len() {
@@ -35,8 +35,8 @@ pub fn read_or_empty(dir: &dyn SlotDir, name: FileName, offset: u64, most: usize
     or_empty(read_around(dir, name, offset, most))
 }
 
-/// Reads a superblock's or tail file's first `most` bytes; none if it is missing. Blocks that cannot be read count as
-/// zeros: they may lie behind the bytes in use, and if not, checksums reveal it.
+/// Reads the first `most` bytes of a superblock's file or a tail file; empty if it is missing. Unreadable blocks are
+/// filled with zeros: either they lie beyond the bytes in use, or checksums reveal the damage.
 pub fn read_whole(dir: &dyn SlotDir, name: FileName, most: usize) -> io::Result<Arc<Vec<u8>>> {
     or_empty(read_filled(dir, name, 0, most, &ZEROS))
 }
@@ -55,7 +55,7 @@ fn read_filled(dir: &dyn SlotDir, name: FileName, offset: u64, most: usize, fill
         Err(e) => e,
         read => return read,
     };
-    // No read may cover two sectors.
+    // Read one sector at a time, so that a bad sector does not hide its neighbor.
     let is_small = dir.has_small_sectors(name) || !offset.is_multiple_of(format::BLOCK_MIN);
     let block = if is_small { format::SMALL_BLOCK } else { format::BLOCK_MIN } as usize;
     // `bad_end` is the end of the last block that could not be read.
@@ -67,7 +67,7 @@ fn read_filled(dir: &dyn SlotDir, name: FileName, offset: u64, most: usize, fill
     };
     for at in (0..most).step_by(block) {
         let read = || dir.read(name, offset + at as u64, block.min(most - at));
-        // Twice, because a passing error must not hide a good block: repair would write it again.
+        // Try twice, because repair would rewrite a good block that a transient error had hidden.
         match read().or_else(|_| read()) {
             Ok(read) => {
                 any_read = true;
@@ -77,7 +77,7 @@ fn read_filled(dir: &dyn SlotDir, name: FileName, offset: u64, most: usize, fill
                 fill_up(&mut bytes, at);
                 bytes.extend_from_slice(&read);
             }
-            // Nothing of a whole frame can be read: the device is dead, not just one sector.
+            // If an entire frame is unreadable, give up: the device is dead, not just one sector.
             Err(_) if !any_read && at >= format::FRAME as usize => break,
             Err(_) => bad_end = at + block.min(most - at),
         }

@@ -23,7 +23,7 @@ pub struct RealDisk {
     is_closed: bool,
 }
 
-/// The way of the log writes.
+/// How log writes reach the slots.
 pub enum LogWrites {
     /// A thread for each slot, which calls `pwrite` with `RWF_DSYNC`. A channel of crossbeam would yield before it
     /// sleeps, which takes the processor from the threads that the commit still needs.

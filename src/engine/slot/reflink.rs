@@ -18,7 +18,7 @@ use uuid::Uuid;
 /// The superblock of the clone's slot. It reads as if an opener of the origin had decided that the log ends at `end`
 /// (I48, see the protocol page). It is marked as unfinished.
 pub fn first_superblock(origin: &Superblock, volume: Uuid, end: Lsn) -> Superblock {
-    // The clone's identity is as random as a draw.
+    // The clone's identity is random, so it can supply the random part of the epoch number.
     let number = EpochNumber::after(origin.number, volume.as_u128() as u64).0;
     Superblock {
         geometry: Geometry { volume, ..origin.geometry },
@@ -52,7 +52,7 @@ pub fn segments(from: &Path, epoch: u64, to: &Path, pg_size: u64, end: Lsn) -> i
     for entry in std::fs::read_dir(from)? {
         let name = entry?.file_name();
         let Some(pg) = name.to_str().and_then(FileName::parse).and_then(FileName::pg) else { continue };
-        // A segment above the end is allocated and holds no log yet.
+        // Skip segments above `end`, which hold none of the clone's log.
         let Some(begin) = FileName::begin_of(pg, pg_size).filter(|begin| *begin < end) else { continue };
         let source = match File::open(from.join(&name)) {
             // The segment was freed meanwhile, so the clone does not need it.
@@ -63,7 +63,7 @@ pub fn segments(from: &Path, epoch: u64, to: &Path, pg_size: u64, end: Lsn) -> i
         if !os::file::reflink(&target, &source)? {
             return Ok(false);
         }
-        // The origin has gone on writing above the end.
+        // Cut off the log that the origin has written above `end`.
         if target.metadata()?.len() > end - begin {
             target.set_len(end - begin)?;
         }

@@ -24,12 +24,13 @@ use std::sync::Arc;
 /// A slot that is ready to rejoin.
 #[derive(Debug)]
 pub struct Rejoined {
-    /// Groups verify, and are flushed, up to here.
+    /// The end of the groups that were verified and flushed.
     pub verified: Lsn,
     pub join: Join,
-    /// Gaps by the slot's own superblock. Those since it became unavailable are not among them.
+    /// The gaps derived from the slot's own superblock and files. Log missed while the slot was unavailable is not
+    /// included.
     pub lacks: Vec<Gap>,
-    /// The segment that will be written next is missing, and the space that was allocated in it, too.
+    /// The segment for the next write is missing, so its space must be allocated again.
     pub no_space: bool,
     /// Where the slot lies.
     pub mount: Option<SlotMount>,
@@ -37,15 +38,15 @@ pub struct Rejoined {
     pub covers: bool,
 }
 
-/// Frames of the log that are read, at most, to find out whether files without a superblock belong to this volume.
-/// Without a group in any of them the slot is refused, unless it is blank.
+/// The most frames that are read to find out whether files without a superblock belong to this volume. If none has one
+/// of this volume's groups, the slot is refused unless it is blank.
 pub const PROBES: usize = 256;
 
-/// Segments that a slot without a superblock may have to count as blank. With more it is refused; a young slot has few.
+/// The most segments that a slot without a superblock may have and still count as blank. A young slot has few.
 const BLANK_SEGMENTS_MAX: usize = 4;
 
-/// Prepares the slot to rejoin. `superblock` is the newest one, with the join point that a blank slot would get; a
-/// `stale` slot may hold an older state than it once had. `kept`: the parts of the log that hold something.
+/// Prepares the slot to rejoin. `superblock` is the newest one, with the join point that a blank slot would get. A
+/// `stale` slot may hold an older state than it once had. `kept` lists the log that is not freed.
 ///
 /// The claim is created before the superblock is written (I12, see the protocol page).
 pub fn rejoin(
@@ -60,12 +61,12 @@ pub fn rejoin(
     dir.reopen();
     let names = dir.list()?;
     let own = own_superblock(dir, &names, &superblock)?;
-    // The same rule as at an open: only a blank slot is formatted, and files that do not verify may belong to somebody
-    // else, unless there is a group of this volume among them.
+    // Without a superblock, format the slot only if it is blank or holds a group of this volume. Other files may belong
+    // to somebody else.
     if own.is_none() && !may_be_formatted(dir, &names, &superblock, read.to) {
         return Err(refused(SlotFault::NoSuperblock));
     }
-    // Nothing is written before this: the slot may hold the only copy of commits.
+    // Check for divergence before writing anything, because the slot may hold the only copy of some commits.
     if let Some(fault) = own.as_ref().and_then(|own| evidence::apart(dir, own, &superblock.history)) {
         return Err(refused(fault));
     }
@@ -80,7 +81,7 @@ pub fn rejoin(
     match own {
         Some(own) => {
             superblock.incarnation = own.incarnation;
-            // The slot keeps its own join point, if the history has the decision that gave it.
+            // The slot keeps its own join point if the decision that set it is in the history.
             if !own.join.needs_one(&superblock.history) {
                 superblock.join = own.join;
             }
@@ -148,7 +149,7 @@ fn may_be_formatted(dir: &dyn SlotDir, names: &[FileName], superblock: &Superblo
     {
         return true;
     }
-    // Groups of forgotten epochs are of no use any more.
+    // Ignore groups of epochs that the history has dropped, because they are obsolete.
     let oldest = superblock.history.entries()[0].epoch;
     let is_dead = |at: Lsn, bytes: Option<Arc<Vec<u8>>>| {
         let header = group::decode_header(bytes.as_deref().map_or(&[], Vec::as_slice), at, geometry.seed());
@@ -180,8 +181,8 @@ fn is_zero(block: Option<Arc<Vec<u8>>>) -> bool {
     block.is_some_and(|bytes| bytes.iter().all(|b| *b == 0))
 }
 
-/// Addresses at which a group must begin, with their epochs, from `end` back: the begin of each epoch, and of each
-/// frame in it.
+/// The addresses at which a group must begin, with their epochs, from `end` backward: the start of each epoch, and of
+/// each frame in it.
 pub fn frames_back(history: &EpochHistory, end: Lsn) -> impl Iterator<Item = (Lsn, u64)> {
     history.entries().iter().rev().flat_map(move |e| {
         let (first, behind) = (e.begin.0 / format::FRAME, e.end.min(end).0.div_ceil(format::FRAME));
@@ -189,8 +190,7 @@ pub fn frames_back(history: &EpochHistory, end: Lsn) -> impl Iterator<Item = (Ls
     })
 }
 
-/// Reads the slot's groups from `read.from` on, and returns the end of those that verify without a break. They are
-/// flushed.
+/// Reads the slot's groups from `read.from` on, flushes the contiguous valid ones, and returns their end.
 fn verify_groups(dir: &dyn SlotDir, read: RejoinRead, geometry: &Geometry, epoch: u64) -> io::Result<Lsn> {
     let at = missing::verified_end(dir, read.from, read.to, geometry, epoch);
     if at > read.from {
@@ -202,7 +202,7 @@ fn verify_groups(dir: &dyn SlotDir, read: RejoinRead, geometry: &Geometry, epoch
     Ok(at)
 }
 
-/// The join point of a slot that a running writer formats: VDL, by the writer's own decision.
+/// The join point of a slot that a running writer formats: the current VDL, under the writer's own epoch.
 pub fn join_now(vdl: Lsn, epoch: u64) -> Join {
     Join::At { at: vdl, by: epoch }
 }

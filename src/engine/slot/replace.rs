@@ -4,7 +4,7 @@
 //! 2. The old directory becomes `slot-<s>.replaced-<n>`. The user may delete it.
 //! 3. The link gets the slot's name, and the AZ's directory is synced.
 //!
-//! An AZ's directory is replaced in the same way, by one in which its slots lie already.
+//! An AZ's directory is replaced in the same way, by a directory that already holds its slots.
 //!
 //! After a crash between two steps either the old slot is there, or the slot is missing and its error says to replace
 //! it again. Bringing the data to the new directory is left to the writer, which treats it as a blank slot.
@@ -75,7 +75,8 @@ impl Azs {
         }
         let above = target.parent().unwrap_or(&target);
         self.check_disk(if target.is_dir() { &target } else { above })?;
-        // Without its disk a mount point would look like a blank slot, so the slot lies below it.
+        // Put the slot in a subdirectory of a mount point, because the mount point would look like a blank slot without
+        // its disk.
         let is_mount_point = fs::File::open(&target).is_ok_and(mount::is_mount_point);
         let name = place.file_name().filter(|_| is_mount_point);
         let target = name.map(|name| target.join(name)).unwrap_or(target);
@@ -109,12 +110,13 @@ impl Azs {
         Ok((!is_there).then_some(Replacement { place, target, volume, file_mode: self.file_mode, owner }))
     }
 
-    /// The volume's owner. The AZ knows better if the volume was given away since it was opened.
+    /// The volume's owner. The AZ's current owner takes precedence, because ownership may have changed since the open.
     fn owner_at(&self, az: &Path) -> Owner {
         Owner::at(az).ok().filter(|owner| !owner.is_root()).unwrap_or(self.owner)
     }
 
-    /// Refuses a directory below one that the volume's owner cannot enter, unless the AZ lies below that one, too.
+    /// Refuses a target with an ancestor that the volume's owner cannot enter, unless that is also an ancestor of the
+    /// AZ.
     fn check_owner_can_reach(&self, target: &Path, az: &Path) -> Result<(), ReplaceError> {
         let owner = self.owner_at(az);
         let az = fs::canonicalize(az).map_err(io_at(az))?;
@@ -161,7 +163,7 @@ impl Replacement {
         }
         new_disks::carry_over(place, &self.target, self.volume, self.file_mode).map_err(io_at(&self.target))?;
         if link.is_symlink() {
-            // A replacement that was cut short has left it.
+            // An interrupted replacement has left this link.
             fs::remove_file(&link).map_err(io_at(&link))?;
         }
         self.owner.make_link(&self.target, &link).map_err(io_at(&link))?;
@@ -190,7 +192,7 @@ impl Replacement {
     }
 }
 
-/// The path with a dot and `end` behind its name.
+/// Appends a dot and `end` to the path's name.
 fn beside(path: &Path, end: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".");
@@ -198,8 +200,8 @@ fn beside(path: &Path, end: &str) -> PathBuf {
     name.into()
 }
 
-/// Renames a slot's directory, but never over an existing one. In a container an overlay refuses that for a directory
-/// from the image: then its files are moved one by one.
+/// Renames a slot's directory, but never over an existing one. In a container, overlayfs cannot rename a directory from
+/// the image, so its files are then moved one by one.
 ///
 /// Superblocks go first, because a slot without them is known to be incomplete if this is cut short.
 fn move_directory(from: &Path, to: &Path) -> io::Result<()> {
@@ -221,7 +223,7 @@ fn move_to(from: &Path, to: &Path) -> io::Result<()> {
     if os::file::rename_to_new(from, to)? {
         return Ok(());
     }
-    // The file system has no such call. Checking first is enough, because only replacements make these names.
+    // The file system has no exclusive rename. Checking first is enough, because only replacements create these names.
     if to.symlink_metadata().is_err() { fs::rename(from, to) } else { Err(io::ErrorKind::AlreadyExists.into()) }
 }
 

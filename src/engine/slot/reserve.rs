@@ -1,9 +1,9 @@
-//! The reserve: a file in each slot's directory whose space a full disk gives back, to what frees space again.
+//! The reserve: a file in each slot's directory that holds space back for work that frees space on a full disk.
 //!
 //! | part | for |
 //! |---|---|
 //! | the first 128 KiB | an open's claim and decision |
-//! | the next 128 KiB | also tail files, and merging them; they get all if the open would fail otherwise |
+//! | the next 128 KiB | also tail files and their merge, which get the whole reserve if the open would fail otherwise |
 //! | the rest, up to 2 MiB | also log that frees pages, relocates them, or is a checkpoint |
 //!
 //! A volume with fragments has up to 25 MiB more, because it must write copies before it can free fragments:
@@ -21,7 +21,7 @@
 //! | a quarter | log that frees pages, rewrites or relocates them, or is a checkpoint |
 //! | the rest | also log that lists removed keys |
 //!
-//! Behind that lies a part for merges, while the write buffer holds many inserts or there are sorted runs.
+//! A part for merges follows, while the write buffer holds many inserts or there are sorted runs.
 //!
 //! Two slots share a disk, and each can take the space that the other gives up. So the reserve is given up in small
 //! steps, and it is allocated again before the log or a repair gets space.
@@ -32,14 +32,14 @@ use crate::engine::format::stripe::STRIPE;
 use std::io;
 use std::ops::Range;
 
-/// The part that the log never gets.
+/// The size of the reserve's first part, which is for opens and never given to the log.
 const FIRST: u64 = 256 << 10;
-/// The most that the rest takes.
+/// The largest size of the part after `FIRST`, which is for log that frees space.
 const REST_MAX: u64 = 2 << 20;
 /// The bytes that are given up at a time.
 const STEP: u64 = 64 << 10;
 
-/// Where the parts of a volume with fragments begin, and their bytes.
+/// The offset of the parts for fragments in the reserve. Their sizes follow.
 const COLD_AT: u64 = FIRST + REST_MAX;
 const FOR_SWAPS: u64 = 5 << 20;
 const FOR_RECLAIMING: u64 = 12 << 20;
@@ -50,8 +50,8 @@ const COLD_STEP: u64 = 1 << 20;
 const REMOVALS_AT: u64 = 32 << 20;
 const REMOVALS_MAX: u64 = 512 << 20;
 const REMOVALS_STEP: u64 = 2 << 20;
-/// A directory refuses a step that is more than an eighth of its disk's free space. So the part for removals, and with it each
-/// commit, leaves this much free, and no slot takes the space that another one needs to empty a frame.
+/// The free space that the part for removals, and with it each commit, leaves on a disk: a directory refuses a step
+/// that is more than an eighth of the free space. So no slot takes the space that another slot needs to empty a frame.
 pub const FREE_BESIDE_REMOVALS: u64 = 8 * REMOVALS_STEP;
 
 /// The largest size of the part for merges.
@@ -69,11 +69,11 @@ pub struct ReserveParts {
     pub merges: u64,
 }
 
-/// What space is needed for. A later one gets more of the reserve.
+/// The purpose for which space is needed. Later variants get more of the reserve.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SpaceNeed {
     Commit,
-    /// Log that merges buffered inserts or sorted runs. No other need gets its part.
+    /// Log that merges buffered inserts or sorted runs. No other purpose gets the part for merges.
     Merge,
     /// Log that lists removed keys.
     Removal,
@@ -84,7 +84,7 @@ pub enum SpaceNeed {
     Swap,
 }
 
-/// The size of the parts for fragments beside so many bytes of log.
+/// The size of the parts for fragments in a volume with `log_bytes` of log.
 pub fn cold_size(log_bytes: u64) -> u64 {
     if log_bytes < STRIPE / 2 { 0 } else { (FOR_SWAPS + log_bytes / 2).min(COLD_MAX) / COLD_STEP * COLD_STEP }
 }
@@ -94,7 +94,7 @@ fn with_cold_parts(dir: &dyn SlotDir, need: SpaceNeed, call: impl Fn() -> io::Re
     give_up_in_steps(dir, COLD_AT + kept_from(need)..COLD_AT + COLD_MAX, COLD_STEP, call)
 }
 
-/// The bytes of the parts for fragments that a need does not get.
+/// The bytes of the parts for fragments that are withheld from `need`.
 fn kept_from(need: SpaceNeed) -> u64 {
     match need {
         SpaceNeed::Commit | SpaceNeed::Merge => COLD_MAX,
@@ -109,8 +109,8 @@ pub fn allocate_for(need: SpaceNeed, dir: &dyn SlotDir, name: FileName, offset: 
     with_cold_parts(dir, need, || allocate_in_steps(dir, name, offset..offset + len))
 }
 
-/// Allocates the parts for fragments beside so many bytes of log. A disk that is nearly full refuses that. It gives
-/// only the part for swaps, because its other slot needs one, too.
+/// Allocates the parts for fragments in a volume with `log_bytes` of log. If a nearly full disk refuses that, allocates
+/// only the part for swaps, because the disk's other slot needs one too.
 pub fn refill_after_swap(dir: &dyn SlotDir, log_bytes: u64) -> io::Result<()> {
     if dir.allocate(FileName::Reserve, COLD_AT, cold_size(log_bytes).max(FOR_SWAPS)).is_ok() {
         return Ok(());
@@ -123,7 +123,7 @@ pub fn refill_for_swaps(dir: &dyn SlotDir) -> io::Result<()> {
     unless_full(allocate_in_steps(dir, FileName::Reserve, COLD_AT..COLD_AT + FOR_SWAPS))
 }
 
-/// The volume has no fragments any more.
+/// Releases the parts for fragments, once the volume has no fragments left.
 pub fn give_up_cold_parts(dir: &dyn SlotDir) -> io::Result<()> {
     match dir.punch(FileName::Reserve, COLD_AT, COLD_MAX) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -131,15 +131,15 @@ pub fn give_up_cold_parts(dir: &dyn SlotDir) -> io::Result<()> {
     }
 }
 
-/// The size of the part for removals beside so many bytes of log, if removing all keys would take `all_keys`. With the fixed part
-/// it can list an eighth of the keys, unless that is more than a tenth of the log.
+/// The size of the part for removals in a volume with `log_bytes` of log, where removing all keys would take `all_keys`
+/// bytes. Together with the fixed part it can list an eighth of the keys, up to a tenth of the log.
 pub fn removals_size(all_keys: u64, log_bytes: u64) -> u64 {
     let wanted = (all_keys / 8).min(log_bytes / 10).saturating_sub(REST_MAX);
     wanted.min(REMOVALS_MAX) / REMOVALS_STEP * REMOVALS_STEP
 }
 
-/// The size of the part for merges, if the largest journal has so many bytes of inserts, and the sorted runs so many entries.
-/// A tree takes half again as much space as they do. A journal is freed at the end of its merge, and a run step by step.
+/// The size of the part for merges, given the bytes of inserts in the largest journal, and of entries in sorted runs. A
+/// tree takes 1.5 times their space. A journal is freed at the end of its merge, and a run step by step.
 pub fn merges_size(inserted: u64, in_runs: u64) -> u64 {
     let for_runs = (in_runs / 2 + in_runs.min(RUN_STEPS_SPACE)).min(MERGES_MAX);
     (inserted + inserted / 2 + for_runs).next_multiple_of(REMOVALS_STEP).min(MERGES_MAX)
@@ -165,7 +165,8 @@ fn refill_for_removals(dir: &dyn SlotDir, size: u64) -> io::Result<()> {
     steps.try_for_each(|at| dir.allocate(FileName::Reserve, at, REMOVALS_STEP))
 }
 
-/// Allocates space for the log by `call`, beside a part for removals of this size. A commit gets space only if the part is whole.
+/// Allocates space for the log with `call`, beside a part for removals of `size` bytes. A commit gets space only if
+/// that part is fully allocated.
 pub fn allocate_beside_removals(
     dir: &dyn SlotDir,
     need: SpaceNeed,
@@ -191,7 +192,8 @@ pub fn with_part_for_merges(
     give_up_in_steps(dir, from..from + parts.merges, parts.merges / 64, call)
 }
 
-/// The size of the reserve of a volume that has written so many bytes of log: a young one has little to relocate.
+/// The size of the reserve of a volume that has written `written` bytes of log. A young volume has little to relocate,
+/// and needs less.
 pub fn full_size(written: u64) -> u64 {
     FIRST + (written / 8).min(REST_MAX) / SPACE_LEAST * SPACE_LEAST
 }
@@ -242,8 +244,8 @@ pub fn give_up(dir: &dyn SlotDir) -> io::Result<()> {
     dir.remove(FileName::Reserve)
 }
 
-/// Allocates space for the log by `call`. `urgent`: the log will free space, so on a full disk it gets the rest of the
-/// reserve. Other log gets space only beside a whole reserve.
+/// Allocates space for the log with `call`. `urgent` log will free space, so on a full disk it may use the reserve
+/// above `FIRST`. Other log gets space only once the reserve is fully allocated.
 pub fn allocate_beside(
     dir: &dyn SlotDir,
     written: u64,
@@ -258,8 +260,8 @@ pub fn allocate_beside(
     call()
 }
 
-/// The same in a volume with fragments, whose parts for them should have `cold_size` bytes. Those that the log does not
-/// get are allocated first, so that space which is freed goes to them.
+/// Like `allocate_beside`, in a volume whose parts for fragments should have `cold_size` bytes. The parts that are
+/// withheld from `need` are allocated first, so that freed space goes to them.
 pub fn allocate_beside_fragments(
     dir: &dyn SlotDir,
     written: u64,
@@ -300,17 +302,18 @@ fn allocate_in_steps(dir: &dyn SlotDir, name: FileName, range: Range<u64>) -> io
         .try_for_each(|at| dir.allocate(name, at, SPACE_LEAST.min(range.end - at)))
 }
 
-/// Allocates the first part of the reserve. That the file is there proves nothing: a full disk leaves it short.
+/// Allocates the first part of the reserve. The file's existence proves nothing, because a full disk may have left it
+/// short.
 pub fn refill_first(dir: &dyn SlotDir) -> io::Result<()> {
     dir.allocate(FileName::Reserve, 0, FIRST)
 }
 
-/// Takes a full disk for success.
+/// Ignores an error that is caused by a full disk.
 fn unless_full(result: io::Result<()>) -> io::Result<()> {
     result.or_else(|e| if is_out_of_space(&e) { Ok(()) } else { Err(e) })
 }
 
-/// The disk is full, or a quota is reached.
+/// Whether the error means that the disk is full, or a quota is reached.
 pub fn is_out_of_space(e: &io::Error) -> bool {
     matches!(e.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

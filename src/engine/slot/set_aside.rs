@@ -8,8 +8,8 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Gives the directory at `place` the first name `slot-<s>.apart-<n>` that is free, which it returns. The empty one
-/// belongs to the same user.
+/// Renames the directory at `place` to the first free name `slot-<s>.apart-<n>`, and returns that path. An empty
+/// directory with the same owner takes its place.
 pub fn set_aside(place: &Path) -> io::Result<PathBuf> {
     let name = |n: u32| place.with_extension(format!("apart-{n}"));
     for aside in (0..).map(name) {
@@ -17,7 +17,7 @@ pub fn set_aside(place: &Path) -> io::Result<PathBuf> {
             Err(e) if e.kind() == io::ErrorKind::AlreadyExists => continue,
             made => made?,
         }
-        // In one step, so that a crash leaves no slot missing.
+        // Exchange the directories atomically if possible, so that a crash leaves no slot missing.
         if !os::file::exchange(&aside, place).inspect_err(|_| drop(fs::remove_dir(&aside)))? {
             fs::remove_dir(&aside)?;
             fs::rename(place, &aside)?;

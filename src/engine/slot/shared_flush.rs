@@ -1,4 +1,4 @@
-//! Decides which log writes share one flush of their disk. Pure.
+//! Decides which log writes share one flush of their disk. This module is pure.
 //!
 //! A direct write over blocks that were written before changes no metadata. It is durable once the disk has flushed its
 //! cache, and `fdatasync` of any file of that file system has the disk do so. So the slots of one file system write without
@@ -8,7 +8,7 @@ use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use std::num::NonZeroU64;
 use std::time::{Duration, Instant};
 
-/// A flush waits for another slot's write until that is this old.
+/// The age up to which another slot's write delays a shared flush.
 const WRITE_MAX: Duration = Duration::from_millis(1);
 /// A slot waits this long for another slot's flush. Then it flushes its own file.
 const FLUSH_MAX: Duration = Duration::from_millis(50);
@@ -18,7 +18,7 @@ pub type FlushDevice = NonZeroU64;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum FlushStage {
-    /// The write is in flight. Others wait for it until then.
+    /// The write is in flight. Other slots delay their flush for it up to `until`.
     Writing { until: Instant },
     /// The write has ended, and no flush has begun since.
     Written,
@@ -33,8 +33,8 @@ enum FlushStage {
 pub struct SharedFlushes([Option<(FlushDevice, FlushStage)>; SLOTS]);
 
 impl SharedFlushes {
-    /// Writes begin on the slots that have a device here. Even a single one goes without `RWF_DSYNC`, which would commit the
-    /// journal for the zeros that its file gets meanwhile.
+    /// Records that writes begin on the slots that have an entry in `devices`. Even a single write omits `RWF_DSYNC`,
+    /// which would commit the file system's journal for the zeros that its file is getting meanwhile.
     pub fn begin(&mut self, devices: [Option<FlushDevice>; SLOTS], now: Instant) {
         for (i, device) in devices.iter().enumerate().filter_map(|(i, device)| Some((i, (*device)?))) {
             self.0[i] = Some((device, FlushStage::Writing { until: now + WRITE_MAX }));
@@ -46,12 +46,12 @@ impl SharedFlushes {
         self.0[slot.index()].is_some()
     }
 
-    /// All bytes of the slot's write have reached the disk's cache.
+    /// Records that all bytes of the slot's write have reached the disk's cache.
     pub fn written(&mut self, slot: Slot) {
         self.set(slot, FlushStage::Written);
     }
 
-    /// The slot whose file is to be flushed now. The caller does so.
+    /// The next slot whose file the caller must flush.
     pub fn next_flush(&mut self, now: Instant) -> Option<Slot> {
         let (slot, device) = Slot::ALL.into_iter().find_map(|slot| match self.0[slot.index()]? {
             (device, FlushStage::Written) if self.awaited(device, now).next().is_none() => Some((slot, device)),
@@ -65,22 +65,23 @@ impl SharedFlushes {
         Some(slot)
     }
 
-    /// The slot's flush has ended. Returns the slots whose writes have its result: after a failed flush a second one might
-    /// succeed without them.
+    /// Records the end of the slot's flush, and returns the slots whose writes share its result. A failure applies to
+    /// all of them, because a second flush might succeed without their data.
     pub fn flushed(&mut self, slot: Slot) -> SlotSet {
         let ended = self.covered_by(slot).with(slot);
         ended.iter().for_each(|slot| self.0[slot.index()] = None);
         ended
     }
 
-    /// The slot's write has failed, or it is made durable in another way. Those that waited for its flush need another.
+    /// Removes a slot whose write has failed, or becomes durable in another way. Slots that waited for its flush need
+    /// another flush.
     pub fn leave(&mut self, slot: Slot) {
         self.covered_by(slot).iter().for_each(|other| self.written(other));
         self.0[slot.index()] = None;
     }
 
-    /// The number of completions after which there may be something to do, and the time after which there may be anyway.
-    /// None if no write shares a flush.
+    /// When to check for a flush again: after this many completions, or at this time at the latest. None if no write
+    /// shares a flush.
     pub fn wake_after(&self, now: Instant) -> Option<(usize, Option<Instant>)> {
         let each = self.0.iter().flatten().map(|(device, stage)| match *stage {
             FlushStage::Writing { until } if now < until => (self.awaited(*device, now).count(), Some(until)),
@@ -91,7 +92,7 @@ impl SharedFlushes {
         each.reduce(|a, b| (a.0.min(b.0), a.1.into_iter().chain(b.1).min()))
     }
 
-    /// For each write to the device that is worth waiting for, the end of that wait.
+    /// The deadlines of the writes to the device that a flush still waits for.
     fn awaited(&self, device: FlushDevice, now: Instant) -> impl Iterator<Item = Instant> {
         self.0.iter().flatten().filter_map(move |(own, stage)| match *stage {
             FlushStage::Writing { until } if *own == device && now < until => Some(until),

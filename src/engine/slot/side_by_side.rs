@@ -6,8 +6,8 @@ use crate::engine::slot::boxed_answer::BoxedAnswer;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Calls `call` with each position that is `asked`. Returns the answers that have come by the deadline, for which only
-/// the good ones count.
+/// Calls `call` in parallel with each index for which `asked` is true. Returns the answers that arrive by the deadline.
+/// Only good answers count toward the deadline's quorum.
 pub(crate) fn side_by_side<T: Send + 'static>(
     asked: &[bool],
     deadline: AnswerDeadline,
@@ -21,7 +21,7 @@ pub(crate) fn side_by_side<T: Send + 'static>(
     gather(asked, deadline, Arc::new(boxed)).into_iter().map(|answer| answer.map(BoxedAnswer::into_inner)).collect()
 }
 
-/// The part that is the same for all types of answers.
+/// The non-generic part of `side_by_side`.
 fn gather(
     asked: &[bool],
     mut deadline: AnswerDeadline,
@@ -33,7 +33,7 @@ fn gather(
         let call = call.clone();
         let ask = move || {
             let answer = call(i);
-            // The call may hold locks, which the caller expects to be the last holder of.
+            // Drop `call` before answering. It may hold locks, and the caller expects to be their last holder.
             drop(call);
             // An answer that comes too late is dropped, and with it a lock that it holds.
             drop(send.send((i, answer)));

@@ -18,7 +18,7 @@ pub struct SlotFiles {
     pub tails: Vec<u64>,
     /// Protection groups of the segments, and of the files of fragments.
     pub segments: Vec<u64>,
-    /// Why a superblock was passed over.
+    /// Why a superblock was rejected.
     pub fault: Option<SuperFault>,
     /// Where the slot lies.
     pub site: SlotSite,
@@ -30,9 +30,9 @@ impl SlotFiles {
         self.superblocks.iter().max_by_key(|s| (s.number, s.version))
     }
 
-    /// Whether the slot is empty, or holds only what a formatting leaves that was cut short.
+    /// Whether the slot is empty, or holds only the files of an interrupted formatting.
     pub fn is_blank(&self) -> bool {
-        // A superblock of a newer format was written by a newer release.
+        // A slot with a superblock in a newer format is not blank: a newer release wrote it.
         let unfinished = self.fault.is_none_or(|f| f == SuperFault::Damaged);
         self.superblocks.is_empty() && unfinished && self.tails.is_empty() && self.segments.is_empty()
     }

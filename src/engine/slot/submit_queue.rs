@@ -12,7 +12,7 @@ pub struct SubmitQueue<T, O> {
     queue: Mutex<Vec<T>>,
     /// The owner has been woken, or will look into the queue without that.
     woken: AtomicBool,
-    /// The resources of the owner, while there is none.
+    /// The resources that the last owner left behind, while the queue has no owner.
     left: Mutex<Option<O>>,
 }
 
@@ -49,8 +49,8 @@ impl<T, O> SubmitQueue<T, O> {
         self.left.lock().is_some()
     }
 
-    /// The owner ends, and leaves `left` to the next one. If it was woken since its last [`SubmitQueue::take`] it gets
-    /// `left` back, and must go on.
+    /// Ends the ownership, and leaves `left` to the next owner. If the owner was woken since its last
+    /// [`SubmitQueue::take`], it gets `left` back and must continue.
     pub fn leave(&self, left: O) -> Option<O> {
         let mut place = self.left.lock();
         if self.woken.load(Ordering::SeqCst) {

@@ -44,13 +44,14 @@ pub fn next_version(dir: &dyn SlotDir, superblock: Superblock, whole: bool) -> i
     let superblock = Superblock { join, incarnation: own.incarnation, ..superblock };
     write_super(dir, &superblock)?;
     if own.commit.lease.is_none() && superblock.commit.lease.is_some() {
-        // Earlier releases would go by those superblocks (I65).
+        // Remove the older superblocks, which earlier releases would otherwise use (I65).
         reserve::with_reserve(dir, || remove_old_epochs_for_good(dir, superblock.number))?;
     }
     if own.cold.present != superblock.cold.present { after_change_of_code(dir, &superblock) } else { Ok(()) }
 }
 
-/// Removes the superblocks by which earlier releases would go (I65), and what a volume without fragments does not need.
+/// Cleans up after the erasure code has changed. Removes the superblocks that earlier releases would use (I65). If the
+/// volume has no fragments any more, also removes their empty files and their parts of the reserve.
 pub fn after_change_of_code(dir: &dyn SlotDir, superblock: &Superblock) -> io::Result<()> {
     reserve::with_reserve(dir, || remove_old_epochs_for_good(dir, superblock.number))?;
     let _lock = EpochLock::take(dir, superblock.number)?;
@@ -78,7 +79,7 @@ pub fn check_superblock(dir: &dyn SlotDir, superblock: Superblock) -> io::Result
         dir.create_new(claim)?;
         repaired = true;
     }
-    // A bad sector may lie behind the bytes that are in use now. A later version may be longer.
+    // Check the whole file for bad sectors, because a later version of the superblock may be longer.
     let has_bad_sector = || dir.read_shared(epoch, 0, 2 * superblock::PLACE).is_err();
     if copies.iter().any(Result::is_err) || has_bad_sector() {
         let own = own.map(|own| (own.join, own.incarnation)).unwrap_or((superblock.join, superblock.incarnation));
@@ -97,9 +98,9 @@ pub fn highest_claim(dir: &dyn SlotDir) -> io::Result<u64> {
     Ok(dir.list()?.into_iter().map(number).max().unwrap_or(0))
 }
 
-/// The highest claim of `volume` on the slot, for a fence check of the writer whose history is given. It is 0 if the
-/// slot's files belong to another volume, which counts its own epochs, or went on apart from this one, and not by a
-/// successor of the writer (I64, see the protocol page).
+/// The slot's highest claim, for a fence check by the writer with this `history`. Returns 0 if the slot belongs to
+/// another volume, which has its own epochs. Also returns 0 if the slot has diverged, unless a successor of the writer
+/// wrote it (I64, see the protocol page).
 pub fn claim_of(dir: &dyn SlotDir, volume: Uuid, history: &EpochHistory) -> io::Result<u64> {
     let own = history.last().epoch;
     let newest_file = |names: Vec<FileName>| names.into_iter().filter(|n| matches!(n, FileName::Epoch(_))).max();
@@ -145,8 +146,8 @@ fn has_newer(dir: &dyn SlotDir, names: &[FileName], below: u64) -> io::Result<bo
     Ok(has_newer)
 }
 
-/// Does what [`remove_old_epochs`] does, and a power cut does not bring the superblocks back: they are overwritten
-/// first. Fails if the slot has no newer superblock.
+/// Like [`remove_old_epochs`], but first overwrites the superblocks, so that a power cut cannot bring them back. Fails
+/// if the slot has no newer superblock.
 pub fn remove_old_epochs_for_good(dir: &dyn SlotDir, below: u64) -> io::Result<()> {
     let names = dir.list()?;
     if !has_newer(dir, &names, below)? {

@@ -29,21 +29,22 @@ pub(super) type Task = Box<dyn FnOnce() + Send>;
 /// The pools, by the number of the file system and of the slot.
 static POOLS: ProcessWide<(u64, Slot), PoolHandle> = ProcessWide::new();
 
-/// Dropping it does not wait for its tasks. They still run.
+/// One slot's queue of tasks. Dropping the queue does not wait for its tasks, which still run.
 pub(super) struct TaskQueue {
     handle: Arc<PoolHandle>,
     number: u64,
     limits: Arc<ProcessLimits>,
 }
 
-/// Dropping it ends the pool's threads, once they have run all tasks.
+/// A handle on a pool. Dropping it ends the pool's threads, once they have run all tasks.
 struct PoolHandle(Arc<Pool>);
 
 struct Pool {
     slot: Slot,
     opener: Opener,
     state: Mutex<PoolState>,
-    /// Not a channel of crossbeam, which yields before it sleeps. Beside a busy process each yield costs milliseconds.
+    /// Wakes idle threads. A crossbeam channel would yield before sleeping, and beside a busy process each yield costs
+    /// milliseconds.
     has_work: Condvar,
 }
 
@@ -51,7 +52,7 @@ struct Pool {
 struct PoolState {
     /// The queues that have a waiting or a running task, by their numbers.
     queues: BTreeMap<u64, QueueState>,
-    /// Those of them that wait for a thread, in order.
+    /// The numbers of the queues that wait for a thread, in order.
     ready: VecDeque<u64>,
     last_number: u64,
     threads: usize,
@@ -64,12 +65,12 @@ struct PoolState {
 struct QueueState {
     tasks: VecDeque<Task>,
     running_in: Option<ThreadId>,
-    /// It had to wait because no thread could be started.
+    /// Set if the queue had to wait because no thread could be started.
     short_of_threads: Option<Arc<ProcessLimits>>,
 }
 
 impl TaskQueue {
-    /// Without a `file_system` the queue gets a pool of its own.
+    /// Creates a slot's queue. Without a `file_system`, the queue gets a pool of its own.
     pub fn new(slot: Slot, file_system: Option<u64>, limits: Arc<ProcessLimits>) -> io::Result<TaskQueue> {
         let handle = POOLS.get_or_make(file_system.map(|number| (number, slot)), || PoolHandle::start(slot))?;
         let mut state = handle.0.state.lock();
@@ -122,13 +123,13 @@ impl TaskQueue {
         pool.has_work.notify_one();
     }
 
-    /// The calling thread is running one of this queue's tasks.
+    /// Whether the calling thread is running one of this queue's tasks.
     pub fn is_own(&self) -> bool {
         let state = self.handle.0.state.lock();
         state.queues.get(&self.number).is_some_and(|queue| queue.running_in == Some(std::thread::current().id()))
     }
 
-    /// No task is waiting or running.
+    /// Whether no task is waiting or running.
     pub fn is_empty(&self) -> bool {
         !self.handle.0.state.lock().queues.contains_key(&self.number)
     }
@@ -175,7 +176,7 @@ impl Pool {
                 self.has_work.wait(&mut state);
             } else {
                 let is_idle = self.has_work.wait_for(&mut state, IDLE_MAX).timed_out() && state.ready.is_empty();
-                // One thread stays beside those that are busy, which may hang.
+                // Keep one idle thread in addition to the busy ones, which may hang.
                 if is_idle && state.threads > state.busy + 1 {
                     break;
                 }

@@ -10,15 +10,15 @@
 //!   submits and reaps has a median up to a fifth lower in short runs, and no higher rate in long ones.
 //! - With Linux AIO a caller can reap what another thread has submitted. That saves 25 µs at most, and the submission can
 //!   block, as described next.
-//! - Each write is marked `ASYNC`, so that a kernel worker of its own does it. Without the mark one disk that hangs can
-//!   stop all writes, also with `RWF_NOWAIT`: ext4 changes the file's time in the submitting call, and that waits for
-//!   its journal.
-//! - The kernel's workers cost little. Without the mark and with `IORING_SETUP_DEFER_TASKRUN`, a lone commit has a sixth
-//!   fewer context switches, and is at most 2 % faster, also on RAM disks.
-//! - A ring and a thread for each AZ cannot replace the mark, and are no faster. A slot that hangs could stop the other
-//!   one of its AZ, so two such slots could stop all commits.
-//! - A write that the ring cannot do goes to the slot's worker: no thread can be had for it, or the kernel refuses
-//!   io_uring since the volume was opened.
+//! - Each write has the flag `ASYNC`, so that its own kernel worker does it. Without the flag, one hung disk can stop
+//!   all writes, even with `RWF_NOWAIT`: ext4 updates the file's time in the submitting call, which waits for its
+//!   journal.
+//! - The kernel's workers cost little. Without the flag and with `IORING_SETUP_DEFER_TASKRUN`, a lone commit has a
+//!   sixth fewer context switches, and is at most 2 % faster, even on RAM disks.
+//! - A ring and a thread for each AZ cannot replace the flag, and are no faster. A hung slot could stop the other slot
+//!   of its AZ, so two hung slots could stop all commits.
+//! - A write goes to the slot's worker if the kernel cannot start a thread for it, or has begun to refuse io_uring
+//!   since the volume was opened.
 #![allow(unsafe_code)]
 
 use crate::base::clock;
@@ -52,14 +52,15 @@ const ENTRIES: u32 = 32;
 /// Marks the completion of the eventfd's read: the thread was woken.
 const WOKEN: u64 = u64::MAX;
 
-/// The thread waits for several completions as long as the newest write has taken so far, within these bounds. After that
-/// it reports those that are there, so that a write that hangs does not hold up the others.
+/// The bounds on a wait for several completions, which lasts as long as the newest write has taken so far. The thread
+/// then reports the completions that it has, so that a hung write does not hold up the others.
 const SEVERAL_MIN: Duration = Duration::from_millis(1);
 const SEVERAL_MAX: Duration = Duration::from_millis(100);
 /// A write that VCL does not need is waited for this long. After that the thread reports the others without it.
 const TRAILING_MAX: Duration = Duration::from_millis(1);
-/// Without a write for this long the thread ends, because the kernel keeps a worker for it that wakes up every five
-/// seconds. The next write wakes its successor, which was started before: then there may be no thread to be had.
+/// The ring's thread ends after this time without a write, because the kernel keeps a worker for it that wakes up every
+/// five seconds. The next write wakes a successor thread, which is started in advance because starting one later could
+/// fail.
 const IDLE_MAX: Duration = Duration::from_secs(1);
 
 /// The writer's side: hands log writes to the ring's thread.
@@ -76,20 +77,20 @@ struct RingWrite {
     /// Bytes that are written already.
     done: usize,
     begun: Instant,
-    /// None if it cannot share a flush.
+    /// How the write shares a flush with other slots; none if it cannot.
     device: Option<DeviceFlush>,
 }
 
 impl RingWrite {
-    /// The bytes that are not written yet. With none only the flush is left.
+    /// The number of bytes still to be written. At 0, only the flush is left.
     fn left(&self) -> usize {
         (self.write.to - self.write.from) as usize - self.done
     }
 }
 
 impl UringWriter {
-    /// An error if the kernel has no io_uring or denies it. The ring keeps the `locks` open until its last write has ended,
-    /// also after this process was killed.
+    /// Sets up the ring, and fails if the kernel lacks or denies io_uring. The ring keeps the `locks` open until its
+    /// last write has ended, even after this process was killed.
     pub fn new(pg_size: u64, workers: Arc<Workers>, locks: &[RawFd]) -> io::Result<UringWriter> {
         let ring = OwnRing::new(ENTRIES)?;
         if !locks.is_empty() {
@@ -133,7 +134,7 @@ impl UringWriter {
         if dir.splits_sector(offset, (write.to - write.from) as usize) {
             return self.shared.write_by_worker(write);
         }
-        // Without a pause, because the caller holds the engine's lock.
+        // Open the file without waiting, because the caller holds the engine's lock.
         match dir.open_within(name, false, Duration::ZERO) {
             Ok(fd) => {
                 let device = if write.is_over_zeros { dir.flush_device(name, &fd) } else { None };
@@ -179,9 +180,10 @@ struct RingState {
     queue: SubmitQueue<RingWrite, WriteRing>,
     /// Wakes the thread: the ring reads it.
     eventfd: OwnedFd,
-    /// A thread that sleeps, and has submitted nothing yet. It takes the ring when the present thread has ended.
+    /// A parked thread that has submitted nothing yet. It takes over the ring after the current thread has ended.
     successor: Mutex<Option<Thread>>,
-    /// Completions of writes beyond `vcl` that move VCL. The thread reports no fewer unless its wait ends.
+    /// How many writes beyond `vcl` must complete to advance VCL. The thread reports no fewer unless its wait times
+    /// out.
     needed: AtomicUsize,
     vcl: AtomicU64,
     closed: AtomicBool,
@@ -215,7 +217,7 @@ impl RingState {
         let run = move || {
             let ring = loop {
                 std::thread::park();
-                // A park may end without a reason.
+                // `park` may return spuriously.
                 if let Some(ring) = shared.queue.become_owner() {
                     break ring;
                 }
@@ -228,11 +230,11 @@ impl RingState {
             if shared.closed.load(Ordering::SeqCst)
                 && let Some(successor) = shared.successor.lock().take()
             {
-                // It finds no ring, and ends.
+                // The successor finds no ring, and ends.
                 successor.unpark();
             }
         };
-        // Never joined, because the kernel keeps the thread as long as one of its writes hangs.
+        // The thread is never joined, because the kernel keeps it alive as long as one of its writes hangs.
         let thread = start_thread("quorate-io", 512 << 10, Duration::ZERO, run)?;
         *self.successor.lock() = Some(thread);
         Ok(())
@@ -249,8 +251,8 @@ impl RingState {
         Ok(())
     }
 
-    /// The ring's thread wants to end. It gets the ring back, and must go on, if it was woken meanwhile, or if there can
-    /// be no successor.
+    /// Lets the ring's thread end. Returns the ring if the thread must continue, because it was woken meanwhile or no
+    /// successor can be started.
     fn leave(self: &Arc<RingState>, mut ring: WriteRing) -> Option<WriteRing> {
         let has_successor = self.successor.lock().is_some();
         if !has_successor && self.start_successor().is_err() {
@@ -262,7 +264,7 @@ impl RingState {
         }
     }
 
-    /// The slot's worker does the write, or its flush, in place of the ring.
+    /// Hands a write, or its flush, to the slot's worker instead of the ring.
     fn write_plainly(&self, write: RingWrite) {
         match write.left() {
             0 => self.workers.write(write.write.slot, move |_| Ok(os::file::sync_data(&write.fd)?)),
@@ -284,7 +286,7 @@ struct RingThread {
 
 impl RingThread {
     fn run(mut self) {
-        // By default a machine with one core has four of the kernel's threads for writes, of which three may hang.
+        // Raise the limit on kernel workers. On one core the default is four, of which three may hang.
         let _ = self.ring.ring.set_workers(SLOTS as u32 + 2);
         loop {
             self.ring.begin(self.shared.queue.take());
@@ -312,7 +314,7 @@ impl RingThread {
                 self.shared.queue.must_wake();
                 self.shared.workers.completions.push_all(done);
             } else if busy == 0 && self.ring.reads_eventfd {
-                // Idle, and not woken.
+                // The thread was idle for `IDLE_MAX` and was not woken, so it tries to end.
                 let RingThread { ring, shared } = self;
                 match shared.leave(ring) {
                     Some(ring) => self = RingThread { ring, shared },
@@ -321,8 +323,9 @@ impl RingThread {
             }
         }
         let is_used = self.shared.end_read(&mut self.ring).is_err();
-        // The kernel takes a ring down later, also after the process has ended, and its lock files would keep the disks
-        // from being unmounted until then. That is all that an error costs, and a ring without files gives one.
+        // Unregister the lock files. The kernel tears down a ring later, even after the process has ended, and they
+        // would prevent unmounting until then. An error costs no more than that, and is expected for a ring without
+        // files.
         let _ = self.ring.ring.unregister_files();
         if is_used {
             // The eventfd is still being read, so the kernel may use the ring's memory at any time.
@@ -331,7 +334,7 @@ impl RingThread {
         self.shared.guard.lock().take();
     }
 
-    /// The kernel cancels a write if it can start no thread for it.
+    /// Hands cancelled writes to the slots' workers. The kernel cancels a write if it cannot start a thread for it.
     fn write_cancelled(&mut self) {
         for write in std::mem::take(&mut self.ring.cancelled) {
             self.shared.workers.limits().met(Limit::Threads);
@@ -339,8 +342,8 @@ impl RingThread {
         }
     }
 
-    /// The kernel refuses io_uring from now on. Writes that it has not taken, and all later ones, go to the slots'
-    /// workers until the volume is closed.
+    /// Runs after the kernel has begun to refuse io_uring. Forwards unsubmitted writes, and all later ones, to the
+    /// slots' workers until the volume is closed.
     fn forward(mut self) {
         self.shared.workers.limits().met(Limit::IoUring);
         for i in std::mem::take(&mut self.ring.queued) {
@@ -351,7 +354,7 @@ impl RingThread {
         }
         while !self.shared.closed.load(Ordering::SeqCst) {
             self.shared.queue.take().into_iter().for_each(|write| self.shared.write_plainly(write));
-            // Writes that the kernel took before still end, and report it in memory that needs no call.
+            // Writes that the kernel has already accepted still complete, and reaping them needs no system call.
             let (done, again) = self.ring.reap();
             for i in again {
                 self.ring.take(i).into_iter().for_each(|write| self.shared.write_plainly(write));
@@ -368,13 +371,13 @@ impl RingThread {
                 let _ = rustix::io::read(&self.shared.eventfd, &mut *self.ring.wakes);
             }
         }
-        // Its queue has entries that were never submitted.
+        // Leak the ring, because its queue has entries that were never submitted.
         std::mem::forget(self.ring);
         self.shared.guard.lock().take();
     }
 
-    /// Submits, and waits until as many of the `busy` writes have ended as VCL needs, or the thread is woken while it
-    /// waits for one.
+    /// Submits the queued entries, and waits until as many of the `busy` writes have ended as VCL needs. A wait for a
+    /// single completion also ends when the thread is woken.
     fn wait(&mut self, busy: usize) -> io::Result<()> {
         let trailing = self.trailing();
         let needed = (self.shared.needed.load(Ordering::Relaxed) + trailing).clamp(1, busy.max(1));
@@ -393,9 +396,9 @@ impl RingThread {
         self.ring.submit(needed, time).inspect_err(|_| clock::sleep(Duration::from_millis(1)))
     }
 
-    /// Writes of what four other slots have already. They will probably end before the writes that VCL needs, so they
-    /// are not worth a wake-up of their own. None count if they take longer than [`TRAILING_MAX`], or if VCL needs only
-    /// one completion.
+    /// The number of writes in flight whose log is already on four other slots. They will probably end before the
+    /// writes that VCL needs, so they are not worth a wake-up of their own. Writes older than [`TRAILING_MAX`] are not
+    /// counted, and none are if VCL needs only one completion.
     fn trailing(&self) -> usize {
         if self.shared.needed.load(Ordering::Relaxed) < 2 {
             return 0;
@@ -412,13 +415,13 @@ impl RingThread {
 /// [`RingState::leave`] see to that, except when the thread panics.
 struct WriteRing {
     ring: OwnRing,
-    /// The purposes of the entries that the kernel has not taken yet, in their order.
+    /// The tags of the entries that the kernel has not taken yet, in order.
     queued: Vec<u64>,
     /// Writes that the kernel has given up, because it had no thread for them.
     cancelled: Vec<RingWrite>,
     in_flight: [Option<RingWrite>; SLOTS],
     flushes: SharedFlushes,
-    /// The eventfd's counter is read into this.
+    /// The buffer into which the eventfd's counter is read.
     wakes: Box<[u8; 8]>,
     /// A read of the eventfd is in flight.
     reads_eventfd: bool,
@@ -466,7 +469,7 @@ impl WriteRing {
         }
     }
 
-    /// Takes a write away for which the kernel has no call.
+    /// Removes and returns a slot's write. The kernel must have no call in flight for it.
     fn take(&mut self, slot: usize) -> Option<RingWrite> {
         self.flushes.leave(Slot(slot as u8));
         self.in_flight[slot].take()

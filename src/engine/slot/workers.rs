@@ -59,15 +59,14 @@ pub struct Workers {
 struct Worker {
     dir: Arc<FileDir>,
     tasks: TaskQueue,
-    /// A call was not answered in time, and none has ended since. The slot is not asked while that is so.
+    /// A call timed out, and no call has ended since. The slot is not asked while this is set.
     hangs: Arc<AtomicBool>,
-    /// The slot has not answered in time during this open. It is not asked again by it, so that an open waits for
-    /// hanging slots only once.
+    /// The slot has timed out during this open, which does not ask it again. So an open waits for hung slots only once.
     silent: AtomicBool,
 }
 
 impl Worker {
-    /// False if too many tasks are waiting, so that the slot must be hanging.
+    /// Queues a task. False if too many tasks are waiting, which means that the slot hangs.
     fn send(&self, task: Task) -> bool {
         let dir = self.dir.clone();
         let hangs = self.hangs.clone();
@@ -111,8 +110,8 @@ impl Workers {
         slots.iter().for_each(|slot| self.slots[slot.index()].silent.store(true, Ordering::SeqCst));
     }
 
-    /// From now on slots wait for a file descriptor as long as it takes. Only a writer may: it tells of the limit by an
-    /// event, and a slot that failed would be a copy less.
+    /// Lets the slots wait indefinitely for a free file descriptor. Only a writer may do so: it reports the limit in an
+    /// event, and a failed slot would cost it a copy.
     pub fn wait_for_descriptors(&self) {
         self.slots.iter().for_each(|slot| slot.dir.patient.store(true, Ordering::Relaxed));
     }
@@ -158,7 +157,7 @@ impl Workers {
             completions.push(Completion::Wrote { slot, result });
         });
         if !self.slots[slot.index()].send(task) {
-            // Not by `push`, because the caller may be the engine.
+            // Avoid `Completions::push`, which would run the engine: the caller may be the engine.
             let result = Err(io::ErrorKind::TimedOut.into());
             self.completions.done.lock().push(Completion::Wrote { slot, result });
         }
@@ -180,16 +179,16 @@ impl Workers {
             completions.push(Completion::Job { slot, kind, output });
         });
         if !self.slots[slot.index()].send(task) {
-            // Not by `push`, which would run the engine: the caller is the engine.
+            // Avoid `Completions::push`, which would run the engine: the caller is the engine.
             let output = Err(io::ErrorKind::TimedOut.into());
             self.completions.done.lock().push(Completion::Job { slot, kind, output });
         }
     }
 
-    /// The part of [`Fleet::each`] that is the same for all types of answers.
+    /// The non-generic part of [`Fleet::each`].
     fn ask(&self, set: SlotSet, call: SlotCall) -> [SlotAnswer; SLOTS] {
         if !self.opener.is_here() {
-            // The threads are the parent's.
+            // A forked child has none of the workers' threads.
             return Slot::ALL.map(|slot| set.contains(slot).then(|| Err(io::Error::other(ReadError::Forked))));
         }
         let (send, answers) = channel::<(Slot, io::Result<BoxedAnswer>)>(SLOTS);
@@ -222,7 +221,7 @@ impl Workers {
             let timed_out = |a: &SlotAnswer| matches!(a, Some(Err(e)) if e.kind() == io::ErrorKind::TimedOut);
             for (worker, _) in self.slots.iter().zip(&out).filter(|(_, a)| timed_out(a)) {
                 worker.silent.store(true, Ordering::SeqCst);
-                // The call may have ended just now. Then this task takes the mark away.
+                // The call may have just ended, so queue an empty task that clears `hangs` in that case.
                 if !worker.hangs.swap(true, Ordering::SeqCst) {
                     worker.send(Box::new(|_| ()));
                 }

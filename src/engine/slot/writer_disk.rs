@@ -24,29 +24,31 @@ pub(crate) trait WriterDisk: Send {
     fn job(&mut self, slot: Slot, job: job::Job);
     /// Collects completions.
     fn reap(&mut self, done: &mut Vec<Completion>);
-    /// VCL moves above `vcl` when `completions` more writes have ended that reach beyond it. Fewer need not be reported
-    /// one by one.
+    /// Hints that VCL advances once `completions` more writes beyond `vcl` have ended. Until then, completions need not
+    /// be reported one by one.
     fn completions_needed(&mut self, _completions: usize, _vcl: Lsn) {}
     /// Reads the slots' claims now, or returns none and reports [`Completion::FenceChecked`] later.
     fn fence_check(&mut self, quorum: Lsn) -> Option<FenceCheck>;
-    /// Begins no more writes or jobs. Returns the end of the log writes, if more than the slots' files must be waited for.
+    /// Stops starting writes and jobs. Returns a handle for the end of the log writes, if waiting for the slots' files
+    /// to close is not enough.
     fn close(&mut self) -> Option<WorkEnd> {
         None
     }
-    /// The volume has nothing to do for a while.
+    /// Closes the files that an idle volume does not need.
     fn close_idle_files(&mut self) {}
-    /// A successor's claim is known without a fence check.
+    /// Whether a successor's claim is already known without a fence check.
     fn has_seen_claim(&mut self) -> bool {
         false
     }
-    /// The slots' claims were read since the last `Unsure` of [`WriterDisk::fence_check`], and show no successor.
+    /// Reports that the slots' claims were read since the last `Unsure` of [`WriterDisk::fence_check`], and show no
+    /// successor.
     fn claims_read(&mut self) {}
     /// The free bytes of the slot's file system after its last allocation, if they are known.
     fn free_bytes(&self, _slot: Slot) -> Option<u64> {
         None
     }
 
-    /// Whether a write of 512 bytes to the slot is known to touch no others.
+    /// Whether a write of 512 bytes to the slot is known to touch no other bytes.
     fn has_small_sectors(&self, _slot: Slot) -> bool {
         false
     }
@@ -60,7 +62,7 @@ pub(crate) trait WriterDisk: Send {
     }
     /// Reads what happened to the slots' directories. Called when no fence check is due.
     fn read_events(&mut self) {}
-    /// Slots whose directory was removed or replaced since the last call, or one of their segments that `needs`
+    /// The slots whose directory was removed or replaced since the last call, or that lost a segment that `needs`
     /// accepts.
     fn lost(&mut self, _needs: &dyn Fn(FileName) -> bool) -> SlotSet {
         SlotSet::NONE
@@ -76,15 +78,15 @@ pub(crate) struct LogWrite {
     pub to: Lsn,
     /// The memory that holds the groups, kept until the write has ended.
     pub frame: Arc<Frame>,
-    /// This writer has durably zeroed all of its blocks, so that the write changes no metadata.
+    /// This writer has durably zeroed all blocks of the write, so the write changes no metadata.
     pub is_over_zeros: bool,
 }
 
-/// Something that has ended.
+/// The result of a log write, a job or a fence check.
 pub(crate) enum Completion {
-    /// A log write. After success its bytes are durable.
+    /// A log write has ended. After success its bytes are durable.
     Wrote { slot: Slot, result: io::Result<()> },
-    /// A job.
+    /// A job has ended.
     Job { slot: Slot, kind: job::JobKind, output: io::Result<job::JobOutput> },
     /// The fence check that was asked for with this `quorum`.
     #[cfg_attr(not(feature = "sim"), allow(dead_code, reason = "only simulated disks answer later"))]
@@ -95,7 +97,7 @@ pub(crate) enum Completion {
 #[derive(Default)]
 pub struct Completions {
     pub done: Mutex<Vec<Completion>>,
-    /// Makes the writer take them. Set once the volume is open.
+    /// Makes the writer collect the completions. Set once the volume is open.
     pub hook: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 

@@ -1,4 +1,4 @@
-//! Puts a stripe together from the fragments and the groups that slots have given. It reads no file.
+//! Assembles a stripe from the fragments and groups that were read from slots. This module does no I/O.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
@@ -20,24 +20,24 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A stripe that is worked on.
+/// The description of a stripe that is being coded, repaired or verified.
 #[derive(Clone, Debug)]
 pub struct StripeSpec {
     pub at: Lsn,
-    /// The parts of the log in it that are not freed.
+    /// The parts of the stripe's log that are not freed.
     entries: Arc<[EpochEntry]>,
-    /// The bytes of log that are kept up to its end.
+    /// The bytes of unfreed log in the volume up to the stripe's end.
     pub log_bytes: u64,
     pub geometry: Geometry,
-    /// The epoch of the process that works on it.
+    /// The epoch of the process that works on the stripe.
     pub epoch: u64,
-    /// The volume's code. Fragments of another one are read, and never written.
+    /// The volume's erasure code. Fragments in another code are read, but never written.
     pub code: Option<ErasureCode>,
-    /// The most bytes of one call that reads a copy, or writes or compares a fragment. It divides a frame.
+    /// The most bytes per call when reading a copy, or writing or comparing a fragment. A frame is a multiple of it.
     pub call_bytes: usize,
 }
 
-/// The groups that verify in some bytes of a stripe, and the stretches without one.
+/// The valid groups in a part of a stripe, and the ranges without a valid group.
 #[derive(Default)]
 struct FoundInStripe {
     groups: Vec<Gap>,
@@ -98,9 +98,9 @@ impl StripeSpec {
 pub struct StripeAssembly {
     spec: StripeSpec,
     fragments: [Option<Bytes>; SLOTS],
-    /// The groups from copies, at their offsets.
+    /// The groups that were read from copies, at their offsets in the stripe.
     copied: Option<MmapMut>,
-    /// The end of each of these groups, and the slots that have it.
+    /// For each group in `copied`, its end and the slots that have it.
     groups: BTreeMap<Lsn, (Lsn, SlotSet)>,
     differs: Vec<Differs>,
 }
@@ -109,7 +109,7 @@ pub struct StripeAssembly {
 pub struct SolvedStripe {
     pub spec: StripeSpec,
     pub input: Bytes,
-    /// None if no fragment can be made of it.
+    /// The input for fragments. None if no fragment can be built from the stripe.
     pub coded: Option<CodedStripe>,
     groups: Vec<Gap>,
     pub nowhere: Vec<Gap>,
@@ -120,15 +120,15 @@ pub struct SolvedStripe {
 pub struct CodedStripe {
     pub header: StripeHeader,
     pub dense: Bytes,
-    /// The columns that cannot be made, in order.
+    /// The columns that cannot be rebuilt, in order.
     pub lost: Vec<usize>,
 }
 
-/// The cells of a slot's fragment that are not as they should be, by their numbers.
+/// The numbers of the cells in a slot's fragment that do not match a fresh encoding.
 #[derive(Default, PartialEq, Eq, Debug)]
 pub struct WrongCells {
     pub bad: Vec<usize>,
-    /// They verify, and differ.
+    /// Cells that verify, but differ from the fresh encoding.
     pub differing: Vec<usize>,
 }
 
@@ -164,12 +164,12 @@ impl CodedStripe {
 }
 
 impl SolvedStripe {
-    /// There is exactly one valid version of each group.
+    /// Whether there is exactly one valid version of each group.
     pub fn is_complete(&self) -> bool {
         self.nowhere.is_empty() && self.differs.is_empty()
     }
 
-    /// The groups as they are written to a segment. No piece crosses a frame.
+    /// The stripe's groups as writes to a segment. No write crosses a frame boundary.
     pub fn pieces(&self) -> Vec<RepairPiece> {
         let runs = self.groups.chunk_by(|a, b| a.to == b.from && !b.from.0.is_multiple_of(format::FRAME));
         let piece = |run: &[Gap]| {
@@ -179,7 +179,7 @@ impl SolvedStripe {
         runs.map(piece).collect()
     }
 
-    /// Lower is better.
+    /// A score for choosing between attempts at decoding. Lower is better: fewer missing bytes, then a usable encoding.
     fn rank(&self) -> (u64, bool) {
         (self.nowhere.iter().map(|gap| gap.to - gap.from).sum(), self.coded.is_none())
     }
@@ -205,7 +205,7 @@ impl StripeAssembly {
         }
     }
 
-    /// Returns whether the fragment's header verifies. Its other cells are of use without that.
+    /// Adds a slot's fragment, and returns whether its header verifies. The other cells are usable even if it does not.
     pub fn add_fragment(&mut self, slot: Slot, bytes: Bytes) -> bool {
         self.fragments[slot.index()] = Some(bytes).filter(|bytes| !bytes.is_empty());
         self.header_on(slot).is_some()
@@ -240,11 +240,12 @@ impl StripeAssembly {
         Ok(())
     }
 
-    /// Puts the stripe together. `may_encode`: no slot has a fragment that was not added, and no input is freed (K11).
+    /// Assembles the stripe. `may_encode` allows a first encoding: all existing fragments must have been added, and no
+    /// part of the stripe may be freed (K11).
     pub fn solve(&mut self, may_encode: bool) -> io::Result<SolvedStripe> {
         let mut best: Option<SolvedStripe> = None;
         for header in self.headers() {
-            // A cell may verify and be wrong. Then the digest tells which fragment must be left out.
+            // A cell may verify and still be wrong. So leave out each fragment in turn, until the digest matches.
             let read = Slot::ALL.into_iter().filter(|slot| self.fragment(*slot).is_some());
             let has_spare = read.clone().count() > header.code.data();
             for left_out in [None].into_iter().chain(read.filter(|_| has_spare).map(Some)) {
@@ -262,7 +263,7 @@ impl StripeAssembly {
         best.map_or_else(|| self.of_copies(may_encode), Ok)
     }
 
-    /// The different headers, the most frequent one first. There are several only if an old directory was put back.
+    /// The distinct fragment headers, the most frequent first. There are several only if an old directory was restored.
     fn headers(&self) -> Vec<StripeHeader> {
         let mut counted: Vec<(StripeHeader, usize)> = Vec::new();
         for header in Slot::ALL.into_iter().filter_map(|slot| self.header_on(slot)) {
@@ -288,7 +289,7 @@ impl StripeAssembly {
         seeded_bug!(EncodedOtherwise: input[STRIPE as usize - 1] = 1;);
         seeded_bug!(EncodedOtherwise: header = StripeHeader::of(header.at, header.code, self.spec.geometry.seed(), &input));
         let mut solved = self.solved(input);
-        // The other columns are still worth their repair.
+        // If only some columns are lost, the remaining columns are still worth repairing.
         let is_partial = left_out.is_none() && (1..header.columns).contains(&lost.len()) && !solved.nowhere.is_empty();
         if Some(header.code) == self.spec.code && (is_whole || is_partial) {
             let lost = if is_whole { Vec::new() } else { lost };
@@ -305,7 +306,7 @@ impl StripeAssembly {
         }
     }
 
-    /// A first fragment is made only of groups that are equal in two AZs (K1).
+    /// Assembles the stripe from copies alone. A first fragment is built only from groups that match in two AZs (K1).
     fn of_copies(&mut self, may_encode: bool) -> io::Result<SolvedStripe> {
         let in_two_azs = |slots: SlotSet| slots.iter().map(Slot::az).min() < slots.iter().map(Slot::az).max();
         let is_agreed = self.groups.values().all(|(_, holders)| in_two_azs(*holders));
@@ -317,7 +318,7 @@ impl StripeAssembly {
                 solved.coded = Some(CodedStripe::new(header, &solved.input, Vec::new())?);
                 self.groups.clear();
             }
-            // More copies may follow.
+            // Keep the groups, because more copies may be added.
             None => self.copied.insert(in_huge_pages(BUFFER)?).copy_from_slice(&solved.input),
         }
         Ok(solved)

@@ -1,4 +1,4 @@
-//! Takes the steps of a [`CodingPass`] through their jobs: a survey, or the search for a stripe and its swap.
+//! Turns the steps of a [`CodingPass`] into jobs for the slots: a survey, or the search for a stripe and its swap.
 
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::repair::coding::{CodingFacts, CodingPass, CodingTrouble, PassStep, StripePlace};
@@ -9,12 +9,13 @@ use crate::engine::slot::reserve::is_out_of_space;
 use crate::health::Gap;
 use std::io;
 
-/// A log write may wait for the call before it, so calls are short beside commits. That takes more processor time.
+/// The bytes per call while commits are running. A log write may have to wait for such a call, so calls are kept short,
+/// at the cost of more CPU time.
 const CALL_BESIDE_COMMITS: usize = crate::base::lsn::format::BLOCK_MAX as usize;
 
-/// One step of a pass that is under way.
+/// A step of a coding pass that is in progress.
 pub struct CodingTask {
-    /// The stripe, or the first one of a survey.
+    /// The address of the stripe, or of a survey's first stripe.
     pub at: Lsn,
     stage: CodingStage,
     trouble: Option<CodingTrouble>,
@@ -34,18 +35,18 @@ enum CodingStage {
 }
 
 pub enum TaskStep {
-    /// These slots do the job: after a clear fence check, if it [writes](StripeJob::writes).
+    /// Run the job on these slots. A job that [writes](StripeJob::writes) needs a clear fence check first.
     Run(SlotSet, StripeJob),
-    /// The task has ended, and the stripe has its form.
+    /// The task has ended, and the stripe is swapped.
     Swapped,
-    /// The task has ended without that, and has found these gaps.
+    /// The task has ended without a swap, and has found these gaps.
     Ended(Vec<(Slot, Gap)>),
-    /// The task has ended, because this slot's superblock is too old for it.
+    /// The task has ended, because this slot's superblock is too old to allow the swap.
     OldSuperblock(Slot),
 }
 
 impl CodingTask {
-    /// None if the step needs no jobs.
+    /// Starts the task for a step of the pass. None if the step needs no jobs.
     pub fn begin(step: &PassStep, facts: &CodingFacts<'_>) -> Option<CodingTask> {
         let (at, stage) = match *step {
             PassStep::Survey { from, stripes } => {
@@ -80,10 +81,10 @@ impl CodingTask {
         }
     }
 
-    /// The next step, once all slots have answered the last one. An end is reported to the pass.
+    /// The task's next step, once all slots have answered the previous one. The task reports its end to `pass`.
     pub fn next(&mut self, pass: &mut CodingPass, facts: &CodingFacts<'_>) -> TaskStep {
         let at = self.at;
-        // The other disks get their space back although one is full.
+        // If one disk is full, still swap the remaining AZs, so that their disks get space back.
         let goes_on = matches!(&self.stage, CodingStage::Swap { azs, .. } if !azs.is_empty());
         if let Some(why) = self.trouble.take_if(|why| !(goes_on && matches!(why, CodingTrouble::Full(_)))) {
             pass.skip(at, why, facts.now);
@@ -107,7 +108,7 @@ impl CodingTask {
                 let all = Gap { from: at, to: search.spec.end() };
                 let job = match stripe {
                     Some(stripe) if !goes_back && stripe.coded.is_some() => StripeJob::ToFragment(stripe),
-                    // Fragments that cannot be completed are of no use, so they go back, too.
+                    // Fragments that cannot be completed are useless, so their stripe is also converted back to copies.
                     Some(stripe) if goes_back || search.has_fragments() || facts.freed.touches(all.from, all.to) => {
                         StripeJob::ToCopy(stripe)
                     }

@@ -1,4 +1,4 @@
-//! One slot's part of the work on a stripe. Its worker does it, so a disk that hangs holds up nothing else.
+//! One slot's part of the work on a stripe. The slot's worker does it, so a hung disk blocks nothing else.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::cold::Cold;
@@ -26,20 +26,21 @@ use std::sync::Arc;
 
 const FRAME: usize = format::FRAME as usize;
 
-/// The workers add to it side by side. None holds the lock during a call to its disk.
+/// An assembly that the slots' workers fill in parallel. No worker holds the lock during a call to its disk.
 pub type SharedAssembly = Arc<Mutex<StripeAssembly>>;
 
 #[derive(Clone)]
 pub enum StripeJob {
-    /// Tells the places of stripes in one protection group.
+    /// Reports which forms the slot has of consecutive stripes in one protection group.
     Survey { from: Lsn, stripes: usize, pg_size: u64 },
-    /// Adds the slot's fragment. `before_coding`: it also finds out whether the slot may swap.
+    /// Adds the slot's fragment to the assembly. With `before_coding`, also checks whether the slot may swap.
     ReadFragment { spec: StripeSpec, into: SharedAssembly, before_coding: bool },
-    /// Adds the groups of the slot's copy.
+    /// Adds the groups of the slot's copy to the assembly.
     ReadCopy { spec: StripeSpec, into: SharedAssembly },
     /// Puts the stripe together, with these groups from a bucket.
     Solve { of: SharedAssembly, fetched: SlotCopy, may_encode: bool },
-    /// Gives the slot one whole form, and leaves the other. With `flush` a form that is whole already is made durable.
+    /// Ensures that the slot has one intact form of the stripe, and leaves the other form alone. With `flush`, a form
+    /// that is already intact is made durable.
     Repair { stripe: Arc<SolvedStripe>, flush: bool },
     /// Swaps the copy for the fragment.
     ToFragment(Arc<SolvedStripe>),
@@ -55,12 +56,12 @@ pub enum StripeAnswer {
         may_swap: bool,
     },
     Solved(Arc<SolvedStripe>),
-    /// `has_copy`: a swap is left to do.
+    /// The slot was repaired. `has_copy` says that it holds a copy, which still has to be swapped.
     Repaired {
         bytes: u64,
         has_copy: bool,
     },
-    /// The slot has bytes that verify and differ. Nothing was changed (I32).
+    /// The slot has valid bytes that differ from the expected ones. Nothing was changed (I32).
     Differs,
     Done,
 }
@@ -109,7 +110,7 @@ fn own_superblock(dir: &dyn SlotDir, slot: Slot, spec: &StripeSpec) -> io::Resul
     own.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the slot has lost its superblock"))
 }
 
-/// The slot's own superblock has the code, and a redo point behind the stripe (K5).
+/// Whether the slot's own superblock records the erasure code, and a redo point at or above the stripe's end (K5).
 fn may_have_fragment(dir: &dyn SlotDir, slot: Slot, spec: &StripeSpec) -> io::Result<bool> {
     let own = own_superblock(dir, slot, spec)?;
     Ok(own.cold.present.code() == spec.code && own.redo >= spec.end())
@@ -161,7 +162,7 @@ fn read_copy(dir: &dyn SlotDir, slot: Slot, spec: &StripeSpec, into: &SharedAsse
     Ok(())
 }
 
-/// Reads a frame in several calls. A hole gives no bytes, and may stand for the zeros of a group.
+/// Reads a frame in several calls. Holes are filled with zeros, because a hole may stand for zeros within a group.
 fn read_frame(dir: &dyn SlotDir, (name, base): (FileName, u64), call_bytes: usize, frame: &mut Vec<u8>) {
     frame.clear();
     for offset in (0..FRAME).step_by(call_bytes) {
@@ -189,7 +190,7 @@ fn has_whole_copy(dir: &dyn SlotDir, spec: &StripeSpec, pieces: &[RepairPiece]) 
     })
 }
 
-/// Writes the blocks that hold the `bad` cells, durably. Returns their bytes.
+/// Durably writes the blocks that hold the `bad` cells. Returns the number of bytes written.
 fn write_cells(
     dir: &dyn SlotDir,
     slot: Slot,
@@ -202,7 +203,7 @@ fn write_cells(
     let cells_of = |block: usize| block * per_block..((block + 1) * per_block).min(1 + coded.header.columns);
     let mut blocks: Vec<usize> = bad.iter().map(|number| number / per_block).collect();
     blocks.dedup();
-    // The slot may have the last good cell of a lost column.
+    // Do not overwrite a block with a cell of a lost column, because the slot may have that column's last good cell.
     blocks.retain(|block| cells_of(*block).all(|number| coded.can_make(number)));
     let runs = || blocks.chunk_by(|a, b| a + 1 == *b);
     let block_len = per_block * CELL;
@@ -229,8 +230,8 @@ fn write_cells(
     Ok((blocks.len() * block_len) as u64)
 }
 
-/// Frees what lies behind the fragment: the rest of one of another code, a stray write, or zeros in a file that was copied
-/// without holes.
+/// Punches any data after the end of the fragment: the rest of a fragment in another code, a stray write, or zeros in a
+/// file that was copied without holes.
 fn punch_behind(dir: &dyn SlotDir, spec: &StripeSpec, coded: &CodedStripe) -> io::Result<()> {
     let (name, offset) = FileName::fragment_of(spec.at, spec.geometry.pg_size);
     let end = (coded.header.fragment_len() as u64).next_multiple_of(spec.geometry.block());
@@ -238,7 +239,8 @@ fn punch_behind(dir: &dyn SlotDir, spec: &StripeSpec, coded: &CodedStripe) -> io
     if has_more { dir.punch(name, offset + end, STRIPE - end) } else { Ok(()) }
 }
 
-/// K10: the slot keeps a form that is whole. Otherwise it gets its fragment if that can be made, and else the groups.
+/// Repairs a stripe on one slot (K10). An intact form is kept. Otherwise the slot gets its fragment if that can be
+/// built, or else the groups.
 fn repair(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe, flush: bool) -> io::Result<StripeAnswer> {
     let spec = &stripe.spec;
     let pg_size = spec.geometry.pg_size;
@@ -252,7 +254,7 @@ fn repair(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe, flush: bool) -> 
             return Ok(StripeAnswer::Differs);
         }
         if wrong.bad.is_empty() {
-            // An open takes a place with data behind a hole for a gap, and would do so again and again.
+            // Punch stray data after the fragment, or every open would report the stripe as a gap.
             punch_behind(dir, spec, coded)?;
             if flush {
                 dir.flush(FileName::fragment_of(spec.at, pg_size).0)?;
@@ -291,7 +293,7 @@ fn swap_to_fragment(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe) -> io:
     if wrong.bad.is_empty() {
         seeded_bug!(SwapUnflushed: return punch_copy(dir, spec));
         punch_behind(dir, spec, coded)?;
-        // A killed process may have left it in the device's cache.
+        // Flush the existing fragment, because a killed process may have left it in the device's cache.
         dir.flush(name)?;
     } else if let Err(e) = write_cells(dir, slot, (spec, coded), &wrong.bad, SpaceNeed::Swap) {
         if end_before == 0 && reserve::is_out_of_space(&e) {
@@ -314,7 +316,7 @@ fn punch_copy(dir: &dyn SlotDir, spec: &StripeSpec) -> io::Result<StripeAnswer> 
     Ok(StripeAnswer::Done)
 }
 
-/// K13: the same with the forms exchanged.
+/// Writes the copy, reads it back, and only then punches the fragment (K13).
 fn swap_to_copy(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe) -> io::Result<StripeAnswer> {
     let spec = &stripe.spec;
     let pg_size = spec.geometry.pg_size;
@@ -337,7 +339,8 @@ fn swap_to_copy(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe) -> io::Res
     Ok(StripeAnswer::Done)
 }
 
-/// Fails if a successor has claimed the slot. The caller holds the [`EpochLock`], so one that claims later waits for it.
+/// Fails if a successor has claimed the slot. The caller holds the [`EpochLock`], so a successor that claims later
+/// waits for this job.
 fn check_no_successor(dir: &dyn SlotDir, spec: &StripeSpec) -> io::Result<()> {
     match superblock_io::highest_claim(dir)? > spec.epoch {
         true => Err(io::Error::new(io::ErrorKind::Unsupported, "another process has claimed it")),

@@ -1,4 +1,4 @@
-//! Tells which form one slot has of each stripe, by the holes of its files.
+//! Finds out whether a slot has a copy or a fragment of each stripe, from the holes in its files.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, Slot};
@@ -12,18 +12,18 @@ use crate::engine::repair::coding::StripePlace;
 use crate::engine::slot::read_around::read_or_empty;
 use std::io;
 
-/// Holes of a file that one call looks at. The rest counts as data.
+/// The most holes of a file that one call examines. The rest of the file counts as data.
 const HOLES_MAX: usize = 256 << 10;
-/// Fragments that an open looks at, from the newest file on. The coder looks at the others later (K9).
+/// The most fragments that an open checks, starting with the newest file. The coder checks the rest later (K9).
 const OPEN_FRAGMENTS_MAX: usize = 4 << 10;
-/// Files of which an open reads a header.
+/// The most fragment files from which an open reads a header.
 const OPEN_FILES_MAX: usize = 16;
 
 /// The data of one file in one stripe, in bytes.
 #[derive(Clone, Copy)]
 struct StripeData {
     all: u64,
-    /// The offset behind the last of them.
+    /// The offset in the stripe at which the data ends.
     end: u64,
 }
 
@@ -47,7 +47,7 @@ fn data_in(dir: &dyn SlotDir, (name, offset): (FileName, u64), stripes: usize) -
     Ok(found)
 }
 
-/// The places of the stripes from `from` on, which lie in one protection group.
+/// What the slot has of each stripe from `from` on. The stripes must lie in one protection group.
 pub fn places(dir: &dyn SlotDir, from: Lsn, stripes: usize, pg_size: u64) -> io::Result<Vec<StripePlace>> {
     let copies = data_in(dir, FileName::segment_of(from, pg_size), stripes)?;
     let fragments = data_in(dir, FileName::fragment_of(from, pg_size), stripes)?;
@@ -69,8 +69,8 @@ pub fn header(dir: &dyn SlotDir, slot: Slot, at: Lsn, geometry: &Geometry) -> Op
     StripeHeader::decode(&read_or_empty(dir, name, offset, CELL).ok()?, at, geometry.seed(), slot)
 }
 
-/// The stripes below `end` for which the slot seems to need no copy, because it has a fragment. It reads little enough
-/// for an open.
+/// The stripes below `end` for which the slot appears to have a fragment, and so needs no copy. The check is cheap
+/// enough for an open.
 pub fn coded_ranges(dir: &dyn SlotDir, slot: Slot, end: Lsn, geometry: &Geometry) -> io::Result<FreedRanges> {
     let mut coded = FreedRanges::default();
     seeded_bug!(HoleTrusted: coded.add(LogRange { from: Lsn::NONE, to: end.floor(STRIPE) }));
@@ -87,7 +87,7 @@ pub fn coded_ranges(dir: &dyn SlotDir, slot: Slot, end: Lsn, geometry: &Geometry
         let data = data_in(dir, (name, 0), ((to - from) / STRIPE) as usize)?;
         let unbroken = (0..).zip(data).filter(|(_, data)| data.all > 0 && data.all == data.end);
         let mut found: Vec<(Lsn, u64)> = unbroken.map(|(n, data)| (from + n * STRIPE, data.all)).collect();
-        // The file may be cut short, or belong to another slot or volume.
+        // Check headers, because the file may be truncated, or belong to another slot or volume.
         let is_bad = |(at, len): &(Lsn, u64)| {
             header(dir, slot, *at, geometry).is_none_or(|header| header.fragment_len() as u64 > *len)
         };

@@ -1,4 +1,4 @@
-//! Chooses what is read of a stripe: at first as little as may do, and everything if that is not enough.
+//! Chooses which fragments and copies of a stripe to read: first as few as might suffice, then all if necessary.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{SLOTS, Slot, SlotSet};
@@ -11,11 +11,11 @@ use std::sync::Arc;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SearchPurpose {
-    /// The slots that lack something are read last.
+    /// The stripe is being repaired. The `lacking` slots are read last.
     Repair {
         lacking: SlotSet,
     },
-    /// `is_intact`: nothing of the stripe is freed.
+    /// The stripe is being coded. `is_intact` says that no part of it is freed.
     ToFragments {
         is_intact: bool,
     },
@@ -23,11 +23,11 @@ pub enum SearchPurpose {
 }
 
 pub enum SearchStep {
-    /// These slots do the job. The next step follows their answers.
+    /// Run the job on these slots, and ask for the next step once they have answered.
     Run(SlotSet, StripeJob),
     /// No slot that has answered has a fragment, so there are only copies to repair.
     NoFragments,
-    /// The best that the slots give; none if no slot answers.
+    /// The stripe, as far as the slots can supply it; none if no slot answers.
     Found(Option<Arc<SolvedStripe>>),
 }
 
@@ -41,7 +41,7 @@ pub struct StripeSearch {
     /// The slots whose superblocks allow a fragment.
     pub may_swap: SlotSet,
     fetched: SlotCopy,
-    /// None if something was read since the stripe was last put together.
+    /// The assembled stripe. None if more was read since it was last assembled.
     solved: Option<Arc<SolvedStripe>>,
 }
 
@@ -109,7 +109,7 @@ impl StripeSearch {
         )
     }
 
-    /// Data fragments come first, which lie in different AZs and need no decoding.
+    /// Orders slots for reading. Data fragments come first, because they lie in different AZs and need no decoding.
     fn in_order(&self, slots: SlotSet) -> impl Iterator<Item = Slot> + use<> {
         let mut all: [Slot; SLOTS] = std::array::from_fn(|fragment| slot_of(self.spec.at, fragment));
         if let SearchPurpose::Repair { lacking } = self.purpose {
@@ -137,7 +137,7 @@ impl StripeSearch {
         self.with_header != SlotSet::NONE
     }
 
-    /// A bucket has these groups. The search goes on with them.
+    /// Adds groups from a bucket, so that the stripe is assembled again with them.
     pub fn add_fetched(&mut self, groups: SlotCopy) {
         self.fetched = groups;
         self.solved = None;

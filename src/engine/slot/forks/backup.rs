@@ -1,4 +1,4 @@
-//! The facts about backups and standbys that a named fork has from the directories above it.
+//! The state of backups and standbys that a named fork inherits from its ancestors.
 
 use crate::bucket::forks::name_of_fork;
 use crate::config::placement::Placement;
@@ -11,12 +11,12 @@ use crate::engine::slot::locks;
 use crate::engine::slot::placement::Azs;
 use std::sync::Arc;
 
-/// Gives a fork that its parent's backup has not reached a note that nothing is shipped. So its writer keeps log, and its
-/// lag shows.
+/// If the parent's backup has not reached the fork yet, gives the fork a backup note that says nothing is shipped. The
+/// fork's writer then retains its log, and its lag is reported.
 pub(crate) fn inherit_note(azs: &mut Azs, geometry: &Geometry) {
     let id = geometry.log;
     let Some(paths) = parent_of(&azs.paths).filter(|_| geometry.is_fork && !is_left_out(id)) else { return };
-    // The open of the parent reports why it cannot be read.
+    // Ignore errors here, because the open of the parent reports them.
     let open = || Azs::open(&Placement::from(paths), azs.allow_volatile, azs.allow_remote);
     let Ok(parent) = with_short_timeout(open) else { return };
     let Some(note) = parent.backup.note.filter(|_| parent.backup.fence.is_none()) else { return };
@@ -28,7 +28,8 @@ pub(crate) fn inherit_note(azs: &mut Azs, geometry: &Geometry) {
     }
 }
 
-/// Whether a process holds one of a fork's parents. A standby's process follows all its forks, and locks only some.
+/// Whether a process holds the lock of one of a fork's ancestors. A standby's process follows all its forks, but locks
+/// only some.
 pub(crate) fn is_parent_held(azs: &Azs) -> bool {
     let mut parents = std::iter::successors(parent_of(&azs.paths), parent_of);
     parents.any(|paths| locks::holder(&Azs { paths, ..azs.clone() }).0.is_some())

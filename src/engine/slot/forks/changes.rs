@@ -3,8 +3,8 @@
 //! | change | first | decides | last |
 //! |---|---|---|---|
 //! | creation | the directories and the volume, durably | a checkpoint adds the pin | |
-//! | reset | the same, beside the old fork | a checkpoint exchanges the pins | renames; the old fork is deleted |
-//! | removal | empty directories, as of a reset | a checkpoint drops the pin | the directories are deleted |
+//! | reset | the new fork, beside the old one | a checkpoint exchanges the pins | renames; the old fork is deleted |
+//! | removal | empty `.new-` directories | a checkpoint drops the pin | the directories are deleted |
 //!
 //! The caller keeps other processes from changing or opening the parent's forks meanwhile.
 
@@ -18,8 +18,8 @@ use uuid::Uuid;
 
 /// The volume whose forks are changed.
 pub(crate) trait ForkParent {
-    /// The identities and the names of its named forks. Without a writer, it may lack a pin that a killed process has written
-    /// and that the next writer keeps.
+    /// The identities and names of the parent's named forks. Without a writer, the list may lack a pin that a killed
+    /// process has written and that the next writer recovers.
     fn pins(&self) -> Result<Vec<(Uuid, String)>, ForkError>;
 
     /// Completes a checkpoint without the pin of this fork, whether there was one or not.
@@ -31,19 +31,19 @@ pub(crate) trait ForkParent {
     /// Whether a process has this fork open.
     fn is_used(&self, id: Uuid) -> Result<bool, ForkError>;
 
-    /// Whether its slots hold more than one history.
+    /// Whether the parent's history has diverged into branches.
     fn has_branches(&self) -> Result<bool, ForkError>;
 }
 
 /// The fork that a creation or a reset makes.
 pub(crate) trait NewFork {
-    /// Takes over the choices of the fork that it replaces. No directory of the new one exists yet.
+    /// Takes over the settings of the fork `old`, which is being replaced. The new fork has no directories yet.
     fn inherit(&mut self, old: Uuid) -> Result<(), ForkError>;
 
-    /// Makes its volume in these empty AZs, durably, and returns its identity.
+    /// Durably creates the fork's volume in these empty AZs, and returns its identity.
     fn build(&mut self, azs: &[PathBuf; 3]) -> Result<Uuid, ForkError>;
 
-    /// Has the parent pin its state. The same checkpoint drops any other pin of its name.
+    /// Has the parent pin the fork's state. The same checkpoint drops any other pin with the fork's name.
     fn hold(&mut self, id: Uuid) -> Result<(), ForkError>;
 }
 
@@ -51,7 +51,7 @@ pub(crate) trait NewFork {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Removed {
     All,
-    /// The pin stays, because the parent takes no writer.
+    /// Only the files were deleted. The pin stays, because the parent cannot be opened for writing.
     Files,
 }
 
@@ -63,7 +63,7 @@ pub(crate) struct ForkChange<'a> {
     pub name: &'a str,
 }
 
-/// The parent's pins, seen from one name.
+/// The parent's pins, split into the one with this fork's name and all others.
 struct Pins {
     own: Option<Uuid>,
     others: Vec<Uuid>,
@@ -98,7 +98,7 @@ impl<'a> ForkChange<'a> {
         });
         let is_refused = made.as_ref().is_err_and(|e| e.kind() != ErrorKind::OutcomeUnknown);
         if is_refused && self.pins().is_ok_and(|pins| pins.own.is_none()) {
-            // The first error is the one to report, and the next creation or removal deletes what is left.
+            // Report the first error. The next creation or removal deletes anything that is left.
             let _ = tree.delete(name, &pins.others);
         }
         made
@@ -111,7 +111,8 @@ impl<'a> ForkChange<'a> {
             return Err(OpenError::Missing(self.tree.azs[az].clone()).into());
         }
         if self.tree.az_away().is_some() {
-            // A writer makes its slots on a new disk, but not on the mount point of a missing one.
+            // Have a writer open the parent. It creates its slots on a new disk, but not on the mount point of a
+            // missing one.
             self.parent.release(Uuid::nil())?;
         }
         let Some(az) = self.tree.az_away() else { return Ok(()) };
@@ -126,7 +127,7 @@ impl<'a> ForkChange<'a> {
             return Ok(());
         };
         match self.parent.release(leftover.log) {
-            // A writer that takes no requests has none under way.
+            // A writer that accepts no requests cannot be in the middle of adding a pin.
             Err(e) if is_given_up(&e) || is_unasked(&e) => Ok(()),
             released => released,
         }
@@ -134,7 +135,7 @@ impl<'a> ForkChange<'a> {
 
     pub fn remove(self) -> Result<Removed, ForkError> {
         seeded_bug!(ResetOutlivesRemoval: return self.remove_settled());
-        // The pin of an interrupted reset could take the place of the one that is dropped.
+        // Decide an interrupted reset first. Its pin could otherwise replace the pin that this removal drops.
         self.settle()?;
         self.remove_settled()
     }
@@ -143,7 +144,7 @@ impl<'a> ForkChange<'a> {
         let ForkChange { parent, tree, name } = self;
         let pins = self.pins()?;
         self.check_unused(pins.own)?;
-        // The forks of a lost fork cannot be removed first, because that needs their parent.
+        // A lost fork may be removed despite its own forks, because removing those would require opening it.
         if pins.own.is_some() && tree.has_forks_below(name)? && !tree.is_lost(name)? {
             return Err(ForkError::HasForks(name.into()));
         }
@@ -160,7 +161,7 @@ impl<'a> ForkChange<'a> {
             Err(e) if is_given_up(&e) && tree.delete(name, &pins.others)? => Ok(Removed::Files),
             Err(e) => {
                 if is_unasked(&e) {
-                    // The first error is the one to report, and the fork's next writer deletes what is left.
+                    // Report the first error. The fork's next writer deletes anything that is left.
                     let _ = self.swap().delete_new();
                 }
                 Err(e)
@@ -188,13 +189,13 @@ impl<'a> ForkChange<'a> {
         if tree.has_forks_below(name)? {
             return Err(ForkError::HasForks(name.into()));
         }
-        // This comes last, so that a caller who stops the fork's user after it meets no other refusal.
+        // Check for users last, so that a caller who then stops the fork's user meets no other refusal.
         self.check_unused(Some(old))?;
         swap.delete_old()?;
         tree.unmark(name)?;
         new.inherit(old)?;
         let built = swap.make_new().map_err(ForkError::from).and_then(|azs| new.build(&azs));
-        // The first error is the one to report, and the fork's next writer deletes what is left.
+        // Report the first error. The fork's next writer deletes anything that is left.
         let id = built.inspect_err(|_| drop(swap.delete_new()))?;
         seeded_bug!(ResetInTwoSteps: self.parent.release(old)?;);
         seeded_bug!(RenameBeforePin: swap.finish()?;);
@@ -207,7 +208,7 @@ impl<'a> ForkChange<'a> {
         }
     }
 
-    /// Completes or undoes a reset whose process no longer works on it, and decides an interrupted removal.
+    /// Completes or undoes an interrupted reset, and decides an interrupted removal.
     pub fn settle(self) -> Result<(), ForkError> {
         let swap = self.swap();
         if swap.has_begun()? {
@@ -217,7 +218,7 @@ impl<'a> ForkChange<'a> {
             return Ok(());
         }
         seeded_bug!(SettledUnconfirmed: return self.follow_pin());
-        // A change of the pin may still be on its way, or on too few slots. One more checkpoint decides it for good.
+        // A change of the pin may still be in flight, or on too few slots. One more checkpoint decides it for good.
         match self.parent.release(Uuid::nil()) {
             Err(e) if !is_given_up(&e) => Err(e),
             _ => self.follow_pin(),
@@ -230,7 +231,7 @@ impl<'a> ForkChange<'a> {
         if pinned.is_none() || pinned != swap.new_identity()? {
             return Ok(swap.delete_new()?);
         }
-        // A process without a key can open the old fork for repairs.
+        // Check for a writer first, because a process without a key can open the old fork for repairs.
         self.check_unused(None)?;
         Ok(swap.finish()?)
     }
@@ -240,13 +241,13 @@ pub(crate) fn unfinished(name: &str, cause: &ForkError) -> ForkError {
     ForkError::ResetUnfinished { name: name.into(), why: cause.to_string() }
 }
 
-/// Whether the parent takes no writer, because a standby has replaced it.
+/// Whether the error says that the parent cannot be written, because it is a standby, is fenced or is switching over.
 pub(crate) fn is_given_up(e: &ForkError) -> bool {
     use RemoteError::{Fenced, Switching};
     matches!(e, ForkError::Open(OpenError::Standby(_) | OpenError::Backup(Fenced { .. } | Switching { .. })))
 }
 
-/// Whether the parent has a writer that this process cannot ask.
+/// Whether the error says that the parent has a writer to which this process cannot send requests.
 fn is_unasked(e: &ForkError) -> bool {
     matches!(e, ForkError::Ask(e) if e.cause_of_refusal().is_none() && e.kind() == ErrorKind::Unavailable)
 }

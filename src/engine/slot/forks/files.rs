@@ -22,21 +22,21 @@ pub(crate) trait ForkFiles {
     /// The entries of a directory, spelled as the file system stores them.
     fn names(&self, directory: &Path) -> io::Result<Vec<String>>;
 
-    /// A link at the end of the path is not followed.
+    /// The kind of an entry. A link at the end of the path is not followed.
     fn kind(&self, path: &Path) -> io::Result<EntryKind>;
 
-    /// The same path without links.
+    /// Resolves all links in a path.
     fn resolve(&self, path: &Path) -> io::Result<PathBuf>;
 
     fn read_link(&self, link: &Path) -> io::Result<PathBuf>;
 
-    /// The bytes of a file in which superblocks may be.
+    /// Reads a superblock's file, as far as it can hold superblocks.
     fn read_superblock(&self, file: &Path) -> io::Result<Vec<u8>>;
 
-    /// The new directory gets the owner of the directory `like`.
+    /// Creates a directory with the same owner as the directory `like`.
     fn make_dir(&self, path: &Path, like: &Path) -> io::Result<()>;
 
-    /// The new link gets the owner of the directory `like`.
+    /// Creates a symbolic link with the same owner as the directory `like`.
     fn make_link(&self, target: &Path, link: &Path, like: &Path) -> io::Result<()>;
 
     /// Makes an empty file that belongs to the owner of its directory.
@@ -49,7 +49,7 @@ pub(crate) trait ForkFiles {
     /// Frees a file's space, also if a process has it open. A link is not followed.
     fn empty_file(&self, path: &Path) -> io::Result<()>;
 
-    /// Fails unless the directory is empty.
+    /// Removes a directory, which must be empty.
     fn remove_dir(&self, path: &Path) -> io::Result<()>;
 
     /// Removes a directory with all that is in it, in any order. No link is followed.
@@ -68,7 +68,7 @@ impl dyn ForkFiles + '_ {
         self.kind(path).is_ok_and(|kind| kind == EntryKind::Link)
     }
 
-    /// Links are followed.
+    /// Whether the path is a directory, following links.
     pub fn is_dir(&self, path: &Path) -> bool {
         self.resolve(path).and_then(|real| self.kind(&real)).is_ok_and(|kind| kind == EntryKind::Directory)
     }
@@ -139,7 +139,7 @@ impl ForkFiles for DiskFiles {
     fn empty_file(&self, path: &Path) -> io::Result<()> {
         let flags = OFlags::WRONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let file = fs::File::from(rustix::fs::open(path, flags, Mode::empty())?);
-        // Another name may be that of somebody else's file.
+        // Do not truncate a file with several hard links, because another link may be somebody else's file.
         if file.metadata()?.nlink() > 1 {
             return fs::remove_file(path);
         }

@@ -1,4 +1,4 @@
-//! Reads from superblocks whose files a directory holds.
+//! Reads superblocks to find out which volume a directory holds.
 
 use crate::base::bugs::seeded_bug;
 use crate::config::placement::FORKS;
@@ -12,7 +12,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
-/// The first result that has a value. An error counts only if none has, because what cannot be read may be anyone's.
+/// The first result that has a value. Without one, any error is returned, because unreadable files could belong to any
+/// volume.
 fn first_found<T, E>(results: impl Iterator<Item = Result<Option<T>, E>>) -> Result<Option<T>, E> {
     let mut failure = None;
     for result in results {
@@ -43,14 +44,14 @@ pub(crate) fn of_slot(files: &dyn ForkFiles, slot: &Path) -> Result<Option<Geome
     first_found(names.iter().filter(|name| matches!(FileName::parse(name), Some(FileName::Epoch(_)))).map(read))
 }
 
-/// The volume in these AZs of a fork, if possible by a slot that was not moved.
+/// The geometry of the volume in these AZs of a fork, preferably read from a slot that was not moved.
 pub(super) fn of_fork(files: &dyn ForkFiles, directories: &[PathBuf]) -> Result<Option<Geometry>, OpenError> {
     let slots = directories.iter().flat_map(|own| slots_in(own));
     let (moved, inside): (Vec<PathBuf>, Vec<PathBuf>) = slots.partition(|slot| files.is_link(slot));
     first_found(inside.iter().chain(&moved).map(|slot| of_slot(files, slot)))
 }
 
-/// Whether an AZ of a fork has a slot of another fork than `id`, and no slot of any other kind of volume, or of that fork.
+/// Whether an AZ holds at least one slot, and all its slots with a superblock belong to forks other than `id`.
 pub(super) fn has_only_other_forks(files: &dyn ForkFiles, az: &Path, id: Uuid) -> Result<bool, OpenError> {
     let mut found = Vec::new();
     for slot in slots_in(az) {
@@ -65,7 +66,8 @@ fn may_be_in_az(name: &str) -> bool {
 }
 
 impl ForkTree<'_> {
-    /// Proves that the directories `name` may be deleted: they hold a fork that is none of `others`, or the remains of one.
+    /// Fails unless the directories `name` may be deleted: they must hold a fork that is not among `others`, or the
+    /// remains of one.
     pub(super) fn check_owner(self, name: &str, others: &[Uuid]) -> Result<(), OpenError> {
         seeded_bug!(OwnerUnchecked: return Ok(()));
         let refuse = |path: &Path, what: &str| {
@@ -85,7 +87,7 @@ impl ForkTree<'_> {
             if others.contains(&found.log) {
                 return refuse(&slot, "belongs to a fork with another name");
             }
-            // Of a link that leads to another volume, only the link is deleted.
+            // A link to another volume is accepted, because only the link will be deleted.
             if !found.is_fork && !self.files.is_link(&slot) {
                 return refuse(&slot, "belongs to a volume that is not a fork");
             }

@@ -1,6 +1,8 @@
-//! Puts the slots of a new fork on the disks to which `replace` has moved those of its parent, or of the fork before a reset.
+//! Places the slots of a new fork on other disks, where `replace` has moved the slots of its parent, or of the old fork
+//! in a reset.
 //!
-//! The slot of the former fork stays until the reset is decided. So the new one begins in `.new` inside of it, and moves up then.
+//! The old fork's slot must stay until the reset is decided. So the new slot starts in a directory `.new` inside the
+//! old one, and moves up afterward.
 
 use crate::base::lsn::Slot;
 use crate::config::placement::FORKS;
@@ -14,10 +16,12 @@ use crate::error::OpenError;
 use std::path::{Path, PathBuf};
 
 const INNER: &str = ".new";
-/// The most names that are tried where forks that were removed without this disk have left their files.
+/// The most directory names that are tried for a moved slot. Forks that were removed while the disk was away may have
+/// left files under some.
 const NAMES_MAX: usize = 100;
 
-/// Makes the links in the empty AZs `own`, for the fork `name`. Each comes before its files, so that a removal finds all.
+/// Makes the links to moved slots in the empty AZs `own` of the fork `name`. Each link is made before its target, so
+/// that a removal finds all files.
 pub(super) fn make(tree: ForkTree<'_>, name: &str, own: &[PathBuf; 3]) -> Result<(), OpenError> {
     let files = tree.files;
     let former = tree.paths(name);
@@ -50,10 +54,11 @@ fn free_place(files: &dyn ForkFiles, forks: &Path, name: &str) -> Result<PathBuf
     names.find(is_free).map(|free| forks.join(free)).ok_or_else(|| OpenError::NotEmpty(forks.join(name)))
 }
 
-/// Lets the slots of a fork's AZ that lie inside of former ones take their places. It may be repeated after a crash.
+/// Moves the new slots of a fork's AZ up from `.new` into the directories of the old slots. It may be repeated after a
+/// crash.
 pub(super) fn move_up(files: &dyn ForkFiles, az: &Path) -> Result<(), OpenError> {
     for link in slots_in(az) {
-        // If its disk is away, the link stays good as it is.
+        // Skip a slot whose disk is away. Its link remains valid.
         let Some(inner) = files.read_link(&link).ok().filter(|to| to.ends_with(INNER) && files.is_dir(to)) else {
             continue;
         };
@@ -68,7 +73,8 @@ pub(super) fn move_up(files: &dyn ForkFiles, az: &Path) -> Result<(), OpenError>
     Ok(())
 }
 
-/// Superblocks move first, so that a second try knows whose files `outer` has.
+/// Moves a slot's files from `inner` to `outer`. Superblocks move first, so that a retry knows which fork `outer`
+/// holds.
 fn move_files(files: &dyn ForkFiles, inner: &Path, outer: &Path) -> Result<(), OpenError> {
     let new = identity::of_slot(files, inner)?;
     if new.is_some() && identity::of_slot(files, outer)? != new {

@@ -1,7 +1,7 @@
 //! Deletes the files of a named fork: its directories, and its slots that were moved elsewhere.
 //!
-//! If an AZ is away, the others get a mark. So the directory that comes back is known to be a remainder, also without a
-//! key, and the next scrub deletes it.
+//! If an AZ is away, the other AZs get a mark. When the AZ returns, the mark identifies its directory as a leftover,
+//! even without a key, and the next scrub deletes it.
 
 use crate::config::placement::FORKS;
 use crate::engine::format::file_name::{FileName, SETTINGS};
@@ -17,7 +17,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
-/// Deletes the remainders of forks that were removed while an AZ was away. It waits for no other process.
+/// Deletes the leftovers of forks that were removed while an AZ was away. Does not wait for other processes.
 pub(crate) fn finish(parent: &Azs) -> Result<(), OpenError> {
     let tree = ForkTree::of(parent);
     if tree.partly_removed()?.is_empty() && tree.superseded()?.is_empty() {
@@ -52,14 +52,14 @@ impl ForkTree<'_> {
             if !has_all && was_there && files.is_dir(&forks) && !files.exists(&forks.join(&mark)) {
                 files.make_file(&forks, &mark).map_err(io_at(&forks.join(&mark)))?;
             }
-            // It stays while it has other entries.
+            // Removing the directory `forks` fails harmlessly while it has other entries.
             let changed = if files.remove_dir(&forks).is_ok() || !files.exists(&forks) { az } else { &forks };
             files.sync_dir(changed).map_err(io_at(changed))?;
         }
         Ok(was_there)
     }
 
-    /// Marks a fork as removed in the AZs that are in reach, although they never had it.
+    /// Marks a fork as removed in the reachable AZs, although they never held it.
     #[cfg(feature = "backup")]
     pub fn mark_removed(self, name: &str) -> Result<(), OpenError> {
         let mark = format!("{REMOVED}{name}");
@@ -92,11 +92,12 @@ impl ForkTree<'_> {
         self.check_owner(name, &[])?;
         delete_directories(self.files, &[directory.into()])?;
         sync_above(self.files, directory)?;
-        // The marks would otherwise stay in only some AZs.
+        // Delete the marks only if all AZs are present. Otherwise they would remain in only some.
         if self.az_away().is_none() { self.unmark(name) } else { Ok(()) }
     }
 
-    /// Deletes what [`finish`] does. It needs all AZs, because one that is away may show that a mark is out of date.
+    /// Does the deletions of [`finish`]. Requires all AZs, because one that is away may show that a mark is out of
+    /// date.
     pub fn finish_removals(self) -> Result<(), OpenError> {
         if self.az_away().is_some() {
             return Ok(());
@@ -112,7 +113,7 @@ pub(super) fn sync_above(files: &dyn ForkFiles, path: &Path) -> Result<(), OpenE
     path.parent().map_or(Ok(()), |above| files.sync_dir(above).map_err(io_at(above)))
 }
 
-/// Deletes the AZs of one fork. Its moved slots go first, while the other slots still tell its identity.
+/// Deletes the AZs of one fork. Its moved slots go first, while the other slots still show the fork's identity.
 pub(super) fn delete_directories(files: &dyn ForkFiles, directories: &[PathBuf]) -> Result<(), OpenError> {
     let fork = identity::of_fork(files, directories)?.filter(|found| found.is_fork);
     directories.iter().try_for_each(|own| delete_moved_slots(files, own, fork))?;
@@ -127,7 +128,7 @@ fn delete_moved_slots(files: &dyn ForkFiles, own: &Path, fork: Option<Geometry>)
         let Some(target) = files.resolve(&link).ok().filter(|_| files.is_link(&link)) else { continue };
         let is_own = match identity::of_slot(files, &target) {
             Ok(Some(found)) => Some(found) == fork,
-            // A slot may be blank, but the link `slot-<s>.replaced-<n>` may lead to anything by now.
+            // A current slot may be blank, but an old link `slot-<s>.replaced-<n>` may lead to anything.
             Ok(None) => link.extension().is_none(),
             Err(_) if link.extension().is_some() => false,
             Err(e) => return Err(e),
@@ -139,14 +140,15 @@ fn delete_moved_slots(files: &dyn ForkFiles, own: &Path, fork: Option<Geometry>)
     Ok(())
 }
 
-/// Deletes only the files that a slot has. Superblocks go last, so that a second try knows whose they are.
+/// Deletes a slot's own files, and no others. Superblocks go last, so that a retry knows which volume the files belong
+/// to.
 pub(super) fn delete_slot(files: &dyn ForkFiles, slot: &Path) -> io::Result<()> {
     let mut names = files.names(slot)?;
     names.retain(|name| FileName::parse(name).is_some() || name.trim_end_matches(".new") == SETTINGS);
     names.sort_by_key(|name| matches!(FileName::parse(name), Some(FileName::Epoch(_))));
     names.iter().try_for_each(|name| files.remove_file(&slot.join(name)))?;
     files.sync_dir(slot)?;
-    // These stay if they have other files, or if this account may not delete them.
+    // The directories stay if they have other files, or if this account may not delete them.
     let forks = slot.parent().filter(|above| above.ends_with(FORKS));
     [slot].into_iter().chain(forks).for_each(|directory| drop(files.remove_dir(directory)));
     Ok(())

@@ -1,7 +1,8 @@
-//! The directories of a fork during a reset. The new fork is built in `forks/.new-NAME`. Once the parent holds its state, each
-//! AZ renames `NAME` to `.old-NAME`, and `.new-NAME` to `NAME`. Then the old one is deleted.
+//! The directories of a fork during a reset. The new fork is built in `forks/.new-NAME`. Once the parent has pinned its
+//! state, each AZ renames `NAME` to `.old-NAME`, and `.new-NAME` to `NAME`. Then the old fork is deleted.
 //!
-//! An empty `.new-NAME` announces a removal. Either way the parent's pin is in doubt, and must be decided before the fork is written.
+//! An empty `.new-NAME` announces a removal. Any `.new-NAME` means that the parent's pin is in doubt, and must be
+//! decided before the fork is written.
 //!
 //! The caller of a change has [`DirectoryLocks::of_change`](super::places::DirectoryLocks::of_change).
 
@@ -91,7 +92,8 @@ impl ForkSwap<'_> {
             let new = own.with_file_name(self.entry(NEW));
             let make = || files.make_dir(&new, &own).map_err(io_at(&new));
             let mut made = make();
-            // The fork's AZ is `forks/NAME` in that of its parent, whose reserves come last.
+            // On a full disk, give up the fork's reserves first, and then those of its parent, whose AZ is two levels
+            // up.
             for az in own.ancestors().step_by(2).take(2) {
                 if matches!(made, Err(OpenError::OutOfSpace(_))) {
                     made = give_up_reserves(files, az).and_then(|()| make());
@@ -112,8 +114,8 @@ impl ForkSwap<'_> {
         Ok(all)
     }
 
-    /// Where a reader finds the fork. That is the new one if the reset is decided, and some of its directories may have their
-    /// final names. `is_held` tells whether the parent has a pin for an identity.
+    /// The directories in which a reader finds the fork. Once a reset is decided they are the new fork's, even if only
+    /// some have been renamed. `is_held` tells whether the parent has a pin for an identity.
     pub fn place_to_read(self, is_held: impl FnOnce(Uuid) -> bool) -> Result<[PathBuf; 3], OpenError> {
         let mut place = self.all(CURRENT);
         if self.has_begun()? || self.new_identity()?.is_some_and(is_held) {
@@ -134,13 +136,13 @@ impl ForkSwap<'_> {
         Ok(!self.existing(NEW)?.is_empty())
     }
 
-    /// Whether a directory under the fork's name has this identity. One that cannot be read does not count.
+    /// Whether a directory under the fork's name holds the fork `id`. Unreadable directories are ignored.
     pub(super) fn is_current(self, id: Uuid) -> Result<bool, OpenError> {
         let has_id = |az| matches!(identity::of_fork(self.tree.files, &[az]), Ok(Some(found)) if found.log == id);
         Ok(self.existing(CURRENT)?.into_iter().any(has_id))
     }
 
-    /// Whether the renames have begun, which shows without a key that the new fork counts.
+    /// Whether the renames have begun, which shows without a key that the reset has taken effect.
     pub fn has_begun(self) -> Result<bool, OpenError> {
         if !self.existing(OLD)?.is_empty() {
             return Ok(true);
@@ -168,7 +170,7 @@ impl ForkSwap<'_> {
         let slots = |prefix| SideDirs::of_slots(Slot::ALL.map(|slot| slot_path(&self.all(prefix), slot))).in_turn();
         let file = SettingsFile { volume: None };
         let copies = file.copies(&slots(CURRENT));
-        // A reset also mends a fork that has lost most of its slots, so one copy is enough.
+        // Accept a single copy of the settings, because a reset also restores a fork that has lost most of its slots.
         let own = copies.iter().filter_map(SideCopy::good).filter(|record| old.is_none_or(|old| old == record.volume));
         if let Some(record) = own.max_by_key(|record| record.version) {
             file.write(&slots(NEW), SettingsRecord { volume: new, ..record.clone() })?;
@@ -218,7 +220,7 @@ impl ForkSwap<'_> {
     pub(super) fn delete_old(self) -> Result<(), OpenError> {
         let files = self.tree.files;
         self.existing(CURRENT)?.iter().try_for_each(|az| links::move_up(files, az))?;
-        // These lead to the new fork's slots now.
+        // Remove the old fork's links first, because they lead to the new fork's slots after `move_up`.
         for link in self.existing(OLD)?.iter().flat_map(|az| slots_in(az)).filter(|slot| files.is_link(slot)) {
             files.remove_file(&link).map_err(io_at(&link))?;
             sync_above(files, &link)?;
@@ -226,7 +228,7 @@ impl ForkSwap<'_> {
         self.delete(OLD)
     }
 
-    /// Deletes a new fork whose state the parent does not hold.
+    /// Deletes a new fork whose state the parent has not pinned.
     pub(super) fn delete_new(self) -> Result<(), OpenError> {
         self.delete(NEW)
     }

@@ -13,11 +13,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
-/// Before a fork's name: the new fork of a reset.
+/// The name prefix of the new fork's directory during a reset.
 pub(super) const NEW: &str = ".new-";
-/// Before a fork's name: the old fork at the end of a reset.
+/// The name prefix of the old fork's directory at the end of a reset.
 pub(super) const OLD: &str = ".old-";
-/// Before a fork's name: the empty file that records a removal while an AZ was away.
+/// The name prefix of the empty file that marks a fork as removed while an AZ was away.
 pub(super) const REMOVED: &str = ".removed-";
 
 /// The AZs of a volume, as the place of its forks.
@@ -100,7 +100,7 @@ impl<'a> ForkTree<'a> {
             self.make(name, name)?;
             return self.unmark(name);
         }
-        // The marks of an earlier fork stay, because the third AZ still has its directory.
+        // Keep the removal marks of an earlier fork of this name, because the third AZ still has that fork's directory.
         ForkTree { present, ..self }.make_in_reach(name, name)
     }
 
@@ -140,13 +140,15 @@ impl<'a> ForkTree<'a> {
         Ok(())
     }
 
-    /// The directories of the fork `name` in the AZs that have a mark of its earlier removal, and those in the others.
+    /// Splits the directories of the fork `name` by whether their AZ has a removal mark for that name: marked ones
+    /// first.
     fn by_mark(self, name: &str) -> Result<(Vec<PathBuf>, Vec<PathBuf>), OpenError> {
         let marks = self.existing(&format!("{REMOVED}{name}"))?;
         Ok(self.existing(name)?.into_iter().partition(|own| marks.iter().any(|mark| mark.parent() == own.parent())))
     }
 
-    /// The directory of an earlier fork, in an AZ that has missed both its removal and the copy of the fork `id`.
+    /// The directory of an earlier fork of this name, in an AZ that has missed both that fork's removal and the copy of
+    /// the fork `id`.
     pub fn superseded_by(self, name: &str, id: Uuid) -> Result<Option<PathBuf>, OpenError> {
         let (marked, unmarked) = self.by_mark(name)?;
         let [missed] = &unmarked[..] else { return Ok(None) };
@@ -154,7 +156,7 @@ impl<'a> ForkTree<'a> {
         Ok((is_copied && identity::has_only_other_forks(self.files, missed, id)?).then(|| missed.clone()))
     }
 
-    /// The same for all forks whose identity two marked AZs agree on, with their names.
+    /// Applies `superseded_by` to each fork whose identity two marked AZs agree on. Returns the names and directories.
     pub(super) fn superseded(self) -> Result<Vec<(String, PathBuf)>, OpenError> {
         let listings = self.listings()?;
         let mut found = Vec::new();
@@ -191,7 +193,8 @@ fn name_not_kept(path: &Path) -> OpenError {
     ))
 }
 
-/// Whether some file systems take the two fork names for the same. Such names are ASCII, so normalization plays no part.
+/// Whether some file systems treat two different fork names as equal. Names are ASCII, so Unicode normalization is
+/// irrelevant.
 pub(crate) fn may_be_confused(one: &str, other: &str) -> bool {
     one != other && one.trim_end_matches('.').eq_ignore_ascii_case(other.trim_end_matches('.'))
 }
@@ -222,7 +225,7 @@ pub(super) fn slots_in(az: &Path) -> [PathBuf; 6] {
     Slot::ALL.map(|slot| az.join(format!("slot-{slot}")))
 }
 
-/// Whether a directory is an AZ with its disk.
+/// Whether a directory has a slot, which shows that it is an AZ whose disk is mounted.
 pub(super) fn has_slots(files: &dyn ForkFiles, az: &Path) -> bool {
     slots_in(az).iter().any(|slot| files.exists(slot))
 }

@@ -1,8 +1,8 @@
-//! The files `backup` and `fenced` of the AZs. The first tells a writer which log is not shipped yet. The second keeps
-//! the volume from being opened for writing after it was given up for a standby.
+//! The files `backup` and `fenced` in the AZs. The first is the *note*, which tells a writer which log is not shipped
+//! yet. The second is the *fence*, which prevents opening the volume for writing once a standby has taken its role.
 //!
-//! A backup that is stopped while an AZ is away leaves a note without a bucket, which outranks the one that comes back. Its
-//! file has another name, so that earlier releases see no backup.
+//! A backup that is stopped while an AZ is away leaves a *final note* without a bucket, which outranks the note in the
+//! returning AZ. The final note has another file name, so that earlier releases see no backup.
 
 use super::dir::{Access, DiskDir, SideDir, WriteMode};
 use super::dirs::SideDirs;
@@ -45,7 +45,7 @@ impl SideFile for NoteFile {
 
     fn load(&self, dir: &dyn SideDir) -> SideCopy<Arc<BackupNote>> {
         let read = |name| match SideCopy::of(dir, name, FILE_BYTES, |file| file.bytes.ok()) {
-            // A replaced writer may create the file, but cannot fill it.
+            // Treat an empty note as absent. A replaced writer may create the file, but cannot fill it.
             SideCopy::Good(bytes) if bytes.is_empty() && name == NOTE => SideCopy::Absent,
             SideCopy::Good(bytes) => {
                 BackupNote::of_file(&bytes).map(Arc::new).map_or(SideCopy::Damaged, SideCopy::Good)
@@ -60,7 +60,8 @@ impl SideFile for NoteFile {
         }
     }
 
-    /// Only a fence, an end and the first note are flushed. An older note that a power cut brings back only holds more log.
+    /// Writes a note or a fence. Only fences, final notes and the first note are flushed: if a power cut brings back an
+    /// older note, that merely retains more log.
     fn store(&self, dir: &dyn SideDir, note: &Arc<BackupNote>) -> io::Result<()> {
         let name = if is_end(note) { NOTE_ENDED } else { self.name() };
         let mode = if name != NOTE { WriteMode::InPlace } else { WriteMode::Unflushed };
@@ -69,7 +70,8 @@ impl SideFile for NoteFile {
 
     fn choose(&self, copies: &[SideCopy<Arc<BackupNote>>]) -> Option<Arc<BackupNote>> {
         let good = || copies.iter().filter_map(SideCopy::good);
-        // A stop leaves one note at most. So two are of a later backup, whatever the clock has said.
+        // Stopping a backup leaves at most one ordinary note. So two of them belong to a later backup, whatever their
+        // timestamps say.
         let runs = good().filter(|note| !is_end(note)).count() >= 2;
         let newest = good().filter(|note| !(runs && is_end(note))).max_by_key(|note| (note.told_us, is_end(note)));
         if self.is_fence { in_half(copies) } else { newest }.cloned()
@@ -80,12 +82,12 @@ impl SideFile for NoteFile {
     }
 }
 
-/// The notes that count.
+/// The backup note and the fence that are in effect.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BackupFiles {
     pub note: Option<Arc<BackupNote>>,
     pub fence: Option<Arc<BackupNote>>,
-    /// An AZ that has answered lacks the note that counts, or the end of the backup.
+    /// An AZ that has answered lacks the current note, or the final note of a stopped backup.
     lacks_note: bool,
 }
 
@@ -93,7 +95,7 @@ pub(crate) struct BackupFiles {
 type NoteCopies = [SideCopy<Arc<BackupNote>>; 2];
 
 impl BackupFiles {
-    /// An open reads them together with all else that it must know of an AZ.
+    /// Reads the note and the fence of one AZ. An open does this in the same call that probes the AZ.
     pub fn load(az: &Path) -> NoteCopies {
         let dir = DiskDir::open(az);
         NoteFile::both(0).map(|file| dir.as_ref().map_or(SideCopy::Away, |dir| file.load(dir)))
@@ -108,7 +110,7 @@ impl BackupFiles {
     }
 }
 
-/// The note as it is now.
+/// Reads the current backup note from the AZs.
 pub(crate) fn read_note(azs: &[PathBuf; 3]) -> Option<Arc<BackupNote>> {
     let dirs = SideDirs::of_azs(azs.each_ref().map(Some));
     with_short_timeout(|| NoteFile { is_fence: false, mode: 0 }.read(&dirs)).filter(|note| !is_end(note))
@@ -130,7 +132,7 @@ pub(crate) fn spread(azs: &Azs) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// The same for one AZ that has come back to a running writer. `all` has the directories of the others.
+/// Gives the note to one AZ that has returned to a running writer. `all` lists the AZs to read it from.
 pub(crate) fn renew(
     az: &Path,
     all: &[PathBuf],
@@ -150,7 +152,7 @@ pub(crate) fn remove_note(azs: &Azs) -> Result<(), OpenError> {
     let file = NoteFile { is_fence: false, mode: azs.file_mode };
     let dirs = azs.side_dirs();
     let last = with_short_timeout(|| file.read(&dirs));
-    // This comes first, because it frees the space for the other file on full disks.
+    // Remove the note first, because on full disks that frees the space for the final note.
     if dirs.change(|dir| dir.remove_with_staged(NOTE))?.iter().all(Option::is_some) {
         dirs.change(|dir| dir.remove(NOTE_ENDED))?;
     } else if let Some(last) = last.filter(|last| !is_end(last)) {

@@ -1,5 +1,6 @@
-//! Records that a volume's history was broken: an empty file `break-<kind>-<volume>-<number>` in each AZ. A rewind takes all
-//! contents back, so only a file beside the log can report it to a program.
+//! Records breaks in a volume's history, such as a rewind or a promotion: an empty file
+//! `break-<kind>-<volume>-<number>` in each AZ. A rewind reverts all contents, so only a file outside the log can
+//! report it to a program.
 
 use super::dir::{Access, SideDir, WriteMode};
 use super::dirs::{SideDirs, SideError};
@@ -53,7 +54,7 @@ impl SideFile for BreakFiles {
         }
     }
 
-    /// A number only rises.
+    /// Stores the breaks in one directory, but never lowers a number.
     fn store(&self, dir: &dyn SideDir, breaks: &Breaks) -> io::Result<()> {
         for ((prefix, old), new) in self.prefixes().into_iter().zip(self.list(dir)?).zip(*breaks) {
             let Some(name) = new.filter(|_| new > old).map(|number| format!("{prefix}{number}")) else { continue };
@@ -65,7 +66,8 @@ impl SideFile for BreakFiles {
         Ok(())
     }
 
-    /// Each break is in two AZs at least, so any two have all.
+    /// Takes the highest number of each kind. Each break is in at least two AZs, so any two AZs together have all
+    /// breaks.
     fn choose(&self, copies: &[SideCopy<Breaks>]) -> Option<Breaks> {
         copies.iter().filter_map(SideCopy::good).copied().reduce(|a, b| [0, 1, 2].map(|kind| a[kind].max(b[kind])))
     }
@@ -84,7 +86,8 @@ pub(crate) fn read(azs: &Azs, volume: Uuid) -> Vec<(u64, HistoryBreak)> {
     all
 }
 
-/// Records a break durably. By the clock its number is also above those on disks that are away.
+/// Records a break durably. Its number is at least the current time, so it also exceeds the numbers on disks that are
+/// away.
 pub(crate) fn add(azs: &Azs, volume: Uuid, kind: HistoryBreak) -> Result<(), OpenError> {
     Ok(BreakFiles { volume, mode: azs.file_mode }.add(&azs.side_dirs(), kind, micros_of(wall_now()))?)
 }

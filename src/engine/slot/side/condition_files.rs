@@ -1,7 +1,7 @@
 //! Conditions that outlive the process that found them: a file `condition-<name>` in each AZ, with the cause as its text.
 //!
-//! A process that should keep running writes its condition ahead, and locks the files. It counts once the locks are
-//! gone, or while the process is stopped.
+//! A process that should keep running writes its condition in advance, and locks the files. The condition takes effect
+//! once the locks are gone, or while the process is stopped.
 
 #[cfg(feature = "backup")]
 use super::dir::DiskDir;
@@ -23,7 +23,7 @@ use std::io;
 #[cfg(feature = "backup")]
 use std::os::unix::fs::MetadataExt;
 
-/// The conditions of a backup that are kept in files. They end with it.
+/// The conditions of a backup that are kept in files. They are cleared when the backup ends.
 pub(crate) const KEPT: [ConditionKind; 4] = [
     ConditionKind::BackupStopped,
     ConditionKind::DrillFailed,
@@ -46,9 +46,9 @@ pub(crate) struct ConditionFile {
 #[derive(Clone)]
 pub(crate) struct Recorded {
     condition: Condition,
-    /// A process that runs has the file locked.
+    /// A running process has the file locked.
     is_locked: bool,
-    /// A process that is stopped has it locked.
+    /// A stopped process has the file locked.
     is_of_process: bool,
 }
 
@@ -72,7 +72,7 @@ impl ConditionFile {
     }
 }
 
-/// On a full disk the name alone tells the condition.
+/// Writes a condition's cause. On a full disk the file stays empty, and its name alone reports the condition.
 fn write_cause(cause: &str, write: impl Fn(&[u8]) -> io::Result<()>) -> io::Result<()> {
     match write(cause.chars().take(TEXT_CHARS_MAX).collect::<String>().as_bytes()) {
         Err(e) if e.kind() == io::ErrorKind::StorageFull => write(&[]),
@@ -83,11 +83,11 @@ fn write_cause(cause: &str, write: impl Fn(&[u8]) -> io::Result<()>) -> io::Resu
 impl SideFile for ConditionFile {
     type Value = Recorded;
 
-    /// A file that is empty or torn counts as well.
+    /// Reads the condition from one directory. Even an empty or torn file reports it.
     fn load(&self, dir: &dyn SideDir) -> SideCopy<Recorded> {
         let kind = self.kind;
         SideCopy::of(dir, &self.name(), 4 * TEXT_CHARS_MAX, |file| {
-            // The number may be one of another namespace.
+            // Check that the process has the file open, because the PID may belong to another namespace.
             if let Some((pid, metadata)) = &file.locker
                 && is_stopped(*pid)
                 && has_open(*pid, &self.name(), metadata) != Some(false)
@@ -97,7 +97,7 @@ impl SideFile for ConditionFile {
             }
             let text = file.bytes.ok().filter(|text| !text.is_empty());
             let cause = text.as_deref().map_or(kind.meaning().into(), String::from_utf8_lossy);
-            // The time of a death is not known.
+            // The file was written in advance, so it does not show when the backup's process died.
             let since = if kind == ConditionKind::BackupStopped { wall_now() } else { file.modified };
             Some(Recorded {
                 condition: Condition::at(kind, since, cause),
@@ -117,7 +117,7 @@ impl SideFile for ConditionFile {
     }
 }
 
-/// The conditions of a backup that hold.
+/// The conditions of a backup that are in effect.
 pub(crate) fn read(azs: &Azs) -> Vec<Condition> {
     read_of(azs, KEPT)
 }
@@ -139,20 +139,20 @@ fn copies_of(dirs: &SideDirs, files: &[ConditionFile]) -> Vec<Vec<SideCopy<Recor
     (0..files.len()).map(copies).collect()
 }
 
-/// Those of the conditions that hold.
+/// The conditions among `kinds` that are in effect.
 pub(crate) fn read_of<const N: usize>(azs: &Azs, kinds: [ConditionKind; N]) -> Vec<Condition> {
     let files = kinds.map(|kind| ConditionFile { kind, mode: azs.file_mode });
     let copies = with_short_timeout(|| copies_of(&azs.side_dirs(), &files));
     files.iter().zip(copies).filter_map(|(file, copies)| Some(file.choose(&copies)?.condition)).collect()
 }
 
-/// Gives each condition that holds in `from` to the AZs of `to` that lacked it then. One that has had it may have ended it
-/// meanwhile.
+/// Copies each condition that is in effect in `from` to the AZs of `to` that lacked it when `from` was read. Other AZs
+/// are skipped, because the condition may have been cleared there meanwhile.
 pub(super) fn fill(from: &SideDirs, to: &SideDirs, mode: u32) -> Result<(), SideError> {
     let files = ConditionFile::all(mode);
     for (file, copies) in files.iter().zip(copies_of(from, &files)) {
         let lacking = to.only(|az| matches!(copies[az], SideCopy::Absent));
-        // The file of a stopped process is that process's to write.
+        // Do not copy the file of a stopped process, because only that process may write it.
         let holds = file.choose(&copies).filter(|recorded| !recorded.is_of_process && lacking.count() > 0);
         holds.map_or(Ok(()), |recorded| file.write(&lacking, recorded))?;
     }
@@ -178,7 +178,8 @@ pub(crate) fn clear(azs: &Azs) -> Result<(), OpenError> {
     Ok(azs.side_dirs().change(move |dir| names.iter().try_for_each(|name| dir.remove(name))).map(drop)?)
 }
 
-/// A condition that begins when this is dropped or its process dies, unless another process has one of the same kind.
+/// A condition that takes effect when this value is dropped or its process dies, unless another process has armed the
+/// same kind.
 #[cfg(feature = "backup")]
 pub(crate) struct Armed {
     kind: ConditionKind,
@@ -195,7 +196,7 @@ impl Armed {
         Ok(Armed { kind, cause, files: files.into_iter().flatten().collect() })
     }
 
-    /// Writes and locks the file in each AZ that has a slot and not this process's file, because it was moved or is new.
+    /// Writes and locks the condition's file in each new or moved AZ: one that has a slot, but not this process's file.
     pub fn renew(&mut self, azs: &Azs) -> Result<(), OpenError> {
         let file = ConditionFile { kind: self.kind, mode: azs.file_mode };
         let id = |file: fs::Metadata| (file.dev(), file.ino());
@@ -221,8 +222,8 @@ impl Armed {
         Ok(())
     }
 
-    /// The process ends: in order, or with the `failure` that becomes the cause. Nothing changes while another process has
-    /// the files locked.
+    /// Clears the condition after an orderly end, or records `failure` as its cause. Changes nothing while another
+    /// process has the files locked.
     pub fn end(self, azs: &Azs, failure: Option<String>) -> Result<(), OpenError> {
         let is_alone = self.files.iter().all(|file| os::lock::is_only_sharer(file).unwrap_or(true));
         if is_alone { set(azs, self.kind, failure) } else { Ok(()) }

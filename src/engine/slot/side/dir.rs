@@ -16,7 +16,7 @@ use std::time::SystemTime;
 pub(crate) struct Contents {
     pub bytes: io::Result<Vec<u8>>,
     pub modified: SystemTime,
-    /// Another process that has it locked, and the file by which that process can be recognized.
+    /// The PID of another process that has the file locked, and the file's metadata for confirming that PID.
     pub locker: Option<(u32, fs::Metadata)>,
 }
 
@@ -25,7 +25,7 @@ pub(crate) struct Contents {
 pub(crate) enum Access {
     /// The permission bits.
     Mode(u32),
-    /// None.
+    /// Only the owner has access.
     Private,
 }
 
@@ -35,7 +35,8 @@ pub(crate) enum WriteMode {
     New,
     /// Overwrites the file, so a crash may leave a mix of old and new bytes.
     InPlace,
-    /// The same, but only the first contents are durable, and a late write of a replaced writer does not reach the file.
+    /// Like `InPlace`, but only the file's first contents are flushed, and a replaced writer's late write cannot reach
+    /// the file.
     Unflushed,
 }
 
@@ -56,15 +57,15 @@ pub(crate) trait SideDir: Send + Sync {
     /// No error if there is no such file.
     fn remove(&self, name: &str) -> io::Result<()>;
 
-    /// Excludes other holders of the lock until this is dropped. `WouldBlock` if there is one.
+    /// Locks the directory exclusively until this value is dropped. `WouldBlock` if it is already locked.
     fn try_lock(&self) -> io::Result<()>;
 
-    /// Whether it has a slot or an AZ. A directory without one may be the mount point of a missing disk.
+    /// Whether the directory holds a slot or an AZ. Otherwise it may be the mount point of a missing disk.
     fn has_slots(&self) -> bool;
 }
 
 impl dyn SideDir + '_ {
-    /// The first step of replacing a file at once: writes the new one under another name.
+    /// The first step of replacing a file atomically: writes the new file under another name.
     pub fn stage(&self, name: &str, bytes: &[u8], access: Access) -> io::Result<()> {
         self.remove(&staged(name))?;
         self.write(&staged(name), bytes, access, WriteMode::New)
@@ -77,7 +78,7 @@ impl dyn SideDir + '_ {
         self.remove(name)
     }
 
-    /// The second step of replacing a file.
+    /// The second step of replacing a file atomically: renames the staged file.
     pub fn publish(&self, name: &str) -> io::Result<()> {
         self.rename(&staged(name), name)
     }
@@ -87,7 +88,7 @@ fn staged(name: &str) -> String {
     format!("{name}.new")
 }
 
-/// A directory of a file system. It stays the same one if another takes its path.
+/// An open directory of a file system. The handle keeps referring to it even if another directory takes its path.
 pub(crate) struct DiskDir {
     path: PathBuf,
     directory: File,
@@ -100,7 +101,7 @@ impl DiskDir {
         Ok(DiskDir { path: path.into(), directory: directory.into(), writer: None })
     }
 
-    /// The changes are those of this writer, and must not undo those of its successor.
+    /// Makes changes check for a successor of `writer`, so that they cannot undo that successor's changes.
     pub fn of_writer(self, writer: Option<Arc<SuccessorCheck>>) -> DiskDir {
         DiskDir { writer, ..self }
     }
@@ -115,7 +116,7 @@ impl DiskDir {
     /// its place, so the late write goes to a file without a name.
     fn overwrite_or_replace(&self, name: &str, bytes: &[u8], access: Access) -> io::Result<()> {
         let (file, _) = self.open_to_write(name, access, WriteMode::Unflushed)?;
-        // A file system without locks leaves only the check.
+        // On a file system without locks, the check for a successor is the only protection.
         let is_shared = os::lock::share(&file).and_then(|()| os::lock::is_only_sharer(&file)).is_ok_and(|alone| !alone);
         self.check_no_successor()?;
         if !is_shared {
@@ -128,7 +129,8 @@ impl DiskDir {
         self.rename(&staged(name), name)
     }
 
-    /// Removes a file that a successor may have written by now. It is set aside first, and comes back if there is one.
+    /// Removes a file that a successor may have written meanwhile. The file is renamed first, and is put back if a
+    /// successor has appeared.
     fn remove_as_writer(&self, name: &str) -> io::Result<()> {
         self.check_no_successor()?;
         let aside = format!("{name}.old");
@@ -144,7 +146,8 @@ impl DiskDir {
         self.unlink(&aside)
     }
 
-    /// The same without space for another name. The file comes back empty, and its name alone reports the condition.
+    /// Like `remove_as_writer`, on a disk without space for the rename. The file is put back empty, and its name alone
+    /// reports the condition.
     fn remove_from_full_disk(&self, name: &str) -> io::Result<()> {
         let mode = self.open_file(name, OFlags::RDONLY)?.metadata()?.mode() & 0o777;
         self.unlink(name)?;
@@ -227,7 +230,7 @@ impl SideDir for DiskDir {
             opened => opened?,
         };
         let locker = os::lock::sharer(&file).unwrap_or_default();
-        // A process removes its file before it unlocks it.
+        // Check that the file still exists, because a process removes its file before unlocking it.
         if !self.has(name)? {
             return Ok(None);
         }

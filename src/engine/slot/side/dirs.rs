@@ -1,5 +1,5 @@
-//! The directories that hold the copies of a side file. A call runs in all of them, so a disk that hangs only does not
-//! answer.
+//! The directories that hold the copies of a side file. A call runs in all of them in parallel, so a hung disk costs
+//! only its own answer.
 
 use super::dir::{DiskDir, SideDir};
 use super::successor::SuccessorCheck;
@@ -11,7 +11,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Too few directories have taken a change. It has the error of one of the others.
+/// The error when a change succeeded in too few directories. It reports one of the failures.
 #[derive(Debug)]
 pub(crate) struct SideError {
     pub path: PathBuf,
@@ -26,7 +26,7 @@ impl From<SideError> for OpenError {
 
 #[derive(Clone)]
 enum Place {
-    /// It is opened for each call.
+    /// A directory that is opened anew for each call.
     Path(PathBuf),
     Open(Arc<dyn SideDir>),
 }
@@ -34,11 +34,11 @@ enum Place {
 /// How a call waits for its directories.
 #[derive(Clone, Copy)]
 enum Waiting {
-    /// As for the calls of an open.
+    /// Uses the same timeout as the calls of an open.
     Usual,
-    /// For changes that a user makes while the disks may be busy.
+    /// Uses a long timeout, for changes that a user makes while the disks may be busy.
     Long,
-    /// It runs in this thread, in one directory after the other.
+    /// Runs the call on the calling thread, in one directory after the other.
     InTurn,
 }
 
@@ -46,7 +46,7 @@ enum Waiting {
 pub(crate) struct SideDirs {
     /// None for a directory that is left out.
     places: Vec<Option<Place>>,
-    /// The directories that must take a change.
+    /// The number of directories in which a change must succeed.
     needed: usize,
     /// Only a directory with slots is changed.
     needs_slots: bool,
@@ -65,17 +65,17 @@ impl SideDirs {
         }
     }
 
-    /// The AZs. A change needs two.
+    /// The three AZs. A change must succeed in two.
     pub fn of_azs(azs: [Option<&PathBuf>; 3]) -> SideDirs {
         SideDirs::new(azs.map(Option::<&PathBuf>::cloned), 2, Waiting::Usual)
     }
 
-    /// The slots. A change needs four.
+    /// The six slots. A change must succeed in four.
     pub fn of_slots(slots: [PathBuf; 6]) -> SideDirs {
         SideDirs { needs_slots: false, ..SideDirs::new(slots.map(Some), 4, Waiting::Long) }
     }
 
-    /// Any directories with slots or AZs. A change needs one.
+    /// Any directories that hold slots or AZs. A change must succeed in one.
     pub fn of_any(paths: &[PathBuf]) -> SideDirs {
         SideDirs::new(paths.iter().cloned().map(Some), 1, Waiting::Long)
     }
@@ -87,12 +87,12 @@ impl SideDirs {
         SideDirs { places, needed, needs_slots: false, waiting: Waiting::InTurn, writer: None }
     }
 
-    /// Without threads, for a caller that waits for these disks anyway.
+    /// Runs calls on the calling thread, for a caller that waits for these disks anyway.
     pub fn in_turn(self) -> SideDirs {
         SideDirs { waiting: Waiting::InTurn, ..self }
     }
 
-    /// The changes are those of this writer, and must not undo those of its successor.
+    /// Makes changes check for a successor of `writer`, so that they cannot undo that successor's changes.
     pub fn of_writer(self, writer: Option<Arc<SuccessorCheck>>) -> SideDirs {
         SideDirs { writer, ..self }
     }
@@ -111,12 +111,12 @@ impl SideDirs {
         self.only(|i| slots.iter().any(|slot| slot.index() == i))
     }
 
-    /// The directories that are not left out.
+    /// The number of directories that are not left out.
     pub fn count(&self) -> usize {
         self.places.iter().flatten().count()
     }
 
-    /// The answer of each directory, in their order.
+    /// Runs `call` in each directory, and returns the answers in the order of the directories.
     pub fn each<T: Send + 'static>(
         &self,
         call: impl Fn(&Arc<dyn SideDir>) -> io::Result<T> + Send + Sync + 'static,
@@ -156,13 +156,13 @@ impl SideDirs {
             .into_iter()
             .zip(&self.places)
             .filter_map(|(answer, place)| Some(SideError { path: place.as_ref()?.path(), source: answer.err()? }));
-        // A lock that is busy may be free at the next try.
+        // Prefer to report a busy lock, which may be free at the next attempt.
         let failure = failures.min_by_key(|failure| failure.source.kind() != io::ErrorKind::WouldBlock);
         let path = self.places.iter().flatten().next().map(Place::path).unwrap_or_default();
         Err(failure.unwrap_or(SideError { path, source: io::ErrorKind::TimedOut.into() }))
     }
 
-    /// The directories that have taken a change. They stay open, and keep their locks.
+    /// Makes a change, and returns the directories in which it succeeded. They stay open, and keep their locks.
     pub fn after(
         &self,
         change: impl Fn(&dyn SideDir) -> io::Result<()> + Send + Sync + 'static,

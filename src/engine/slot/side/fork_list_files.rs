@@ -16,7 +16,7 @@ use std::io;
 use uuid::Uuid;
 use uuid::fmt::Hyphenated;
 
-/// It is written after the entries.
+/// The file that shows that an AZ has the list. It is written after the entries.
 const MARKER: &str = "has-fork-list";
 
 type ForkSet = BTreeSet<(Uuid, String)>;
@@ -26,7 +26,8 @@ pub(crate) struct ForkListFiles {
     pub mode: u32,
 }
 
-/// The identity comes last, so that a file that is renamed for its removal lists no fork.
+/// Parses an entry's file name. The identity comes last, so that a file that was renamed for its removal does not
+/// parse.
 fn parse(file: &str) -> Option<(Uuid, String)> {
     let (name, id) = file.split_at_checked(file.len().checked_sub(Hyphenated::LENGTH)?)?;
     Some((id.parse().ok()?, name.strip_prefix(HAS_FORK)?.strip_suffix('-')?.into()))
@@ -58,7 +59,7 @@ impl SideFile for ForkListFiles {
         if has_marker { Ok(()) } else { dir.write(MARKER, &[], access, WriteMode::InPlace) }
     }
 
-    /// An AZ that was away may still list a fork that was removed.
+    /// Keeps the forks that at least half of the lists have, because an AZ that was away may still list a removed fork.
     fn choose(&self, copies: &[SideCopy<ForkSet>]) -> Option<ForkSet> {
         let lists = copies.iter().filter_map(SideCopy::good).count();
         let listed = || copies.iter().filter_map(SideCopy::good).flatten();
@@ -67,7 +68,7 @@ impl SideFile for ForkListFiles {
     }
 }
 
-/// None if the list was never written.
+/// Reads the list of named forks. None if it was never written.
 pub(crate) fn read(azs: &Azs) -> Option<ForkSet> {
     with_short_timeout(|| ForkListFiles { mode: azs.file_mode }.read(&azs.side_dirs()))
 }

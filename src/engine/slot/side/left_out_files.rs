@@ -1,5 +1,5 @@
-//! Records the forks that a promoted volume never got: an empty file `left-out-<fork>` in each AZ.
-//! Those that backups do not include do not count as lost.
+//! Records the forks that a promoted volume never received: an empty file `left-out-<fork>` in each AZ. Forks that
+//! backups do not include are not reported as lost.
 
 use super::dir::{Access, SideDir, WriteMode};
 use super::{SideCopy, SideFile};

@@ -1,4 +1,4 @@
-//! Side files: small files beside the log. They can be read without a key, and a rewind does not take them back.
+//! Side files: small files beside the log. They can be read without a key, and a rewind does not affect them.
 //!
 //! Each is a [`SideFile`]: it loads and stores its copy in one directory, and has a rule for copies that differ. Reading,
 //! writing and filling a new disk are the same for all, and go through [`SideDir`], which the simulator implements.
@@ -68,7 +68,7 @@ fn in_half<T>(copies: &[SideCopy<T>]) -> Option<&T> {
     good().next().filter(|_| 2 * good().count() >= answers)
 }
 
-/// One side file. An implementation gives its form and its rule, and gets the other methods.
+/// One kind of side file. An implementation defines its format and how to choose among its copies.
 pub(crate) trait SideFile: Clone + Send + Sync + 'static {
     type Value: Clone + Send + Sync + 'static;
 
@@ -77,10 +77,11 @@ pub(crate) trait SideFile: Clone + Send + Sync + 'static {
     /// Replaces the copy in one directory.
     fn store(&self, dir: &dyn SideDir, value: &Self::Value) -> io::Result<()>;
 
-    /// The value that counts. It is pure.
+    /// Chooses the value in effect among the directories' copies. Does no I/O.
     fn choose(&self, copies: &[SideCopy<Self::Value>]) -> Option<Self::Value>;
 
-    /// Whether filling replaces this copy. Usually one that is there stays, because its writer may just have made it.
+    /// Whether `fill` should replace this copy. By default an existing copy is kept, because its writer may have just
+    /// written it.
     fn is_lacking(&self, copy: &SideCopy<Self::Value>, _chosen: &Self::Value) -> bool {
         matches!(copy, SideCopy::Absent)
     }
@@ -94,7 +95,7 @@ pub(crate) trait SideFile: Clone + Send + Sync + 'static {
         self.choose(&self.copies(dirs))
     }
 
-    /// Fails unless enough directories have the value afterwards.
+    /// Writes the value to each directory, and fails unless that succeeds in enough of them.
     fn write(&self, dirs: &SideDirs, value: Self::Value) -> Result<(), SideError> {
         let file = self.clone();
         dirs.change(move |dir| file.store(&**dir, &value)).map(drop)

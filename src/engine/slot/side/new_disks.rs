@@ -17,9 +17,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
-/// Gives the settings to the slots of `own`, and the other side files except the notes to their AZs. Only slots
-/// that are known to be this volume's may be among them. The same holds for the AZs of `sources`. It writes nothing if
-/// nothing is lacking.
+/// Copies the settings to the slots in `own`, and the other side files except backup notes to their AZs. Both `own` and
+/// the AZs of `sources` must be known to belong to this volume. Writes nothing if nothing is lacking.
 pub(crate) fn fill(
     slots: &[PathBuf; 6],
     sources: SlotSet,
@@ -41,7 +40,7 @@ pub(crate) fn fill(
     let conditions = with_short_timeout(|| condition_files::fill(&from, &to, mode));
     let lacks = |newest| own.iter().any(|slot| settings.is_lacking(&copies[slot.index()], &newest));
     if settings.choose(&copies).is_some_and(lacks) {
-        // The settings come last, so that a crash leaves them lacking.
+        // Write the settings last, so that after a crash they are still lacking and the keys are copied again.
         let keys = SecretFile(TLS_KEYS).fill(&from, &to);
         settings.fill_slots(&slots, own)?;
         keys?;
@@ -49,10 +48,10 @@ pub(crate) fn fill(
     breaks.and(left_out).and(forks).and(conditions)
 }
 
-/// Copies the side files of an AZ to the directory that takes its place. A lock cannot go along: see
+/// Copies the side files of an AZ to the directory that replaces it. Locks are not carried over: see
 /// [`Armed::renew`](super::condition_files::Armed::renew).
 pub(crate) fn carry_over(old: &Path, new: &Path, volume: Uuid, mode: u32) -> io::Result<()> {
-    // A disk that has failed has nothing to give.
+    // If the old disk has failed, there is nothing to copy.
     let Ok(old) = DiskDir::open(old) else { return Ok(()) };
     let new = DiskDir::open(new)?;
     NoteFile::both(mode).iter().try_for_each(|file| file.carry_over(&old, &new))?;

@@ -7,7 +7,7 @@ use std::io;
 
 const BYTES_MAX: usize = 1 << 20;
 
-/// The file with this name.
+/// The file of one secret, identified by its name.
 #[derive(Clone, Copy)]
 pub(crate) struct SecretFile(pub &'static str);
 

@@ -20,7 +20,7 @@ use std::io;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// A change is on four slots, so any three have it.
+/// The number of slots that must be read. A change is on four slots, so any three include it.
 pub const READ_MIN: usize = 3;
 const WRITTEN_MIN: usize = 4;
 /// Everybody who can enter the directory may read the file.
@@ -33,7 +33,7 @@ pub(crate) type SettingsCopy = SideCopy<SettingsRecord>;
 
 #[derive(Clone, Copy)]
 pub(crate) struct SettingsFile {
-    /// Without one the copies of any volume count.
+    /// The volume whose copies are accepted. With none, copies of any volume are accepted.
     pub volume: Option<Uuid>,
 }
 
@@ -60,7 +60,8 @@ impl SideFile for SettingsFile {
     }
 }
 
-/// The copy that all slots in reach have, if they are enough. One disk of another volume cannot be so many.
+/// The copy on which all reachable slots agree, if there are at least three. A single disk of another volume cannot
+/// supply that many.
 #[cfg(feature = "cli")]
 pub(crate) fn agreed(copies: &[SettingsCopy]) -> Option<&SettingsCopy> {
     let present: Vec<&SettingsCopy> = copies.iter().filter(|copy| !copy.is_away()).collect();
@@ -69,8 +70,8 @@ pub(crate) fn agreed(copies: &[SettingsCopy]) -> Option<&SettingsCopy> {
 }
 
 impl SettingsFile {
-    /// The record that counts, if there is one. Fails if too few slots are in reach, or if only damaged files may have the
-    /// newest change.
+    /// The newest settings, if there are any. Fails if too few slots are reachable, or if only damaged files may have
+    /// the newest change.
     pub fn newest(self, copies: &[SettingsCopy]) -> Result<Option<SettingsRecord>, SettingsError> {
         let damaged = copies.iter().filter(|copy| **copy == SideCopy::Damaged).count();
         let own = copies.iter().filter_map(SideCopy::good).filter(|r| self.volume.is_none_or(|id| r.volume == id));
@@ -81,17 +82,18 @@ impl SettingsFile {
         }
     }
 
-    /// Gives the newest record to those slots of `own` that lack it. A slot that is locked gets it from the holder.
-    /// It fails unless four have it then, or all of fewer.
+    /// Copies the newest settings to the slots of `own` that lack them. Locked slots are skipped, because the lock's
+    /// holder updates them. Fails unless four of the other slots then have the settings, or all of them if they are
+    /// fewer.
     pub fn fill_slots(self, slots: &SideDirs, own: SlotSet) -> Result<(), SideError> {
         let locked = slots.only_slots(own).needing(0).after(|dir| dir.try_lock())?;
         self.fill(slots, &locked.clone().needing(locked.count().min(WRITTEN_MIN)))
     }
 }
 
-/// Changes the settings durably in the slots of `own`, and returns the new ones. Slots that have the result already are not
-/// written. The version is at least `least`: a clock puts a change after one that a crash has left only on a disk that is
-/// away now.
+/// Changes the settings durably in the slots of `own`, and returns the new settings. Slots that already have the result
+/// are not written. The version is at least `least`, a timestamp, so that it outranks any change that a crash left only
+/// on a disk that is away.
 #[cfg(feature = "cli")]
 pub(crate) fn change<E>(
     slots: &SideDirs,
@@ -133,7 +135,7 @@ fn lock(slots: &SideDirs) -> Result<SideDirs, SettingsError> {
     loop {
         match slots.after(|dir| dir.try_lock()) {
             Err(e) if e.source.kind() == io::ErrorKind::WouldBlock && clock::since(begun) < LOCK_MAX => {
-                // Two that have three locks each must not try again at the same time.
+                // Add jitter, so that two processes with three locks each do not retry at the same time.
                 clock::sleep(Duration::from_millis(u64::from(5 + clock::since(begun).subsec_nanos() % 31)));
             }
             locked => return locked.map_err(|e| SettingsError::Locked(e.source)),
