@@ -1,4 +1,4 @@
-//! The calls to a bucket. A call that fails is repeated for a while, and errors name the bucket and the object.
+//! The calls to a bucket. A failed call is retried for a while, and errors name the bucket and the object.
 
 use crate::base::backoff::Backoff;
 use crate::base::clock;
@@ -10,17 +10,18 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::time::Duration;
 
-/// A call is not repeated after this time.
+/// A failed call is not retried once its tries and pauses add up to this time.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// One try counts as this much of it at most, so a call that runs into its time limit gets three tries.
+/// The most time that one try counts toward `PATIENCE`, so that a call that times out gets three tries.
 const TRY_MAX: Duration = Duration::from_secs(4);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(2));
-/// The names that each store lists or removes in one call.
+/// The number of names that every object store can list or remove in one call.
 pub const PAGE: usize = 1000;
-/// The most names that one call asks for.
+/// The most names that one listing asks for.
 const PAGE_MAX: usize = 256 * PAGE;
 
-/// The names to ask for after a list of `most`. A file system reads a whole directory for each list, so they must be few.
+/// The size of the listing that follows one of `most` names. Sizes grow quickly, because a file system reads a whole
+/// directory for each listing.
 pub fn next_page(most: usize) -> usize {
     (16 * most).clamp(PAGE, PAGE_MAX)
 }
@@ -56,20 +57,20 @@ impl Calls {
         RemoteError::Unavailable { bucket: self.name(), call: format!("{verb} {name}"), why: error.to_string() }
     }
 
-    /// Creates an object. False if the name has other bytes. Equal bytes are those of an earlier try.
+    /// Creates an object. Returns false if the name exists with other bytes. Equal bytes come from an earlier try.
     #[cfg(feature = "backup")]
     pub fn create(&self, name: &str, bytes: &[u8]) -> Remote<bool> {
         self.create_if_allowed(name, bytes)?
     }
 
-    /// The same. The inner error says that the store takes no writes from this process, or is full.
+    /// Like `create`, but returns an inner error if the object store is full or refuses writes from this process.
     #[cfg(feature = "backup")]
     pub fn create_if_allowed(&self, name: &str, bytes: &[u8]) -> Remote<Remote<bool>> {
         let created = self.try_often(|store| {
             if store.create(name, bytes)? {
                 return Ok(true);
             }
-            // S3 also says "exists" while another upload of the name is under way, which may still fail.
+            // S3 also answers "exists" during another upload of the same name, which may still fail.
             let there = store.read(name, 0..bytes.len() as u64 + 1)?;
             there.map(|there| there == bytes).ok_or_else(|| io::Error::other("it exists but cannot be read"))
         });
@@ -80,7 +81,7 @@ impl Calls {
         }
     }
 
-    /// Whether the store refuses to create an object that exists with these bytes.
+    /// Creates an existing object again with its own bytes, and returns whether the object store refused, as it should.
     #[cfg(feature = "backup")]
     pub fn refuses_again(&self, name: &str, bytes: &[u8]) -> Remote<bool> {
         self.repeat("create", name, |store| store.create(name, bytes).map(|is_new| !is_new))
@@ -90,7 +91,7 @@ impl Calls {
         self.repeat("read", name, |store| store.read(name, range.clone()))
     }
 
-    /// Reads an object that must be there.
+    /// Reads an object. A missing object is the error `Lost`.
     pub fn need(&self, name: &str, range: Range<u64>) -> Remote<Vec<u8>> {
         self.read(name, range)?.ok_or_else(|| self.lost(name))
     }
@@ -101,7 +102,7 @@ impl Calls {
         if is_ordered { Ok(found) } else { Err(self.unfit("it does not list names in order")) }
     }
 
-    /// Calls `each` with the names and lengths behind `after`, until it returns false.
+    /// Calls `each` with the name and length of every object after `after`, until `each` returns false.
     pub fn list_on(&self, prefix: &str, after: &str, mut each: impl FnMut(&str, u64) -> Remote<bool>) -> Remote<()> {
         let mut after = after.to_string();
         let mut most = PAGE;
@@ -147,7 +148,7 @@ struct Tries {
 impl Tries {
     const NONE: Tries = Tries { spent: Duration::ZERO, backoff: BACKOFF };
 
-    /// The pause before the next try. None if the call has failed for good.
+    /// The pause before the next try, or `None` if the call must not be retried.
     fn pause_after(&mut self, kind: ErrorKind, took: Duration) -> Option<Duration> {
         use ErrorKind::{InvalidInput, NotADirectory, NotFound, Unsupported};
         let is_final = is_refusal(kind) || matches!(kind, NotFound | NotADirectory | InvalidInput | Unsupported);
@@ -162,7 +163,7 @@ fn is_refusal(kind: ErrorKind) -> bool {
     matches!(kind, PermissionDenied | ReadOnlyFilesystem | StorageFull | QuotaExceeded)
 }
 
-/// A half to the whole of `pause`, so that processes that were throttled together do not return together.
+/// A random time between half of `pause` and all of it, so that processes throttled together do not retry together.
 pub fn jittered(pause: Duration) -> Duration {
     pause / 2 + pause * (getrandom::u32().unwrap_or(0) % 512) / 1024
 }

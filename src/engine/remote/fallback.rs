@@ -1,5 +1,5 @@
-//! The bucket as a seventh copy: it is asked for log that no slot has. A volume has one while it is being restored, and
-//! if it is backed up.
+//! Reads log from a bucket when no slot has it. A volume has this fallback while it is restored from a bucket (its
+//! *upstream*), and if it has a backup.
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
@@ -16,13 +16,13 @@ use uuid::Uuid;
 
 #[derive(Default)]
 pub struct BucketFallback {
-    /// The bucket that the options give for the upstream, and that of the volume's own backup.
+    /// The upstream bucket from the options, and the bucket of the volume's own backup.
     given: Mutex<Option<Bucket>>,
     backup: Option<Bucket>,
     upstream: Mutex<Option<Upstream>>,
     /// The identity of the volume's log.
     log_id: OnceLock<Uuid>,
-    /// The logs of the upstream and of the backup, from their first use on.
+    /// The logs of the upstream and of the backup, each opened on first use.
     logs: [Mutex<Option<Arc<RemoteLog>>>; 2],
 }
 
@@ -32,14 +32,14 @@ impl BucketFallback {
         Arc::new(BucketFallback { given: options.upstream.clone().into(), backup, ..BucketFallback::default() })
     }
 
-    /// The only copy of a reader that has no slots.
+    /// A fallback that is the only source of log, for a reader without slots.
     #[cfg(feature = "backup")]
     pub fn of(log: &Arc<RemoteLog>) -> Arc<BucketFallback> {
         let logs = [Mutex::default(), Mutex::new(Some(log.clone()))];
         Arc::new(BucketFallback { backup: Some(log.calls.0.clone()), logs, ..BucketFallback::default() })
     }
 
-    /// Takes the upstream that the newest superblock names.
+    /// Sets the upstream to the one in the newest superblock.
     pub fn set_upstream(&self, upstream: Option<&Upstream>, log_id: Uuid) {
         self.log_id.get_or_init(|| log_id);
         let mut own = self.upstream.lock();
@@ -48,14 +48,15 @@ impl BucketFallback {
         }
     }
 
-    /// The URL of the bucket that the options give, if the upstream has another one and that bucket has its log.
+    /// The URL of the upstream bucket in the options, if it differs from the URL in `upstream` and that bucket has the
+    /// log.
     pub fn moved_to(&self, upstream: &Upstream) -> Option<String> {
         let url = self.given.lock().as_ref()?.own_url();
-        // An error shows when the bucket is needed.
+        // An error is ignored here, and reported when the bucket is needed.
         (!url.is_empty() && url != upstream.url && matches!(self.log(0, Lsn::NONE), Ok(Some(_)))).then_some(url)
     }
 
-    /// Reads the upstream from another bucket from now on, if that has its log.
+    /// Switches the upstream to `bucket`. Fails unless that bucket has the upstream's log.
     #[cfg(feature = "backup")]
     pub fn move_to(&self, bucket: Bucket) -> Remote<()> {
         let Some(upstream) = self.upstream.lock().clone() else { return Ok(()) };
@@ -65,21 +66,21 @@ impl BucketFallback {
         Ok(())
     }
 
-    /// The log of the upstream's line, which must reach beyond `at`.
+    /// Opens the log of the upstream's lineage. A damaged log is accepted if its readable part extends beyond `at`.
     fn upstream_log(&self, calls: &Calls, upstream: &Upstream, at: Lsn) -> Remote<RemoteLog> {
         let line = log::line_with_term(calls, upstream.term).map_err(|e| explain(calls, e))?;
         if self.log_id.get().is_some_and(|own| *own != line.geometry.log) {
             return Err(RemoteError::Moved { bucket: calls.name() });
         }
-        // The loss of later log does not concern a volume that was restored to an earlier state.
+        // The loss of later log does not affect a volume that was restored to an earlier state.
         RemoteLog::of(calls, line.clone()).or_else(|e| {
             let rescued = e.is_damage().then(|| RemoteLog::rescue(calls, line)).transpose()?;
             rescued.map(|(log, _)| log).filter(|log| at < log.end()).ok_or(e)
         })
     }
 
-    /// The error of an upstream in a directory that has lost the backup. Other stores are not asked: that needs
-    /// credentials, and may take long.
+    /// Returns an error if the upstream is a directory that has lost the backup. Other object stores are not checked,
+    /// because that needs credentials and may be slow.
     #[cfg(feature = "backup")]
     pub fn loss_in_directory(&self) -> Option<RemoteError> {
         let upstream = self.upstream.lock().clone()?;
@@ -94,7 +95,8 @@ impl BucketFallback {
         self.upstream.lock().is_some()
     }
 
-    /// The error for log that the upstream should have and has not, as an older copy of its bucket.
+    /// The error to report when the upstream lacks log that it should have, for example because its bucket is an older
+    /// copy.
     pub fn lack(&self) -> Option<RemoteError> {
         let log = self.logs[0].lock().clone().filter(|_| self.has_upstream())?;
         Some(RemoteError::Moved { bucket: log.calls.name() })
@@ -104,7 +106,7 @@ impl BucketFallback {
         self.backup.is_some() || self.has_upstream()
     }
 
-    /// One of the two logs. It is read again if it ends at or below `at`.
+    /// The log of the upstream (`which` is 0) or of the backup (1). It is reopened if it ends at or below `at`.
     fn log(&self, which: usize, at: Lsn) -> Remote<Option<Arc<RemoteLog>>> {
         let (upstream, mut log) = (self.upstream.lock().clone(), self.logs[which].lock());
         if log.as_ref().is_none_or(|log| log.end() <= at) {
@@ -122,7 +124,8 @@ impl BucketFallback {
         Ok(log.clone())
     }
 
-    /// The first answer that `read` finds in one of the logs, or the first error.
+    /// Calls `read` with the upstream's log and then the backup's. Returns the first value found, or else the first
+    /// error.
     pub fn ask<T>(&self, at: Lsn, read: impl Fn(&RemoteLog) -> Remote<Option<T>>) -> Remote<Option<T>> {
         let mut result = Ok(None);
         for which in 0..self.logs.len() {
@@ -131,7 +134,7 @@ impl BucketFallback {
             match self.log(which, at).and_then(|log| log.map_or(Ok(None), read)) {
                 Ok(None) => (),
                 Err(e) => {
-                    // A writer may give the volume another URL.
+                    // Drop the cached log, because a writer may change the upstream's URL.
                     self.logs[which].lock().take_if(|_| matches!(e, RemoteError::Moved { .. }));
                     result = result.and(Err(e));
                 }
@@ -141,18 +144,18 @@ impl BucketFallback {
         result
     }
 
-    /// [`RemoteLog::frame`] of the first log that has something there.
+    /// Returns [`RemoteLog::frame`] from the first log that has any group in the range.
     pub fn frame(&self, from: Lsn, to: Lsn, until: Lsn) -> Remote<Option<Vec<u8>>> {
         self.ask(from, |log| Ok(Some(log.frame(from, to, until)?).filter(|frame| frame.iter().any(|byte| *byte != 0))))
     }
 
-    /// Gives back the memory of pieces that were read ahead.
+    /// Frees the log objects that were read ahead.
     pub fn rest(&self) {
         self.logs.iter().filter_map(|log| log.lock().clone()).for_each(|log| log.forget_pieces());
     }
 }
 
-/// An error of the upstream, with the way out if its bucket may have moved.
+/// Adds advice to an error of the upstream, in case its bucket has moved.
 fn explain(calls: &Calls, error: RemoteError) -> RemoteError {
     match error {
         RemoteError::Lost { bucket, .. } if log::highest(calls, LINES) == Ok(0) => RemoteError::Moved { bucket },

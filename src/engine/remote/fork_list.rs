@@ -1,4 +1,5 @@
-//! The list of a volume's named forks in its line. It shows them without a key, and tells whose backups count. Pure.
+//! The list of a volume's named forks that is stored in its lineage. The list is readable without a key, and determines
+//! which fork backups are valid. This module is pure.
 
 use crate::config::placement::is_fork_name;
 #[cfg(feature = "backup")]
@@ -8,21 +9,21 @@ use crate::engine::remote::objects::put_numbers;
 use crate::engine::remote::objects::take_numbers;
 use uuid::Uuid;
 
-/// The most removed forks in a list. Beyond it the oldest are forgotten, and their objects stay.
+/// The most removed forks in a list. Beyond this limit the oldest are forgotten, and their objects stay in the bucket.
 #[cfg(feature = "backup")]
 const REMOVED_MAX: usize = 16_384;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ForkState {
-    /// It was made without a backup.
+    /// The fork was created without a backup.
     LeftOut,
-    /// Its first upload may not have finished.
+    /// The fork's first upload may not have finished.
     Pending,
-    /// Its backup has a state, so a bucket without one is damaged.
+    /// The fork's backup has a complete state, so a bucket without one is damaged.
     Stored,
-    /// It was removed at this age of the backup. Past states of its parent still have it.
+    /// The fork was removed at this age of the backup. Past states of its parent still include it.
     Removed(u64),
-    /// Its objects are being deleted.
+    /// The fork's objects are being deleted.
     Expired,
 }
 
@@ -39,13 +40,14 @@ impl ListedFork {
         !matches!(self.state, ForkState::Removed(_) | ForkState::Expired)
     }
 
-    /// It exists, and is to be backed up.
+    /// Whether the fork exists and should be backed up.
     pub fn is_carried(&self) -> bool {
         matches!(self.state, ForkState::Pending | ForkState::Stored)
     }
 }
 
-/// The list for a volume that holds the states of the forks `held`. `age` and `keep` are the backup's, in seconds.
+/// Updates `list` for a volume that has pins for the forks in `held`. `age` and `keep` are the backup's age and
+/// retention period, in seconds.
 #[cfg(feature = "backup")]
 pub fn updated(
     list: &[ListedFork],

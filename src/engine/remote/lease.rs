@@ -1,5 +1,5 @@
-//! The lease of a synchronous volume. Its primary adds small objects with consecutive numbers, and standbys watch them. They
-//! are not part of the log, so they need no space on the slots, and a restore never reads them.
+//! The lease of a synchronous volume. The primary adds *renewals*, small objects with consecutive numbers, and standbys
+//! watch them. Renewals are not part of the log, so they need no space on the slots, and a restore never reads them.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::clock::lease_time;
@@ -13,19 +13,20 @@ use uuid::Uuid;
 
 pub use series::RENEWALS;
 
-/// The objects of [`test_races`].
+/// The prefix of the objects that [`test_races`] creates.
 const RACES: &str = "race/";
-/// A renewal tries so many numbers, because a process that has been replaced may still add one.
+/// How many numbers a renewal tries. A process that has been replaced may still take one.
 const TRIES: usize = 4;
 
-/// A sign of life of the owner of a term.
+/// An object that shows that the owner of a term is alive, or that it offers its role.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Renewal {
     pub volume: Uuid,
     pub term: u64,
-    /// None in an offer: the bucket has all acknowledged commits, and a standby may take over at once.
+    /// The lease period. `None` in an offer: the bucket has all acknowledged commits, and a standby may take over at
+    /// once.
     pub lease: Option<Duration>,
-    /// The writer's `Options::address`. An offer may have the identity of a standby here.
+    /// The writer's `Options::address`. An offer may hold the identity of a standby here instead.
     pub address: String,
 }
 
@@ -41,7 +42,7 @@ impl Renewal {
         self.address.parse().ok()
     }
 
-    /// Whether it gives this term up.
+    /// Whether this renewal is an offer that gives up `term`.
     pub fn ends(&self, term: u64) -> bool {
         self.lease.is_none() && self.term == term
     }
@@ -61,21 +62,22 @@ impl Renewal {
         Some(Renewal { volume, term, lease, address: str::from_utf8(rest).ok()?.replace(char::is_control, "") })
     }
 
-    /// The outer option tells whether the object exists. A damaged one is still a sign of life.
+    /// Reads a renewal: `None` if it does not exist, and `Some(None)` if it is damaged, which is still a sign of life.
     pub fn read(calls: &Calls, number: u64) -> Remote<Option<Option<Renewal>>> {
         Ok(calls.read(&numbered(RENEWALS, number), 0..OBJECT_MAX)?.map(|bytes| Renewal::decode(&bytes)))
     }
 
-    /// False if another process has taken the number.
+    /// Stores the renewal under `number`. Returns false if another process has taken that number.
     pub fn create(&self, calls: &Calls, number: u64) -> Remote<bool> {
         series::add(calls, RENEWALS, number, &self.encode(owner::token(calls)?))
     }
 }
 
-/// Adds renewals behind the newest one.
+/// Adds each renewal under the next free number.
 pub struct Renewer {
     pub calls: Calls,
-    /// The number of the last one, and the [`lease_time`] until which no later one can have been deleted.
+    /// The number of this renewer's last renewal, and the [`lease_time`] until which no later renewal can have been
+    /// deleted.
     last: Option<(u64, Duration)>,
 }
 
@@ -84,7 +86,7 @@ impl Renewer {
         Renewer { calls, last: None }
     }
 
-    /// False if a later owner has taken the next number (F6).
+    /// Adds a renewal. Returns false if the newest one belongs to a later term (F6).
     pub fn renew(&mut self, renewal: &Renewal) -> Remote<bool> {
         let begun = lease_time();
         let mut own = self.last.take().filter(|(_, until)| begun < *until).map(|(number, _)| number);
@@ -110,11 +112,13 @@ impl Renewer {
     }
 }
 
-/// Keeps the standbys waiting until it is dropped, while a process is about to write the volume or to hand it over.
+/// A guard that renews the lease until it is dropped. It keeps the standbys waiting while a process is about to write
+/// the volume or to hand it over.
 pub struct Renewing(#[allow(dead_code, reason = "its drop ends the thread")] crossbeam_channel::Sender<()>);
 
 impl Renewing {
-    /// The first renewal comes after a third of the lease. If they fail a standby takes over, and this process is fenced.
+    /// Renews every third of the lease period, starting after the first third. If the renewals fail, a standby takes
+    /// over and this process is fenced.
     pub fn start(calls: &Calls, renewal: Renewal) -> Option<Renewing> {
         let pause = renewal.lease? / 3;
         let mut renewer = Renewer::new(calls.clone());
@@ -128,7 +132,8 @@ impl Renewing {
     }
 }
 
-/// Fails if several creations of one name succeed when they run at the same time, as they have in clusters of some stores.
+/// Fails unless exactly one of several concurrent creations of an object succeeds (F1). Some clustered object stores
+/// have let several succeed.
 pub fn test_races(calls: &Calls) -> Remote<()> {
     const ROUNDS: usize = 3;
     const RACERS: u8 = 4;
@@ -146,7 +151,7 @@ pub fn test_races(calls: &Calls) -> Remote<()> {
             winners +=
                 u8::from(result.ok_or_else(|| calls.unfit("this process cannot start the threads to test it"))??);
         }
-        // Credentials need not allow this.
+        // The credentials may not allow deletion.
         drop(calls.remove(&[name]));
         if winners != 1 {
             return Err(calls.unfit("it lets several requests create one object at the same time"));

@@ -1,5 +1,5 @@
-//! Reads the log in a bucket, as it was at one moment. An object that should be there and is not gives an error, and
-//! never a shorter log.
+//! Reads the log in a bucket as of one moment. A missing object causes an error, and never makes the log appear
+//! shorter.
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, format};
@@ -24,29 +24,29 @@ use crate::health::panics;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, OnceLock};
 
-/// The first read of a piece. It has all of a small one, and the header of nearly every other.
+/// The size of the first read of a log object. It covers all of a small object, and the header of nearly every other.
 const FIRST_READ: u64 = 48 << 10;
-/// The most pieces, and the most of their bytes, that are read ahead. Twice as many are kept.
+/// The most log objects, and the most bytes, that are read ahead. Twice as much is cached.
 const AHEAD: (usize, u64) = (64, 24 << 20);
-/// The log that is listed ahead of a reader that goes on.
+/// How much log is listed ahead of a sequential reader.
 const LISTED_AHEAD: u64 = 64 << 20;
-/// The most names and headers that are kept.
+/// The most names and headers that are cached.
 const NAMES_MAX: usize = 128 << 10;
 const HEADERS_MAX: usize = 256;
-/// The newest line is looked for this often, because a new owner removes the one before.
+/// How often the search for a lineage is tried. A new owner may remove the lineage between the listing and the read.
 const TRIES: usize = 8;
-/// The most damaged pieces that a rescue passes over.
+/// The most damaged log objects that a rescue skips.
 const DAMAGED_MAX: usize = 1024;
 
-/// The names of the first list in a search for the newest object. Most buckets need no second one.
+/// The size of the first listing in a search for the newest object. Most buckets need no second listing.
 const FIRST_LIST: usize = 8;
-/// The most steps of the clock that a search for a time knows. It takes the newest ones.
+/// The most backward clock steps that a search by time considers. The newest ones are used.
 #[cfg(feature = "backup")]
 const CLOCK_STEPS_MAX: usize = 64;
 
 type Fetch = Arc<OnceLock<Remote<Arc<Piece>>>>;
 
-/// A piece that a list has shown. No other one begins between it and `until`.
+/// A log object found by a listing. No other log object begins between its start and `until`.
 #[derive(Clone, Copy)]
 struct Listed {
     name: PieceName,
@@ -57,20 +57,20 @@ struct Listed {
 pub struct RemoteLog {
     pub calls: Calls,
     pub line: Line,
-    /// The line's spans, and that of its own term if it has pieces.
+    /// The lineage's spans, followed by the span of its own term if that term has log objects.
     pub spans: Vec<Span>,
-    /// The newest piece.
+    /// The header of the newest log object.
     pub head: Option<Arc<PieceHeader>>,
-    /// The term of a newer line that has not caught up. This log stands in for it.
+    /// The term of a newer lineage that has not caught up, if this log is its stand-in (I80).
     #[cfg_attr(not(feature = "backup"), allow(dead_code, reason = "only a restore reads it"))]
     pub unfinished: Option<u64>,
     listed: Mutex<BTreeMap<Lsn, Listed>>,
     headers: Mutex<HashMap<PieceName, Arc<PieceHeader>>>,
-    /// The pieces that were read last, or are being read, with their lengths.
+    /// The log objects that were read most recently or are being read, with their lengths.
     pieces: Mutex<VecDeque<(PieceName, u64, Fetch)>>,
 }
 
-/// A manifest as it shows without a key.
+/// The parts of a manifest that can be read without a key.
 #[cfg(feature = "backup")]
 pub struct Outline {
     pub manifest: Manifest,
@@ -80,7 +80,7 @@ pub struct Outline {
 
 #[cfg(feature = "backup")]
 impl Outline {
-    /// The outline in a record, if that is a manifest.
+    /// Decodes the outline in `record`. `None` if the record is not a manifest.
     pub fn of(record: &record::Record<'_>) -> Option<Outline> {
         let plain = Some(sealed::without_key(record)).filter(|r| r.fields.kind == RecordKind::Manifest)?;
         let keyring = preamble::keyring(&plain.fields, plain.payload).map(<[u8]>::to_vec);
@@ -88,8 +88,8 @@ impl Outline {
     }
 }
 
-/// The first answer of `take` to the names behind `after` and their lengths. Any number of foreign names may come
-/// first, so only an empty list ends the search.
+/// Calls `take` with the name and length of each object after `after`, and returns the first value that it yields. Any
+/// number of unrelated names may come first, so only an empty listing ends the search.
 pub fn first_listed<T>(
     calls: &Calls,
     prefix: &str,
@@ -110,12 +110,13 @@ pub fn first_listed<T>(
     Ok(None)
 }
 
-/// The highest number below a prefix, or 0.
+/// The highest number among the objects under `prefix`, or 0.
 pub fn highest(calls: &Calls, prefix: &str) -> Remote<u64> {
     Ok(first_listed(calls, prefix, "", |name, _| Ok(objects::number_of(prefix, name)))?.unwrap_or(0))
 }
 
-/// The time of the last drill that passed, or 0. A proof of a time after `now` comes from a wrong clock.
+/// The time of the last restore test that passed, or 0. Times well after `now` come from a wrong clock, and are
+/// ignored.
 #[cfg(feature = "backup")]
 pub fn last_drill(calls: &Calls, now: u64) -> Remote<u64> {
     /// The seconds by which the clocks of two machines may differ.
@@ -131,17 +132,18 @@ fn read_line(calls: &Calls, term: u64) -> Remote<Option<Line>> {
     if line.term == term { Ok(Some(line)) } else { Err(calls.damaged(&name, "it belongs to another lineage")) }
 }
 
-/// The name of a term's newest piece, mark or end marker.
+/// The name of a term's newest log object, closing mark or end marker.
 pub fn newest_name(calls: &Calls, term: u64) -> Remote<Option<PieceName>> {
     first_listed(calls, &PieceName::prefix(term), "", |text, _| Ok(PieceName::parse(text).map(|(name, _)| name)))
 }
 
-/// The term of the newest piece, or 0.
+/// The term of the newest log object, or 0.
 pub fn shipped_term(calls: &Calls) -> Remote<u64> {
     Ok(first_listed(calls, PIECES, "", |name, _| Ok(PieceName::parse(name)))?.map_or(0, |(name, _)| name.term))
 }
 
-/// The line that has all of `term`. A line is removed only for a later one that has its log.
+/// Reads the lineage of `term`, or else the oldest later one. A lineage is removed only after a later one has inherited
+/// its log.
 pub fn line_with_term(calls: &Calls, term: u64) -> Remote<Line> {
     if let Some(line) = read_line(calls, term)? {
         return Ok(line);
@@ -160,9 +162,9 @@ pub fn line_with_term(calls: &Calls, term: u64) -> Remote<Line> {
     Err(calls.lost(&numbered(LINES, term)))
 }
 
-/// The newest line; none in a bucket without a backup.
+/// The newest lineage, or `None` if the bucket has no backup.
 pub fn newest_line(calls: &Calls) -> Remote<Option<Line>> {
-    // The pieces come first: a term has its line before its first piece.
+    // List the log objects before the lineages, because a term gets its lineage before its first log object.
     let (shipped, mut term) = (shipped_term(calls)?, 0);
     for _ in 0..TRIES {
         term = highest(calls, LINES)?;
@@ -175,36 +177,35 @@ pub fn newest_line(calls: &Calls) -> Remote<Option<Line>> {
     if term.max(shipped) == 0 { Ok(None) } else { Err(calls.lost(&numbered(LINES, term.max(shipped)))) }
 }
 
-/// Whether nobody has claimed the term after this one.
+/// The fence check: whether the term after `term` is still unclaimed.
 #[cfg(feature = "backup")]
 pub fn is_newest(calls: &Calls, term: u64) -> Remote<bool> {
     Ok(calls.read(&numbered(CLAIMS, term + 1), 0..OBJECT_MAX)?.is_none())
 }
 
 impl RemoteLog {
-    /// The log that counts: that of the newest line, or of its stand-in.
+    /// Opens the log in effect: that of the newest lineage, or of its stand-in (I80).
     pub fn open(calls: &Calls) -> Remote<RemoteLog> {
         let line = newest_line(calls)?.ok_or(RemoteError::NoBackup { bucket: calls.name() })?;
         RemoteLog::of(calls, line)?.or_stand_in(|line| RemoteLog::of(calls, line))
     }
 
-    /// The term of the branch that counts in place of this log, because this one has not caught up (I80: see the
-    /// protocol page).
+    /// The term of the lineage that stands in for this log, if this log has not caught up (I80).
     pub fn stand_in(&self) -> Option<u64> {
         let (term, shared) = self.line.stand_in()?;
         self.head.as_ref().is_none_or(|head| head.position.whole <= shared).then_some(term)
     }
 
-    /// This log if it counts. Otherwise `read` opens its stand-in.
+    /// Returns this log if it has caught up. Otherwise opens its stand-in with `read`.
     pub fn or_stand_in(self, read: impl FnOnce(Line) -> Remote<RemoteLog>) -> Remote<RemoteLog> {
         let Some(term) = self.stand_in() else { return Ok(self) };
         let line = read_line(&self.calls, term)?.ok_or_else(|| self.calls.lost(&numbered(LINES, term)))?;
-        // The newer line knows which branches are left.
+        // Only the newer lineage knows which branches are still kept.
         let branches = self.line.branches.into_iter().filter(|(branch, _)| *branch != term).collect();
         Ok(RemoteLog { unfinished: Some(self.line.term), ..read(Line { branches, ..line })? })
     }
 
-    /// The begins of the pieces above `from` whose stamps are lower than those before them, newest first.
+    /// The starts of the log objects above `from` where the wall clock stepped back, newest first.
     #[cfg(feature = "backup")]
     pub fn clock_steps(&self, from: Lsn) -> Remote<Vec<Lsn>> {
         let mut steps = Vec::new();
@@ -216,13 +217,14 @@ impl RemoteLog {
         Ok(steps)
     }
 
-    /// The log of the earlier terms alone, without a head.
+    /// The log that `line` inherits from earlier terms, without `head`.
     pub fn before_term(calls: &Calls, line: Line) -> RemoteLog {
         let (spans, (listed, headers, pieces)) = (line.spans.clone(), Default::default());
         RemoteLog { calls: calls.clone(), line, spans, head: None, unfinished: None, listed, headers, pieces }
     }
 
-    /// The line's log up to the last piece that can be read, and the error if later ones cannot.
+    /// Opens the lineage's log up to the last readable log object. Also returns the error if later log objects are
+    /// unreadable.
     pub fn rescue(calls: &Calls, line: Line) -> Remote<(RemoteLog, Option<RemoteError>)> {
         let verified =
             |log: RemoteLog| log.head.iter().try_for_each(|head| log.verified(head.name).map(drop)).map(|()| log);
@@ -272,7 +274,7 @@ impl RemoteLog {
         Ok(log)
     }
 
-    /// The header of a piece whose groups all verify.
+    /// Reads a log object, verifies all its groups, and returns its header.
     fn verified(&self, name: PieceName) -> Remote<Arc<PieceHeader>> {
         let piece = read_piece(&self.calls, name)?;
         for group in &piece.header.groups {
@@ -281,7 +283,7 @@ impl RemoteLog {
         Ok(piece.header.clone())
     }
 
-    /// Fails if this is the backup of a fork, which is of no use alone.
+    /// Fails if this is the backup of a fork, which cannot be used without its parent's backup.
     #[cfg(feature = "backup")]
     pub fn check_is_root(&self) -> Remote<()> {
         let why =
@@ -289,12 +291,12 @@ impl RemoteLog {
         if self.line.geometry.is_fork { Err(RemoteError::Url(format!("{} {why}", self.calls.name()))) } else { Ok(()) }
     }
 
-    /// The position of the next piece.
+    /// The end of the log, where the next log object begins.
     pub fn end(&self) -> Lsn {
         self.spans.last().map_or(Lsn::NONE, |span| span.to)
     }
 
-    /// The piece with the newest state that is whole.
+    /// The header of the log object that holds the newest complete state.
     #[cfg(feature = "backup")]
     pub fn newest_whole(&self) -> Remote<Arc<PieceHeader>> {
         let head = self.head.as_ref().filter(|head| !head.position.whole.is_none());
@@ -302,13 +304,14 @@ impl RemoteLog {
         if head.position.whole > head.name.from { Ok(head.clone()) } else { self.header_below(head.position.whole) }
     }
 
-    /// The span that has a piece, if that belongs to the log.
+    /// The span that contains the named log object. `None` if that object is not part of this log.
     fn span_of(&self, name: PieceName) -> Option<&Span> {
         let span = &self.spans[self.spans.binary_search_by_key(&name.term, |span| span.term).ok()?];
         (span.from..span.to).contains(&name.from).then_some(span)
     }
 
-    /// The last piece that begins at or below `at`. The pieces up to `until` are listed with it.
+    /// Finds the last log object that begins at or below `at`. The same listing also covers the log objects up to
+    /// `until`.
     fn locate(&self, at: Lsn, until: Lsn) -> Remote<Listed> {
         let known = |listed: &BTreeMap<Lsn, Listed>| Some(*listed.range(..=at).next_back()?.1).filter(|l| at < l.until);
         if let Some(found) = known(&self.listed.lock()) {
@@ -317,7 +320,7 @@ impl RemoteLog {
         let span = self.spans.iter().find(|span| span.from <= at && at < span.to);
         let span = span.ok_or_else(|| self.calls.lost(&format!("with LSN {at}")))?;
         let until = until.clamp(at + 1, at + LISTED_AHEAD);
-        // One list covers many terms. A backup that is run once an hour has a term for each piece.
+        // One listing may cover many terms, because a backup that is run once an hour has a term for each log object.
         let top = self.spans[..self.spans.partition_point(|span| span.from < until)].last().unwrap_or(span);
         let prefix = if top == span { PieceName::prefix(span.term) } else { PIECES.into() };
         let mut until = until.min(top.to);
@@ -330,7 +333,7 @@ impl RemoteLog {
                 let until = std::mem::replace(&mut until, name.from).min(own.to);
                 found.insert(name.from, Listed { name, len, until });
             }
-            // The rest of a page costs no request.
+            // Keep the rest of the listing too, since it costs no further request.
             left = left.saturating_sub(1);
             Ok(until > at || left > 0)
         })?;
@@ -362,30 +365,31 @@ impl RemoteLog {
         Ok(header)
     }
 
-    /// Fails if the piece ends at or below `at`: then its successor is missing.
+    /// Fails if the log object ends at or below `at`, which means that the next log object is missing.
     fn check_reaches(&self, header: &PieceHeader, at: Lsn) -> Remote<()> {
         let next = PieceName { from: header.position.end, ..header.name };
         if at < next.from { Ok(()) } else { Err(self.calls.lost(&next.to_string())) }
     }
 
-    /// The header of the piece that has the position `at`.
+    /// The header of the log object that contains the address `at`.
     pub fn header_at(&self, at: Lsn) -> Remote<Arc<PieceHeader>> {
         self.header_on(at, at)
     }
 
-    /// The same for a reader that goes on up to `until`.
+    /// Like `header_at`, for a reader that will continue up to `until`.
     pub fn header_on(&self, at: Lsn, until: Lsn) -> Remote<Arc<PieceHeader>> {
         let header = self.header(self.locate(at, until)?.name)?;
         self.check_reaches(&header, at).map(|()| header)
     }
 
-    /// A position in each of the next pieces from `at` up to `until`, and the length of its object. It reads no piece.
+    /// Lists up to `most` log objects from `at` up to `until` without reading them. Returns an address in each, and its
+    /// length.
     #[cfg(feature = "backup")]
     pub fn pieces_from(&self, at: Lsn, until: Lsn, most: usize) -> Remote<Vec<(Lsn, u64)>> {
         let mut listed = self.locate(at, until)?;
         let mut found = vec![(at, listed.len)];
         while found.len() < most && listed.until < until {
-            // An error shows when the piece is needed.
+            // An error is ignored here, and reported when that log object is needed.
             let Ok(next) = self.locate(listed.until, until) else { break };
             found.push((listed.until, next.len));
             listed = next;
@@ -393,20 +397,21 @@ impl RemoteLog {
         Ok(found)
     }
 
-    /// The header of the piece that has the last byte below `end`.
+    /// The header of the log object that contains the last byte below `end`.
     #[cfg(feature = "backup")]
     pub fn header_below(&self, end: Lsn) -> Remote<Arc<PieceHeader>> {
         self.header_at(Lsn(end.0.saturating_sub(1)))
     }
 
-    /// The first piece from `from` on for which `is_reached` holds, if it holds for all later ones, too.
+    /// Binary search for the first log object from `from` on that satisfies `is_reached`. All later ones must satisfy
+    /// it too.
     #[cfg(feature = "backup")]
     pub fn search(&self, from: Lsn, is_reached: impl Fn(&PieceHeader) -> bool) -> Remote<Option<Arc<PieceHeader>>> {
         let Some(head) = &self.head else { return Ok(None) };
         bisect(from, head, |at| self.header_at(at).map(Some), is_reached)
     }
 
-    /// The same up to the piece `last`. A lost piece counts as one for which `is_reached` does not hold.
+    /// Like `search`, but only up to `last`. A lost log object is treated as not satisfying `is_reached`.
     #[cfg(feature = "backup")]
     pub fn search_past_losses(
         &self,
@@ -421,19 +426,19 @@ impl RemoteLog {
         bisect(from, last, header_at, is_reached)
     }
 
-    /// The piece that has the position `at`. Threads read the next ones up to `until` meanwhile.
+    /// Reads the log object that contains the address `at`. Background threads read the following ones, up to `until`.
     pub fn piece_at(&self, at: Lsn, until: Lsn) -> Remote<Arc<Piece>> {
         let own = self.locate(at, until)?;
         let (fetch, _) = self.fetch_of(own);
         let (mut next, mut bytes) = (own.until, 0);
         for _ in 0..AHEAD.0 {
-            // An error shows when the piece is needed.
+            // An error is ignored here, and reported when that log object is needed.
             let is_wanted = next < until.min(self.end()) && bytes < AHEAD.1;
             let Some(listed) = is_wanted.then(|| self.locate(next, until).ok()).flatten() else { break };
             if let (ahead, true) = self.fetch_of(listed) {
                 let calls = self.calls.clone();
                 let read = move || drop(ahead.get_or_init(|| read_piece(&calls, listed.name)).clone());
-                // Without a thread the piece is read when it is needed.
+                // If no thread can be started, the log object is read when it is needed.
                 drop(panics::spawn("quorate-ahead", None, read));
             }
             (next, bytes) = (listed.until, bytes + listed.len);
@@ -443,14 +448,14 @@ impl RemoteLog {
         self.check_reaches(&piece.header, at).map(|()| piece)
     }
 
-    /// The piece that has the position `at`, and those that are read ahead with it.
+    /// Reads the log object that contains the address `at`, and a batch of the following ones.
     #[cfg(feature = "backup")]
     pub fn pieces_at(&self, mut at: Lsn) -> Remote<Vec<Arc<Piece>>> {
         let mut pieces = Vec::new();
         let mut bytes = 0;
         while at < self.end() && pieces.len() < AHEAD.0 && bytes < AHEAD.1 / 4 {
             let piece = match self.piece_at(at, Lsn::MAX) {
-                // The error shows when that piece is the first.
+                // The error is reported by the call in which that log object comes first.
                 Err(_) if !pieces.is_empty() => break,
                 piece => piece?,
             };
@@ -461,7 +466,7 @@ impl RemoteLog {
         Ok(pieces)
     }
 
-    /// The place of a piece in memory, and whether it is a new one.
+    /// The cache entry for a log object, and whether this call has created the entry.
     fn fetch_of(&self, listed: Listed) -> (Fetch, bool) {
         let mut pieces = self.pieces.lock();
         if let Some((.., fetch)) = pieces.iter().find(|(name, ..)| *name == listed.name) {
@@ -475,12 +480,12 @@ impl RemoteLog {
         (fetch, true)
     }
 
-    /// Gives back the memory of the pieces.
+    /// Empties the cache of log objects.
     pub fn forget_pieces(&self) {
         self.pieces.lock().clear();
     }
 
-    /// The frame of `from`, with the groups that begin from there up to `to`. It has zeros elsewhere.
+    /// The frame that contains `from`, with the groups that begin from `from` up to `to`, and zeros elsewhere.
     pub fn frame(&self, from: Lsn, to: Lsn, until: Lsn) -> Remote<Vec<u8>> {
         let base = from.floor(format::FRAME);
         let (mut at, to, mut frame) = (from, to.min(base + format::FRAME), vec![0; format::FRAME as usize]);
@@ -496,7 +501,7 @@ impl RemoteLog {
         Ok(frame)
     }
 
-    /// Verifies a group of a piece, and calls `each` with its records.
+    /// Verifies a group of a log object, and calls `each` with its records.
     pub fn verify<'a>(
         &self,
         header: &PieceHeader,
@@ -510,7 +515,8 @@ impl RemoteLog {
         if header.history.holds(sum.header.epoch, at) { Ok(()) } else { Err(damaged("the epoch is wrong".into())) }
     }
 
-    /// Up to `len` bytes of the group that holds `lsn`, from there on. None if the log has no such group.
+    /// Reads up to `len` bytes from `lsn`, stopping at the end of its group. `None` if no group of the log contains
+    /// `lsn`.
     pub fn bytes_at(&self, lsn: Lsn, len: u64) -> Remote<Option<Vec<u8>>> {
         if lsn >= self.end() {
             return Ok(None);
@@ -547,7 +553,7 @@ impl RemoteLog {
         self.locate(lsn, lsn).map_or_else(|e| e, damaged)
     }
 
-    /// The manifest at `lsn`; none for the address 0.
+    /// The outline of the manifest at `lsn`, or `None` for the address 0.
     #[cfg(feature = "backup")]
     pub fn outline(&self, lsn: Lsn) -> Remote<Option<Outline>> {
         if lsn.is_none() {

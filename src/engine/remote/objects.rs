@@ -1,7 +1,8 @@
-//! The names of a bucket's objects, and the bytes of claims and lines. The format page of the manual has the layouts.
+//! The names of a bucket's objects, and the encoding of claims and lineages. The format page of the manual has the
+//! layouts.
 //!
-//! A number in a name is inverted. Stores list in ascending order only, so the newest object comes first, and the piece
-//! that holds an address is the first one from that address on.
+//! Numbers in names have their bits inverted, because object stores list in ascending order only. The newest object
+//! therefore comes first, and a listing that starts at an address first returns the log object that contains it.
 
 use crate::base::lsn::{Lsn, format};
 use crate::config::backup::lease_of;
@@ -15,13 +16,13 @@ use bytes::BufMut;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// The seconds for which states are kept if no user has named a time.
+/// The default retention period for past states, in seconds.
 #[cfg(feature = "backup")]
 pub const KEEP: u64 = 7 * 24 * 3600;
 
 #[cfg(feature = "backup")]
 pub const CLAIMS: &str = "claim/";
-/// One object for each term says whether its owner may add to the log.
+/// The prefix of start objects. Each term has one, which decides whether its owner may add to the log.
 #[cfg(feature = "backup")]
 pub const STARTS: &str = "start/";
 pub const LINES: &str = "line/";
@@ -30,33 +31,33 @@ pub const PIECES: &str = "log/";
 pub const DRILLS: &str = "drill/";
 #[cfg(feature = "backup")]
 pub const CLOCK_STEPS: &str = "clock/";
-/// The age of a branch that stands in for its line, until the line has caught up.
+/// A special age for a branch, which marks it as the stand-in of a lineage that has not caught up (I80).
 pub const STANDS_IN: u64 = format::NUMBER_LIMIT - 1;
-/// The contents of an object that only marks a position.
+/// The contents of a *mark*: an object whose name is all that matters.
 pub const MARK: &[u8] = b"QUORMARK";
-/// The most bytes of a claim or a line.
+/// The maximum size of a claim or a lineage, in bytes.
 pub const OBJECT_MAX: u64 = 8 << 20;
 const VERSION: u32 = 1;
-/// The version of a line of a fork, with forks, or with small blocks. Release 0.3.0 refuses it, and so promotes no volume
-/// without its forks.
+/// The version of a lineage that belongs to a fork, lists forks, or has small blocks. Release 0.3.0 refuses this
+/// version, and so cannot promote a volume without its forks.
 const WITH_FORKS: u32 = 2;
-/// The version of a synchronous line.
+/// The version of a synchronous lineage.
 const WITH_LEASE: u32 = 3;
-/// The version of a line with [`Line::must_be_closed`]. Release 0.4.0 refuses it, and would not close the term.
+/// The version of a lineage with [`Line::must_be_closed`]. Release 0.4.0, which would not close the term, refuses it.
 const WITH_CLOSING: u32 = 4;
 
-/// The name of a claim, a line, a drill or a step of the clock.
+/// The name of a numbered object, such as a claim, a lineage, a restore test's record or a clock step.
 pub fn numbered(prefix: &str, number: u64) -> String {
     format!("{prefix}{:016x}", !number)
 }
 
-/// The number in such a name.
+/// Parses the number in a name that `numbered` has made.
 pub fn number_of(prefix: &str, name: &str) -> Option<u64> {
     let number = !u64::from_str_radix(name.strip_prefix(prefix)?, 16).ok()?;
     (number < format::NUMBER_LIMIT && numbered(prefix, number) == name).then_some(number)
 }
 
-/// The name of a piece: its term, and the position at which the piece before it ended.
+/// The name of a log object: its term, and the address at which the previous log object ended.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct PieceName {
     pub term: u64,
@@ -68,13 +69,13 @@ impl PieceName {
         numbered(PIECES, term) + "/"
     }
 
-    /// The name of the end marker that the log of the term has reached this position.
+    /// The name of the end marker which shows that the term's log has reached this address.
     #[cfg(feature = "backup")]
     pub fn end_marker(&self) -> String {
         format!("{self}.end")
     }
 
-    /// The name in a piece's or an end marker's text, and whether it is an end marker.
+    /// Parses the name of a log object or an end marker. The flag is true for an end marker.
     pub fn parse(text: &str) -> Option<(PieceName, bool)> {
         let plain = text.strip_suffix(".end");
         let (term, from) = plain.unwrap_or(text).rsplit_once('/')?;
@@ -88,7 +89,7 @@ impl std::fmt::Display for PieceName {
     }
 }
 
-/// Puts magic, checksum and version before the fields.
+/// Prefixes the fields of an object with its magic, checksum and version.
 #[cfg(feature = "backup")]
 pub fn framed(magic: &[u8; 8], fields: &[u8]) -> Vec<u8> {
     framed_as(VERSION, magic, fields)
@@ -100,12 +101,12 @@ fn framed_as(version: u32, magic: &[u8; 8], fields: &[u8]) -> Vec<u8> {
     [magic, &crc32fast::hash(&checked).to_le_bytes()[..], &checked].concat()
 }
 
-/// The fields of an object, or what is wrong with it.
+/// Checks an object's magic, checksum and version, and returns its fields.
 pub fn unframed<'a>(magic: &[u8; 8], bytes: &'a [u8]) -> Result<&'a [u8], &'static str> {
     unframed_up_to(VERSION, magic, bytes).map(|(_, fields)| fields)
 }
 
-/// The same with its version.
+/// Like `unframed`, but accepts versions up to `newest`, and also returns the version.
 fn unframed_up_to<'a>(newest: u32, magic: &[u8; 8], bytes: &'a [u8]) -> Result<(u32, &'a [u8]), &'static str> {
     let mut rest = bytes.strip_prefix(magic).filter(|rest| rest.len() >= 8).ok_or("it is not a backup object")?;
     if rest.get_u32_le() != crc32fast::hash(rest) {
@@ -115,7 +116,7 @@ fn unframed_up_to<'a>(newest: u32, magic: &[u8; 8], bytes: &'a [u8]) -> Result<(
     if (VERSION..=newest).contains(&version) { Ok((version, rest)) } else { Err("it was written by a later release") }
 }
 
-/// The next `N` numbers. None is as large as the limit of addresses.
+/// Takes the next `N` numbers from `bytes`. Fails if one is missing, or is not below `NUMBER_LIMIT`.
 pub fn take_numbers<const N: usize>(bytes: &mut &[u8]) -> Option<[u64; N]> {
     let mut all = bytes.split_off(..8 * N)?;
     Some([(); N].map(|()| all.get_u64_le())).filter(|all| all.iter().all(|number| *number < format::NUMBER_LIMIT))
@@ -135,23 +136,23 @@ pub fn uuid(bytes: &mut &[u8]) -> Option<Uuid> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Purpose {
     Ship = 0,
-    /// The last owner must stop its commits as well.
+    /// A standby is being promoted, so the previous owner must also stop its commits.
     Promote = 1,
-    /// The process ends soon, so the last owner goes on afterwards.
+    /// The backup runs only once, so the previous owner continues afterwards.
     ShipOnce = 2,
 }
 
-/// The word of a process that it takes the next term.
+/// The object by which a process takes the next term.
 #[cfg(feature = "backup")]
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Claim {
-    /// Drawn for this claim, so that no other process writes the same bytes.
+    /// A random value, so that no other process writes the same bytes.
     pub token: Uuid,
     pub volume: Uuid,
-    /// The newest epoch that the process knows.
+    /// The newest epoch that the claiming process knows.
     pub epoch: u64,
     pub purpose: Purpose,
-    /// The process and its machine, for people.
+    /// The claiming process and its machine, for messages.
     pub by: String,
 }
 
@@ -159,7 +160,7 @@ pub struct Claim {
 impl Claim {
     const MAGIC: &[u8; 8] = b"QUORCLAM";
 
-    /// Stands in for a claim that cannot be read.
+    /// A placeholder for a claim that cannot be read.
     pub fn unknown() -> Claim {
         let nobody = Uuid::nil();
         Claim { token: nobody, volume: nobody, epoch: u64::MAX, purpose: Purpose::Ship, by: "another process".into() }
@@ -188,7 +189,7 @@ impl Claim {
     }
 }
 
-/// The pieces of one term that belong to the log.
+/// The log objects of one term that belong to the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Span {
     pub term: u64,
@@ -196,49 +197,51 @@ pub struct Span {
     pub to: Lsn,
 }
 
-/// The end of the log that these spans have from `term` and the terms before it. A later term may have shipped other
-/// log of the same epoch above it: that of a machine that was forked.
+/// The end of the log that `spans` have from `term` and earlier terms. Above that address, a later term may have
+/// shipped different log of the same epoch, from a cloned machine.
 pub fn end_of_term(spans: &[Span], term: u64) -> Lsn {
     spans.iter().rfind(|span| span.term <= term).map_or(Lsn::NONE, |span| span.to)
 }
 
-/// The log from which a term goes on. The newest line is the truth about a bucket, once it has caught up.
+/// A lineage: the earlier log that a term builds on. The newest lineage defines the bucket's log, once it has caught
+/// up.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Line {
     pub term: u64,
-    /// Its `volume` is the copy that owns the backup.
+    /// `geometry.volume` identifies the copy of the volume that owns the backup.
     pub geometry: Geometry,
     /// The last term in which a standby was promoted, or 0.
     pub promoted: u64,
-    /// The address of the oldest manifest from which states can be made.
+    /// The address of the oldest manifest from which states can be restored.
     pub horizon: Lsn,
-    /// The backup's age when the horizon was last looked for.
+    /// The backup's age at the last attempt to move the horizon.
     pub pruned: u64,
     /// When the backup began, in seconds since 1970.
     pub begun: u64,
-    /// The earlier terms, in order. This term's pieces follow the last one.
+    /// The log of earlier terms, in order. This term's log objects follow the last span.
     pub spans: Vec<Span>,
-    /// The terms of lines that were cut and still stay, each with the backup's age at the cut.
+    /// The terms of truncated lineages that are still kept, each with the backup's age at the truncation.
     pub branches: Vec<(u64, u64)>,
-    /// The seconds for which states are kept, if a user has named them.
+    /// The retention period for past states in seconds, if a user has set one.
     pub keep: Option<u64>,
     pub forks: Vec<ListedFork>,
-    /// Set if the bucket has all acknowledged commits, and its owner acknowledges no others.
+    /// The lease period of a synchronous lineage: the bucket has all acknowledged commits, and the owner acknowledges
+    /// no others.
     pub lease: Option<Duration>,
-    /// Its owner, or an earlier one, confirms log objects without a fence check. Only the mark that closes a term stops
-    /// such an owner, so these marks are never deleted (F13).
+    /// This term's owner or an earlier one confirms log objects without a fence check. Only the mark that closes its
+    /// term stops such an owner, so these marks are never deleted (F13).
     pub must_be_closed: bool,
 }
 
 impl Line {
     const MAGIC: &[u8; 8] = b"QUORLINE";
 
-    /// The name of this term's first piece.
+    /// The name of this term's first log object.
     pub fn first(&self) -> PieceName {
         PieceName { term: self.term, from: self.spans.last().map_or(Lsn::NONE, |span| span.to) }
     }
 
-    /// The term of the branch that stood in for this line when it was written, and the end of the log that they share.
+    /// The term of this lineage's stand-in when it was written (I80), and the end of the log that the two share.
     pub fn stand_in(&self) -> Option<(u64, Lsn)> {
         let (term, _) = self.branches.iter().find(|(_, age)| *age == STANDS_IN)?;
         Some((*term, end_of_term(&self.spans, *term)))

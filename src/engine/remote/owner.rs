@@ -1,9 +1,10 @@
-//! The process that may add to a bucket (I73 to I76, and F13: see the protocol page).
+//! Ownership of a bucket: which process may add to its log (I73 to I76, and F13).
 //!
-//! A new owner claims the next term, and then stops all earlier owners by taking the names that they need next: that of the
-//! next log object, and the start object of each term without a lineage. Where an earlier owner was faster, the new one reads
-//! what it wrote, and tries the next name. Then it writes its own lineage and start object. So each race is decided by one
-//! create-if-absent, and a read that wrongly finds nothing, as behind the cache of an NFS client, loses no commit.
+//! A new owner claims the next term. It then stops all earlier owners by taking the names that they need next: the name
+//! of the next log object, and the start object of each term without a lineage. If an earlier owner was faster, the new
+//! owner reads that object and tries the next name. Finally it writes its own lineage and start object. Each race is
+//! thus decided by one create-if-absent, so no commit is lost even if a read wrongly finds nothing, as it can with an
+//! NFS client's cache.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::locks::Mutex;
@@ -20,30 +21,31 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// The most lines that were cut and stay.
+/// The most truncated lineages that are kept as branches.
 const BRANCHES_MAX: usize = 64;
-/// The most claims that are read below a promotion, and the most that one run replaces.
+/// The most claims before a promotion that `has_replaced` reads, and the most lost claims that one run replaces.
 const DEAD_CLAIMS_MAX: usize = 8;
 const LOST_CLAIMS_MAX: usize = 10_000;
-/// The most old lines that one term removes. Without the right to delete each term leaves one more.
+/// The most old lineages that one term removes. Without permission to delete, each term leaves one more behind.
 const OLD_LINES_MAX: usize = 16;
-/// The bytes of an object up to the end of its checksum, and the objects of which an owner remembers them.
+/// The length of an object's magic and checksum, and the number of recent objects for which an owner remembers these
+/// bytes.
 const HEAD_BYTES: usize = 12;
 const HEADS_MAX: usize = 4;
 
-/// The contents of a start object that the term's owner has created. A later owner writes [`MARK`] instead.
+/// The contents of a start object created by the term's own owner. A later owner writes [`MARK`] instead.
 const STARTED: &[u8] = b"QUORTERM";
-/// A new owner gives up after losing this many names to an earlier one, or after reading the log this often.
+/// A new owner gives up after losing this many names to an earlier owner, or after reading the log this many times.
 const LOST_NAMES_MAX: usize = 10_000;
 const READS_MAX: usize = 8;
 
-/// A term that is claimed, and has no line yet.
+/// A term that is claimed but has no lineage yet.
 pub struct Claimed {
     calls: Calls,
     term: u64,
     purpose: Purpose,
     claim: Vec<u8>,
-    /// The earlier owners are stopped.
+    /// Whether all earlier owners have been stopped.
     has_closed: bool,
     reads: usize,
 }
@@ -51,18 +53,19 @@ pub struct Claimed {
 pub struct Owner {
     pub calls: Calls,
     pub line: Line,
-    /// The names and first bytes of its last objects, if the line is synchronous.
+    /// The names and first bytes of the objects that this owner created last. Kept only for a synchronous lineage.
     created: Mutex<VecDeque<(String, Vec<u8>)>>,
 }
 
-/// The claim of a term. A damaged one counts as a claim of somebody unknown.
+/// Reads the claim of a term. A damaged claim is returned as `Claim::unknown`.
 pub fn read_claim(calls: &Calls, term: u64) -> Remote<Option<Claim>> {
     Ok(calls
         .read(&numbered(CLAIMS, term), 0..OBJECT_MAX)?
         .map(|bytes| Claim::decode(&bytes).unwrap_or(Claim::unknown())))
 }
 
-/// Whether the line's last promotion took the backup from this volume. Some claims in between may have died.
+/// Whether the lineage's last promotion took the backup from `volume`. Several claims are read, because some may be
+/// from processes that died.
 pub fn has_replaced(calls: &Calls, line: &Line, volume: Uuid) -> Remote<bool> {
     for term in (1..line.promoted).rev().take(DEAD_CLAIMS_MAX) {
         if read_claim(calls, term)?.is_some_and(|claim| claim.volume == volume) {
@@ -72,7 +75,7 @@ pub fn has_replaced(calls: &Calls, line: &Line, volume: Uuid) -> Remote<bool> {
     Ok(false)
 }
 
-/// Puts a mark in the place of each claim up to `last` that is lost. It stops an earlier owner as the claim would.
+/// Replaces each lost claim up to the term `last` with a mark, which stops an earlier owner just as the claim would.
 pub fn replace_lost_claims(calls: &Calls, last: u64) -> Remote<()> {
     let mut there = BTreeSet::new();
     calls.list_on(CLAIMS, "", |name, _| {
@@ -88,7 +91,7 @@ pub fn outbid(calls: &Calls, term: u64, claim: Option<Claim>) -> RemoteError {
     RemoteError::Outbid { bucket: calls.name(), term, by }
 }
 
-/// Tests with a new claim all that writers and readers of a backup ask of its store, but for deleting.
+/// Uses a newly created claim to test every operation that a backup needs from its object store, except deletion.
 fn test_store(calls: &Calls, term: u64, claim: &[u8]) -> Remote<()> {
     let name = numbered(CLAIMS, term);
     let demand = |is_met: bool, why| if is_met { Ok(()) } else { Err(calls.unfit(why)) };
@@ -99,7 +102,7 @@ fn test_store(calls: &Calls, term: u64, claim: &[u8]) -> Remote<()> {
         listed("")? == Some(claim.len() as u64),
         "it does not list a newly uploaded object with the correct length",
     )?;
-    // A list may begin behind a name that exists, and behind one that does not.
+    // A listing must be able to start after a name that exists, and after one that does not.
     let begins_right = match calls.list(CLAIMS, &name, 1).and_then(|_| listed(&numbered(CLAIMS, term + 1))) {
         Err(RemoteError::Unfit { .. }) => false,
         found => found?.is_some(),
@@ -110,7 +113,7 @@ fn test_store(calls: &Calls, term: u64, claim: &[u8]) -> Remote<()> {
     demand(whole.as_deref() == Some(claim), "it cannot read a range that extends past the end of an object")
 }
 
-/// Bytes that no other process writes.
+/// A random value that makes an object's bytes unique to this process.
 pub fn token(calls: &Calls) -> Remote<Uuid> {
     let mut token = [0; 16];
     getrandom::fill(&mut token).map_err(|_| calls.unfit("the system's random number generator failed"))?;
@@ -130,12 +133,13 @@ impl Claimed {
         Ok(Claimed { calls: calls.clone(), term, purpose, claim, has_closed: false, reads: 0 })
     }
 
-    /// See [`test_store`].
+    /// Runs [`test_store`] with this claim.
     pub fn test_store(&self) -> Remote<()> {
         test_store(&self.calls, self.term, &self.claim)
     }
 
-    /// Stops all earlier owners. False if they have written more than `log` has: then read it again, and repeat this.
+    /// Stops all earlier owners (I73). Returns false if they have written more than `log` has. The caller must then
+    /// reread the log and call this again.
     pub fn close_earlier_terms(&mut self, log: Option<&RemoteLog>) -> Remote<bool> {
         let calls = &self.calls;
         let unfinished = log.and_then(|log| log.unfinished);
@@ -162,7 +166,8 @@ impl Claimed {
         Ok(self.has_closed)
     }
 
-    /// The same for an owner that ships its volume anew. It builds on no object, and the log may be damaged.
+    /// Like `close_earlier_terms`, but ignores damage. It is for an owner that ships its whole volume again, and so
+    /// builds on no earlier object.
     pub fn close_what_is_left(&mut self, log: Option<&RemoteLog>) -> Remote<()> {
         match self.close_earlier_terms(log) {
             Err(e) if !e.is_damage() => return Err(e),
@@ -171,7 +176,7 @@ impl Claimed {
         Ok(())
     }
 
-    /// Puts a mark behind the last log object of a term. Returns whether that is at the end of `log`.
+    /// Closes a term by putting a mark after its last log object. Returns whether the mark is at the end of `log`.
     fn close_term(&self, log: &RemoteLog) -> Remote<bool> {
         seeded_bug!(TermLeftOpen: return Ok(true));
         let mut next = PieceName { term: log.line.term, from: log.end() };
@@ -179,15 +184,15 @@ impl Claimed {
             if self.calls.create(&next.to_string(), MARK)? {
                 return Ok(next.from == log.end());
             }
-            // The owner may be far ahead by now.
+            // The earlier owner may be far ahead by now, so list its log again.
             let listed = RemoteLog::of(&self.calls, log.line.clone())?.end();
             next.from = if listed > next.from { listed } else { log.header(next)?.position.end };
         }
         Err(outbid(&self.calls, log.line.term, read_claim(&self.calls, log.line.term)?))
     }
 
-    /// The line that goes on behind the piece `last` of a log that was read after the claim. Without such a piece the
-    /// volume is shipped anew. `first` is the line that a new backup would get now.
+    /// Builds the lineage that continues after the log object `last`. `log` must have been read after the claim.
+    /// Without `last`, the whole volume is shipped again. `first` is the lineage that a new backup would get now.
     pub fn line(&self, log: Option<&RemoteLog>, last: Option<&PieceHeader>, first: Line) -> Line {
         let end = last.map_or(Lsn::NONE, |last| last.position.end);
         let mut line = log.map_or(first.clone(), |log| Line { geometry: first.geometry, ..log.line.clone() });
@@ -195,10 +200,10 @@ impl Claimed {
             let below = log.spans.iter().filter(|span| span.from < end);
             line.spans = below.map(|span| Span { to: span.to.min(end), ..*span }).collect();
             line.horizon = if end.is_none() { Lsn::NONE } else { line.horizon };
-            // A line that has not caught up has no state of its own, and its stand-in stays.
+            // A lineage that has not caught up has no state of its own, so its stand-in is kept.
             let head = log.head.as_ref().filter(|_| log.stand_in().is_none());
             let cut = head.filter(|head| head.position.end > end);
-            // A branch is kept from now on, however long the bucket was idle.
+            // A branch's retention period starts now, however long the bucket has been idle.
             let age = |head: Position| head.age + first.begun.saturating_sub(head.uploaded);
             for (_, cut_at) in line.branches.iter_mut().filter(|(_, cut_at)| *cut_at == STANDS_IN) {
                 *cut_at = head.map_or(STANDS_IN, |head| age(head.position));
@@ -213,7 +218,7 @@ impl Claimed {
         }
     }
 
-    /// Writes the line, and starts the term unless a later owner has closed it.
+    /// Writes the lineage and the start object, and checks the fence (I74). Fails if a later owner has closed the term.
     pub fn own(self, mut line: Line) -> Remote<Owner> {
         assert!(self.has_closed, "I73, F8: a lineage would be written while an earlier owner can add to the log");
         assert_eq!(line.term, self.term, "I73: a lineage would be written for a term that another process has claimed");
@@ -221,7 +226,7 @@ impl Claimed {
         let owner = Owner::new(self.calls, line);
         owner.create(&numbered(LINES, self.term), &owner.line.encode()?)?;
         owner.create(&numbered(STARTS, self.term), STARTED)?;
-        // A successor of an earlier release closes no term. One that claims after this check finds the line.
+        // A successor from an older release closes no term. If it claims after this check, it finds the lineage.
         owner.check_fence()?;
         Ok(owner)
     }
@@ -243,13 +248,13 @@ impl Owner {
             }
             return Ok(());
         }
-        // A higher claim tells more than the name that is taken.
+        // Prefer the error of the fence check, because a higher claim identifies the new owner.
         self.check_fence()?;
         let is_closed = self.calls.read(name, 0..HEAD_BYTES as u64)?.is_some_and(|found| found == MARK);
         Err(outbid(&self.calls, self.line.term + u64::from(is_closed), None))
     }
 
-    /// Looks for a higher claim. All objects that were created before count if this succeeds.
+    /// Fails if the next term is claimed. Success confirms all objects that were created before the call (I74).
     pub fn check_fence(&self) -> Remote<()> {
         let next = self.line.term + 1;
         read_claim(&self.calls, next)?.map_or(Ok(()), |claim| Err(outbid(&self.calls, next, Some(claim))))
@@ -261,20 +266,22 @@ impl Owner {
         !has_lease || !self.line.must_be_closed
     }
 
-    /// Leaves an end marker behind the newest piece, whose loss nothing else would show. Fails if the line is gone.
+    /// Writes an end marker after the newest log object, whose loss would otherwise go unnoticed. Fails if the lineage
+    /// is gone.
     pub fn write_end_marker(&self, end: Lsn) -> Remote<()> {
         self.calls.create(&PieceName { term: self.line.term, from: end }.end_marker(), MARK)?;
         self.check_line()
     }
 
-    /// Fails if the bucket was emptied.
+    /// Fails if this term's lineage is gone, as it is when the bucket was emptied.
     pub fn check_line(&self) -> Remote<()> {
         self.check_object(&numbered(LINES, self.line.term))
     }
 
     /// Fails if an object is gone, unless a later owner may have deleted it.
     pub fn check_object(&self, name: &str) -> Remote<()> {
-        // In an older copy of the bucket another owner may have got the same term, and so the same names.
+        // Compare the first bytes too: in an older copy of the bucket, another owner may have the same term and so the
+        // same names.
         let own = self.created.lock().iter().find(|(created, _)| created == name).map(|(_, head)| head.clone());
         let found = self.calls.read(name, 0..own.as_ref().map_or(1, Vec::len) as u64)?;
         let is_there =
@@ -282,7 +289,7 @@ impl Owner {
         if is_there { Ok(()) } else { Err(self.calls.lost(name)) }
     }
 
-    /// Removes the newest of the lines that this one has replaced.
+    /// Removes up to `OLD_LINES_MAX` earlier lineages, newest first. Those that are kept as branches stay.
     pub fn remove_old_lines(&self) -> Remote<()> {
         let (own, mut old) = (numbered(LINES, self.line.term), Vec::new());
         let is_kept = |term: u64| self.line.branches.iter().any(|(kept, _)| *kept == term);
@@ -294,8 +301,8 @@ impl Owner {
     }
 }
 
-/// The last piece of `log` that `holds` accepts, if it accepts all before it, too. None if that lies below the horizon,
-/// where an earlier owner may still be deleting.
+/// The last log object that satisfies `holds`. All earlier ones must satisfy it too. `None` if that object lies below
+/// the horizon, where an earlier owner may still be deleting.
 pub fn last_common(log: &RemoteLog, holds: impl Fn(&PieceHeader) -> bool) -> Remote<Option<Arc<PieceHeader>>> {
     let horizon = log.line.horizon;
     seeded_bug!(CutBelowHorizon: horizon = Lsn::NONE);

@@ -1,5 +1,5 @@
-//! A piece: whole groups of the log as one object, each without the zeros at its end. Its header tells all that is
-//! needed to go on from it, so a reader needs no list of the pieces before.
+//! A log object (`Piece`): whole groups of the log, each without its trailing zeros. Its header has everything needed
+//! to continue from it, so a reader does not have to list earlier log objects.
 
 use crate::base::lsn::{Lsn, format};
 use crate::engine::format::superblock::RawEpoch;
@@ -17,40 +17,41 @@ use zerocopy::FromBytes;
 #[cfg(feature = "backup")]
 use zerocopy::IntoBytes;
 
-/// A piece ends once it has this much log.
+/// A log object ends once it has this much log.
 pub const LOG_MAX: u64 = 8 << 20;
-/// The most bytes of a piece: its last group may be a frame, and its header may list all epochs of a manifest.
+/// The maximum size of a log object: its last group may fill a frame, and its header may list all epochs of a manifest.
 pub const BYTES_MAX: u64 = LOG_MAX + 2 * format::FRAME;
 const MAGIC: &[u8; 8] = b"QUORPIEC";
-/// The bytes up to and with the header's length.
+/// The length of a log object's fixed prefix, which ends with the header's length.
 const FRONT: usize = 24;
 
-/// All that is known of the log at the end of a piece.
+/// The state of the log at the end of a log object.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Position {
-    /// The end of the last group. The next piece is named for it.
+    /// The end of the last group. The next log object is named after this address.
     pub end: Lsn,
     /// The end of the last MTR.
     pub state: Lsn,
     /// The address of the last manifest.
     pub base: Lsn,
-    /// Log that the manifest at this address frees was left out. Only states of it and of later ones are whole.
+    /// Log freed by the manifest at this address was not shipped. Only states based on that manifest or a later one are
+    /// complete.
     pub floor: Lsn,
-    /// The newest state that is whole.
+    /// The newest complete state.
     pub whole: Lsn,
-    /// The time of the last MTR, and that of the upload, in seconds since 1970.
+    /// The times of the last MTR and of the upload, in seconds since 1970.
     pub stamp: u64,
     pub uploaded: u64,
     /// The seconds since the backup began, by a clock that never goes back.
     pub age: u64,
 }
 
-/// A group in a piece.
+/// A group in a log object.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StoredGroup {
     pub at: Lsn,
     pub len: u32,
-    /// Its place behind the header, and its length there.
+    /// The group's offset from the end of the header, and its stored length.
     offset: u32,
     kept: u32,
 }
@@ -58,23 +59,23 @@ pub struct StoredGroup {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PieceHeader {
     pub name: PieceName,
-    /// The last manifest before the piece.
+    /// The last manifest before the log object.
     pub base_before: Lsn,
     pub position: Position,
-    /// The hash of the newest line of the audit file, or zeros.
+    /// The hash of the audit file's newest line, or zeros.
     pub audit: [u8; 32],
-    /// The epochs from that of `base_before` to that of the last group, which is open.
+    /// The epochs from that of `base_before` to that of the last group. The last entry is open.
     pub history: EpochHistory,
     pub groups: Vec<StoredGroup>,
 }
 
-/// A piece in memory. Its groups are not verified.
+/// A log object in memory. Its groups are not verified.
 pub struct Piece {
     pub header: std::sync::Arc<PieceHeader>,
     pub bytes: Vec<u8>,
 }
 
-/// The groups of a piece that is being made.
+/// The groups of a log object that is being built.
 #[cfg(feature = "backup")]
 #[derive(Default)]
 pub struct PieceBody {
@@ -93,7 +94,7 @@ impl PieceBody {
         self.log_bytes += u64::from(len);
     }
 
-    /// The object. `header` has this body's groups.
+    /// Encodes the log object. `header` must list this body's groups.
     pub fn encode(&self, header: &PieceHeader) -> Result<Vec<u8>, Undecodable> {
         let (p, entries) = (&header.position, header.history.entries());
         let mut out = Vec::new();
@@ -120,12 +121,12 @@ impl PieceHeader {
         (160 + 24 * self.history.entries().len() + 16 * self.groups.len()) as u64
     }
 
-    /// The header's length, as the first bytes of an object claim it.
+    /// The header's length according to the first bytes of an object, which are not verified yet.
     pub fn claimed_len(bytes: &[u8]) -> Option<u64> {
         Some(bytes.get(FRONT - 8..FRONT)?.get_u64_le()).filter(|len| *len <= BYTES_MAX)
     }
 
-    /// The header at the beginning of the object `name`.
+    /// Decodes the header at the start of the object `name`.
     pub fn decode(name: PieceName, bytes: &[u8]) -> Result<PieceHeader, &'static str> {
         let own = PieceHeader::claimed_len(bytes).and_then(|len| bytes.get(..len as usize)).ok_or("it is too short")?;
         let header = PieceHeader::of(unframed(MAGIC, own)?).ok_or("it is not a log object")?;
@@ -167,7 +168,7 @@ impl PieceHeader {
         self.groups[..behind].last().copied().filter(|group| lsn < group.end())
     }
 
-    /// The bytes of the object that a group takes.
+    /// The byte range of a group within the object.
     pub fn place_of(&self, group: &StoredGroup) -> Range<u64> {
         let begin = self.len() + u64::from(group.offset);
         begin..begin + u64::from(group.kept)
@@ -187,13 +188,13 @@ impl Piece {
         if is_whole { Ok(Piece { header: header.into(), bytes }) } else { Err("its length is wrong") }
     }
 
-    /// One of its groups, without the zeros at the end.
+    /// The bytes of a group as stored, without its trailing zeros.
     pub fn stored(&self, group: &StoredGroup) -> &[u8] {
         let place = self.header.place_of(group);
         &self.bytes[place.start as usize..place.end as usize]
     }
 
-    /// One of its groups, as it stands in the log.
+    /// The bytes of a group as they are in the log, with the trailing zeros restored.
     pub fn group(&self, group: &StoredGroup) -> Vec<u8> {
         let mut bytes = self.stored(group).to_vec();
         bytes.resize(group.len as usize, 0);

@@ -1,5 +1,4 @@
-//! Retention: moves a line's horizon, and deletes the objects that no state from there on needs (I77: see the protocol
-//! page).
+//! Retention: moves a lineage's horizon, and deletes the objects that no state at or after the horizon needs (I77).
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
@@ -17,11 +16,12 @@ use crate::engine::remote::series;
 use std::collections::BTreeSet;
 use uuid::Uuid;
 
-/// The log that the states from a horizon on need.
+/// The ranges of log that the states at or after a horizon need.
 pub struct Needed(pub Vec<EpochEntry>);
 
 impl Needed {
-    /// All that the manifest at `horizon` has not freed. Its last epoch is open, so that includes all later log.
+    /// All log that the manifest at `horizon` has not freed. This includes all later log, because its last epoch is
+    /// open.
     pub fn at(log: &RemoteLog, horizon: Lsn) -> Remote<Needed> {
         let everything = || vec![EpochEntry { epoch: 1, begin: Lsn::NONE, end: Lsn::MAX }];
         let manifest = log.outline(horizon)?.map(|outline| outline.manifest);
@@ -33,7 +33,8 @@ impl Needed {
         &self.0
     }
 
-    /// Takes the spans out of a line that have no needed log. The last one stays, because the line's term follows it.
+    /// Removes the spans without needed log from a lineage. The last span stays, because the lineage's own term begins
+    /// at its end.
     pub fn trim(&self, line: &mut Line) {
         let end = line.first().from;
         line.spans.retain(|span| span.to == end || self.touches(span.from, span.to));
@@ -44,16 +45,16 @@ impl Needed {
     }
 }
 
-/// Gives up the states that were shipped up to the age `cutoff`, in a line that is not written yet. `log` has the log
-/// of the line. Returns what is needed from then on, if something can be deleted.
+/// Moves the horizon of `line`, which is not written yet, past the states that were shipped up to the age `cutoff`.
+/// `log` is the lineage's log. Returns the log that is still needed, or `None` if nothing has expired.
 pub fn move_horizon(log: &RemoteLog, line: &mut Line, cutoff: u64) -> Remote<Option<Needed>> {
     let (end, branches) = (line.first().from, line.branches.len());
     line.branches.retain(|(_, age)| *age > cutoff);
     let is_young = |piece: &PieceHeader| piece.position.age > cutoff || piece.position.end > end;
-    // A full bucket may have lost its old pieces before it got a line that says so.
+    // In a full bucket, old log objects may have been deleted before a lineage recorded that (I77).
     let young = log.head.as_ref().map_or(Ok(None), |head| log.search_past_losses(line.horizon, head, is_young))?;
     let old = young.map_or(end, |young| young.name.from).min(end);
-    // A branch that stays may need log that a later manifest frees.
+    // A branch that is still kept may need log that a later manifest frees.
     let last = (old > line.horizon && line.branches.is_empty()).then(|| log.header_below(old)).transpose()?;
     let horizon = last.map(|last| last.position).filter(|p| p.base >= p.floor && p.base > line.horizon);
     if horizon.is_none() && line.branches.len() == branches {
@@ -65,11 +66,12 @@ pub fn move_horizon(log: &RemoteLog, line: &mut Line, cutoff: u64) -> Remote<Opt
     Ok(Some(needed))
 }
 
-/// Deletes the objects of terms before that of `line` that are not needed, and lie below `spared`. Returns their
+/// Deletes the unneeded objects whose names are below `spared` and whose terms precede that of `line`. Returns their
 /// number.
 pub fn delete(calls: &Calls, line: &Line, needed: &Needed, spared: PieceName) -> Remote<u64> {
     assert!(spared.term <= line.term, "I77: log objects of a later term would be deleted");
-    // The list goes down the log, so each piece ends where the one before it in the list begins, or lower.
+    // The listing goes from newest to oldest, so each log object ends at or below the start of the one listed before
+    // it.
     let (mut above, mut unneeded, mut count) = (None::<PieceName>, Vec::new(), 0);
     calls.list_on(PIECES, "", |text, len| {
         let Some((name, is_end_marker)) = PieceName::parse(text).filter(|(name, _)| name.term < line.term) else {
@@ -85,7 +87,7 @@ pub fn delete(calls: &Calls, line: &Line, needed: &Needed, spared: PieceName) ->
                 let next = above.replace(name).filter(|above| above.term == name.term);
                 needed.touches(name.from, next.map_or(span.to, |next| next.from))
             }
-            // A standby may still wait at the mark that closes a term.
+            // A standby may still be waiting at the mark that closes a term.
             _ => !line.branches.is_empty() || name.from > line.horizon && span.is_none() && is_close(line, name),
         };
         if !is_needed && name < spared {
@@ -106,12 +108,12 @@ fn is_close(line: &Line, name: PieceName) -> bool {
     line.spans.iter().any(|span| span.to == name.from && span.term <= name.term)
 }
 
-/// Whether the bucket has objects of a fork. Its claims come first, and go last.
+/// Whether the bucket has any object of a fork. Checking the claims suffices: they are created first and deleted last.
 pub fn has_fork(calls: &Calls, id: Uuid) -> Remote<bool> {
     Ok(log::highest(&Calls(calls.0.of_fork(id)), CLAIMS)? > 0)
 }
 
-/// Deletes the backups of the forks that have expired, with those of their forks. Returns the number of objects.
+/// Deletes the backups of expired forks, including those of their own forks. Returns the number of objects deleted.
 pub fn delete_forks(calls: &Calls, list: &[ListedFork]) -> Remote<u64> {
     let mut waiting: Vec<Uuid> =
         list.iter().filter(|fork| fork.state == ForkState::Expired).map(|fork| fork.id).collect();
@@ -127,7 +129,7 @@ pub fn delete_forks(calls: &Calls, list: &[ListedFork]) -> Remote<u64> {
         }
         found.push(fork);
     }
-    // A line goes after the forks that it lists, so the next try finds the rest.
+    // Delete a lineage after the forks that it lists, so that a retry still finds what is left.
     found.iter().rev().map(delete_all).sum()
 }
 

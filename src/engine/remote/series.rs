@@ -1,4 +1,5 @@
-//! Small objects with consecutive numbers, of which only the newest matters. Creating the next one is a compare-and-swap.
+//! A series of small objects with consecutive numbers, of which only the newest matters. Creating the next one is a
+//! compare-and-swap.
 
 use crate::engine::remote::calls::{Calls, PAGE};
 use crate::engine::remote::objects::{number_of, numbered};
@@ -7,17 +8,21 @@ use crate::health::panics;
 
 pub const RENEWALS: &str = "lease/";
 pub const SITE_TABLES: &str = "sites/";
-/// At least this many objects stay. A process that may be further behind must list the series before it adds to it.
+/// At least this many objects of a series are kept. A process that may be further behind must list the series before
+/// adding to it.
 pub const KEPT: u64 = 32;
 
-/// False if another process has taken the number. Old objects are deleted in the background.
+/// Adds an object to a series. Returns false if another process has taken the number. Old objects are deleted in the
+/// background.
 pub fn add(calls: &Calls, prefix: &str, number: u64, bytes: &[u8]) -> Remote<bool> {
     let is_added = calls.create(&numbered(prefix, number), bytes)?;
     if is_added && number.is_multiple_of(KEPT) && number > KEPT {
-        // The names are computed, because in a bucket with versions a list passes over all objects that were ever deleted.
+        // Compute the names instead of listing them: in a versioned bucket, a listing scans all objects that were ever
+        // deleted.
         let old = Vec::from_iter((number - 2 * KEPT + 1..=number - KEPT).map(|old| numbered(prefix, old)));
         let calls = calls.clone();
-        // `delete_leftovers` finds what is left. The shipper reports a store that lets nothing be deleted.
+        // Errors are ignored: `delete_leftovers` finds what is left, and the shipper reports a store that refuses
+        // deletion.
         drop(panics::spawn("quorate-prune", None, move || calls.remove(&old)));
     }
     Ok(is_added)

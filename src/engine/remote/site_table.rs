@@ -1,5 +1,5 @@
-//! The table in which the sites of a bucket keep their records. Each version is an object of a [`series`], so a change that
-//! was based on an outdated version fails, and is made again. No commit depends on the table.
+//! The table in which the sites of a bucket keep their records. Each version is an object of a [`series`], so a change
+//! based on an outdated version fails and is retried. No commit depends on the table.
 
 use crate::base::lsn::Lsn;
 use crate::base::printable::printable;
@@ -12,24 +12,24 @@ use uuid::Uuid;
 
 /// The most sites of one bucket.
 pub const SITES_MAX: usize = 64;
-/// The most characters of a name or a cause.
+/// The most characters in a site's name or error.
 const TEXT_MAX: usize = 400;
-/// A change is tried this often while other sites are faster.
+/// How often a change of the table is tried when other sites keep storing the next version first.
 pub const TRIES: usize = 8;
-/// A reader that is more versions behind lists the series.
+/// A reader that is more than this many versions behind lists the series instead of reading each version.
 const READS_MAX: u64 = 4;
 
 /// The sites that share a bucket, as they last reported there. See [the manual](crate::manual::sites).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Sites {
-    /// Empty until a standby has followed the bucket.
+    /// One record for each site. Empty until a standby has followed the bucket.
     pub records: Vec<SiteRecord>,
-    /// No site takes over or gives way by itself.
+    /// Whether automatic failover is paused: no site takes over or steps down by itself.
     pub is_paused: bool,
-    /// The primary's keys for TLS and tokens, encrypted under the volume's key. Empty if it has shared none.
+    /// The primary's keys for TLS and tokens, encrypted under the volume's key. Empty if the primary has shared none.
     pub(crate) secrets: Vec<u8>,
-    /// The number of its object, or 0 if there is none.
+    /// The number of the object that holds this table, or 0 if there is none.
     pub(crate) version: u64,
 }
 
@@ -37,40 +37,41 @@ pub struct Sites {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct SiteRecord {
-    /// The identity of its volume.
+    /// The identity of the site's volume.
     pub volume: Uuid,
-    /// Its host and its first directory, as `HOST:PATH`.
+    /// The site's host and first directory, as `HOST:PATH`.
     pub name: String,
-    /// It writes the log.
+    /// Whether the site is the primary.
     pub is_primary: bool,
-    /// The newest state that it has fetched or shipped.
+    /// The newest state that the site has fetched or shipped.
     pub lsn: Lsn,
-    /// Its failover priority. None if it takes over only on request.
+    /// The site's failover priority. `None` if it takes over only on request.
     pub tier: Option<u8>,
     /// Why a primary cannot serve, or why a standby could not take over.
     pub error: Option<String>,
-    /// It is still catching up, or finding out whether it could take over.
+    /// The site is still catching up, or finding out whether it could take over.
     pub is_starting: bool,
-    /// Another site has seen it miss three reports.
+    /// Another site has seen this one miss three reports.
     pub is_silent: bool,
-    /// It was the primary, and no longer ships its log to this bucket.
+    /// The site was the primary, and has stopped shipping its log to this bucket.
     pub has_left: bool,
-    /// It could not serve as the primary, and no site has served steadily since.
+    /// The site could not serve as the primary, and no site has served steadily since.
     pub(crate) has_failed: bool,
     pub(crate) term: u64,
     /// The version of the table in which the site last wrote this record.
     pub(crate) version: u64,
-    /// Drawn by the reporting process. It tells apart two machines with copies of one volume.
+    /// A random value chosen by the reporting process. It distinguishes two machines with copies of one volume.
     pub(crate) process: Uuid,
 }
 
 impl SiteRecord {
-    /// Whether it is a standby that would take over by itself now.
+    /// Whether the site is a standby that would take over by itself now.
     pub fn is_ready(&self) -> bool {
         self.why_not_ready().is_none()
     }
 
-    /// Whether it is a standby that reports and has no error. It may be starting, and may need a promotion to take over.
+    /// Whether the site is a standby that reports and has no error. It may still be starting, or need a manual
+    /// promotion.
     #[doc(hidden)]
     pub fn is_running_standby(&self) -> bool {
         !self.is_primary && !self.is_silent && self.error.is_none()
@@ -162,7 +163,7 @@ impl Sites {
         self.records.iter().find(|record| record.volume == volume)
     }
 
-    /// Reads the newest version. If it is damaged, the last good one before it stands in.
+    /// Reads the newest version of the table. If that is damaged, the contents of the last good version are used.
     pub(crate) fn list(calls: &Calls) -> Remote<Sites> {
         let newest = log::highest(calls, SITE_TABLES)?;
         for version in (1..=newest).rev().take(TRIES) {
@@ -173,7 +174,7 @@ impl Sites {
         Ok(Sites { version: newest, ..Sites::default() })
     }
 
-    /// Reads the later versions, usually with one request.
+    /// Updates the table to the newest version, usually with one request.
     pub(crate) fn refresh(&mut self, calls: &Calls) -> Remote<()> {
         for version in self.version + 1..=self.version + READS_MAX {
             let Some(bytes) = calls.read(&numbered(SITE_TABLES, version), 0..OBJECT_MAX)? else { return Ok(()) };
@@ -183,9 +184,9 @@ impl Sites {
         Ok(())
     }
 
-    /// Stores this table, which has the next version. False if another site was faster.
+    /// Stores this table under its `version`, which must be the next one. Returns false if another site was faster.
     pub(crate) fn store(&self, calls: &Calls) -> Remote<bool> {
-        // Nothing may be written to an empty mount point, or behind versions that were deleted.
+        // Never write into an empty mount point, or under an old version number whose object was deleted.
         if self.version > 1 {
             calls.need(&numbered(SITE_TABLES, self.version - 1), 0..1)?;
         } else if log::highest(calls, objects::LINES)? == 0 {
@@ -195,7 +196,7 @@ impl Sites {
     }
 }
 
-/// The error after [`TRIES`] changes that other sites have overtaken.
+/// The error after other sites have won all [`TRIES`] attempts to change the table.
 pub fn overtaken(calls: &Calls) -> RemoteError {
     calls.unavailable("update", "the table of sites", &std::io::Error::other("other sites keep changing it"))
 }
