@@ -1,5 +1,5 @@
-//! Decides whether a volume may go on with a bucket's log, and from which log object (I75 and I80). The shipper and the
-//! explorer both call this.
+//! Decides whether a volume may continue a bucket's log, and from which log object (I75 and I80). The shipper and the
+//! explorer both call this module.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
@@ -16,16 +16,16 @@ use crate::engine::snapshots::unshipped::next_stretch;
 use crate::error::RemoteError;
 use std::sync::Arc;
 
-/// The bucket's log, and the last piece of it that the volume goes on from.
+/// The bucket's log, and the log object after which the volume continues it.
 pub type Footing = (Option<RemoteLog>, Option<Arc<PieceHeader>>);
 
-/// The log that is to be shipped.
+/// The local log that is to be shipped.
 pub trait LocalLog {
     fn geometry(&self) -> Geometry;
     fn history(&self) -> EpochHistory;
     fn durable(&self) -> Outcome<Lsn>;
-    /// Whether the piece's last group is this volume's byte for byte. It is not in a machine that was forked. None
-    /// if the volume has freed the group.
+    /// Whether the last group of a log object is byte-identical to this volume's. It differs on a cloned machine.
+    /// `None` if the volume has freed the group.
     fn has_last_group(&self, log: &RemoteLog, piece: &PieceHeader) -> Outcome<Option<bool>>;
 }
 
@@ -59,17 +59,18 @@ impl LocalLog for &dyn Origin {
 pub struct Claimant<'a> {
     pub calls: &'a Calls,
     pub own: &'a dyn LocalLog,
-    /// The last term that it has owned, or 0, and the newest state that it has shipped.
+    /// The last term that the volume has owned, or 0, and the newest state that it has shipped.
     pub term: u64,
     pub shipped: Lsn,
     pub adopt: bool,
     pub anew: bool,
-    /// The log that its line needs in order to catch up.
+    /// The address up to which the volume's lineage needs log in order to catch up (I80).
     pub goal: Lsn,
 }
 
 impl Claimant<'_> {
-    /// Reads the newest line, and judges whether this volume may go on with it.
+    /// Reads the newest lineage, and finds where this volume continues its log. Fails if the volume may not continue
+    /// it.
     pub fn footing(&self) -> Outcome<Footing> {
         let bucket = self.calls.name();
         let line = match log::newest_line(self.calls) {
@@ -90,7 +91,7 @@ impl Claimant<'_> {
         }
         let is_replaced = match self.term {
             _ if is_mine => false,
-            // The volume's note is gone, or is that of another bucket.
+            // The volume's backup note is gone, or belongs to another bucket.
             0 => owner::has_replaced(self.calls, &line, own.volume)?,
             term => line.promoted > term,
         };
@@ -98,7 +99,7 @@ impl Claimant<'_> {
             return Err(RemoteError::Fenced { bucket, shipped: self.shipped }.into());
         }
         let log = match self.anew && (is_mine || self.adopt) {
-            // The states before the damage stay, as a branch.
+            // The states before the damage are kept as a branch.
             true => match RemoteLog::rescue(self.calls, line)? {
                 (log, Some(_)) => return Ok((Some(log), None)),
                 (log, None) => log,
@@ -124,7 +125,7 @@ impl Claimant<'_> {
                 return Err(RemoteError::Fenced { bucket, shipped: shared }.into());
             }
             (false, false) => return Err(RemoteError::Diverged { bucket, shipped }.into()),
-            // Twins have one history, so nothing tells where they parted.
+            // Cloned machines have the same epochs, so nothing shows where their logs diverged.
             _ if self.anew || is_twin => None,
             _ => match owner::last_common(&log, holds)? {
                 Some(last) if last != head && self.own.has_last_group(&log, &last)? != Some(true) => None,
@@ -135,8 +136,8 @@ impl Claimant<'_> {
         Ok((Some(log), last))
     }
 
-    /// Whether the line's owner was promoted over this volume in a bucket that has lost this volume's last term. Terms
-    /// are then given out twice, so their order tells nothing.
+    /// Whether the lineage's owner was promoted over this volume in a bucket that has lost this volume's last term.
+    /// Term numbers are then used twice, so comparing them proves nothing.
     fn is_replaced_in_older_copy(&self, line: &Line) -> Outcome<bool> {
         let own = self.own.geometry().volume;
         let claimant = |term| owner::read_claim(self.calls, term).map(|claim| claim.map(|claim| claim.volume));
@@ -146,7 +147,7 @@ impl Claimant<'_> {
             && owner::has_replaced(self.calls, line, own)?)
     }
 
-    /// Fails unless this volume may finish a line that has not caught up, and so replace its stand-in.
+    /// Fails unless this volume may finish a lineage that has not caught up, and thereby replace its stand-in.
     fn check_stand_in(&self, term: u64, is_mine: bool) -> Outcome<()> {
         if is_mine && !self.goal.is_none() {
             return Ok(());
@@ -160,14 +161,15 @@ impl Claimant<'_> {
         let own = self.own.durable()?;
         let holds = old.head.as_ref().is_none_or(|head| judge::holds((&self.own.history(), own), head));
         match is_mine {
-            // A copy with another identity was told to adopt the backup when it wrote the line.
+            // If the stand-in belongs to another volume, this volume was told to adopt the backup when it wrote the
+            // lineage.
             true if holds || old.line.geometry.volume != self.own.geometry().volume => Ok(()),
             true if own < shipped => Err(RemoteError::Behind { bucket, shipped, own }.into()),
             _ => Err(RemoteError::Diverged { bucket, shipped }.into()),
         }
     }
 
-    /// Fails if the line that cannot be read was another volume's.
+    /// Fails if the unreadable newest lineage belongs to another volume, according to its claim.
     fn check_last_claim(&self) -> Outcome<()> {
         let term = log::highest(self.calls, LINES)?.max(log::shipped_term(self.calls)?);
         let owner = owner::read_claim(self.calls, term)?.map(|claim| claim.volume).filter(|volume| !volume.is_nil());
@@ -177,7 +179,7 @@ impl Claimant<'_> {
         }
     }
 
-    /// Stops all earlier owners, and judges the log that they have left (I73).
+    /// Stops all earlier owners (I73), and returns the `footing` in the log that they have left.
     pub fn close_earlier_terms(&self, claimed: &mut Claimed) -> Outcome<Footing> {
         loop {
             let (log, last) = self.footing()?;
@@ -190,7 +192,7 @@ impl Claimant<'_> {
         }
     }
 
-    /// The goal of a line that goes on from `position`.
+    /// The address up to which a lineage that continues from `position` must ship in order to catch up (I80).
     pub fn next_goal(&self, log: Option<&RemoteLog>, position: &Position) -> Outcome<Lsn> {
         let goes_on = log.is_some_and(|log| log.end() == position.end);
         let counts = !position.whole.is_none() && log.is_some_and(|log| log.stand_in().is_none());
@@ -201,7 +203,7 @@ impl Claimant<'_> {
         }
     }
 
-    /// The line of the claimed term, at the backup's age `now`. See [`Claimed::line`].
+    /// Builds the lineage of the claimed term. `now` is the backup's age. See [`Claimed::line`].
     pub fn line(
         &self,
         claimed: &Claimed,
@@ -217,7 +219,8 @@ impl Claimant<'_> {
         Ok(line)
     }
 
-    /// Gives the branches of a new line their ages. A log that the line cuts stands in for it until it has caught up.
+    /// Sets the ages of a new lineage's branches. A log that the lineage truncates is its stand-in until it has caught
+    /// up.
     fn date_branches(&self, line: &mut Line, log: &RemoteLog, now: u64) -> Outcome<()> {
         let has_more = next_stretch(&self.own.history(), line.first().from, self.goal).is_some();
         let has_state = log.head.as_ref().is_some_and(|head| !head.position.whole.is_none());
@@ -226,7 +229,7 @@ impl Claimant<'_> {
         let mut replaced = None;
         if let Some((term, shared)) = log.line.stand_in().filter(|_| log.stand_in().is_none()) {
             match log.search(shared, |piece| piece.position.whole > shared) {
-                // The branch is kept from now on.
+                // If the search meets damage, the branch's retention period starts now.
                 Err(e) if e.is_damage() => (),
                 first => replaced = first?.map(|first| (term, first.position.age)),
             }

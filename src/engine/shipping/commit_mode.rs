@@ -1,5 +1,6 @@
-//! Opens a synchronous volume, and switches the mode. The slots say "synchronous" before the bucket does, and until after it.
-//! So a standby never takes over by itself from a writer that acknowledges local commits.
+//! Opens a synchronous volume, and switches the commit mode. The slots become synchronous before the lineage in the
+//! bucket does, and stay so until after it has stopped (F11, F12). A standby therefore never takes over automatically
+//! from a writer that acknowledges local-only commits.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
@@ -24,18 +25,18 @@ use std::time::Duration;
 use uuid::Uuid;
 
 pub const USUAL: SynchronousOpen = SynchronousOpen { check: check_bucket, start: start_shipping };
-/// The promotion has just written the line.
+/// The open after a promotion. It skips the check of the bucket, because the promotion has just written the lineage.
 pub const PROMOTED: SynchronousOpen = SynchronousOpen { check: |_, _, _| Ok(()), start: start_shipping };
 pub const FORCED: SynchronousOpen = SynchronousOpen { check: |_, _, _| Ok(()), start: force_off };
 
-/// The longest wait for the space of an epoch's first record.
+/// The longest wait for space to append an epoch's first record.
 const SPACE_MAX: Duration = Duration::from_secs(1);
 
 fn refuse(bucket: &str, why: impl Into<String>) -> RemoteError {
     RemoteError::Synchronous { bucket: bucket.into(), why: why.into() }
 }
 
-/// The backup that the options give, or else the one that the volume has.
+/// The backup in the options, or else the one in the volume's backup note.
 fn backup_of(options: &Options, note: Option<&BackupNote>) -> Remote<Backup> {
     const UNKNOWN: &str = "which this process cannot find without `Options::backup`";
     if let Some(backup) = &options.backup {
@@ -43,11 +44,11 @@ fn backup_of(options: &Options, note: Option<&BackupNote>) -> Remote<Backup> {
     }
     let note = note.ok_or_else(|| refuse("its bucket", UNKNOWN))?;
     let bucket = Bucket::url(&note.bucket).map_err(|e| refuse(&note.bucket, format!("{UNKNOWN} ({e})")))?;
-    // Plain pages have been allowed there, or the volume has none.
+    // Either plain pages were already allowed in this bucket, or the volume has none.
     Ok(Backup::to(bucket).rpo(note.rpo).hold(note.hold).late(note.late).plain(true))
 }
 
-/// Fences a volume and its forks if the line is that of a standby which has replaced it.
+/// Fences a volume and its forks, and fails, if `line` shows that a standby has replaced the volume.
 pub fn fence_if_replaced(
     azs: &Azs,
     volume: Uuid,
@@ -67,7 +68,8 @@ pub fn fence_if_replaced(
     Err(RemoteError::Fenced { bucket: calls.name(), shipped: note.shipped }.into())
 }
 
-/// Fails before an epoch is claimed, so that a process can try for as long as the bucket is away.
+/// Checks that the volume can ship to its bucket. This runs before an epoch is claimed, so that a process can retry for
+/// as long as the bucket is unavailable.
 fn check_bucket(azs: &Azs, newest: &Superblock, options: &Options) -> Result<(), OpenError> {
     let note = azs.backup.note.as_deref();
     let backup = backup_of(options, note)?;
@@ -77,14 +79,14 @@ fn check_bucket(azs: &Azs, newest: &Superblock, options: &Options) -> Result<(),
     if let Some(note) = note.filter(|note| note.bucket != calls.name())
         && line.clone()?.is_none_or(|line| line.lease.is_none() || line.geometry.volume != newest.geometry.volume)
     {
-        // The standbys of the first bucket would take over beside this writer.
+        // The standbys of the original bucket would take over while this writer is running.
         return Err(refuse(&note.bucket, format!("and {} is another backup", calls.name())).into());
     }
     let check = || {
         let line = line?.ok_or(RemoteError::Vanished { bucket: calls.name(), shipped })?;
         fence_if_replaced(azs, newest.geometry.volume, &calls, &line, options)?;
         if newest.history.entries().len() > ENTRIES_MAX / 4 * 3 {
-            // Only a checkpoint shortens the list, and that needs the bucket.
+            // Only a checkpoint shortens the epoch history, and a checkpoint needs the bucket.
             return Err(refuse(
                 &calls.name(),
                 "which has accepted nothing from hundreds of successive writers, so synchronous mode can only be \
@@ -92,25 +94,25 @@ fn check_bucket(azs: &Azs, newest: &Superblock, options: &Options) -> Result<(),
             )
             .into());
         }
-        // The claim exists, so this changes nothing. It fails where the store takes no writes.
+        // The claim already exists, so creating it changes nothing. The call fails if the object store refuses writes.
         Ok(calls.create(&numbered(CLAIMS, line.term), MARK).map(drop)?)
     };
     check().inspect_err(|e| note_failure(azs, e))
 }
 
-/// Lets other processes see why the volume has no writer.
+/// Records the error in the backup note, so that other processes can see why the volume has no writer.
 fn note_failure(azs: &Azs, error: &OpenError) {
     if let Some(note) =
         backup_files::read_note(&azs.paths).filter(|_| !matches!(error, OpenError::Backup(RemoteError::Fenced { .. })))
     {
         let told_us = micros_of(wall_now()).max(note.told_us + 1);
         let note = BackupNote { is_away: true, trouble: Some(error.to_string()), told_us, ..(*note).clone() };
-        // The caller gets the first error.
+        // A failure to write the note is ignored, so that the caller gets the original error.
         drop(backup_files::write(azs, &note));
     }
 }
 
-/// Takes a term and ships the recovered log, before anything is shown.
+/// Takes a term and ships the recovered log, before the volume shows anything (F5).
 fn start_shipping(volume: &OpenVolume) -> Result<(), OpenError> {
     let w = &volume.writer;
     own_writer::start(volume, backup_of(&w.options, volume.azs().and_then(|azs| azs.backup.note.as_deref()))?);
@@ -125,15 +127,16 @@ fn wait_for_plan(volume: &OpenVolume) -> Result<(), OpenError> {
     if mode.plan().lease.is_none() {
         return Ok(());
     }
-    // With a record the epoch is in the bucket's history, so members that show it can follow the next primary. A volume
-    // that is full, or open without its key, goes on without one.
+    // A first record puts the epoch into the bucket's history, so that members which show this epoch can follow the
+    // next primary. A volume that is full, or open without its key, continues without that record.
     let append = || w.checkpointer.wait(w.clock.now() + SPACE_MAX, || Ok(w.appender.append_padding(0))).ok();
     let end = if w.key_store().is_locked() { None } else { append() };
     Ok(w.backup
         .wait_for_shipper(|| Some(w.tickets.vdl()) >= end && mode.lease_left().is_some_and(|left| !left.is_zero()))?)
 }
 
-/// Gives a running writer the mode of `backup`. After an error commits wait for the bucket if they may have to.
+/// Switches a running writer to the commit mode of `backup`. After an error, commits keep waiting for the bucket if the
+/// lineage may be synchronous.
 pub fn set(volume: &OpenVolume, backup: &Backup) -> Result<(), OpenError> {
     let w = &volume.writer;
     let mode = w.backup.mode();
@@ -159,7 +162,7 @@ pub fn set(volume: &OpenVolume, backup: &Backup) -> Result<(), OpenError> {
     if wanted.is_none() { switch_off(volume, false) } else { Ok(()) }
 }
 
-/// The same for a request of another process, which has shipped most of the log.
+/// Like `set`, for a request from another process, which has already shipped most of the log.
 pub fn set_by_name(
     volume: &OpenVolume,
     bucket: &str,
@@ -177,13 +180,13 @@ pub fn set_by_name(
     set(volume, &Backup { mode: Some(lease.map(|lease| lease_of(lease.as_millis()))), keep, ..backup })
 }
 
-/// Tests the store, and ships most of the log while commits go on.
+/// Tests the object store (F1), and ships most of the log while commits continue.
 fn catch_up(volume: &OpenVolume, backup: &Backup) -> Result<(), OpenError> {
     let w = &volume.writer;
     lease::test_races(&Calls(backup.bucket.clone()))?;
     let end = w.tickets.vdl();
     let is_shipped = || w.backup.wait_shipped(end, Duration::ZERO).is_ok();
-    // With this plan the shipper takes a term, and keeps it against other backups of the volume.
+    // Setting a plan makes the shipper take a term, and keep it against other backups of the volume.
     w.backup.mode().set_plan(None, backup.keep);
     if !w.backup.has_shipper() {
         own_writer::start(volume, backup.clone());
@@ -191,7 +194,7 @@ fn catch_up(volume: &OpenVolume, backup: &Backup) -> Result<(), OpenError> {
     Ok(w.backup.wait_for_shipper(|| is_shipped() && w.backup.mode().is_fulfilled())?)
 }
 
-/// Lets commits go on without the bucket, whatever its line says.
+/// Lets commits continue without the bucket, even if its lineage is still synchronous.
 pub fn force_off(volume: &OpenVolume) -> Result<(), OpenError> {
     switch_off(volume, true)
 }

@@ -1,4 +1,5 @@
-//! Cuts a volume's log into pieces. Log that the volume has freed is left out, and the piece's floor says so.
+//! Cuts a volume's log into log objects. Log that the volume has freed is left out, and the object's `floor` records
+//! that.
 
 use crate::base::lsn::{Lsn, PageId, format};
 use crate::engine::checkpoint::freed::FreedRanges;
@@ -12,23 +13,23 @@ use crate::engine::shipping::Outcome;
 use crate::engine::snapshots::unshipped::next_stretch;
 use crate::error::{ReadError, RemoteError, SlotFaults};
 
-/// A piece that is ready for its upload.
+/// A log object that is ready to upload.
 pub struct CutPiece {
     pub header: PieceHeader,
     pub bytes: Vec<u8>,
-    /// It has pages that are not encrypted.
+    /// Whether the log object has unencrypted pages.
     pub has_plain_pages: bool,
 }
 
 #[derive(Default)]
 pub struct Cutter {
-    /// A manifest, and the log that is left out because it frees it.
+    /// The address of a manifest, and the ranges that are left out because that manifest frees them.
     skip: (Lsn, FreedRanges),
-    /// No new state counts as whole before the log up to here is shipped (I80: see the protocol page).
+    /// No new state is declared complete until the log up to this address is shipped (I80).
     pub goal: Lsn,
 }
 
-/// The parts of a piece's header that its groups do not tell.
+/// The fields of a log object's header that do not come from its groups.
 pub struct Label {
     pub term: u64,
     pub uploaded: u64,
@@ -37,13 +38,15 @@ pub struct Label {
 }
 
 impl Cutter {
-    /// A cutter that goes on from `position`. While no state is whole, it leaves out all that is freed by now.
+    /// A cutter that continues from `position`. While the bucket has no complete state to build on, it leaves out all
+    /// log that has been freed so far.
     pub fn new(reader: &LogReader, position: &Position, goal: Lsn) -> Cutter {
         let is_seeding = position.end.is_none() || position.base < position.floor;
         Cutter { skip: if is_seeding { reader.newest_manifest() } else { Default::default() }, goal }
     }
 
-    /// The piece behind `before`, with about `most` bytes of groups that begin below `durable`. None if there are none.
+    /// Cuts the log object that follows `before`, with about `most` bytes of groups that begin below `durable`. `None`
+    /// if there are no such groups.
     pub fn cut(
         &mut self,
         reader: &LogReader,
@@ -57,7 +60,7 @@ impl Cutter {
         let mut at = before.end;
         while let Some(stretch) = next_stretch(&history, at, durable).filter(|_| body.log_bytes < most) {
             if let Some(freed) = self.skip.1.ranges().iter().find(|r| (r.from..r.to).contains(&stretch.begin)) {
-                // A piece has one floor, so the states before a gap get a piece of their own.
+                // A log object has only one floor, so the states before a gap get their own object.
                 if position.floor < self.skip.0 && body.log_bytes > 0 {
                     break;
                 }
@@ -91,7 +94,7 @@ impl Cutter {
         }
         let history = epochs_of(&history, before.base, last.at);
         let (name, groups) = (PieceName { term: label.term, from: before.end }, body.groups.clone());
-        // Without a key the time of the upload stands for that of the commit.
+        // Without a key the commit's time is unreadable, so the upload's time is used instead.
         let stamp = if position.stamp == 0 { label.uploaded } else { position.stamp };
         let position = Position { stamp, uploaded: label.uploaded, age: label.age, ..position };
         let header = PieceHeader { name, base_before: before.base, position, audit: label.audit, history, groups };
@@ -100,13 +103,13 @@ impl Cutter {
     }
 }
 
-/// The epochs from that of `from` to that of `last`, which is left open.
+/// The epochs from the one that contains `from` to the one that contains `last`. The last entry is left open.
 fn epochs_of(history: &EpochHistory, from: Lsn, last: Lsn) -> EpochHistory {
     let all = history.up_to(last + 1);
     EpochHistory::from_entries(all.since(from).to_vec()).unwrap_or(all)
 }
 
-/// Adds verified groups that begin at `within.begin`. Returns whether they have plain pages.
+/// Adds verified groups that begin at `within.begin` to `body`. Returns whether they have unencrypted pages.
 fn add(
     reader: &LogReader,
     mut groups: &[u8],
@@ -119,7 +122,7 @@ fn add(
         let each = |record| {
             let record: Record<'_> = record;
             has_plain_pages |= matches!(record.fields.kind, RecordKind::Image | RecordKind::Delta);
-            // The end of an epoch may cut a group.
+            // An epoch may end within a group. Records beyond that end are not part of the log.
             if record.cpl.is_some() && record.end() <= within.end {
                 if sealed::without_key(&record).fields.kind == RecordKind::Manifest {
                     position.base = record.lsn;

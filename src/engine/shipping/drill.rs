@@ -1,4 +1,5 @@
-//! A drill: makes a state from the bucket alone, reads random pages of it, and leaves a proof there.
+//! A restore test (drill): reconstructs a state from the bucket alone, reads random pages of it, and records success
+//! there.
 
 use crate::base::lsn::{Lsn, PageId};
 use crate::base::page::Page;
@@ -12,37 +13,37 @@ use crate::engine::shipping::states::{StoredState, StoredStates};
 use crate::engine::shipping::{Outcome, wall_seconds};
 use crate::error::{ReadError, RemoteError};
 
-/// The most page ids that a drill tries.
+/// The most page IDs that a restore test tries.
 const PAGES: u64 = 1000;
 
-/// The result of a drill that has passed.
+/// The result of a restore test that has passed.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Drilled {
-    /// The pages that were read.
+    /// The number of pages that were read.
     pub pages: u64,
     /// Why the result was not recorded in the bucket: this process may not write there, or the bucket is full.
     pub no_proof: Option<RemoteError>,
 }
 
-/// Compares a state of the volume with the same one in the bucket. Returns the number of pages that were read.
+/// Compares a state of the volume with the same state in the bucket. Returns the number of pages that were read.
 pub fn against(calls: &Calls, own: &ReadPoint, options: &Options) -> Outcome<u64> {
     let options = options.clone().cache_bytes(8 << 20);
     let states = StoredStates::new(RemoteLog::open(calls)?, &options, Some(&own.reads().pages.reader.key_store))?;
     let gone = || BackupError::NotKept(format!("{} does not contain the state at LSN {}", calls.name(), own.lsn()));
     let state = StoredState::at(&states.log, own.lsn().min(states.log.end()))?.ok_or_else(gone)?;
     let drilled = run(&states, &state, Some(own))?;
-    // A process that ships must be able to write.
+    // A failure to record the result is an error here, because a process that ships must be able to write.
     drilled.no_proof.map_or(Ok(drilled.pages), |refusal| Err(refusal.into()))
 }
 
-/// Reads a state, and compares it with `own` if there is one.
+/// Reads random pages of a state, and compares them with `own` if that is given.
 pub fn run(states: &StoredStates, state: &StoredState, own: Option<&ReadPoint>) -> Outcome<Drilled> {
     let open = states.open(state)?;
     let view = open.view()?;
     let changed = view.map()?.current.sorted(Lsn::MAX).last().map_or(0, |(page, _)| page.0 + 1);
     let ids = open.next_page.max(changed).max(view.reads().base().map_or(0, |base| base.marks().end));
-    // One id of each thousandth, so a small volume is read whole.
+    // Pick one ID from each thousandth of the range, so that a small volume is read completely.
     let (step, mut count) = (ids.div_ceil(PAGES).max(1), 0);
     for first in (0..ids).step_by(step as usize) {
         let page = PageId(first + getrandom::u64().unwrap_or(0) % step);
@@ -56,7 +57,7 @@ pub fn run(states: &StoredStates, state: &StoredState, own: Option<&ReadPoint>) 
     Ok(Drilled { pages: count, no_proof })
 }
 
-/// None if there is no such page, or a fork that is read without its parent inherits it.
+/// Reads a page. `None` if it does not exist, or if a fork that is read without its parent inherits it.
 fn read(view: &ReadPoint, page: PageId) -> Result<Option<Page>, ReadError> {
     match view.read(page) {
         Err(ReadError::Closed) if view.reads().pages.reader.geometry().is_fork && view.reads().check_open().is_ok() => {

@@ -1,4 +1,4 @@
-//! The error of work with a volume and a bucket.
+//! The error type of backups, restores and standbys.
 
 use crate::base::lsn::{Lsn, PageId};
 use crate::error::ErrorKind;
@@ -21,7 +21,7 @@ pub enum BackupError {
     /// The bucket does not have the backup that the volume has shipped. The message says why, and what to do.
     #[error("{0}")]
     Mismatch(String),
-    /// A drill found that the bucket's data differs from the volume's.
+    /// A restore test (drill) found that the bucket's data differs from the volume's.
     #[error("page {page} at LSN {lsn} {DIFFERS}; report this, and run `backup run --anew`")]
     Differs {
         /// The page.
@@ -60,12 +60,12 @@ pub enum BackupError {
     /// The volume could not be closed.
     #[error(transparent)]
     Close(#[from] CloseError),
-    /// The work on a named fork has failed.
+    /// The operation failed for a named fork.
     #[error("fork {name}: {cause}")]
     Fork {
         /// `NAME`, or `PARENT/NAME` for the fork of a fork.
         name: String,
-        /// Its error.
+        /// The fork's error.
         cause: Box<BackupError>,
     },
     /// The running writer has refused, or does not respond.
@@ -100,7 +100,7 @@ impl BackupError {
         }
     }
 
-    /// The error of the bucket, also that of a fork.
+    /// The bucket's error that this error wraps, even if it occurred in a fork.
     pub(crate) fn of_bucket(&self) -> Option<&RemoteError> {
         match self {
             Self::Remote(e) => Some(e),
@@ -109,12 +109,12 @@ impl BackupError {
         }
     }
 
-    /// No first upload has finished.
+    /// Whether the error means that the backup's first upload has not finished.
     pub(crate) fn is_without_state(&self) -> bool {
         matches!(self, Self::Remote(RemoteError::NoBackup { .. } | RemoteError::Seeding { .. }))
     }
 
-    /// The error for a fork whose backup is known to have had a state.
+    /// Reports a missing backup as a lost one. This is for a fork whose backup is known to have had a complete state.
     pub(crate) fn into_loss(self) -> BackupError {
         match self {
             Self::Remote(RemoteError::NoBackup { bucket } | RemoteError::Seeding { bucket }) => {
@@ -135,7 +135,7 @@ impl BackupError {
 
 crate::error::step::step_errors!(BackupError);
 
-// An error of the bucket or of a key has one variant, wherever it was met.
+// Bucket errors and key errors always map to `Remote` and `Key`, whichever error type wrapped them.
 
 impl From<ReadError> for BackupError {
     fn from(e: ReadError) -> BackupError {

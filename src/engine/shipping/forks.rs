@@ -1,7 +1,8 @@
-//! Takes a volume's named forks along. Each has a backup of its own in the bucket, and its parent's line lists it.
+//! Includes a volume's named forks in its backup and standbys. Each fork has its own backup in the bucket, and is
+//! listed in its parent's lineage. A *family* is a root volume and all forks below it.
 //!
-//! The [`scheduler`] starts an [`upload`] for each fork, and the [`followers`] keep those of a standby. Both find a fork's
-//! files by its [`place`].
+//! The [`scheduler`] starts an [`upload`] for each fork, and the [`followers`] keep a standby's forks up to date. Both
+//! find a fork's files through its [`place`].
 
 pub(crate) mod followers;
 pub(crate) mod former_writer;
@@ -11,12 +12,13 @@ mod upload;
 
 use uuid::Uuid;
 
-/// The most forks that a backup or a standby keeps open. Further ones take turns.
+/// The most forks that a backup or a standby keeps open at once. If there are more, they take turns.
 const OPEN_MAX: usize = 8;
-/// The most levels of forks that are read from a bucket. It ends a circle of lists.
+/// The most levels of forks that are read from a bucket. The limit also ends a cycle in the lists of forks.
 pub(crate) const DEPTH_MAX: usize = 64;
 
-/// The identity of a fork's copy in a restored volume or a standby. It shows which lines of the two belong together.
+/// The identity of a fork's copy in a restored volume or a standby. It is derived from the parent's identity, which
+/// shows which lineages of fork and parent belong together.
 pub(crate) fn identity_of_copy(fork: Uuid, parent: Uuid) -> Uuid {
     const RANDOM_BITS: u128 = (1 << 62) - 1;
     Uuid::from_u128(fork.as_u128() ^ parent.as_u128() & RANDOM_BITS)

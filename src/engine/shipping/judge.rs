@@ -1,4 +1,5 @@
-//! Compares a volume's log with a bucket's. Epoch numbers are identities, so histories tell how far two logs are one.
+//! Compares a volume's log with a bucket's. Epoch numbers are unique (I60), so the epoch histories show how far two
+//! logs agree.
 
 use crate::base::lsn::Lsn;
 use crate::config::options::EPOCHS_LISTED;
@@ -8,7 +9,7 @@ use crate::engine::remote::piece::PieceHeader;
 /// A log: its epochs, and the end of its last MTR.
 pub type LogExtent<'a> = (&'a EpochHistory, Lsn);
 
-/// Whether a log has every MTR of a piece.
+/// Whether a log contains every MTR of a log object.
 pub fn holds((history, end): LogExtent<'_>, piece: &PieceHeader) -> bool {
     let (last, state) = (piece.history.last(), piece.position.state);
     state <= end
@@ -27,7 +28,7 @@ pub fn have_diverged(a: LogExtent<'_>, b: LogExtent<'_>) -> bool {
     lacks(a.0, b) && lacks(b.0, a)
 }
 
-/// The address up to which two logs are one; 0 if they list no common epoch.
+/// The address up to which two logs are identical, or 0 if they list no common epoch.
 pub fn common_end((a, a_end): LogExtent<'_>, (b, b_end): LogExtent<'_>) -> Lsn {
     let both = a.entries().iter().rev().find_map(|own| {
         let other = b.at(own.begin).filter(|other| (other.epoch, other.begin) == (own.epoch, own.begin))?;

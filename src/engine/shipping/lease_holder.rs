@@ -1,8 +1,8 @@
-//! Renews a writer's lease, and offers its role to another site. [`HolderState`] decides, and is pure. It has a thread of its
-//! own, so that a long upload or a new term does not hold it up.
+//! Renews a writer's lease, and offers its role to another site. [`HolderState`] decides, and is pure. The lease holder
+//! has its own thread, so that a long upload or a new term does not delay a renewal.
 //!
-//! An offer is a renewal without a length. The writer ends its lease first, and stays open. If the standby takes over, the
-//! writer is fenced as after any failover. Otherwise it renews the lease again, and has lost only a few seconds (F14).
+//! An offer is a renewal without a length. The writer ends its lease first, and stays open. If the standby takes over,
+//! the writer is fenced as in any failover. Otherwise it renews the lease again, and has lost only a few seconds (F14).
 
 use crate::base::bugs::seeded_bug;
 use crate::base::clock::lease_time;
@@ -14,17 +14,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// The most claims of its own that a renewal passes over.
+/// The most claims by its own volume that a renewal's fence check skips.
 const OWN_CLAIMS_MAX: u64 = 8;
-/// The time for which an offer stands, and the least time between two offers.
+/// How long an offer stands, and the minimum time between two offers.
 const OFFER_TIME: Duration = Duration::from_secs(5);
 const OFFER_EVERY: Duration = Duration::from_secs(30);
-/// The link is too slow once the lease has run out during this many successful renewals in a row.
+/// The link to the bucket is too slow if the lease has expired during this many successful renewals in a row.
 const LAPSES_MAX: u32 = 3;
 
 #[derive(Clone, Copy, Debug)]
 enum HolderEvent {
-    /// `term` is none while no commit gets through. `relief` is a standby that should take over.
+    /// A turn begins. `term` is `None` while commits are failing. `relief` is a standby that should take over.
     Turn {
         term: Option<u64>,
         relief: Option<Uuid>,
@@ -43,7 +43,7 @@ enum HolderAction {
         begun: Duration,
         next: Duration,
     },
-    /// The shipper is to look for a successor, and report what is wrong.
+    /// Ask the shipper to check for a successor, and to report any error.
     Doubt {
         next: Duration,
     },
@@ -56,7 +56,7 @@ enum HolderAction {
 struct HolderState {
     lease: Duration,
     turn_began: Duration,
-    /// The end of the lease, if the last renewal has succeeded.
+    /// The end of the lease according to the last successful renewal.
     expiry: Option<Duration>,
     lapses: u32,
     offered: Option<Duration>,
@@ -98,13 +98,13 @@ pub struct LeaseHolder {
     pub watch: Arc<BackupWatch>,
     pub renewer: Renewer,
     pub lease: Duration,
-    /// The volume and the epoch.
+    /// The writer's volume and epoch.
     pub writer: (Uuid, u64),
     pub address: String,
 }
 
 impl LeaseHolder {
-    /// Takes a turn when one is due, and at each wake-up, until the channel is closed.
+    /// Calls `turn` whenever it is due or `woken` gets a message, until that channel is closed.
     pub fn run(mut self, woken: &Receiver<()>) -> LeaseHolder {
         let mut state = HolderState { lease: self.lease, ..HolderState::default() };
         loop {
@@ -115,7 +115,7 @@ impl LeaseHolder {
         }
     }
 
-    /// Returns the time of the next turn.
+    /// Renews the lease or offers the role, if either is due. Returns the time of the next turn.
     fn turn(&mut self, state: &mut HolderState) -> Duration {
         let watch = self.watch.clone();
         let mode = watch.mode();
@@ -143,16 +143,18 @@ impl LeaseHolder {
         }
     }
 
-    /// Ends the lease, and tells a standby to take over. If the request fails, the standbys wait for the lease to run out.
+    /// Ends the lease, and tells a standby to take over. If the request fails, the standbys wait for the lease to
+    /// expire.
     pub fn offer(&mut self, site: Uuid) {
         if let Some(term) = self.watch.mode().end_lease() {
             drop(self.renewer.renew(&Renewal::offer(self.writer.0, term, Some(site))));
         }
     }
 
-    /// Returns whether the renewal counts: after it no other writer had a higher claim.
+    /// Renews the lease. Returns whether the renewal took effect: it was stored, and then no other writer had a higher
+    /// claim (F6).
     fn renew(&mut self, term: u64) -> Remote<bool> {
-        // A writer that cannot read the bucket, or sees an empty mount point in its place, must give no sign of life.
+        // A writer must not renew if it cannot read the bucket, or sees an empty mount point in its place.
         if owner::read_claim(&self.renewer.calls, term)?.is_none_or(|claim| claim.volume != self.writer.0) {
             return Ok(false);
         }
@@ -163,7 +165,7 @@ impl LeaseHolder {
         for next in term + 1..=term + OWN_CLAIMS_MAX {
             match owner::read_claim(&self.renewer.calls, next)? {
                 None => return Ok(true),
-                // Its shipper is taking a term, or a backup of this volume has.
+                // This writer's shipper is taking a term, or another backup of the same volume and epoch has taken one.
                 Some(claim) if (claim.volume, claim.epoch) == self.writer && !claim.promotes() => {
                     self.watch.mode().doubt()
                 }

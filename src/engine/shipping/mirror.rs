@@ -1,5 +1,6 @@
-//! Six slots that get the log of a bucket at its own addresses. Their superblocks are those that the volume's writers
-//! had, so readers and members need nothing else. A mirror appends nothing, and needs no key (I78: see the protocol page).
+//! A *mirror* is six slots that receive a bucket's log at its original addresses, for a standby or a restore. Their
+//! superblocks look like those of the volume's writers, so readers and members need no special handling. A mirror
+//! appends nothing, and needs no key (I78).
 
 mod cold;
 
@@ -35,10 +36,10 @@ use crate::health::{Gap, Upstream};
 use std::io;
 use std::sync::Arc;
 
-/// A state that a mirror is to show.
+/// A state that a mirror should show.
 pub struct Target {
     pub history: EpochHistory,
-    /// The address of its manifest, and the manifest's redo point.
+    /// The address of the state's manifest, and that manifest's redo point.
     pub named: (Lsn, Lsn),
     pub freed: FreedRanges,
     pub end: Lsn,
@@ -47,18 +48,18 @@ pub struct Target {
 pub struct Mirror<F = Workers> {
     pub azs: Azs,
     workers: Arc<F>,
-    /// The locks, and their epoch. Members find the log's writer by them.
+    /// The volume's locks, and their epoch. Members use these locks to find the process that writes the log.
     lock: Option<(u64, Locks)>,
-    /// The superblock of all slots, but for their numbers and gaps.
+    /// The superblock that all slots get, apart from their slot numbers and gaps.
     pub shown: Superblock,
-    /// The log below has arrived, but for the gaps.
+    /// All log below this address has arrived, except for the gaps.
     pub end: Lsn,
     /// The spans of the bucket's log.
     pub spans: Vec<Span>,
-    /// The log of a former writer is the bucket's up to here at most.
+    /// If the volume was a writer before, its log is known to match the bucket's at most up to this address.
     pub shipped: Lsn,
     freed: FreedRanges,
-    /// The slots that take writes.
+    /// The slots that accept writes.
     live: SlotSet,
     gaps: [Gaps; SLOTS],
     pub options: Options,
@@ -120,12 +121,12 @@ impl<F: VolumeAccess> Mirror<F> {
         })
     }
 
-    /// No slot has failed a call since it was taken.
+    /// Whether all six slots are live.
     pub fn has_all_slots(&self) -> bool {
         self.live == SlotSet::ALL
     }
 
-    /// The slots that have failed a call since they were taken, or could not be taken.
+    /// The slots that are not live, because a call has failed or they could not be set up.
     pub fn lost_slots(&self) -> SlotSet {
         SlotSet::ALL.minus(self.live)
     }
@@ -139,7 +140,7 @@ impl<F: VolumeAccess> Mirror<F> {
         self.shown.upstream.iter_mut().for_each(|upstream| upstream.term = term);
     }
 
-    /// Takes the locks of an epoch in place of those that it has.
+    /// Takes the locks of `epoch`, and releases those of the previous epoch.
     pub fn lock(&mut self, epoch: u64) -> Result<(), OpenError> {
         if self.lock.as_ref().is_none_or(|(held, _)| *held != epoch) {
             let (taken, _) = Locks::take(&self.azs, epoch, self.options.door, &self.options.address)?;
@@ -148,7 +149,7 @@ impl<F: VolumeAccess> Mirror<F> {
         Ok(())
     }
 
-    /// Takes the first locks, unless another process has the volume.
+    /// Takes the mirror's first locks. Fails if another process holds the volume.
     pub fn lock_alone(&mut self, epoch: u64) -> Result<(), OpenError> {
         if let (Some(holder), _) = locks::holder(&self.azs) {
             return Err(OpenError::Locked { pid: holder.pid, epoch: holder.epoch });
@@ -156,8 +157,8 @@ impl<F: VolumeAccess> Mirror<F> {
         self.lock(epoch).and_then(|()| locks::give_way(&self.azs, epoch, 0))
     }
 
-    /// Makes the slots show `target`, and fetches its log from the redo point on. They have the right log up to `common`
-    /// at least. With `is_hidden` they are marked as unfinished, and stay so until [`Mirror::unhide`].
+    /// Makes the slots show `target`, and fetches its log from the redo point on. Their log is known to be correct at
+    /// least up to `common`. With `is_hidden` they are marked as unfinished until [`Mirror::unhide`].
     pub fn show(&mut self, target: Target, common: Lsn, is_hidden: bool, log: &RemoteLog) -> Outcome<()> {
         let Target { history, named: (manifest, redo), freed, end } = target;
         self.lock(history.last().epoch)?;
@@ -174,7 +175,7 @@ impl<F: VolumeAccess> Mirror<F> {
         self.publish()
     }
 
-    /// Drops slots whose directories were emptied, and takes back those that can be written.
+    /// Drops slots whose directories were emptied, and readmits slots that can be written again.
     pub fn check_slots(&mut self) -> Outcome<()> {
         let name = FileName::Epoch(self.shown.number);
         self.live = succeeded(&self.workers.each(self.live, move |_, dir| {
@@ -184,7 +185,7 @@ impl<F: VolumeAccess> Mirror<F> {
         if self.live != SlotSet::ALL { self.take_slots(Lsn::NONE).and_then(|()| self.publish()) } else { Ok(()) }
     }
 
-    /// Brings the slots that are not live in line with the shown state.
+    /// Updates the slots that are not live to the shown state, and makes them live.
     fn take_slots(&mut self, common: Lsn) -> Outcome<()> {
         let away = SlotSet::ALL.minus(self.live);
         let dirs = self.workers.dirs();
@@ -196,7 +197,7 @@ impl<F: VolumeAccess> Mirror<F> {
         let mut plans: [Option<SlotPlan>; SLOTS] = Default::default();
         for slot in away.iter() {
             let files = survey.as_ref().and_then(|survey| survey.files(slot));
-            // A crash may have left the superblock of the volume that this one was before.
+            // A crash may have left a superblock from the time before the volume became a standby.
             let own = files.and_then(|files| files.superblocks.iter().rfind(|s| s.is_standby()).or(files.newest()));
             let is_blank = survey.as_ref().is_none_or(|survey| survey.blank().contains(slot));
             if is_blank || own.is_some_and(|own| own.geometry == self.shown.geometry) {
@@ -205,7 +206,7 @@ impl<F: VolumeAccess> Mirror<F> {
             self.shown.version = self.shown.version.max(own.map_or(0, |own| own.version));
         }
         if self.live.len() + plans.iter().flatten().count() < WRITE_QUORUM {
-            // Nothing is written, because a plan may mark the last good copies as unfinished.
+            // Without a write quorum nothing is written, because a plan might mark the last good copies as unfinished.
             plans = Default::default();
         }
         self.shown.mounts = survey.as_ref().map_or(self.shown.mounts, |survey| survey.mounts);
@@ -241,11 +242,12 @@ impl<F: VolumeAccess> Mirror<F> {
             Some(_) => Lsn::MAX,
             None => self.shipped,
         };
-        // In its first epoch after a promotion a slot still has the standby's superblock, beside a writer's log.
+        // In its first epoch after a promotion, a slot holds a writer's log but still has the standby's superblock too.
         let of_writer = survey.and_then(|survey| survey.files(slot)?.newest()).filter(|newest| !newest.is_standby());
         let both = || own.into_iter().chain(of_writer);
         let cuts = both().filter(has_left).map(own_end).chain(both().map(trusted).filter(|at| *at < end));
-        // No fragment may lie above the redo point, or hold log that is dropped. The bucket has the rest of its stripe (K12).
+        // No fragment may lie above the redo point, or hold discarded log. The rest of its stripe is fetched again
+        // (K12).
         let coded = both().rfind(|own| own.cold.is_on());
         seeded_bug!(CutWithinStripe: coded = None);
         let cuts = cuts.chain(coded.filter(|own| own.redo > self.shown.redo).map(|_| self.shown.redo));
@@ -265,7 +267,7 @@ impl<F: VolumeAccess> Mirror<F> {
         }
     }
 
-    /// Calls `change` on the live slots. One that fails is no longer live.
+    /// Calls `change` on the live slots, and drops those that fail. Fails unless four remain.
     fn on_live(
         &mut self,
         change: impl Fn(Slot, &dyn SlotDir) -> io::Result<()> + Send + Sync + 'static,
@@ -285,7 +287,8 @@ impl<F: VolumeAccess> Mirror<F> {
         let gaps = gaps.filter(|(_, gap)| !gap.is_empty()).collect();
         self.shown.version += 2;
         let shown = Superblock { gaps, ..self.shown.clone() };
-        // A blank directory in a slot's place must not pass for one that has the log.
+        // Check for the previous superblock first, so that a blank directory in a slot's place never appears to have
+        // the log.
         self.on_live(move |slot, dir| has(dir, had).and_then(|()| name(dir, &Superblock { slot, ..shown.clone() })))
     }
 
@@ -298,15 +301,15 @@ impl<F: VolumeAccess> Mirror<F> {
         self.freed.kept(&self.shown.history)
     }
 
-    /// Bytes of log that a live slot lacks, counted once.
+    /// The bytes of log that are missing from the live slot that lacks the most.
     pub fn bytes_left(&self) -> u64 {
         let kept = self.kept();
         let lacks = |slot: Slot| self.gaps[slot.index()].as_slice().iter().map(|g| bytes_in(&kept, g.from, g.to)).sum();
         self.live.iter().map(lacks).max().unwrap_or(0)
     }
 
-    /// Fills the lowest frame from `from` on that a slot lacks: from another slot, or from the bucket. False if there is
-    /// none.
+    /// Fills the lowest frame at or after `from` that a slot lacks, from another slot or from the bucket. Returns false
+    /// if there is no such frame.
     pub fn fill(&mut self, from: Lsn, log: &RemoteLog) -> Outcome<bool> {
         let (kept, geometry, end) = (self.kept(), self.shown.geometry, self.end);
         let gaps = self.live.iter().flat_map(|slot| self.gaps[slot.index()].as_slice());
@@ -316,7 +319,7 @@ impl<F: VolumeAccess> Mirror<F> {
             self.gaps.iter_mut().for_each(|gaps| gaps.remove(Gap { from, to: Lsn::MAX }));
             return Ok(false);
         };
-        // A gap without log would keep its stripe from being coded.
+        // Remove gaps that contain no log, because they would prevent the erasure coding of their stripe.
         self.gaps.iter_mut().for_each(|gaps| gaps.remove(Gap { from, to: begin }));
         if self.fill_stripe(begin, log)? {
             return Ok(true);
@@ -343,7 +346,8 @@ impl<F: VolumeAccess> Mirror<F> {
         Ok(true)
     }
 
-    /// Writes a piece that begins at or below the end. An epoch is named before its groups, and a manifest after them.
+    /// Writes a log object that begins at or below `end`. The superblocks record an epoch before its groups are
+    /// written, and reference a manifest afterward (I78).
     pub fn apply(&mut self, piece: &Piece, log: &RemoteLog) -> Outcome<()> {
         let history = &piece.header.history;
         for groups in piece.header.groups.chunk_by(|a, b| history.at(a.at) == history.at(b.at)) {
@@ -367,7 +371,7 @@ impl<F: VolumeAccess> Mirror<F> {
                 let settled = bytes_in(self.shown.history.entries(), self.shown.redo, outline.manifest.redo);
                 (self.shown.manifest, self.shown.redo) = (lsn, outline.manifest.redo);
                 self.publish()?;
-                // Readers hold no log here, so that of the manifest before the last one stays for them.
+                // Readers cannot hold back log on a mirror, so punch only what the previous manifest has freed.
                 if self.freed != outline.manifest.freed {
                     self.punch()?;
                 }
@@ -382,7 +386,7 @@ impl<F: VolumeAccess> Mirror<F> {
 /// A manifest with its address.
 type FoundManifest = (Lsn, Outline);
 
-/// Groups of one epoch as they are written, and the last manifest among them.
+/// Verifies groups of one epoch. Returns them as contiguous writes, along with the last manifest among them.
 fn verify_groups(
     piece: &Piece,
     groups: &[StoredGroup],
@@ -404,24 +408,25 @@ fn verify_groups(
     Ok((pieces, newest))
 }
 
-/// The steps that bring one slot in line.
+/// The steps that update one slot to the shown state.
 #[derive(Clone)]
 struct SlotPlan {
-    /// The slot has log of another branch from here on.
+    /// The address from which the slot's log is discarded, because it may belong to another branch.
     cut: Option<Lsn>,
-    /// Its fragments count.
+    /// Whether the slot's fragments can be trusted.
     is_coded: bool,
     superblock: Superblock,
 }
 
 impl SlotPlan {
-    /// The cut comes first, because only the old superblock tells that it is needed.
+    /// Discards the log above `cut`, and then writes the superblock. Only the old superblock shows that the cut is
+    /// needed.
     fn carry_out(&self, dir: &dyn SlotDir) -> io::Result<()> {
         let pg_size = self.superblock.geometry.pg_size;
         for (file, cut) in dir.list()?.into_iter().filter_map(|file| Some((file, self.cut?))) {
             let Some(pg) = file.pg() else { continue };
             let stays = FileName::begin_of(pg, pg_size).map_or(0, |begin| cut.0.saturating_sub(begin.0));
-            // A file that is removed is punched as well, because a power cut may bring it back.
+            // Punch a file even if it is then removed, because a power cut may undo the removal.
             if stays < pg_size {
                 punch::punch(dir, file, stays, pg_size, pg_size)?;
                 dir.flush(file)?;

@@ -1,4 +1,5 @@
-//! The volume whose log is shipped: a writer in this process, or a member of a volume that others write.
+//! The *origin* is the source of the log that is shipped: a writer in this process, or a member that follows another
+//! process.
 
 use crate::base::clock;
 use crate::base::lsn::Lsn;
@@ -31,24 +32,24 @@ use std::path::PathBuf;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// The longest wait for a writer's answer to a note.
+/// The longest wait for a writer's answer on its control socket.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
-/// How often a member asks its caller whether to finish.
+/// How often a waiting shipper checks whether it should finish.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The longest wait until a member sees the commits that a writer has acknowledged.
 const SEEN_MAX: Duration = Duration::from_secs(30);
-/// The longest wait for a proof that the newest commits stay.
+/// The longest wait for proof that the newest commits are settled.
 const PROVED_MAX: Duration = Duration::from_secs(1);
-/// The cache of a member that only ships.
+/// The cache size of a member that only ships.
 pub const MEMBER_CACHE: u64 = 8 << 20;
 
-/// The task of a shipper.
+/// What the origin wants its shipper to do.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Order {
     #[default]
     GoOn,
-    /// Ship the rest, and end.
+    /// Ship the remaining log, and then end.
     Finish,
     /// End at once.
     Quit,
@@ -61,25 +62,27 @@ pub trait Origin {
     /// The end of the last MTR that four slots have.
     fn durable(&self) -> Outcome<Lsn>;
     fn view(&self) -> ReadPoint;
-    /// The forks whose states it holds now. Their pins may not be durable yet.
+    /// The forks that the volume has pins for now. These pins may not be durable yet.
     fn named_forks(&self) -> Vec<(Uuid, String)>;
     fn order(&self) -> Order;
-    /// A caller waits until the log up to here is shipped.
+    /// The address up to which a caller is waiting for the log to be shipped.
     fn wanted(&self) -> Lsn;
-    /// Waits for at most `most`, until the log passes `above` or there is another order. It may return early.
+    /// Waits for at most `most`, until the log passes `above` or the order changes. It may return early.
     fn wait_for_log(&self, above: Lsn, most: Duration);
-    /// The same, until a caller wants more than `wanted` or the order is no longer `order`.
+    /// Waits for at most `most`, until a caller wants more than `wanted` or the order differs from `order`. It may
+    /// return early.
     fn rest(&self, wanted: Lsn, order: Order, most: Duration);
-    /// Tells the writer of the progress. With `is_own` the volume owns the backup, and the note goes to its files.
+    /// Tells the writer of the backup's progress. If `is_own`, the volume owns the backup, and the note is also written
+    /// to its files.
     fn tell(&self, note: &BackupNote, is_own: bool) -> Outcome<()>;
     fn report(&self, event: Event);
-    /// The caller waits, so it hears of an error and is not left with a backup that tries for ever.
+    /// Whether a caller waits for the shipper's result. Such a caller gets errors instead of endless retries.
     fn is_awaited(&self) -> bool;
-    /// Makes sure that there will be log to ship. False if nothing can be appended.
+    /// Appends a filler if necessary, so that there will be log to ship. Returns false if nothing can be appended.
     fn append_filler(&self) -> bool {
         false
     }
-    /// Only a writer in this process has it.
+    /// The state of synchronous commit. Only a writer in this process has one.
     fn commit_mode(&self) -> Option<&CommitMode> {
         None
     }
@@ -91,7 +94,7 @@ pub struct JoinedOrigin<'a> {
     order: &'a dyn Fn() -> Order,
     /// Set for a fork, whose directories may be removed or become those of another fork.
     fork: Option<&'a FamilyPlace>,
-    /// The last note, and the epoch whose writer has it.
+    /// The last backup note, and the epoch of the writer that has received it.
     told: RefCell<Option<(BackupNote, u64)>>,
 }
 
@@ -146,8 +149,8 @@ impl ReportedSite for ReportedVolume {
     }
 }
 
-/// Gives a note to the running writer; none ends the backup. Returns the end of its commits, or none if no process
-/// writes the volume.
+/// Sends a backup note to the running writer, or `None` to end the backup. Returns the end of the writer's commits, or
+/// `None` if the volume has no writer.
 pub fn tell_writer(azs: &Azs, note: Option<&BackupNote>) -> Result<Option<Lsn>, OpenError> {
     let Some(holder) = locks::holder(azs).0 else { return Ok(None) };
     let request = Request::Backup { note: note.cloned() };
@@ -167,22 +170,23 @@ impl<'a> JoinedOrigin<'a> {
         JoinedOrigin { member, azs, order, fork, told: RefCell::default() }
     }
 
-    /// Calls `ship` once the member shows `least`. Fails if it has left out commits that may have been acknowledged.
+    /// Calls `ship` once the member has reached `least`. Fails if commits that may have been acknowledged are still
+    /// unsettled, and so were not shipped.
     pub fn ship_settled(&self, least: Lsn, ship: impl FnOnce() -> Outcome<Lsn>) -> Outcome<Lsn> {
         self.member.wait_until(least, SEEN_MAX)?;
-        // A running writer soon proves its last commits. Otherwise they are reported below.
+        // A running writer soon proves that its last commits are durable. If not, they are reported below.
         drop(self.member.unsettled().map(|unsettled| self.member.wait_until(unsettled.visible, PROVED_MAX)));
         let shipped = ship()?;
         self.member.unsettled().map_or(Ok(shipped), |unsettled| Err(BackupError::Unsettled(unsettled)))
     }
 
-    /// Calls `work`, unless the directories are no longer this volume's.
+    /// Calls `work`, unless the volume is a fork that has been removed or reset.
     fn if_here<T>(&self, work: impl FnOnce() -> T) -> Outcome<Option<T>> {
         let Some(place) = self.fork else { return Ok(Some(work())) };
         Ok(place.hold(self.reader().geometry().log)?.map(|_turn| work()))
     }
 
-    /// A writer reads the files at its open, and may just have missed the last note.
+    /// Sends the last note to a new writer, which may have read the files just before that note was written.
     fn tell_new_writer(&self) {
         let epoch = self.member.follower.history().last().epoch;
         if let Some((note, told)) = self.told.borrow_mut().as_mut().filter(|(_, told)| *told != epoch)
@@ -208,14 +212,14 @@ impl Origin for JoinedOrigin<'_> {
 
     fn durable(&self) -> Outcome<Lsn> {
         if self.order() == Order::Finish {
-            // The member may not have looked since the last writer came and went.
+            // A writer may have come and gone since the member last read the log.
             self.member.read_to_end();
         }
-        // This applies the board's log. After an error the member's state is not the log's end.
+        // `reached` applies the shared log tail. After an error, the member's state may be short of the log's end.
         let _: Result<_, FollowError> = self.member.reached(Lsn::MAX);
         self.member.await_outcome_of_error(NEVER);
         self.member.reached(Lsn::MAX).map_err(|e| match e {
-            // The shipper tries again after such an error.
+            // Return this as a read error, after which the shipper retries.
             FollowError::Read(ReadError::Stuck(stuck)) if stuck.kind == StuckKind::Unreadable => {
                 BackupError::Read(ReadError::Stuck(stuck))
             }
@@ -229,7 +233,7 @@ impl Origin for JoinedOrigin<'_> {
     }
 
     fn named_forks(&self) -> Vec<(Uuid, String)> {
-        // It fails only after the member has left.
+        // `look_back` fails only after the member has left.
         self.member.follower.look_back(|finder| Ok(finder.past.named_forks().collect())).unwrap_or_default()
     }
 
@@ -242,7 +246,7 @@ impl Origin for JoinedOrigin<'_> {
     }
 
     fn wait_for_log(&self, above: Lsn, most: Duration) {
-        // The next call of `durable` tells of an error.
+        // An error is ignored here, and reported by the next call of `durable`.
         let _: Result<_, FollowError> =
             self.member.wait(most.min(2 * POLL_INTERVAL), || self.member.reached(above + 1));
         self.tell_new_writer();

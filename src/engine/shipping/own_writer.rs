@@ -1,5 +1,5 @@
-//! The backup of a writer in this process, and its threads: the shipper, the reporter of the site, and for a synchronous
-//! volume one that renews the lease and one that writes the note.
+//! The backup of a writer in this process, and its threads: the shipper and the site reporter. A synchronous volume has
+//! two more threads, which renew the lease and write the backup note.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::clock;
@@ -41,12 +41,12 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// The least time between two writes of the note while commits wait for the shipper.
+/// The minimum time between two writes of the backup note in synchronous mode.
 const NOTE_PAUSE: Duration = Duration::from_millis(50);
-/// The longest wait for the space of a filler.
+/// The longest wait for space to append a filler.
 const SPACE_MAX: Duration = Duration::from_millis(200);
 
-/// Starts the shipper. It reports its result to the writer.
+/// Starts the shipper's thread, which reports its result to the writer.
 pub fn start(volume: &OpenVolume, backup: Backup) {
     let w = &volume.writer;
     let azs = volume.azs().cloned().unwrap_or_else(Azs::none);
@@ -59,7 +59,8 @@ pub fn start(volume: &OpenVolume, backup: Backup) {
         OwnWriter { writer: w.clone(), files, bucket, threads: RefCell::default(), plan_seen: Cell::default() };
     let run = move || {
         let w = &origin.writer;
-        // This backup goes on for one that has died. Where that cannot be written, the shipper fails at its note.
+        // This backup replaces any that has died, so clear that condition. If the disks refuse, writing the note fails
+        // too.
         drop(condition_files::set(origin.azs(), ConditionKind::BackupStopped, None));
         let result = panics::caught(|| {
             let site = ReportedWriter { files: origin.files.clone(), findings: FindingsFile::default() };
@@ -97,9 +98,9 @@ pub fn start(volume: &OpenVolume, backup: Backup) {
 struct NoteFiles {
     writer: Arc<Writer>,
     azs: Azs,
-    /// The shipper's number.
+    /// The number that identifies this shipper among those that the writer has started.
     number: u64,
-    /// The time in the last note. It is locked during a write.
+    /// The timestamp of the last note written. The lock is held during a write.
     written: Mutex<u64>,
 }
 
@@ -110,9 +111,9 @@ impl NoteFiles {
 
     fn write(&self, note: &BackupNote) -> Result<(), OpenError> {
         let mut written = self.written.lock();
-        // The newest note counts, so one that was made after a successor's claim must reach no AZ.
+        // The newest note wins, so a note made after a successor's claim must not reach any AZ.
         self.writer.replication.check_fence();
-        // After a fail-over the files are the heir's. A temporary volume has none.
+        // After a failover the files belong to the new writer. A temporary volume has no files.
         if *written < note.told_us && self.are_own() && self.azs.present().iter().any(Option::is_some) {
             *written = note.told_us;
             backup_files::write(&self.azs, note)?;
@@ -120,17 +121,17 @@ impl NoteFiles {
         Ok(())
     }
 
-    /// Writes the newest note after each wake-up, so that no commit waits for these files.
+    /// Writes the newest backup note after each wake-up, so that no commit waits for that write.
     fn keep_up(&self, woken: &Receiver<()>) {
         for note in woken.iter().filter_map(|()| self.writer.backup.note()) {
-            // Readers then go by the records. The shipper reports the error with its next term.
+            // If the write fails, readers rely on the log's records. The shipper reports the error with its next term.
             drop(self.write(&note));
             clock::sleep(NOTE_PAUSE);
         }
     }
 }
 
-/// Dropping this ends them.
+/// The threads that write the backup note and renew the lease. Dropping this value ends them.
 struct SynchronousThreads {
     lease: Duration,
     note: Sender<()>,
@@ -182,7 +183,7 @@ struct OwnWriter {
     files: Arc<NoteFiles>,
     bucket: Bucket,
     threads: RefCell<Option<SynchronousThreads>>,
-    /// The number of the plan at the last wait for log.
+    /// The version of the `LinePlan` at the last wait for log.
     plan_seen: Cell<u64>,
 }
 
@@ -200,14 +201,16 @@ impl OwnWriter {
         if self.writer.options.on_event.is_none() {
             drop(writeln!(std::io::stderr(), "quorate: {}", crate::base::printable::printable(&cause)));
         }
-        // Readers show a backup's conditions only if the volume has a note. That of another bucket must stay.
+        // Readers show a backup's conditions only if the volume has a note. An existing note for another bucket must
+        // stay.
         let first_note = self.writer.backup.note().filter(|_| self.azs().backup.note.is_none());
-        // If these fail, the writer's health and its close still report the error.
+        // If these writes fail, the writer's health and its close still report the error.
         drop(first_note.map(|note| self.files.write(&note)));
         drop(condition_files::set(self.azs(), ConditionKind::BackupStopped, Some(cause)));
     }
 
-    /// Offers the role to a ready standby, if that was asked for. After an error the standbys wait for the lease to run out.
+    /// Offers the role to a ready standby, if that was requested. After an error the standbys wait for the lease to
+    /// expire.
     fn offer_at_close(&self) {
         let is_asked = self.writer.backup.mode().succession(|succession| succession.offers_at_close);
         let Some(threads) = self.threads.borrow_mut().take_if(|_| is_asked) else { return };
@@ -219,7 +222,7 @@ impl OwnWriter {
         }
     }
 
-    /// Starts or ends the threads of a synchronous volume.
+    /// Starts or ends the `SynchronousThreads` to match the commit mode.
     fn follow_mode(&self) -> Result<(), OpenError> {
         let lease = self.writer.backup.mode().lease();
         let mut threads = self.threads.borrow_mut();
@@ -284,7 +287,7 @@ impl Origin for OwnWriter {
         let turn = self.writer.progress.turn();
         let mode = self.writer.backup.mode();
         let plan = mode.plan().number;
-        // Without a lease only new log can answer a fresh read, so the shipper has tried all that it can.
+        // Without a lease, only new log can answer a fresh read, so a waiting read gives the shipper no work.
         let must_confirm =
             mode.wants_confirmation() && self.writer.appender.appended() <= above && !mode.has_lost_lease();
         let has_work =
@@ -313,10 +316,10 @@ impl Origin for OwnWriter {
         let is_news = before.as_ref().map(facts) != Some(facts(note));
         let is_deferred = threads.is_some() && !is_news && !watch.is_closing();
         let written = if is_own && !is_deferred { self.files.write(note) } else { Ok(()) };
-        // A shipper that was outbid must not hide how far the other one has come.
+        // A shipper that has lost its term must not hide the progress of the new owner.
         let is_ahead = |other: &BackupNote| !is_own && other.bucket == note.bucket && other.position > note.position;
         watch.set(Some(before.filter(is_ahead).unwrap_or_else(|| note.clone())));
-        // A full channel has a wake-up already.
+        // `try_send` may fail, because a full channel already holds a wake-up.
         if let Some(threads) = &*threads {
             _ = (is_deferred && is_own).then(|| threads.note.try_send(()));
             let lacks_lease = watch.mode().lease_left().is_none_or(|left| left.is_zero());

@@ -1,5 +1,6 @@
-//! The loop of a backup: it waits for log, ships it when the objective demands it, and takes a term when it has none.
-//! `stage` and `pace` decide, and this file makes the requests.
+//! The loop of a backup: it waits for log, takes a term if it has none, and uploads when the RPO demands it. The pure
+//! modules `stage`, `pace` and `rivals` decide, and the other files make the requests. The parent module describes the
+//! steps.
 
 mod chores;
 mod fork_list;
@@ -41,15 +42,16 @@ use std::time::{Duration, Instant};
 const SECOND: Duration = Duration::from_secs(1);
 /// The first and the longest pause after a failure.
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(30));
-/// After this many pieces without a manifest the writer is asked for a checkpoint. A restore reads them all.
+/// After this many log objects without a manifest, the writer is asked for a checkpoint, because a restore must read
+/// them all.
 const PIECES_MAX: u64 = 256;
-/// Pieces that follow each other closely share a fence check, and wait this long for it at most.
+/// Log objects in quick succession share a fence check, and wait at most this long for it.
 const FENCE_CHECK_EVERY: Duration = SECOND;
-/// A busy owner checks this often whether its line is still there.
+/// How often a busy owner checks that its lineage is still in the bucket.
 const LINE_CHECK: Duration = Duration::from_secs(600);
-/// An idle shipper checks this often whether the uploads of its forks have news for it.
+/// How often an idle shipper checks whether the uploads of its forks require a new lineage.
 const FORK_CHECK: Duration = Duration::from_millis(500);
-/// A backup that is to end ships up to the log's end this often, to get a state that can be restored.
+/// The most passes to the log's end that a finishing backup makes in order to get a restorable state.
 const LAST_PASSES: u32 = 8;
 
 pub struct Shipper<'a> {
@@ -65,14 +67,14 @@ pub struct Shipper<'a> {
     rivals: rivals::Rivals,
     promotions: promotions::PromotionWatch,
     cutter: Cutter,
-    /// The backup's age at a moment of this process.
+    /// The backup's age in seconds, and the instant at which it had that age.
     age: (u64, Instant),
     since_manifest: u64,
-    /// This process has found the bucket in order once.
+    /// Whether this shipper has ever attached to the bucket successfully.
     was_attached: bool,
-    /// A note could not be written, and that was reported.
+    /// Whether a failure to write the backup note has already been reported.
     cannot_tell: bool,
-    /// The time of the last search for space that found none.
+    /// When a search for space in the bucket last found nothing to delete.
     space_sought: Option<Instant>,
     plan: LinePlan,
 }
@@ -102,7 +104,7 @@ impl<'a> Shipper<'a> {
         }
     }
 
-    /// Ships until the origin says otherwise. Returns the newest state in the bucket.
+    /// Ships until the origin orders an end. Returns the newest state in the bucket.
     pub fn run(mut self) -> Outcome<Lsn> {
         let mut backoff = Backoff::new(RETRY.0, self.backup.rpo.min(RETRY.1));
         loop {
@@ -132,19 +134,21 @@ impl<'a> Shipper<'a> {
         }
     }
 
-    /// Does the next thing, or waits for it. True if the shipper has finished.
+    /// Performs the next step, or waits for one. Returns true if the shipper has finished.
     fn turn(&mut self, order: Order) -> Outcome<bool> {
         self.read_plan();
         self.count_if_due()?;
         let attached = self.stage.position().map_or_else(|| self.attach(), Ok)?;
         self.follow_plan()?;
         let end = self.stage.position().unwrap_or(attached).end;
-        // A caller who waits for the end hears of a failed chore, however early that has ended.
+        // Leave the results of pruning and restore tests to `finish` if a caller waits, so that the caller gets their
+        // errors.
         if order != Order::Finish || !self.origin.is_awaited() {
             self.reap(false)?;
         }
         let now = clock::now();
-        // The requested LSN is read before the durable one. A request above that would cost an upload that does not fulfil it.
+        // Read the requested LSN before the durable one. A request above the durable LSN would cause an upload that
+        // cannot satisfy it.
         let wanted = self.origin.wanted();
         let durable = self.origin.durable()?;
         if order == Order::Finish {
@@ -182,11 +186,11 @@ impl<'a> Shipper<'a> {
         if self.origin.is_awaited() { self.read_back() } else { Ok(()) }
     }
 
-    /// All log was confirmed at the time `begun`.
+    /// Does the work of an idle shipper, and waits for new log. All log was confirmed at the time `begun`.
     fn idle(&mut self, begun: Instant, durable: Lsn) -> Outcome<()> {
         self.confirm()?;
         self.list_forks()?;
-        // Log that comes during a slow check is older than its end.
+        // Log that arrives during a slow check must be dated from before the check.
         self.pace.unshipped_since = Some(begun);
         let next_check = self.watch_promotions()?;
         if self.origin.durable()? != durable {
@@ -213,8 +217,8 @@ impl<'a> Shipper<'a> {
         Ok(())
     }
 
-    /// Ships until the bucket has a state at or above `durable`. That takes more log than lies below `durable` if a new
-    /// line has a later goal, or if the writer frees log meanwhile.
+    /// Ships until the bucket has a complete state at or above `durable`. That needs log beyond `durable` if a new
+    /// lineage has a later goal, or if the writer frees log meanwhile.
     fn ship_rest(&mut self, mut durable: Lsn) -> Outcome<()> {
         let wanted = durable;
         for _ in 0..LAST_PASSES {
@@ -231,7 +235,8 @@ impl<'a> Shipper<'a> {
         Err(RemoteError::Late { bucket: self.calls.name(), shipped: self.note.shipped, why }.into())
     }
 
-    /// Ships the log below `durable`. Without `all` a rest that fills no piece waits for its time.
+    /// Ships the log below `durable`. Unless `all` is set, a remainder that does not fill a log object is left for
+    /// later.
     fn ship(&mut self, durable: Lsn, all: bool) -> Outcome<()> {
         let period = self.backup.drill.as_secs();
         let mut view = (all && self.chores.is_test_due(wall_seconds(), period)).then(|| self.origin.view());
@@ -246,9 +251,9 @@ impl<'a> Shipper<'a> {
             }
             if self.stage.term().is_none_or(|term| term.pending.is_none() && self.is_time_to_prune(&term.owner.line)) {
                 self.take_term()?;
-                // A new line cannot be restored until it reaches its goal, so that log must not wait for the RPO.
+                // A new lineage cannot be restored until it reaches its goal, so that log must not wait for the RPO.
                 if self.cutter.goal > durable {
-                    // The line may lack the earlier view's state.
+                    // Take a new view for the restore test, because the new lineage may lack the earlier view's state.
                     view = view.map(|_| self.origin.view());
                     durable = view.iter().map(|view| view.lsn()).fold(self.cutter.goal, Lsn::max);
                 }
@@ -269,11 +274,11 @@ impl<'a> Shipper<'a> {
         Ok(())
     }
 
-    /// Makes the next piece the pending one, unless there is one.
+    /// Cuts the next log object and makes it the pending one, unless one is already pending.
     fn cut_piece(&mut self, before: &Position, durable: Lsn) -> Outcome<()> {
         let Some(term) = self.stage.term().filter(|term| term.pending.is_none()) else { return Ok(()) };
         let check = self.begin_check();
-        // An audit file that cannot be read has been reported when it could not be written.
+        // An unreadable audit file is ignored, because the failure to write it has already been reported.
         let audit = self.origin.options().audit.as_ref().and_then(|audit| audit.newest().ok()).unwrap_or_default();
         let label = Label { term: term.owner.line.term, uploaded: wall_seconds(), age: self.age(), audit };
         let piece = self.cutter.cut(self.origin.reader(), before, durable, self.piece_max(), &label)?;
@@ -282,7 +287,7 @@ impl<'a> Shipper<'a> {
             let has_caught_up = || next_stretch(&self.origin.reader().history(), end, self.cutter.goal).is_none();
             assert!(whole == before.whole || has_caught_up(), "I80: a lineage would count before it has caught up");
             let is_refused = piece.has_plain_pages && !self.backup.allows_plain();
-            // Only a reseal lets such a first upload go on, and a reseal cannot free log that is held.
+            // Hold no log for a refused first upload: it needs re-encryption, which cannot free log that is held.
             self.note.hold = if is_refused && before.whole.is_none() { 0 } else { self.backup.hold };
             if is_refused {
                 return Err(RemoteError::Plain { bucket: self.calls.name() }.into());
@@ -295,7 +300,8 @@ impl<'a> Shipper<'a> {
         Ok(())
     }
 
-    /// False if there was nothing to ship.
+    /// Uploads the pending or next log object. Returns false if there was nothing to ship, or the upload must be
+    /// repeated.
     fn ship_piece(&mut self, before: &Position, durable: Lsn) -> Outcome<bool> {
         let checks_beside = self.checks_beside_upload();
         if !checks_beside {
@@ -319,10 +325,10 @@ impl<'a> Shipper<'a> {
             term.checked_piece = Some(name);
             self.pace.presence_checked = begun;
         } else {
-            // This fails with the cause, or the next turn sends the piece again.
+            // Repeat the check to get its error. If it passes, the next turn sends the log object again.
             return earlier.into_iter().try_for_each(|piece| self.check_piece(piece)).map(|()| false);
         }
-        // The store may have been replaced while the upload was being repeated.
+        // The upload was slow, so the bucket may have been replaced between its retries.
         if checks_beside && clock::since(begun) > 2 * self.pace.upload + pace::PAUSE {
             self.check_piece(sent_piece)?;
         }
@@ -349,7 +355,7 @@ impl<'a> Shipper<'a> {
         if self.stage.term().and_then(|term| term.unconfirmed).is_some_and(is_due) { self.count() } else { Ok(()) }
     }
 
-    /// Confirms the pieces that have arrived, and tells the writer.
+    /// Confirms the log objects that have been uploaded (I74, F13), and tells the writer.
     fn count(&mut self) -> Outcome<()> {
         let Some(term) = self.stage.term().filter(|term| term.unconfirmed.is_some()) else { return Ok(()) };
         let (now, wall) = (clock::now(), wall_now());
@@ -380,12 +386,12 @@ impl<'a> Shipper<'a> {
         self.age.0 + clock::since(self.age.1).as_secs()
     }
 
-    /// Tells the writer how things stand.
+    /// Sends the backup's status to the writer.
     fn tell(&mut self) {
         self.tell_as(self.stage.position().is_some() || self.note.is_fenced);
     }
 
-    /// With `is_own` the note goes to the volume's files.
+    /// Like `tell`. If `is_own`, the backup note is also written to the volume's files.
     fn tell_as(&mut self, is_own: bool) {
         if let Some(position) = self.stage.position() {
             (self.note.position, self.note.shipped) = (position.end, position.whole);
@@ -395,7 +401,8 @@ impl<'a> Shipper<'a> {
         if let Err(e) = self.origin.tell(&self.note, is_own)
             && !std::mem::replace(&mut self.cannot_tell, true)
         {
-            // The log is in the bucket all the same, but the next writer may not keep the rest for it.
+            // The shipped log is still in the bucket, but the next writer may not retain the unshipped log for the
+            // backup.
             self.note.trouble = Some(format!("the backup status cannot be written: {e}"));
             drop(self.origin.tell(&self.note, false));
             self.origin.report(Event::BackupFailed);
@@ -403,7 +410,7 @@ impl<'a> Shipper<'a> {
         self.note.wants_checkpoint = false;
     }
 
-    /// Decides whether the shipper goes on after an error.
+    /// Records an error. Returns `Ok` if the shipper should retry, and otherwise the error.
     fn failed(&mut self, error: BackupError, order: Order) -> Outcome<()> {
         use RemoteError::{Fenced, Outbid, Vanished};
         match &error {
@@ -412,9 +419,10 @@ impl<'a> Shipper<'a> {
                 self.stage.drop_term();
                 return Ok(());
             }
-            // The bucket is read again until its disk is back. The note keeps its position, so the log is held.
+            // Keep rereading the bucket until its disk is back. The note keeps its position, so unshipped log is
+            // retained.
             BackupError::Remote(Vanished { .. }) => self.stage = ShipperStage::Detached,
-            // An older copy of the bucket has less than was shipped.
+            // The bucket is an older copy, which has less log than was shipped.
             BackupError::Remote(Fenced { shipped, .. }) if *shipped < self.note.shipped => {
                 self.note.shipped = *shipped;
                 self.stage.give_up();
@@ -424,9 +432,10 @@ impl<'a> Shipper<'a> {
         let goes_on = pace::tries_again(&error, order, self.origin.is_awaited(), self.was_attached);
         (self.note.is_fenced, self.note.is_paused) =
             (matches!(error, BackupError::Remote(Fenced { .. })), self.note.is_paused && goes_on);
-        // The event speaks of the bucket. A caller that gets another error learns the cause from that.
+        // `BackupFailed` is an event about the bucket. It is omitted if a waiting caller gets an error with another
+        // cause.
         let is_told = !goes_on && self.origin.is_awaited() && !matches!(error, BackupError::Remote(_));
-        // A fence is not a bucket failure. The writer reports it, and a caller gets it as the error.
+        // Being fenced is not a bucket failure. The writer reports it, and a caller gets it as the error.
         if self.note.trouble.replace(error.to_string()) == self.chores.error() && !is_told && !self.note.is_fenced {
             self.origin.report(Event::BackupFailed);
         }

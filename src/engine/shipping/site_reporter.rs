@@ -1,4 +1,5 @@
-//! The thread that keeps a site's record in the bucket, and reads those of the others. [`SiteWatch`] makes its decisions.
+//! The thread that updates a site's record in the bucket, and reads the other sites' records. [`SiteWatch`] makes its
+//! decisions.
 
 use crate::base::clock;
 use crate::base::locks::Mutex;
@@ -17,27 +18,29 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
-/// The time between two reads of the table. A primary reads less often if no standby can take over by itself.
+/// The time between two reads of the table of sites. An asynchronous primary reads less often, since no standby can
+/// take over automatically.
 const TURN: Duration = Duration::from_secs(1);
 const ASYNCHRONOUS_TURN: Duration = Duration::from_secs(5);
-/// A process that has not found a new version for this long may have missed all that are kept.
+/// A process that has found no new version of the table for this long lists the series, because the next version may
+/// already be deleted.
 const LIST_AFTER: Duration = Duration::from_secs(40);
-/// A standby whose link was too slow for the lease in this many turns in a row is not ready.
+/// A standby is not ready if its link to the bucket was too slow for the lease in this many turns in a row.
 const SLOW_TURNS: u32 = 3;
 /// The longest wait for a standby's last report.
 const STOP_MAX: Duration = Duration::from_secs(2);
 
-/// The part of a process that a reporter speaks for.
+/// The primary or standby for which a reporter reports.
 pub trait ReportedSite: Send + 'static {
-    /// None while another process or thread reports for the volume.
+    /// The site's current record. `None` while another process or thread reports for the volume.
     fn record(&mut self) -> Option<SiteRecord>;
     fn publish(&mut self, findings: SiteFindings);
-    /// The length of the lease: at a standby, only while it sees the primary renew it.
+    /// The lease period. A standby returns it only while it sees the primary renew the lease.
     fn lease(&self) -> Option<Duration>;
     fn is_primary(&self) -> bool;
 }
 
-/// Dropping it ends the thread, without waiting for the bucket.
+/// The handle of the reporter's thread. Dropping it ends the thread without waiting for the bucket.
 pub struct SiteReporter {
     site: Arc<Mutex<Option<Box<dyn ReportedSite>>>>,
     last_record: Sender<SiteRecord>,
@@ -66,7 +69,8 @@ impl SiteReporter {
         Ok(SiteReporter { site, last_record, ended })
     }
 
-    /// Tells the other sites at once that this one has stopped. If that fails, they notice its silence.
+    /// Tells the other sites at once that this site has stopped. If that fails, they notice that it has stopped
+    /// reporting.
     pub fn stop(self) {
         let record = self.site.lock().as_mut().and_then(|site| site.record());
         let Some(record) = record else { return };
@@ -97,7 +101,7 @@ struct ReporterThread {
     site: Arc<Mutex<Option<Box<dyn ReportedSite>>>>,
     watch: SiteWatch,
     table: Sites,
-    /// The last time at which the table was known to be the newest. None if it must be listed.
+    /// When `table` was last known to be the newest version. `None` if the series must be listed.
     current_at: Option<Instant>,
     slow_turns: u32,
 }
@@ -108,7 +112,7 @@ impl ReporterThread {
     }
 
     fn run(&mut self, orders: &Receiver<SiteRecord>) {
-        // A program that runs only briefly makes no request.
+        // A primary waits one turn before its first report, so that a short-lived program makes no request.
         if self.with_site(|site| site.is_primary()) == Some(false) {
             self.turn();
         }
@@ -132,7 +136,8 @@ impl ReporterThread {
         let begun = clock::now();
         let version = self.table.version;
         let reported = self.report();
-        // A renewal takes three requests, and two renewals must fit into the lease. A version takes up to two.
+        // A renewal takes three requests, and two renewals must fit into the lease. Each new version of the table took
+        // up to two.
         let requests = 1 + 2 * self.table.version.saturating_sub(version).min(4) as u32;
         if lease.is_none_or(|lease| clock::since(begun) < (lease / 6).max(TURN / 2)) {
             self.slow_turns = 0;
@@ -171,7 +176,7 @@ impl ReporterThread {
             self.table = Sites::list(&self.calls)?;
         } else {
             self.table.refresh(&self.calls)?;
-            // Without sites no version is expected.
+            // An empty table is not expected to get new versions, so it stays current.
             if self.table.version == version && !self.table.records.is_empty() {
                 return Ok(());
             }
@@ -190,17 +195,17 @@ pub fn site_name(azs: &Azs) -> String {
     format!("{}:{}", rustix::system::uname().nodename().to_string_lossy(), common.unwrap_or(first).display())
 }
 
-/// The condition that keeps a primary from serving. That of its database server comes last, because it may follow from the others.
+/// The condition that keeps a primary from serving. `ServerDown` comes last, because the other conditions may cause it.
 pub fn why_not_serving(conditions: &[Condition]) -> Option<&Condition> {
     use ConditionKind::*;
     let find = |kind| conditions.iter().find(|it| it.kind() == Some(kind));
-    // Another site would have the same limit.
+    // Lack of space is ignored if the log is near its size limit, because another site would have the same limit.
     let is_at_limit = find(LogNearLimit).is_some();
     let of_space = [OutOfSpace, MountFull].into_iter().filter(|_| !is_at_limit);
     of_space.chain([NoWriteQuorum, MountStuck, WriterSilent, ServerDown]).find_map(find)
 }
 
-/// The record of a primary whose writer has these conditions. None until the volume owns the backup.
+/// The record of a primary whose writer has these conditions. `None` unless the volume owns the backup.
 pub fn primary_record(azs: &Azs, volume: Uuid, note: &BackupNote, conditions: &[Condition]) -> Option<SiteRecord> {
     let error = why_not_serving(conditions).map(|condition| condition.cause.clone());
     let name = site_name(azs);
@@ -216,7 +221,8 @@ pub fn primary_record(azs: &Azs, volume: Uuid, note: &BackupNote, conditions: &[
     (note.term > 0 && !note.is_fenced).then_some(record)
 }
 
-/// Shows a primary's findings to all processes of its volume. It reads no disk while there are none.
+/// Stores a primary's findings about other sites as a condition file, for all processes of its volume. It reads no disk
+/// while there are no findings.
 #[derive(Default)]
 pub struct FindingsFile {
     is_absent: bool,
@@ -232,7 +238,7 @@ impl FindingsFile {
         let wanted = cause.map(|cause| Condition::new(kind, cause).cause);
         self.is_absent = stored.is_none() && wanted.is_none();
         if stored != wanted {
-            // The next turn tries again. Other conditions report disks that take no writes.
+            // After a failure the next turn retries. Other conditions report disks that refuse writes.
             drop(condition_files::set(azs, kind, wanted));
         }
     }

@@ -1,11 +1,12 @@
-//! Decides what a site writes to the table of sites, and what it concludes from the other records. It is pure.
+//! Decides what a site writes to the table of sites, and what it concludes from the other records. This file is pure.
 //!
-//! Each site writes its record at each change, and otherwise once in a period. A site that sees another one miss three
-//! periods, by its own clock, marks that record as silent. The mark stays until the site reports again or is forgotten, so no
-//! restart hides it. A primary writes only once a standby has made the table.
+//! Each site writes its record whenever it changes, and otherwise once per period. A site that sees another one miss
+//! three periods, by its own clock, marks that record as silent. The mark stays until the silent site reports again or
+//! is forgotten, so no restart hides it. A primary writes only after a standby has created the table.
 //!
-//! A primary that cannot serve gives way to a ready standby (F15). Its record is first marked as failed, and a failing
-//! primary never gives way to a marked site. So a fault that all sites share moves the role at most once to each of them.
+//! A primary that cannot serve offers its role to a ready standby (F15). Its record is first marked as failed, and a
+//! failing primary never offers the role to a marked site. A fault that all sites share therefore moves the role at
+//! most once to each.
 
 use crate::base::bugs::seeded_bug;
 use crate::engine::remote::site_table::{SITES_MAX, SiteRecord, Sites};
@@ -13,15 +14,16 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
-/// The time between two reports. With more than five sites it grows, so that the table changes no more often.
+/// The time between two reports. It grows beyond five sites, so that the table does not change more often.
 const PERIOD: Duration = Duration::from_secs(10);
-/// A standby that starts for longer is not ready.
+/// A standby that has been starting for longer than this reports an error.
 const START_MAX: Duration = Duration::from_secs(30);
-/// A primary gives way after it could not serve for this long.
+/// A primary offers its role after it has been unable to serve for this long.
 const FAILING_MAX: Duration = Duration::from_secs(5);
-/// The marks of failed sites end once a primary has served for this long.
+/// The marks of failed sites are cleared once a primary has served for this long.
 const STEADY_AFTER: Duration = Duration::from_secs(60);
-/// The marks also end once a primary has been unable to serve for this long, because another site may have recovered.
+/// The marks of failed sites are also cleared once a primary has been unable to serve for this long, because another
+/// site may have recovered.
 const RETRY_FAILED_AFTER: Duration = Duration::from_secs(180);
 /// A copy of the volume on another machine would replace this site's record within this time.
 const UNCONTESTED_AFTER: Duration = Duration::from_secs(3);
@@ -31,36 +33,37 @@ const UNCONTESTED_AFTER: Duration = Duration::from_secs(3);
 pub struct SiteFindings {
     /// What is wrong with the other sites.
     pub of_others: Option<String>,
-    /// Why this site could not take over, beyond what it knew itself.
+    /// Why this site could not take over, apart from the error in its own record.
     pub of_own: Option<String>,
-    /// The site has finished its start, and has found no other machine that runs a copy of its volume.
+    /// The site has finished starting, and has found no other machine that runs a copy of its volume.
     pub has_started: bool,
     pub is_paused: bool,
-    /// Another machine runs a copy of this volume, so this one must not take over.
+    /// Another machine runs a copy of this volume, so this site must not take over.
     pub is_duplicate: bool,
-    /// A standby is running, and each such one takes over only by a promotion.
+    /// At least one other standby is running, and all that run need a manual promotion to take over.
     pub awaits_promotion: bool,
-    /// The standby to which this primary should give way.
+    /// The standby to which this primary should offer its role.
     pub relief: Option<Uuid>,
 }
 
 pub struct SiteWatch {
     process: Uuid,
     own: SiteRecord,
-    /// The time since which the site is starting, failing or well.
+    /// When the site entered its current state: starting, failing or healthy.
     state_since: Instant,
-    /// The time at which its log last grew, or at which it last knew a primary in another way.
+    /// When the site last saw its log grow, or saw the primary's lease.
     primary_seen: Instant,
-    /// The record as this process last stored it, and that time.
+    /// The record that this process last stored, and when.
     stored: Option<(SiteRecord, Instant)>,
-    /// The time since which this site has had an error while the bucket worked. An outage can cause one that ends with it.
+    /// Since when this site has had an error while the bucket worked. A bucket outage may cause an error that ends with
+    /// the outage.
     failing_since: Option<Instant>,
     /// The version of each record, and the time at which it was first read.
     seen: BTreeMap<Uuid, (u64, Instant)>,
     last_step: Instant,
-    /// How often in a row another process has replaced this site's record.
+    /// How many times in a row another process has replaced this site's record.
     replacements: u32,
-    /// The time since which the table has had the record of this process.
+    /// Since when no other process has replaced this process's record in the table.
     uncontested_since: Option<Instant>,
     duplicate_of: Option<String>,
     has_started: bool,
@@ -89,7 +92,7 @@ impl SiteWatch {
         }
     }
 
-    /// Takes the site's own state. `knows_primary` means that it sees the primary's lease.
+    /// Updates the site's own record. `knows_primary` means that the site sees the primary's lease.
     pub fn set_own(&mut self, now: Instant, own: SiteRecord, knows_primary: bool) {
         if (own.is_starting, own.error.is_some()) != (self.own.is_starting, self.own.error.is_some()) {
             self.state_since = now;
@@ -101,13 +104,14 @@ impl SiteWatch {
         self.own = SiteRecord { process: self.process, ..own };
     }
 
-    /// The bucket has failed. The other sites may not have reached it either, so their silence counts from the next step.
+    /// Records a bucket failure. The other sites may have been cut off too, so their silence is measured anew from the
+    /// next step.
     pub fn failed(&mut self) {
         self.seen.clear();
         self.failing_since = None;
     }
 
-    /// Takes the newest table. Returns the next version, if this site is to store one.
+    /// Processes the newest table. Returns the next version, if this site should store one.
     pub fn step(&mut self, now: Instant, table: &Sites) -> Option<Sites> {
         self.observe(now, table);
         let mut next = table.clone();
@@ -115,7 +119,8 @@ impl SiteWatch {
         let own = self.record(now);
         let is_same = |old: &SiteRecord| *old == SiteRecord { lsn: old.lsn, ..own.clone() };
         let is_current = self.stored.as_ref().is_some_and(|(old, at)| is_same(old) && now - *at < period(table));
-        // Two standbys with one identity replace each other's record in each turn, until one of them stays out.
+        // Two standbys with the same identity replace each other's record in every turn, until one of them stops
+        // reporting.
         let is_current = is_current && (own.is_primary || !self.is_replaced_in(table));
         let is_alone = own.is_primary && table.records.is_empty();
         if is_alone || self.duplicate_of.is_some() || is_current && next == *table {
@@ -130,7 +135,7 @@ impl SiteWatch {
         (next.records.len() <= SITES_MAX).then_some(next)
     }
 
-    /// The table that the last step returned is in the bucket. `now` is the time of that step.
+    /// Records that the table returned by the last `step` is in the bucket. `now` is the time of that step.
     pub fn stored(&mut self, now: Instant, before: &Sites) {
         let was_replaced = self.stored.is_some() && self.is_replaced_in(before);
         self.replacements = if was_replaced { self.replacements + 1 } else { 0 };
@@ -144,7 +149,7 @@ impl SiteWatch {
     }
 
     fn observe(&mut self, now: Instant, table: &Sites) {
-        // This process was paused, and the others may have been as well.
+        // This process was paused, and the other sites may have been too, so measure their silence anew.
         if now - std::mem::replace(&mut self.last_step, now) > 2 * PERIOD {
             self.seen.clear();
         }
@@ -157,7 +162,7 @@ impl SiteWatch {
         }
         let is_uncontested = self.uncontested_since.is_some_and(|since| now - since >= UNCONTESTED_AFTER);
         self.has_started |= is_uncontested && !self.own.is_starting;
-        // One replacement may be the last write of the process that ran here before.
+        // A single replacement proves no duplicate: it may be the last write of the process that ran here before.
         let other = table.of(self.own.volume).filter(|other| other.process != self.process && !other.is_silent);
         let rank = |record: &SiteRecord| (record.tier.unwrap_or(u8::MAX), record.process);
         let is_preferred = |other: &&SiteRecord| other.is_primary || rank(other) < rank(&self.own);
@@ -183,7 +188,8 @@ impl SiteWatch {
         is_late.then(|| "the standby is still catching up, or trying to start its server".into())
     }
 
-    /// `error` is set if the table could not be read, or the site's record could not be stored.
+    /// The site's conclusions from `table`. `error` is set if the table could not be read, or the site's record could
+    /// not be stored.
     pub fn findings(&self, now: Instant, table: &Sites, error: Option<&str>) -> SiteFindings {
         let others = || table.records.iter().filter(|record| record.volume != self.own.volume);
         let is_full = table.records.len() >= SITES_MAX && table.of(self.own.volume).is_none();
@@ -215,7 +221,7 @@ impl SiteWatch {
             awaits_promotion: running().next().is_some() && running().all(|record| record.tier.is_none()),
             of_others: (!faults.is_empty()).then(|| faults.join("; ")),
             is_duplicate: duplicate.is_some(),
-            // A standby that only reads needs no right to write.
+            // A standby without a tier only reads, so it does not need permission to write its record.
             of_own: duplicate.or(unreported.or(self.late_start(now)).filter(|_| self.own.tier.is_some())),
             has_started: self.has_started,
             is_paused: table.is_paused,
@@ -224,7 +230,8 @@ impl SiteWatch {
     }
 }
 
-/// The standby that gets the role if the primary `own` stops. One that is still starting would take over after the lease anyway.
+/// The standby that gets the role if the primary `own` stops. One that is still starting qualifies, because it would
+/// take over after the lease anyway.
 pub fn successor(table: &Sites, own: Uuid) -> Option<Uuid> {
     seeded_bug!(StopKeepsLease: return None);
     let others = table.records.iter().filter(|record| record.volume != own && !table.is_paused);
@@ -235,10 +242,11 @@ pub fn successor(table: &Sites, own: Uuid) -> Option<Uuid> {
 /// Puts a site's record into the next version of a table.
 fn insert(table: &mut Sites, own: SiteRecord) {
     let had_failed = table.of(own.volume).is_some_and(|old| old.has_failed);
-    // A standby that reports an error has to find itself ready again, which replaces the mark.
+    // An error marks a primary as failed. It clears a standby's mark, because that standby must become ready again
+    // anyway.
     let has_failed = if own.error.is_some() && !own.is_starting { own.is_primary } else { had_failed };
     seeded_bug!(RoleCircles: has_failed = has_failed && own.is_primary);
-    // A site that was made anew in the same place replaces the old one.
+    // A site that was recreated in the same place replaces the old site's record.
     let is_former = |old: &SiteRecord| old.name == own.name && old.is_silent && !old.is_primary;
     table.records.retain(|old| old.volume != own.volume && !is_former(old));
     table.records.push(SiteRecord { version: table.version, has_failed, ..own });

@@ -1,5 +1,5 @@
-//! A volume that follows a bucket: it finds its place in the bucket's log, asks for the next piece, and can take the
-//! backup over.
+//! A volume that follows a bucket: it finds its place in the bucket's log, polls for the next log object, and can take
+//! over the backup.
 
 mod claim;
 mod volume;
@@ -42,54 +42,56 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
-/// One poll in this many that find nothing also looks for a new term. The mark that closes a term may be deleted.
+/// Every this many polls that find nothing, a standby also checks for a new term, because the closing mark may have
+/// been deleted.
 const FENCE_CHECK_EVERY: u64 = 60;
-/// So does a poll that comes this much too late. The next piece may have come and been lost meanwhile.
+/// A poll that is this much overdue also checks the fence, because the next log object may have been created and lost
+/// meanwhile.
 const LATE: Duration = Duration::from_secs(1);
-/// A standby that has spent this long on requests, and found at least three pieces in a row, is behind. It then lists the
-/// pieces and fetches many at once.
+/// A standby is behind if it has found at least three log objects in a row, and spent this long on their requests. It
+/// then lists the log objects and fetches many at once.
 const ONE_BY_ONE_MAX: Duration = Duration::from_millis(250);
 
 pub struct Following<M = Mirror> {
     pub mirror: M,
     pub log: RemoteLog,
-    /// The last piece that was written whole.
+    /// The header of the last log object that was completely written to the slots.
     pub last: Option<Arc<PieceHeader>>,
-    /// The name under which the next piece will come; none if the line must be read again.
+    /// The name of the next log object. `None` if the lineage must be read again.
     pub next: Option<PieceName>,
     misses: u64,
-    /// The pieces that were found in a row, and the time that their requests took.
+    /// The number of log objects found in a row, and the total time of their requests.
     hits: (u64, Duration),
-    /// The begin of the last request for the next piece.
+    /// When the last request for the next log object began.
     asked: Instant,
-    /// The term of a claim that has no line yet, and the time since which it is known.
+    /// The term of a claim that has no lineage yet, and when that claim was first seen.
     claimed: Option<(u64, Instant)>,
-    /// Commits that this volume had, and the bucket's log has not.
+    /// The range of log that this volume has discarded, because the bucket does not have it.
     pub dropped: Option<(Lsn, Lsn)>,
-    /// Set by a claim that has succeeded.
+    /// The term that a successful promotion has acquired.
     pub owned: Option<claim::OwnedTerm>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum CatchUp {
     Done,
-    /// The bucket has no state to go on to yet.
+    /// The bucket has no complete state yet that the standby could advance to.
     NoState,
-    /// It was cut short, because a higher term is claimed.
+    /// Catching up was interrupted, because a higher term is claimed.
     Outbid,
 }
 
-/// The volume that the directories hold.
+/// The volume that is already in the standby's directories.
 struct Local {
     geometry: Geometry,
     state: Target,
-    /// The term that it has followed, if it is a standby.
+    /// The term that the volume has followed, if it is a standby.
     followed: Option<u64>,
-    /// The end of its log is known.
+    /// Whether recovery has found the end of the volume's log.
     is_recovered: bool,
     cold: ColdSetting,
     is_synchronous: bool,
-    /// The slots that have its files.
+    /// The slots that have the volume's files.
     slots: SlotSet,
 }
 
@@ -102,14 +104,14 @@ impl Target {
 }
 
 impl StoredState {
-    /// The form of the original's cold log.
+    /// The form of the cold log in the volume that shipped this state.
     pub fn cold(&self) -> Cold {
         self.outline.as_ref().map_or(Cold::Off, |outline| outline.manifest.cold)
     }
 }
 
 impl Local {
-    /// None if the directories are blank.
+    /// Reads the volume in the directories. `None` if they are blank.
     fn read(azs: &Azs, workers: &impl VolumeAccess) -> Outcome<Option<Local>> {
         let survey = match Survey::take_all(workers) {
             Err(OpenError::NoVolume(_)) => return Ok(None),
@@ -117,8 +119,8 @@ impl Local {
         };
         let all = survey.ours().iter().filter_map(|slot| survey.files(slot)).flat_map(|files| &files.superblocks);
         let Some(newest) = survey.newest_superblock() else { return Ok(None) };
-        // The change from a writer to a standby was cut short if its fence, which has no term, is still there. With another
-        // fence a standby's superblock is from before a promotion.
+        // A fence without a term means that the change from writer to standby was interrupted. With any other fence, a
+        // standby's superblock is left over from before a promotion.
         let was_changing = azs.backup.fence.as_ref().is_some_and(|fence| fence.term == 0 && !fence.is_paused);
         let standby = all.filter(|s| s.is_standby() && was_changing).max_by_key(|s| s.number);
         let (own, geometry) = (standby.unwrap_or(newest), survey.geometry);
@@ -146,19 +148,19 @@ impl Local {
 }
 
 impl Following {
-    /// Makes the directories a standby of the bucket. When it returns they can be read.
+    /// Makes the directories a standby of the bucket. They can be read once this returns.
     pub fn start(at: &Placement, calls: &Calls, options: &Options) -> Outcome<Following> {
         Following::start_on(at, calls, options, start)
     }
 
-    /// The same for a named fork. A new copy gets the identity `volume`.
+    /// Like `start`, for a named fork. A new copy gets the identity `volume`.
     pub fn start_fork(at: &Placement, calls: &Calls, options: &Options, volume: Uuid) -> Outcome<Following> {
         Following::start_as(at, calls, options, start, Some(volume))
     }
 }
 
 impl<F: VolumeAccess> Following<Mirror<F>> {
-    /// The same on the slots that `start` gives.
+    /// Like `Following::start`, but the argument `start` supplies the access to the slots.
     pub fn start_on(
         at: &Placement,
         calls: &Calls,
@@ -188,7 +190,7 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
             azs => Some(azs?),
         };
         let read = |azs: &Azs| Local::read(azs, &*start(azs, &options)?);
-        // A disk that has become read-only keeps an earlier fork of this name.
+        // A disk that has become read-only may still hold an earlier fork with this name.
         let is_remainder = |local: &Local| {
             let is_present = |slot: Slot| found.as_ref().is_some_and(|azs| azs.probes[slot.az()].is_some());
             fork.is_some() && local.geometry.log != log.line.geometry.log && !local.slots.iter().any(is_present)
@@ -203,7 +205,7 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
                 (azs.with_new_slots(options.file_mode)?, Geometry { volume, ..log.line.geometry })
             }
             _ => {
-                // Nothing is made for a bucket that has no state.
+                // Create no directories if the bucket has no complete state.
                 log.newest_whole()?;
                 let volume = fork.map_or_else(|| fork_places::check_outside(at).and_then(|()| new_id()), Ok)?;
                 (new_directories(at, &options, 1, true)?.0, Geometry { volume, ..log.line.geometry })
@@ -214,7 +216,7 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
         mirror.lock_alone(local.as_ref().map_or(1, |local| local.state.history.last().epoch))?;
         mirror.spans = log.spans.clone();
         let mut following = Following::new(mirror, log);
-        // A writer may have come and gone before the locks were taken.
+        // Read the volume again, because a writer may have come and gone before the locks were taken.
         match local.map(|_| read(&following.mirror.azs)).transpose()?.flatten() {
             Some(local) => {
                 let change = options.cold.filter(|wanted| *wanted != local.cold.wanted);
@@ -236,7 +238,8 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
         Ok(following)
     }
 
-    /// Goes on from a volume that is there.
+    /// Starts following with the volume that is already in the directories. Fails if that would discard log that must
+    /// be kept.
     fn take_up(&mut self, local: Local) -> Outcome<()> {
         let (own, bucket) = (&local.state, self.log.calls.name());
         let (common, is_bucket_behind) = self.compare((&own.history, own.end))?;
@@ -249,9 +252,11 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
             let (files, line) = (&self.mirror.azs.backup, &self.log.line);
             let note = files.note.as_ref().filter(|note| note.term > 0 && note.bucket == bucket);
             let is_replaced = note.is_some_and(|note| line.promoted > note.term);
-            // After a switch that was cut short the volume has the only copy of its last commits.
+            // A paused fence means an interrupted switchover, after which the volume has the only copy of its last
+            // commits.
             let is_given_up = files.fence.as_ref().is_some_and(|fence| !fence.is_paused);
-            // An earlier bucket of the volume, or an older copy of its present one, lacks commits that were shipped.
+            // The bucket lacks shipped commits if it is a former bucket of the volume, or an older copy of its present
+            // one.
             let is_outdated = files.fence.as_ref().is_some_and(|fence| {
                 (fence.bucket != bucket || is_bucket_behind && !is_replaced)
                     && bytes_in(own.history.entries(), common, fence.shipped.min(own.end)) > 0
@@ -283,19 +288,19 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
             let may_discard = (is_given_up || is_replaced) && !options.keeps_acknowledged;
             former_writer::give_up(azs, &self.log.calls.0, may_discard, options)?;
             self.mirror.shipped = note.map_or(Lsn::MAX, |n| n.shipped.min(end_of_term(&self.log.spans, n.term)));
-            // From here on the volume cannot be a writer again by accident.
+            // The fence prevents the volume from accidentally becoming a writer again.
             let fence = BackupNote { bucket, shipped: common, is_fenced: true, ..BackupNote::default() };
             backup_files::write(&self.mirror.azs, &fence)?;
         }
         self.jump(common)
     }
 
-    /// Fills one frame that a slot lacks. False if there is none.
+    /// Fills one frame that a slot lacks. Returns false if there is no such frame.
     pub fn fill(&mut self) -> Outcome<bool> {
         let filled = self.mirror.fill(Lsn::NONE, &self.log);
         if !matches!(filled, Ok(true)) {
             self.log.forget_pieces();
-            // The line may have moved on, and the objects with it.
+            // Reread the lineage after an error, because a newer one may have replaced it and its objects.
             self.next = self.next.filter(|_| filled.is_ok());
         }
         filled
@@ -308,7 +313,8 @@ impl<M: StandbyVolume> Following<M> {
         Following { mirror, log, last, next, misses, hits, asked: clock::now(), claimed, dropped, owned }
     }
 
-    /// The end of the log that a volume and the bucket share, and whether that is all of the bucket's.
+    /// The end of the log that a volume and the bucket share, and whether the bucket is behind the volume or has no
+    /// complete state.
     fn compare(&self, own: LogExtent<'_>) -> Outcome<(Lsn, bool)> {
         let Some(head) = &self.log.head else { return Ok((Lsn::NONE, true)) };
         let position = head.position;
@@ -320,13 +326,13 @@ impl<M: StandbyVolume> Following<M> {
         Ok((judge::common_end(own, (&history, position.end)), is_behind || position.whole.is_none()))
     }
 
-    /// Goes to the bucket's newest state, without the states before it.
+    /// Jumps to the bucket's newest state, skipping the states in between.
     fn jump(&mut self, common: Lsn) -> Outcome<()> {
         self.last = None;
         self.mirror.jump(common, &self.log)
     }
 
-    /// Asks the bucket once. Returns whether more may be there at once.
+    /// Polls the bucket once. Returns whether more log may be available immediately.
     pub fn poll(&mut self) -> Outcome<bool> {
         let calls = self.log.calls.clone();
         let (hits, waited) = std::mem::take(&mut self.hits);
@@ -338,8 +344,8 @@ impl<M: StandbyVolume> Following<M> {
             let found = calls.read(&text, 0..BYTES_MAX)?;
             let is_late = clock::since(asked_before) > self.mirror.state().options.poll.1.saturating_add(LATE);
             self.misses = if found.is_none() { self.misses + 1 } else { 0 };
-            // A piece is believed only after a fence check that began when it was read, unless a successor must take
-            // it over (I76).
+            // Apply a log object only after a fence check that began after it was read, unless every successor must
+            // take that object over (I76, F13).
             let is_due = is_late || self.misses.is_multiple_of(FENCE_CHECK_EVERY);
             let needs_fence_check =
                 found.as_ref().map_or(is_due, |bytes| bytes != MARK && (is_late || !self.log.line.must_be_closed));
@@ -382,8 +388,9 @@ impl<M: StandbyVolume> Following<M> {
         Ok(false)
     }
 
-    /// Whether the log ends where no piece was found. That piece may also be lost, or the bucket emptied or not
-    /// mounted. A request costs money except in a directory, so elsewhere the store is asked only with a fence check.
+    /// Whether the log really ends at the missing object `next`. That object may instead be lost, or the bucket emptied
+    /// or unmounted. Requests cost money except in a directory, so other object stores are checked only along with a
+    /// fence check.
     fn ends_at(&self, next: PieceName, is_fence_check: bool) -> Outcome<bool> {
         let calls = &self.log.calls;
         if is_fence_check && log::newest_name(calls, next.term)?.is_some_and(|newest| newest > next) {
@@ -392,7 +399,8 @@ impl<M: StandbyVolume> Following<M> {
         Ok(!is_fence_check && !calls.0.is_local() || calls.read(&numbered(LINES, next.term), 0..1)?.is_some())
     }
 
-    /// Nothing can be believed between a claim and a line that counts. Fails once that has lasted for `stall_max`.
+    /// Records a wait for the claimed `term` to get a lineage that has caught up. No log can be trusted until then.
+    /// Fails once the wait has lasted for `stall_max`.
     fn wait_for_claim(&mut self, term: u64) -> Outcome<()> {
         let known = self.claimed.filter(|(known, _)| *known == term);
         let (_, since) = *self.claimed.insert(known.unwrap_or((term, clock::now())));
@@ -407,7 +415,8 @@ impl<M: StandbyVolume> Following<M> {
         Err(RemoteError::Late { bucket: self.log.calls.name(), shipped: self.mirror.state().end, why }.into())
     }
 
-    /// False if log before the piece was left out.
+    /// Writes a log object to the slots. Returns false if it cannot be applied, because log before it was never
+    /// shipped.
     fn apply(&mut self, piece: &Piece) -> Outcome<bool> {
         if piece.header.position.floor > self.mirror.state().manifest {
             return Ok(false);
@@ -417,7 +426,7 @@ impl<M: StandbyVolume> Following<M> {
         Ok(true)
     }
 
-    /// Writes all of `self.log`. `claimed` is the highest term that is known.
+    /// Brings the slots up to the end of `self.log`. `claimed` is the highest known term.
     fn catch_up(&mut self, claimed: u64) -> Outcome<CatchUp> {
         let (end, term) = (self.mirror.state().end, self.log.line.term);
         self.mirror.set_spans(&self.log.spans);
@@ -433,7 +442,7 @@ impl<M: StandbyVolume> Following<M> {
             if is_bucket_behind {
                 return Ok(CatchUp::NoState);
             }
-            // The last group may reach beyond the end of its epoch.
+            // Compare the end of the last MTR, because the last group may extend beyond the end of its epoch.
             let own_end = self.last.as_ref().map_or(end, |last| last.position.state);
             let inherited = end_of_term(&self.log.spans, self.mirror.state().term);
             seeded_bug!(TwinLogKept: inherited = Lsn::MAX);
@@ -447,13 +456,14 @@ impl<M: StandbyVolume> Following<M> {
         if self.mirror.state().term != term {
             self.mirror.enter_term(term)?;
         }
-        // The piece that has the end is read again, because it may be only half written.
+        // Without `last`, reread the log object that contains the volume's end, because it may be only partly written.
         let mut at = self.last.as_ref().map_or(Lsn(self.mirror.state().end.0 - 1), |last| last.position.end);
         let mut fetched = Vec::new().into_iter();
         while at < self.log.end() {
             if fetched.len() == 0 && (at > self.log.line.horizon || self.log.line.horizon.is_none()) {
                 fetched = M::fetch(&self.log, at)?.into_iter();
-                // An owner that was overtaken may have made a piece after the first one of its name was deleted.
+                // Check the fence after the fetch: a replaced owner may have created a log object under a name that had
+                // been pruned.
                 if !log::is_newest(&self.log.calls, claimed)? {
                     return Ok(CatchUp::Outbid);
                 }
@@ -476,7 +486,7 @@ impl<M: StandbyVolume> Following<M> {
         Ok(CatchUp::Done)
     }
 
-    /// The bucket had nothing newer at the last poll.
+    /// Whether the standby has caught up: the bucket had nothing newer at the last poll.
     pub fn is_level(&self) -> bool {
         self.next.is_some()
     }

@@ -1,4 +1,4 @@
-//! Finds a state in a bucket, by its address or its time, and reads its pages there.
+//! Finds a state in a bucket by its address or its time, and reads its pages from the bucket.
 
 use crate::base::lsn::{Lsn, PageId};
 use crate::base::states::{Clock, Moment};
@@ -26,17 +26,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// A state that is whole in a bucket, as it shows without a key.
+/// A complete state in a bucket, with the facts about it that can be read without a key.
 pub struct StoredState {
     pub lsn: Lsn,
-    /// The last manifest below it, and its address.
+    /// The address and the outline of the last manifest below the state.
     pub base: Lsn,
     pub outline: Option<Outline>,
     /// All epochs up to the state.
     pub history: EpochHistory,
-    /// The piece that has its last record.
+    /// The log object that has the state's last record.
     pub piece: Arc<PieceHeader>,
-    /// The step back that the search for a time has met.
+    /// Any backward step of the wall clock that the search by time has found.
     pub clock: Clock,
 }
 
@@ -52,7 +52,7 @@ impl StoredState {
         StoredState::of(log, piece.clone(), piece.position.state, piece.position.base)
     }
 
-    /// The newest state at or below `at`. None if that is not whole, or lies below the horizon.
+    /// The newest state at or below `at`. `None` if that state is incomplete, or lies below the horizon.
     pub fn at(log: &RemoteLog, mut at: Lsn) -> Outcome<Option<StoredState>> {
         while at > log.line.horizon && at <= log.end() {
             let header = log.header_below(at)?;
@@ -76,10 +76,11 @@ impl StoredState {
         Ok(None)
     }
 
-    /// The piece with the oldest state that can be restored, and the address of that state's manifest.
+    /// The log object with the oldest state that can be restored, and the address of that state's manifest.
     pub fn oldest(log: &RemoteLog) -> Outcome<(Arc<PieceHeader>, Lsn)> {
         let horizon = log.line.horizon;
-        // It is mostly the first piece. Each step of a search may cost a list.
+        // Try the first log object before searching: it is usually the answer, and each step of a search may cost a
+        // listing.
         match log.header_at(horizon) {
             Ok(lowest) if lowest.position.whole > horizon => {
                 let base = lowest.position.floor.max(horizon);
@@ -90,14 +91,15 @@ impl StoredState {
         }
         let first = log.search(horizon, |piece| piece.position.whole > horizon)?;
         let first = first.map_or_else(|| log.newest_whole(), Ok)?;
-        // The pieces of an upload that was catching up have states, too, although they did not count then.
+        // Log objects uploaded while a lineage was catching up also have states, although these were not declared
+        // complete (I80).
         let floor = first.position.floor;
         let has_states = |p: &Position| p.floor >= floor && p.base >= floor && p.state > horizon;
         let earlier = log.search(horizon, |piece| piece.name >= first.name || has_states(&piece.position))?;
         Ok((earlier.unwrap_or(first), floor.max(horizon)))
     }
 
-    /// The address from which its log is read.
+    /// The state's redo point, from which its log is replayed.
     pub fn redo(&self) -> Lsn {
         self.outline.as_ref().map_or(self.history.entries()[0].begin, |outline| outline.manifest.redo)
     }
@@ -107,7 +109,7 @@ impl StoredState {
     }
 }
 
-/// Calls `each` with the records of a piece that end an MTR of the log.
+/// Calls `each` with every record in a log object that ends an MTR within its epoch.
 pub fn each_commit(log: &RemoteLog, piece: &Piece, mut each: impl FnMut(Record<'_>)) -> Outcome<()> {
     for group in &piece.header.groups {
         let (bytes, end) = (piece.group(group), piece.header.history.at(group.at).map_or(Lsn::NONE, |e| e.end));
@@ -120,11 +122,11 @@ pub fn each_commit(log: &RemoteLog, piece: &Piece, mut each: impl FnMut(Record<'
     Ok(())
 }
 
-/// The states of a bucket, for a process with these keys.
+/// The states in a bucket, with the keys to read them.
 pub struct StoredStates {
     pub log: Arc<RemoteLog>,
     pub newest: Arc<StoredState>,
-    /// The keys of the newest manifest. They open older states although the user keys have changed since.
+    /// The keys of the newest manifest. They also open older states, even if the user keys have changed since.
     pub key_store: Arc<KeyStore>,
     /// The states of a fork's parent. Without them a fork shows only its own pages.
     pub parent: Option<Arc<StoredStates>>,
@@ -132,12 +134,13 @@ pub struct StoredStates {
 }
 
 impl StoredStates {
-    /// `known` has data keys that the process has already.
+    /// Opens the states of `log`. `known` has the data keys that the process already holds.
     pub fn new(log: RemoteLog, options: &Options, known: Option<&KeyStore>) -> Outcome<StoredStates> {
         let (newest, key_store) = (Arc::new(StoredState::newest(&log)?), KeyStore::new(options));
         known.inspect(|known| key_store.copy_keys(known));
         match newest.keyring() {
-            // Only an older state may open with these keys. Each state tells for itself.
+            // An error is ignored, because the user's keys may still open an older state. Opening a state checks its
+            // own keys.
             Some(keyring) => drop(key_store.unlock(log.line.geometry.log, keyring)),
             None if key_store.insists && known.is_none() => return Err(KeyError::NotSealed.into()),
             None => (),
@@ -145,7 +148,7 @@ impl StoredStates {
         Ok(StoredStates { log: log.into(), newest, key_store, parent: None, options: options.clone() })
     }
 
-    /// The keys of a manifest.
+    /// Unlocks the data keys in a manifest's keyring.
     pub fn key_store(&self, keyring: Option<&[u8]>) -> Outcome<Arc<KeyStore>> {
         let key_store = KeyStore::new(&self.options);
         key_store.copy_keys(&self.key_store);
@@ -156,10 +159,10 @@ impl StoredStates {
         Ok(key_store.check_key().map(|()| key_store)?)
     }
 
-    /// The end and the time of each MTR in a piece.
+    /// The end and the time of each MTR in a log object.
     pub fn commits(&self, header: &PieceHeader) -> Outcome<Vec<(Lsn, u64)>> {
         let (piece, mut commits) = (self.log.piece_at(header.name.from, Lsn::NONE)?, Vec::new());
-        // Manifests below the floor or the horizon may be gone, and no state of theirs is asked for.
+        // Manifests below the floor or the horizon may be gone, and their states are never requested.
         let oldest = header.position.floor.max(self.log.line.horizon);
         let (mut base, mut key_store, mut failed) = (header.base_before, None, None);
         each_commit(&self.log, &piece, |record| {
@@ -184,16 +187,17 @@ impl StoredStates {
         let commits = self.commits(&state.piece)?;
         let stamp = commits.iter().find(|(end, _)| *end == state.lsn).map_or(0, |(_, stamp)| *stamp);
         let highest = commits.iter().filter(|(end, _)| *end < state.lsn).map(|(_, stamp)| *stamp).max().unwrap_or(0);
-        // Commits of several threads take their times a moment before their addresses.
+        // Ignore steps under a second: concurrent commits get their timestamps slightly before their addresses.
         let by = Some(Duration::from_micros(highest.saturating_sub(stamp))).filter(|by| by.as_secs() > 0);
         let clock = by.map_or(state.clock, |by| Clock::WentBack { by, at: state.lsn });
         Ok(Moment { lsn: state.lsn, time: time_of(stamp), clock })
     }
 
-    /// The state that has the pages of a volume's view. None if the bucket does not keep it.
+    /// The state in the bucket that has the same pages as a volume's view. `None` if the bucket does not keep that
+    /// state.
     ///
-    /// A view of the first state after a rewind has an address below the rewind's manifest. In the bucket that address
-    /// is still the state before the rewind.
+    /// A view of the first state after a rewind has an address below the rewind's manifest. In the bucket, that address
+    /// still means the state before the rewind.
     pub fn of_view(&self, own: &ReadPoint) -> Outcome<Option<StoredState>> {
         let state = StoredState::at(&self.log, own.lsn().min(self.log.end()))?;
         let redo = own.map()?.redo;
@@ -227,13 +231,13 @@ impl StoredStates {
     }
 }
 
-/// A state whose manifest is read. The states that its volume kept can be found from it.
+/// A state whose manifest has been read. It gives access to the past states that its volume retained.
 pub struct OpenState {
     reads: Arc<Reads>,
     history: EpochHistory,
     pub past: Retention,
     lsn: Lsn,
-    /// No page had this id or a higher one at the manifest.
+    /// When the manifest was written, all page IDs were below this one.
     pub next_page: u64,
 }
 
@@ -242,7 +246,7 @@ impl OpenState {
         StateFinder { reader: &self.reads.pages.reader, history: &self.history, past: &self.past, durable: self.lsn }
     }
 
-    /// The state that it holds for a fork.
+    /// The past state that is pinned for the fork `id`.
     fn held_base(&self, id: Uuid) -> Outcome<ForkBase> {
         let removed = || BackupError::NotKept("the fork was removed: `quorate restore --at` recovers it".into());
         let (_, pin) = self.past.forks().find(|(fork, _)| fork.id == id).ok_or_else(removed)?;

@@ -1,5 +1,5 @@
-//! Finds the state of a time in a bucket. Stamps rise between two marks of a clock that went back, so each such run of
-//! pieces is searched by halves.
+//! Finds the state for a given time in a bucket. Marks record where the wall clock stepped back. Timestamps rise
+//! between two such marks, so each of these runs of log objects gets a binary search.
 
 use crate::base::lsn::Lsn;
 use crate::engine::remote::piece::PieceHeader;
@@ -10,26 +10,28 @@ use crate::engine::snapshots::stamps::{Stamped, TimeSearch, doubt, outranks};
 use crate::error::RemoteError;
 use std::cmp::Reverse;
 
-/// The last commit of a piece, in whole seconds.
+/// The end and the timestamp of a log object's last commit. The timestamp is rounded down to whole seconds.
 fn last_commit(piece: &PieceHeader) -> Stamped {
     (piece.position.state, piece.position.stamp.saturating_mul(1_000_000))
 }
 
 impl StoredStates {
-    /// The state after the last MTR that was stamped at or before `wall_us`: see [`TimeSearch`]. None if that is not whole.
+    /// The state after the last MTR with a timestamp at or before `wall_us`: see [`TimeSearch`]. `None` if that state
+    /// is incomplete.
     pub fn at_time(&self, wall_us: u64) -> Outcome<Option<StoredState>> {
         let log = &*self.log;
         let first = match StoredState::oldest(log) {
-            // The loss of old states does not concern later ones.
+            // The loss of old states does not affect later ones.
             Err(BackupError::Remote(RemoteError::Lost { .. })) => None,
             oldest => Some(oldest?.0),
         };
         let oldest = first.as_ref().map_or(log.line.horizon, |piece| piece.name.from);
         let steps = log.clock_steps(oldest)?;
         let mut known: Vec<Stamped> = first.as_deref().map(last_commit).into_iter().collect();
-        // The commit, and whether a gap follows it. Then later commits of that time may have been left out.
+        // The best commit so far, and whether a gap follows it. The gap may hide later commits that match the time
+        // better.
         let mut best: Option<(Stamped, bool)> = None;
-        // The begin of the last piece that was read, and the highest floor of the pieces that were read in a row.
+        // The start of the log object read last, and the highest floor among the adjacent log objects read so far.
         let mut behind = (Lsn::MAX, Lsn::NONE);
         let mut next = log.head.clone();
         while let Some(last) = next {

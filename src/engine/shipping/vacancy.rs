@@ -1,7 +1,37 @@
-//! Tells a standby when the primary's place is free: its lease has run out, or it has offered the role. A standby counts on
-//! its own clock from the moment at which it saw the last sign of life, so clocks need not agree.
+//! The lease and automatic failover. This module tells a standby when the primary's role is *vacant*, because the lease
+//! has expired or the primary has offered the role. The pure [`LeaseWatch`] decides, and [`poll`] asks the bucket.
 //!
-//! [`LeaseWatch`] is pure, and [`poll`] makes its requests.
+//! Sites communicate only through the bucket, whose objects are written with create-if-absent (F1). The primary is the
+//! owner of the newest term. In synchronous mode it acknowledges a commit only once its log object is confirmed (F2).
+//! While its commits succeed, it adds a numbered *renewal* three times per lease period (F6, `lease_holder.rs`). A
+//! failover goes as follows:
+//!
+//! 1. **Wait.** A standby sees no new renewal, claim or lineage for 1.1 lease periods, plus a second for each tier. It
+//!    counts on its own clock, so clocks need not agree. A failed or slow request restarts the wait, because the
+//!    primary may be waiting for the bucket too (F7). A last listing confirms the silence, and yields the `Vacancy`.
+//! 2. **Claim** (`standby/claim.rs`). The standby creates the claim for exactly the next term, so only one of several
+//!    standbys wins. It gives up if there is a newer lineage than it watched, since the mode may have changed (F11).
+//! 3. **Take the lease.** It creates the renewal after the last one that it saw, and gives up if the primary was faster
+//!    (F9). From here on it keeps renewing, so that other standbys wait (F8).
+//! 4. **Close the old term.** It puts a mark under the name of the primary's next log object. If the primary has won
+//!    that name, the standby takes that object over and tries the next name (I73).
+//! 5. **Take over.** It fetches the rest of the log, writes its own lineage, and opens the volume for writing. The new
+//!    writer ships its recovered log before it shows or acknowledges anything (F5).
+//! 6. **Rejoin.** The old primary's next renewal or upload fails, and it is fenced. Its site becomes a standby, unless
+//!    that would discard an acknowledged commit (F10). `volume/sites/role.rs` decides these changes of role.
+//!
+//! A standby that gives up follows the bucket again. If it has left a claim without a lineage, a live primary takes the
+//! next term after at most one lease period (F7).
+//!
+//! No acknowledged commit is lost, whatever the clocks do. Each one is in a log object before the closing mark, and the
+//! old primary cannot add an object after that mark (F13). The lease only decides when a standby claims. It runs from
+//! the start of a renewal, so it expires at the primary before a standby's wait ends. Clocks whose rates differ by over
+//! 10% can cause a needless failover or briefly stale reads. Fresh reads and empty commits check the bucket, and are
+//! never stale (F4).
+//!
+//! A primary steps down with an *offer*: a renewal without a length, which may name a standby (F14, F15). The named
+//! standby skips the wait. Under an asynchronous lineage the bucket may lack acknowledged commits, so a standby takes
+//! over by itself only after a switchover's offer (F11), or to finish its own interrupted promotion.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::clock;
@@ -12,33 +42,35 @@ use crate::engine::remote::{Remote, log};
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
-/// It stands in where the bucket names none.
+/// The lease period that is assumed if the bucket names none.
 pub const USUAL_LEASE: Duration = Duration::from_secs(6);
 /// Each tier waits this much longer than the one before.
 const TIER_WAIT: Duration = Duration::from_secs(1);
-/// A site that has switched over takes the role back after the first time if it has named a successor. Otherwise it waits for
-/// the second, so that all tiers get their turn.
+/// How long a site waits after its own switchover before it takes the role back: `NAMED_WAIT` if it has named a
+/// successor, and otherwise `UNNAMED_WAIT`, so that all tiers get their turn.
 const NAMED_WAIT: Duration = Duration::from_secs(10);
 const UNNAMED_WAIT: Duration = Duration::from_secs(20);
-/// A longer time without a primary is a condition.
+/// Having no primary for longer than this is reported as a condition.
 const VACANCY_MAX: Duration = Duration::from_secs(5);
-/// The bucket is listed at least this often. In between only the next renewal is asked for, which costs less.
+/// The bucket is listed at least this often. In between, only the next renewal is read, which costs less.
 const LIST_EVERY: Duration = Duration::from_secs(60);
 
-/// The newest numbers in a bucket. A standby may take over only if they have stayed the same until after its claim.
+/// The numbers of the newest renewal, claim and lineage in a bucket. A standby may take over only if no other process
+/// has changed them by the time of its claim.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Vacancy {
     pub renewal: u64,
     pub claim: u64,
     pub line: u64,
-    /// False if a promotion by hand is being finished.
+    /// Whether the bucket has all acknowledged commits. False if a manual promotion is being finished.
     pub has_all_commits: bool,
 }
 
-/// How long the standby `own` must have seen nothing new before it takes over. None if that could lose commits.
+/// How long the standby `own` must see nothing new in the bucket before it takes over. `None` if that could lose
+/// commits.
 fn silence_needed(own: Uuid, tier: u8, line: &Line, claim: u64, renewal: Option<&Renewal>) -> Option<Duration> {
     let lease = line.lease.max(renewal.and_then(|renewal| renewal.lease)).unwrap_or(USUAL_LEASE);
-    // A tenth more covers clocks that run at different rates.
+    // An extra tenth allows for clocks that run at different rates.
     let expiry = lease + lease / 10;
     seeded_bug!(SilenceTooShort: expiry = lease / 3);
     let turn = TIER_WAIT * tier.into();
@@ -47,7 +79,7 @@ fn silence_needed(own: Uuid, tier: u8, line: &Line, claim: u64, renewal: Option<
     if let Some(offer) = renewal.filter(|renewal| renewal.ends(line.term)) {
         seeded_bug!(SwitchNeverEnds: if is_own { return None });
         return Some(match offer.successor() {
-            // A standby has died with its claim.
+            // Another standby has claimed a term without writing its lineage, and may have died.
             _ if claim > line.term => expiry,
             Some(site) if site == own => Duration::ZERO,
             Some(_) if is_own => NAMED_WAIT,
@@ -65,7 +97,7 @@ enum WatchEvent {
     Turn,
     /// The next renewal does not exist. The request took this long.
     NoRenewal(Duration),
-    /// It exists. None if it is damaged, which is still a sign of life.
+    /// The next renewal exists. `None` if it is damaged, which is still a sign of life.
     Renewed(Option<Renewal>),
     Listed(Box<Listing>),
 }
@@ -92,19 +124,21 @@ pub struct LeaseWatch {
     seen: Vacancy,
     line: Option<Line>,
     renewal: Option<Renewal>,
-    /// The last renewal of the highest term, and the time at which it was read. A replaced primary may add a later one.
+    /// The last renewal of the highest term, and when it was read. A replaced primary may add a later renewal with a
+    /// lower term.
     holder: Option<(Renewal, Instant)>,
-    /// Since then the bucket has answered promptly, and has had nothing new.
+    /// The start of the current silence: since this time the bucket has answered promptly and had nothing new.
     quiet_since: Instant,
-    /// The time of the last new line, or renewal by another site. Neither an error nor a failed promotion changes it.
+    /// When a new lineage or another site's renewal was last seen. Neither an error nor a failed promotion changes this
+    /// time.
     alive_at: Instant,
-    /// The time of the last lists. None after an error.
+    /// When the bucket was last listed. `None` after an error.
     listed: Option<Instant>,
-    /// The wait was over when the lists were requested.
+    /// Whether the silence was already long enough when the listing was requested.
     was_due: bool,
 }
 
-/// Asks the bucket. A standby without a tier never takes over.
+/// Polls the bucket once, and returns the vacancy if the standby should take over now. Without a tier it never does.
 pub fn poll(watch: &mut LeaseWatch, calls: &Calls, tier: Option<u8>) -> Remote<Option<Vacancy>> {
     let mut event = WatchEvent::Turn;
     loop {
@@ -120,7 +154,7 @@ pub fn poll(watch: &mut LeaseWatch, calls: &Calls, tier: Option<u8>) -> Remote<O
     }
 }
 
-/// Reads only the objects that the watch does not know yet.
+/// Lists the newest renewal, claim and lineage. Only objects that the watch does not know yet are read.
 fn list(known: &LeaseWatch, calls: &Calls) -> Remote<WatchEvent> {
     let number = log::highest(calls, RENEWALS)?;
     let claim = log::highest(calls, CLAIMS)?;
@@ -144,13 +178,13 @@ impl LeaseWatch {
         let mut must_list = self.listed.is_none_or(|listed| now - listed >= LIST_EVERY);
         match event {
             WatchEvent::Turn if self.listed.is_some() => return WatchAction::ReadRenewal(self.seen.renewal + 1),
-            // The primary may have waited for the bucket as well (F7).
+            // A slow request restarts the wait, because the primary may have waited for the bucket too (F7).
             WatchEvent::NoRenewal(took) if took > lease / 3 => self.quiet_since = now,
             WatchEvent::Turn | WatchEvent::NoRenewal(_) => (),
             WatchEvent::Renewed(renewal) => {
                 let is_usual =
                     |it: &Renewal| it.term <= self.seen.line && it.lease.is_some() && it.lease == self.lease();
-                // After a pause more renewals may wait, and each would pass for a new sign of life.
+                // List after a pause: more renewals may have piled up, and each would look like a new sign of life.
                 must_list |= now - self.quiet_since > lease || !renewal.as_ref().is_some_and(is_usual);
                 self.seen.renewal += 1;
                 self.set_renewal(now, renewal);
@@ -205,14 +239,15 @@ impl LeaseWatch {
         (!is_replaced && now - *read_at < renewal.lease?).then(|| renewal.address.clone())
     }
 
-    /// Another volume has claimed last, and has not been silent for its lease or given the bucket up.
+    /// Whether another volume owns the newest term, and has neither offered its role nor been silent for a lease
+    /// period.
     pub fn is_held_by_other(&self, now: Instant) -> bool {
         let is_other =
             self.line.as_ref().is_some_and(|line| line.term == self.seen.claim && line.geometry.volume != self.own);
         is_other && !self.is_offered() && self.lease().is_none_or(|lease| now - self.alive_at < lease)
     }
 
-    /// Why there is no primary, once a standby has had the time to take over.
+    /// Why there is no primary. `None` until a standby has had time to take over.
     pub fn why_vacant(&self, now: Instant) -> Option<&'static str> {
         let overdue = (now - self.alive_at).checked_sub(VACANCY_MAX)?;
         if self.is_offered() {
@@ -231,7 +266,8 @@ impl LeaseWatch {
         self.is_offered() && self.line.as_ref().is_some_and(|line| line.geometry.volume == self.own)
     }
 
-    /// Whether a standby would take over because the primary has failed, and not because a person has asked for it.
+    /// Whether a takeover would be a failover from another site, rather than the answer to an offer or this site's own
+    /// promotion.
     pub fn would_fail_over(&self) -> bool {
         !self.is_offered() && self.line.as_ref().is_some_and(|line| line.geometry.volume != self.own)
     }
@@ -312,8 +348,8 @@ mod tests {
     fn a_standby_takes_over_only_where_nothing_is_lost() {
         let [own, other] = [1, 2].map(Uuid::from_u128);
         let seconds = |seconds: u64| (seconds > 0).then(|| Duration::from_secs(seconds));
-        // The line has term 5. (Its owner, its last promotion, its lease), the claim, (the renewal's term and lease), and
-        // the milliseconds of silence.
+        // The lineage has term 5. (Its owner, its last promotion, its lease), the claim, (the renewal's term and
+        // lease), and the milliseconds of silence.
         for ((volume, promoted, lease), claim, renewal, needed) in [
             ((other, 0, 10), 5, Some((5, 10)), Some(11_000)),
             ((other, 0, 10), 5, None, Some(11_000)),

@@ -1,4 +1,4 @@
-//! The forks of a standby. Each is a standby of its own backup, and the root's thread polls them in turn.
+//! The forks of a standby. Each fork is a standby of its own backup, and the root's thread polls them in turn.
 
 use super::place::FamilyPlace;
 use super::{OPEN_MAX, former_writer, identity_of_copy};
@@ -20,18 +20,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
-/// After this time a fork that has more to fetch gives way to the others.
+/// After this time, a fork with more to fetch yields to the other forks.
 const TURN: Duration = Duration::from_millis(500);
 /// The pause after a fork's error.
 const RETRY: Duration = Duration::from_secs(1);
 /// The slots of an open fork are checked this often.
 const SLOT_CHECK: Duration = Duration::from_secs(5);
-/// A closed fork is opened after this many polls that find nothing, to check its slots and its line.
+/// A closed fork is reopened after this many polls that find nothing, to check its slots and its lineage.
 const QUIET_POLLS: u32 = 60;
 
 type ForkStep<'a> = &'a dyn Fn(&mut Following) -> Outcome<()>;
 
-/// A standby as its forks see it.
+/// The facts about a standby that its forks need.
 #[derive(Clone)]
 struct Parent {
     place: FamilyPlace,
@@ -68,7 +68,7 @@ impl Parent {
         Ok(fork_list_files::write(&self.azs, existing.collect())?)
     }
 
-    /// Deletes the copies of forks that were removed. False if one stays because it is in use.
+    /// Deletes the local copies of removed forks. Returns false if a copy stays because it is in use.
     fn delete_removed(&self) -> Outcome<bool> {
         let mut is_done = true;
         for fork in self.place.forks()? {
@@ -88,7 +88,7 @@ impl Parent {
         let calls = self.calls(fork);
         let own = if place.exists()? { place.superblock() } else { None };
         match own {
-            // After an error the fork has fewer slots, and reports them.
+            // If this fails, the fork runs with fewer slots and reports the missing ones.
             Some(own) if own.geometry.log == fork.id => drop(place.make_missing(fork.id, &self.options)),
             Some(_) => {
                 place.check_name(&self.options)?;
@@ -105,10 +105,10 @@ impl Parent {
         Following::start_fork(&place.placement(), &calls, &self.options, identity_of_copy(fork.id, self.volume))
     }
 
-    /// Calls `step` with each fork that has a backup, parents first, and fetches all its log. A fork that fails is added to
-    /// `skipped`. Those forks and theirs are left alone.
+    /// Calls `step` with each fork that has a backup, parents first, and fetches all its log. A fork that fails is
+    /// added to `skipped`. Skipped forks and their own forks are left alone.
     fn complete(&self, step: ForkStep<'_>, skipped: &mut BTreeSet<Uuid>) -> Outcome<()> {
-        // A copy that stays has no pin, and counts as an unfinished fork.
+        // A copy that cannot be deleted has no pin, and is treated as an unfinished fork.
         drop(self.delete_removed());
         for fork in self.list.iter().filter(|fork| fork.is_carried()) {
             if skipped.contains(&fork.id) {
@@ -117,7 +117,7 @@ impl Parent {
             match self.complete_one(fork, step) {
                 Ok(completed) => completed.map_or(Ok(()), |parent| parent.complete(step, skipped))?,
                 Err(_) => {
-                    // An outage of the whole bucket is not the fork's fault.
+                    // Fail instead of skipping the fork if the whole bucket is unavailable.
                     log::newest_line(&Calls(self.bucket.clone()))?;
                     skipped.insert(fork.id);
                 }
@@ -126,7 +126,7 @@ impl Parent {
         Ok(())
     }
 
-    /// None if there is nothing to fetch.
+    /// Calls `step` with one fork, and fetches all its log. `None` if there is nothing to fetch.
     fn complete_one(&self, fork: &ListedFork, step: ForkStep<'_>) -> Outcome<Option<Parent>> {
         let mut following = match self.open(fork) {
             Err(e) if e.is_without_state() && fork.state == ForkState::Pending => return Ok(None),
@@ -138,7 +138,7 @@ impl Parent {
         Ok(Some(Parent::of(self.place.fork(&fork.name), &following)))
     }
 
-    /// Whether a promotion that was cut short has made the fork here the owner of its backup.
+    /// Whether an interrupted promotion has already made the local copy of the fork the owner of its backup.
     fn owns(&self, fork: &ListedFork) -> Outcome<bool> {
         let own = self.place.fork(&fork.name).superblock();
         Ok(log::newest_line(&self.calls(fork))?.zip(own).is_some_and(|(line, own)| line.geometry == own.geometry))
@@ -150,8 +150,8 @@ pub fn fetch_all(following: &mut Following) -> Outcome<()> {
     following.mirror.publish()
 }
 
-/// Takes over the backups of a standby and its forks. All that can fail without a claim comes first. Returns the forks that
-/// were skipped after an error.
+/// Takes over the backups of a standby and its forks. Every step that needs no claim runs first, so that its failure
+/// stops no writer. Returns the forks that were skipped after an error.
 pub fn claim_family(root: &mut Following, promotion: Promotion) -> Outcome<BTreeSet<Uuid>> {
     let mut skipped = BTreeSet::new();
     let is_known = promotion.vacancy.is_some_and(|vacancy| vacancy.line == root.log.line.term);
@@ -168,9 +168,9 @@ pub fn claim_family(root: &mut Following, promotion: Promotion) -> Outcome<BTree
 #[derive(Default)]
 struct FollowedFork {
     open: Option<Following>,
-    /// Its state when it last had all of the bucket's.
+    /// The fork as its own forks see it, as of the last time that it had caught up with the bucket.
     as_parent: Option<Parent>,
-    /// The name of its next piece, if its last poll found nothing newer.
+    /// The name of the fork's next log object, if its last poll found nothing newer.
     next: Option<PieceName>,
     is_busy: bool,
     quiet_polls: u32,
@@ -181,7 +181,7 @@ struct FollowedFork {
 }
 
 impl FollowedFork {
-    /// Works for one turn. Returns whether new log has come.
+    /// Polls and fetches the fork for one turn. Returns whether new log has arrived.
     fn step(&mut self, parent: &Parent, fork: &ListedFork) -> Outcome<bool> {
         let place = parent.place.fork(&fork.name);
         self.quiet_polls = self.quiet_polls.wrapping_add(1);
@@ -198,7 +198,7 @@ impl FollowedFork {
         let begun = clock::now();
         if self.slots_checked.is_none_or(|at| clock::since(at) >= SLOT_CHECK) {
             self.slots_checked = Some(begun);
-            // After an error the fork has fewer slots, and reports them.
+            // If this fails, the fork runs with fewer slots and reports the missing ones.
             drop(place.make_missing(fork.id, &parent.options));
             following.mirror.check_slots()?;
         }
@@ -235,7 +235,8 @@ pub struct ForkFollowers {
 }
 
 impl ForkFollowers {
-    /// Gives a turn to the forks that have work left, or with `polls` to all. Returns whether new log has come.
+    /// Gives a turn to the forks that have work left, or to all forks if `polls` is set. Returns whether new log has
+    /// arrived.
     pub fn step(&mut self, root: &Following, polls: bool) -> bool {
         let mut has_new_log = false;
         let mut seen = BTreeSet::new();
@@ -274,7 +275,7 @@ impl ForkFollowers {
             fork.next = None;
             fork.is_busy = false;
         }
-        // A fork that waits for its bucket stays open, because it counts the time of that wait.
+        // A fork stays open after an error of the bucket, because closing it would reset the timer of its wait.
         let is_broken = stepped.as_ref().is_err_and(|e| e.of_bucket().is_none());
         if is_broken || others_open >= OPEN_MAX || is_crowded && !fork.is_busy && fork.quiet_polls >= QUIET_POLLS {
             fork.open = None;
@@ -286,7 +287,8 @@ impl ForkFollowers {
         self.forks.values().any(|fork| fork.is_busy)
     }
 
-    /// The bucket had nothing newer at the last poll of each. Forks that fail do not count, because a promotion skips them.
+    /// Whether the last poll of each fork found nothing newer. Failing forks are ignored, because a promotion skips
+    /// them.
     pub fn are_level(&self) -> bool {
         self.forks.values().all(|fork| fork.next.is_some() || fork.trouble.is_some())
     }
@@ -295,7 +297,7 @@ impl ForkFollowers {
         self.forks.values().filter(|fork| fork.trouble.is_none()).map(|fork| fork.bytes_left).sum()
     }
 
-    /// The log that was discarded, with the name of its fork.
+    /// The ranges of log that forks have discarded, each with the fork's name.
     pub fn dropped(&self) -> Vec<(String, Lsn, Lsn)> {
         self.forks.values().filter_map(|fork| fork.dropped.clone()).collect()
     }

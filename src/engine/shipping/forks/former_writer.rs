@@ -1,4 +1,5 @@
-//! The forks of a volume that is given up for a standby: their fences, and whether the volume may follow with them.
+//! Handles the forks of a primary that a standby replaces: fences them, and checks that the volume can become a standby
+//! without losing any.
 
 use crate::bucket::Bucket;
 use crate::config::options::Options;
@@ -15,19 +16,19 @@ use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::backup_files;
 use crate::error::{OpenError, RemoteError};
 
-/// Gives a fork up. Its running writer ends.
+/// Fences a fork, and tells its running writer to stop.
 pub fn fence(azs: &Azs, bucket: &Bucket) -> Outcome<()> {
     if azs.backup.fence.is_none() {
         let last = azs.backup.note.as_deref().cloned().unwrap_or_default();
         let fence = BackupNote { bucket: bucket.name().into(), is_fenced: true, is_paused: false, ..last };
         backup_files::write(azs, &fence)?;
-        // A writer that cannot be told goes on until its close, and the check shows the fence.
+        // A writer that cannot be notified runs until it closes, and the health check shows the fence.
         drop(tell_writer(azs, Some(&fence)));
     }
     Ok(())
 }
 
-/// Fences the forks of a volume that a standby has replaced. It goes on after an error.
+/// Fences all forks of a volume that a standby has replaced, even if some fail. Returns the first error.
 pub fn fence_all(root: &FamilyPlace, bucket: &Bucket, options: &Options) -> Outcome<()> {
     let forks = root.carried_forks()?.into_iter();
     let results = forks.map(|(id, fork)| fork.named(|| fence(&fork.azs(options)?, &bucket.of_fork(id))));
@@ -40,14 +41,14 @@ fn is_all_shipped(fork: &FamilyPlace, options: &Options) -> Outcome<bool> {
     Ok(note.is_some_and(|note| !volume.view().reads().pages.reader.has_log(note.position, volume.visible())))
 }
 
-/// Whether a fork and its forks have nothing that the bucket never got.
+/// Whether a fork and its own forks hold only log that has reached the bucket.
 pub fn is_only_a_copy(fork: &FamilyPlace, options: &Options) -> Outcome<bool> {
     let Some(own) = fork.superblock() else { return Ok(false) };
     let is_copy = own.is_standby() || is_all_shipped(fork, options)?;
     fork.forks()?.iter().try_fold(is_copy, |is_copy, inner| Ok(is_copy && is_only_a_copy(inner, options)?))
 }
 
-/// Fails if the bucket's history may not hold the state of a fork that exists only here.
+/// Fails if following the bucket might drop the pin of a fork that exists only on this machine.
 pub fn check_held(azs: &Azs, log: &RemoteLog, discards_log: bool, options: &Options) -> Outcome<()> {
     let root = FamilyPlace::root(azs);
     if root.forks()?.is_empty() {
@@ -66,7 +67,7 @@ pub fn check_held(azs: &Azs, log: &RemoteLog, discards_log: bool, options: &Opti
         let id = fork.superblock().map(|own| own.geometry.log);
         let is_safe = match log.line.forks.iter().find(|listed| Some(listed.id) == id) {
             Some(listed) if !listed.exists() => is_only_a_copy(&fork, options)?,
-            // A sealed manifest shows no pins. The bucket has got them all if it has got all log.
+            // The pins in an encrypted manifest are unreadable here. The bucket has all pins if it has all of the log.
             listed => is_sealed && (listed.is_some() || !discards_log),
         };
         at_risk.extend((!is_safe).then_some(name));
@@ -74,8 +75,8 @@ pub fn check_held(azs: &Azs, log: &RemoteLog, discards_log: bool, options: &Opti
     if at_risk.is_empty() { Ok(()) } else { Err(OpenError::ForksAtRisk(at_risk).into()) }
 }
 
-/// Fences the forks that have a backup in `bucket`, because they are to follow it. Nothing changes if one is being written,
-/// or has commits that the bucket lacks and `may_discard` is false.
+/// Fences the forks that have a backup in `bucket`, so that they can follow it. Fails without any change if a fork has
+/// a writer, or if a fork has unshipped commits and `may_discard` is false.
 pub fn give_up(azs: &Azs, bucket: &Bucket, may_discard: bool, options: &Options) -> Outcome<()> {
     let mut checked = Vec::new();
     for (id, fork) in FamilyPlace::root(azs).carried_forks()? {

@@ -1,4 +1,4 @@
-//! The directories of a volume in a family, and what they show without an open and without a key.
+//! The directories of a root volume or one of its forks, and what can be read from them without an open or a key.
 
 use crate::base::lsn::Slot;
 use crate::config::options::Options;
@@ -21,12 +21,12 @@ use uuid::Uuid;
 
 #[derive(Clone)]
 pub struct FamilyPlace {
-    /// `NAME` or `PARENT/NAME`. It is empty for the volume at which the walk began.
+    /// `NAME` or `PARENT/NAME`. Empty for the volume from which the forks were listed.
     pub name: String,
     paths: [PathBuf; 3],
 }
 
-/// The files of an AZ's slots that can be listed.
+/// The files in an AZ's slots. Slots that cannot be listed are skipped.
 fn files_in(az: &Path) -> impl Iterator<Item = (FileName, PathBuf)> {
     let entries = Slot::ALL.into_iter().flat_map(|slot| fs::read_dir(az.join(format!("slot-{slot}")))).flatten();
     entries.flatten().filter_map(|entry| Some((FileName::parse(entry.file_name().to_str()?)?, entry.path())))
@@ -48,7 +48,7 @@ impl FamilyPlace {
         }
     }
 
-    /// A fork's name among those of its parent.
+    /// The fork's name without the names of its ancestors.
     pub fn own_name(&self) -> &str {
         self.name.rsplit_once('/').map_or(&self.name, |(_, own)| own)
     }
@@ -61,7 +61,7 @@ impl FamilyPlace {
         Azs::open(&self.placement(), options.allow_volatile, options.allow_remote)
     }
 
-    /// The parent of a fork, as the beginning of a walk.
+    /// The parent of a fork, with an empty `name`. `None` if this volume is not a fork.
     pub fn parent(&self) -> Option<FamilyPlace> {
         self.is_fork().then(|| FamilyPlace::at(self.parent_paths()))
     }
@@ -74,7 +74,7 @@ impl FamilyPlace {
         Azs::open(&Placement::from(self.parent_paths()), options.allow_volatile, options.allow_remote)
     }
 
-    /// Runs work on a fork, and adds its name to an error.
+    /// Runs `work`, and adds the fork's name to its error.
     pub fn named<T>(&self, work: impl FnOnce() -> Outcome<T>) -> Outcome<T> {
         work().map_err(|e| e.of_fork(&self.name))
     }
@@ -84,7 +84,8 @@ impl FamilyPlace {
         answers.into_iter().flatten().flatten().collect()
     }
 
-    /// The newest superblock of the volume that most AZs have. A disk that was away may have an earlier fork of this name.
+    /// The newest superblock of the volume that is found in the most AZs. A disk that was unavailable may hold an
+    /// earlier fork with the same name.
     pub fn superblock(&self) -> Option<Superblock> {
         let found = self.ask(|az| {
             let files = files_in(az).filter(|(name, _)| matches!(name, FileName::Epoch(_)));
@@ -102,7 +103,7 @@ impl FamilyPlace {
         fork_places::parent_of(&self.paths).is_some() && self.superblock().is_some_and(|own| own.geometry.is_fork)
     }
 
-    /// It rises with each open for writing.
+    /// The highest epoch claimed on the slots. It rises with each open for writing.
     pub fn highest_claim(&self) -> Option<u64> {
         let found = self.ask(|az| {
             files_in(az)
@@ -112,20 +113,21 @@ impl FamilyPlace {
         found.into_iter().max()
     }
 
-    /// Keeps the fork `id` from being removed or reset, until the result is dropped. None if it is not here.
+    /// Prevents the removal or reset of the fork `id` until the result is dropped. `None` if the fork is not in these
+    /// directories.
     pub fn hold(&self, id: Uuid) -> Result<Option<DirectoryLocks>, OpenError> {
         let parent = self.parent_paths();
         let (readable, _) = with_short_timeout(|| each_az(parent.each_ref().map(Some), |az| fs::read_dir(az).is_ok()));
         let turn = DirectoryLocks::of_opening([0, 1, 2].map(|az| (readable[az] == Some(true)).then(|| &parent[az])))?;
         let is_here = match self.superblock() {
             Some(own) => own.geometry.log == id,
-            // It is damaged, or may not be read. Its open tells which.
+            // The fork is damaged or access is denied. Opening it reports which.
             None => fork_places::names_at(&parent)?.contains(self.own_name()),
         };
         Ok(is_here.then_some(turn))
     }
 
-    /// Finishes a reset that was cut short after the parent had pinned the state of the new fork `id`.
+    /// Finishes a reset that was interrupted after the parent had pinned the state of the new fork `id`.
     pub fn finish_reset(&self, id: Uuid, options: &Options) -> Result<(), OpenError> {
         let Some((_, name)) = with_short_timeout(|| fork_swap::pending(&self.placement())) else { return Ok(()) };
         let parent = &self.parent_azs(options)?;
@@ -137,12 +139,13 @@ impl FamilyPlace {
         Ok(())
     }
 
-    /// Whether the fork has directories, other than one that has missed its removal.
+    /// Whether the fork has directories. One that a removal has missed is ignored.
     pub fn exists(&self) -> Result<bool, OpenError> {
         Ok(fork_places::names_at(&self.parent_paths())?.contains(self.own_name()))
     }
 
-    /// Gives the copy of the fork `id` a directory in each AZ that can be written, in place of an earlier fork's.
+    /// Gives the copy of the fork `id` a directory in each writable AZ, replacing an earlier fork's directory if
+    /// necessary.
     pub fn make_missing(&self, id: Uuid, options: &Options) -> Result<(), OpenError> {
         let parent = self.parent_azs(options)?.without_unwritable();
         let tree = ForkTree::of(&parent);
@@ -153,12 +156,12 @@ impl FamilyPlace {
         tree.make_missing(self.own_name())
     }
 
-    /// Its forks that have a directory.
+    /// The forks of this volume that have a directory.
     pub fn forks(&self) -> Result<Vec<FamilyPlace>, OpenError> {
         Ok(fork_places::names_at(&self.paths)?.iter().map(|name| self.fork(name)).collect())
     }
 
-    /// The forks that backups carry, with theirs. Parents come first.
+    /// The forks at all levels that are included in backups. Parents come first.
     pub fn carried_forks(&self) -> Result<Vec<(Uuid, FamilyPlace)>, OpenError> {
         let mut all: Vec<(Uuid, FamilyPlace)> = Vec::new();
         let mut waiting = self.forks()?;
@@ -172,7 +175,7 @@ impl FamilyPlace {
         Ok(all)
     }
 
-    /// Deletes a fork's files. False if it is in use.
+    /// Deletes a fork's files. Returns false if the fork is in use.
     pub fn delete(&self, options: &Options) -> Result<bool, OpenError> {
         let parent = self.parent_azs(options)?.without_unwritable();
         let _alone = DirectoryLocks::of_change(&parent)?;
@@ -182,13 +185,13 @@ impl FamilyPlace {
         let tree = ForkTree::of(&parent);
         tree.delete(self.own_name(), &[])?;
         if self.exists()? {
-            // Only a read-only disk has it, inside an earlier copy of its parent.
+            // What remains is on a read-only disk, inside an earlier copy of the fork's parent.
             tree.mark_removed(self.own_name())?;
         }
         Ok(true)
     }
 
-    /// Fails if the file system takes the fork's name for that of another fork.
+    /// Fails if the file system confuses the fork's name with another fork's, for example by ignoring case.
     pub fn check_name(&self, options: &Options) -> Result<(), OpenError> {
         ForkTree::of(&self.parent_azs(options)?).check_name(self.own_name())
     }

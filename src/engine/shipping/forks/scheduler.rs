@@ -1,4 +1,4 @@
-//! Decides which forks of a family are shipped now. Its thread starts with the first fork.
+//! Decides which forks of a volume are shipped at any time. The scheduler's thread starts when the first fork appears.
 
 use super::place::FamilyPlace;
 use super::upload::{Activity, Upload};
@@ -28,13 +28,14 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
-/// The longest time between two checks whether a fork that is not open here has changed.
+/// The longest interval between checks for changes in a fork that has no running upload.
 const CHECK_MAX: Duration = Duration::from_secs(2);
 const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(30));
-/// The last upload of a fork is tried this often while other processes take its term.
+/// How often a fork's final upload is tried when other processes keep taking its term.
 const LAST_TRIES: u32 = 4;
 
-/// Ships a volume and its forks until the origin says otherwise. `least` has states of forks that must be shipped.
+/// Ships a volume and its forks until the origin orders an end. For each fork in `least`, at least that state must be
+/// shipped.
 pub fn ship_family(origin: &dyn Origin, backup: &Backup, note: BackupNote, least: BTreeMap<Uuid, Lsn>) -> Outcome<Lsn> {
     let family = Arc::new(Family {
         root: origin.reader().geometry(),
@@ -50,7 +51,7 @@ pub fn ship_family(origin: &dyn Origin, backup: &Backup, note: BackupNote, least
     let shipped = panics::caught(|| Shipper::new(origin, backup, note, &family).run());
     family.change(|state| state.order = Order::Quit);
     let thread = family.state.lock().thread.take();
-    // A panic is in the result.
+    // A panic of that thread is already recorded in `result`.
     drop(thread.map(JoinHandle::join));
     let shipped = shipped.map_err(OpenError::panicked)?;
     let has_directories = origin.azs().present().iter().any(Option::is_some);
@@ -61,7 +62,7 @@ pub fn ship_family(origin: &dyn Origin, backup: &Backup, note: BackupNote, least
     shipped.and_then(|lsn| of_forks.unwrap_or(Ok(())).map(|()| lsn))
 }
 
-/// All that the shippers of one family share.
+/// The state shared by the shippers of a root volume and all its forks.
 pub struct Family {
     pub(super) root: Geometry,
     place: FamilyPlace,
@@ -69,7 +70,7 @@ pub struct Family {
     pub(super) options: Options,
     backup: Backup,
     pub(super) least: BTreeMap<Uuid, Lsn>,
-    /// A fork has found another owner, so the root may have been replaced as well.
+    /// A fork's shipper has found another owner, so the root may have been replaced too.
     is_in_doubt: AtomicBool,
     state: Mutex<FamilyState>,
     bell: Progress,
@@ -78,12 +79,13 @@ pub struct Family {
 #[derive(Default)]
 struct FamilyState {
     order: Order,
-    /// The forks to ship of each volume that has a state in the bucket, by the identity of its log.
+    /// For each volume with a complete state in the bucket, the forks to ship. The key is the identity of the volume's
+    /// log.
     lists: BTreeMap<Uuid, Vec<ListedFork>>,
-    /// The time for which the root's backup keeps states.
+    /// The retention period of the root's backup.
     keep: Option<Duration>,
     thread: Option<JoinHandle<()>>,
-    /// Set when the thread ends.
+    /// The scheduler's result, set when its thread ends.
     result: Option<Outcome<()>>,
 }
 
@@ -93,7 +95,7 @@ impl Family {
         self.bell.moved();
     }
 
-    /// A shipper reports that the bucket has a state of its volume, and lists these forks.
+    /// Records that the bucket has a complete state of the volume `id`, and that its lineage has the forks in `list`.
     pub fn publish(self: &Arc<Self>, id: Uuid, list: &[ListedFork], keep: u64) -> Outcome<()> {
         let carried: Vec<ListedFork> = list.iter().filter(|fork| fork.is_carried()).cloned().collect();
         let mut state = self.state.lock();
@@ -121,17 +123,17 @@ impl Family {
         self.state.lock().lists.contains_key(&id)
     }
 
-    /// A fork has no files here, so neither it nor its forks can be shipped.
+    /// Forgets a fork that has no files on this machine, since neither it nor its own forks can be shipped.
     pub(super) fn forget(&self, id: Uuid) {
         self.state.lock().lists.remove(&id);
     }
 
-    /// Whether the root is to check that it still owns the backup.
+    /// Returns and clears the flag which asks the root's shipper to check that it still owns the backup.
     pub fn take_doubt(&self) -> bool {
         self.is_in_doubt.swap(false, Ordering::SeqCst)
     }
 
-    /// Has the rest of all forks shipped, and waits for that unless `gives_up`.
+    /// Orders a final upload of every fork, and waits until they end or `gives_up` returns true.
     pub fn finish(&self, gives_up: impl Fn() -> bool) {
         self.change(|state| state.order = Order::Finish);
         let is_running = |state: &FamilyState| state.thread.is_some() && state.result.is_none();
@@ -149,14 +151,14 @@ impl Family {
         Backup { keep: self.state.lock().keep, promoted: None, ..self.backup.clone() }
     }
 
-    /// Whether a volume's line has still to say that one of its forks is stored.
+    /// Whether a volume's lineage still lists a fork as pending, although that fork's backup has a complete state.
     fn is_list_old(&self, id: Uuid) -> bool {
         let lists = &self.state.lock().lists;
         let mut forks = lists.get(&id).into_iter().flatten();
         forks.any(|fork| fork.state == ForkState::Pending && lists.contains_key(&fork.id))
     }
 
-    /// The forks that the lists lead to. The lists of all others are dropped.
+    /// The forks that are reachable from the root through `lists`. The lists of all other forks are dropped.
     fn listed_forks(&self) -> BTreeMap<Uuid, (FamilyPlace, ForkState)> {
         let lists = &mut self.state.lock().lists;
         let mut found = BTreeMap::new();
@@ -174,7 +176,7 @@ impl Family {
     }
 }
 
-/// An upload in its thread.
+/// The state shared with the thread of one fork's upload.
 struct RunningUpload {
     order: Mutex<Order>,
     result: Mutex<Option<Outcome<Option<Activity>>>>,
@@ -182,12 +184,12 @@ struct RunningUpload {
 
 struct ScheduledFork {
     running: Option<Arc<RunningUpload>>,
-    /// Its activity before the end of its last upload. None if it needs another one.
+    /// The fork's activity that its last upload has covered. `None` if the fork needs another upload.
     shipped: Option<Activity>,
     /// The start of the running upload, or else the time of the next check.
     due: Instant,
     backoff: Backoff,
-    /// The uploads that were told to finish after the family was.
+    /// The number of final uploads ordered for the fork since the whole backup was told to finish.
     last_tries: u32,
     failure: Option<BackupError>,
 }
@@ -197,7 +199,7 @@ impl ScheduledFork {
         ScheduledFork { running: None, shipped: None, due: clock::now(), backoff: RETRY, last_tries: 0, failure: None }
     }
 
-    /// Tells its upload to ship the rest. False if none runs, or it is ending already.
+    /// Tells the fork's upload to ship the rest and end. Returns false if no upload runs, or it is already ending.
     fn finish(&self) -> bool {
         let order = self.running.as_ref().map(|running| running.order.lock());
         order.filter(|order| **order == Order::GoOn).map(|mut order| *order = Order::Finish).is_some()
@@ -264,7 +266,7 @@ impl Scheduler {
         }
     }
 
-    /// Ends the uploads of all other forks, and then forgets them.
+    /// Stops the uploads of the forks that are not in `ids`, and forgets those forks once their uploads have ended.
     fn keep_only(&mut self, ids: &BTreeSet<Uuid>) {
         self.forks.retain(|id, fork| {
             ids.contains(id) || fork.running.as_ref().inspect(|running| *running.order.lock() = Order::Quit).is_some()
@@ -314,7 +316,7 @@ impl Scheduler {
         }
     }
 
-    /// Has the oldest uploads end, for forks that wait.
+    /// Tells the `count` oldest uploads to finish, so that waiting forks get a turn.
     fn make_way(&self, count: usize) {
         let mut running: Vec<&ScheduledFork> = self.forks.values().filter(|fork| fork.running.is_some()).collect();
         running.sort_by_key(|fork| fork.due);

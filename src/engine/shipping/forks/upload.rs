@@ -1,4 +1,5 @@
-//! Ships one fork as a member of it. The fork does not count as in use, so it can be removed or reset meanwhile.
+//! Ships one fork by joining it as a member. This does not mark the fork as in use, so it can be removed or reset
+//! meanwhile.
 
 use super::DEPTH_MAX;
 use super::place::FamilyPlace;
@@ -24,18 +25,19 @@ use std::cell::OnceCell;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// It changes whenever a fork gets new log.
+/// A value that changes whenever a fork gets new log.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Activity {
     claim: u64,
-    /// The end of its running writer's commits.
+    /// The end of the running writer's commits, if the fork has a writer.
     end: Option<Lsn>,
 }
 
 impl Activity {
-    /// None if it is not known.
+    /// Reads a fork's activity. `None` if it cannot be determined.
     pub fn of(place: &FamilyPlace, id: Uuid, options: &Options) -> Option<Activity> {
-        // A writer takes its lock before its claim, so none comes and goes unseen.
+        // Read the claim before the lock. A writer takes its lock before its claim, so no writer can come and go
+        // unnoticed.
         let claim = place.highest_claim()?;
         let azs = place.azs(options).ok()?;
         if locks::holder(&azs).0.is_none() {
@@ -51,12 +53,12 @@ pub struct Upload {
     pub family: Arc<Family>,
     pub id: Uuid,
     pub place: FamilyPlace,
-    /// Its parent's line does not list it as stored.
+    /// The parent's lineage does not yet list the fork as stored.
     pub is_pending: bool,
 }
 
 impl Upload {
-    /// Ships until `order` says otherwise. Returns an activity up to which all is shipped.
+    /// Ships until `order` says otherwise. Returns the activity up to which everything is shipped, if known.
     pub fn run(&self, order: &dyn Fn() -> Order) -> Outcome<Option<Activity>> {
         self.place.named(|| {
             self.place.finish_reset(self.id, &self.family.options)?;
@@ -66,12 +68,13 @@ impl Upload {
                 self.family.forget(self.id);
                 return Ok(None);
             };
-            // Where the note cannot be written the fork has a condition of its disks, or is late.
+            // If the note cannot be written, the fork still reports failing disks or a late backup.
             shipped.inspect_err(|e| drop(self.note_failure(e)))
         })
     }
 
-    /// Whether a promotion has skipped the fork. Its backup may have newer commits, so this copy must not adopt it.
+    /// Whether a promotion has skipped the fork. Its backup may then have newer commits, so this copy must not adopt
+    /// that backup.
     fn was_skipped(&self) -> Outcome<bool> {
         let fence = self.place.azs(&self.family.options).ok().and_then(|azs| azs.backup.fence);
         let is_replaced = fence.is_some_and(|fence| !fence.is_paused) && !self.backup().adopt;
@@ -82,7 +85,8 @@ impl Upload {
         let root = self.family.options.clone();
         let keys = self.family.keys.user_keys.lock().clone();
         let options = Options { keys, tier: None, window: None, cold: None, door: true, ..root.of_fork() };
-        // Other events would pass for the root's. The fork's conditions tell the rest.
+        // Forward only these events: others would be mistaken for the root's. The fork's conditions report everything
+        // else.
         options.cache_bytes(MEMBER_CACHE).on_event(move |event| {
             if matches!(event, Event::BackupFailed | Event::BackupNotDeleted) {
                 root.deliver(*event);
@@ -125,14 +129,14 @@ impl Upload {
         shipped.map(|_| activity.get().copied().flatten())
     }
 
-    /// Release 0.3.0 made forks without any log.
+    /// Appends a first state to a fork that has no log at all, as release 0.3.0 created them.
     fn give_first_state(&self, origin: &dyn Origin) -> Outcome<()> {
         if origin.reader().has_log(Lsn::NONE, origin.durable()?) || origin.azs().backup.fence.is_some() {
             return Ok(());
         }
         let options = Options { door: false, ..self.options() };
         let fork = match OpenVolume::open(&self.place.placement(), &options, false) {
-            // It is shipped with its first commit, or by the next run.
+            // The fork has a writer, so it is shipped with its first commit, or by the next run.
             Err(OpenError::Locked { .. } | OpenError::Outbid { .. }) => return Ok(()),
             fork => fork?,
         };
@@ -140,8 +144,8 @@ impl Upload {
         Ok(fork.close(options.stall_max)?)
     }
 
-    /// The settings of this upload. The copy that owns the root's backup owns those of its forks, so any run finishes an
-    /// adoption that was cut short.
+    /// The settings of this upload. The volume that owns the root's backup also owns those of its forks, so any run
+    /// finishes an interrupted adoption.
     fn plan(&self, volume: Uuid) -> Outcome<Backup> {
         let backup = self.backup();
         let is_first = !self.family.has_state(self.id);
@@ -154,13 +158,14 @@ impl Upload {
         Ok(Backup { anew, adopt: wants_to_adopt && self.owns_root()?, ..backup })
     }
 
-    /// A promotion takes the root before its forks, so this is asked after the fork's line was read.
+    /// Whether this volume owns the root's backup. Call this after reading the fork's lineage, because a promotion
+    /// claims the root before its forks.
     fn owns_root(&self) -> Outcome<bool> {
         let line = log::newest_line(&Calls(self.family.backup().bucket))?;
         Ok(line.is_some_and(|line| line.geometry.volume == self.family.root.volume))
     }
 
-    /// Makes an error show in the fork's conditions.
+    /// Records an error in the fork's backup note, so that it appears in the fork's conditions.
     fn note_failure(&self, error: &BackupError) -> Outcome<()> {
         if matches!(error.of_bucket(), Some(RemoteError::Fenced { .. } | RemoteError::Outbid { .. })) {
             return Ok(());
@@ -174,7 +179,7 @@ impl Upload {
         note.trouble = Some(error.to_string());
         note.told_us = micros_of(wall_now()).max(note.told_us + 1);
         backup_files::write(&azs, &note)?;
-        // Readers find the note in the files.
+        // If the writer cannot be notified, readers still find the note in the files.
         drop(tell_writer(&azs, Some(&note)));
         Ok(())
     }

@@ -1,4 +1,5 @@
-//! A mirror codes and repairs its cold log by itself, with the steps of a writer. It waits for each of them.
+//! A mirror erasure codes and repairs its own cold log. It uses the same steps as a writer, but runs them
+//! synchronously.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::clock;
@@ -26,7 +27,7 @@ use std::time::Instant;
 pub struct MirrorCoding {
     pub pass: CodingPass,
     begun: Instant,
-    /// Why it is stuck.
+    /// Why erasure coding is stuck.
     pub trouble: Option<CodingTrouble>,
 }
 
@@ -42,14 +43,15 @@ fn run(workers: &impl Fleet, slots: SlotSet, job: StripeJob) -> Vec<(Slot, io::R
 }
 
 impl<F: VolumeAccess> Mirror<F> {
-    /// Refuses fragments if the file system of one of the slots has no holes. It makes a slot's directory if that is missing.
+    /// Refuses erasure coding if a slot's file system cannot punch holes. The check creates a slot's directory if it is
+    /// missing.
     pub fn check_holes(&self, slots: SlotSet, wanted: Cold) -> Result<(), OpenError> {
         let without = slot_without_holes(&*self.workers, slots, wanted);
         without.map_or(Ok(()), |slot| Err(OpenError::Options(ColdError::NoHoles(self.azs.slot(slot)).to_string())))
     }
 
-    /// Chooses the form of a new volume. A form that the options name must be possible. The original's form gives way to
-    /// full copies.
+    /// Chooses the form of a new volume's cold log. A form set in the options must be possible. Otherwise the original
+    /// volume's form is used, or full copies if that is impossible.
     pub fn choose_cold(&mut self, original: Cold) -> Result<(), OpenError> {
         let wanted = match self.options.cold {
             Some(named) => self.check_holes(SlotSet::ALL, named).map(|()| named)?,
@@ -59,9 +61,9 @@ impl<F: VolumeAccess> Mirror<F> {
         Ok(())
     }
 
-    /// Takes one step towards the chosen form. False if there is none to take now.
+    /// Takes one step toward the chosen form of the cold log. Returns false if no step is possible now.
     ///
-    /// It needs no fence check: a mirror takes no volume that another process holds, and each swap looks at the claims.
+    /// No fence check is needed: a mirror refuses a volume that another process holds, and each swap checks the claims.
     pub fn code(&mut self) -> Outcome<bool> {
         let setting = self.shown.cold;
         if !setting.is_on() || self.shown.unfinished {
@@ -108,7 +110,8 @@ impl<F: VolumeAccess> Mirror<F> {
         }
     }
 
-    /// Takes the steps for `bytes` of new log and one more stripe, so that the copies do not outgrow the disks.
+    /// Takes enough coding steps for `bytes` of new log plus one stripe, so that the full copies do not outgrow the
+    /// disks.
     pub(super) fn keep_up_with_coding(&mut self, bytes: u64) -> Outcome<()> {
         let mut steps = 0..bytes / STRIPE + 2;
         while steps.next().is_some() && self.code()? {}
@@ -122,7 +125,7 @@ impl<F: VolumeAccess> Mirror<F> {
         self.on_live(move |_, dir| superblock_io::after_change_of_code(dir, &shown))
     }
 
-    /// Fills the gaps in the stripe that holds `at`. False if no slot has a fragment of it.
+    /// Fills the gaps in the stripe that contains `at`. Returns false if no slot has a fragment of that stripe.
     pub(super) fn fill_stripe(&mut self, at: Lsn, log: &RemoteLog) -> Outcome<bool> {
         let all = Gap { from: at.floor(STRIPE), to: at.floor(STRIPE) + STRIPE };
         if !self.shown.cold.is_on() || all.to > self.shown.redo {

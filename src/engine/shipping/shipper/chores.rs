@@ -1,4 +1,4 @@
-//! Pruning and restore tests. They run in threads beside the shipper, so that they delay no upload.
+//! Pruning and restore tests. They run in their own threads, so that they delay no upload.
 
 use super::Shipper;
 use crate::base::lsn::Lsn;
@@ -12,7 +12,7 @@ use crate::health::event::Event;
 use crate::health::panics;
 use std::thread::JoinHandle;
 
-/// A thread. That of a restore test has the state that it reads.
+/// A background thread. A restore test has the LSN of the state that it reads, and pruning has `None`.
 type Chore = (Option<Lsn>, JoinHandle<Outcome<()>>);
 
 #[derive(Default)]
@@ -20,13 +20,13 @@ pub struct Chores {
     running: Vec<Chore>,
     /// No restore test begins before this time, in seconds since 1970.
     pub next_test: u64,
-    /// An upload that succeeds does not end these errors.
+    /// The last errors of pruning and of restore tests. A successful upload does not clear them.
     prune_error: Option<String>,
     test_error: Option<String>,
 }
 
 impl Chores {
-    /// Without a thread the work is left to the next time that it is due.
+    /// Runs `work` in a new thread. If no thread can be started, the work is skipped until it is due again.
     pub fn start(&mut self, tested: Option<Lsn>, work: impl FnOnce() -> Outcome<()> + Send + 'static) {
         let name = if tested.is_some() { "quorate-drill" } else { "quorate-prune" };
         self.running.extend(panics::spawn(name, None, work).map(|thread| (tested, thread)));
@@ -36,7 +36,8 @@ impl Chores {
         self.running.is_empty()
     }
 
-    /// A time that lies further ahead than the period comes from a wrong clock.
+    /// Whether a restore test is due. A `next_test` over a day beyond the period comes from a wrong clock, and is
+    /// ignored.
     pub fn is_test_due(&self, now: u64, period: u64) -> bool {
         self.is_idle() && !(now + 1..now + period + 24 * 3600).contains(&self.next_test)
     }
@@ -47,20 +48,21 @@ impl Chores {
 }
 
 impl Shipper<'_> {
-    /// Takes the results of the threads that have ended, or with `all` waits for every one.
+    /// Collects the results of the threads that have ended. With `all` it waits for every thread, and returns any
+    /// failure.
     pub(super) fn reap(&mut self, all: bool) -> Outcome<()> {
         let ended = self.chores.running.extract_if(.., |(_, thread)| all || thread.is_finished()).collect();
         self.take_results(ended, all)
     }
 
-    /// Waits for the threads that delete. False if there is none.
+    /// Waits for the pruning threads. Returns false if there are none.
     pub(super) fn wait_for_deleting(&mut self) -> Outcome<bool> {
         let ended: Vec<_> = self.chores.running.extract_if(.., |(tested, _)| tested.is_none()).collect();
         let has_waited = !ended.is_empty();
         self.take_results(ended, false).map(|()| has_waited)
     }
 
-    /// Notes how a deleting has ended. A store that refuses it stops no upload.
+    /// Records the result of a deletion. An object store that refuses deletions does not stop uploads.
     pub(super) fn deleted(&mut self, refusal: Option<RemoteError>) {
         let before = std::mem::replace(&mut self.chores.prune_error, refusal.map(|e| format!("{NOT_DELETED}{e}")));
         if self.note.trouble.is_none() || self.note.trouble == before {
@@ -71,14 +73,14 @@ impl Shipper<'_> {
         }
     }
 
-    /// Waits for threads. With `fails` the error of one is returned.
+    /// Joins the threads, and records their results. With `fails`, a thread's error is returned.
     fn take_results(&mut self, ended: Vec<Chore>, fails: bool) -> Outcome<()> {
-        // A panic is a condition already.
+        // A panic has already been recorded as a condition.
         for (tested, result) in ended.into_iter().filter_map(|(tested, thread)| Some((tested, thread.join().ok()?))) {
             let error = result.as_ref().err().map(BackupError::to_string);
             if let Some(lsn) = tested {
                 let failure = error.as_ref().map(|e| format!("the drill failed: {e}"));
-                // Where this fails the note cannot be written either, and `tell` reports that.
+                // If this write fails, the backup note cannot be written either, and `tell` reports that.
                 drop(condition_files::set(self.origin.azs(), ConditionKind::DrillFailed, failure));
                 self.origin.report(Event::BackupDrilled { lsn, passed: result.is_ok() });
                 self.chores.test_error = error;

@@ -1,4 +1,4 @@
-//! How a shipper keeps the list of forks in its line equal to the pins that it has shipped.
+//! How a shipper keeps the list of forks in its lineage equal to the pins that it has shipped.
 
 use super::Shipper;
 use crate::base::lsn::{Lsn, PageId};
@@ -16,17 +16,18 @@ const MANIFEST_BYTES: usize = 16 << 10;
 
 #[derive(Default)]
 pub(super) struct KnownForks {
-    /// The list of the newest line that this process knows, and its seconds to keep.
+    /// The list of forks in the newest lineage that this process knows, and that lineage's retention period in seconds.
     pub listed: Vec<ListedFork>,
     pub keep: u64,
-    /// A manifest in the bucket, and the forks whose states it holds.
+    /// The address of a manifest in the bucket, and the forks that it pins.
     held: Option<(Lsn, Vec<(Uuid, String)>)>,
     /// The number of the data key when the list was last checked.
     data_key: u32,
 }
 
 impl Shipper<'_> {
-    /// Whether the backups of forks wait for this one: for a pin, a new key, or a line that lists them as stored.
+    /// Whether the backups of forks wait for this volume's backup to ship a pin or a new key, or to list them as
+    /// stored.
     pub(super) fn do_forks_wait(&self) -> bool {
         let keys = &self.origin.reader().key_store;
         let held = self.origin.named_forks();
@@ -37,7 +38,8 @@ impl Shipper<'_> {
             && (has_new_key || self.forks.listed.iter().any(is_stored) || !listed.eq(held.iter().map(|(id, _)| *id)))
     }
 
-    /// Writes a new line if the forks have changed, and lets them be shipped. The bucket must have caught up.
+    /// Writes a new lineage if the forks have changed, and passes the list to the scheduler. Does nothing until the
+    /// bucket has caught up.
     pub(super) fn list_forks(&mut self) -> Outcome<()> {
         let reader = self.origin.reader();
         let Some(position) = self.stage.position().filter(|p| p.whole == p.state && !p.whole.is_none()) else {
@@ -68,7 +70,7 @@ impl Shipper<'_> {
         let reader = self.origin.reader();
         let record = match reader.record(manifest, MANIFEST_BYTES) {
             Ok(record) => record,
-            // The writer may have freed it during a long upload.
+            // The writer may have freed the manifest during a long upload, so read it from the bucket.
             Err(faults) => {
                 let stored = RemoteLog::open(&self.calls)?.record(manifest, MANIFEST_BYTES)?.unwrap_or_default();
                 reader.check(&stored, manifest).map_err(|_| reader.lost_record(PageId::ROOT, manifest, faults))?
@@ -77,7 +79,8 @@ impl Shipper<'_> {
         Ok(decode_manifest(manifest, &record)?.past.named_forks().collect())
     }
 
-    /// It keeps the same forks while the pins of the bucket's last manifest are not known.
+    /// The list of forks for the next lineage. It keeps the same forks while the pins of the bucket's last manifest are
+    /// unknown.
     pub(super) fn next_list(&self, list: &[ListedFork]) -> Vec<ListedFork> {
         let is_last = |manifest: Lsn| self.stage.position().is_some_and(|position| position.base == manifest);
         let held = match &self.forks.held {
@@ -87,7 +90,8 @@ impl Shipper<'_> {
         fork_list::updated(list, &held, |id| self.family.has_state(id), self.age(), self.forks.keep)
     }
 
-    /// Gives a new line its list. That of a new backup has the forks at once, or standbys would take them for removed.
+    /// Sets a new lineage's list of forks. A new backup lists all forks at once, or standbys would consider them
+    /// removed.
     pub(super) fn fill_list(&mut self, line: &mut Line, is_first: bool) -> Outcome<()> {
         self.forks.keep = self.keep(line);
         let list = match is_first {
@@ -103,7 +107,7 @@ impl Shipper<'_> {
         Ok(())
     }
 
-    /// Takes the list of a line that was written, and begins to delete the forks that have expired.
+    /// Records the list of a lineage that was just written, and starts deleting the expired forks.
     pub(super) fn take_list(&mut self, list: Vec<ListedFork>) {
         self.forks.listed.clone_from(&list);
         if list.iter().any(|fork| fork.state == ForkState::Expired) {

@@ -7,11 +7,11 @@ use crate::engine::remote::prune::{self, Needed};
 use crate::engine::shipping::Outcome;
 use std::time::Duration;
 
-/// The pause after a search for space that has found none. A search lists the whole bucket.
+/// The pause after a search for space that has found none. Each search lists the whole bucket.
 const SEARCH_EVERY: Duration = Duration::from_secs(60);
 
 impl Shipper<'_> {
-    /// Deletes what `keep` no longer needs. False if there is nothing to delete.
+    /// Deletes the objects that are past the retention period. Returns false if there is nothing to delete.
     pub(super) fn free_space(&mut self) -> Outcome<bool> {
         if self.wait_for_deleting()? {
             return Ok(true);
@@ -35,12 +35,11 @@ impl Shipper<'_> {
         // Another process may be adding to the newest term.
         let spared = PieceName { term: log.line.term, from: next.horizon };
         let has_space = match moved {
-            // An earlier deleting may have been cut short.
+            // The horizon has not moved, but an earlier deletion may have been interrupted.
             None => prune::delete(&self.calls, &next, &Needed::at(&log, next.horizon)?, spared)? > 0,
             Some(needed) => {
                 match self.take_term() {
-                    // Not even the line with the new horizon fits, so it follows the deleting (I77: see the protocol
-                    // page).
+                    // The bucket has no space even for the lineage with the new horizon, so delete first (I77).
                     Err(super::BackupError::Remote(e)) if e.is_full() => {
                         prune::delete(&self.calls, &next, &needed, spared)?;
                         self.take_term()?;

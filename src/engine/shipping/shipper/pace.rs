@@ -1,4 +1,4 @@
-//! Decides when a shipper uploads, checks its bucket, and tries again. This file is pure.
+//! Decides when a shipper uploads, checks its bucket, and retries. This file is pure.
 
 use super::SECOND;
 use crate::engine::remote::objects::PieceName;
@@ -8,28 +8,28 @@ use crate::engine::shipping::origin::Order;
 use crate::error::RemoteError;
 use std::time::{Duration, Instant, SystemTime};
 
-/// Replacing a bucket interrupts the uploads for at least this long.
+/// Replacing a bucket is assumed to interrupt the uploads for at least this long.
 pub const PAUSE: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ShipperStep {
     Idle,
     ShipAll,
-    /// The rest that fills no piece waits for its time.
+    /// Ship only full log objects, and leave the remainder until it is due.
     ShipFullPieces,
     Wait(Duration),
 }
 
 pub struct Pace {
-    /// The usual time of an upload.
+    /// The typical duration of an upload.
     pub upload: Duration,
-    /// No log that waits is older. None if that is not known.
+    /// All unshipped log was written after this time. `None` if unknown.
     pub unshipped_since: Option<Instant>,
-    /// The time of the last piece, until an end marker follows it.
+    /// When the last log object was uploaded. `None` once an end marker follows it.
     pub unmarked: Option<Instant>,
     pub presence_checked: Instant,
     pub line_checked: Instant,
-    /// A turn has failed, and no fence check was clear since.
+    /// A turn has failed, and no confirmation or fence check has succeeded since.
     pub is_failing: bool,
     /// The monotonic clock and the wall clock at the last confirmation of a log object.
     pub confirmed_at: (Instant, SystemTime),
@@ -42,7 +42,7 @@ impl Pace {
         Pace { upload, unshipped_since, unmarked, presence_checked: now, line_checked: now, is_failing, confirmed_at }
     }
 
-    /// `backlog` has the bytes that are not sent. It is none if all log is confirmed.
+    /// Chooses the next step. `backlog` is the number of bytes not yet uploaded, or `None` if all log is confirmed.
     pub fn step(&self, now: Instant, rpo: Duration, backlog: Option<u64>, is_awaited: bool) -> ShipperStep {
         let due_after = rpo.saturating_sub((2 * self.upload).max(SECOND.min(rpo / 2))).max(rpo / 4);
         let left = self.unshipped_since.map_or(Duration::ZERO, |since| due_after.saturating_sub(now - since));
@@ -54,7 +54,7 @@ impl Pace {
         }
     }
 
-    /// None if the last piece has its end marker.
+    /// The time until an end marker is due. `None` if the last log object already has one.
     pub fn until_end_marker(&self, now: Instant, rpo: Duration) -> Option<Duration> {
         self.unmarked.map(|since| rpo.clamp(2 * SECOND, 10 * SECOND).saturating_sub(now - since))
     }
@@ -63,8 +63,9 @@ impl Pace {
         self.unmarked.is_none_or(|since| now - since >= time)
     }
 
-    /// The pieces to look for beside an upload: the last one after a pause or a failure, and otherwise once a second the first
-    /// one since the last check. So most commits of a busy writer take one request. None stands for the line.
+    /// The log objects whose presence is checked during an upload. `first` is checked once a second, and after a pause
+    /// or a failure together with `last`. Most commits of a busy writer thus take one request. `None` stands for the
+    /// lineage.
     pub fn pieces_to_check(&self, now: Instant, [first, last]: [Option<PieceName>; 2]) -> Vec<Option<PieceName>> {
         let has_paused = self.is_failing || self.has_paused(now, PAUSE);
         match has_paused || now - self.presence_checked >= SECOND {
@@ -74,8 +75,8 @@ impl Pace {
         }
     }
 
-    /// Whether the wall clock has run ahead of the monotonic one, as in a machine that is resumed from a snapshot. Its lease
-    /// then seems valid, although the name of its next log object may have been used and pruned (F13).
+    /// Whether the wall clock has run ahead of the monotonic one, as on a machine that is resumed from a snapshot. That
+    /// machine's lease then seems valid, although the name of its next log object may have been used and pruned (F13).
     pub fn may_be_resumed(&self, now: Instant, wall: SystemTime) -> bool {
         let (then, wall_then) = self.confirmed_at;
         wall > wall_then + (now - then) + SECOND
@@ -87,8 +88,8 @@ impl Pace {
     }
 }
 
-/// Whether a shipper tries again after an error. A caller who waits for it gets the error instead, unless a bucket that was
-/// in order has gone away.
+/// Whether a shipper retries after an error. If a caller waits for the shipper, it gets the error instead, unless a
+/// bucket that worked before has become unavailable.
 pub fn tries_again(error: &BackupError, order: Order, is_awaited: bool, was_attached: bool) -> bool {
     let goes_on = order == Order::GoOn;
     match error {
@@ -149,7 +150,7 @@ mod tests {
     fn a_busy_owner_looks_for_its_pieces_once_a_second_and_after_a_pause() {
         let start = Instant::now();
         let pieces = [1, 2].map(|from| Some(PieceName { term: 1, from: Lsn(from) }));
-        // The times of the last upload and of this one, whether a turn has failed, and the pieces to look for.
+        // The times of the last upload and of this one, whether a turn has failed, and the log objects to look for.
         for (last, time, is_failing, count) in
             [(0, 249, false, 0), (0, 250, false, 2), (0, 1, true, 2), (900, 999, false, 0), (900, 1000, false, 1)]
         {

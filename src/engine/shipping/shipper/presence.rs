@@ -1,5 +1,5 @@
-//! How a shipper notices that its bucket was emptied, unmounted or put back to an older copy. Such a place takes
-//! objects as well, and they would lie behind a hole.
+//! How a shipper notices that its bucket was emptied, unmounted or restored from an older copy. Such a bucket still
+//! accepts uploads, but its log would have a hole before them.
 
 use super::stage::Term;
 use super::{SECOND, Shipper};
@@ -12,7 +12,8 @@ use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::error::RemoteError;
 
-/// Calls `upload`, and returns whether another thread has meanwhile found these pieces. None stands for the line.
+/// Calls `upload` while another thread checks that the `earlier` log objects exist, and returns whether they all do.
+/// `None` stands for the lineage.
 pub(super) fn are_there_during(
     owner: &Owner,
     earlier: &[Option<PieceName>],
@@ -35,12 +36,13 @@ impl Shipper<'_> {
         url.starts_with("file://") || url.starts_with("ssh://")
     }
 
-    /// A synchronous commit is not to wait for one more request to a cloud store.
+    /// Whether the presence check runs in parallel with the upload, so that a synchronous commit does not wait for a
+    /// second request to a cloud store.
     pub(super) fn checks_beside_upload(&self) -> bool {
         self.synchronous().is_some_and(|mode| !mode.has_lost_lease()) && !self.is_in_directory()
     }
 
-    /// Fails unless the bucket has this piece of the term, or without one the term's line.
+    /// Fails unless the bucket has this log object of the term. With `None`, the term's lineage is checked instead.
     pub(super) fn check_piece(&self, piece: Option<PieceName>) -> Outcome<()> {
         let Some(Term { owner, .. }) = self.stage.term() else { return Ok(()) };
         let lost = match piece.map(|name| owner.check_object(&name.to_string())) {
@@ -48,27 +50,28 @@ impl Shipper<'_> {
             Some(checked) => return Ok(checked?),
             None => Ok(()),
         };
-        // A standby may have been promoted in the older copy, with this term's number.
+        // A standby may have been promoted in an older copy of the bucket, under the same term number.
         if lost.is_err()
             && let Err(fenced @ BackupError::Remote(RemoteError::Fenced { .. })) = self.footing()
         {
             return Err(fenced);
         }
-        // The line comes last, so that a disk that has just gone does not count as an older copy.
+        // Check the lineage last, so that a disk that has just disappeared is not mistaken for an older copy.
         match owner.check_line() {
             Err(RemoteError::Lost { .. }) => Err(self.vanished()),
             line => Ok(line.and(lost)?),
         }
     }
 
-    /// Keeps a piece out of the wrong place. A cloud store is not asked between pieces that follow each other closely,
-    /// because they count only after another check.
+    /// Checks that the bucket still has the previous log object. A cloud store is not checked between uploads in quick
+    /// succession, because confirming them includes another check.
     pub(super) fn check_before_upload(&self) -> Outcome<()> {
         let is_due = self.is_in_directory() || self.pace.has_paused(clock::now(), SECOND);
         if is_due { self.check_piece(self.stage.term().and_then(|term| term.sent_piece)) } else { Ok(()) }
     }
 
-    /// Fails unless a reader finds all that was shipped. An idle backup has not checked its log for a long time.
+    /// Fails unless a reader of the bucket finds everything that was shipped. An idle backup may not have checked for a
+    /// long time.
     pub(super) fn read_back(&self) -> Outcome<()> {
         let Some(position) = self.stage.position().filter(|position| !position.end.is_none()) else { return Ok(()) };
         let bucket = self.calls.name();
@@ -76,7 +79,7 @@ impl Shipper<'_> {
         if line.geometry.log != self.origin.reader().geometry().log {
             return Err(RemoteError::OtherVolume { bucket, volume: line.geometry.volume }.into());
         } else if line.term > self.note.term {
-            // A later owner answers for the bucket now.
+            // A later owner has become responsible for the bucket.
             return Ok(());
         }
         let log = RemoteLog::of(&self.calls, line)?;

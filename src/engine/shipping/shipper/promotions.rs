@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 pub(super) struct PromotionWatch {
     /// The time of the last fence check.
     pub checked: Instant,
-    /// The claims up to this term have not replaced the volume.
+    /// The claims up to this term have been checked, and have not replaced the volume.
     passed: u64,
     has_failed: bool,
 }
@@ -41,7 +41,8 @@ impl Shipper<'_> {
         Ok(self.backup.rpo.saturating_sub(clock::since(self.promotions.checked)))
     }
 
-    /// It takes a term only after a promotion that has not succeeded, so that idle shippers do not outbid each other.
+    /// Reads the next claim, and fails if a promotion has replaced the volume. A term is taken only after an unfinished
+    /// promotion, so that idle shippers do not keep taking terms from each other.
     fn check_next_claim(&mut self) -> Outcome<()> {
         let next = self.note.term.max(self.promotions.passed) + 1;
         let Some(claim) = owner::read_claim(&self.calls, next)? else {

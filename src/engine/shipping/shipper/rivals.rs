@@ -6,7 +6,7 @@ use crate::error::RemoteError;
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
-/// The highest terms in the bucket.
+/// The highest claimed term in the bucket, and the highest term with a lineage.
 #[derive(Clone, Copy)]
 pub struct Terms {
     pub claimed: u64,
@@ -19,7 +19,8 @@ pub struct Contender {
     /// A backup of this volume with a lower epoch belongs to a writer that was replaced, and is ignored.
     pub first_rival_epoch: u64,
     pub runs_once: bool,
-    /// How long it waits for the lineage of a promotion, for a backup of its volume that runs once, and for other claims.
+    /// How long the shipper waits for a promotion's lineage, for a single-run backup of its volume, and for other
+    /// claims.
     pub promotion_wait: Duration,
     pub single_run_wait: Duration,
     pub other_wait: Duration,
@@ -30,7 +31,7 @@ pub enum RivalStep {
     Claim,
     /// Return the error with which the bucket's log was refused.
     Fail,
-    /// Another backup has taken over, so this one ends.
+    /// Another backup has taken over, so this shipper ends.
     GiveUp {
         by: String,
     },
@@ -44,9 +45,10 @@ pub enum RivalStep {
 /// A shipper's knowledge of other processes that want the backup.
 #[derive(Default)]
 pub struct Rivals {
-    /// The terms above this one belong to other processes. None before this process has claimed a term.
+    /// The terms above this one belong to other processes. `None` until this process has claimed a term.
     pub own_up_to: Option<u64>,
-    /// The last claim that was waited for, and since when. An error of the bucket does not restart the wait.
+    /// The term of the last claim that was waited for, and the start of that wait. A bucket error does not restart the
+    /// wait.
     awaited: Option<(u64, Instant)>,
 }
 
@@ -68,7 +70,8 @@ impl Rivals {
         self.is_rivals(terms.with_lineage) || self.is_pending(terms)
     }
 
-    /// `claim` is the highest claim, if it had to be read. `refusal` is why the volume may not continue the bucket's log.
+    /// Decides whether to claim, wait or end. `claim` is the highest claim, if it had to be read. `refusal` is why the
+    /// volume may not continue the bucket's log.
     pub fn step(
         &mut self,
         now: Instant,
@@ -78,7 +81,7 @@ impl Rivals {
         refusal: Option<&BackupError>,
     ) -> RivalStep {
         let is_pending = self.is_pending(terms);
-        // A cache may still hide a claim that the list has shown.
+        // A cache may still hide a claim that the listing has shown. Assume that such a claim is a promotion.
         let claim = claim.or_else(|| is_pending.then(|| Claim { purpose: Purpose::Promote, ..Claim::unknown() }));
         let is_stale = |it: &Claim| it.volume == own.volume && it.epoch < own.first_rival_epoch && !it.promotes();
         let Some(claim) = claim.filter(|claim| !is_stale(claim)) else {
@@ -86,7 +89,7 @@ impl Rivals {
         };
         let is_promotion = claim.promotes();
         let is_pending_promotion = is_pending && is_promotion;
-        // A backup that keeps running must outlast one that is run once beside it.
+        // A continuous backup must not end because a single-run backup of the same volume has taken a term.
         let is_single_run = claim.purpose == Purpose::ShipOnce && claim.volume == own.volume && !own.runs_once;
         let has_taken_over = self.is_rivals(terms.with_lineage) && !is_single_run && !is_promotion;
         match refusal {

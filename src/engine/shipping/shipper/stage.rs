@@ -1,4 +1,4 @@
-//! How far a shipper has come with its bucket. This file is pure.
+//! The stages of a shipper, from reading its bucket to owning a term. This file is pure.
 
 use crate::engine::remote::objects::{Line, PieceName};
 use crate::engine::remote::owner::Owner;
@@ -7,9 +7,9 @@ use crate::engine::shipping::cutter::CutPiece;
 use std::time::Instant;
 
 pub enum ShipperStage {
-    /// The bucket has to be read.
+    /// The shipper has yet to read the bucket.
     Detached,
-    /// The bucket's log ends here. The next upload needs a term.
+    /// The shipper knows where the bucket's log ends, but needs a term for its next upload.
     Attached(Position),
     Shipping(Box<Term>),
     /// Another process owns the backup, so the shipper ends.
@@ -22,13 +22,14 @@ pub enum ShipperStage {
 pub struct Term {
     pub owner: Owner,
     confirmed: Position,
-    /// The end of the pieces that wait for a fence check, and the time when the first of them arrived.
+    /// The end of the uploaded log objects that are not confirmed yet, and the time when the first of them was stored.
     pub unconfirmed: Option<(Position, Instant)>,
-    /// A piece whose upload has not succeeded. It may have arrived, so no other one may take its name.
+    /// A log object whose upload has not succeeded. It may have been stored anyway, so no other object may take its
+    /// name.
     pub pending: Option<CutPiece>,
-    /// The result of `begin_check` before the first try to upload the newest piece.
+    /// The result of `begin_check` before the first attempt to upload the newest log object.
     pub check: u64,
-    /// The newest piece that has arrived, and the one that the next check for an older copy of the bucket reads.
+    /// The newest uploaded log object, and the one that the next check for an older copy of the bucket reads.
     pub sent_piece: Option<PieceName>,
     pub checked_piece: Option<PieceName>,
     pub pieces: u64,
@@ -72,19 +73,20 @@ impl ShipperStage {
         }
     }
 
-    /// The end of all pieces that have arrived.
+    /// The end of all uploaded log objects, whether confirmed or not.
     pub fn sent(&self) -> Option<Position> {
         self.term().and_then(|term| term.unconfirmed).map(|(position, _)| position).or(self.position())
     }
 
-    /// The next term finds the pieces that were not confirmed, or ships their log again.
+    /// Gives up the term. The next term either finds the unconfirmed log objects, or ships their log again.
     pub fn drop_term(&mut self) {
         if let ShipperStage::Shipping(term) = self {
             *self = ShipperStage::Attached(term.confirmed);
         }
     }
 
-    /// Forgets the pieces that a failed claim has found beyond `confirmed`, because only its line would confirm them.
+    /// Forgets the log objects beyond `confirmed` that a failed claim has found, because only that claim's lineage
+    /// would have confirmed them.
     pub fn fall_back(&mut self, confirmed: Option<Position>) {
         if matches!(self, ShipperStage::Attached(found) if confirmed.is_none_or(|confirmed| confirmed.end < found.end))
         {
@@ -98,7 +100,7 @@ impl ShipperStage {
 }
 
 impl Term {
-    /// Notes the upload of a piece that ends at `position`.
+    /// Records the upload of a log object that ends at `position`.
     pub fn arrived(&mut self, now: Instant, name: PieceName, position: Position) {
         let (before, since) = self.unconfirmed.unwrap_or((self.confirmed, now));
         let next = PieceName { term: self.owner.line.term, from: before.end };

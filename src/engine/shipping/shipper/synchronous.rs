@@ -1,4 +1,5 @@
-//! The shipper's part in synchronous commit: it keeps a line with the writer's mode, and tells the writer what counts.
+//! The shipper's part in synchronous commit: it keeps the lineage's mode equal to the writer's, and tells the writer
+//! which log is confirmed.
 
 use super::Shipper;
 use super::stage::Term;
@@ -12,15 +13,16 @@ use crate::engine::snapshots::unshipped::next_stretch;
 use crate::engine::writer::monitor::commit_mode::CommitMode;
 use std::time::Duration;
 
-/// A store that takes an upload in less time probably keeps a term in one directory, and reads all of it for a list.
+/// An object store with faster uploads than this probably keeps a term in one directory, and reads all of it for each
+/// listing.
 const NEAR: Duration = Duration::from_millis(25);
-/// There a term ends after so many pieces.
+/// In an object store that is faster than `NEAR`, a term ends after this many log objects.
 const TERM_PIECES_MAX: u64 = 20_000;
 /// The longest wait for more commits before an upload.
 const GATHER_MAX: Duration = Duration::from_millis(10);
 
 impl<'a> Shipper<'a> {
-    /// Set while commits wait for this shipper.
+    /// The writer's commit mode, if commits wait for this shipper.
     pub(super) fn synchronous(&self) -> Option<&'a CommitMode> {
         self.origin.commit_mode().filter(|mode| mode.lease().is_some())
     }
@@ -29,14 +31,15 @@ impl<'a> Shipper<'a> {
         self.origin.commit_mode()?.lease()
     }
 
-    /// Set if the writer needs a term of its own: it is synchronous, or is changing its mode.
+    /// The writer's commit mode, if the writer needs its own term because it is synchronous or is changing its mode.
     pub(super) fn must_own(&self) -> Option<&'a CommitMode> {
         self.origin
             .commit_mode()
             .filter(|mode| mode.lease().is_some() || mode.plan().number > 0 && !mode.is_fulfilled())
     }
 
-    /// The most log in a piece. On a slow line commits are acknowledged in smaller steps.
+    /// The most log in one log object. On a slow link the limit is lower, so that commits are acknowledged in smaller
+    /// steps.
     pub(super) fn piece_max(&self) -> u64 {
         if self.lease().is_some_and(|lease| self.pace.upload > lease / 6) { LOG_MAX / 8 } else { LOG_MAX }
     }
@@ -46,20 +49,21 @@ impl<'a> Shipper<'a> {
         whole >= lsn || !whole.is_none() && next_stretch(&self.origin.reader().history(), whole, lsn).is_none()
     }
 
-    /// The lease of the line that follows `last`. It has one only if the bucket has all that was ever acknowledged.
+    /// The lease period for the lineage that follows `last`. There is one only if the bucket has every acknowledged
+    /// commit (F12).
     pub(super) fn next_lease(&self, last: &Line) -> Option<Duration> {
         let Some(mode) = self.origin.commit_mode() else {
-            // A switch hands the mode on.
+            // A switchover passes the mode on to the successor.
             return last.lease.filter(|_| self.origin.options().sees_unshipped);
         };
         seeded_bug!(LineBeforeUpload: return self.plan.lease);
-        // Before the first commit of this writer, the note tells that nobody has seen the rest of the recovered log.
+        // Until this writer's first commit, the backup note shows how much of the recovered log anyone can have seen.
         let is_opening = self.plan.number == 0 && !mode.is_fulfilled() && last.lease.is_some();
         let noted = Some(self.note.acknowledged).filter(|noted| is_opening && !noted.is_none());
         self.plan.lease.filter(|_| self.has_state(noted.unwrap_or(mode.acknowledged())))
     }
 
-    /// Takes the writer's settings for this turn.
+    /// Reads the writer's `LinePlan` for this turn.
     pub(super) fn read_plan(&mut self) {
         if let Some(plan) = self.origin.commit_mode().map(CommitMode::plan).filter(|plan| *plan != self.plan) {
             self.plan = plan;
@@ -69,7 +73,7 @@ impl<'a> Shipper<'a> {
         }
     }
 
-    /// Takes a term if the line does not have these settings.
+    /// Takes a new term if the lineage does not match the writer's `LinePlan`, and tells the writer once it does.
     pub(super) fn follow_plan(&mut self) -> Outcome<()> {
         let Some(mode) = self.must_own() else { return Ok(()) };
         let keep = self.backup.keep.map(|keep| keep.as_secs());
@@ -87,13 +91,14 @@ impl<'a> Shipper<'a> {
         Ok(())
     }
 
-    /// Call this before a request that proves that the volume is the primary. The result stands for the fresh reads and the
-    /// commits without changes that wait by now.
+    /// Call this before a request that proves that the volume is the primary. The result identifies the fresh reads and
+    /// empty commits that are already waiting, which that request will answer (F4).
     pub(super) fn begin_check(&self) -> u64 {
         self.synchronous().map_or(0, CommitMode::begin_check)
     }
 
-    /// Reports the end of the confirmed log, and that the request after `check` has succeeded.
+    /// Tells the writer the end of the confirmed log, and that the request made after `begin_check` returned `check`
+    /// has succeeded.
     pub(super) fn acknowledge(&self, check: u64) {
         if let (Some(mode), Some(line), Some(position)) = (self.synchronous(), self.stage.line(), self.stage.position())
         {
@@ -101,12 +106,13 @@ impl<'a> Shipper<'a> {
         }
     }
 
-    /// Whether no renewal has hinted at a successor. Otherwise a fence check lets a replaced writer find out sooner.
+    /// Whether the lease is valid, and no renewal has hinted at a successor. If not, a fence check lets a replaced
+    /// writer find out sooner.
     pub(super) fn trusts_lease(&self) -> bool {
         self.synchronous().is_some_and(|mode| !mode.take_doubt() && !mode.has_lost_lease())
     }
 
-    /// Does the work of a shipper without log: for fresh reads, and after a failed renewal or upload.
+    /// Checks the bucket when there is no log to ship: for fresh reads, and after a failed renewal or upload.
     pub(super) fn confirm(&mut self) -> Outcome<()> {
         let (Some(mode), Some(Term { owner, .. })) = (self.synchronous(), self.stage.term()) else { return Ok(()) };
         // The next log object answers the reads (F4). A writer that cannot append needs both its lease and a fence check.
@@ -125,7 +131,7 @@ impl<'a> Shipper<'a> {
         Ok(())
     }
 
-    /// The end of the acknowledged commits for the note.
+    /// The end of the acknowledged commits, as the backup note should record it.
     pub(super) fn noted_acknowledged(&self) -> Lsn {
         let Some(mode) = self.synchronous() else {
             return if self.origin.options().sees_unshipped { self.note.acknowledged } else { Lsn::NONE };

@@ -1,4 +1,4 @@
-//! How a shipper gets a term, and when it gives way to another process.
+//! How a shipper takes a term, and when it yields to another process.
 
 use super::rivals::{Contender, RivalStep, Terms};
 use super::stage::ShipperStage;
@@ -19,12 +19,12 @@ use crate::engine::shipping::{Outcome, wall_seconds};
 use crate::error::RemoteError;
 use std::time::Duration;
 
-/// The horizon moves once in this many seconds, or four times within the time to keep if that is shorter.
+/// The horizon moves once in this many seconds, or four times per retention period if that is more often.
 const PRUNE_EVERY: u64 = 24 * 3600;
-/// The longest wait for a backup that is run once, before this one takes the term back.
+/// The longest wait for a single-run backup before this shipper takes the term back.
 const PASSING_MAX: Duration = Duration::from_secs(2);
 
-/// The line of a new backup.
+/// The lineage of a new backup.
 pub fn first_line(geometry: Geometry) -> Line {
     let (spans, branches, keep, forks) = Default::default();
     Line {
@@ -43,15 +43,16 @@ pub fn first_line(geometry: Geometry) -> Line {
     }
 }
 
-/// The part of the time since an upload that counts towards `keep`. A pause of more than a day may be a wrong clock,
-/// which must not delete all states.
+/// How much of the time since the last upload counts toward the retention period `keep`. A pause of over a day may come
+/// from a wrong clock, which must not expire all states.
 fn counted_pause(uploaded: u64, now: u64, keep: u64) -> u64 {
     let pause = now.saturating_sub(uploaded);
     if pause <= PRUNE_EVERY { pause } else { pause.min(keep.div_ceil(2)) }
 }
 
 impl Shipper<'_> {
-    /// Reads the bucket, and claims nothing.
+    /// Reads the bucket, and finds where this volume continues its log. A term is taken only if the lineage must change
+    /// at once.
     pub(super) fn attach(&mut self) -> Outcome<Position> {
         if self.origin.reader().key_store.list().is_none() && !self.backup.allows_plain() {
             return Err(RemoteError::Plain { bucket: self.calls.name() }.into());
@@ -61,17 +62,17 @@ impl Shipper<'_> {
         let begun = log.as_ref().map_or_else(wall_seconds, |log| log.line.begun);
         self.chores.next_test = begun.max(self.note.proved).saturating_add(self.backup.drill.as_secs());
         let is_own = log.as_ref().is_some_and(|log| log.line.geometry.volume == self.origin.reader().volume());
-        // The last process may have ended before its fence check. If that finds a claim now, only a new line makes its
-        // pieces count.
+        // The previous process may have ended before its fence check. If that check finds a claim now, only a new
+        // lineage can confirm that process's last log objects.
         let uncounted = log.as_ref().filter(|log| log.end() > self.note.position);
         let is_outbid = uncounted.map_or(Ok(false), |log| log::is_newest(&self.calls, log.line.term).map(|is| !is))?;
-        // It may also have added to an older copy of the bucket, and so behind a hole.
+        // The previous process may also have uploaded to an older copy of the bucket, which leaves a hole in the log.
         let may_have_hole = is_own && last.is_some();
         if let Some(log) = uncounted.filter(|log| may_have_hole && self.note.position > log.line.horizon) {
             log.header_below(self.note.position)?;
         }
         let position = self.stand_on(log.as_ref(), last.as_deref())?;
-        // An adoption, another time to keep and another mode are stored at once, also without new log.
+        // An adoption, a new retention period or a new commit mode is stored at once, even without new log.
         let is_changed = |RemoteLog { line, .. }: &RemoteLog| {
             self.keep(line) != line.keep.unwrap_or(KEEP) || self.next_lease(line) != line.lease
         };
@@ -80,7 +81,8 @@ impl Shipper<'_> {
             self.forks.listed.clone_from(&log.line.forks);
             self.forks.keep = self.keep(&log.line);
         }
-        // Commits wait, so the term of a promotion goes on. But only a new line can date branches.
+        // Continue in the promotion's term, because commits are waiting. With branches, a new lineage is needed to set
+        // their ages.
         let promoted = self.backup.promoted.take().filter(|_| !must_take && !is_outbid && self.lease().is_some());
         let line =
             log.as_ref().map(|log| &log.line).filter(|line| Some(line.term) == promoted && line.branches.is_empty());
@@ -101,13 +103,13 @@ impl Shipper<'_> {
 
     fn stand_on(&mut self, log: Option<&RemoteLog>, last: Option<&PieceHeader>) -> Outcome<Position> {
         if let Some((log, head)) = log.and_then(|log| Some((log, log.head.as_ref()?.position))) {
-            // This process's own count knows no jumps of the clock.
+            // Prefer this process's own count of the age, which clock jumps do not affect.
             if head.age > self.age() || self.stage.position().is_none() {
                 self.age =
                     (head.age + counted_pause(head.uploaded, wall_seconds(), self.keep(&log.line)), clock::now());
             }
         }
-        // A line without a piece knows its age as well.
+        // A lineage without log objects still has a lower bound for the age.
         if let Some(log) = log.filter(|log| log.line.pruned > self.age()) {
             self.age = (log.line.pruned, clock::now());
         }
@@ -134,7 +136,7 @@ impl Shipper<'_> {
         self.claimant().footing()
     }
 
-    /// The seconds for which states are kept.
+    /// The retention period for past states, in seconds.
     pub(super) fn keep(&self, line: &Line) -> u64 {
         self.backup.keep.map(|keep| keep.as_secs()).or(line.keep).unwrap_or(KEEP)
     }
@@ -145,12 +147,12 @@ impl Shipper<'_> {
         self.age() > keep && (is_shorter || self.age() >= line.pruned + (keep / 4).clamp(1, PRUNE_EVERY))
     }
 
-    /// The age up to which states are given up. Ages are whole seconds, so one more is kept.
+    /// The backup's age up to which states have expired. Ages are whole seconds, so one extra second is kept.
     pub(super) fn cutoff(&self, line: &Line) -> u64 {
         self.age().saturating_sub(self.keep(line) + 1)
     }
 
-    /// Claims the next term, and writes its line.
+    /// Claims the next term, and writes its lineage.
     pub(super) fn take_term(&mut self) -> Outcome<()> {
         let confirmed = self.stage.position();
         self.claim_and_own().inspect_err(|_| self.stage.fall_back(confirmed))
@@ -165,7 +167,8 @@ impl Shipper<'_> {
         // Winning the claim proves that there was no successor before it.
         let check = self.begin_check();
         let mut claimed = Claimed::after(&calls, last_term, reader.volume(), reader.history().last().epoch, purpose)?;
-        // Commits wait for this term, and the store was tested when the mode was switched on.
+        // Skip the test in synchronous mode: commits wait for this term, and enabling the mode has tested the object
+        // store.
         if self.lease().is_none() {
             claimed.test_store()?;
         }
@@ -199,7 +202,7 @@ impl Shipper<'_> {
             self.deleted(refusal);
         }
         (self.note.term, self.note.is_paused, self.backup.anew, self.backup.adopt) = (line.term, false, false, false);
-        // The gap has expired, or the new line does not include it.
+        // Stop reporting the gap if it has expired, or the new lineage does not include it.
         if line.horizon >= self.note.gap_below || position.floor < self.note.gap_below {
             self.note.gap_below = Lsn::NONE;
         }
@@ -212,13 +215,14 @@ impl Shipper<'_> {
         Ok(())
     }
 
-    /// Waits while another process has claimed a term and not written its line. Returns the highest term.
+    /// Waits while another process has claimed a term but not written its lineage. Returns the highest term.
     fn give_way(&mut self) -> Outcome<u64> {
         let mut backoff = Backoff::new(RETRY.0, 2 * SECOND);
         loop {
             let written = log::highest(&self.calls, LINES)?;
             let highest = log::highest(&self.calls, CLAIMS)?.max(written);
-            // Commits wait, and nobody has claimed since this volume. The log is judged after the claim.
+            // Commits are waiting, and no other process has claimed since this volume did. The log is checked after the
+            // claim.
             if self.lease().is_some() && highest == self.note.term && written == highest {
                 return Ok(highest);
             }
@@ -252,7 +256,7 @@ impl Shipper<'_> {
         let synchronous_wait = self.lease().map(|lease| lease.min(stall_max / 2));
         Contender {
             volume: reader.volume(),
-            // A writer that needs a term does not give way to another backup of its own epoch.
+            // A writer that needs a term does not yield to another backup of its own epoch.
             first_rival_epoch: reader.history().last().epoch + u64::from(self.must_own().is_some()),
             runs_once: self.backup.is_brief,
             promotion_wait: synchronous_wait.unwrap_or(self.backup.promotion_wait(stall_max)),

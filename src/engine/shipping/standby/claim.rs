@@ -1,4 +1,5 @@
-//! How a standby takes the backup over. Of several that try at the same time, one succeeds.
+//! The promotion: how a standby takes over the backup (F8). If several try at the same time, only one succeeds.
+//! `vacancy.rs` describes a whole failover.
 
 use super::{CatchUp, Following, StandbyVolume};
 use crate::base::backoff::Backoff;
@@ -17,40 +18,40 @@ use crate::engine::shipping::{Outcome, judge};
 use crate::error::RemoteError;
 use std::time::Duration;
 
-/// A promotion claims this often, because the last owner may just be taking a term.
+/// How often a manual promotion tries to claim, because the previous owner may be taking a term at the same moment.
 const CLAIMS_MAX: usize = 4;
-/// The first and the longest pause while another standby's claim has no line.
+/// The first and the longest pause while another standby's claim has no lineage.
 const RIVAL_POLL: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
 /// The facts on which a promotion was decided.
 #[derive(Clone, Copy)]
 pub struct Promotion {
-    /// The last state of a switch. It must be in the bucket.
+    /// The last state of a switchover. The bucket must have that state.
     pub end: Option<Lsn>,
     /// The newest term that the standby had seen.
     pub watched: u64,
-    /// After this time without a line, the claim of another standby counts as dead.
+    /// Another standby's claim is considered dead after this time without a lineage.
     pub claim_wait: Duration,
-    /// Set if no person has asked for it.
+    /// Set if the promotion is automatic.
     pub vacancy: Option<Vacancy>,
 }
 
-/// The result of a claim.
+/// The result of a successful promotion in the bucket.
 pub struct OwnedTerm {
     pub line: Line,
     /// The newest state in the bucket.
     pub shipped: Lsn,
-    /// The standby has every commit that the last owner has acknowledged.
+    /// The standby has every commit that the previous owner has acknowledged.
     pub has_all_commits: bool,
     _renewing: Option<Renewing>,
 }
 
 impl Promotion {
-    /// The promotion of its root has decided who gets a fork.
+    /// The promotion of a fork. It ignores rivals, because the promotion of the root has already decided the winner.
     pub const OF_FORK: Promotion =
         Promotion { end: None, watched: u64::MAX, claim_wait: Duration::ZERO, vacancy: None };
 
-    /// Whether the writer that it is meant to replace has been replaced already.
+    /// Whether another promotion has already replaced the writer that this one is meant to replace.
     fn is_overtaken(&self, log: &RemoteLog) -> bool {
         seeded_bug!(RivalPromotionIgnored: return false);
         let Some(before) = log.line.promoted.checked_sub(1) else { return false };
@@ -59,7 +60,7 @@ impl Promotion {
 }
 
 impl<M: StandbyVolume> Following<M> {
-    /// Catches up before a claim, which stops the owner's commits and all standbys.
+    /// Catches up with the bucket in advance, because a claim stops the owner's commits and all standbys.
     pub fn prepare_claim(&mut self, promotion: Promotion) -> Outcome<()> {
         let calls = self.log.calls.clone();
         let log = RemoteLog::open(&calls)?;
@@ -78,7 +79,7 @@ impl<M: StandbyVolume> Following<M> {
         Ok(())
     }
 
-    /// Takes the backup over: from then on nothing more of the last owner counts.
+    /// Takes over the backup. From then on, the previous owner can add nothing to the bucket's log.
     pub fn claim(&mut self, promotion: Promotion) -> Outcome<()> {
         (1..CLAIMS_MAX).fold(self.claim_once(promotion), |claimed, _| match claimed {
             Err(BackupError::Remote(RemoteError::Outbid { .. })) if promotion.vacancy.is_none() => {
@@ -89,7 +90,7 @@ impl<M: StandbyVolume> Following<M> {
     }
 
     pub fn claim_once(&mut self, promotion: Promotion) -> Outcome<()> {
-        // Usually the standby has just found nothing new.
+        // Skip the preparation in the usual case, where the standby's last poll has just found nothing new.
         let is_current = promotion.vacancy.is_some()
             || promotion.end.is_none() && self.log.line.lease.is_some() && clock::since(self.asked) < 2 * super::LATE;
         if !is_current || !self.is_level() || self.misses == 0 {
@@ -121,7 +122,7 @@ impl<M: StandbyVolume> Following<M> {
         let is_all_shipped = self.log.line.lease.is_some() || !geometry.is_fork && self.has_switched()?;
         let caught_up = self.catch_up(highest + 1)?;
         seeded_bug!(OutbidPromotionCutsLog: caught_up = CatchUp::Done);
-        // The next owner would build on a line that lacks the rest of the log.
+        // Write no lineage: it would lack the rest of the log, and the next owner would build on it.
         if caught_up == CatchUp::Outbid {
             return Err(owner::outbid(&calls, highest + 2, owner::read_claim(&calls, highest + 2)?).into());
         }
@@ -144,7 +145,7 @@ impl<M: StandbyVolume> Following<M> {
         Ok(())
     }
 
-    /// Whether the last owner has given up its term after it had shipped everything.
+    /// Whether the previous owner has given up its term with an offer, after shipping everything.
     fn has_switched(&self) -> Outcome<bool> {
         let calls = &self.log.calls;
         let newest = Renewal::read(calls, log::highest(calls, RENEWALS)?)?.flatten();
@@ -154,10 +155,10 @@ impl<M: StandbyVolume> Following<M> {
     /// Reads the log after the claim of `term`. Fails if the facts on which the promotion was decided no longer hold.
     fn read_log_for(&mut self, promotion: Promotion, term: u64) -> Outcome<()> {
         self.log = RemoteLog::open(&self.log.calls)?;
-        // A rival that counted as dead may have written its line just before the claim.
+        // A rival that was considered dead may have written its lineage just before this standby's claim.
         let Some(vacancy) = promotion.vacancy else { return self.check_is_first(promotion, term) };
         seeded_bug!(LateLineIgnored: return Ok(()));
-        // The primary may have changed its mode (F11).
+        // Under a newer lineage, the primary may have changed its commit mode (F11).
         if self.log.line.term == vacancy.line { Ok(()) } else { Err(self.outbid_by_primary()) }
     }
 
@@ -168,7 +169,7 @@ impl<M: StandbyVolume> Following<M> {
         assert!(is_next_term, "F9: a standby would take the lease from a primary that it has not watched");
         seeded_bug!(LateRenewalIgnored: vacancy = None);
         let is_taken = match vacancy {
-            // After a long pause of this process the name may be free again.
+            // After a long pause of this process, the next renewal may have been created and deleted again.
             Some(vacancy) if log::highest(calls, RENEWALS)? > vacancy.renewal => false,
             Some(vacancy) => renewal.create(calls, vacancy.renewal + 1)?,
             None => Renewer::new(calls.clone()).renew(renewal)?,
@@ -180,7 +181,7 @@ impl<M: StandbyVolume> Following<M> {
         RemoteError::Outbid { bucket: self.log.calls.name(), term: self.log.line.term, by: "the primary".into() }.into()
     }
 
-    /// Waits while another standby has claimed a term, and not written its line. Returns the highest term.
+    /// Waits while another standby has claimed a term but not written its lineage. Returns the highest term.
     fn wait_for_rival(&mut self, promotion: Promotion) -> Outcome<u64> {
         let calls = self.log.calls.clone();
         let own = self.mirror.state().geometry.volume;
@@ -202,15 +203,16 @@ impl<M: StandbyVolume> Following<M> {
         }
     }
 
-    /// Fails if another standby was promoted first. `claimed` is the highest term that is known.
+    /// Fails if another standby was promoted first. `claimed` is the highest known term.
     fn check_is_first(&mut self, promotion: Promotion, claimed: u64) -> Outcome<()> {
         if self.log.line.geometry.volume == self.mirror.state().geometry.volume || !promotion.is_overtaken(&self.log) {
             return Ok(());
         }
-        // From now on the standby has seen that promotion, so the user can overrule it.
+        // Follow the other promotion, so that the user can overrule it by promoting again.
         self.catch_up(claimed)?;
         if self.mirror.state().term < self.log.line.promoted {
-            // It cannot follow the other one, which has shipped nothing and lacks some of its commits.
+            // This standby cannot follow the promoted one, which has shipped nothing and lacks some of this standby's
+            // commits.
             return Ok(());
         }
         let calls = &self.log.calls;

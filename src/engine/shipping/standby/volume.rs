@@ -1,4 +1,4 @@
-//! The calls that a standby's decisions make to its volume. The explorer has a volume without files.
+//! The interface between a standby's logic and its volume. The explorer implements it without files.
 
 use crate::base::lsn::Lsn;
 use crate::config::options::Options;
@@ -32,15 +32,15 @@ pub trait StandbyVolume {
     fn set_spans(&mut self, _: &[Span]) {}
     fn enter_term(&mut self, term: u64) -> Outcome<()>;
     fn apply(&mut self, piece: &Piece, log: &RemoteLog) -> Outcome<()>;
-    /// Shows the newest state of `log`. The volume has the right log up to `common` at least.
+    /// Shows the newest state of `log`. The volume's log is known to be correct at least up to `common`.
     fn jump(&mut self, common: Lsn, log: &RemoteLog) -> Outcome<()>;
     fn check_slots(&mut self) -> Outcome<()>;
     /// Fetches the log that a writer's recovery reads.
     fn fill_from_redo(&mut self, log: &RemoteLog) -> Outcome<()>;
-    /// Gives the first writer the mode of the line, whatever a slot that is away has kept from an earlier one.
+    /// Stores the lineage's commit mode for the first writer, overriding any older mode on a slot that is unavailable.
     fn store_mode(&mut self, log: &RemoteLog) -> Outcome<()>;
 
-    /// The piece that has the position `at`, and any number of the next ones.
+    /// Reads the log object that contains the address `at`, and any number of the following ones.
     fn fetch(log: &RemoteLog, at: Lsn) -> Remote<Vec<Arc<Piece>>> {
         log.pieces_at(at)
     }
