@@ -1,4 +1,4 @@
-//! Joins an open volume to its backup, and records its opens in the audit trail.
+//! Connects an open volume to its backup, and records its opens in the audit trail.
 
 use crate::base::lsn::Lsn;
 use crate::config::backup::Backup;
@@ -21,7 +21,7 @@ use crate::volume::view::View;
 use std::sync::Arc;
 
 impl Volume {
-    /// Refuses a backup that would take plain pages off this machine.
+    /// Refuses a backup that would ship unencrypted pages, unless the backup allows that.
     pub(crate) fn check_backup(options: &Options, is_sealed: bool) -> Result<(), OpenError> {
         match options.backup.as_ref().filter(|backup| !is_sealed && !backup.allows_plain()) {
             Some(backup) => Err(RemoteError::Plain { bucket: backup.bucket.name().into() }.into()),
@@ -29,7 +29,8 @@ impl Volume {
         }
     }
 
-    /// Lets the close of a synchronous primary offer its role to a ready site, unless a failover candidate waits here.
+    /// Makes a synchronous primary offer its role to a ready site when it closes, unless a failover candidate waits on
+    /// this machine.
     #[doc(hidden)]
     #[cfg(feature = "backup")]
     pub fn offer_role_at_close(&self) {
@@ -38,7 +39,8 @@ impl Volume {
         }
     }
 
-    /// While this is set, `server_down` does not make a primary give way, because another site would serve no sooner.
+    /// While `keeps_role` is set, `server_down` does not make a primary offer its role, because another site would
+    /// serve no sooner.
     #[doc(hidden)]
     #[cfg(feature = "backup")]
     pub fn keep_role_while_server_is_down(&self, keeps_role: bool) {
@@ -47,13 +49,14 @@ impl Volume {
         }
     }
 
-    /// The volume that `open` opens, with its line in the audit trail.
+    /// Calls `open`, applies the commit mode in the options, and records the outcome in the audit trail.
     pub(super) fn opened_by(
         action: Action,
         options: &Options,
         open: impl FnOnce() -> Result<OpenVolume, OpenError>,
     ) -> Result<Volume, OpenError> {
-        // An open with keys refuses a plain volume, and one without them an encrypted one.
+        // The options show whether the volume is encrypted: an open with keys refuses a plain volume, and an open
+        // without keys refuses an encrypted one.
         let opened = Volume::check_backup(options, options.keys.is_some() || options.caretaker).and_then(|()| open());
         let opened = opened.and_then(|opened| set_commit_mode(&opened).map(|()| opened));
         let opened = opened.inspect_err(|e| {
@@ -75,7 +78,8 @@ impl Volume {
         self.handle
     }
 
-    /// Ships a filler. A twin of this volume that was promoted as well is found there, before any commit.
+    /// Appends a filler and waits until it is shipped. This detects a clone of this volume that was promoted too,
+    /// before any commit.
     #[cfg(feature = "backup")]
     pub(crate) fn prove_ownership(&self) -> Result<(), crate::engine::shipping::error::BackupError> {
         let w = &self.handle.writer;
@@ -85,14 +89,15 @@ impl Volume {
 }
 
 impl Reader {
-    /// Fails if this volume may not start empty beside the bucket of `backup`.
+    /// Fails if the bucket of `backup` may hold another volume's backup, so that this volume must not start empty.
     #[doc(hidden)]
     pub fn check_may_start_empty(&self, backup: &Backup) -> Result<(), OpenError> {
         existing_backup::check_none(Some(backup), Some(self.inner.geometry().log))
     }
 }
 
-/// Applies the check of a creation to a volume that is about to get its first backup, if `is_empty` finds no data in it.
+/// If a volume is about to get its first backup and `is_empty` finds no data in it, checks its bucket as creating a
+/// volume would.
 pub(crate) fn check_first_backup(
     at: &Placement,
     options: &Options,
@@ -130,13 +135,13 @@ pub(crate) fn open(at: &Placement, options: &Options, mode: OpenMode<'_>) -> Res
     Ok(opened)
 }
 
-/// The same, and it gets the commit mode that the options name.
+/// Like `open`, but also applies the commit mode in the options.
 pub(crate) fn open_in_mode(at: &Placement, options: &Options, mode: OpenMode<'_>) -> Result<OpenVolume, OpenError> {
     let opened = open(at, options, mode)?;
     set_commit_mode(&opened).map(|()| opened)
 }
 
-/// Gives the volume the commit mode that its options name.
+/// Switches the volume to the commit mode in its options, if they specify one.
 #[cfg_attr(not(feature = "backup"), allow(unused_variables, reason = "no options can name one"))]
 pub(crate) fn set_commit_mode(volume: &OpenVolume) -> Result<(), OpenError> {
     #[cfg(feature = "backup")]
@@ -144,18 +149,19 @@ pub(crate) fn set_commit_mode(volume: &OpenVolume) -> Result<(), OpenError> {
         && backup.mode.is_some_and(|wanted| wanted != volume.writer.backup.mode().lease())
     {
         let result = commit_mode::set(volume, backup);
-        // Otherwise a program that always asks for the mode could not run before the bucket is back.
+        // Ignore bucket errors after the mode was forced off. Otherwise a program that always asks for synchronous
+        // commit could not run until the bucket is back.
         let is_forced = volume.writer.replicator().commit_setting().is_forced;
         return result.or_else(|e| if is_forced && matches!(e, OpenError::Backup(_)) { Ok(()) } else { Err(e) });
     }
     Ok(())
 }
 
-/// Takes up the backup that the options ask for, or that another process runs.
+/// Starts the backup in the options, or else resumes tracking a backup that another process runs.
 pub(super) fn begin(volume: &OpenVolume) {
     let none = volume.is_temporary().then(Azs::none);
     let (w, Some(azs)) = (&volume.writer, volume.azs().or(none.as_ref())) else { return };
-    // After a failure another AZ still has the note, and the next open or upload tries again.
+    // If copying the backup note fails, another AZ still has it, and the next open or upload retries.
     drop(backup_files::spread(azs));
     #[cfg(feature = "backup")]
     if w.backup.shipper_result().is_some() {
@@ -163,7 +169,7 @@ pub(super) fn begin(volume: &OpenVolume) {
     } else if let Some(backup) = w.options.backup.clone() {
         return own_writer::start(volume, backup);
     }
-    // A writer without a control socket would never hear that the backup has gone on.
+    // Without a control socket, the writer would never learn of the backup's progress.
     if let Some(note) = azs.backup.note.as_deref().cloned().filter(|_| w.options.door) {
         w.backup.set(Some(crate::engine::format::backup_note::BackupNote { is_paused: false, ..note }));
     }

@@ -40,9 +40,9 @@ pub(super) struct SiteKeeper {
     state: RoleState,
     standby: Option<Standby>,
     watch: Option<LeaseWatch>,
-    /// It runs for as long as the volume is a standby.
+    /// The site's reporter, which runs for as long as the volume is a standby.
     reporter: Option<SiteReporter>,
-    /// From a promotion until a failover candidate has opened the volume.
+    /// Renews the lease from a promotion until a failover candidate has opened the volume.
     renewing: Option<Renewing>,
 }
 
@@ -68,7 +68,7 @@ impl SiteKeeper {
         }
     }
 
-    /// Returns the time until the next turn.
+    /// Performs the actions that are due, and updates the site's status. Returns the time until the next turn.
     pub fn turn(&mut self) -> Duration {
         let error = self.act().err().filter(|e| !self.will_pass(e)).map(|e| e.to_string());
         let now = clock::now();
@@ -90,7 +90,8 @@ impl SiteKeeper {
         pause
     }
 
-    /// Whether another process has the volume only for a moment, or follows the bucket in place of this one.
+    /// Whether an error is harmless: another process holds the volume only briefly, or follows the bucket instead of
+    /// this one.
     fn will_pass(&self, error: &BackupError) -> bool {
         let is_busy = matches!(
             error,
@@ -103,7 +104,8 @@ impl SiteKeeper {
         self.shared.context.members.lock().iter().filter_map(Weak::upgrade).collect()
     }
 
-    /// A candidate that is stuck, as it is without the current key, would not open the volume.
+    /// Why a failover candidate in this process is stuck and would not open the volume, for example without the current
+    /// key.
     fn why_stuck(&self) -> Option<String> {
         let members = self.members();
         let mut candidates = members.iter().filter(|member| member.options.tier.is_some());
@@ -113,7 +115,7 @@ impl SiteKeeper {
     fn tier(&self) -> Option<u8> {
         let is_stuck = self.why_stuck().is_some();
         let reports = self.shared.context.reports.lock();
-        // After a switchover to a standby that a person promotes, this site must not take the role back.
+        // After a switchover to a standby that needs a manual promotion, this site must not take the role back.
         let awaits_promotion =
             reports.findings.awaits_promotion && self.watch.as_ref().is_some_and(LeaseWatch::has_switched);
         seeded_bug!(PromotionNotAwaited: awaits_promotion = false);
@@ -124,7 +126,7 @@ impl SiteKeeper {
         {
             return None;
         }
-        // A site that is not ready still tries, after all others.
+        // A site that is not ready still tries to take over, but after all ready sites.
         let is_blocked = reports.why_blocked().is_some();
         Some(self.state.tier(reports.tier.map(|tier| if is_blocked { TIER_MAX + 1 } else { tier })?))
     }
@@ -213,7 +215,8 @@ impl SiteKeeper {
         let watch = self.watch.insert(watch);
         let vacancy = vacancy::poll(watch, &self.calls, tier)?;
         let has_primary = watch.is_held_by_other(clock::now());
-        // Only the process that follows reads the table in each turn. A table that cannot be read pauses nothing.
+        // Only the process that follows has a current table of sites, so read it here. An unreadable table does not
+        // pause failover.
         let is_paused =
             vacancy.is_some() && self.standby.is_none() && Sites::list(&self.calls).is_ok_and(|table| table.is_paused);
         Ok(RoleEvent::Watched { vacancy: vacancy.filter(|_| !self.is_held_back(is_paused)), has_primary })

@@ -1,6 +1,6 @@
-//! Opens a standby and its forks for writing. The root comes last, so a promotion that is cut short can be repeated.
+//! Opens a standby and its forks for writing. The root comes last, so that an interrupted promotion can be repeated.
 //!
-//! A fork that fails does not hold up its parent. It keeps its pin, its files and its backup, and can be promoted later.
+//! A fork that fails does not block its parent. It keeps its pin, its files and its backup, and can be promoted later.
 
 use crate::base::states::HistoryBreak;
 use crate::bucket::Bucket;
@@ -40,8 +40,8 @@ pub fn open(at: &Placement, options: &Options, bucket: &str, kind: HistoryBreak)
     Ok(volume)
 }
 
-/// Makes the forks of a standby writable, except for those in `skipped`. One that never arrived keeps its pin, because the
-/// former writer may have it.
+/// Makes the forks of a standby writable, except for those in `skipped`. A fork that never arrived keeps its pin,
+/// because the former writer may still have that fork.
 pub fn open_forks(
     parent: &FamilyPlace,
     options: &Options,
@@ -49,7 +49,7 @@ pub fn open_forks(
     skipped: &BTreeSet<Uuid>,
 ) -> Result<(), OpenError> {
     let mut reader = open_without_parent(&parent.placement(), options)?;
-    // Without a key no pin shows, and every fork would count as removed.
+    // Pins cannot be read without a key, so every fork would appear to be removed.
     if !parent.forks()?.is_empty() {
         reader.key_store().check_key()?;
     }
@@ -65,7 +65,7 @@ pub fn open_forks(
             false if own.is_standby() => fork.delete(options).map(drop),
             false => Ok(()),
         };
-        // The fork stays a standby, or cannot be read. Either is a condition.
+        // After an error the fork stays a standby or is unreadable. Either is reported as a condition.
         drop(done);
     }
     let azs = parent.azs(options)?;
@@ -81,12 +81,12 @@ fn open_fork(
     skipped: &BTreeSet<Uuid>,
 ) -> Result<(), OpenError> {
     if !is_standby {
-        // It has stayed here since the volume was a writer.
+        // The fork has been on this machine since the volume was last a writer, so only its fence has to go.
         fork.forks()?.iter().try_for_each(|inner| open_fork(inner, false, options, kind, skipped))?;
         return backup_files::remove_fence(&fork.azs(options)?);
     }
     open_forks(fork, options, kind, skipped)?;
-    // The open has made it a writer, also without a clean close.
+    // An error of the close is ignored, because the open has already made the fork writable.
     open(&fork.placement(), options, "", kind).map(|volume| drop(volume.close()))
 }
 
@@ -105,7 +105,7 @@ pub fn condition_of_skipped(at: &Placement) -> Option<Condition> {
         .map(|_| Condition { action: action.into(), ..Condition::new(ConditionKind::StandbyStopped, cause) })
 }
 
-/// Gives such a fork its condition, in place of those whose advice would not help.
+/// Adds the condition of a fork that a promotion has skipped, replacing conditions whose advice would not help.
 pub fn add_condition(at: &Placement, health: &mut Health) {
     if let Some(skipped) = health.upstream.as_ref().and_then(|_| condition_of_skipped(at)) {
         health
@@ -116,14 +116,14 @@ pub fn add_condition(at: &Placement, health: &mut Health) {
 }
 
 impl Volume {
-    /// Promotes a fork that its parent's promotion has skipped. False if there is none at `at`. With `alone` the bucket is
-    /// not asked. [`Options::upstream`] may name the family's bucket.
+    /// Promotes a fork that its parent's promotion has skipped. Returns false if there is no such fork at `at`. With
+    /// `alone` the bucket is not contacted. [`Options::upstream`] may name the root's bucket.
     #[doc(hidden)]
     pub fn promote_fork(at: &Placement, alone: bool, options: &Options) -> Result<bool, BackupError> {
         let Some((fork, own)) = find_skipped(at) else { return Ok(false) };
         let invalid = |why| Err(OpenError::of_kind(ErrorKind::Invalid, why).into());
         let root = std::iter::successors(fork.parent(), FamilyPlace::parent).last().unwrap_or_else(|| fork.clone());
-        // A wrong key must fail before the claim.
+        // Open the root first, so that a wrong key fails before the claim.
         let root = Volume::open_read_only(root.placement(), options)?.inner.geometry();
         let mut skipped = BTreeSet::new();
         if !alone {

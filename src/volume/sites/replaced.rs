@@ -1,4 +1,4 @@
-//! Finds out for a health check whether a standby was promoted while the primary was closed. It writes nothing.
+//! The health check for whether a standby was promoted while the primary was closed. The check writes nothing.
 
 use crate::bucket::Bucket;
 use crate::engine::remote::calls::Calls;
@@ -14,17 +14,18 @@ use crate::volume::{Volume, family};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-/// The longest wait for a directory, which may be on a network file system that hangs.
+/// The longest wait for a bucket in a directory, which may be on a network file system that hangs.
 const DIRECTORY_ANSWER_MAX: Duration = Duration::from_secs(3);
-/// The same for other buckets. It is below the usual time limit of a check or a scrape.
+/// The longest wait for any other bucket. It is below the usual timeout of a health check or a metrics scrape.
 const NETWORK_ANSWER_MAX: Duration = Duration::from_secs(8);
-/// The most threads of one process that such buckets can block.
+/// The most threads in one process that unresponsive buckets can block.
 const THREADS_MAX: usize = 16;
-/// Each of these threads holds a reference.
+/// Counts the threads that are reading a bucket for this check: each holds a reference.
 static THREADS: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
 
 impl Reader {
-    /// Like [`health`](Self::health), but it asks any kind of bucket for a promoted standby. A failure to ask is a condition.
+    /// Like [`health`](Self::health), but checks any kind of bucket for a promoted standby. If that check fails, the
+    /// result has a condition.
     #[doc(hidden)]
     pub fn health_with_bucket(&self) -> Health {
         let mut health = self.own_health();
@@ -38,8 +39,8 @@ impl Reader {
         health
     }
 
-    /// Adds `volume_fenced` if the bucket shows a promotion that no running process would notice. If that cannot be found
-    /// out, it sets `is_role_unknown` and returns the reason.
+    /// Adds `volume_fenced` if the bucket shows a promotion that no running process would notice. If the bucket cannot
+    /// be checked, it sets `is_role_unknown` and returns the reason.
     pub(crate) fn add_replacement(&self, health: &mut Health, uses_network: bool) -> Result<(), String> {
         let fenced = self.find_replacement(health, uses_network);
         health.backup.iter_mut().for_each(|backup| backup.is_role_unknown = fenced.is_err());
@@ -93,7 +94,7 @@ fn newest_line(url: &str, uses_network: bool) -> Result<Option<Line>, String> {
     let calls = Calls(Bucket::url(url).map_err(|e| e.to_string())?);
     let (sender, answer) = crossbeam_channel::bounded(1);
     let ask = move || {
-        // The caller may have stopped waiting.
+        // Sending fails if the caller has stopped waiting.
         drop(sender.send(log::newest_line(&calls).map_err(|e| e.to_string())));
         drop(counted);
     };

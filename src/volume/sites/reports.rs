@@ -12,13 +12,14 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
-/// A standby without a site reports once it has been complete for this long. One that only catches up once is no site.
+/// A standby without a `Site` starts reporting once it has been caught up for this long, so that one that only catches
+/// up once is not listed as a site.
 const REPORT_AFTER: Duration = Duration::from_secs(3);
 
 /// The state that a site shares with each standby that it starts.
 #[derive(Debug, Default)]
 pub(super) struct SiteContext {
-    /// The members in this process, which are told of each state at once.
+    /// The members in this process, which are notified of each new state at once.
     pub members: Mutex<Vec<Weak<Membership>>>,
     /// No other lock is taken under this one.
     pub reports: Mutex<SiteReports>,
@@ -29,12 +30,12 @@ pub(super) struct SiteReports {
     pub is_site: bool,
     pub tier: Option<u8>,
     pub is_rehearsing: bool,
-    /// The conditions of a part above the engine.
+    /// The conditions added by a layer above the engine, through `Site::report`.
     pub reported: Vec<Condition>,
     pub no_primary: Option<String>,
     /// Why no failover candidate of this process would open the volume.
     pub stuck: Option<String>,
-    /// Set while the primary renews it.
+    /// The lease period, while the primary renews the lease.
     pub lease: Option<Duration>,
     pub findings: SiteFindings,
     /// The standby that this process runs.
@@ -59,10 +60,10 @@ impl SiteReports {
         self.reported.iter().cloned().chain(own).chain(self.condition_of_start()).collect()
     }
 
-    /// Keeps the check from saying OK before a site has found out whether it could take over.
+    /// A condition that keeps the health check from saying OK until the site knows whether it could take over.
     fn condition_of_start(&self) -> Option<Condition> {
         let is_known = self.findings.has_started || self.findings.of_own.is_some() || self.why_blocked().is_some();
-        // A server's site gets its tier only after its rehearsal has begun.
+        // The site of a database server gets its tier only after its rehearsal has begun.
         if is_known || !self.is_site || self.tier.is_none() && !self.is_rehearsing {
             return None;
         }
@@ -87,7 +88,7 @@ fn why_unfit(health: &StandbyHealth) -> Option<String> {
     let is_cause =
         |it: &&Condition| matches!(it.kind(), Some(ConditionKind::StandbyBehind | ConditionKind::NoWriteQuorum));
     health.conditions.iter().find(is_cause)?;
-    // The cause of a lag has its length, which would make a new record in each turn.
+    // Do not use the condition's cause: it includes the current lag, so the record would change in every turn.
     Some(health.trouble.clone().unwrap_or("it is behind the bucket, or has fewer than four copies".into()))
 }
 

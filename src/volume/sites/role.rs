@@ -1,16 +1,17 @@
-//! Decides what a site does next. It is pure: the site's thread performs each action, and reports its result as an event.
+//! Decides what a site does next. This file is pure: the site's thread performs each action, and reports the result as
+//! an event.
 //!
-//! The disks say which role a site has, because any process of the machine can promote or fence the volume. A standby follows
-//! the bucket and watches the lease. A primary without a writer asks the bucket whether it was replaced. A replaced primary
-//! tries to become a standby.
+//! A site's role is read from its disks, because any process on the machine can promote or fence the volume. A standby
+//! follows the bucket and watches the lease. A primary without a writer checks the bucket to see whether it was
+//! replaced. A replaced primary tries to become a standby.
 
 use super::site::SiteRole;
 use crate::config::options::TIER_MAX;
 use crate::engine::shipping::vacancy::{USUAL_LEASE, Vacancy};
 use std::time::{Duration, Instant};
 
-/// The time that another process of this machine gets: to promote a standby that it has left, to open the promoted
-/// volume, or to close a replaced one.
+/// The time that another process on this machine gets to promote a standby that this process has stopped following, to
+/// open the promoted volume, or to close a replaced one.
 const GRACE: Duration = Duration::from_secs(5);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -19,7 +20,7 @@ pub(super) enum RoleEvent {
     Turn {
         has_writer: bool,
     },
-    /// Another process has stopped this one from following.
+    /// Another process has stopped this process from following the bucket.
     Displaced,
     /// The role on the disks, and whether a process has the volume locked.
     Read {
@@ -35,7 +36,7 @@ pub(super) enum RoleEvent {
         has_primary: bool,
     },
     Promoted,
-    /// Without an error, another site was faster or the primary is back.
+    /// The promotion has failed. No error means that another site was faster, or the primary is back.
     NotPromoted {
         error: Option<String>,
     },
@@ -45,7 +46,7 @@ pub(super) enum RoleEvent {
 pub(super) enum RoleAction {
     ReadRole,
     Follow,
-    /// Follow in place of another process of this machine, which has no tier.
+    /// Stop the process on this machine that follows the bucket but has no tier, and follow instead.
     Displace,
     AskIfReplaced,
     WatchLease,
@@ -55,13 +56,13 @@ pub(super) enum RoleAction {
 
 pub(super) struct RoleState {
     pub role: SiteRole,
-    /// Why the site could not take over. It lasts until there is a primary again.
+    /// Why the site could not take over. The error is kept until there is a primary again.
     pub failure: Option<String>,
     since: Instant,
     is_following: bool,
     follows_from: Instant,
     asks_from: Instant,
-    /// The lease is watched once in a turn, so that a failing promotion is not repeated without a pause.
+    /// The lease is checked only once per turn, so that a failing promotion is not retried without a pause.
     has_watched: bool,
 }
 
@@ -152,12 +153,13 @@ impl RoleState {
         if std::mem::replace(&mut self.has_watched, true) { RoleAction::EndTurn } else { RoleAction::WatchLease }
     }
 
-    /// Whether another process may still be busy with the last change of the role.
+    /// Whether the role has changed so recently that another process may still be completing the change.
     pub fn is_new(&self, now: Instant) -> bool {
         now < self.since + GRACE
     }
 
-    /// After a failure all other sites come first. On one machine, the process that follows comes first.
+    /// The effective tier. After a failed takeover, all other sites come first. On one machine, the process that
+    /// follows comes first.
     pub fn tier(&self, configured: u8) -> u8 {
         if self.failure.is_some() { TIER_MAX + 2 } else { configured + u8::from(!self.is_following) }
     }

@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// The pause while the slots become a standby.
+/// The pause between attempts while the slots are being turned into a standby.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// One machine's instance of a volume, kept in the role that the bucket assigns to it. See
@@ -48,10 +48,10 @@ pub struct Site {
 pub enum SiteRole {
     /// The volume can be opened for writing.
     Primary,
-    /// It follows the bucket, or is being promoted.
+    /// The site follows the bucket, or is being promoted.
     #[default]
     Standby,
-    /// It was the primary, and is not a standby yet.
+    /// The site was the primary, and is not a standby yet.
     Replaced,
 }
 
@@ -59,18 +59,18 @@ pub enum SiteRole {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct SiteHealth {
-    /// Its role.
+    /// The site's current role.
     pub role: SiteRole,
-    /// Set while this process follows the bucket.
+    /// The standby's status, while this process follows the bucket.
     pub standby: Option<StandbyHealth>,
-    /// At a standby: the [`Options::address`] of the primary, while that has a lease.
+    /// At a standby: the [`Options::address`] of the primary, while the primary holds its lease.
     pub primary: Option<String>,
-    /// Why it cannot take its next role, or watch the lease.
+    /// Why the site cannot take its next role, or watch the lease.
     pub trouble: Option<String>,
 }
 
 impl SiteHealth {
-    /// The health of a member at a site that is not the primary.
+    /// Adds the site's errors and conditions to the health of a member, at a site that is not the primary.
     pub(crate) fn added_to(self, mut health: MemberHealth) -> MemberHealth {
         let standby = self.standby.unwrap_or_default();
         let trouble = self.trouble.or(standby.trouble);
@@ -79,7 +79,8 @@ impl SiteHealth {
         let others = standby.conditions.into_iter().filter(|condition| condition.kind() != Some(kind));
         let own = trouble.iter().map(|why| Condition::new(kind, why));
         health.conditions = in_order(health.conditions.into_iter().chain(others).chain(own));
-        // It is no trouble here that there is no writer to connect to.
+        // Having no writer to connect to is normal at such a site, so keep the member's error only if the member is
+        // stuck.
         health.trouble = health.trouble.filter(|_| health.stuck.is_some()).or(trouble);
         health
     }
@@ -123,14 +124,15 @@ impl Site {
         let begun = clock::now();
         while is_blank(&shared.at)? {
             match new_place::in_new_directory(&shared.at, || keeper.create_standby()) {
-                // Another process of this machine has begun at the same time, and may give way, too.
+                // Another process on this machine has started at the same time and may back off too, so retry after a
+                // random pause.
                 Err(BackupError::Open(OpenError::Outbid { .. } | OpenError::Locked { .. }))
                     if clock::since(begun) < options.stall_max =>
                 {
                     clock::sleep(POLL_INTERVAL * (getrandom::u32().unwrap_or(0) % 100) / 100);
                     continue;
                 }
-                // It was faster.
+                // Another process has set up the directories first.
                 Err(BackupError::Open(OpenError::Locked { .. })) => (),
                 Err(BackupError::Open(_)) if !is_blank(&shared.at)? => (),
                 followed => followed?,
@@ -144,7 +146,8 @@ impl Site {
         Ok(Site { shared, thread: Some(thread), process: std::process::id() })
     }
 
-    /// The site of a member whose options ask for synchronous commit. None also if there is no volume anywhere yet.
+    /// Starts the site of a member whose options ask for synchronous commit. `None` without that option, or if neither
+    /// the directories nor the bucket have a volume yet.
     pub(crate) fn of_member(at: &Placement, options: &Options) -> Result<Option<Site>, OpenError> {
         let Some((bucket, lease)) = options.synchronous_bucket() else { return Ok(None) };
         let poll = (lease / 24).min(options.poll.0);
@@ -160,20 +163,21 @@ impl Site {
         }
     }
 
-    /// Sets the site's priority among the standbys, from 0 to 15. Each tier waits one second longer. Without one it never
-    /// takes over.
+    /// Sets the site's priority among the standbys, from 0 to 15. Each tier waits one second longer. A site without a
+    /// tier never takes over.
     pub fn set_tier(&self, tier: Option<u8>) {
         self.shared.context.reports.lock().tier = tier.map(|tier| tier.min(TIER_MAX));
     }
 
-    /// Replaces the conditions that a part above the engine adds to those of the standby. Those with a cause hold.
+    /// Replaces the conditions that a layer above the engine adds to the standby's. Entries without a cause are left
+    /// out.
     #[doc(hidden)]
     pub fn report(&self, causes: &[(ConditionKind, Option<&String>)]) {
         let holding = causes.iter().filter_map(|&(kind, cause)| Some(Condition::new(kind, cause?)));
         self.shared.context.reports.lock().reported = holding.collect();
     }
 
-    /// While this is set, no primary offers its role to this site.
+    /// While `is_rehearsing` is set, the site reports itself as still starting, and so as not ready.
     #[doc(hidden)]
     pub fn set_rehearsing(&self, is_rehearsing: bool) {
         self.shared.context.reports.lock().is_rehearsing = is_rehearsing;
@@ -181,11 +185,11 @@ impl Site {
 
     /// Reports the current status.
     pub fn health(&self) -> SiteHealth {
-        // In a forked child the lock may be held for ever.
+        // In a forked child process, the lock may be held forever.
         if self.process == std::process::id() { self.shared.state.lock().health() } else { SiteHealth::default() }
     }
 
-    /// Waits until `holds` is true of its health, for at most `most`. Returns whether it is.
+    /// Waits at most `most` for the site's health to satisfy `holds`. Returns whether it does.
     pub fn wait(&self, most: Duration, holds: impl Fn(&SiteHealth) -> bool) -> bool {
         let mut state = self.shared.state.lock();
         self.shared.changed.wait_while_for(&mut state, |state| !holds(&state.health()), most.min(NEVER));
@@ -233,7 +237,8 @@ impl Drop for Site {
         }
         self.shared.state.lock().is_stopped = true;
         self.shared.changed.notify_all();
-        // A waker or a handler of events may drop it in a thread that the site waits for. A panic is a condition already.
+        // A waker or an event handler may drop the site in a thread that the site waits for, so joining could deadlock.
+        // A panic has already been recorded as a condition.
         if !std::thread::current().name().is_some_and(|name| name.starts_with("quorate-")) {
             drop(thread.join());
         }

@@ -38,7 +38,7 @@ use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime};
 
-/// The slots' directories are checked, and filled gaps written down, this often.
+/// How often a standby checks its slots' directories.
 const SLOT_CHECK: Duration = Duration::from_secs(5);
 
 /// A read-only volume that follows a backup and can be promoted: see [`Volume::follow`]. Dropping it stops following.
@@ -66,7 +66,7 @@ pub struct Standby {
     options: Options,
     pub(super) signal: Arc<Signal>,
     thread: Option<JoinHandle<Option<Following>>>,
-    /// None if a site reports for it.
+    /// The standby's own reporter. `None` if a `Site` reports for the standby.
     reporter: Option<SiteReporter>,
 }
 
@@ -74,9 +74,9 @@ pub struct Standby {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct StandbyHealth {
-    /// The newest state that it has.
+    /// The newest state that the standby has.
     pub lsn: Lsn,
-    /// The time of that state's commit, in whole seconds.
+    /// The commit time of the state at `lsn`, in whole seconds.
     pub committed: Option<SystemTime>,
     /// The last time at which the bucket had nothing newer, including for the named forks that are not failing.
     pub level: Option<SystemTime>,
@@ -84,12 +84,12 @@ pub struct StandbyHealth {
     pub bytes_left: u64,
     /// Log that this volume had but the bucket does not. It was discarded.
     pub dropped: Option<(Lsn, Lsn)>,
-    /// The same for its forks, with their names.
+    /// The log that named forks have discarded because the bucket does not have it, with their names.
     pub dropped_in_forks: Vec<(String, Lsn, Lsn)>,
     /// The last error, until a poll succeeds again.
     pub trouble: Option<String>,
-    /// It has stopped following, because another process has asked for that, or because its thread has panicked. After a
-    /// panic `trouble` is set.
+    /// The standby has stopped following, because another process has asked it to, or because its thread has panicked.
+    /// After a panic `trouble` is set.
     pub stopped: bool,
     /// All current conditions, worst first.
     pub conditions: Vec<Condition>,
@@ -104,15 +104,15 @@ pub(super) struct Signal {
 
 #[derive(Debug, Default)]
 struct SignalState {
-    /// As it was after the thread's last step.
+    /// The status after the last step of the standby's thread.
     health: StandbyHealth,
     facts: Facts,
     cold_stuck: Option<Condition>,
     list: ConditionList,
-    /// The last time at which the standby had everything, or its start.
+    /// When the standby last had everything in the bucket, or else when it started.
     level_at: Option<Instant>,
     is_woken: bool,
-    /// The thread is to end. It gives up its locks if another process has asked.
+    /// Who has asked the thread to end. The thread releases its locks if another process has asked.
     stop: Option<Asker>,
 }
 
@@ -123,7 +123,8 @@ enum Asker {
 }
 
 impl SignalState {
-    /// The conditions that hold now. The thread may hang in a call, so they also depend on the time.
+    /// The standby's current conditions. The lag is computed from the clock here, because the thread may hang in a
+    /// call.
     fn found(&mut self, context: &SiteContext) -> Vec<Condition> {
         self.facts.is_held = !self.health.stopped;
         self.facts.standby_lag.0 = self.level_at.map_or(Duration::ZERO, clock::since);
@@ -136,7 +137,7 @@ impl SignalState {
             .collect()
     }
 
-    /// The health now. The events are left to the thread.
+    /// The standby's current status. Delivering events for changed conditions is left to the thread.
     fn health(&mut self, context: &SiteContext) -> StandbyHealth {
         let mut list = self.list.clone();
         list.update(self.found(context));
@@ -155,7 +156,7 @@ impl Signal {
         members.iter().for_each(|member| member.reach_applied(following.mirror.shown.number, last.position.state));
     }
 
-    /// Enters how the standby stands, and delivers the changes of its conditions.
+    /// Updates the standby's status, and delivers an event for each change in its conditions.
     fn publish(&self, options: &Options, change: impl FnOnce(&mut SignalState)) {
         let mut events = Vec::new();
         self.change(|state| {
@@ -259,7 +260,7 @@ impl Standby {
         self.signal.change(|state| state.is_woken = true);
     }
 
-    /// Waits until `holds` is true of its health, for at most `most`. Returns whether it is.
+    /// Waits at most `most` for the standby's health to satisfy `holds`. Returns whether it does.
     pub fn wait(&self, most: Duration, holds: impl Fn(&StandbyHealth) -> bool) -> bool {
         self.signal.wait(most, |state| holds(&state.health))
     }
@@ -286,7 +287,7 @@ impl Standby {
         self.promote_as_of(None, end)
     }
 
-    /// The same for `quorate promote`. `seen` is what the standby had followed when the command began.
+    /// Like `promote`, for `quorate promote`. `seen` is what the standby had followed when the command began.
     #[doc(hidden)]
     pub fn promote_as_of(self, seen: Option<Upstream>, end: Option<Lsn>) -> Result<Volume, BackupError> {
         self.take_over(seen, end, None)
@@ -301,7 +302,7 @@ impl Standby {
         let calls = Calls(self.bucket.clone());
         let mut following = self.end().map_or_else(|| Following::start(&self.at, &calls, &self.options), Ok)?;
         let options = Options { upstream: Some(self.bucket.clone()), caretaker: false, ..self.options.clone() };
-        // A wrong key must not fence the old writer.
+        // Check the key before the claim, so that a wrong key does not fence the old writer.
         let is_plain = Volume::open_read_only(self.at.clone(), &options)?.inner.key_store().list().is_none();
         let backup = options.backup.clone().unwrap_or_else(|| Backup::to(self.bucket.clone()).plain(is_plain));
         let watched = seen.map_or(following.log.line.term, |seen| seen.term);
@@ -309,11 +310,11 @@ impl Standby {
         let options = options.backup(backup.clone());
         Volume::check_backup(&options, !is_plain)?;
         let skipped = claim_family(&mut following, decided)?;
-        // It keeps the other standbys waiting until the writer renews the lease.
+        // `owned` renews the lease, which keeps the other standbys waiting until the new writer does so itself.
         let owned = following.owned.take();
         let synchronous = owned.as_ref().filter(|owned| owned.line.lease.is_some());
         if let Some(owned) = synchronous {
-            // Any later writer finds the bucket by it.
+            // Later writers find the bucket through this note.
             let note =
                 BackupNote { term: owned.line.term, acknowledged: owned.shipped, ..BackupNote::of(&backup, None) };
             let note = BackupNote { position: owned.line.first().from, shipped: owned.shipped, ..note };
@@ -324,10 +325,11 @@ impl Standby {
             || vacancy.is_some_and(|vacancy| vacancy.has_all_commits)
             || owned.as_ref().is_some_and(|owned| owned.has_all_commits);
         let kind = if loses_nothing { HistoryBreak::Switch } else { HistoryBreak::Promotion };
-        // Commits of forks do not wait for the bucket.
+        // Commits to forks do not wait for the bucket, so only a switchover guarantees that forks lose nothing.
         let of_forks = if end.is_some() { HistoryBreak::Switch } else { HistoryBreak::Promotion };
         promotion::open_forks(&FamilyPlace::root(&following.mirror.azs), &options, of_forks, &skipped)?;
-        // The open may fail after it has made the volume a primary. Without the record the promotion counts all the same.
+        // Record the break first: the open may fail after making the volume a primary. The promotion is valid even
+        // without this record.
         drop(break_files::add(&following.mirror.azs, following.mirror.shown.geometry.volume, kind));
         drop(following);
         let volume = promotion::open(&self.at, &options, self.bucket.name(), kind)?;
@@ -377,14 +379,14 @@ fn enter(
     };
 }
 
-/// Follows until it is stopped.
+/// The standby's thread: follows the bucket until it is stopped.
 fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Option<Following> {
     let mut backoff = Backoff::new(options.poll.0, options.poll.1);
     let mut poll_at = clock::now();
     let mut check_at = clock::now() + SLOT_CHECK;
     let (mut level, mut trouble, mut server, mut has_filled) = (None, None, (0, None), true);
     let mut forks = ForkFollowers::default();
-    // The last time at which the volume itself had everything.
+    // When the root volume, regardless of its forks, last had everything in the bucket.
     let mut own_level = None;
     loop {
         if server.0 != following.mirror.shown.number && options.door {
@@ -401,7 +403,7 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
             if is_due && following.poll()? {
                 return Ok(true);
             }
-            // The list of forks counts only with the log that has their pins.
+            // The list of forks is valid only once the log with their pins has arrived.
             let has_forks_log = following.is_level() && forks.step(&following, is_due);
             if is_due {
                 own_level = following.is_level().then_some(begun).or(own_level);
@@ -413,7 +415,8 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
             level = if forks.are_level() { own_level } else { level };
             let fills = following.fill()?;
             has_filled |= fills;
-            // The superblocks are written in the step of the last frame, because a caller may stop once nothing is left.
+            // Write the superblocks in the same step as the last frame, because a caller may stop once `bytes_left` is
+            // 0.
             let fills = fills && (following.mirror.bytes_left() > 0 || following.fill()?);
             if !fills && std::mem::take(&mut has_filled) {
                 following.mirror.publish()?;
@@ -444,8 +447,8 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
     }
 }
 
-/// Lets other processes ask how the standby stands, and one that wants to promote it stop it. It follows without a
-/// control socket as well.
+/// Opens the control socket, through which other processes get the standby's status, or stop it in order to promote it.
+/// If that fails, the standby follows without a socket.
 fn open_control_socket(following: &Following, signal: &Arc<Signal>) -> Option<ControlServer> {
     let (azs, epoch, signal) = (&following.mirror.azs, following.mirror.shown.number, signal.clone());
     let (sockets, _) = crate::engine::slot::placement::each_az(azs.present(), {
