@@ -1,4 +1,4 @@
-//! Opens the parent of a fork for reading, and finds the state that the fork began with.
+//! Opens the parent of a fork for reading, and finds the state from which the fork was created.
 
 use crate::config::options::Options;
 use crate::config::placement::Placement;
@@ -23,7 +23,8 @@ const NOT_HELD: &str = "its parent does not retain its state: the fork was remov
     another history; remove it, or try `--rescue`";
 const HELD_NOWHERE: &str = "its parent does not retain its state in any branch, so it cannot be read: remove it";
 
-/// The base of the volume in these AZs. None if it is not a fork, and without a key.
+/// The parent's state that the fork in these AZs is based on. `None` if the volume is not a fork, or is open without
+/// its key.
 pub(crate) fn base_of(
     geometry: &Geometry,
     azs: &Azs,
@@ -38,7 +39,8 @@ pub(crate) fn base_of(
         || refuse("it is not in its parent's directories; move it back, and open it through the parent".into());
     let parent = fork_places::parent_of(&azs.paths).ok_or_else(elsewhere)?;
     let present = std::array::from_fn(|az| azs.probes[az].as_ref().map(|_| &parent[az]));
-    // A removal comes before both, and this open finds no pin; or after both, and it finds the fork in use.
+    // `turn` excludes a removal while the fork is marked as in use. An earlier removal makes this open find no pin, and
+    // a later one finds the fork in use.
     let turn = DirectoryLocks::of_opening(present)?;
     let locks = DirectoryLocks::of_fork(present, geometry.log)?;
     drop(turn);
@@ -53,7 +55,8 @@ pub(crate) fn base_of(
         return Err(refuse(format!("its name is {own:?}, not {asked:?}; spell it exactly")));
     }
     if let Some(list) = volume.key_store().list().filter(|_| key_store.ring().is_none()) {
-        // A change of keys has not reached the fork. One that was made after it has never been plain.
+        // The parent is encrypted but the fork is not, so a key change has yet to reach the fork. A fork that was
+        // created after that change can never have been plain, and is refused.
         let was_plain = |lsn| list.older.iter().any(|(number, until)| *number == PLAIN && lsn < *until);
         if volume.key_store().is_locked() {
             key_store.lock_as(list);
@@ -67,20 +70,20 @@ pub(crate) fn base_of(
     Ok(Some(Arc::new(base.map_err(|e| refuse(format!("its parent's state cannot be read: {e}")))?)))
 }
 
-/// The directories from which the volume at `at` is read. They differ for a fork whose reset was interrupted after its
-/// decision. It waits for a reset that is under way.
+/// The directories from which the volume at `at` is read. They differ from `at` for a fork whose reset was interrupted
+/// after it was decided. Waits for a reset that is in progress.
 pub(crate) fn place_after_reset(at: &Placement, options: &Options) -> Result<Placement, OpenError> {
     let Some((parent, name)) = with_short_timeout(|| fork_swap::pending(at)) else { return Ok(at.clone()) };
     let azs = Azs::open(&parent, options.allow_volatile, options.allow_remote)?;
     let _turn = DirectoryLocks::of_opening(azs.present())?;
     let swap = ForkSwap { tree: ForkTree::of(&azs), name: &name };
-    // The open of the fork reports a parent that cannot be read.
+    // An unreadable parent is ignored here, and reported when the fork is opened.
     let is_held = |id| open_holder(&parent, id, options).is_ok_and(|it| it.past.forks().any(|(pin, _)| pin.id == id));
-    // If a disk fails, the open goes on with the others. It refuses a fork without a pin.
+    // If a disk fails, the open continues with the other disks. The open itself refuses a fork without a pin.
     Ok(swap.place_to_read(is_held).map_or_else(|_| at.clone(), Placement::from))
 }
 
-/// Opens the parent. A rescue takes another branch of it, if only that one holds the fork's state.
+/// Opens the parent. A rescue uses another branch of the parent if only that branch has the fork's pin.
 fn open_holder(parent: &Placement, fork: Uuid, options: &Options) -> Result<ReadOnlyVolume, OpenError> {
     let holds = |volume: &ReadOnlyVolume| volume.past.forks().any(|(pin, _)| pin.id == fork);
     let options = Options { branch: None, ..options.clone() };
@@ -93,7 +96,7 @@ fn open_holder(parent: &Placement, fork: Uuid, options: &Options) -> Result<Read
 }
 
 impl ReadOnlyVolume {
-    /// Its directories. None if the disks are simulated.
+    /// The volume's directories. `None` if the disks are simulated.
     pub fn azs(&self) -> Option<&Azs> {
         self.real_slots().map(|(_, azs)| azs)
     }
@@ -106,14 +109,14 @@ impl ReadOnlyVolume {
         &self.recovered.survey.key_store
     }
 
-    /// The state that is held for a fork. None if there is no such pin.
+    /// The state that is pinned for the fork `id`. `None` if there is no such pin.
     pub fn held_base(&self, id: Uuid, locks: impl Any + Send + Sync) -> Option<Result<ForkBase, HistoryError>> {
         let (_, pin) = self.past.forks().find(|(fork, _)| fork.id == id)?;
         self.reads.pages.reader.source.follow_new_disks();
         Some(self.base_at(|finder| finder.below(finder.past.base_of(pin), pin.lsn), locks))
     }
 
-    /// The state that `find` finds, as the base of a fork.
+    /// Makes the state that `find` returns the base of a fork.
     pub fn base_at(
         &self,
         find: impl FnOnce(&StateFinder<'_>) -> Result<FoundState, HistoryError>,

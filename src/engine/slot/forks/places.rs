@@ -1,6 +1,7 @@
-//! The locks that tell which forks are in use, and where the forks of a volume on real disks lie.
+//! The locks that show which forks are in use, and the locations of a volume's forks on real disks.
 //!
-//! A process that uses a fork locks its number in each of the parent's AZ directories. Such a lock ends with its process.
+//! A process that uses a fork locks the fork's number in each of the parent's AZ directories. These locks end with the
+//! process.
 
 use crate::base::clock;
 use crate::base::lsn::Slot;
@@ -19,9 +20,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Those who lock and those who check reach so many AZs, and so have one in common.
+/// The number of AZs that must answer a check for locks. A fork's user locks at least as many, so the two sets overlap.
 const AZS_NEEDED: usize = 2;
-/// How long the creation or removal of a fork waits for another one.
+/// How long an open, creation, reset or removal of a fork waits for another process's conflicting lock.
 const TURN_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug, thiserror::Error)]
@@ -31,7 +32,7 @@ const TURN_MAX: Duration = Duration::from_secs(60);
 )]
 struct ForksBusy;
 
-/// The number that stands for a fork. These bits of its identity are random.
+/// The number that is locked for a fork, made from random bits of its identity.
 fn number_of(id: Uuid) -> i64 {
     (id.as_u64_pair().1 & ((1 << 62) - 1)) as i64
 }
@@ -48,7 +49,7 @@ impl DirectoryLocks {
         DirectoryLocks { directories: Vec::new(), uses: Vec::new(), process: std::process::id() }
     }
 
-    /// Tells that a fork is in use.
+    /// Marks a fork as in use.
     pub fn of_fork(parent: [Option<&PathBuf>; 3], id: Uuid) -> Result<DirectoryLocks, OpenError> {
         let lock = move |az: &Path| NumberLock::take(az, number_of(id)).map_err(io_at(az));
         let mut locks = DirectoryLocks::none();
@@ -59,7 +60,7 @@ impl DirectoryLocks {
                 Err(e) => failure = Some(e),
             }
         }
-        // A rescue reads a single AZ. No writer runs then.
+        // One locked AZ is accepted, because a rescue may read a single AZ. No writer can run in that case.
         if locks.uses.is_empty() {
             let first = parent.into_iter().flatten().next().cloned().unwrap_or_default();
             return Err(failure.unwrap_or(OpenError::Missing(first)));
@@ -67,17 +68,19 @@ impl DirectoryLocks {
         Ok(locks)
     }
 
-    /// Waits until no other process creates, removes or opens a named fork of the volume.
+    /// Takes the exclusive lock for changing the volume's named forks. Waits until no other process changes or opens
+    /// one.
     pub fn of_change(parent: &Azs) -> Result<DirectoryLocks, OpenError> {
         DirectoryLocks::in_turn(parent.present(), File::try_lock, TURN_MAX)
     }
 
-    /// The same without a wait.
+    /// Like `of_change`, but fails instead of waiting.
     pub fn of_change_at_once(parent: &Azs) -> Result<DirectoryLocks, OpenError> {
         DirectoryLocks::in_turn(parent.present(), File::try_lock, Duration::ZERO)
     }
 
-    /// Waits until no process creates or removes a fork of the volume.
+    /// Takes the shared lock for opening a fork. Waits until no process creates, resets or removes a fork of the
+    /// volume.
     pub fn of_opening(parent: [Option<&PathBuf>; 3]) -> Result<DirectoryLocks, OpenError> {
         DirectoryLocks::in_turn(parent, File::try_lock_shared, TURN_MAX)
     }
@@ -106,36 +109,37 @@ impl DirectoryLocks {
 }
 
 impl Drop for DirectoryLocks {
-    /// Unlocks explicitly, because a child that is being started may have a copy of the descriptors.
+    /// Unlocks explicitly, because a child process that is being started may have copies of the descriptors.
     fn drop(&mut self) {
         if self.process != std::process::id() {
             return;
         }
         self.uses.drain(..).for_each(NumberLock::release);
         for directory in &self.directories {
-            // Closing it unlocks it, too.
+            // An error is ignored, because closing the directory also unlocks it.
             let _ = directory.unlock();
         }
     }
 }
 
-/// Fails if a process is still changing the forks of the volume in these AZs after `timeout`. No fork can be opened meanwhile.
+/// Waits until no process is changing the forks of the volume in these AZs, and fails after `timeout`. No fork can be
+/// opened during a change.
 pub(crate) fn wait_for_change(parent: &[PathBuf; 3], timeout: Duration) -> Result<(), OpenError> {
     let (readable, _) = with_short_timeout(|| each_az(parent.each_ref().map(Some), |az| fs::read_dir(az).is_ok()));
     let azs = [0, 1, 2].map(|az| (readable[az] == Some(true)).then(|| &parent[az]));
     match DirectoryLocks::in_turn(azs, File::try_lock_shared, timeout) {
         Err(e) if is_busy(&e) => Err(e),
-        // The open that follows reports a disk that fails.
+        // A failing disk is ignored here, and reported by the open that follows.
         _ => Ok(()),
     }
 }
 
-/// Whether the error is that of a wait for another process's change of a fork.
+/// Whether the error is a timeout while waiting for another process to change a fork.
 pub(crate) fn is_busy(error: &OpenError) -> bool {
     matches!(error, OpenError::Io { source, .. } if source.get_ref().is_some_and(|cause| cause.is::<ForksBusy>()))
 }
 
-/// Those of the forks that no process uses. None of them if too few AZs answer.
+/// The forks among `ids` that no process uses. The result is empty if too few AZs answer.
 pub(crate) fn unused(parent: &Azs, ids: Vec<Uuid>) -> Vec<Uuid> {
     if ids.is_empty() {
         return ids;
@@ -148,42 +152,43 @@ pub(crate) fn unused(parent: &Azs, ids: Vec<Uuid>) -> Vec<Uuid> {
     ids.into_iter().enumerate().filter(|(i, _)| is_free(*i)).map(|(_, id)| id).collect()
 }
 
-/// Whether a process writes the fork. Unlike a lock on the parent's AZs, the writer's lock follows to new disks.
+/// Whether a process writes the fork. Unlike a lock on the parent's AZs, the writer's lock moves along to new disks.
 pub(crate) fn has_writer(parent: &Azs, name: &str) -> bool {
     locks::holder(&Azs { paths: ForkTree::of(parent).paths(name), ..parent.clone() }).0.is_some()
 }
 
-/// The AZs of the volume in which these AZs of a fork lie. None if they lie elsewhere.
+/// The parent's AZs, derived from the paths of a fork's AZs. `None` if those are not inside a directory of forks.
 pub(crate) fn parent_of(fork: &[PathBuf; 3]) -> Option<[PathBuf; 3]> {
     let above = |az: &PathBuf| Some(az.parent().filter(|forks| forks.ends_with(FORKS))?.parent()?.to_path_buf());
     Some([above(&fork[0])?, above(&fork[1])?, above(&fork[2])?])
 }
 
-/// Makes the directory of a fork in one AZ of its parent, durably.
+/// Durably creates a fork's directory in one AZ of its parent.
 pub(crate) fn make_in(parent: &Path, own: &Path) -> Result<(), OpenError> {
     tree::make_in(&DiskFiles, parent, own)
 }
 
-/// Makes the directory that a fork lacks in an AZ of its parent, because that disk was replaced.
+/// Creates the directory that a fork lacks in one AZ of its parent, because that disk was replaced.
 pub(crate) fn make_missing(fork: &Placement) {
     let Some((own, parent)) = az_paths(fork).ok().and_then(|own| parent_of(&own).map(|parent| (own, parent))) else {
         return;
     };
     let (exists, _) = each_az(own.each_ref().map(Some), Path::is_dir);
     let Some(az) = exists.iter().position(|exists| *exists == Some(false)) else { return };
-    // Without the parent's slots the AZ may be a mount point that lacks its disk.
+    // An AZ without the parent's slots may be a mount point whose disk is not mounted.
     let has_slots = Slot::ALL.iter().any(|slot| slot.az() == az && slot_path(&parent, *slot).is_dir());
     if has_slots && exists.iter().filter(|exists| **exists == Some(true)).count() == AZS_NEEDED {
-        // After a failure the fork reports two slots as missing.
+        // If this fails, the fork reports two slots as missing.
         let _ = make_in(&parent[az], &own[az]);
     }
 }
 
-/// Refuses a place for a new volume in a volume's directory of forks, where it would be deleted as an unfinished fork.
+/// Refuses to place a new volume inside another volume's directory of forks, where it would be deleted as an unfinished
+/// fork.
 pub(crate) fn check_outside(at: &Placement) -> Result<(), OpenError> {
     let has_slots = |az: &Path| tree::has_slots(&DiskFiles, az);
     for path in at.paths() {
-        // The creation reports a directory that is missing.
+        // A missing directory is skipped here, and reported when the volume is created.
         let Ok(real) = fs::canonicalize(path) else { continue };
         if real.ancestors().any(|forks| forks.ends_with(FORKS) && forks.parent().is_some_and(has_slots)) {
             return Err(OpenError::Placement(format!(
@@ -199,9 +204,10 @@ fn entries(az: &Path) -> io::Result<BTreeSet<String>> {
     tree::entries(&DiskFiles, az)
 }
 
-/// Whether each fork in the AZ `old`, with its forks, has its two slots in the same place below `new`.
+/// Whether each fork in the AZ `old`, at any level, has its two slots reachable at the same relative path below `new`.
 pub(crate) fn are_moved(old: &Path, new: &Path, az: usize) -> bool {
-    // A failed disk must be replaceable. Forks that cannot be listed there have lost these copies already.
+    // Ignore errors, so that a failed disk can be replaced. Forks that cannot be listed there have already lost these
+    // copies.
     forks_among(&[entries(old).unwrap_or_default()]).iter().all(|name| {
         let [old, new] = [old, new].map(|above| above.join(FORKS).join(name));
         let is_moved = |slot: Slot| {
@@ -212,12 +218,12 @@ pub(crate) fn are_moved(old: &Path, new: &Path, az: usize) -> bool {
     })
 }
 
-/// The names of the forks that have a directory in an AZ that is in reach.
+/// The names of the forks that have a directory in a reachable AZ.
 pub(crate) fn names(parent: &Azs) -> Result<BTreeSet<String>, OpenError> {
     ForkTree::of(parent).names()
 }
 
-/// The same for a volume that is not open. It bears one disk that fails or hangs.
+/// Like `names`, for a volume that is not open. One failing or hung disk is tolerated.
 pub(crate) fn names_at(parent: &[PathBuf; 3]) -> Result<BTreeSet<String>, OpenError> {
     let answers = with_short_timeout(|| each_az(parent.each_ref().map(Some), entries)).0;
     let mut listings = Vec::new();
@@ -235,7 +241,7 @@ pub(crate) fn names_at(parent: &[PathBuf; 3]) -> Result<BTreeSet<String>, OpenEr
     Ok(forks_among(&listings))
 }
 
-/// The bytes that all copies of a fork take on the disks.
+/// The disk space that all copies of a fork use, in bytes.
 pub(crate) fn bytes_of(parent: &Azs, name: &str) -> u64 {
     let existing = ForkTree::of(parent).existing(name).unwrap_or_default();
     existing.iter().flat_map(|own| tree::slots_in(own)).map(|slot| device_bytes(&slot)).sum()

@@ -1,5 +1,18 @@
-//! Closes a volume in steps: waits until everything is durable, takes a checkpoint, waits for slots that lack
-//! something, writes the clean mark.
+//! Closes a volume. A close ends with the *clean mark*, which lets the next open skip recovery, and start its epoch at
+//! the next block. No write may therefore be outstanding on any slot when the mark is written (I26).
+//!
+//! `Writer::close` first reclaims space. `Closing::step` then goes through these phases without blocking:
+//!
+//! 1. `Drain`: wait until all commits are acknowledged.
+//! 2. `Checkpoint`: write a last checkpoint.
+//! 3. `Coding`: erasure code cold log for a short time.
+//! 4. `Copies`: wait for live slots that lack earlier log, as long as they make progress. Then stop all appends.
+//! 5. `Stragglers`: wait until every live slot has the entire log, and no slot has a write outstanding.
+//! 6. `GivingBack`: release the space that was preallocated ahead of the log.
+//! 7. `Marking`: write the clean mark to at least four slots, and check the fence (I79).
+//!
+//! If the close fails or times out before the mark, the next open recovers as after a crash, and nothing acknowledged
+//! is lost.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SLOTS};
@@ -12,33 +25,34 @@ use std::ops::ControlFlow;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// How long a close waits for slots that are behind the quorum. After that there is no clean mark.
+/// How long a close waits for slots that lag behind the quorum. After that it fails without writing the clean mark.
 const STRAGGLERS_MAX: Duration = Duration::from_secs(5);
 
-/// How long a close waits for the superblocks of slots behind the quorum, so that a copy of the files of a cleanly
-/// closed volume has all six slots complete.
+/// How long a close waits for lagging slots to write their superblocks, so that a file copy of a cleanly closed volume
+/// has six complete slots.
 const MARKS_MAX: Duration = Duration::from_secs(1);
 
-/// How long a close waits for space for its checkpoint while nothing is under way that could make some.
+/// How long a close waits for space for its checkpoint while no work is in progress that could free any.
 const STARVED_MAX: Duration = Duration::from_secs(2);
 
-/// How long a close codes cold log.
+/// The most time that a close spends on erasure coding cold log.
 const CODING_MAX: Duration = Duration::from_secs(1);
 
-/// The steps that a close takes without a pause. Most closes need fewer.
+/// The number of steps that a close takes before it starts pausing between them. Most closes need fewer.
 const QUICK_STEPS: u64 = 1000;
 
-/// A close under way.
+/// A close in progress.
 pub(crate) struct Closing {
     deadline: Duration,
     phase: ClosePhase,
-    /// Since when there has been no space for a checkpoint, and nothing under way that could make some.
+    /// Since when there has been no space for a checkpoint, and no work in progress that could free any.
     starved: Option<Duration>,
-    /// The first fence check after the close began. A close with nothing to write must find a successor, too.
+    /// The number of the first fence check after the close began. Even a close with nothing to write must detect a
+    /// successor (I79).
     check: u64,
-    /// The close ends once everything is durable.
+    /// Whether the close ends as soon as everything is durable, without a checkpoint or clean mark.
     only_drains: bool,
-    /// The longest wait for slots that lack something.
+    /// The longest wait for slots that lack earlier log.
     whole_max: Duration,
 }
 
@@ -47,25 +61,26 @@ enum ClosePhase {
     Drain(Lsn),
     /// Writes the last changes to the page table.
     Checkpoint,
-    /// Codes cold log, at most until this time. Otherwise processes that run only shortly would never do so.
+    /// Erasure codes cold log, at most until this time. Short-lived processes would otherwise never do so.
     Coding(Duration),
-    /// Waits for live slots that lack something of earlier log.
+    /// Waits for live slots that lack earlier log.
     Copies(CopiesWait),
-    /// Waits until every live slot has everything, at most until the first time; then for superblocks under way, until
-    /// the second.
+    /// Waits until every live slot has the entire log, at most until the first time. Then waits for superblock writes
+    /// in progress, at most until the second time.
     Stragglers(Duration, Option<Duration>),
-    /// Waits until the slots have given back the space ahead of the log, at most until this time. The next writer may
+    /// Waits until the slots have released the space ahead of the log, at most until this time. The next writer may
     /// write there once there is a clean mark.
     GivingBack(Duration),
-    /// Waits for the clean mark on four slots, and until this time for the other live slots.
+    /// Waits for the clean mark on four slots, and until this time for the mark on the other live slots.
     Marking(Duration),
 }
 
 impl Closing {
-    /// Begins to close. From here on only the close appends.
+    /// Starts a close. From here on, new commits are refused.
     pub fn begin(core: &WriterCore, most: Duration) -> Closing {
         core.reads.closed.store(true, Ordering::SeqCst);
-        // A thread that passed the check before holds the append lock. Once it is free the last MTR has its addresses.
+        // A commit that has already passed the check of `closed` holds the append lock. Once the lock is free, the last
+        // MTR has its addresses.
         drop(core.log_buffer.lock());
         Closing {
             deadline: core.clock.now().saturating_add(most),
@@ -82,7 +97,7 @@ impl Closing {
         self.whole_max = time;
     }
 
-    /// Goes as far as it can without waiting. None if it has to be called again.
+    /// Advances the close as far as possible without waiting. Returns `None` if it must be called again.
     pub fn step(&mut self, w: &Writer) -> Option<Result<(), CloseError>> {
         let now = w.clock.now();
         let late = now >= self.deadline;
@@ -127,8 +142,8 @@ impl Closing {
                     if !wait.is_over(&w.core, &w.replication) {
                         return None;
                     }
-                    // This also stops the background thread's fillers: after a clean end the next epoch starts at the
-                    // next block.
+                    // Shutting the log buffer also stops the background thread's fillers. That is necessary because,
+                    // after a clean close, the next epoch starts at the next block.
                     let next = ClosePhase::Stragglers(self.deadline.min(now + STRAGGLERS_MAX), None);
                     seeded_bug!(AppendAfterClean: {
                         self.phase = next;
@@ -143,7 +158,7 @@ impl Closing {
                         return (now >= until)
                             .then(|| Err(CloseError::NotClean("a slot still has writes in progress".into())));
                     }
-                    // A slot that still writes an older superblock would not get the clean mark.
+                    // A slot that is still writing an older superblock would not get the clean mark.
                     let by = marks.unwrap_or(self.deadline.min(now + MARKS_MAX));
                     if engine.writes_superblocks() && now < by {
                         self.phase = ClosePhase::Stragglers(until, Some(by));
@@ -160,19 +175,20 @@ impl Closing {
                         let late = "a slot is still releasing the space reserved ahead of the log";
                         return (now >= until).then(|| Err(CloseError::NotClean(late.into())));
                     }
-                    // A slot may have rejoined meanwhile, and is sent what it lacks.
+                    // A slot may have rejoined meanwhile, and be receiving the log that it lacks.
                     let quiet = engine.is_clean();
                     seeded_bug!(CleanBesideRejoin: quiet = true);
                     if !quiet {
                         self.phase = ClosePhase::Stragglers(until, None);
                         continue;
                     }
-                    // The bucket of a synchronous volume may be getting a last filler. The mark must not cut that off.
+                    // A synchronous volume may still be shipping a last filler. The clean mark must not end the log
+                    // before that filler.
                     if w.tickets.vdl() < engine.quorum().vdl() {
                         return late
                             .then(|| Err(CloseError::NotClean("the bucket has not accepted the last record".into())));
                     }
-                    // The clean mark says that the last checkpoint has all changes.
+                    // The clean mark asserts that the last checkpoint includes all changes.
                     if w.key_store().is_locked() && !w.follows_clean {
                         return Some(Err(CloseError::NotClean("a checkpoint needs the key".into())));
                     }
@@ -202,19 +218,20 @@ impl Closing {
         }
     }
 
-    /// Works on the last checkpoint. It continues if the checkpoint has ended, and else breaks with the step's result.
+    /// Advances the last checkpoint. Returns `Continue` if the checkpoint has ended, and otherwise `Break` with the
+    /// result for `step`.
     fn drive_checkpoint(&mut self, w: &Writer, now: Duration) -> ControlFlow<Option<Result<(), CloseError>>> {
-        // If everything was quiet before the step, and the step moved nothing, then nothing is under way that it waits
-        // for.
+        // If the writer is starved both before and after the step, and the step appends nothing, then no work in
+        // progress can help the checkpoint.
         let (starved, before) = (w.is_starved(), w.appender.appended());
         w.checkpointer.begin();
         if !w.checkpointer.drive() && !w.tickets.is_over() {
             return ControlFlow::Continue(());
         }
-        // Log that the checkpoint before has freed makes space once it is punched.
+        // Log that the previous checkpoint has freed yields space once it is punched.
         let comes = w.cleaner.punches_now(now);
         let starved = starved && !comes && w.is_starved() && w.appender.appended() == before;
-        // A full slot is tried again after a pause, and may have space by then.
+        // Do not fail at once: a full slot is retried after a pause, and may have space by then.
         self.starved = starved.then(|| self.starved.unwrap_or(now));
         let starved = self.starved.is_some_and(|since| now >= since.saturating_add(STARVED_MAX));
         let why = match (now >= self.deadline, starved) {
@@ -227,7 +244,7 @@ impl Closing {
 }
 
 impl Writer {
-    /// Fewer than four slots have space, and nothing is under way that could make some.
+    /// Whether fewer than four slots have space, and no work is in progress that could free any.
     fn is_starved(&self) -> bool {
         let engine = self.replication.lock();
         let with_space = SLOTS - engine.full().len();
@@ -237,8 +254,8 @@ impl Writer {
             && self.tickets.vdl() >= self.appender.appended()
     }
 
-    /// Closes a volume that is never opened again, and so needs no checkpoint and no clean mark. Its tickets still
-    /// resolve.
+    /// Closes a volume that will never be opened again, and so needs no checkpoint or clean mark. Pending commits are
+    /// still acknowledged.
     pub fn close_for_good(&self, most: Duration) -> Result<(), CloseError> {
         let mut closing = Closing::begin(self, most);
         closing.only_drains = true;
@@ -246,9 +263,9 @@ impl Writer {
         self.finish_closing(closing)
     }
 
-    /// Closes the volume, for at most `most`.
+    /// Closes the volume, with `most` as the timeout.
     pub fn close(&self, most: Duration) -> Result<(), CloseError> {
-        // The next writer frees the rest.
+        // Reclaim space for a limited time. The next writer frees the rest.
         self.cleaner.free_unused(most / 2);
         self.cleaner.catch_up(most / 2);
         self.finish_closing(Closing::begin(self, most))
@@ -261,8 +278,8 @@ impl Writer {
             if let Some(result) = closing.step(self) {
                 return result;
             }
-            // Each step moves the turn, so a wait for the earlier turn returns at once. That would keep a core busy while
-            // a bucket or a slow disk answers.
+            // Each step advances the progress counter, so waiting on the value from before the step returns at once.
+            // That would keep a core busy while a bucket or a slow disk responds.
             steps += 1;
             if steps > QUICK_STEPS || self.backup.mode().lease().is_some() {
                 turn = self.progress.turn();
