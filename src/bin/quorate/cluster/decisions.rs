@@ -1,7 +1,29 @@
-//! All decisions of `serve`, without I/O: an event, the time and the load go in, and actions come out.
+//! All decisions of `serve`, as a state machine without I/O: an event, the time and the load go in, and actions come
+//! out. The loop in `driver.rs` performs the actions. Times count from the creation of that driver.
 //!
-//! Each step first takes in the event, and then moves towards what is wanted. An action that takes time is answered by an
-//! event, and until then nothing that depends on it is begun. Times count from the start of the process.
+//! The state is mainly a `ClusterPhase`, which says what the server is doing, and `StopReasons`, which say why it must
+//! stop: a fence, exit, rewind, restart, upgrade or sleep. A step first applies its event to these, and then calls
+//! `advance` until the phase stays the same. Requests only set reasons, so they can arrive in any phase. The phases
+//! are:
+//!
+//! - `Standby`: this process does not use the volume. Once it is the writer, `Take` leads to `Down`.
+//! - `Down`: no server runs. In order of priority, the next action is to release the volume, rewind, sleep or start the
+//!   server. Each waits until the replicas have ended, except a start without an upgrade.
+//! - `Starting`, `Running`: any stop reason leads to `Stopping`. A running server gets `SETTLE` to finish its logins
+//!   first. A crash leads to `Down`, with a pause that grows with each failure in a row.
+//! - `Stopping`: waits for the server to end, and then goes to `Down`. A stop that takes too long ends in a kill, or is
+//!   only reported if restarts are off.
+//! - `Asleep`: the idle server is stopped. A connection or a request leads back to `Down`.
+//! - `Rewinding`, `Releasing`: wait for `Rewound` and `Released`, which lead to `Down` and `Standby`.
+//! - `Exited`: the final phase, reached only from `Standby`, so the volume is always released first.
+//!
+//! Each slow action is answered by an event, and nothing that depends on the action starts before then. So at most one
+//! server writes, and the volume is never rewound or released under a running server or replica. Any change of the
+//! writer's role sets the reason `fence`, which kills the server at once, because its epoch is over and it can commit
+//! nothing (S6).
+//!
+//! After the phase, a step plans the replicas and computes the routes for new connections. Changed routes are the first
+//! action, so connections are diverted before anything is stopped.
 
 mod replicas;
 #[cfg(test)]

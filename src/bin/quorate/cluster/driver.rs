@@ -1,5 +1,29 @@
-//! The loop around the decisions. It waits for one channel, turns each message into an event, and hands the actions
-//! to those who carry them out. Nothing here takes long, so a stop is always heard.
+//! The main loop of `quorate serve`, and of commands such as `quorate postgres`. While this process is the volume's
+//! writer, the loop keeps a database server, its replicas and its endpoints running.
+//!
+//! The work has three parts. `Decisions` is a pure state machine, which chooses what to do. The *runner* is a thread
+//! that does the slow work in order: it mounts the volume, starts and stops the server, and rewinds. The *driver*, in
+//! this file, connects them. Signals, role changes, requests, the endpoints, the runner and the replicas all reach the
+//! driver as messages on one channel. Each pass of `ClusterDriver::run` takes these steps:
+//!
+//! 1. `hear` turns one message into a `ClusterEvent`. A message that needs no decision becomes `Poll`.
+//! 2. `load` measures connections, replica lag and the server's silence.
+//! 3. `Decisions::step` takes the event, the time and the load, and returns actions.
+//! 4. `act` performs the actions in order. Slow ones are passed to the runner or a replica, which reports back by
+//!    message.
+//! 5. The driver publishes its status, and starts any checks of the server that are due.
+//! 6. It waits for the next message, or for the earliest deadline of the decisions and those checks.
+//!
+//! Nothing in the loop takes long, so a stop or the loss of the writer's role is always handled promptly. The driver's
+//! state belongs to this one thread, and other threads see only what it publishes in `DriverState`.
+//!
+//! A `WriterTerm` holds what belongs to one epoch as the writer, from the action `Take` until the runner reports
+//! `Released`. It is unrelated to a bucket's ownership term. A new epoch is taken only after the previous one is
+//! released. The loop does not protect the data from a replaced writer: the volume's fencing does (I2, S6).
+//!
+//! At most one `ClusterChange`, such as a restart, rewind or handover, is pending, and others are refused meanwhile.
+//! The loop ends with the action `Exit`. `DriverEnd` then tells the caller whether to exit, reset, switch over or leave
+//! the primary's role.
 
 mod acting;
 mod changes;
