@@ -23,7 +23,17 @@ use quorate::{CloseError, Placement};
 use std::sync::mpsc;
 
 #[test]
+fn a_writer_that_sleeps_through_a_prune_finds_the_name_of_its_piece_taken() {
+    sleep_through_a_prune(false);
+}
+
+#[test]
 fn a_writer_that_sleeps_through_a_prune_does_not_count_a_piece_whose_name_is_free_again() {
+    sleep_through_a_prune(true);
+}
+
+/// With `frees_name`, the mark that has closed the sleeper's term is deleted, as by a prune of release 0.4.0.
+fn sleep_through_a_prune(frees_name: bool) {
     let site = Site::new(60);
     let ((asleep, is_asleep), (wake, is_woken), (tell, answers)) = (mpsc::channel(), mpsc::channel(), mpsc::channel());
     let (armed, is_woken) = (Arc::new(Mutex::new(None::<mpsc::Sender<()>>)), Mutex::new(is_woken));
@@ -32,6 +42,9 @@ fn a_writer_that_sleeps_through_a_prune_does_not_count_a_piece_whose_name_is_fre
         let Some(asleep) = alarm.lock().unwrap().take_if(|_| request.is_change()) else { return request.send(store) };
         asleep.send(()).unwrap();
         is_woken.lock().unwrap().recv_timeout(PATIENCE).unwrap();
+        if let (true, Request::Create(name, _)) = (frees_name, &request) {
+            Request::Remove(vec![name.clone()]).send(store)?;
+        }
         request.send(store).inspect(|answer| tell.send(*answer == Answer::Created(true)).unwrap())
     });
     let options = site.options().idle_after(HOUR).backup(Backup::to(bucket).plain(true).rpo(HOUR));
@@ -42,7 +55,7 @@ fn a_writer_that_sleeps_through_a_prune_does_not_count_a_piece_whose_name_is_fre
     lost.wait_shipped(Duration::ZERO).unwrap_err();
     is_asleep.recv_timeout(PATIENCE).unwrap();
 
-    // A restored copy takes over. Its prune deletes the mark that has closed the sleeper's term.
+    // A restored copy takes over, and prunes.
     let heir = site.archive().restore(None, site.dir("b")).unwrap();
     assert!(heir.wait_repaired(PATIENCE));
     fill(&heir, 2, 0);
@@ -52,7 +65,7 @@ fn a_writer_that_sleeps_through_a_prune_does_not_count_a_piece_whose_name_is_fre
     site.ship("b", &site.backup().keep(HOUR)).unwrap();
 
     wake.send(()).unwrap();
-    assert!(answers.recv_timeout(PATIENCE).unwrap(), "the name was not free");
+    assert_eq!(answers.recv_timeout(PATIENCE).unwrap(), frees_name);
     until(|| sleeper.health().backup.is_some_and(|backup| backup.trouble.is_some() || backup.shipped > shipped));
     assert!(sleeper.health().backup.unwrap().shipped < lost.lsn());
     assert!(matches!(sleeper.close(), Err(CloseError::NotShipped(_))));
