@@ -4,8 +4,8 @@
 //! act between two steps. A process may sleep or end anywhere, a create may land long after its process has given it up,
 //! and a cache may hide an object from a read. The promises are in `promises`.
 //!
-//! There are no clocks, so a process may claim a term whenever it is between two tasks, and may choose any horizon. That
-//! includes all that the engine's waits, early refusals and ages allow.
+//! The explorer has no clocks. A process may therefore claim a term between any two of its tasks, and may prune to any horizon.
+//! This covers every behavior that the engine's timeouts and retention periods allow.
 //!
 //! Not explored: damage, end markers, gaps, a full bucket, restores under way, the test of the store, and the epoch that a
 //! reopening begins.

@@ -107,7 +107,7 @@ impl Reader {
 
     /// Like [`Volume::replace`](crate::Volume::replace) for a volume that another process has open for writing. That process
     /// notices the change, and rebuilds the slot in the new directory. Of a reader's methods only this one,
-    /// [`replace_az`](Reader::replace_az), and those that create or remove forks change anything.
+    /// [`replace_az`](Reader::replace_az), and those that create, reset or remove forks change anything.
     ///
     /// # Errors
     /// The errors of [`Volume::replace`](crate::Volume::replace). A reader does not know which slots the writer can

@@ -57,8 +57,8 @@ pub(super) fn add_to(health: &mut Health) {
     let azs: Vec<&Path> = (0..health.azs.len()).filter(has_slot).map(|az| &*health.azs[az].path).collect();
     let mut own = std::mem::take(&mut health.conditions);
     let mut answer = ask(holder, &azs);
-    // A standby takes new locks after a failed promotion, so ask again. Only its process knows that there is no
-    // primary.
+    // After a failed promotion a standby holds the locks of a new epoch, so it is asked again under that epoch. The
+    // condition `no_primary` is known only to its process.
     if is_standby && matches!(answer, Ok(None)) {
         answer = match azs.iter().filter_map(|az| Some(locks::highest_in(az)?.0)).max() {
             Some(epoch) => ask(Holder { epoch, ..holder }, &azs),

@@ -436,8 +436,8 @@ impl WriteTxn {
     /// Renames a file or directory, replacing any file at the new path.
     ///
     /// # Errors
-    /// [`StoreError::NoSuchFile`], [`StoreError::FileIsOpen`], or [`StoreError::WithinItself`] if a directory would be moved
-    /// into itself.
+    /// [`StoreError::NoSuchFile`], [`StoreError::FileIsOpen`], [`StoreError::DirectoryExists`], or
+    /// [`StoreError::WithinItself`] if a directory would be moved into itself.
     pub fn rename_file(&self, from: &str, to: &str) -> Result<(), StoreError> {
         let _alone = self.naming.lock();
         if from == to && find(&*self.names()?, from)?.is_some() {

@@ -203,7 +203,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     /// Removes a key, if it exists. This does not count as a read of the key.
     ///
     /// # Errors
-    /// [`StoreError::TooLarge`].
+    /// [`StoreError::KeyTooLong`], [`StoreError::TooLarge`].
     pub fn remove<'k, How>(&mut self, key: impl AsValue<'k, K, How>) -> Result<(), StoreError> {
         self.set(self.encoded_key(key)?, None)
     }
