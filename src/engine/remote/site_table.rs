@@ -174,13 +174,27 @@ impl Sites {
         Ok(Sites { version: newest, ..Sites::default() })
     }
 
+    /// Like `list`, for a process that knows this table. A directory whose disk is away lists nothing, which must not pass
+    /// for an empty table.
+    pub(crate) fn list_again(&self, calls: &Calls) -> Remote<Sites> {
+        let listed = Sites::list(calls)?;
+        if listed.version > 0 || self.version == 0 {
+            return Ok(listed);
+        }
+        if log::highest(calls, objects::LINES)? == 0 {
+            return Err(calls.unavailable("list", "the table of sites", &std::io::ErrorKind::NotFound.into()));
+        }
+        // The disk may have come back between the two requests.
+        Sites::list(calls)
+    }
+
     /// Updates the table to the newest version, usually with one request.
     pub(crate) fn refresh(&mut self, calls: &Calls) -> Remote<()> {
         for version in self.version + 1..=self.version + READS_MAX {
             let Some(bytes) = calls.read(&numbered(SITE_TABLES, version), 0..OBJECT_MAX)? else { return Ok(()) };
             *self = Sites::decode(version, &bytes).unwrap_or_else(|| Sites { version, ..self.clone() });
         }
-        *self = Sites::list(calls)?;
+        *self = self.list_again(calls)?;
         Ok(())
     }
 
@@ -191,6 +205,9 @@ impl Sites {
             calls.need(&numbered(SITE_TABLES, self.version - 1), 0..1)?;
         } else if log::highest(calls, objects::LINES)? == 0 {
             return Err(RemoteError::NoBackup { bucket: calls.name() });
+        } else if log::highest(calls, SITE_TABLES)? > 1 {
+            // The bucket was away when this process found no table. A second series would split the sites.
+            return Err(calls.lost(&numbered(SITE_TABLES, 1)));
         }
         series::add(calls, SITE_TABLES, self.version, &self.encode())
     }
@@ -204,6 +221,18 @@ pub fn overtaken(calls: &Calls) -> RemoteError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[cfg(feature = "sim")]
+    #[test]
+    fn a_bucket_that_was_away_gets_no_second_series() {
+        let calls = Calls(crate::sim::SimulatedStore::new(1).bucket());
+        let known = Sites { version: 70, is_paused: true, ..Sites::default() };
+        assert!(known.list_again(&calls).is_err());
+        calls.create(&numbered(objects::LINES, 1), objects::MARK).unwrap();
+        calls.create(&numbered(SITE_TABLES, 70), &known.encode()).unwrap();
+        assert!(matches!(Sites { version: 1, ..Sites::default() }.store(&calls), Err(RemoteError::Lost { .. })));
+        assert_eq!(Sites::default().list_again(&calls).unwrap(), known);
+    }
 
     #[test]
     fn a_table_is_read_as_it_was_written_and_no_part_of_it_is() {

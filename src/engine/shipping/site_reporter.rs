@@ -25,6 +25,8 @@ const ASYNCHRONOUS_TURN: Duration = Duration::from_secs(5);
 /// A process that has found no new version of the table for this long lists the series, because the next version may
 /// already be deleted.
 const LIST_AFTER: Duration = Duration::from_secs(40);
+/// A primary that knows no table lists this often. The first version may have been deleted while it could not see the bucket.
+const LIST_EMPTY_AFTER: Duration = Duration::from_secs(300);
 /// A standby is not ready if its link to the bucket was too slow for the lease in this many turns in a row.
 const SLOW_TURNS: u32 = 3;
 /// The longest wait for a standby's last report.
@@ -59,6 +61,7 @@ impl SiteReporter {
             watch,
             table: Sites::default(),
             current_at: None,
+            listed_at: clock::now(),
             slow_turns: 0,
         };
         let run = move || {
@@ -103,6 +106,7 @@ struct ReporterThread {
     table: Sites,
     /// When `table` was last known to be the newest version. `None` if the series must be listed.
     current_at: Option<Instant>,
+    listed_at: Instant,
     slow_turns: u32,
 }
 
@@ -172,8 +176,10 @@ impl ReporterThread {
     fn read(&mut self) -> Remote<()> {
         let begun = clock::now();
         let version = self.table.version;
-        if self.current_at.is_none_or(|at| begun - at > LIST_AFTER) {
-            self.table = Sites::list(&self.calls)?;
+        let may_miss_table = self.table.version == 0 && begun - self.listed_at > LIST_EMPTY_AFTER;
+        if may_miss_table || self.current_at.is_none_or(|at| begun - at > LIST_AFTER) {
+            self.table = self.table.list_again(&self.calls)?;
+            self.listed_at = begun;
         } else {
             self.table.refresh(&self.calls)?;
             // An empty table is not expected to get new versions, so it stays current.

@@ -254,7 +254,7 @@ fn insert(table: &mut Sites, own: SiteRecord) {
     let term = table.records.iter().filter(|record| record.is_primary).map(|record| record.term).max();
     for replaced in table.records.iter_mut().filter(|record| record.is_primary && Some(record.term) < term) {
         replaced.is_primary = false;
-        replaced.is_starting = true;
+        replaced.error = Some("it has not reported since it was replaced as the primary".into());
     }
 }
 
@@ -317,6 +317,19 @@ mod tests {
             let [_, findings, _] = run(second, |second, site| (site != down || second <= last).then(|| well(site)));
             let text = findings.of_others.unwrap_or_default();
             assert!(text.starts_with(found) && text.is_empty() == found.is_empty(), "{found}: {text}");
+        }
+    }
+
+    #[test]
+    fn a_replaced_primary_is_not_ready_until_it_reports_as_a_standby() {
+        for (second, is_missed) in [(4, false), (6, true), (9, false)] {
+            let own = |second, site| match (site, second) {
+                (0, 5..8) => None,
+                (0, 8..) => Some(SiteRecord { is_primary: false, ..well(0) }),
+                (1, 5..) => Some(SiteRecord { is_primary: true, term: 2, ..well(1) }),
+                _ => Some(well(site)),
+            };
+            assert_eq!(run(second, own)[2].of_others.is_some(), is_missed, "at {second}");
         }
     }
 
