@@ -66,7 +66,7 @@ pub enum OpenError {
     #[error("{path}: holds no volume; create one first, or check the path", path = .0.printable())]
     NoVolume(PathBuf),
     /// A clone was begun there, and did not finish. The directory holds no usable volume.
-    #[error("{path}: holds a clone or restore that was not finished and cannot be used: run the same clone or restore again (a restore starts over), or delete it", path = .0.printable())]
+    #[error("{path}: holds a clone or restore that was not finished and cannot be used: wait if a process is still filling it, as a running standby may be; otherwise run the same clone or restore again (a restore starts over), or delete it", path = .0.printable())]
     UnfinishedClone(PathBuf),
     /// The history with which the volume was to continue may not hold the states of these named forks. Nothing was changed.
     #[error(

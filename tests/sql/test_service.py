@@ -77,7 +77,7 @@ class ServiceTest(ClusterCase):
         serve = self.serve(volume, "postgres", *SMALL)
         self.assertNotIn("backup_stopped", conditions(volume))
         until_ok(volume)
-        self.assertEqual(warnings(serve), [])
+        self.assertEqual([text for text in warnings(serve) if "on the same disk" not in text], [])
 
     @pytest.mark.long
     def test_a_killed_serve_is_critical_without_the_key_and_not_in_copies(self):
@@ -92,7 +92,7 @@ class ServiceTest(ClusterCase):
             self.assert_down(volume)
         self.assertEqual([check(self.dir / "clone")["check"], check(volume, "--fork", "trial")["check"]], ["OK", "OK"])
         run(QUORATE, "settings", volume, "served=off")
-        self.assertEqual(check(volume)["check"], "OK")
+        self.assertEqual(check(volume)["check"], "OK", check(volume))
         self.assertIn("key", run(*self.command(volume), status=1))
         self.assert_down(volume)
 

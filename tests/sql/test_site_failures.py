@@ -166,6 +166,34 @@ class FailingSites(SiteCase):
             time.sleep(0.4)
             self.assertIn("key", conditions(far.volume).get("fail_over_blocked", ""))
 
+    def test_a_primary_without_the_new_key_can_switch_and_a_standby_cannot(self):
+        self.with_key()
+        near, far = self.pair("engine=postgres", volume=self.volume())
+        self.assertIn("is a standby", run(QUORATE, "switch", far.volume, status=1))
+        self.stop(far)
+        run(QUORATE, "key", "new", self.dir / "new")
+        run(QUORATE, "key", "set", near.volume, self.dir / "new")
+        near.sql("CREATE TABLE t ()")
+        os.environ["QUORATE_KEY_FILE"] = str(self.dir / "new")
+        run(QUORATE, "follow", far.volume, "--from", self.url, "--once")
+        far = self.again(far.volume)
+        self.until_ready(near, "far")
+        self.assertIn("far has taken over", run(QUORATE, "switch", near.volume))
+        self.assertNotIn("check_incomplete", far.log())
+
+    def test_an_asynchronous_primary_that_was_put_back_is_refused(self):
+        near = self.primary()
+        self.stop(near)
+        run("cp", "-a", "--sparse=always", near.volume, self.dir / "image")
+        near = self.again(near.volume, role="writer")
+        near.sql("CREATE TABLE t ()")
+        self.stop(near)
+        shutil.rmtree(near.volume)
+        (self.dir / "image").rename(near.volume)
+        self.assertIn("is an older copy", run(QUORATE, "serve", near.volume, status=1))
+        run(QUORATE, "backup", "run", near.volume, self.url, "--adopt", "--once")
+        self.again(near.volume, role="writer").sql("CREATE TABLE t ()")
+
     def test_a_primary_that_is_killed_during_a_pause_stays_the_primary(self):
         near, far = self.pair("backup-lease=3s")
         settings(near, "failover=off")

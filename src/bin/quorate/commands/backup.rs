@@ -282,6 +282,13 @@ fn switch(
 ) -> Result<(), CliError> {
     let health = ctx.open_reader(volume)?.own_health();
     let own = health.backup.as_ref().map(|backup| backup.bucket.clone());
+    if url.is_none() && own.is_none() && sites::followed(&health).is_some() {
+        let name = volume.to_argument();
+        return Err(CliError::new(format!(
+            "{}: this site is a standby; start a switchover at the primary",
+            name.display()
+        )));
+    }
     let bucket = bucket(&url.or(own.clone()).ok_or_else(|| no_backup(volume))?)?;
     let is_own = own.as_deref() == Some(bucket.name());
     if let Some(own) = own.filter(|_| !is_own) {

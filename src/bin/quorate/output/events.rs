@@ -25,6 +25,9 @@ pub fn log(event: &Event) {
                 kind.name()
             ));
         }
+        // A running process has this condition only while it starts as a standby.
+        Event::ConditionBegan { kind: ConditionKind::CheckIncomplete }
+        | Event::ConditionEnded { kind: ConditionKind::CheckIncomplete } => (),
         Event::ConditionBegan { kind } if kind.severity() > Severity::Notice => warn(event),
         _ => note(event),
     }

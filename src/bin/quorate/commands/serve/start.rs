@@ -157,7 +157,7 @@ impl ServeProcess {
         let may_be_replaced =
             !must_ask && health.holder.is_none() && settings.lock().chosen.get(Setting::Backup).is_some();
         if let Some(url) = site::bucket_of(&health).filter(|_| may_be_replaced) {
-            site::ask_if_replaced(ctx, path, url)?;
+            site::ask_if_replaced(ctx, path, url, health)?;
             // A volume cannot be read while it becomes a standby.
             must_ask = settings::health(ctx, path).map_or(true, |health| site::depends_on_bucket(&health));
         }

@@ -8,7 +8,7 @@ use crate::commands::serve::ServeArguments;
 use crate::commands::settings::{self, Setting, Settings, shared};
 use crate::context::{Context, note, warn};
 use crate::input::volume_path::VolumePath;
-use quorate::backup::{Backup, BackupError, Site};
+use quorate::backup::{Archive, Backup, BackupError, Site, Sites};
 use quorate::{ConditionKind, Health, Lsn, OpenError, ReadTxn, RemoteError, Volume};
 use std::time::Duration;
 
@@ -61,18 +61,45 @@ fn try_start(ctx: &Context, path: &VolumePath, url: &str) -> Result<Result<Site,
     Ok(Site::start(path.0.clone(), bucket, &options).inspect(|site| site.set_rehearsing(true)))
 }
 
-/// Lets an asynchronous primary find out whether it was replaced while it was down. It must also start without its bucket, and
-/// its backup then finds that out later.
-pub fn ask_if_replaced(ctx: &Context, path: &VolumePath, url: String) -> Result<(), CliError> {
+/// Lets an asynchronous primary find out whether it was replaced while it was down, and fails if its disks were put back to an
+/// older state. It must also start without its bucket, and its backup then finds these out later.
+pub fn ask_if_replaced(ctx: &Context, path: &VolumePath, url: String, health: Health) -> Result<(), CliError> {
     let ctx = ctx.clone();
     let path = path.clone();
-    let (asking, ended) = crossbeam_channel::bounded::<()>(0);
-    // A site asks when it starts. The backup reports the errors of the bucket.
-    crate::cluster::spawn("site", move || drop((start(&ctx, &path, &url), asking)))?;
-    if ended.recv_timeout(ANSWER_MAX).is_err_and(|e| e.is_timeout()) {
-        warn("the bucket has not yet confirmed that this site is still the primary");
+    let (sender, answer) = crossbeam_channel::bounded(1);
+    crate::cluster::spawn("site", move || {
+        // A site asks when it starts. The backup reports the errors of the bucket.
+        drop(start(&ctx, &path, &url));
+        // The caller may have stopped waiting.
+        _ = sender.send(refusal_of_older_copy(&ctx, &url, &health));
+    })?;
+    match answer.recv_timeout(ANSWER_MAX) {
+        Ok(Some(refusal)) => return Err(refusal),
+        Ok(None) => (),
+        Err(_) => warn("the bucket has not yet confirmed that this site is still the primary"),
     }
     Ok(())
+}
+
+/// The error for a volume that lacks commits which it has shipped. Its new commits would fork the history.
+fn refusal_of_older_copy(ctx: &Context, url: &str, health: &Health) -> Option<CliError> {
+    let bucket = backup::bucket(url).ok()?;
+    let shipped = Archive::open(bucket.clone(), &ctx.options).ok()?.find(None).ok()?.lsn;
+    if shipped <= health.vdl || Sites::owner(&bucket).ok()? != Some(health.volume) {
+        return None;
+    }
+    let behind = RemoteError::Behind { bucket: url.into(), shipped, own: health.vdl };
+    Some(CliError::new(format!("{behind}. If a standby has those commits, promote it instead")))
+}
+
+/// A process goes on writing with the data keys that it has, even after its own key was removed from the volume. It then gives
+/// up its role without a key.
+fn context_for_role(ctx: &Context, path: &VolumePath) -> Context {
+    let mut ctx = ctx.clone();
+    if ctx.open_reader(path).is_err_and(|e| e.is_of_key) {
+        ctx.options = ctx.options.keys(None).caretaker(true);
+    }
+    ctx
 }
 
 /// Makes empty directories a standby of the bucket of `--from`, once that has a database. A volume that is there must belong to
@@ -168,6 +195,7 @@ fn create_unless_beaten(ctx: &Context, arguments: &ServeArguments, url: &str) ->
 
 /// Gives the volume up for the standby `successor` or for any, and returns its last state.
 pub fn switch(ctx: &Context, path: &VolumePath, successor: Option<&str>) -> Result<Lsn, CliError> {
+    let ctx = &context_for_role(ctx, path);
     let url = bucket_of(&settings::health(ctx, path)?).ok_or_else(|| backup::no_backup(path))?;
     backup::give_up(ctx, path, backup::bucket(&url)?, true, successor)
 }
