@@ -67,8 +67,9 @@ pub fn switch_over_to(
 
 fn switch(at: &Placement, backup: &Backup, options: &Options, successor: Option<Uuid>) -> Outcome<Lsn> {
     let is_unfinished = || azs_of(at, options).is_ok_and(|azs| azs.backup.fence.is_some_and(|fence| fence.is_paused));
+    // Shipping needs the key, so a missing one must be refused before the commits stop.
+    let lease = Volume::open_read_only(at.clone(), &options.clone().caretaker(false))?.inner.health().synchronous;
     // It also ships what a synchronous writer has not acknowledged, because an upload of that may be under way.
-    let lease = Volume::open_read_only(at.clone(), options)?.inner.health().synchronous;
     let options = &Options { sees_unshipped: lease.is_some(), ..options.clone() };
     let switch = Switch { at, backup, options, newly_fenced: Vec::new(), has_writer: false };
     switch

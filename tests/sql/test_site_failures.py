@@ -166,7 +166,7 @@ class FailingSites(SiteCase):
             time.sleep(0.4)
             self.assertIn("key", conditions(far.volume).get("fail_over_blocked", ""))
 
-    def test_a_primary_without_the_new_key_can_switch_and_a_standby_cannot(self):
+    def test_a_switch_is_refused_at_a_standby_and_at_a_primary_without_the_new_key(self):
         self.with_key()
         near, far = self.pair("engine=postgres", volume=self.volume())
         self.assertIn("is a standby", run(QUORATE, "switch", far.volume, status=1))
@@ -178,7 +178,9 @@ class FailingSites(SiteCase):
         run(QUORATE, "follow", far.volume, "--from", self.url, "--once")
         far = self.again(far.volume)
         self.until_ready(near, "far")
-        self.assertIn("far has taken over", run(QUORATE, "switch", near.volume))
+        server = near.status()["server_pid"]
+        self.assertIn("key", run(QUORATE, "switch", near.volume, status=1))
+        self.assertEqual(near.status()["server_pid"], server)
         self.assertNotIn("check_incomplete", far.log())
 
     def test_an_asynchronous_primary_that_was_put_back_is_refused(self):

@@ -65,7 +65,10 @@ pub fn answer(cluster: &ClusterAccess, request: &Value, is_gone: &dyn Fn() -> bo
             cluster.change(ClusterChange::Rewind(cluster.volume.view_at(point)?))
         }
         "reset" => cluster.reset(request),
-        "switch" => cluster.change(ClusterChange::Switch(request["to"].as_str().map(Into::into))),
+        "switch" => {
+            cluster.open_again(Placement::new(cluster.logins.directories()))?;
+            cluster.change(ClusterChange::Switch(request["to"].as_str().map(Into::into)))
+        }
         "check_upgrade" => Ok(json!({ "version": cluster.upgrade_target(request)?.major_version() })),
         "upgrade" => cluster.upgrade(request),
         "candidate" => cluster.hear_candidate(request),
@@ -191,10 +194,10 @@ impl ClusterAccess {
         Ok(json!({ "faults": faults }))
     }
 
-    /// Opens the fork or its parent. The keys may have changed since the start.
+    /// Opens the served volume or its parent. The keys may have changed since the start.
     fn open_again(&self, place: Placement) -> Result<Reader, ClusterError> {
         Volume::open_read_only(place, &self.options).map_err(|e| {
-            ClusterError::new(format!("`quorate serve` could not reopen the fork, so restart it first: {e}"))
+            ClusterError::new(format!("`quorate serve` could not reopen the volume, so restart it first: {e}"))
         })
     }
 

@@ -92,16 +92,6 @@ fn refusal_of_older_copy(ctx: &Context, url: &str, health: &Health) -> Option<Cl
     Some(CliError::new(format!("{behind}. If a standby has those commits, promote it instead")))
 }
 
-/// A process goes on writing with the data keys that it has, even after its own key was removed from the volume. It then gives
-/// up its role without a key.
-fn context_for_role(ctx: &Context, path: &VolumePath) -> Context {
-    let mut ctx = ctx.clone();
-    if ctx.open_reader(path).is_err_and(|e| e.is_of_key) {
-        ctx.options = ctx.options.keys(None).caretaker(true);
-    }
-    ctx
-}
-
 /// Makes empty directories a standby of the bucket of `--from`, once that has a database. A volume that is there must belong to
 /// that bucket. It returns early if `is_stopped` holds.
 pub fn create(
@@ -195,7 +185,6 @@ fn create_unless_beaten(ctx: &Context, arguments: &ServeArguments, url: &str) ->
 
 /// Gives the volume up for the standby `successor` or for any, and returns its last state.
 pub fn switch(ctx: &Context, path: &VolumePath, successor: Option<&str>) -> Result<Lsn, CliError> {
-    let ctx = &context_for_role(ctx, path);
     let url = bucket_of(&settings::health(ctx, path)?).ok_or_else(|| backup::no_backup(path))?;
     backup::give_up(ctx, path, backup::bucket(&url)?, true, successor)
 }
