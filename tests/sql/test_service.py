@@ -92,7 +92,8 @@ class ServiceTest(ClusterCase):
             self.assert_down(volume)
         self.assertEqual([check(self.dir / "clone")["check"], check(volume, "--fork", "trial")["check"]], ["OK", "OK"])
         run(QUORATE, "settings", volume, "served=off")
-        self.assertEqual(check(volume)["check"], "OK", check(volume))
+        self.assertEqual(list(conditions(volume)), ["check_incomplete"])
+        self.assertEqual(check(volume, "--key", key)["check"], "OK")
         self.assertIn("key", run(*self.command(volume), status=1))
         self.assert_down(volume)
 
