@@ -63,7 +63,7 @@ pub(crate) struct ReadOnlyVolume {
     decision_settled: bool,
     /// The limit on the epochs that a manifest lists: see [`outcome`].
     epochs_told: usize,
-    /// The retained past states, as of `shown`.
+    /// The past states that the volume retains, as of the LSN `shown`.
     past: Retention,
     /// The volume was opened by a rescue, because a normal open failed.
     is_rescue: bool,
@@ -71,8 +71,8 @@ pub(crate) struct ReadOnlyVolume {
     missing: [Gaps; SLOTS],
     /// The first address in the gaps that cannot be read.
     lost_at: OnceLock<Option<Lsn>>,
-    /// The index of the visible state, if a manifest lies between that and the settled state. Otherwise one index
-    /// serves both.
+    /// A separate page index for the end of the log, if a manifest lies between the settled state and that end.
+    /// Otherwise one index serves both states.
     visible_map: Option<Arc<PageIndex>>,
 }
 
@@ -109,7 +109,7 @@ impl Fleet for SlotsInTurn {
 
 impl VolumeAccess for SlotsInTurn {}
 
-/// The most attempts to read a volume that writers keep opening meanwhile.
+/// The maximum number of attempts to open a volume for reading while new writers keep taking it over.
 const TRIES: usize = 8;
 
 /// Opens the volume at `at` for reading.
@@ -165,8 +165,8 @@ pub(crate) fn open_with_root_keys(
         }
     };
     let settled = match is_rescue {
-        // A rescue flushes nothing, because the disks may be dying, and has too few slots to prove more than the VDL
-        // floor.
+        // A rescue flushes nothing, because the disks may be dying. It has too few slots to count copies, so it relies
+        // on `vdl_floor`, the highest VDL that was recorded.
         true => (recovered.log_end.vdl_floor.min(recovered.log_end.end), false),
         false => acknowledged::awaited(&*workers, &azs, &recovered, settled(&*workers, &recovered)),
     };
@@ -230,7 +230,7 @@ impl ReadOnlyVolume {
     ) -> Result<ReadOnlyVolume, OpenError> {
         // Only a writer's open needs the bytes of the tail's groups.
         recovered.groups.clear();
-        // The index serves views at `settled`, and at `visible` if the same manifest holds there.
+        // This page index serves views at `settled`, and also at `visible` if both states use the same manifest.
         let map = redo_map(&recovered, settled, settled);
         let visible = recovered.log_end.end;
         let visible_map = (recovered.at(settled).0.lsn != recovered.at(visible).0.lsn)
@@ -303,7 +303,8 @@ impl ReadOnlyVolume {
         (self.recovered.choice.decision.number, self.recovered.history.last().epoch, self.decision_settled)
     }
 
-    /// A view of the state that is shown.
+    /// A view of the newest state that this reader shows: the settled state, or the end of the log if that was
+    /// requested.
     pub fn view(&self) -> ReadPoint {
         if self.shown > self.settled { self.view_visible() } else { self.reads.view_at(self.settled, Duration::ZERO) }
     }
@@ -337,7 +338,7 @@ impl ReadOnlyVolume {
         &self.past
     }
 
-    /// Calls `find` with a finder for the states up to the one that is shown.
+    /// Calls `find` with a `StateFinder`, which searches the past states up to the newest one that this reader shows.
     pub(crate) fn look_back<R>(
         &self,
         find: impl FnOnce(&StateFinder<'_>) -> Result<R, HistoryError>,
@@ -478,7 +479,7 @@ impl ReadOnlyVolume {
         Space { allocated, live, dead: allocated - live, ..Space::default() }
     }
 
-    /// The workers and AZs of a volume on real disks.
+    /// The slots' I/O workers and the AZs. `None` if the disks are simulated.
     fn real_slots(&self) -> Option<(&Workers, &Azs)> {
         match &self.slots {
             ReaderSlots::Real { workers, azs } => Some((workers, &**azs)),
@@ -509,8 +510,8 @@ impl ReadOnlyVolume {
         }
     }
 
-    /// The gaps of a slot: those found at the open, and those that the newest superblock lists. The slot's own
-    /// superblock is included if it has the same epoch, because a slot that has just rejoined is updated first.
+    /// The gaps of a slot: those found at the open, and those that the newest superblock lists. Gaps in the slot's own
+    /// superblock count too if it has the same epoch, because a slot that has just rejoined gets the new version first.
     fn gaps_of(&self, slot: Slot) -> Vec<Gap> {
         let survey = &self.recovered.survey;
         let newest = survey.newest_superblock();
@@ -521,10 +522,11 @@ impl ReadOnlyVolume {
         gaps.as_slice().to_vec()
     }
 
-    /// The good slots, and up to where commits were acknowledged.
+    /// The report of a rescue: the readable slots of this volume, and the LSN up to which commits were acknowledged.
     fn rescue(&self) -> Rescue {
         let (survey, log_end) = (&self.recovered.survey, &self.recovered.log_end);
-        // The clean mark also covers the padding after the last commit.
+        // `vdl_floor` may come from the clean mark, which lies after the last commit's padding. So compare it with
+        // `vcl`, and not with `end`.
         let is_all_here = log_end.vdl_floor <= log_end.vcl;
         let acknowledged = if is_all_here { log_end.vdl_floor.min(log_end.end) } else { log_end.vdl_floor };
         Rescue { slots: survey.ours().iter().collect(), acknowledged }
@@ -595,7 +597,8 @@ impl ReadOnlyVolume {
             backup: real.and_then(|(_, azs)| azs.backup.fence.as_ref().or(azs.backup.note.as_ref())).map(|note| {
                 let (reader, now) = (&self.reads.pages.reader, micros_of(crate::base::time::wall_now()));
                 let lag = unshipped::age(reader, note, self.settled, now);
-                // The backup note of a synchronous volume may lag behind the bucket, which has all settled log.
+                // Report no lag under synchronous commit: the bucket has all settled log, even if the backup note is
+                // behind.
                 let lag = lag.filter(|_| r.survey.lease().is_none() || note.acknowledged.is_none()).unwrap_or_default();
                 unshipped::health(note, lag, &r.kept(), self.settled)
             }),
@@ -606,7 +609,7 @@ impl ReadOnlyVolume {
         let azs = real.map(|(_, azs)| azs.only(r.survey.ours()));
         let is_fork_of_standby = geometry.is_fork && health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
         let facts = Facts {
-            // A writer that was running at the open, and has closed the volume since, has removed its lock files.
+            // Also check for leftover lock files: a writer that was running at our open may have closed cleanly since.
             is_unclosed: !r.clean
                 && health.holder.is_none()
                 && azs.as_ref().is_some_and(|azs| locks::is_left(azs, health.epoch)),

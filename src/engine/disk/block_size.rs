@@ -26,7 +26,8 @@ pub(crate) struct StorageStack {
 }
 
 impl StorageStack {
-    /// The stack below an open file or directory, whose files have this kind of direct I/O.
+    /// Finds the storage stack (file system and devices) below an open file or directory. `direct_io` is the kind of
+    /// direct I/O that its files support.
     pub fn below(at: impl AsFd, direct_io: DirectIo) -> StorageStack {
         StorageStack {
             file_system: os::file_system::name(&at).unwrap_or("other"),
@@ -36,7 +37,7 @@ impl StorageStack {
         }
     }
 
-    /// Allows small blocks, or says why not.
+    /// Checks that this storage stack allows log blocks of 512 bytes. The error gives the reason if it does not.
     pub fn check_small_blocks(&self) -> Result<(), &'static str> {
         match self.file_system {
             "ext4" => (),

@@ -135,7 +135,8 @@ pub(crate) trait SlotDir: Send + Sync {
         None
     }
 
-    /// The groups that verify in bytes that were just read from a tail file. A directory in memory remembers them.
+    /// Lists the valid groups in `bytes`, which were just read from a tail file. An in-memory directory caches the
+    /// result.
     fn groups(&self, _: FileName, bytes: &std::sync::Arc<Vec<u8>>, of: Seeds) -> Stretches {
         tail_file::verified_groups(bytes, of)
     }

@@ -79,7 +79,8 @@ impl Owner {
         Owner { user, group: rustix::process::getegid().as_raw(), directory_mode: 0 }
     }
 
-    /// The first of the owners whose user occurs most often. Root loses a tie, because it can use anybody's files.
+    /// The owner whose user id occurs most often in `owners`. In a tie the first one wins, but root loses, because root
+    /// can use anybody's files.
     pub fn most_common(owners: &[Owner]) -> Option<Owner> {
         let count = |owner: &Owner| owners.iter().filter(|other| other.user == owner.user).count();
         owners.iter().rev().max_by_key(|owner| (count(owner), !owner.is_root())).copied()
@@ -93,7 +94,8 @@ impl Owner {
         self.user == 0
     }
 
-    /// This owner without a directory mode, so that new entries take no permissions from other directories.
+    /// Returns this owner with its `directory_mode` cleared, so that new files inherit no permissions from the volume's
+    /// directories.
     pub fn without_mode(self) -> Owner {
         Owner { directory_mode: 0, ..self }
     }
@@ -152,7 +154,8 @@ impl Owner {
         Ok(())
     }
 
-    /// Gives the owner a socket that was just bound. A socket cannot be opened, so this goes by its name.
+    /// Changes the owner of a newly bound socket, if this process is root. It uses the name, because a socket cannot be
+    /// opened.
     pub fn take_socket(self, directory: impl AsFd, name: &str) -> io::Result<()> {
         if is_root() {
             let user = Some(Uid::from_raw(self.user));
@@ -162,7 +165,7 @@ impl Owner {
         Ok(())
     }
 
-    /// Gives the owner a directory that joins the volume, if this process is root. Fails for a link.
+    /// Changes the owner of a directory that joins the volume, if this process is root. Fails for a symbolic link.
     pub fn take_directory(self, path: &Path) -> io::Result<()> {
         if is_root() {
             self.give(rustix::fs::open(path, DIRECTORY | OFlags::NOFOLLOW, Mode::empty())?)?;

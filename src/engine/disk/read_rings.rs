@@ -33,7 +33,7 @@ pub struct IdleRings(Mutex<Vec<ReadRing>>);
 pub struct ReadRings {
     idle: Arc<IdleRings>,
     limits: Arc<ProcessLimits>,
-    /// The rings of reads that timed out, with the buffers that the kernel may still write to.
+    /// The io_uring instances whose reads timed out, with the buffers that the kernel may still write to.
     stuck: Mutex<Vec<ReadRing>>,
     /// The length of `stuck`, readable without the lock.
     stuck_count: AtomicUsize,
@@ -114,7 +114,7 @@ impl ReadRings {
         let mut results = [0; READS_MAX];
         match ring.read(reads, most, self.may_wait, &mut results) {
             ReadsEnd::Ended => (),
-            // The ring is freed, because its queue may hold entries that were never submitted.
+            // Drop the io_uring instance, because its queue may hold entries that were never submitted.
             ReadsEnd::Refused(e) => {
                 if is_refused(&e) {
                     self.limits.met(Limit::IoUring);

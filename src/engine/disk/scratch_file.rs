@@ -35,7 +35,8 @@ impl FileCopy {
         Ok(FileCopy(calls))
     }
 
-    /// Begins a call. Its answer never comes if the thread is still busy with earlier ones at the deadline.
+    /// Queues `call` for this file's thread, and returns a channel for the result. No result arrives if the queue is
+    /// still full at the deadline.
     fn begin<T: Send + 'static>(
         &self,
         deadline: Instant,
@@ -86,7 +87,8 @@ impl ScratchFile {
         answers.iter().try_for_each(|answer| wait(answer, deadline))
     }
 
-    /// Returns the first copy of a range that `verify` accepts. Each copy gets up to `timeout`.
+    /// Reads a range from one of the two scratch files, and from the other if that fails or `verify` rejects the bytes.
+    /// Each file gets up to `timeout`.
     pub fn read(
         &mut self,
         offset: u64,

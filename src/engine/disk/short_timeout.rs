@@ -6,10 +6,11 @@ use crate::engine::disk::ANSWER_MAX;
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-/// With the short timeout, once enough disks have answered, the others get as long again, but at least this time.
+/// The minimum extra wait for the remaining disks under the short timeout. Once enough disks have answered, the others
+/// get as much time again as those took.
 const GRACE: Duration = Duration::from_millis(50);
 
-/// The timeout of a long wait for the required disks. The other disks then get `LONG_GRACE`.
+/// How long `AnswerDeadline::long` waits for the required number of disks. The remaining disks then get `LONG_GRACE`.
 const LONG_MAX: Duration = Duration::from_secs(30);
 const LONG_GRACE: Duration = Duration::from_secs(1);
 
@@ -38,7 +39,8 @@ pub struct AnswerDeadline {
     at: Instant,
     asked: Instant,
     missing: usize,
-    /// The time that the remaining disks get once enough have answered, without the short timeout.
+    /// How long the remaining disks may take once enough disks have answered. It does not apply under the short
+    /// timeout.
     grace: Duration,
 }
 
@@ -65,7 +67,7 @@ impl AnswerDeadline {
         self.at.saturating_duration_since(clock::now())
     }
 
-    /// Counts a good answer.
+    /// Counts one disk's successful answer. Once enough disks have answered, shortens the deadline for the others.
     pub fn answered(&mut self) {
         self.missing = self.missing.saturating_sub(1);
         if self.missing == 0 {

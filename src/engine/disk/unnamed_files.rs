@@ -113,7 +113,7 @@ impl SlotDir for UnnamedFiles {
         }
         let file = self.segment_or_new(name)?;
         let disk = rustix::fs::fstatvfs(&file)?;
-        // The other five slots may lie on the same disk.
+        // Require several times `len`, because the other five slots may allocate on the same disk.
         if disk.f_bavail.saturating_mul(disk.f_frsize) < LEFT_FREE.saturating_add(len.saturating_mul(8)) {
             return Err(io::ErrorKind::StorageFull.into());
         }

@@ -65,7 +65,7 @@ struct WatchPlan {
     wake: Box<dyn Fn() + Send + Sync>,
 }
 
-/// A watcher with its watches.
+/// One file system watcher (inotify on Linux), and its watches on the directories of each slot.
 struct Instance {
     events: Arc<Watcher>,
     slots: [SlotWatch; SLOTS],
@@ -220,7 +220,8 @@ impl DirectoryWatch {
         events.read(|change| self.claimed = self.claimed.max(self.seen.note(change)));
     }
 
-    /// Slots that were lost since the last call: their directory has disappeared, or a file of log that `needs` accepts.
+    /// Returns the slots that were lost since the last call. A slot is lost if its directory has disappeared, or a log
+    /// file for which `needs` returns true.
     pub fn take_lost(&mut self, needs: &dyn Fn(FileName) -> bool) -> SlotSet {
         let removed = self.seen.removed.drain(..).filter(|(_, name)| needs(*name));
         removed.map(|(slot, _)| slot).chain(std::mem::take(&mut self.seen.lost).iter()).collect()
@@ -228,7 +229,8 @@ impl DirectoryWatch {
 }
 
 impl Seen {
-    /// Notes a change. Returns the epoch of a claim or decision above our own.
+    /// Records one directory event. If it names a claim or a superblock of a higher epoch than ours, returns that
+    /// epoch.
     fn note(&mut self, change: Change<'_>) -> Option<u64> {
         let name = match change {
             Change::Overflow => {

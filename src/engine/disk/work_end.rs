@@ -19,7 +19,7 @@ struct WorkState {
 /// The guard that the working thread holds. Dropping it signals that the work has ended, or will never begin.
 pub struct WorkGuard(Arc<WorkState>);
 
-/// The handle with which a thread waits for the work to end.
+/// A handle for waiting, with a timeout, until another thread has finished its work.
 #[derive(Clone)]
 pub struct WorkEnd(Arc<WorkState>);
 
@@ -44,7 +44,8 @@ impl WorkEnd {
         (WorkGuard(state.clone()), WorkEnd(state))
     }
 
-    /// Waits until `deadline` at most, and returns whether the work has ended. A thread does not wait for itself.
+    /// Waits until the other thread's work has ended, or until `deadline`, and returns whether it has ended. Returns at
+    /// once if called by the working thread itself.
     pub fn wait(&self, deadline: Instant) -> bool {
         let own = Some(std::thread::current().id());
         let mut facts = self.0.facts.lock();

@@ -40,7 +40,8 @@ pub(crate) struct Follower {
     pub last_changes: Mutex<LastChanges>,
     /// The last epoch and its end, if the volume was closed when the superblocks were last read.
     closed: Mutex<Option<(u64, Lsn)>>,
-    /// Whether the volume was a standby, and was synchronous, when the superblocks were last read.
+    /// Whether the volume was a standby when the superblocks were last read. The next field records likewise whether it
+    /// used synchronous commit.
     was_standby: AtomicBool,
     was_synchronous: AtomicBool,
     options: Options,
@@ -100,7 +101,8 @@ impl Follower {
         let (settled, is_decided) =
             if self.options.sees_unshipped { on_slots } else { acknowledged(fleet, recovered, on_slots) };
         seeded_bug!(FollowsUndecided: is_decided = true);
-        // Without a final decision, `settled` may be a join point, which does not identify its epoch.
+        // While the epoch history may still change, do not use `settled`: it may be a join point, whose epoch is not
+        // known.
         let settled = if is_decided { settled } else { recovered.named_end.max(recovered.closed_vdl) };
         let history = if is_decided { recovered.history.clone() } else { recovered.history.up_to(settled) };
         let mut replay = self.replay.lock();
@@ -250,8 +252,8 @@ impl Follower {
         })
     }
 
-    /// What the follower knows of the log, so that an opener need not read it again (I71). The opener calls this after
-    /// its claim, when the shared log tail's VDL can hardly advance any more.
+    /// Returns what the follower has read of the log, so that an opener need not read it again (I71). The opener calls
+    /// this after its claim, when the shared log tail's VDL can hardly advance any more.
     pub fn witness(&self) -> Option<Witness> {
         let mut replay = self.replay.lock();
         let (acknowledged, epoch) = (self.board_vdl()?, self.history().last().epoch);

@@ -24,11 +24,11 @@ pub(super) struct Replay {
     /// The address of the next group to read. `epoch` is the epoch of the previous group.
     next: Lsn,
     epoch: u64,
-    /// Where an opener resumes scanning: the group that ends the MTR at `state.lsn` or an earlier MTR, or the epoch's
-    /// start.
+    /// The address from which an opener can continue to scan the log: the start of the epoch, or a group that ends an
+    /// MTR at or below `state.lsn`.
     resume: Lsn,
-    /// The changes from `from` to `next`. They reach back two checkpoints, because the superblocks may not reference
-    /// the newer one yet.
+    /// The page changes in the log between `from` and `next`. They reach back two checkpoints, because the superblocks
+    /// may not reference the newer checkpoint yet.
     changes: Vec<LoggedChange>,
     from: Lsn,
     /// How many of `changes` have been applied to `state`.
@@ -37,7 +37,7 @@ pub(super) struct Replay {
     complete: Lsn,
     /// The end of an MTR that no later epoch can discard.
     pub acknowledged: Lsn,
-    /// The ranges of commit times since the third-last, the second-last and the last manifest.
+    /// The lowest and highest commit time since each of the last three manifests, oldest manifest first.
     stamps: [(u64, u64); 3],
     state: Shown,
     /// Cached versions that the last changes have replaced, each with its successor.
@@ -72,8 +72,8 @@ impl Replay {
         &self.state
     }
 
-    /// Skips to the redo point of a manifest that the superblocks reference, if the state has an older page table,
-    /// which may have been freed.
+    /// Moves the replay forward to `redo`, the redo point of a manifest that the superblocks reference. It does so only
+    /// if the current page table is older, because that table may have been freed.
     pub fn skip_to(&mut self, redo: Lsn) {
         if self.state.index.redo < redo {
             self.changes.clear();
@@ -82,7 +82,8 @@ impl Replay {
         }
     }
 
-    /// Advances the visible state to `acknowledged`. With `reads_ahead`, continues as far as a slot has groups.
+    /// Replays the log, and advances the visible state to `acknowledged`. With `reads_ahead`, also reads the later
+    /// groups that a slot already has.
     pub fn advance(&mut self, follower: &Follower, acknowledged: Lsn, reads_ahead: bool) -> Result<(), FollowError> {
         let (pages, history) = (&follower.reads.pages, follower.history());
         self.acknowledged = self.acknowledged.max(acknowledged).max(history.last().begin);
@@ -125,7 +126,7 @@ impl Replay {
     /// Applies the MTRs that are read and acknowledged, and shows the state.
     fn apply(&mut self, follower: &Follower) -> Result<(), ReadError> {
         let (end, seen) = (self.complete.min(self.acknowledged), follower.seen());
-        // A view created from here on reads at `seen`.
+        // Only existing views need old page versions, because any new view reads at `seen`.
         let (pages, pins) = (&follower.reads.pages, follower.reads.views.lock().pins());
         // An old version stays cached until its successor has been built from it, and while a view reads it.
         let is_needless =

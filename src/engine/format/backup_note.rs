@@ -19,7 +19,7 @@ pub struct BackupNote {
     pub shipped: Lsn,
     /// The end of the acknowledged commits, if the bucket's lineage uses synchronous commit. Otherwise 0.
     pub acknowledged: Lsn,
-    /// A volume with synchronous commit could not be opened. `trouble` holds the error.
+    /// True if a volume with synchronous commit could not be opened. `trouble` holds the error.
     pub is_away: bool,
     /// The end of the newest gap in the backup, until the states before it expire. Otherwise 0. It is only reported.
     pub gap_below: Lsn,

@@ -30,8 +30,9 @@ impl ChainSteps {
         count * STEP
     }
 
-    /// The steps of a new record that lies `distance` bytes above the record with these steps, which is `depth` deltas
-    /// above its image. Returns `NONE` if these steps are unknown, or the new step would be one too many or too long.
+    /// Returns the chain steps for a new record, written `distance` bytes after the record that `self` belongs to. That
+    /// older record is `depth` deltas above its image. Returns `NONE` if its steps are unknown, or if the new step
+    /// would exceed the maximum count or distance.
     pub fn above(&self, depth: usize, distance: u64) -> ChainSteps {
         match u32::try_from(distance / 8) {
             Ok(step) if step > 0 && self.len() == depth && depth < ChainSteps::MAX => {

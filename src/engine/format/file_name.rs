@@ -8,13 +8,14 @@ use std::fmt;
 /// An upper bound on protection group numbers, even with the smallest group size.
 const PGS_MAX: u64 = format::NUMBER_LIMIT / format::EXTENT;
 
-/// The backup note's file in an AZ. The backup's fence file and the prefix of condition files follow.
+/// The names of three kinds of file in an AZ: the backup note (the backup's progress), the file that marks the volume
+/// as fenced, and the prefix of files that record conditions.
 pub const NOTE: &str = "backup";
 pub const FENCE: &str = "fenced";
 pub const CONDITION: &str = "condition-";
 /// The file that replaces the backup note if the backup is stopped while an AZ is unavailable.
 pub const NOTE_ENDED: &str = "backup-ended";
-/// The prefix of a file that records a break in the history.
+/// The name prefix of a file that records the last rewind, promotion or switchover.
 pub const BREAK: &str = "break-";
 /// The prefix of a file that records a fork which a promoted volume never received.
 pub const LEFT_OUT: &str = "left-out-";
@@ -94,7 +95,8 @@ impl FileName {
             return Some(FileName::Reserve);
         }
         let (kind, number) = name.split_once('-')?;
-        // Only the form that `Display` writes: no sign, no leading zero, no number above the limit.
+        // Accept numbers only in the form that `Display` writes: no sign, no extra leading zero, and not above the
+        // limit.
         let decimal = || number.parse::<u64>().ok().filter(|n| n.to_string() == number && *n < format::NUMBER_LIMIT);
         let pg = || u64::from_str_radix(number, 16).ok().filter(|pg| format!("{pg:08x}") == number && *pg < PGS_MAX);
         match kind {

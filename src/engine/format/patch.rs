@@ -84,7 +84,7 @@ impl Patch {
         }
     }
 
-    /// Calls `each` with the bytes of the page that each range covers.
+    /// Calls `each` with every range of page offsets that the patch changes.
     pub fn each_range(&self, mut each: impl FnMut(std::ops::Range<usize>)) {
         match table(self.ranges, &self.payload) {
             None => each(self.offset as usize..self.end()),

@@ -42,7 +42,8 @@ pub struct RecordFields {
     pub offset: u32,
     /// The number of ranges that a delta changes; 0 for a single one.
     pub ranges: u32,
-    /// The page id. In a page table record: the number of the node or of the run's part.
+    /// The page id. A page table record stores the number of its node here, or of its part of a list of pending
+    /// changes.
     pub page: u64,
     /// The page's previous record; none if there is none.
     pub prev: Lsn,
@@ -101,7 +102,7 @@ pub enum RecordKind {
     Free = 3,
     /// Fills the rest of a block.
     Filler = 4,
-    /// A node of the page table, or a part of a run.
+    /// A node of the page table, or part of a *run*: a list of page table changes that no leaf has yet.
     Table = 5,
     /// The result of a checkpoint.
     Manifest = 6,

@@ -11,7 +11,7 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 pub const OVERHEAD: usize = 40;
 /// The kind bytes of an encrypted record without a preamble, and with one.
 pub const KINDS: [u8; 2] = [7, 8];
-/// The bytes of the header that the tag covers.
+/// The range of header bytes that the authentication tag covers.
 const ASSOCIATED: std::ops::Range<usize> = 4..48;
 
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]

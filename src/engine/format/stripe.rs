@@ -48,29 +48,32 @@ pub struct SizedHeader<const BLOCKS: usize> {
     pub code: ErasureCode,
     /// The seed of the log's checksums.
     seed: u32,
-    /// The checksum of the input.
+    /// The checksum of the stripe's log bytes before erasure coding.
     digest: u32,
-    /// For each 4 KiB of input, the number of `UNIT`s before its trailing zeros. `None` if the stripe is flat.
+    /// For each 4 KiB of the stripe's log, its length without trailing zeros, in `UNIT`s. `None` if the stripe is
+    /// *flat*: stored with all its zeros.
     lengths: Option<Arc<[u8; BLOCKS]>>,
     pub columns: usize,
 }
 
-/// A contiguous range of a stripe's dense bytes within one data fragment.
+/// A *run* of cells: a contiguous range within one data fragment. It holds *dense bytes*: log without the trailing
+/// zeros of each 4 KiB.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CellRun {
     pub fragment: usize,
     pub columns: Range<usize>,
-    /// The range's offsets within the concatenated payloads of `columns`.
+    /// The byte offsets of this range, counted within the joined cell payloads of `columns`.
     pub bytes: Range<usize>,
 }
 
 impl CellRun {
-    /// The byte range that the run's columns occupy in each fragment.
+    /// The byte range that the cells of `columns` occupy in each fragment.
     pub fn cells(&self) -> Range<usize> {
         (1 + self.columns.start) * CELL..(1 + self.columns.end) * CELL
     }
 
-    /// Appends the run's bytes to `dense`, taking them from its data fragment's `cells` without verifying them.
+    /// Appends the payload bytes of this range to `dense`. They are taken, unverified, from the data fragment's
+    /// `cells`.
     pub fn extract(&self, cells: &[u8], dense: &mut Vec<u8>) {
         for (i, cell) in cells.as_chunks::<CELL>().0.iter().enumerate() {
             let [from, to] = [self.bytes.start, self.bytes.end].map(|n| n.saturating_sub(i * PAYLOAD).min(PAYLOAD));
@@ -91,11 +94,12 @@ pub struct CellFaults {
 impl<const BLOCKS: usize> SizedHeader<BLOCKS> {
     /// The length of the stripe's input, in bytes.
     pub const LEN: usize = BLOCKS * CELL;
-    /// The length of a buffer for the input or the dense bytes. The last cells reach beyond the stripe.
+    /// The length of a buffer for one stripe's log. It is longer than the stripe, because the last cells reach beyond
+    /// it.
     pub const BUFFER: usize = Self::LEN + 4 * CELL;
     const FLAT: [u8; BLOCKS] = [(CELL / UNIT) as u8; BLOCKS];
 
-    /// The header for an input.
+    /// Computes the header of the stripe at `at` from the stripe's log bytes, `input`.
     pub fn of(at: Lsn, code: ErasureCode, seed: u32, input: &[u8]) -> Self {
         let input = &input[..Self::LEN];
         let mut lengths = [0; BLOCKS];
@@ -111,7 +115,8 @@ impl<const BLOCKS: usize> SizedHeader<BLOCKS> {
         Self { at, code, seed, digest, lengths: (*lengths != Self::FLAT).then(|| Arc::new(*lengths)), columns }
     }
 
-    /// A placeholder header that locates the bytes of any flat stripe. It cannot be used to verify cells.
+    /// A placeholder header for a flat stripe (one stored with all its zeros). It locates bytes, but cannot verify
+    /// cells.
     pub fn of_flat(at: Lsn, code: ErasureCode) -> Self {
         let columns = Self::LEN.div_ceil(code.data() * PAYLOAD);
         Self { at, code, seed: 0, digest: 0, lengths: None, columns }
@@ -257,14 +262,15 @@ impl<const BLOCKS: usize> SizedHeader<BLOCKS> {
         lost
     }
 
-    /// The number of dense bytes before an offset of the input.
+    /// Converts an offset in the stripe's log to an offset in its dense bytes, which omit the trailing zeros of each 4
+    /// KiB.
     fn dense_offset(&self, offset: usize) -> usize {
         let Some(lengths) = &self.lengths else { return offset };
         let (before, rest) = lengths.split_at(offset / CELL);
         bytes_of(before) + rest.first().map_or(0, |length| (usize::from(*length) * UNIT).min(offset % CELL))
     }
 
-    /// The runs that hold a range of the input.
+    /// Maps a byte range of the stripe's log to the ranges of cells that hold it in the data fragments.
     pub fn runs(&self, range: Range<usize>) -> impl Iterator<Item = CellRun> + use<BLOCKS> {
         let dense = [range.start, range.end].map(|offset| self.dense_offset(offset));
         let len = self.columns * PAYLOAD;

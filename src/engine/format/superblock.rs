@@ -196,7 +196,7 @@ impl Superblock {
         }
         let history = EpochHistory::from_entries(entries.collect()).map_err(|_| SuperFault::Damaged)?;
         let clean = (raw.clean != 0).then_some(Lsn(raw.clean_end.get()));
-        // The writer of this file had the newest epoch, and a clean mark ends that epoch.
+        // A valid superblock lists no epoch above its own, and its clean mark is not below the start of its last epoch.
         let newest = history.entries().last();
         if newest.is_some_and(|e| e.epoch > raw.number.get() || clean.is_some_and(|end| end < e.begin)) {
             return Err(SuperFault::Damaged);
@@ -286,7 +286,8 @@ impl Geometry {
         crc32fast::hash(self.log.as_bytes())
     }
 
-    /// The alignment of epochs, fragments and zeroed space, which suits all disks that the volume may get.
+    /// The block size to which epochs, fragments and zeroed space are aligned. It suits any disk that the volume may
+    /// move to.
     pub fn block(&self) -> u64 {
         self.group_alignment().max(format::BLOCK_MIN)
     }
@@ -334,13 +335,13 @@ impl ColdSetting {
         self.present != self.wanted
     }
 
-    /// The setting after the user has chosen the form `wanted`.
+    /// Returns the cold log setting after the user has chosen `wanted`: full copies, or an erasure code.
     pub fn with(self, wanted: Cold) -> ColdSetting {
         let present = if self.is_on() { self.present } else { wanted };
         ColdSetting { present, wanted, changes: (self.changes + 1).min(ColdSetting::CHANGES_MAX) }
     }
 
-    /// The setting once all six slots hold nothing but copies.
+    /// Returns the cold log setting after all six slots have converted their fragments back to full copies.
     pub fn after_going_back(self) -> ColdSetting {
         ColdSetting { present: self.wanted, ..self.with(self.wanted) }
     }
@@ -379,9 +380,9 @@ pub struct CommitSetting {
 /// The progress of a scrub.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ScrubMark {
-    /// Everything below this address was compared in this round.
+    /// The current scrub has compared all log below this address.
     pub at: Lsn,
-    /// The start of the round, in microseconds since 1970; 0 before the first.
+    /// When the current scrub began, in microseconds since 1970; 0 before the first scrub.
     pub begun_us: u64,
 }
 
@@ -430,7 +431,7 @@ pub fn geometry_is_sane(g: &Geometry) -> bool {
 /// The length of each of the two copies in a superblock file.
 pub const PLACE: usize = 16 << 10;
 const MAGIC: [u8; 8] = *b"QUORSUPR";
-/// The incompatible feature of a clone that is not complete yet. Releases that do not know it refuse the volume.
+/// The incompatible feature flag that marks an unfinished clone. Releases that do not know the flag refuse the volume.
 const UNFINISHED_CLONE: u64 = 1 << 3;
 /// The incompatible feature of a volume that follows a bucket.
 const STANDBY: u64 = 1 << 1;

@@ -19,7 +19,7 @@ pub(super) struct Directories {
     turns: Arc<[crate::base::locks::Mutex<()>; 3]>,
 }
 
-/// The process that holds the lock file with the highest epoch.
+/// The writer, as found in the directories: the process that holds the lock file with the highest epoch.
 pub(super) struct FoundWriter {
     pub epoch: u64,
     pub address: String,

@@ -6,7 +6,7 @@ use crate::engine::format::record::RecordFault;
 use crate::error::{FollowError, KeyError, OpenError, ReadError, Stuck, StuckKind, older_releases};
 use std::time::Duration;
 
-/// An error is persistent once it has occurred this often, and has lasted for `PASSING`.
+/// A follower's error is persistent once it has occurred this many times, and has lasted for `PASSING`.
 const ERRORS_MIN: u32 = 4;
 pub(super) const PASSING: Duration = Duration::from_secs(1);
 /// After this time an error is persistent, even if no further attempt has finished.
@@ -19,7 +19,8 @@ pub(super) struct FollowFailure {
     is_lasting: bool,
     /// One of the member's threads has panicked, so the failure is permanent.
     pub is_final: bool,
-    /// After a divergence: the state that the member has shown, and the end of its epoch in the log. This is permanent.
+    /// Set if the member has shown a state that the log does not contain: that state's LSN, and the LSN at which its
+    /// epoch really ends. It is never cleared.
     pub diverged: Option<(Lsn, Lsn)>,
     newest: Stuck,
 }

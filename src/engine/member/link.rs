@@ -24,7 +24,8 @@ use std::time::Duration;
 
 /// The timeout for the writer's `Welcome` message.
 const WELCOME_MAX: Duration = Duration::from_secs(1);
-/// Unless a task waits, the log is applied in batches this far apart.
+/// The pause between two batches in which a member applies the log. There is no pause while an async task waits for an
+/// LSN.
 const BATCH: Duration = Duration::from_millis(50);
 /// The minimum time between two reports to the writer.
 const REPORT: Duration = Duration::from_millis(100);
@@ -33,8 +34,8 @@ const STUCK_REPORT: Duration = Duration::from_millis(500);
 /// How long a failover candidate pauses after failing to update its `SharedStructure`.
 const STRUCTURE_PAUSE: Duration = Duration::from_secs(5);
 
-/// The state up to which a failover candidate has updated its `SharedStructure`, and the earliest time of the next
-/// update.
+/// How far a failover candidate has updated its `SharedStructure` (in-memory data derived from the pages), and the
+/// earliest time of the next update.
 #[derive(Default)]
 struct FollowedStructure {
     seen: Lsn,

@@ -51,7 +51,7 @@ use std::time::{Duration, Instant};
 const APPLYING: Duration = Duration::from_millis(100);
 /// A later record usually proves a commit durable within this time.
 const PROOF_MAX: Duration = Duration::from_millis(500);
-/// How often a join tries to read the volume, because a writer may open it or free log meanwhile.
+/// The number of attempts to read the volume when joining. A writer that opens or frees log can make one fail.
 const TRIES: usize = 4;
 
 pub(crate) struct Membership {
@@ -69,7 +69,8 @@ pub(crate) struct Membership {
     alarm: Arc<Alarm>,
     /// True while `status` has a failure. The log cannot be followed until the superblocks are read again.
     is_failing: AtomicBool,
-    /// True if the last writer that was found marks SQLite's commits, which earlier releases do not.
+    /// True if the last writer found gives a SQLite file's first block a new version in each commit. Old releases do
+    /// not.
     pub writer_marks: AtomicBool,
     /// Signals changes of the role, and those changes of the state that the shared log tail's futex does not signal.
     progress: Progress,
@@ -116,7 +117,7 @@ impl Membership {
         Membership::join_as(at, options, opener, true, None)
     }
 
-    /// Joins a fork to read its log. The fork does not count as in use. `root` has the keys of its family.
+    /// Joins a fork only to read its log, without marking it as in use. `root` has the keys of the fork's root volume.
     #[cfg(feature = "backup")]
     pub fn join_without_parent(
         at: Placement,
@@ -124,7 +125,7 @@ impl Membership {
         root: &KeyStore,
     ) -> Result<Arc<Membership>, OpenError> {
         match Membership::join_as(at.clone(), options, Opener::PLAIN, false, None) {
-            // A writer whose keys another process has changed has only the new data key.
+            // Retry with the root's keys: after another process's key change, a writer has only the new data key.
             Err(OpenError::Key(_)) => Membership::join_as(at, options, Opener::PLAIN, false, Some(root)),
             joined => joined,
         }
@@ -269,7 +270,7 @@ impl Membership {
         self.stuck().map_or(Ok(()), |stuck| Err(ReadError::Stuck(Box::new(stuck))))
     }
 
-    /// Fails while the member is stuck, with `Diverged` if a divergence is the cause.
+    /// Fails while the member cannot follow the log, with `Diverged` if it has shown a state that the log lacks.
     fn check_following(&self) -> Result<(), FollowError> {
         self.check_not_stuck().or_else(|e| self.check_not_diverged().and(Err(e.into())))
     }
@@ -289,11 +290,11 @@ impl Membership {
 
     /// Reads the superblocks again. Fails if the slots lack log that the member has already shown.
     fn refresh(&self) -> Result<(), FollowError> {
-        // Take `seen` first, because the shared log tail may advance it while the slots are read.
+        // Read `seen` before the slots, because it may advance from the shared log tail meanwhile.
         let seen = self.follower.seen();
         let known = self.follower.history().last();
         let recovered = recover(&*self.workers).map_err(|e| match e {
-            // The volume was complete when the member joined, and only a standby marks it as unfinished again.
+            // The volume was no unfinished clone when the member joined, so a standby must have set that flag.
             OpenError::UnfinishedClone(_) => OpenError::of_kind(
                 ErrorKind::Retry,
                 "the volume cannot be read until its standby has fetched the bucket's newest state",
@@ -319,7 +320,7 @@ impl Membership {
         self.note(self.refresh());
     }
 
-    /// Advances to the state at `lsn`, which a standby in this process has written and no later record proves yet.
+    /// Advances to the state at `lsn`, which a standby in this process wrote. No later record shows it as durable yet.
     #[cfg(feature = "backup")]
     pub fn reach_applied(&self, epoch: u64, lsn: Lsn) {
         if self.check_open().is_ok() && !self.is_failing() && self.follower.history().last().epoch == epoch {
@@ -346,7 +347,7 @@ impl Membership {
         self.structure_to_follow().is_none_or(|structure| structure.follow(self.follower.view(self.now())))
     }
 
-    /// Brings the follower to the state of the volume that this member has written.
+    /// Advances the follower to the last state that this member committed as the writer of `volume`.
     fn follow_own(&self, volume: &OpenVolume) -> Result<(), FollowError> {
         let (w, follower) = (&volume.writer, &self.follower);
         if follower.seen() < w.tickets.vdl() || follower.history().last().epoch < w.epoch {
@@ -473,8 +474,8 @@ impl Membership {
         }
     }
 
-    /// Waits for the state at `lsn`. No later record proves the last commit in the files, so after a while the slots
-    /// are read again to count its copies (I27).
+    /// Waits until the member shows the state at `lsn`. No later record shows that the log's last commit is durable, so
+    /// after a while this reads the slots again to count that commit's copies (I27).
     pub fn wait_until(&self, lsn: Lsn, most: Duration) -> Result<Lsn, FollowError> {
         let begun = clock::now();
         loop {
@@ -512,15 +513,15 @@ impl Membership {
         board.as_ref().filter(|board| was_killed(board.liveness_futex().load(Ordering::Acquire))).map(|_| epoch)
     }
 
-    /// True if the writer was killed and the slots have not been read since. They may have a commit that the shared log
-    /// tail lacks, and that another member already shows.
+    /// True if the writer was killed and this member has not read the slots since. The slots may have a commit that the
+    /// shared log tail lacks, and that another member already shows.
     pub fn is_unread_after_kill(&self) -> bool {
         let killed = self.killed_epoch();
         killed.is_some() && self.own_writer().is_none() && self.status.lock().read_after_kill != killed
     }
 
     /// Waits until a live writer's shared log tail has reached `lsn`. A member that has read the slots may be ahead of
-    /// the shared log tail, which other members rely on.
+    /// that tail, and other members see only the tail.
     pub fn wait_for_board(&self, lsn: Lsn, most: Duration) -> Result<(), FollowError> {
         let is_behind =
             || self.follower.board_vdl().is_some_and(|vdl| vdl < lsn) && matches!(self.role(), Role::Linked(_));
@@ -601,8 +602,8 @@ impl Membership {
         self.writer().or_else(|_| supervisor.promote(self, BY_FORCE, None))
     }
 
-    /// Takes the volume of a standby that this process has promoted. False if this member is not a failover candidate,
-    /// or cannot write it.
+    /// Makes this member the writer of `volume`, a standby that this process has promoted. Returns false if the member
+    /// is not a failover candidate, or cannot write the volume.
     #[cfg(feature = "backup")]
     pub fn adopt(&self, volume: &Arc<OpenVolume>) -> bool {
         let mut supervisor = self.supervisor.lock();
@@ -674,7 +675,7 @@ impl Membership {
     /// Ends the membership. Returns the volume if this member writes it.
     pub fn detach(&self) -> Option<Arc<OpenVolume>> {
         self.follower.reads.check_here().ok()?;
-        // A waker or an event callback may drop the last handle on the supervisor's thread, which may hold the lock.
+        // Do not lock on the supervisor's own thread, which may hold the lock while a callback drops the last handle.
         let _supervisor = (self.thread.get() != Some(&std::thread::current().id())).then(|| self.supervisor.lock());
         self.follower.reads.closed.store(true, Ordering::SeqCst);
         let volume = self.writer().ok();

@@ -12,7 +12,7 @@ pub(super) const DOUBLED_MAX: Duration = Duration::from_secs(10);
 
 pub(super) struct Silence {
     usual: Duration,
-    /// The doubled timeout, and the time at which it reverts to `usual`.
+    /// The doubled timeout for a silent writer, and the time at which the timeout reverts to `usual`.
     doubled: (Duration, Duration),
     pub next_turn: Duration,
     unanswered: u32,
@@ -35,7 +35,7 @@ impl Silence {
     /// Records one ping interval. Unless VDL `has_moved`, the caller then sends a ping.
     pub fn turn(&mut self, now: Duration, has_moved: bool) {
         let pause = self.limit(now) / PINGS;
-        // If this failover candidate did not run in time, the writer may not have run either.
+        // Do not count a ping as missed if this process itself ran late: the writer may have been stalled too.
         let is_late = now > self.next_turn + pause / 2;
         seeded_bug!(LateTurnCounts: is_late = false);
         self.unanswered = if has_moved { 0 } else { self.unanswered.saturating_add(u32::from(!is_late)) };
@@ -46,8 +46,8 @@ impl Silence {
         self.unanswered > PINGS
     }
 
-    /// Records that the writer was replaced. One missed ping counts as a failover for silence, because another
-    /// candidate may have acted first.
+    /// Records that the writer was replaced, and doubles the timeout if that writer was silent. One missed ping is
+    /// enough to count as silent, because another failover candidate may have acted first.
     pub fn replaced(&mut self, now: Duration) {
         if std::mem::take(&mut self.unanswered) > 1 {
             self.doubled = ((self.limit(now) * 2).min(DOUBLED_MAX).max(self.usual), now + DOUBLED_FOR);

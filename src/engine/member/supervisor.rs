@@ -30,10 +30,11 @@ const MINUTE: Duration = Duration::from_secs(60);
 const TIER_WAIT: Duration = Duration::from_millis(20);
 /// The longest pause between two reads of the files.
 const POLL_MAX: Duration = Duration::from_millis(100);
-/// After a writer ends, members leave the disks to the failover candidate for this long.
+/// After a writer ends, other members delay their disk reads for this long, so that the failover candidate opens
+/// faster.
 const HEIR_FIRST: Duration = Duration::from_millis(250);
-/// An opener that has no control socket after this time, and after `silent_after`, is overruled. The timeout doubles
-/// each time, until the member connects to a writer.
+/// If an opener has no control socket after this time, and after `silent_after`, a failover candidate tries to replace
+/// it. The timeout doubles each time, until the member connects to a writer.
 const OPENER_MAX: Duration = Duration::from_secs(2);
 /// The opener of a synchronous volume gets this much extra time, because it waits for the bucket.
 const BUCKET_MAX: Duration = Duration::from_secs(10);
@@ -63,21 +64,21 @@ impl Retry {
 pub(super) struct Supervisor {
     directories: Directories,
     silence: Silence,
-    /// VDL at the last turn of `silence`.
+    /// The VDL at the last ping interval, to tell whether the writer has made progress since.
     vdl: Lsn,
-    /// The writers up to this epoch are dead or overruled, although they may still hold their locks.
+    /// The writers up to this epoch are ignored, because they are dead or timed out. They may still hold their locks.
     gone: u64,
     /// The highest claim and the writer's epoch at the last check. `refreshed` has both as of the last superblock read.
     found: (u64, Option<u64>),
     refreshed: Option<(u64, Option<u64>)>,
     /// The last time that `found` changed or the writer showed a sign of life.
     found_at: Duration,
-    /// The member's state when it last failed to get the writer's shared log tail.
+    /// The LSN that the member had reached when it last failed to get the writer's shared log tail.
     seen: Lsn,
-    /// True once a writer has had a control socket here. A writer without one is then taken to be still opening the
-    /// volume.
+    /// True once a writer of this volume was seen to have a control socket. From then on, a writer without a socket is
+    /// assumed to be still opening the volume.
     knows_doors: bool,
-    /// The volume that this member has written, while the follower has not reached its last state.
+    /// The volume that this member had open as the writer. It is kept until the follower has reached its last commit.
     unreached: Option<Arc<OpenVolume>>,
     opener_max: Duration,
     check: Retry,
@@ -132,7 +133,7 @@ impl Supervisor {
         }
     }
 
-    /// Does what is due. Returns the time of the next step.
+    /// Runs one step of the supervisor for the member's current role. Returns the time at which the next step is due.
     pub fn step(&mut self, m: &Arc<Membership>) -> Duration {
         if self.directories.have_changed() {
             // Wait briefly before checking, because an opener creates many files in a row.
@@ -282,7 +283,8 @@ impl Supervisor {
 
     fn find_writer(&mut self, m: &Arc<Membership>) {
         let (claim, writer) = self.directories.check(m);
-        // The process that holds a standby is never overruled, and its epochs may be below those of a former primary.
+        // Never ignore the process that runs a standby: it is not replaced, and its epochs may be below a former
+        // primary's.
         self.gone = if m.follower.is_of_standby() { 0 } else { self.gone };
         let writer = writer.filter(|writer| writer.epoch > self.gone);
         let found = (claim, writer.as_ref().map(|writer| writer.epoch));
@@ -303,7 +305,8 @@ impl Supervisor {
         if !matches!(m.role(), Role::Files(epoch, address) if epoch == writer.epoch && address == writer.address) {
             m.set_role(Role::Files(writer.epoch, writer.address));
         }
-        // Log that was freed or damaged before this member read it looks like the log's end.
+        // Log that was freed or damaged before this member read it looks like the end of the log. Detect that case from
+        // the newest manifest.
         if self.check.pauses.last() == SECOND {
             let (manifest, freed) = m.follower.reads.pages.reader.newest_manifest();
             let freed_to = freed.ranges().last().map_or(Lsn::NONE, |range| range.to);
@@ -314,21 +317,21 @@ impl Supervisor {
         self.seen = m.follower.seen();
     }
 
-    /// Waits for the shared log tail of a writer that hangs or is still opening, and overrules that writer after a
-    /// timeout.
+    /// Handles a writer that provides no shared log tail, because it hangs or is still opening. After a timeout, a
+    /// failover candidate treats that writer as gone.
     fn without_board(&mut self, m: &Membership, epoch: u64, claim: u64, why: &io::Error) {
         let last = m.follower.history().last();
         let seen = m.follower.seen();
         let is_mute = why.kind() == ErrorKind::WouldBlock;
         self.knows_doors |= is_mute;
         let has_no_socket = matches!(why.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused);
-        // A control socket that is busy with a long request does not answer either, so progress in the log counts as
-        // life.
+        // A control socket that is busy with a long request does not answer either, so progress in the log also shows
+        // that the writer is alive.
         if !has_no_socket && (!is_mute || seen != self.seen) {
             self.found_at = m.now();
         }
-        // A writer has finished opening once it has written log, or once it has decided if control sockets may not work
-        // here.
+        // A writer without a socket has finished opening once it has written log. If no writer has had a socket yet,
+        // sockets may not work here, and a recorded decision is enough.
         let works = has_no_socket && last.epoch == claim && (seen > last.begin || !self.knows_doors);
         let is_overdue = |most| m.now() > self.found_at + most;
         let mut status = m.status.lock();
@@ -468,7 +471,7 @@ impl Supervisor {
     }
 }
 
-/// Whether every slot should have the record at `lsn` by now. A slot may lag by as much as the writer's ring holds.
+/// Whether every slot should have the record at `lsn` by now. A slot may lag by the size of the writer's log buffer.
 pub(super) fn is_on_all_slots(lsn: Lsn, vdl: Lsn) -> bool {
     seeded_bug!(LagReported: return true);
     lsn + 2 * format::LAL < vdl

@@ -72,7 +72,7 @@ pub struct PageHead {
 }
 
 impl PageHead {
-    /// The head of a page whose newest record is an image.
+    /// The `PageHead` of a page whose newest record is the image at `lsn`.
     pub fn image(lsn: Lsn) -> PageHead {
         PageHead { lsn, base: lsn, depth: 0, deeper: false }
     }
@@ -188,7 +188,8 @@ impl Pages {
         self.share_memory();
     }
 
-    /// Gives summaries up to three quarters of the cache's memory, and pages the rest.
+    /// Divides the cache's memory: page summaries (see `summaries`) get up to three quarters, and cached pages get the
+    /// rest.
     fn share_memory(&self) {
         let all = self.cache_max();
         let pages_least = (all / 4).max(least_cache(self.reader.page_size().into()) / 2);
@@ -210,8 +211,8 @@ impl Pages {
         self.share_memory();
     }
 
-    /// Reads a page version and keeps its digest, because the program may overwrite the page later. `is_cold` is true
-    /// if the version was not cached.
+    /// Reads a page version and keeps its digest (hashes of its parts), so that a later overwrite can log only the
+    /// parts that changed. `is_cold` is true if the version was not cached.
     #[cfg(feature = "mount")]
     pub fn keep_digest(&self, page: PageId, head: PageHead, is_cold: bool) -> Result<Bytes, ReadError> {
         let cached = self.cached(head.lsn).map_or_else(|| self.put_together(page, head, &mut Vec::new()), Ok)?;
@@ -227,7 +228,8 @@ impl Pages {
         Ok(bytes)
     }
 
-    /// The chain of the version at `lsn`, if that version is cached or has a summary.
+    /// What is known in memory about the chain of records of the page version at `lsn`, from the cache or from a
+    /// summary.
     pub fn known_chain(&self, lsn: Lsn) -> Option<KnownChain> {
         self.cached(lsn).map(|page| page.with(())).or_else(|| Some(self.summaries.get(lsn)?.with(())))
     }
@@ -255,7 +257,8 @@ impl Pages {
         self.cache.get(&lsn)
     }
 
-    /// Fills in the base and exact depth of `head` from the cache, if they are missing and the version is cached.
+    /// Completes `head` with its image's address and its exact number of deltas, if those are missing and known in
+    /// memory.
     pub fn with_cached_depth(&self, head: PageHead) -> PageHead {
         match (head.deeper || head.base.is_none()).then(|| self.known_chain(head.lsn)).flatten() {
             Some(CachedPage { base, depth, .. }) => PageHead { base, depth, deeper: false, ..head },
@@ -323,8 +326,7 @@ impl Pages {
         Ok(Some(leaf).filter(|leaf| !leaf.is_none()))
     }
 
-    /// The page table's leaves for some pages, with reads that are in flight at the same time. A leaf that was never
-    /// written is empty.
+    /// Reads the page table's leaves for `pages` in parallel. A leaf that was never written is returned empty.
     pub fn leaves(&self, root: &TableRoot, pages: &[PageId]) -> Result<Vec<Bytes>, ReadError> {
         let addresses = pages.iter().map(|page| self.leaf_address(root, *page)).collect::<Result<Vec<_>, _>>()?;
         let cold = addresses.iter().flatten().filter(|lsn| !self.is_cached(**lsn) && !self.is_in_buffer(**lsn));
@@ -554,7 +556,7 @@ fn is_node(record: &OwnedRecord) -> bool {
     record.fields.kind == RecordKind::Table && page_table::is_node(&record.payload)
 }
 
-/// The head that a version in a layer stands for; none if it frees the page.
+/// Converts a page version from the overlay to a `PageHead`. Returns `None` if that version frees the page.
 pub fn head_of(v: PageVersion) -> Option<PageHead> {
     (!v.free).then_some(PageHead { lsn: v.lsn, base: v.base, depth: v.depth, deeper: false })
 }

@@ -48,8 +48,8 @@ impl<C> CachedPage<C> {
         CachedPage { contents, original_lsn, base, depth, steps, changed }
     }
 
-    /// Updates the chain information for a new newest record at `lsn`. `changed` must already include that record's
-    /// parts.
+    /// Updates the information about the page's chain after `record` was added at `lsn`. `changed` must already include
+    /// the parts of the page that `record` changes.
     pub fn ending_at(self, lsn: Lsn, record: &RecordFields) -> CachedPage<C> {
         let RecordFields { original_lsn, depth, .. } = *record;
         let after = CachedPage { original_lsn, depth, steps: record.steps_from(lsn), ..self };

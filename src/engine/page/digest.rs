@@ -15,7 +15,7 @@ const HASH_BYTES: usize = 9;
 /// The secret key for all digests of one open volume.
 pub struct DigestKey([u128; WORDS]);
 
-/// The hashes of a page's pieces.
+/// A page's digest: one hash for each 128 bytes of the page.
 #[derive(Clone)]
 pub struct Digest(Arc<[[u8; HASH_BYTES]]>);
 

@@ -19,7 +19,7 @@ const SLOTS: usize = if cfg!(quorate_loom) {
 /// No page has this id.
 const NO_PAGE: u64 = u64::MAX;
 
-/// The cached entries of one root of the page table. Each is in the format of a leaf.
+/// A cache of page table entries for one version of the table. Entries are encoded as in the table's leaves.
 pub struct EntryCache(Box<[CacheSlot]>);
 
 struct CacheSlot {

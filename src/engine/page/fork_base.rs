@@ -26,7 +26,7 @@ pub(crate) struct ForkBase {
     page_size: u64,
     /// Why the parent does not retain the fork's base state; `None` if it does.
     pub unheld: Option<String>,
-    /// Tells the parent that the fork is in use, until it is dropped.
+    /// A guard that marks the fork as in use for as long as it is held.
     _hold: Box<dyn Any + Send + Sync>,
 }
 
@@ -69,7 +69,8 @@ impl ForkBase {
         Ok(Page::new(page, INHERITED, self.state.read(page).map_err(of_parent)?.into_bytes()))
     }
 
-    /// The pages whose freed marks differ between two states, among those that the page `marks` covers.
+    /// The inherited pages that the fork has freed in only one of two states. It compares only the page `marks`, which
+    /// has a "freed" byte for each page of one range of ids.
     pub fn differing(&self, marks: PageId, one: &ReadPoint, other: &ReadPoint) -> Result<Vec<PageId>, ReadError> {
         let both = [found(one.read(marks))?, found(other.read(marks))?];
         let differs = |at: &u64| {
@@ -106,7 +107,8 @@ impl Reads {
         root.state.reads().pages.reader.key_store.ring()
     }
 
-    /// Reads a page of which the volume has no record. `read` reads another page of the same state.
+    /// Reads a page that has no record in this volume's log, from the parent if this is a fork. `read` reads the fork's
+    /// own pages that record which inherited pages it has freed.
     #[cold]
     pub(super) fn read_inherited(
         &self,

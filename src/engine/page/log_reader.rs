@@ -175,7 +175,8 @@ impl LogReader {
         }
         for (lsn, hint) in wanted {
             if !found.iter().any(|(at, _)| at == lsn) {
-                // Reuse the lookup so that the same slot is asked first, and its bad copy is reported.
+                // Keep the slot order of the first attempt, so that the slot that failed is asked first and its bad
+                // copy is reported.
                 found.extend(self.record_by(&lookup, *lsn, *hint).ok().map(|record| (*lsn, record)));
             }
         }
@@ -396,7 +397,8 @@ impl LogReader {
         Ok(found)
     }
 
-    /// The groups from `from` on in a bucket. `faults` are those of the slots.
+    /// Reads the groups that start at `from` from the fallback bucket. `faults` says why each slot failed to supply
+    /// them.
     fn in_bucket<T>(
         &self,
         from: Lsn,

@@ -118,8 +118,7 @@ impl LogSource {
     }
 
     /// Lets a read that finds no good copy retry in directories that have replaced the slots' original ones. Use this
-    /// only for a state that the volume retains, because every history that continues in the slots has the same log
-    /// there.
+    /// only for a state that the volume retains: only for such a state must the new directories hold the same log.
     pub fn follow_new_disks(&self) {
         self.follows_new_disks.store(true, Ordering::Relaxed);
     }
@@ -237,7 +236,7 @@ impl LogLookup<'_> {
                 self.slots.silent.set(self.slots.silent.get().without(slot));
             }
         }
-        // Retry even if this read followed no replacement, because another read may have done so first.
+        // Retry even if no directory was switched just above, because another read may have switched it first.
         self.in_any_form(at, attempt)
     }
 
@@ -349,7 +348,7 @@ impl LogLookup<'_> {
     ) -> Option<(T, ReadFaults)> {
         self.slots.bad.set(left_out.into_iter().collect());
         let found = attempt(&LogPlace::Fragments(&|len| Ok(self.slots.decoded(header, left_out, at, len)))).ok()?;
-        // A slot that still has a good full copy needs no fragment.
+        // Report a bad fragment only for slots that have no good full copy of this log either.
         let bad = self.slots.bad.get().iter().filter(|slot| self.in_copy(*slot, at, attempt).is_err());
         Some((found, bad.map(|slot| (slot, SlotFault::Damaged("its fragment fails verification".into()))).collect()))
     }

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The most batches of reads that wait for the thread.
+/// The maximum number of read batches that are queued for the prefetch thread.
 const WAITING_MAX: usize = 64;
 /// The thread ends after this time without a batch.
 const IDLE_MAX: Duration = Duration::from_millis(100);

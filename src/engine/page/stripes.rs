@@ -30,11 +30,11 @@ pub struct KnownStripes {
 struct RecentStripes {
     /// Each stripe's address, and its header if it has fragments, keyed by the stripe's number modulo [`KNOWN_MAX`].
     found: BTreeMap<u64, (Lsn, Option<StripeHeader>)>,
-    /// The erasure code of the last stripe that was found, if that stripe was flat.
+    /// The erasure code of the last stripe that was found, if that stripe was flat (stored with all its zeros).
     flat: Option<ErasureCode>,
 }
 
-/// The form in which a stripe is expected.
+/// How a stripe is expected to be stored: as full copies, or as fragments.
 pub enum ExpectedForm {
     Copies,
     Fragments(StripeHeader),
@@ -44,7 +44,7 @@ pub enum ExpectedForm {
 }
 
 impl ExpectedForm {
-    /// Where the bytes probably lie in the fragments.
+    /// The known or guessed stripe header, which locates log bytes in the fragments. `None` for full copies.
     pub fn layout(&self) -> Option<&StripeHeader> {
         match self {
             ExpectedForm::Copies => None,
@@ -79,7 +79,7 @@ impl KnownStripes {
     }
 }
 
-/// One read's access to the fragments, with what it has learned about the slots.
+/// The state of one read from fragments: the order of the slots, and which of them were slow or damaged.
 pub struct FragmentReads<'a> {
     pub dirs: &'a SlotDirs,
     pub geometry: &'a Geometry,
@@ -98,7 +98,7 @@ fn range_of(header: &StripeHeader, at: Lsn, len: usize) -> Range<usize> {
     from..from + len
 }
 
-/// The bytes of the log at `at`, from their dense bytes.
+/// Rebuilds `len` bytes of log at `at` from `dense`, by restoring the trailing zeros that fragments omit.
 pub fn expanded(header: &StripeHeader, at: Lsn, len: usize, mut dense: Vec<u8>) -> Vec<u8> {
     dense.resize(len, 0);
     header.expand(range_of(header, at, len), &mut dense);
@@ -137,7 +137,8 @@ impl FragmentReads<'_> {
         header
     }
 
-    /// Where a range lies in the data fragments. None for a run whose slot is avoided.
+    /// Locates a range of log in the data fragments, one part per fragment. A part is `None` if its slot is in
+    /// `avoided`.
     pub fn locate(
         &self,
         header: &StripeHeader,
@@ -160,7 +161,7 @@ impl FragmentReads<'_> {
         Ok(expanded(header, at, len, dense))
     }
 
-    /// A range from any cells that verify. A column with too few of them reads as zeros.
+    /// Decodes a range of log from any valid cells. A column with too few valid cells reads as zeros.
     pub fn decoded(&self, header: &StripeHeader, left_out: Option<Slot>, at: Lsn, len: usize) -> Vec<u8> {
         let mut dense = Vec::with_capacity(len);
         for run in header.runs(range_of(header, at, len)) {

@@ -15,12 +15,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The memory that the two maps and the allocator take for an entry.
 const ENTRY_OVERHEAD: usize = 96;
 
-/// The facts that are kept about a page's bytes.
+/// What is remembered of a page's contents, so that an overwrite can log only its changes after the page has left the
+/// cache.
 #[derive(Clone)]
 pub enum PageSummary {
     Digest {
         digest: Digest,
-        /// How many more writes log a cumulative delta, because the page was recently read from disk.
+        /// How many more writes of the page log all its changes since its image in one delta. It is set when the page
+        /// is read from disk.
         folds_left: u8,
     },
     /// The first bytes of a page that is being overwritten from front to back.

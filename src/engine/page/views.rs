@@ -36,18 +36,19 @@ pub(crate) struct Pinned {
     is_listed: bool,
 }
 
-/// State that a layer above the volume, such as a store, derives from the pages and keeps in memory beside the cache.
+/// In-memory data that a layer above the volume, such as a store, derives from the pages and keeps beside the page
+/// cache.
 pub(crate) trait SharedStructure: std::any::Any + Send + Sync {
-    /// The structure's approximate memory use, in bytes.
+    /// The approximate memory that this derived data uses, in bytes.
     fn memory(&self) -> u64;
 
     /// Called when the cleaner has relocated a page: the record at `to` holds the same version as the one at `from`.
     fn relocated(&self, page: PageId, from: Lsn, to: Lsn);
 
-    /// Loads what the structure lacks of `state`, so that later uses need not. Returns false on failure.
+    /// Brings the derived data up to date with `state`, so that later uses need not load it. Returns false on failure.
     fn follow(&self, state: ReadPoint) -> bool;
 
-    /// The debt that the structure's commits have left in `state`. `None` if it cannot be read.
+    /// The debt that the commits of the layer above have left in `state`. `None` if it cannot be read.
     fn debt(&self, state: ReadPoint) -> Option<crate::health::Debt>;
 }
 
@@ -65,10 +66,11 @@ pub(crate) struct Reads {
     ahead: Arc<ReadAhead>,
 }
 
-/// How often a failed read is repeated.
+/// The maximum number of retries of a failed page read.
 const RETRIES: usize = 2;
 
-/// Names the caller's own read point `at` in [`ReadError::ReadPointGone`], in place of the freed address.
+/// If `e` is [`ReadError::ReadPointGone`], replaces the freed address in it with `at`, the LSN at which the caller
+/// reads.
 pub(crate) fn with_read_point(e: ReadError, at: Lsn) -> ReadError {
     if let ReadError::ReadPointGone(_) = e { ReadError::ReadPointGone(at) } else { e }
 }
@@ -87,7 +89,7 @@ impl Reads {
         }
     }
 
-    /// The bytes of memory that the cache and the structure take.
+    /// The bytes of memory that the page cache and the `SharedStructure` use.
     pub fn memory(&self) -> u64 {
         let structure = self.structure.lock().clone();
         self.pages.cached_bytes() + structure.map_or(0, |structure| structure.memory())
@@ -142,8 +144,8 @@ impl Reads {
         self.read_inherited(page, &|marks| self.read(marks, at))
     }
 
-    /// A state that a pin in the manifest retains. It is not an open view: it retains nothing itself, and is never
-    /// revoked.
+    /// Returns a handle for reading a past state that the manifest already retains. Unlike an open view, the handle
+    /// retains no log itself, and is never revoked.
     pub fn kept_state(self: &Arc<Self>, map: PageIndex, lsn: Lsn) -> ReadPoint {
         let map = Mutex::new(Some(Arc::new(map)));
         ReadPoint(Arc::new(Pinned { reads: self.clone(), lsn, since: Duration::ZERO, map, is_listed: false }))
@@ -154,7 +156,7 @@ impl Reads {
         self.view_of(self.pages.map(), lsn, since)
     }
 
-    /// Pins the state below `lsn` of the given index.
+    /// Opens a view that reads the records below `lsn` through the page index `map`.
     pub fn view_of(self: &Arc<Self>, map: Arc<PageIndex>, lsn: Lsn, since: Duration) -> ReadPoint {
         let is_here = self.is_here();
         let pinned = Arc::new(Pinned { reads: self.clone(), lsn, since, map: Mutex::new(Some(map)), is_listed: true });
@@ -238,7 +240,7 @@ impl OpenViews {
 }
 
 impl Pinned {
-    /// The index that the view reads; none once it is revoked.
+    /// The page index through which the view reads; `None` once the view is revoked.
     pub fn map(&self) -> Option<Arc<PageIndex>> {
         self.map.lock().clone()
     }
@@ -308,7 +310,8 @@ impl ReadPoint {
         self.prefetch_inherited(pages);
     }
 
-    /// Reads pages that a program may overwrite later, and keeps their digests. Those of a fork's parent need none.
+    /// Reads pages that a program may overwrite later, and keeps their digests, so that an overwrite can log only its
+    /// changes. Pages inherited from a fork's parent need no digest.
     #[cfg(feature = "mount")]
     pub fn read_for_overwrite(&self, wanted: &[PageId]) -> Result<Vec<bytes::Bytes>, ReadError> {
         let pages = &self.0.reads.pages;
@@ -354,14 +357,14 @@ impl ReadPoint {
 
     /// The pages that changed since the page table was written, and whether they are freed.
     fn changed(&self, map: &PageIndex) -> Result<BTreeMap<PageId, bool>, ReadError> {
-        // The newest layer comes last and wins.
+        // Visit the newest overlay layer last, so that its versions replace the older ones.
         let layers = map.frozen.iter().chain([&map.current]);
         let changed = layers.flat_map(|l| l.sorted(self.0.lsn)).map(|(page, version)| (page, version.free)).collect();
         self.check_not_revoked().map(|()| changed)
     }
 
-    /// The number of pages that the volume's own log has in this state. The manifest counts those in the leaves of the
-    /// page table, so only leaves with later changes are read.
+    /// The number of pages in this state, without those inherited from a parent. The manifest has the count for the
+    /// page table's leaves, so only leaves with later changes are read.
     pub fn own_page_count(&self) -> Result<u64, ReadError> {
         let map = self.map()?;
         let (pages, changed, pending) = (&self.0.reads.pages, self.changed(&map)?, &map.root.pending);
@@ -397,7 +400,7 @@ impl ReadPoint {
         let uppers = (map.root.top.len() as u64).max(pending.leaves_end().div_ceil(page_table::FANOUT));
         for i in 0..uppers {
             let first = i * page_table::FANOUT * page_table::FANOUT;
-            // Leaves that are written, and those for which there are only pending changes.
+            // Visit both the leaves that were written, and the leaves that so far exist only as pending changes.
             let upper = map.root.upper(PageId(first));
             let leaves = upper.map(|upper| pages.node(PageId(first), upper)).transpose()?;
             let mut leaves = leaves.map_or(Vec::new(), |node| page_table::numbers(&node));

@@ -16,9 +16,9 @@ use std::cmp::Ordering;
 pub struct SlotEvidence {
     /// The number of the slot's newest decision.
     pub number: u64,
-    /// The history of that decision.
+    /// The epoch history in the slot's newest decision.
     pub history: EpochHistory,
-    /// The index of the newest history entry that is evidence. The slot holds nothing from later epochs.
+    /// The index in `history` of the newest epoch that the slot attests to. The slot holds nothing from later epochs.
     newest: usize,
     /// How far the epoch at `newest` was known to be durable. None if that epoch wrote nothing.
     used: Option<Lsn>,
@@ -26,22 +26,23 @@ pub struct SlotEvidence {
     epochs_listed: usize,
 }
 
-/// Whether a history covers all of a slot's evidence.
+/// Whether an epoch history contains all the log that a slot knows to be durable (the slot's *evidence*).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Containment {
     Contains,
     Lacks,
-    /// The slot's evidence is older than the first epoch of the history. The manifest may list older epochs.
+    /// All epochs that the slot attests to precede the history's first epoch. The manifest may list such older epochs.
     Older,
 }
 
 impl SlotEvidence {
-    /// Builds a slot's evidence. `known` returns how far the slot knows an epoch to be durable, or none if the slot
-    /// holds nothing from that epoch.
+    /// Builds a slot's *evidence*: which epochs wrote log, and how far that log was durable. `known` returns how far
+    /// the slot knows an epoch to be durable, or none if the slot holds nothing from that epoch.
     ///
-    /// The log that a decision closes is evidence only once the decision's own epoch has written something. Until then
-    /// the decision is a proposal: its opener may have died without the next opener seeing it. A decision whose number
-    /// has no random part is always evidence, because two openers may have used that number for different histories.
+    /// The end that a decision sets for the previous epoch is evidence only once the decision's own epoch has written
+    /// something. Until then the decision is a proposal: its opener may have died without the next opener seeing it. A
+    /// decision whose number has no random part is always evidence, because two openers may have used that number for
+    /// different histories.
     pub fn new(
         number: u64,
         history: EpochHistory,
@@ -58,8 +59,8 @@ impl SlotEvidence {
         SlotEvidence { number, history, newest, used, epochs_listed }
     }
 
-    /// Whether `history` covers the slot's evidence: each epoch that wrote something, as far as it was known to be
-    /// durable.
+    /// Whether `history` contains each epoch that this slot knows to have written log, as far as that log was known to
+    /// be durable.
     pub fn is_in(&self, history: &EpochHistory) -> Containment {
         let listed_from = history.entries()[0].epoch;
         let mut is_joined = false;
@@ -72,8 +73,8 @@ impl SlotEvidence {
             };
             match (to, listed) {
                 (Some(to), Some(e)) if to > e.end => return Containment::Lacks,
-                // The epoch's number is unique, so a match covers all earlier epochs, even those that manifests have
-                // dropped.
+                // A random epoch number is unique, so two histories that share this epoch also share all earlier ones,
+                // even those that manifests have dropped.
                 (_, Some(e)) if EpochNumber(e.epoch).is_drawn() => return Containment::Contains,
                 (_, Some(_)) => is_joined |= to.is_some(),
                 (None, None) => (),
@@ -112,7 +113,7 @@ pub struct PossibleHistory {
 pub struct ChosenHistory {
     /// All branches, highest decision first. Never empty.
     pub all: Vec<PossibleHistory>,
-    /// The active branch. None if the slots' evidence does not identify it.
+    /// The active branch. `None` if the slots' contents do not determine which branch that is.
     pub chosen: Option<PossibleHistory>,
 }
 

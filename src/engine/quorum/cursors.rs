@@ -167,8 +167,8 @@ impl QuorumState {
         self.slots.iter().filter(|s| idle(s)).count() >= WRITE_QUORUM
     }
 
-    /// The address up to which four slots are durable, if it is beyond VCL: a fence check is due. Its result goes to
-    /// [`QuorumState::fence_checked`], with this address.
+    /// Returns the address up to which four slots are durable, if it is beyond VCL. The caller must then run a fence
+    /// check, and pass its result and this address to [`QuorumState::fence_checked`].
     pub fn wants_fence_check(&self) -> Option<Lsn> {
         let quorum = self.fourth_highest(|s| s.cursor)?;
         (quorum > self.vcl && self.fenced.is_none()).then_some(quorum)
@@ -205,7 +205,7 @@ impl QuorumState {
 
     /// The fourth highest value of the live slots; none if fewer than four are live.
     fn fourth_highest(&self, value: impl Fn(&SlotState) -> Lsn) -> Option<Lsn> {
-        // An array, because this runs at each step of the replicator and must not allocate.
+        // Use an array and not a `Vec`, because this runs at each step of writing the log and must not allocate.
         let (mut all, mut live) = ([Lsn::NONE; SLOTS], 0);
         for slot in self.slots.iter().filter(|s| s.unavailable.is_none()) {
             all[live] = value(slot);
@@ -232,7 +232,7 @@ impl QuorumState {
         let frame_end = s.cursor.floor(format::FRAME) + format::FRAME;
         let mut to = frame_end.min(self.closed_end);
         if to > limit {
-            // The last group that ends at or below the limit.
+            // End the write with the last group that ends at or below `limit`.
             let n = self.closed.partition_point(|g| g.end <= limit);
             to = self.closed.get(n.checked_sub(1)?)?.end;
         }
@@ -292,9 +292,9 @@ impl QuorumState {
         (s.allocated, s.zeroed) = (s.cursor, (s.cursor, s.cursor));
     }
 
-    /// The range `from..to`, if it can be zeroed on the slot now: its space is allocated, nothing in it is closed, and
-    /// it ends within reach(VCL) (I6, see the protocol page). The caller starts the zeroing, and reports it to
-    /// [`QuorumState::zeroes`].
+    /// Returns `from..to` if that range can be zeroed on the slot now: its space is allocated, no closed group lies in
+    /// it, and it ends at or below `reach(VCL)`, the limit for writes in flight (I6, see the protocol page). The caller
+    /// starts the zeroing, and reports it to [`QuorumState::zeroes`].
     pub fn next_zeroing(&self, slot: Slot, from: Lsn, to: Lsn) -> Option<(Lsn, Lsn)> {
         let s = &self.slots[slot.index()];
         if s.unavailable.is_some() || s.zeroing.is_some() || self.fenced.is_some() || from < self.closed_end {

@@ -148,11 +148,11 @@ pub fn extent_count(kept: &[EpochEntry], to: Lsn) -> u64 {
     count
 }
 
-/// The address up to which the log may grow before it takes more than `most` extents. The last stretch of `kept` is
-/// open.
+/// The address up to which the log may grow before it takes more than `most` extents. `kept` lists the ranges that are
+/// not freed, and the log grows at the end of the last one.
 pub fn log_limit(kept: &[EpochEntry], most: u64) -> Lsn {
     let Some((open, closed)) = kept.split_last() else { return Lsn::NONE };
-    // The extent in which the open stretch begins is counted with that stretch.
+    // The extent in which the last range begins is counted for that range, and not for the earlier ones.
     let base = open.begin.floor(format::EXTENT);
     let left = most.saturating_sub(extent_count(closed, base));
     Lsn(base.0.saturating_add(left.saturating_mul(format::EXTENT)).min(format::LOG_END))

@@ -7,7 +7,7 @@
 use crate::base::lsn::Lsn;
 use crate::health::Gap;
 
-/// The most gaps that are kept for one slot. Beyond that, the two closest gaps are merged.
+/// The maximum number of gaps that are listed for one slot. Beyond it, the two closest gaps are joined into one.
 pub const GAPS_MAX: usize = 16;
 
 /// Gaps in order of address, which neither overlap nor touch.

@@ -51,8 +51,9 @@ pub struct Lost {
 
 /// Decides where the epoch `open` ends (I19 and I20, see the protocol page).
 ///
-/// `from` is where the scan began: the redo point, or the epoch's begin if that is higher. `proven_vdl` is the highest
-/// of the manifest's end and the join points that count; records in `found` may prove a higher VDL.
+/// `from` is where the scan began: the redo point, or the epoch's start if that is higher. `proven_vdl` is an address
+/// that VDL is known to have reached: the manifest's end or a valid join point, whichever is highest. Records in
+/// `found` may prove a higher VDL.
 pub fn decide_log_end(open: EpochEntry, from: Lsn, found: &FoundGroups, proven_vdl: Lsn) -> Result<LogEnd, Lost> {
     let from = from.max(open.begin);
     let vdl_floor = found.values().map(|g| g.vdl).max().unwrap_or(Lsn::NONE).max(proven_vdl);

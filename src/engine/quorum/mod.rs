@@ -34,7 +34,7 @@ pub(crate) mod branches;
 pub(crate) mod closed_group;
 /// The writer's side: each slot's cursor, VCL and VDL.
 pub(crate) mod cursors;
-/// The addresses that each writer's epoch holds.
+/// The epoch history: which range of log addresses belongs to each epoch.
 pub(crate) mod epochs;
 /// The stretches of the log that a slot may lack.
 pub(crate) mod gaps;

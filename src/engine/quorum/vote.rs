@@ -52,7 +52,7 @@ pub struct ChosenDecision {
 }
 
 impl ChosenDecision {
-    /// Counts votes and join points again, under the whole history.
+    /// Determines again which slots have a vote, and the highest join point, using the complete epoch history.
     pub fn recount(&mut self, votes: &Votes, history: &EpochHistory) -> Result<(), NoDecision> {
         let votes_from = |s: &Slot| {
             let vote = votes[s.index()].as_ref().filter(|v| v.decision.is_some())?;
@@ -106,12 +106,13 @@ pub enum Join {
     Full,
     /// The slot is formatted, but no decision has admitted it yet. It has no vote.
     Unset,
-    /// Decision `by` admitted the slot at the join point `at`. The slot has a vote for records from there on.
+    /// The decision of epoch `by` admitted the slot at the join point `at`. The slot counts toward a read quorum (has a
+    /// vote) only for records from there on.
     At { at: Lsn, by: u64 },
 }
 
 impl Join {
-    /// Where the slot's vote begins, under the chosen history; none if it has no vote.
+    /// The address from which the slot counts toward a read quorum under `history`; `None` if it does not count at all.
     pub fn votes_from(self, history: &EpochHistory) -> Option<Lsn> {
         seeded_bug!(FormattedVotes: if self == Join::Unset { return Some(Lsn::NONE) });
         seeded_bug!(PassedOverJoin: if let Join::At { at, .. } = self { return Some(at) });

@@ -15,7 +15,8 @@ use std::time::Duration;
 const NOTED_MAX: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The part of a result of [`settled`](super::settled) that is known to be acknowledged.
+/// Limits a result of [`settled`](super::settled) to the log that is known to be acknowledged. Under synchronous
+/// commit, that log must also be in the bucket.
 pub(crate) fn acknowledged(
     fleet: &impl VolumeAccess,
     r: &Recovered,
@@ -26,11 +27,13 @@ pub(crate) fn acknowledged(
     }
     seeded_bug!(ReaderAheadOfBucket: return (settled, is_decided));
     let begin = r.history.last().begin;
-    // An epoch's first records carry its start as their VDL, even before the bucket has the log up to there.
+    // Ignore a VDL equal to the epoch's start: the epoch's first records carry it even before the bucket has the log up
+    // to there.
     let by_records = r.seen.values().map(|group| group.vdl).filter(|vdl| *vdl > begin);
     let by_note = fleet.az_paths().and_then(|azs| backup_files::read_note(&azs)).map(|note| note.acknowledged);
     let proven = by_records.chain(by_note).fold(r.named_end, Lsn::max);
-    // An epoch reaches the bucket only with its records, so its decision is final only if one of them is acknowledged.
+    // The bucket learns of an epoch only through its records. So the epoch's decision is final only once one of those
+    // records is acknowledged.
     (settled.min(proven), is_decided && proven > begin)
 }
 

@@ -11,7 +11,7 @@ use crate::health::{Gap, SlotHealth};
 /// The number of frames read at the start of a suspect range, in addition to its last frame. They span a stripe,
 /// because a surviving fragment can still supply its own part of the stripe.
 const FIRST_FRAMES: usize = 10;
-/// The most frames that are read in all.
+/// The maximum total number of frames that one search for unreadable log reads.
 const FRAMES_MAX: usize = 32;
 
 impl ReadOnlyVolume {

@@ -39,8 +39,8 @@ pub(crate) fn base_of(
         || refuse("it is not in its parent's directories; move it back, and open it through the parent".into());
     let parent = fork_places::parent_of(&azs.paths).ok_or_else(elsewhere)?;
     let present = std::array::from_fn(|az| azs.probes[az].as_ref().map(|_| &parent[az]));
-    // `turn` excludes a removal while the fork is marked as in use. An earlier removal makes this open find no pin, and
-    // a later one finds the fork in use.
+    // The lock `turn` keeps the fork from being removed while this marks it as in use. If the fork was removed earlier,
+    // this open finds no state pinned for it. A later removal finds the fork in use.
     let turn = DirectoryLocks::of_opening(present)?;
     let locks = DirectoryLocks::of_fork(present, geometry.log)?;
     drop(turn);
@@ -70,8 +70,8 @@ pub(crate) fn base_of(
     Ok(Some(Arc::new(base.map_err(|e| refuse(format!("its parent's state cannot be read: {e}")))?)))
 }
 
-/// The directories from which the volume at `at` is read. They differ from `at` for a fork whose reset was interrupted
-/// after it was decided. Waits for a reset that is in progress.
+/// Returns the directories from which to read the volume at `at`. They differ from `at` if a reset of a fork was
+/// interrupted after its commit point. Waits for a reset that is in progress.
 pub(crate) fn place_after_reset(at: &Placement, options: &Options) -> Result<Placement, OpenError> {
     let Some((parent, name)) = with_short_timeout(|| fork_swap::pending(at)) else { return Ok(at.clone()) };
     let azs = Azs::open(&parent, options.allow_volatile, options.allow_remote)?;

@@ -28,7 +28,8 @@ struct LogLayout {
 }
 
 impl LogLayout {
-    /// Treats the last stripe and all partly freed stripes as not codable.
+    /// Determines which of the log in `kept` can be erasure coded: all but the last stripe and the partly freed
+    /// stripes.
     fn new(kept: Vec<EpochEntry>, freed: &FreedRanges, end: Lsn) -> LogLayout {
         let mut in_copies = FreedRanges::default();
         for range in freed.ranges() {
@@ -59,7 +60,8 @@ impl LogLayout {
         None
     }
 
-    /// Estimates the disk space of the log in `form`. Each sample is a range with its share of padding.
+    /// Estimates the disk space that the log would take with cold log stored as `form`. Each sample is a range of log
+    /// and the fraction of it that is padding.
     fn space(&self, form: Cold, samples: &[(LogRange, f64)]) -> FormSpace {
         let is_coded = form != Cold::Off;
         let for_fragments = if is_coded { reserve::cold_size(self.bytes()) } else { 0 };
@@ -154,7 +156,8 @@ impl ReadOnlyVolume {
             }
         };
         let lookup = self.reads.pages.reader.source.lookup();
-        // `find` may guess the layout of a stripe, and these bytes have no checksum that would show a wrong guess.
+        // Try verified fragments first. `find` may guess a stripe's layout, and these bytes have no checksum that would
+        // reveal a wrong guess.
         let decoded = self.recovered.survey.cold().is_on().then(|| lookup.in_fragments(range.from, &attempt));
         decoded.flatten().or_else(|| lookup.find(range.from, &attempt).ok()).map(|(share, _)| share)
     }

@@ -41,7 +41,7 @@ impl ForkKey {
         ForkKey::Own { has_same_user_keys: sorted_ids(fork) == sorted_ids(root) }
     }
 
-    /// Whether the root's user keys, and no others, open all that the fork writes.
+    /// Whether exactly the user keys of the root volume can decrypt what the fork writes.
     pub fn is_as_root(self) -> bool {
         matches!(self, ForkKey::Present | ForkKey::Own { has_same_user_keys: true })
     }

@@ -183,7 +183,7 @@ impl KeyStore {
         let (ring, kind) = (self.ring.load(), record.fields.kind);
         let ring = match (&*ring, kind) {
             (Some(ring), RecordKind::Sealed) => ring,
-            // The volume was encrypted after its manifest was read.
+            // An encrypted record but no keyring: the volume was encrypted after this handle read its manifest.
             (None, RecordKind::Sealed) if self.needs_key => return Err(RecordFault::Seal),
             (None, RecordKind::Sealed) => return Ok(f(&sealed::without_key(record), None)),
             (None, _) | (_, RecordKind::Filler) => return Ok(f(record, None)),

@@ -17,7 +17,7 @@ pub const PLAIN: u32 = 0;
 const SUITE: u16 = 1;
 const USER_KEYS_MAX: usize = 8;
 const DATA_KEYS_MAX: usize = 120;
-/// The most data keys of a fork. A fork must be able to follow its root, and may have a few keys that the root lacks.
+/// The maximum number of data keys of a fork. It must hold all keys of its root volume, and may have a few more.
 const FORK_DATA_KEYS_MAX: usize = DATA_KEYS_MAX + 8;
 pub const WRAPPED_MAX: usize = 1024;
 
@@ -166,8 +166,8 @@ impl Keyring {
         Some(if of.log == self.list.newest.log { own } else { Arc::new(derive_for_fork(&own, of.log)) })
     }
 
-    /// Makes this keyring the successor of `before`, which is none for an unencrypted volume. No log is kept below
-    /// `kept_from`.
+    /// Makes this keyring the successor of `before`, and takes over its data keys as older keys. `before` is `None` for
+    /// an unencrypted volume. The volume keeps no log below `kept_from`.
     pub fn after(mut self, before: Option<&Keyring>, kept_from: Lsn, is_fork: bool) -> Result<Keyring, KeyError> {
         let (number, secret) = match before {
             Some(before) => (before.list.newest.number, before.newest.clone()),

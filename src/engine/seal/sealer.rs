@@ -26,7 +26,7 @@ fn nonce(lsn: Lsn) -> Nonce {
 }
 
 impl Sealer {
-    /// Begins a run under the newest data key.
+    /// Creates a sealer for a new encryption run. Its key is derived from the newest data key and a random number.
     pub fn begin(ring: &Keyring, epoch: u64) -> Result<Sealer, KeyError> {
         let mut drawn = [0; 8];
         cipher::draw(&mut drawn)?;

@@ -23,7 +23,7 @@ pub fn changed_pages(one: &ReadPoint, other: &ReadPoint) -> Result<Vec<PageId>, 
     one.check_not_revoked()?;
     other.check_not_revoked()?;
     let Some(base) = one.reads().needed_base()? else { return Ok(changed) };
-    // A fork records only in its mark pages that it has freed a page of its parent, so compare the marks too.
+    // A fork records the inherited pages that it has freed only in special *mark* pages, so compare their contents too.
     let (marks, mut changed): (BTreeSet<PageId>, BTreeSet<PageId>) =
         changed.iter().partition(|page| base.marks().contains(&page.0));
     for page in marks {
@@ -32,7 +32,7 @@ pub fn changed_pages(one: &ReadPoint, other: &ReadPoint) -> Result<Vec<PageId>, 
     Ok(changed.into_iter().collect())
 }
 
-/// One of the two states: all that lies below `at`, found through `index`.
+/// One of the two states being compared: the records below `at`, found through `index`.
 struct DiffSide<'a> {
     pages: &'a Pages,
     index: &'a PageIndex,
@@ -51,16 +51,17 @@ impl DiffSide<'_> {
         self.pages.head(self.index, page, || self.at)
     }
 
-    /// The payload of a node; empty if there is no node.
+    /// The payload of the page table node at `at`; empty if there is no node.
     fn node(&self, first: PageId, at: Lsn) -> Result<Bytes, ReadError> {
         if at.is_none() { Ok(Bytes::new()) } else { self.pages.node(first, at) }
     }
 }
 
-/// The pages whose newest records are not the same, in order.
+/// The ids of the pages whose newest record differs between the states `a` and `b`, in order.
 fn pages_with_other_records(a: &DiffSide<'_>, b: &DiffSide<'_>) -> Result<Vec<PageId>, ReadError> {
     let mut candidates: BTreeSet<PageId> = if std::ptr::eq(a.index, b.index) {
-        // Look only at changes between the two states, which for a watch are a few commits apart.
+        // With a shared page index, look only at the changes between the two states. For a caller that watches for
+        // changes, those are just a few commits.
         let (older, newer) = if a.at < b.at { (a, b) } else { (b, a) };
         newer.changed_since(older.at).collect()
     } else {

@@ -31,7 +31,7 @@ pub struct StateFinder<'a> {
     pub durable: Lsn,
 }
 
-/// A state, and the checkpoint from which it is made.
+/// A past state, and its *base*: the checkpoint from which it is reconstructed.
 #[derive(Clone)]
 pub struct FoundState {
     pub moment: Moment,
@@ -52,7 +52,7 @@ impl StateFinder<'_> {
         self.below(base, at)
     }
 
-    /// The newest state at or below `at` that is made from `base`.
+    /// The newest state at or below `at` that is reconstructed from the checkpoint `base`.
     pub fn below(&self, base: RestoreBase, at: Lsn) -> Result<FoundState, HistoryError> {
         let mut clock = ClockWatch::default();
         let (mut lsn, mut wall_us) = (base.redo, base.wall_us);
@@ -67,7 +67,7 @@ impl StateFinder<'_> {
     pub fn at_time(&self, time: SystemTime) -> Result<FoundState, HistoryError> {
         let wanted = micros_of(time);
         let mut best: Option<(Stamped, RestoreBase, ClockWatch)> = None;
-        // The lowest stamp in the newer bases that were read.
+        // The lowest commit timestamp that was read so far, after the newer checkpoints.
         let mut lowest = None;
         for base in self.past.bases_at(wanted) {
             if best.as_ref().is_some_and(|(state, ..)| !outranks(base.highest_stamp, state.1)) {
@@ -92,27 +92,30 @@ impl StateFinder<'_> {
         Ok(FoundState { moment: Moment { lsn, time: time_of(wall_us), clock: clock.unwrap_or_default() }, base })
     }
 
-    /// Detects a step back of the clock before `base`: an older base has a higher stamp than `stamp`.
+    /// Detects that the clock went back before the checkpoint `base`: an earlier checkpoint covers a commit whose
+    /// timestamp is later than `stamp`.
     fn step_before(&self, base: &RestoreBase, stamp: u64) -> Option<Clock> {
         let before = self.past.bases.iter().take_while(|b| b.redo < base.redo).map(|b| b.highest_stamp);
         let highest = before.filter(|highest| *highest < u64::MAX && *highest > stamp).max()?;
         Some(Clock::WentBack { by: Duration::from_micros(highest - stamp), at: base.redo })
     }
 
-    /// Detects a step back of the clock after a state, which means that later commits may really have been made before
-    /// the state's time. `clock` has the highest stamp of the base, and the lowest stamp that was read after it.
+    /// Detects that the clock went back after a found state, so that later commits may really have been made before the
+    /// state's time. `clock` has the highest commit timestamp for the checkpoint `base`, and the lowest one read after
+    /// it.
     fn step_behind(&self, base: &RestoreBase, clock: &ClockWatch) -> Option<Clock> {
         let later = self.past.bases.iter().filter(|b| b.redo > base.redo).map(|b| (b.redo, b.wall_us));
         let highest = later.clone().next().map_or(0, |(_, next)| next).max(clock.highest);
         step_back(highest, later.chain(clock.lowest).min_by_key(|(_, stamp)| *stamp)?)
     }
 
-    /// The page index of a state: the page table of its base, and a layer with the changes since.
+    /// Builds the page index of a past state: the page table of its checkpoint, and an overlay with the changes since.
     pub fn map(&self, found: &FoundState, generation: u64) -> Result<PageIndex, HistoryError> {
         self.map_over(self.manifest(&found.base)?, found, generation)
     }
 
-    /// A state as the base of a fork. Every call for one pin gives the fork the same page ids.
+    /// Prepares a past state as the parent state of a fork. Every call for the same state gives the fork the same first
+    /// page id.
     pub fn fork_base(
         &self,
         found: &FoundState,
@@ -165,8 +168,8 @@ impl StateFinder<'_> {
         Ok(manifest)
     }
 
-    /// Calls `each` with the end and the stamp of each MTR in `[from, to)`. The manifest of a rewind is skipped,
-    /// because the states of a new base begin there.
+    /// Calls `each` with the end and the timestamp of each MTR in `[from, to)`. The manifest of a rewind is skipped,
+    /// because the states from there on are reconstructed from that new checkpoint.
     fn each_commit(&self, from: Lsn, to: Lsn, mut each: impl FnMut(Lsn, u64)) -> Result<(), ReadError> {
         self.walk(from, to, |r| {
             if let Some(stamp) = r.stamp

@@ -73,8 +73,9 @@ pub fn sealing(key_store: &KeyStore, kept: &[EpochEntry], past: &Retention, tail
     })
 }
 
-/// Stops reporting that forks or past states retain log under an old key, if that log holds no page. A volume that was
-/// created with a key begins with a few unencrypted manifests and fillers. This may read the log's first frame.
+/// Clears the report that forks or past states retain log under an old key, if that log holds no page. This matters
+/// because a volume created with a key begins with a few unencrypted manifests and fillers. May read the log's first
+/// frame.
 pub fn ignore_log_without_pages(sealing: &mut Sealing, reader: &LogReader) {
     let is_held = sealing.held_by_history || !sealing.held_by_forks.is_empty();
     let Some(end) = reader.key_store.list().map(|list| list.newest_from()) else { return };

@@ -6,18 +6,18 @@ use crate::base::lsn::Lsn;
 use crate::base::states::Clock;
 use std::time::Duration;
 
-/// The end of a commit, and its stamp.
+/// A commit's end LSN, and its timestamp in microseconds since 1970.
 pub type Stamped = (Lsn, u64);
 
-/// A step back beyond this shows that the clock was wrong. Commits with such stamps would otherwise match all earlier
-/// times.
+/// If the clock goes back by more than this many microseconds, it is taken to be wrong. A search by time skips the
+/// commits with such early timestamps, which would otherwise match all earlier times.
 const FAR: u64 = 24 * 3600 * 1_000_000;
 /// Smaller steps back are ignored: threads take their stamps before their addresses, and a log object records whole
 /// seconds.
 const ROUGH: u64 = 2_000_000;
 
-/// Whether a search by time prefers the `earlier` commit in the log to the `later` one when both stamps qualify,
-/// because the clock went far back between them.
+/// Whether the clock went far back between two commits, given their timestamps in log order. A search by time then
+/// prefers the `earlier` commit.
 pub fn outranks(earlier: u64, later: u64) -> bool {
     earlier > later.saturating_add(FAR)
 }
@@ -28,9 +28,9 @@ pub fn step_back(earlier: u64, (at, later): Stamped) -> Option<Clock> {
     (by >= ROUGH).then(|| Clock::WentBack { by: Duration::from_micros(by), at })
 }
 
-/// The step back of the clock, if any, that casts doubt on `state` as the answer for a time. `known` is in log order.
-/// Either an earlier commit has a later stamp than `state`, or the next commit has a later stamp than a commit after
-/// it.
+/// Detects a backward jump of the clock that makes `state` doubtful as the result of a search by time. `known` is in
+/// log order. Either an earlier commit has a later timestamp than `state`, or the next commit has a later timestamp
+/// than a commit after it.
 #[cfg(any(test, feature = "backup"))]
 pub fn doubt(known: &[Stamped], state: Stamped) -> Clock {
     let (before, behind) = known.split_at(known.partition_point(|(end, _)| *end <= state.0));
@@ -40,7 +40,8 @@ pub fn doubt(known: &[Stamped], state: Stamped) -> Clock {
     step_back(highest, state).or_else(|| step_back(next, *lowest?)).unwrap_or_default()
 }
 
-/// Finds the last commit that is stamped at or before a time, and that no earlier one [`outranks`].
+/// A search for the last commit with a timestamp at or before a given time. It skips commits made after the clock went
+/// far back: see [`outranks`].
 pub struct TimeSearch {
     wanted: u64,
     highest: u64,
@@ -52,7 +53,7 @@ impl TimeSearch {
         TimeSearch { wanted, highest: 0, found: None }
     }
 
-    /// Takes the next commit of the log.
+    /// Feeds the next commit of the log into the search.
     pub fn saw(&mut self, (end, stamp): Stamped) {
         seeded_bug!(FirstStamp: if self.found.is_some() {
             return;

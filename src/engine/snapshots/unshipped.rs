@@ -24,7 +24,8 @@ pub fn age(reader: &LogReader, note: &BackupNote, durable: Lsn, wall_us: u64) ->
     if let Ok(groups) = reader.own_groups(first.begin, first.begin + 1) {
         let first_commit =
             |r: &crate::engine::format::record::Record<'_>| stamp = stamp.or(r.cpl.map(|cpl| cpl.wall_us));
-        // Without the key the commit's time cannot be read, so the time of the backup note is used.
+        // Without the key the commit's timestamp cannot be read. The time at which the backup note was written is used
+        // then.
         let _ = reader.key_store.verify(&groups, first.begin, reader.geometry().seed(), first_commit);
     }
     let since = stamp.into_iter().chain([note.told_us]).find(|time| *time > 0).unwrap_or(wall_us);

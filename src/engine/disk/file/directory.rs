@@ -61,7 +61,8 @@ impl FileDir {
         }
     }
 
-    /// Opens the AZ's directory; or if that is missing on a new disk, the disk's mount point or the AZ of a fork's parent.
+    /// Opens the nearest ancestor of the slot's directory, normally its AZ. If the AZ's directory is missing, opens the
+    /// AZ of a fork's parent, or else the mount point of a new disk.
     pub(super) fn open_above(&self) -> io::Result<Above> {
         let Some(az) = self.path.parent() else { return Err(io::ErrorKind::NotFound.into()) };
         match (open_dir(az), az.parent()) {

@@ -1,9 +1,9 @@
-//! A lock on a slot's directory that shows a successor that a job of an earlier writer is still running there.
+//! A lock on a slot's directory, which tells a new writer that an earlier writer still has an I/O job running there.
 //!
-//! Some jobs check for a successor and then zero, punch or remove something that a successor may use. The process can
-//! be paused between the check and the call. So the job takes this lock before the check, and a successor looks for the
-//! lock after its claim: either the job sees the claim, or the successor sees the lock (I86). Unlike a lock file, this
-//! lock needs no space, and cannot be deleted.
+//! Some jobs check that no new writer (a successor) exists, and then zero, punch or remove something that a successor
+//! may use. The process can be paused between the check and the call. So the job takes this lock before the check, and
+//! a successor looks for the lock after its claim: either the job sees the claim, or the successor sees the lock (I86).
+//! Unlike a lock file, this lock needs no space, and cannot be deleted.
 
 use crate::engine::disk::SlotDir;
 use crate::os;

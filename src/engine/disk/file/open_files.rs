@@ -35,17 +35,17 @@ pub(super) struct OpenFiles {
 struct OpenFile {
     fd: Arc<OwnedFd>,
     last_used: u64,
-    /// See [`FileDir::flush_device`]. None until the file is zeroed for the first time.
+    /// The cached result of [`FileDir::flush_device`]. `None` until the file is zeroed for the first time.
     flush_device: Option<Option<DeviceFlush>>,
 }
 
-/// The means to flush the disk below a file system (I82).
+/// What is needed to flush the write cache of the disk that a file system lies on (I82).
 #[derive(Clone)]
 pub(crate) struct DeviceFlush {
     /// The device number of the file system.
     pub device: NonZeroU64,
-    /// A file on that file system whose blocks do not change. Flushing a segment that is being zeroed would also commit
-    /// the journal.
+    /// The file on which the flush is called. Its blocks must not change: flushing a segment that is being zeroed would
+    /// also commit the file system's journal.
     pub file: Arc<OwnedFd>,
 }
 
@@ -97,7 +97,7 @@ impl FileDir {
         self.files.lock().open.iter().any(|(name, file)| file.is_idle(*name))
     }
 
-    /// Closes the files that a volume needs only while it changes.
+    /// Closes the superblock and reserve files that no call is using. Neither commits nor page reads need them.
     pub fn close_idle_files(&self) {
         let idle = Vec::from_iter(self.files.lock().open.extract_if(|name, file| file.is_idle(*name)));
         // Close the files without holding the lock, because a disk may hang.
@@ -138,8 +138,8 @@ impl FileDir {
         Ok(fd)
     }
 
-    /// The flush, if any, that writes to zeroed blocks of this open file can share with other files on its file system.
-    /// This function makes no call that could hang.
+    /// Returns the disk flush that makes writes to this file's zeroed blocks durable, if there is one. Other files on
+    /// the same file system can share that flush. This function makes no call that could hang.
     pub fn flush_device(&self, name: FileName, fd: &Arc<OwnedFd>) -> Option<DeviceFlush> {
         self.files.lock().open.get(&name).filter(|file| Arc::ptr_eq(&file.fd, fd))?.flush_device.clone()?
     }

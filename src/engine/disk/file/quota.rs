@@ -3,27 +3,27 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The quota that commits leave unused.
+/// The bytes of the disk quota that ordinary commits must leave unused.
 const COMMIT_MARGIN: u64 = 16 << 20;
-/// The quota that appends which free space leave unused.
+/// The bytes of the disk quota that must stay unused even by log writes whose purpose is to free space.
 const FREEING_MARGIN: u64 = 8 << 20;
-/// If less quota than this is left, something other than the log has used up the margin.
+/// If fewer bytes of the disk quota are left, something other than the log has used up the safety margin.
 const INTACT_MIN: u64 = 7 << 20;
 
-/// The free quota with which `len` bytes can always be allocated. The disk's other slot may allocate as much meanwhile.
+/// The unused quota that guarantees an allocation of `len` bytes, even if the disk's other slot allocates as much.
 pub fn enough_for(len: u64) -> u64 {
     2 * len + COMMIT_MARGIN
 }
 
 #[derive(Default)]
 pub struct QuotaMargin {
-    /// True while the quota margin exists. Without it, appends that free space may use all that is left, or nothing
-    /// could be deleted.
+    /// True while the quota's safety margin is intact. Once the margin is gone, log writes that free space may use all
+    /// remaining quota, because otherwise nothing could be deleted.
     is_intact: AtomicBool,
 }
 
 impl QuotaMargin {
-    /// Whether the log may allocate `len` of the `left` bytes.
+    /// Whether the log may allocate `len` bytes when `left` bytes of the disk quota remain.
     pub fn allows(&self, len: u64, left: u64, frees_space: bool) -> bool {
         let is_enough = left >= enough_for(len);
         let is_intact = is_enough || left >= INTACT_MIN && self.is_intact.load(Ordering::Relaxed);

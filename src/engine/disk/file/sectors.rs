@@ -17,7 +17,7 @@ pub(super) const SMALL: DirectIo = DirectIo::Aligned(SMALL_BLOCK as u32);
 
 #[derive(Default)]
 pub(super) struct Sectors {
-    /// True if the disk of the last allocation allows 512-byte blocks (I84).
+    /// True if the disk on which log space was last allocated allows 512-byte blocks (I84).
     are_small: AtomicBool,
     /// Held during the read-modify-write of a larger sector, because repair and log writes can share one.
     rewriting: Mutex<()>,
