@@ -132,7 +132,7 @@ pub(crate) struct WriterParts {
     /// The time on the volume's monotonic clock, in microseconds.
     pub age_us: u64,
     pub clock: Arc<dyn VolumeClock>,
-    /// The addresses between the log's end and the new epoch's start, if there is anything to merge.
+    /// The unused addresses between the log's old end and the new epoch's start. None if no tail files need merging.
     pub merge: Option<(Lsn, Lsn)>,
     pub keys: KeysAtOpen,
     pub follows_clean: bool,

@@ -54,7 +54,7 @@ impl Pool {
             match start_thread(self.name, STACK, Duration::ZERO, move || pool.serve()) {
                 Ok(_) => state.threads += 1,
                 Err(none) if state.threads == 0 => return Err(none.into()),
-                // The existing threads will run the job.
+                // No new thread could be started, but an existing one will run the job.
                 Err(_) => (),
             }
         }

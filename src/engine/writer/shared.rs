@@ -64,7 +64,7 @@ impl WriterCore {
         }
     }
 
-    /// How much background work may append now, given its `lag` as the pacer defines it.
+    /// How much background work may append now. `lag` is the work's urgency, from 0 (plenty of time) to 1 (full speed).
     pub fn pace(&self, lag: f64) -> Pace {
         self.pacer.pace(lag, self.tickets.vdl(), self.clock.now())
     }
@@ -138,7 +138,8 @@ impl WriterCore {
         let used = self.log_buffer.ring.bytes() + self.reads.memory() + layers;
         let ring = (crate::engine::log::ring::FRAMES as u64 + 12) * format::FRAME;
         let cache = self.reads.pages.cache_max();
-        // Two layers, versions for views, and pending changes of the page table.
+        // The overlay's limit counts four times: for its two layers, for old page versions that views need, and for
+        // page table changes that no leaf has yet.
         let overlay = 4 * self.options.overlay_bytes;
         // One write buffer each for the newest state, the past state that was read last, and all other states together.
         let write_buffers = 3 * self.options.write_buffer();

@@ -24,8 +24,8 @@ pub struct CommitTickets {
     check_clear: AtomicU64,
     /// The highest fence check number that a commit has waited for.
     check_wanted: AtomicU64,
-    /// The number of the last fence check that needs no further confirmation by the bucket. The next field has the
-    /// highest number that a commit wants confirmed.
+    /// The number of the last fence check that needs no further confirmation by the bucket. The next field is the
+    /// highest check number whose confirmation a commit waits for.
     confirmed: AtomicU64,
     confirmation_wanted: AtomicU64,
     thread_waits: AtomicU64,
@@ -167,7 +167,8 @@ impl CommitTickets {
         self.wake_after_check();
     }
 
-    /// The number of the last confirmed check, if a commit waits for a later one that has begun.
+    /// The number of the last fence check that the bucket has confirmed, if a commit waits for the confirmation of a
+    /// later check that has begun.
     pub fn wants_confirmation_after(&self) -> Option<u64> {
         let confirmed = self.confirmed.load(Ordering::SeqCst);
         (self.confirmation_wanted.load(Ordering::SeqCst).min(self.last_check()) > confirmed).then_some(confirmed)
@@ -279,7 +280,7 @@ pub enum CommitStatus {
 /// Why no more commits are acknowledged.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum EndReason {
-    /// Fewer than four slots could be written for too long, or there is a defect.
+    /// The quorum of four slots was unavailable for too long, or the writer has hit a bug.
     Stalled(String),
     /// Another process has a higher epoch.
     Fenced(u64),

@@ -7,9 +7,9 @@ use crate::base::lsn::PageId;
 use crate::error::WriteError;
 use std::collections::BTreeMap;
 
-/// The most ids in the stack.
+/// The maximum number of ids in the stack of free page ids.
 const FREE_MAX: usize = 64 << 10;
-/// The most words in the bitmap. They take about 16 MiB, and hold up to 33 million ids.
+/// The maximum number of words in the bitmap of free page ids. They take about 16 MiB, and hold up to 33 million ids.
 const WORDS_MAX: usize = 512 << 10;
 
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ impl Alloc {
         Alloc { next: next.max(1), ..Alloc::default() }
     }
 
-    /// An id that is given to no other caller until it is given back or its page is freed.
+    /// Allocates a page id. No other caller gets the id until it is given back or its page is freed.
     pub fn take(&mut self) -> Result<PageId, WriteError> {
         if let Some(id) = self.free.pop() {
             return Ok(id);

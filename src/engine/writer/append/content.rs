@@ -75,13 +75,14 @@ const FREEING_MUCH: usize = 16;
 /// When an MTR may use the reserve of a full volume.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum ReserveUse {
-    /// If the MTR frees more than it writes, or detaches pages.
+    /// The MTR may use the reserve if it frees more than it writes, or unlinks pages for later MTRs to free.
     #[default]
     IfFreeing,
-    /// Like `IfFreeing`, but the MTR must free far more. Its pages are scattered over the log, so the cleaner would get
-    /// little back.
+    /// The MTR may use the reserve only if it frees far more than it writes. The freed pages are scattered over the
+    /// log, so the cleaner could reclaim little of their space.
     IfFreeingMuch,
-    /// Like `IfFreeingMuch`. An MTR that frees too little gets the part of the reserve that is kept for merges.
+    /// The MTR may use the reserve if it frees far more than it writes. Otherwise it gets only the part of the reserve
+    /// that is kept for merges.
     Merge,
     /// The MTR lists removed keys. It must leave the space that rewriting and freeing pages need.
     Removal,
@@ -100,7 +101,8 @@ pub(crate) struct MtrContent {
     pub unread: BTreeMap<PageId, bool>,
     /// Pages that the cleaner relocates without a change. Empty for users' MTRs.
     pub moved: HashMap<PageId, RelocatedPage>,
-    /// The cleaner is emptying more than a frame, so this MTR must leave the space that emptying one frame needs.
+    /// The MTR relocates pages out of a range larger than a frame. It must therefore leave enough space for the cleaner
+    /// to empty a single frame.
     pub wide: bool,
     /// The MTR detaches pages: nothing references them afterward, so later MTRs can free them.
     pub detaches: bool,
@@ -123,7 +125,7 @@ pub(crate) struct MtrContent {
 /// A page that is relocated without changing its version.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RelocatedPage {
-    /// The version that the new records stand for.
+    /// The page's version (an LSN) before the relocation, which the relocated records keep.
     pub original_lsn: Lsn,
     /// The image that stays where it is, if the MTR contains all deltas above it. None if the MTR contains a new image.
     pub base: Option<Lsn>,
@@ -132,11 +134,11 @@ pub(crate) struct RelocatedPage {
 /// How many deltas an MTR would add to a page's chain.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct ChainDepths {
-    /// Deltas above the version before the MTR.
+    /// The number of deltas that the MTR adds on top of the page's existing version.
     pub below: usize,
-    /// Bytes of the largest of these deltas.
+    /// The size, in bytes, of the largest delta that the MTR adds to the page's existing version.
     pub largest: usize,
-    /// The most deltas above an image that the MTR itself contains.
+    /// The largest number of deltas that follow a page image within the MTR itself.
     pub own: usize,
     /// The page's last version is based on an image in the MTR.
     pub stands_alone: bool,
@@ -180,7 +182,7 @@ impl MtrContent {
             ReserveUse::Removal | ReserveUse::Rewrite { .. } => return true,
         };
         let made = self.changes.iter().filter(|c| c.fresh).count();
-        // Newly allocated pages offset the freed ones, even if they have no payload.
+        // Subtract the pages that the MTR allocates from those that it frees, even if the new pages have no payload.
         let freed = self.freed().len().saturating_sub(made) * page_size;
         self.bytes() * factor < freed
     }
@@ -200,7 +202,8 @@ impl MtrContent {
         self.all_packed(pack)
     }
 
-    /// Like `packed`, for an MTR that is known to be short enough once it is compressed.
+    /// Returns the compressed payload of each change. Unlike `packed` it accepts an MTR of any length, so the
+    /// compressed MTR must be known to fit.
     pub fn all_packed(&self, pack: impl Fn(&[u8]) -> Option<Bytes>) -> &[Option<Bytes>] {
         let packed = |c: &MtrChange| if self.unread.contains_key(&c.page) { None } else { pack(c.what.payload()) };
         self.packed.get_or_init(|| self.changes.iter().map(packed).collect())

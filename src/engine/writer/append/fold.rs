@@ -41,7 +41,7 @@ const FOLDED_MAX: u64 = format::MTR_MAX / 4;
 pub struct Folded {
     /// The version that the changes were applied to; none if the MTR contains the whole page.
     over: Option<Lsn>,
-    /// The page, if all of it is known.
+    /// The page's contents after the MTR, if they are completely known.
     pub page: Option<Bytes>,
     pub record: FoldedRecord,
     /// The record's compressed payload, if compression shortens it.

@@ -48,20 +48,20 @@ pub(crate) struct Appender {
     made_pages: AtomicU64,
     /// Pages freed since the volume was opened.
     freed_pages: AtomicU64,
-    /// When the last commit was appended, microseconds of the volume's clock.
+    /// When the last commit was appended, in microseconds of the volume's clock.
     last_commit_us: AtomicU64,
     /// The end of the last MTR that was published: `sync` waits for it.
     end: AtomicU64,
-    /// A filler proves that everything below this address was durable.
+    /// A filler record has been appended that proves to recovery that the log below this address was durable.
     filler_covers: AtomicU64,
     packer: Packer,
     /// The key that encrypts records. It is read and changed under the append lock.
     sealer: ArcSwapOption<Sealer>,
     recently_dead: RecentlyDead,
-    /// No space can be gained by relocating pages, so MTRs that only free pages may use the cleaner's space.
+    /// Relocating pages can gain no more space, so MTRs that only free pages may use the space kept for the cleaner.
     exhausted: AtomicBool,
-    /// Space up to this address may come from the reserve. Ordinary MTRs need space beyond it, which a slot allocates
-    /// only once its reserve is refilled.
+    /// Space up to this address may have been taken from the slots' reserve. An ordinary MTR may append only once space
+    /// beyond it is allocated, which a slot does only after refilling its reserve.
     lent_to: AtomicU64,
 }
 

@@ -93,7 +93,7 @@ pub fn of_redo(
     let record = match head.depth {
         depth if depth + 1 < DEPTH_MAX => FoldedRecord::Delta(patch_of(&new, &ranges)?),
         _ if chain.base.is_none() => return None,
-        // All deltas since the image lie within the bytes of `new`.
+        // One delta with the bytes of `new` covers everything that has changed since the page's image.
         _ => FoldedRecord::Merged { base: chain.base, patch: Patch::one(0, &new) },
     };
     chain.changed.add(write, page_size);

@@ -18,17 +18,19 @@ use std::time::Duration;
 const QUIET: Duration = Duration::from_millis(5);
 /// Work that has used up the budget asks again after this time.
 pub(crate) const PAUSE: Duration = Duration::from_millis(1);
-/// The lag of work that no commit waits for: freeing pages, and merging sorted runs or a journal during direct commits.
-/// If this pace lets the store's debt exceed its bound, commits do the rest themselves.
+/// The urgency (lag) of background work that no commit waits for: freeing pages, and merging sorted runs or a journal
+/// while commits bypass the write buffer. If the store's debt exceeds its bound at this pace, commits do the rest
+/// themselves.
 pub(crate) const LAG_WITHOUT_DEADLINE: f64 = 0.6;
 /// The minimum and maximum bytes of a step. A smaller step would log mostly its own bookkeeping.
 const STEP_MIN: f64 = (16 << 10) as f64;
 const STEP_MAX: f64 = (128 << 10) as f64;
-/// The maximum of committed bytes that the budget saves up, so that no burst follows a period without background work.
+/// Commits earn a budget for background work, and at most this many committed bytes are saved up. That prevents a burst
+/// after a period without background work.
 const SAVED_MAX: f64 = (32 << 10) as f64;
 /// The minimum rate at which the budget grows, in bytes per second, because rare commits leave the disks idle.
 const RATE_MIN: f64 = 4e6;
-/// The bytes of work for each committed byte, at a lag of 0 and of 1.
+/// The bytes of background work allowed per committed byte: for the least urgent work (lag 0), and the most urgent.
 const SHARE_MIN: f64 = 0.25;
 const SHARE_MAX: f64 = 16.0;
 
@@ -50,9 +52,9 @@ pub(crate) fn is_background_thread() -> bool {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Pace {
     FullSpeed,
-    /// About this many bytes.
+    /// Background work may append about this many bytes.
     Step(usize),
-    /// Nothing for a [`PAUSE`].
+    /// Background work may append nothing now, and asks again after [`PAUSE`].
     Wait,
 }
 
@@ -71,7 +73,8 @@ fn share(lag: f64) -> f64 {
     SHARE_MIN * (SHARE_MAX / SHARE_MIN).powf(lag.clamp(0.0, 1.0))
 }
 
-/// The committed bytes that background work has not used up yet. It uses no clock or I/O.
+/// The budget for background work: committed bytes that no such work has been charged against yet. It uses no clock or
+/// I/O.
 #[derive(Default)]
 struct Budget {
     /// Negative after a step that was larger than the budget.
@@ -92,7 +95,7 @@ impl Budget {
     }
 
     fn pace(&self, lag: f64) -> Pace {
-        // The work that lags most can afford its step first.
+        // More urgent work gets more bytes from the same budget, so it reaches the minimum step size first.
         let bytes = self.left * share(lag);
         if bytes < STEP_MIN { Pace::Wait } else { Pace::Step(bytes.min(STEP_MAX) as usize) }
     }
@@ -113,7 +116,7 @@ pub(crate) struct Pacer {
 }
 
 impl Pacer {
-    /// Records a commit that the calling thread has appended, unless that is a background thread.
+    /// Records a commit for the pacing of background work. Commits of background threads are ignored.
     #[inline]
     pub fn note_commit(&self, begin: Lsn, end: Lsn, now: Duration) {
         if is_background_thread() {

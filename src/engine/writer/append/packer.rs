@@ -9,10 +9,10 @@ use bytes::Bytes;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU32};
 
-/// Misses in a row after which the next payload is still tried.
+/// After more than this many consecutive payloads have compressed badly, compression starts to skip payloads.
 const FREE_MISSES: u32 = 4;
-/// The most payloads skipped between two tries. The period is prime, so that in a series of similar MTRs the tries do
-/// not always hit the same page.
+/// The maximum number of payloads skipped between two attempts at compression. The resulting period is prime, so that
+/// in a series of similar MTRs the attempts do not always hit the same page.
 const SKIPPED_MAX: u32 = 30;
 
 /// The state of compression by default. Threads may overwrite each other's counts, which only shifts the next try.

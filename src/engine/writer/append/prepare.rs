@@ -47,7 +47,7 @@ pub(crate) fn reserved_space(log: &LogBuffer, tail: Lsn) -> u64 {
 struct PlannedRecord {
     fields: RecordFields,
     payload: Bytes,
-    /// The payload as it is logged, if that differs.
+    /// The compressed payload, if it is logged in place of the plain one.
     packed: Option<Bytes>,
     /// The page after this record, if that is known without applying it.
     after: Option<Bytes>,
@@ -78,7 +78,7 @@ impl PlannedRecord {
             FoldedRecord::Delta(patch) => PlannedRecord { steps, ..of(RecordKind::Delta, patch.clone()) },
             FoldedRecord::Unchanged => return None,
         };
-        // The engine made the page or its caller keeps it, so that the cache can hold the same bytes.
+        // The cache can share the page's buffer, because the engine built it or the caller keeps it anyway.
         Some(PlannedRecord { after: folded.page.clone(), summary: folded.summary.clone(), ..record })
     }
 
@@ -147,7 +147,7 @@ pub(crate) enum AppendError {
     RingFull,
     /// The slots must allocate space first, up to this address.
     Space(Lsn),
-    /// The log has reached its limit.
+    /// The log has reached the volume's size limit.
     Full,
     /// The page table or a page changed meanwhile: plan the MTR again.
     Again,
@@ -271,7 +271,8 @@ impl Appender {
         for (page, head) in &mut heads {
             *head = Self::newest(&map_now, *page, *head);
         }
-        // An expected page changed or was relocated since it was looked up: the next attempt finds out which.
+        // A page whose version the MTR expects has a newer record than at the lookup. The next attempt finds out
+        // whether it was changed (a conflict) or only relocated.
         if expected.iter().any(|(page, good)| heads.get(page).copied().flatten().map(|h| h.lsn) != Some(*good)) {
             return Err(AppendError::Again);
         }
@@ -341,8 +342,8 @@ impl Appender {
             ReserveError::TooLarge => WriteError::MtrTooLarge { most: format::MTR_MAX }.into(),
             ReserveError::Shut => WriteError::Closed.into(),
         })?;
-        // For each page: the address of its newest record, its resulting head, the addresses of its chain, and its
-        // index in `changed`.
+        // For each page: the address of its newest record, its head (newest record and depth) after the MTR, the
+        // addresses of its earlier records, and its index in `changed`.
         let mut newest: ByPage<(Lsn, Option<PageHead>, ChainSteps, Option<usize>)> = ByPage::default();
         let mut changed: Vec<ChangedPage> = Vec::new();
         for (i, p) in planned.iter_mut().enumerate() {
@@ -568,7 +569,8 @@ fn plan_records(
             ChangeKind::Patch { patch, .. } => (RecordKind::Delta, patch.clone()),
             ChangeKind::Packed(kind, patch) => (*kind, patch.clone()),
         };
-        // Fewer addresses than deltas are known if the page is not cached, or has more deltas than a record can list.
+        // A delta lists the addresses of the page's earlier deltas only if all are known. Some are unknown if the page
+        // is not cached, or has more deltas than a record can list.
         let steps = if kind == RecordKind::Delta && known == usize::from(depth) { known } else { 0 };
         let after = match kind {
             RecordKind::Image => Some((0, 0)),
@@ -603,7 +605,7 @@ fn plan_records(
     Ok(planned)
 }
 
-/// The record stands for an older version of its page: the page was relocated.
+/// Whether the record was written by relocating its page, and so keeps the page's earlier version number.
 #[cfg(quorate_bugs)]
 fn is_relocated(planned: &[PlannedRecord], page: u64) -> bool {
     planned.iter().rfind(|p| p.fields.page == page).is_some_and(|p| !p.fields.original_lsn.is_none())

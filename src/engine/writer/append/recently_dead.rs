@@ -6,7 +6,7 @@ use crate::engine::page::cache::PageHead;
 use crate::engine::writer::append::content::{ChangeKind, MtrChange, MtrContent};
 use crate::engine::writer::append::prepare::ByPage;
 
-/// The most dead images that wait to be counted; more are dropped.
+/// The maximum number of replaced or freed page images that are queued for the cleaner's estimates. More are dropped.
 const DIED_MAX: usize = 16 << 10;
 
 /// Page images that commits have replaced or freed since the cleaner last took the list. They keep its estimates

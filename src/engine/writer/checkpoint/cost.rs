@@ -25,7 +25,8 @@ struct Workload {
     pages: u64,
     /// The bytes of log between two checkpoints.
     every: u64,
-    /// The memory for pending changes; with none every changed leaf is written.
+    /// The memory limit for page table changes that no leaf has yet. With `None`, each checkpoint writes every changed
+    /// leaf.
     pending_max: Option<u64>,
 }
 
@@ -173,7 +174,8 @@ fn steady_cost(workload: Workload, before: u64, count: u64) -> Cost {
     cost
 }
 
-/// 1 TiB of pages of 16 KiB on a scale of 1:128, which leaves the updates of a leaf between two checkpoints the same.
+/// Models 1 TiB of 16 KiB pages at a scale of 1:128. The scaling does not change how many updates a leaf gets between
+/// two checkpoints.
 #[test]
 #[ignore = "slow: .ci/tests runs it"]
 fn at_1_tib_a_checkpoint_costs_less_than_15_per_cent_of_the_log() {
@@ -182,7 +184,7 @@ fn at_1_tib_a_checkpoint_costs_less_than_15_per_cent_of_the_log() {
     let cost = steady_cost(workload, 110, 50);
     assert!(cost.share() < 0.15, "{cost:?}");
     assert!(cost.memory <= most / 128, "{cost:?}");
-    // Without runs every changed leaf is written each time.
+    // For comparison: if no change may stay pending, each checkpoint writes every changed leaf.
     let all = steady_cost(Workload { pending_max: None, ..workload }, 1, 4);
     assert!(all.share() > 5.0, "{all:?}");
 }

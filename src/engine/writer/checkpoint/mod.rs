@@ -275,7 +275,7 @@ impl Checkpointer {
         begin: impl FnOnce() -> Result<Option<Checkpoint>, HistoryError>,
     ) -> Result<Option<u64>, HistoryError> {
         let mut running = self.running.lock();
-        // Under the lock no other checkpoint can end meanwhile.
+        // While `running` is locked no checkpoint can end, so the page index stays current.
         let map = self.core.reads.pages.map();
         if running.is_some() || map.frozen.is_some() {
             return Ok(None);

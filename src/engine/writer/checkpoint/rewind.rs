@@ -28,7 +28,8 @@ pub(crate) struct Rewind {
 enum RewindPhase {
     /// Waits until everything that was appended is durable.
     Drain,
-    /// Pins the present state by a checkpoint, which ends when the page index is newer than this generation.
+    /// A checkpoint is pinning the current state, so that the rewind can be undone. It has ended once the page index
+    /// has a higher generation than this value.
     Undo(Option<u64>),
     /// Writes the checkpoint of the older state.
     Rewind(Lsn, Option<u64>),

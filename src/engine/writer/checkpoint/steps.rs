@@ -38,7 +38,7 @@ const LEAVES: usize = 4;
 pub struct Checkpoint {
     /// The redo point: everything below is in this checkpoint, and a log group begins here.
     redo: Lsn,
-    /// The layer that is written; none for a rewind.
+    /// The frozen overlay layer whose changes this checkpoint writes to the page table; `None` for a rewind.
     frozen: Option<Arc<Layer>>,
     /// The changed entries of the page table, in the order of the pages.
     changes: Vec<EntryChange>,
@@ -59,7 +59,7 @@ pub struct Checkpoint {
     rewound: Lsn,
     /// The rewind has already made the older state the current one.
     taken_up: bool,
-    /// Leaves that lie in an emptied range, in order.
+    /// The page table leaves that must be rewritten because they lie in a range that the cleaner has emptied, in order.
     moving: Vec<u64>,
     /// The page table's root. Nodes and runs are entered as they are appended.
     root: TableRoot,
@@ -67,7 +67,7 @@ pub struct Checkpoint {
     parts: Vec<CheckpointRecord>,
     /// This checkpoint's run of page table changes replaces all older runs.
     anew: bool,
-    /// Upper nodes with new leaves, which must be written.
+    /// The upper nodes of the page table that must be written, because they point to newly written leaves.
     uppers: BTreeMap<u64, Vec<u64>>,
     pages: u64,
     next_page: u64,
@@ -122,7 +122,8 @@ impl Checkpoint {
     ) -> Result<Option<Checkpoint>, HistoryError> {
         let (wall_us, age_us) = (owner.core.clock.wall_us(), owner.timeline.age_us(&owner.core));
         let mut past = owner.timeline.retention().clone();
-        // A refused change must leave everything as it was. The redo point is filled in below.
+        // Change a copy of the retained states, so that a refused change has no effect. A new pin's redo point is
+        // filled in below.
         let mut undo = false;
         if let Some(ask) = ask.into() {
             undo = matches!(ask, RetentionChange::Undo);
@@ -131,7 +132,7 @@ impl Checkpoint {
                 return Err(HistoryError::Busy);
             }
             if let RetentionChange::HoldFork { data_key: Some(number), .. } = ask {
-                // A change of keys has begun since the fork was made.
+                // Refuse the fork's pin if a key change has begun since the fork was created.
                 let is_former = owner.core.key_store().newest_number() != number;
                 seeded_bug!(PinUnderFormerKey: is_former = false);
                 if is_former {
@@ -149,7 +150,7 @@ impl Checkpoint {
         let mut freed = owner.replication.freed();
         let gives_back = if undo { Vec::new() } else { past.release(&mut freed) };
         freed.absorb(owner.replication.lock().history());
-        // Records below the redo point may be reserved and not encoded yet: their versions are in the layer already.
+        // The frozen layer has every change below the redo point, even those whose records are not encoded yet.
         let changes = sorted(&[&frozen], redo);
         Ok(Some(Checkpoint {
             redo,
@@ -177,8 +178,8 @@ impl Checkpoint {
         }))
     }
 
-    /// A checkpoint of an older state, which becomes the newest one when the checkpoint is durable. Nothing else is
-    /// appended meanwhile, and the present state is in the page table already.
+    /// Starts the checkpoint of a rewind. It saves an older state, which becomes the current one once the checkpoint is
+    /// durable. Nothing else is appended meanwhile, and the page table must already contain the present state.
     pub fn rewind(owner: &Checkpointer, state: &PageIndex, at: Lsn) -> Checkpoint {
         let (wall_us, age_us) = (owner.core.clock.wall_us(), owner.timeline.age_us(&owner.core));
         let mut append = owner.core.log_buffer.lock();
@@ -196,7 +197,7 @@ impl Checkpoint {
             choice: LeafChoice::default(),
             done: 0,
             victims: Vec::new(),
-            // The next checkpoint frees what is no longer needed.
+            // A rewind frees no log. The next checkpoint frees whatever the rewind has made obsolete.
             gives_back: Vec::new(),
             freed: owner.replication.freed(),
             past,
@@ -520,7 +521,7 @@ impl Checkpoint {
         });
     }
 
-    /// Makes the older state the newest one.
+    /// Applies the rewind in memory: the restored state becomes the current one.
     fn take_up(&mut self, owner: &Checkpointer) {
         // Reset the cleaner too, because its knowledge describes the state before the rewind.
         let mut reclaim = owner.cleaner_state.lock();

@@ -7,9 +7,10 @@ use crate::engine::writer::cleaner::Cleaner;
 use crate::engine::writer::cleaner::state::CleanerState;
 use std::time::Duration;
 
-/// How long a close reclaims space first, if far too much log is kept.
+/// How long a close spends on reclaiming space, if the log is far too large.
 const CATCH_UP: Duration = Duration::from_secs(1);
-/// Replaces `CATCH_UP` if the close has waited for a killed process's writes, and must compare the slots.
+/// How long a close spends on reclaiming space if it has waited for a killed process's writes, and so must also compare
+/// the slots.
 const CATCH_UP_CHECKED: Duration = Duration::from_secs(5);
 /// How long an open reclaims space after a process was killed.
 const CATCH_UP_OPEN: Duration = Duration::from_millis(500);
@@ -112,7 +113,7 @@ impl Cleaner {
         freed::bytes_in(&kept, Lsn::NONE, redo) > should
     }
 
-    /// The log is more than `times` as large as it should be.
+    /// Whether the log is more than `times` times as large as its live data, past states and backup justify.
     fn keeps_too_much(&self, times: u64) -> bool {
         let (kept, redo) = {
             let engine = self.replication.lock();

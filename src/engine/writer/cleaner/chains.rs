@@ -13,7 +13,7 @@ use crate::error::ReadError;
 /// The live records of a page, as far as they matter for an extent.
 pub(super) struct LiveChain {
     pub(super) head: PageHead,
-    /// The version that relocated records stand for.
+    /// The page's version (an LSN), which its records keep when they are relocated.
     pub(super) original_lsn: Lsn,
     pub(super) chain: Chain,
     /// The deltas that were read.
@@ -27,8 +27,9 @@ pub(super) fn has_left(pages: &Pages, page: PageId, extent: LogRange) -> bool {
     head.is_ok_and(|head| head.is_none_or(|head| clears(pages, pages.with_cached_depth(head), extent)))
 }
 
-/// The part of the page's chain that matters for the extent; none if the page was freed. Records in `part` are not
-/// read again, and nothing is read if nothing of the page can lie in the extent.
+/// Finds the page's live records, as far as needed to relocate it out of the extent. None if the page was freed.
+/// Records in `part`, the log already read, are not read again. Nothing is read if no record of the page can lie in the
+/// extent.
 pub(super) fn chain(
     core: &WriterCore,
     page: PageId,
@@ -101,7 +102,7 @@ pub(super) fn chain(
     }
 }
 
-/// Whether the page's head and the cache prove that none of its records lies in the extent.
+/// Whether the page's index entry (`head`) and the cache prove that none of its live records lies in the extent.
 fn clears(pages: &Pages, head: PageHead, extent: LogRange) -> bool {
     let outside = |lsn: Lsn| lsn < extent.from || extent.to <= lsn;
     let all_steps = || pages.known_chain(head.lsn).filter(|chain| chain.steps.len() == usize::from(head.depth));

@@ -21,7 +21,8 @@ pub(super) struct Unfinished {
 #[derive(Clone, Copy)]
 enum CompactStage {
     Freeing,
-    /// Compaction waits for this redo point, because only log below it can be freed.
+    /// Compaction waits until a checkpoint has advanced the redo point to this address, because only log below the redo
+    /// point can be freed.
     Checkpoint(Lsn),
     Cleaning,
 }
@@ -30,11 +31,11 @@ enum CompactStage {
 /// the end of the log before the first step, so that later commits do not keep it going.
 pub(crate) type UnusedPagesStep = Arc<dyn Fn(Lsn, FreeingFor) -> bool + Send + Sync>;
 
-/// Why unused pages are freed.
+/// The occasion on which a store is asked to free its unused pages.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FreeingFor {
     Space,
-    /// Work that frees little may be left to the next writer.
+    /// The volume is closing, so work that would free few pages may be left to the next writer.
     Close,
 }
 
@@ -44,8 +45,8 @@ impl Cleaner {
         *self.free_step.lock() = step;
     }
 
-    /// Has the store in the volume free its unused pages before a close, for at most `most` plus one step. Until they
-    /// are freed, they count as live. Returns false on a timeout.
+    /// Before a close, asks the volume's store to free its unused pages, which the cleaner would otherwise count as
+    /// live. Takes at most `most` plus one step of freeing. Returns false on a timeout.
     pub fn free_unused(&self, most: Duration) -> bool {
         self.only_reads() || self.free_unused_while(self.appender.appended(), FreeingFor::Close, most, || true)
     }

@@ -95,7 +95,8 @@ impl Cleaner {
         if damage.is_empty() || !self.core.options.reclaim {
             return false;
         }
-        // Keep checkpoints from ending, because one that ends moves ranges from one list to the next.
+        // Keep checkpoints from ending, because one that ends moves ranges from the list of cleaned ranges to that of
+        // freed ones.
         let _no_checkpoint = self.checkpointer.running();
         let r = self.state.lock();
         let waits = |gap: &Gap| r.queue.waiting().any(|run| run.from < gap.to && gap.from < run.to);

@@ -25,16 +25,16 @@ use crate::error::{ReadError, WriteError};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-/// The bytes of pages that one relocation MTR holds.
+/// The bytes of pages that the cleaner relocates in one MTR.
 const BATCH_BYTES: usize = 512 << 10;
-/// Replaces `BATCH_BYTES` when space may be short.
+/// The bytes of pages that the cleaner relocates in one MTR when space may be short.
 const BATCH_LOW_SPACE: usize = 128 << 10;
-/// Pages that one step looks up for each reading thread: many, so that the threads do not wait long for the slowest
-/// read.
+/// The number of pages that one cleaner step looks up per reading thread. It is large, so that the threads spend little
+/// of their time waiting for the slowest read.
 const PAGES_A_READER: usize = 16;
-/// The most bytes of pages that one step looks up.
+/// The maximum total size of the pages that one cleaner step looks up, in bytes.
 const PLANNED_BYTES: usize = 2 << 20;
-/// The most pages of an extent that are remembered as looked up.
+/// The maximum number of pages that the cleaner remembers having looked up, per extent.
 const SEEN_MAX: usize = 128 << 10;
 
 /// The state of cleaning one extent, or a smaller unit such as a frame.
@@ -42,13 +42,15 @@ pub(super) struct ExtentCleaner {
     pub(super) run: LogRange,
     /// The estimated dead share, in 1/256.
     dead: u64,
-    /// Parts of frames that are still to be read; the next one is the last.
+    /// The address ranges of the extent that are still to be read, each within one frame. They are taken from the end.
     parts: Vec<(Lsn, Lsn)>,
-    /// The part that was read last.
+    /// The most recently read part of the extent, with its records.
     part: Option<ReadPart>,
-    /// Leaves of the page table that are still to be searched, because a part cannot be read.
+    /// The page table leaves that are still to be searched for the extent's pages, because some of its log cannot be
+    /// read.
     leaves: Vec<u64>,
-    /// The pages of the last part or leaf that are still to be looked up.
+    /// Pages that were found in the log or the page table leaf just read, and whose live records are still to be looked
+    /// up.
     pages: Vec<PageId>,
     /// Pages that were looked up.
     seen: HashSet<PageId>,
@@ -57,7 +59,8 @@ pub(super) struct ExtentCleaner {
     batch: RelocationBatch,
     /// There is space for everything that must be relocated.
     fits: bool,
-    /// The range is a frame, or a stripe on full disks. Nothing is relocated until all its live pages are known.
+    /// Space is low, so the range being cleaned is only a frame or a stripe. Nothing is relocated until all its live
+    /// pages are known.
     low_space: bool,
     purpose: Purpose,
 }
@@ -137,7 +140,7 @@ enum RelocationPlan {
 
 struct PlannedPage {
     head: PageHead,
-    /// The version that the new records stand for.
+    /// The page's version (an LSN) before the relocation, which the relocated records keep.
     original_lsn: Lsn,
     /// The image that stays where it is, if only deltas are relocated.
     base: Option<Lsn>,
@@ -276,7 +279,7 @@ impl Relocator {
         low_space: bool,
         most: usize,
     ) -> Result<CleanerStep, WriteError> {
-        // If a caller waits for space, less is looked up at a time.
+        // Look up fewer pages per step if space is low or a caller waits for space.
         let bytes = if r.requested || low_space { most } else { PLANNED_BYTES };
         let few = PAGES_A_READER * self.core.options.reclaim_readers;
         let now = (bytes / self.core.geometry.page_size as usize).clamp(1, few).min(e.pages.len());
@@ -330,7 +333,7 @@ impl Relocator {
             }
             return CleanerStep::More;
         };
-        // If a caller waits for space, appends may use all that is gained.
+        // Credit the reclaimed space to the write throttle: all of it if a caller waits for space, otherwise a share.
         let share = if r.requested { (1, 1) } else { GAINED };
         throttle.credit((to - from) * e.dead / 256 / share.1 * share.0);
         for record in part.records.iter().filter(|r| is_of_page(r)) {
@@ -366,8 +369,8 @@ impl Relocator {
                 r.unreadable.insert(e.run.from);
                 return Fits::Worthless;
             }
-            // The reserve is enough for a stripe. It is released batch by batch, because commits would use any space
-            // that is allocated ahead.
+            // The slots' reserve is large enough to relocate a stripe. Take from it one MTR at a time, because commits
+            // would use up any space that is allocated in advance.
             return Fits::Yes;
         }
         let log_buffer = self.core.log_buffer.lock();
@@ -387,11 +390,12 @@ impl Relocator {
         let needs_checkpoint = r.queue.waiting().next().is_some() || r.queue.held() > 0;
         if needs_checkpoint || self.replication.lock().has_new_ranges_to_punch() {
             r.extent = Some(e);
-            // Checkpoints use up the reserve, and do not help a slow disk punch.
+            // Request no checkpoint if only punching is outstanding: it would use up the reserve, and not speed up the
+            // disk.
             return if needs_checkpoint { CleanerStep::Checkpoint } else { CleanerStep::Wait };
         }
-        // Pages that were already relocated stay where they are. Next, try a single frame, which needs less space, or
-        // another frame if this range was one.
+        // Give up this range, without undoing its relocations. Next, try a single frame, which needs less space. If
+        // this range was already that small, skip it and try another.
         if e.low_space {
             r.unreadable.insert(e.run.from);
         }

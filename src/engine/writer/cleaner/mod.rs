@@ -78,26 +78,29 @@ pub(super) mod throttle;
 const LEAST_DEAD_ASKED: u64 = 32;
 /// While the cleaner waits for something, it rests this many times as long as its step took.
 const REST: u32 = 3;
-/// The rest is computed from at most this step time. A longer step means that a disk hung or the process was stopped.
+/// The cleaner pauses in proportion to the duration of its last step, counting at most this time. A longer step means
+/// that a disk hung or the process was stopped.
 const TOOK_MAX: Duration = Duration::from_millis(200);
 /// Deferred cleaning starts this long after the last commit.
 const PATIENCE: Duration = Duration::from_millis(500);
-/// Replaces `PATIENCE` once the log uses its allowance for deferred cleaning. That is much work, which a short pause
-/// between commits must not trigger.
+/// Deferred cleaning starts this long after the last commit if the log has grown into its allowance of extra dead log.
+/// Cleaning all that is much work, which a short pause between commits must not trigger.
 const PATIENCE_WITH_ROOM: Duration = Duration::from_secs(30);
 /// The longest time for which log is left alone because its pages are about to be freed.
 const SPARED_MAX: Duration = Duration::from_secs(120);
 /// The pause after a step that failed, or that waits for something that may take long.
 const AGAIN: Duration = Duration::from_secs(1);
-/// The most cleaned extents that wait for a checkpoint. The limit is lower if an eighth of the live data is smaller.
+/// The maximum number of cleaned extents that wait for a checkpoint to free them. They are also limited to about an
+/// eighth of the live data.
 const CLEANED_MAX: u64 = 8;
-/// Replaces `CLEANED_MAX` in a small volume, which is cleaned in smaller units than extents.
+/// The maximum number of cleaned ranges that wait for a checkpoint in a small volume, where the ranges are smaller than
+/// extents.
 const CLEANED_SMALL: u64 = 4;
 /// A rough estimate of the bytes that a page's deltas add to its image.
 const CHAIN: u64 = 512;
 /// The number of samples after which an extent is chosen, even if more samples are due.
 const SAMPLES_MIN: usize = 16;
-/// The most steps that one call of `Cleaner::run` takes.
+/// The maximum number of cleaner steps in one call of `Cleaner::run`.
 const STEPS: usize = 16;
 /// `Cleaner::run` starts no further step after this time.
 const TURN: Duration = Duration::from_millis(5);
@@ -108,7 +111,8 @@ const SETTLING: Duration = Duration::from_millis(5);
 /// How long a volume without space is cleaned frame by frame.
 const LOW_SPACE_FOR: Duration = Duration::from_secs(10);
 
-/// The pacer's lag for a shrinking margin: 0 while all of `at_first` is left, and 1 when a quarter of it is left.
+/// Converts a shrinking margin into an urgency (lag) for the pacer: 0 while the whole initial margin `at_first` is
+/// left, and 1 when a quarter of it is left.
 fn lag_at(left: f64, at_first: u64) -> f64 {
     (1.0 - left / at_first as f64) / 0.75
 }
@@ -160,7 +164,8 @@ pub(crate) struct Cleaner {
     unfinished: Mutex<Option<compact::Unfinished>>,
     /// See [`Cleaner::free_unused`].
     free_step: Mutex<Option<compact::UnusedPagesStep>>,
-    /// The address from [`Cleaner::spare_from`], and the time at which it expires.
+    /// The address above which log is not cleaned because its pages are about to be freed, and the time at which that
+    /// exemption expires: see [`Cleaner::spare_from`].
     spared: Mutex<Option<(Lsn, Duration)>>,
     /// See [`Cleaner::lag_of_spared`].
     spared_lag: Mutex<f64>,
@@ -206,7 +211,8 @@ impl Cleaner {
         *self.spared_lag.lock()
     }
 
-    /// The address above which log is left alone for `spare_from`. None unless the log is well within its bound.
+    /// The address above which log is not cleaned because its pages are about to be freed (`spare_from`). None unless
+    /// the log is well below the size at which appends are throttled.
     fn spared_now(&self, r: &CleanerState, now: Duration) -> Option<Lsn> {
         let (from, until) = (*self.spared.lock())?;
         let left = self.below_bound(r).saturating_sub(self.unit(r));
@@ -299,7 +305,8 @@ impl Cleaner {
     /// Does a bounded part of the work: counts dead images, cleans the extent at hand, takes a sample, or chooses the
     /// next extent.
     fn step(&self, r: &mut CleanerState) -> Result<CleanerStep, WriteError> {
-        // Read `progress` before counting dead images, so that an idle result covers all that died up to that value.
+        // Read the progress counter before counting dead images. If the step then finds nothing to do, it has seen
+        // every image that died up to that counter value.
         let progress = self.appender.progress();
         self.count_recently_dead(r, self.low_space_unit());
         let spared = r.spared.filter(|_| !r.requested && r.reseal_below.is_none()).unwrap_or(Lsn::MAX);
@@ -336,7 +343,7 @@ impl Cleaner {
         let all = extents.iter().map(|s| s.bytes).sum::<u64>();
         let waits = |s: &ExtentUsage| r.queue.waiting().any(|run| run.from < s.run.to && s.run.from < run.to);
         extents.retain(|s| !waits(s));
-        // Ranges that past states keep are cleaned already.
+        // Skip the ranges that are retained for past states, because they have been cleaned already.
         let retention_is_full = {
             let retention = self.timeline.retention();
             extents.retain(|s| !retention.overlaps_retained(s.run));
@@ -350,8 +357,8 @@ impl Cleaner {
         let Some((more, sum)) = self.sample_next(r, &extents, &kept, unsampled, unit) else {
             return Ok(CleanerStep::More);
         };
-        // Keep the unit if the volume has a size limit, which counts whole extents, or while samples are due, because a
-        // new estimate knows nothing about what is live.
+        // Do not resize the unit of cleaning if the volume has a size limit, which counts whole extents. Nor resize it
+        // while samples are due, because resizing discards all samples.
         if !low_space && !more && self.core.options.extents_max() == format::EXTENTS_MAX {
             let better = liveness::cleaning_unit(unit, r.estimate.live, self.core.options.reclaim_unit);
             if better != unit {
@@ -399,7 +406,7 @@ impl Cleaner {
         Ok(self.begin_job(r, job, &kept, progress, low_space))
     }
 
-    /// Notes the chosen job in the state, for the next steps.
+    /// Records what the cleaner has chosen to do, so that its next steps carry it out.
     fn begin_job(
         &self,
         r: &mut CleanerState,
@@ -484,8 +491,8 @@ impl Cleaner {
         }
     }
 
-    /// Takes a sample if one is due, and updates the estimate. Returns whether more samples are due, and the sum over
-    /// `extents`. None while too few samples were taken to choose an extent.
+    /// Samples an extent if one is due, and updates the estimate of live data. Returns whether more samples are due,
+    /// and the kept and live bytes of `extents`. None while there are too few samples to choose an extent.
     fn sample_next(
         &self,
         r: &mut CleanerState,
@@ -495,8 +502,9 @@ impl Cleaner {
         unit: u64,
     ) -> Option<(bool, LivenessSum)> {
         let progress = self.appender.progress();
-        // At most one image and its deltas can be live for each page that existed at the redo point. How many pending
-        // changes created a page is unknown, but the number of page ids bounds it.
+        // Bound the live bytes: each page that existed at the redo point has at most one live image and its deltas. It
+        // is unknown how many page table changes outside the leaves created a page, but the number of page ids bounds
+        // that.
         let pages = self.pages_bound();
         let count = |liveness: &Liveness| {
             let sum = liveness.sum(extents);
@@ -558,23 +566,23 @@ impl Cleaner {
         if r.unit > 0 { r.unit } else { self.core.options.reclaim_unit }
     }
 
-    /// The most cleaned units that wait for a checkpoint.
+    /// The maximum number of cleaned ranges, of `unit` bytes each, that may wait for a checkpoint to free them.
     fn cleaned_max(unit: u64, live: u64) -> u64 {
         if unit < format::EXTENT { CLEANED_SMALL } else { (live / unit / 8).clamp(2, CLEANED_MAX) }
     }
 
-    /// See [`Space::reserve`].
+    /// The dead log, in bytes, that is allowed regardless of the live data: see [`Space::reserve`].
     fn reserve(&self, r: &CleanerState) -> u64 {
         let unit = self.unit(r);
         (Self::cleaned_max(unit, r.estimate.live) + 2) * unit + self.core.options.checkpoint_bytes + r.room
     }
 
-    /// The most bytes that can be live below the redo point.
+    /// An upper bound on the live bytes below the redo point.
     fn pages_bound(&self) -> u64 {
         self.pages_at_most() * (u64::from(self.core.geometry.page_size) + CHAIN)
     }
 
-    /// The most pages that existed at the redo point.
+    /// An upper bound on the number of pages that existed at the redo point.
     pub fn pages_at_most(&self) -> u64 {
         let pages = self.checkpointer.pages() + self.core.reads.pages.map().root.pending.changes();
         pages.min(self.appender.next_page())

@@ -1,4 +1,4 @@
-//! Has freed log punched, once no view and no member needs it.
+//! Asks the slots to punch freed log, once no view and no member needs it.
 
 use super::AGAIN;
 use crate::base::bugs::seeded_bug;
@@ -14,7 +14,7 @@ use std::time::Duration;
 /// How soon slots that could not punch are asked again.
 const PUNCH_RETRY: Duration = Duration::from_millis(50);
 
-/// Hands freed ranges to the slots.
+/// Passes freed ranges of the log to the slots for punching.
 pub(super) struct Puncher {
     core: Arc<WriterCore>,
     replication: Arc<Replication>,
@@ -39,7 +39,8 @@ impl Puncher {
         let waits_for_views = r.queue.held() > 0;
         seeded_bug!(PunchUnderView: waits_for_views = false);
         let of_members = match self.members.oldest_held(&self.core, now) {
-            // A member holds log that earlier writers freed. Punch nothing, because the slots would punch that log too.
+            // A member still needs log that earlier writers freed. Punch nothing, because any punch request would make
+            // the slots punch that older log too.
             Some(0) if !r.requested => return Some(AGAIN),
             held => held.map(|generation| generation.saturating_sub(1)),
         };

@@ -15,8 +15,8 @@ const WORTH_ASKING: u64 = 256 << 10;
 const CHECKPOINT_TURNS: u32 = 200;
 /// A writer without space waits for a checkpoint only if this much log lies above the redo point.
 const WORTH_A_CHECKPOINT: u64 = format::EXTENT;
-/// Replaces `WORTH_A_CHECKPOINT` on full disks, which are cleaned frame by frame. Small disks may hold less than an
-/// extent.
+/// On full disks, a writer without space waits for a checkpoint only if this much log lies above the redo point. Such
+/// disks are cleaned frame by frame, and may hold less than an extent.
 const WORTH_A_CHECKPOINT_LOW_SPACE: u64 = 4 * format::FRAME;
 
 impl Cleaner {
@@ -59,7 +59,7 @@ impl Cleaner {
         self.state.lock().requested
     }
 
-    /// Requested space may still be reclaimed.
+    /// Whether the cleaner, punching or erasure coding may still yield space for a commit that has requested some.
     pub fn may_reclaim(&self) -> bool {
         if self.replication.coding_frees_space() {
             return true;

@@ -14,7 +14,8 @@ use std::time::Duration;
 /// The size of each filler that pads the log to the end of a frame.
 const PADDING: usize = 60 << 10;
 
-/// The first frames below `below` that hold log and lie in none of the ranges `done`. They lie in one unit of cleaning.
+/// The lowest range of frames below `below` that holds log and overlaps none of the ranges in `done`. It does not cross
+/// a multiple of `unit`.
 fn first_left(kept: &[EpochEntry], mut done: Vec<LogRange>, below: Lsn, unit: u64) -> Option<LogRange> {
     done.sort_by_key(|range| range.from);
     let mut from = Lsn::NONE;
@@ -57,7 +58,7 @@ impl Cleaner {
 
     fn reseal_for(&self, most: Duration, azs: Option<&Azs>) -> Result<bool, HistoryError> {
         let deadline = self.core.clock.now().saturating_add(most);
-        // Ranges that had no space are tried again.
+        // Retry the ranges that the cleaner has skipped, for example for lack of space.
         self.state.lock().unreadable.clear();
         loop {
             let turn = self.core.progress.turn();
@@ -71,7 +72,8 @@ impl Cleaner {
                 return Ok(false);
             }
             self.core.wait_for_progress(turn, Duration::from_millis(5));
-            // A turn of the background thread counts as progress, also one that could free nothing.
+            // Wait a second time, because any turn of the background thread ends the first wait, even one that freed
+            // nothing.
             self.core.wait_for_progress(self.core.progress.turn(), Duration::from_millis(5));
             self.core.check_open()?;
         }
@@ -92,7 +94,7 @@ impl Cleaner {
         true
     }
 
-    /// Has the log below `below` cleaned. Returns whether all of it is punched, or kept for past states.
+    /// Asks the cleaner to empty all log below `below`. Returns whether all of it is punched, or kept for past states.
     pub fn reseal_step(&self, below: Lsn) -> bool {
         // Only whole frames below the redo point can be freed.
         if !self.pad_to(below) {

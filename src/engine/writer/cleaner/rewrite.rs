@@ -24,11 +24,11 @@ const VIEW_MOVES: Duration = Duration::from_millis(100);
 /// The live records in a unit of the log.
 pub(crate) struct UnitContents {
     pub run: LogRange,
-    /// The space that freeing the unit gains, in bytes of new log.
+    /// The space gained by freeing this range of the log, measured in bytes of new log that would fit there.
     pub frees: u64,
     /// The pages that need a new image before the unit can be freed.
     pub images: Vec<PageId>,
-    /// The log that the deltas of other pages need.
+    /// The bytes of log needed to relocate the deltas of pages whose images lie outside this range.
     pub delta_bytes: u64,
 }
 
@@ -43,7 +43,8 @@ pub(crate) enum LogHolder {
 }
 
 impl Cleaner {
-    /// The units that may be freed, oldest first. They are larger at the log's size limit than on full disks.
+    /// The ranges of the log that may be freed, oldest first, each one unit of cleaning. The unit is larger if the log
+    /// is at its size limit than if the disks are full.
     pub fn units(&self, is_at_limit: bool) -> Vec<LogRange> {
         let unit = if is_at_limit { self.unit(&self.state.lock()) } else { self.low_space_unit() };
         let kept = self.replication.lock().kept().to_vec();
@@ -91,7 +92,8 @@ impl Cleaner {
         Some(contents)
     }
 
-    /// Frees a unit of which only `live` bytes are left. Returns whether the disks have got any space back.
+    /// Cleans and frees a range of the log in which only `live` bytes are still live. Returns whether the disks have
+    /// got any space back.
     pub fn free_unit(&self, unit: &UnitContents, live: u64) -> bool {
         let is_small = unit.run.to - unit.run.from <= self.low_space_unit();
         let mut state = self.state.lock();
@@ -104,8 +106,8 @@ impl Cleaner {
         self.replication.freed().holds(unit.run.from) && self.state.lock().queue.held() == 0
     }
 
-    /// Reclaims the log since the last checkpoint, if it has a whole unit. Small commits leave mostly padding there. Returns
-    /// whether any log was freed.
+    /// Takes a checkpoint and reclaims the log written since the previous one, if that includes a whole unit of
+    /// cleaning. Small commits leave mostly padding there. Returns whether any log was freed.
     pub fn reclaim_newest(&self) -> bool {
         let wanted = self.appender.appended().floor(self.low_space_unit());
         if wanted <= self.checkpointer.redo() || wanted.0 < 2 * format::FRAME || !self.core.options.reclaim {

@@ -12,7 +12,7 @@ use crate::engine::writer::shared::WriterCore;
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The most records of a frame that are looked up.
+/// The maximum number of records that are looked up when a frame is sampled.
 const PICKS: usize = 24;
 
 /// Calls `f` for all items on several threads, because most of the time is spent waiting for a disk. Each thread takes

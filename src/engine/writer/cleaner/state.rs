@@ -13,7 +13,8 @@ use std::time::Duration;
 pub(super) enum DamageWork {
     #[default]
     Open,
-    /// The range is being cleaned, or could not be. It is retried on request, or once the page `needed_by` has left it.
+    /// The damaged range is being cleaned, or cleaning it has failed. It is retried on request, or once the page
+    /// `needed_by` has no live record there.
     Tried { run: LogRange, needed_by: Option<PageId> },
     /// No page needs the damage in the range, but only log below the redo point can be cleaned.
     AboveRedo(LogRange),
@@ -25,7 +26,8 @@ pub struct CleanerState {
     pub(super) liveness: Liveness,
     /// The extent that is being cleaned.
     pub(super) extent: Option<ExtentCleaner>,
-    /// Cleaned ranges that wait for a checkpoint, and freed ones that wait for views.
+    /// Cleaned ranges that wait for a checkpoint to free them, and freed ranges that cannot be punched until older
+    /// views close.
     pub(super) queue: CleanedQueue,
     /// Extents that are skipped, because they could not be read, or could not be relocated with the space available.
     pub(super) unreadable: BTreeSet<Lsn>,
@@ -48,38 +50,42 @@ pub struct CleanerState {
     pub(super) low_space_until: Duration,
     /// The last step failed, or waits for something that may take long.
     pub(super) stuck: bool,
-    /// The appender's `progress` when the cleaner got stuck.
+    /// The progress counter (log appended plus pages freed, in bytes) when the cleaner got stuck.
     pub(super) stuck_at: u64,
     /// The cleaner takes no step before this time.
     pub(super) rests_until: Duration,
     /// The bytes that the present turn may relocate, unless it runs at full speed.
     pub(super) step_bytes: Option<usize>,
-    /// The appender's `progress` when the cleaner last found nothing to do.
+    /// The progress counter (log appended plus pages freed, in bytes) when the cleaner last found nothing to do.
     pub(super) idle_at: Option<u64>,
     /// Cleaning is due, but deferred while commits run. They make more of the extent dead, so less must be relocated
     /// later.
     pub(super) put_off: bool,
     /// The allowance for deferred cleaning, in bytes: see [`room`](crate::engine::cleaner::room::room).
     pub(super) room: u64,
-    /// The log has grown into the allowance for deferred cleaning.
+    /// The log is large enough to use some of the extra dead log that is allowed while cleaning is deferred.
     pub(super) uses_room: bool,
-    /// Log above this address is left alone: see [`spare_from`](super::Cleaner::spare_from).
+    /// Log above this address is not cleaned, because its pages are about to be freed: see
+    /// [`spare_from`](super::Cleaner::spare_from).
     pub(super) spared: Option<Lsn>,
     /// The volume is about to close or is catching up, so cleaning is not deferred.
     pub(super) is_last_chance: bool,
-    /// The appender's `progress` when a request last found nothing to reclaim.
+    /// The progress counter (log appended plus pages freed, in bytes) when a request for space last found nothing to
+    /// reclaim.
     pub(super) nothing_at: Option<u64>,
     /// All log below this address must be cleaned, because it is encrypted with older keys.
     pub(super) reseal_below: Lsn,
     /// A caller waits until the log with older keys is punched.
     pub(super) is_resealing: bool,
-    /// The unit of cleaning: see [`cleaning_unit`](crate::engine::cleaner::liveness::cleaning_unit).
+    /// The bytes of log that are cleaned at once: see
+    /// [`cleaning_unit`](crate::engine::cleaner::liveness::cleaning_unit).
     pub(super) unit: u64,
     /// The random number that chooses the next sample.
     pub(super) draw: u64,
     /// Samples since an extent was last chosen.
     pub(super) samples: usize,
-    /// The log is far too large and grows faster than it is sampled, so that each sample is acted upon.
+    /// The log is far too large, and grows faster than it is sampled. The cleaner then chooses an extent after each
+    /// sample, instead of waiting for more.
     pub(super) sampling_lags: bool,
     /// The last estimate of what is kept and what is live.
     pub(super) estimate: LivenessSum,
@@ -106,7 +112,7 @@ impl CleanerState {
         self.requested
     }
 
-    /// More dead log has gathered than a volume without commits would keep.
+    /// Whether cleaning was deferred because of commits, so that there is more dead log than an idle volume would keep.
     pub(super) fn has_waited(&self) -> bool {
         self.put_off || self.uses_room && self.room > 0
     }

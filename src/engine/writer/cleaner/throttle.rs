@@ -9,10 +9,11 @@ use std::time::Duration;
 
 /// Appends are slowed down when the log exceeds the live data times this ratio, plus `Space::reserve`.
 const BEHIND_PER_LIVE: (u64, u64) = (13, 10);
-/// The most bytes that appends may save up, and the most that they may overdraw.
+/// The maximum credit of the write throttle: the bytes that appends may write before they must wait. The next constant
+/// limits how far they may overdraw it.
 const CREDIT_MAX: i64 = 16 << 20;
 const CREDIT_MIN: i64 = -(4 << 20);
-/// The credit that leaves appends unlimited.
+/// A credit so large that the write throttle never delays an append.
 pub(super) const UNLIMITED: i64 = i64::MAX / 2;
 /// The share of reclaimed space that appends may use. With the rest the cleaner catches up.
 pub(super) const GAINED: (u64, u64) = (7, 8);
@@ -38,13 +39,13 @@ impl WriteThrottle {
         self.credit.load(Ordering::Relaxed) < 0
     }
 
-    /// Charges an append of `bytes` to the credit.
+    /// Subtracts an append of `bytes` from the write throttle's credit, the bytes that appends may still write.
     pub fn appended(&self, bytes: u64) {
         let less = |c: i64| Some((c - bytes as i64).max(CREDIT_MIN));
         let _ = self.credit.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
     }
 
-    /// Adds `bytes` that the cleaner has gained to the credit.
+    /// While reclaiming lags behind, lets appends write `bytes` more, because the cleaner has reclaimed that much.
     pub(super) fn credit(&self, bytes: u64) {
         if self.behind.load(Ordering::Relaxed) {
             let more = |c: i64| Some((c + bytes as i64).min(CREDIT_MAX));
@@ -52,7 +53,8 @@ impl WriteThrottle {
         }
     }
 
-    /// Sets how many bytes may be appended until reclaiming lags behind; 0 if it does.
+    /// Sets how many more bytes may be appended before the write throttle starts. 0 means that reclaiming lags behind
+    /// already.
     pub(super) fn set(&self, left: i64) {
         let was = self.behind.swap(left == 0, Ordering::Relaxed);
         if left > 0 {

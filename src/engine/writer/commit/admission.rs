@@ -122,7 +122,8 @@ impl<'a> AppendAdmission<'a> {
         if throttle.is_on() && self.core.clock.now() < self.begun + CREDIT_WAIT {
             return Some(AppendWait::Credit);
         }
-        // A late backup delays only new writes, not queued writes that a mount has already acknowledged.
+        // An overdue backup delays only new writes, not queued writes that a mounted file system has already
+        // acknowledged.
         if backup.holds_commits() && (!self.content.uses_set_aside || backup.is_paused()) {
             return Some(AppendWait::Backup);
         }
@@ -204,7 +205,8 @@ impl<'a> AppendAdmission<'a> {
         if self.log_is_full {
             return AppendVerdict::Refuse(supply.volume_full());
         }
-        // Missing or hung disks also fail to allocate, so report `OutOfSpace` only with evidence of a full disk.
+        // Missing or hung disks also fail to allocate, so report `OutOfSpace` only if a disk is known to be full or
+        // this append had to ask the cleaner for space.
         if needed > 0 && (self.requested_space || supply.has_full_disk()) {
             return AppendVerdict::Refuse(WriteError::OutOfSpace { needed });
         }

@@ -18,7 +18,7 @@ const INLINE_MAX: usize = format::MTR_MAX as usize / 8 * 7;
 /// The maximum bytes of inherited pages that one MTR of `copy_ahead` copies.
 const COPIED_MAX: usize = 1 << 20;
 
-/// What an MTR does to a page of the parent.
+/// What a fork's MTR does to a page that the fork inherits from its parent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum FirstChange {
     /// The MTR only checks the page's version.
@@ -49,7 +49,8 @@ pub(super) fn append(committer: &Committer, content: &MtrContent) -> Result<Lsn,
     let mut own = with_whole_pages(&committer.core, &base, content, &first)?;
     let marks = add_marks(&committer.core, &base, &marked, &mut own)?;
     let end = committer.append_admitted(&own)?;
-    // The caller counts a freed inherited page like any other, so count the page as allocated here.
+    // Count the inherited pages that the MTR changes as allocated in the fork, because freeing one is counted like
+    // freeing any other page.
     let made = first.values().filter(|change| **change != FirstChange::Expected).count();
     committer.appender.count_made(made + marks);
     Ok(end)
@@ -93,7 +94,8 @@ fn first_changes(core: &WriterCore, base: &ForkBase, content: &MtrContent) -> Re
     Ok(first)
 }
 
-/// The pages that the MTR frees and that need a mark, because reads would otherwise fall through to the parent.
+/// The pages that the MTR frees and that must be marked as freed in the fork. Otherwise reads would return the parent's
+/// version.
 fn unmarked(core: &WriterCore, base: &ForkBase, content: &MtrContent) -> Result<BTreeSet<PageId>, ReadError> {
     let mut all = BTreeSet::new();
     for change in content.changes.iter().filter(|change| matches!(change.what, ChangeKind::Free)) {
@@ -111,7 +113,8 @@ fn logged_bytes(core: &WriterCore, content: &MtrContent, first: &FirstChanges) -
         + whole.count() * (core.geometry.page_size as usize + RECORD)
 }
 
-/// An empty MTR that may take the same space as `like`, and fails after the same rewinds.
+/// An empty MTR that, like `like`, may use space set aside for queued writes, and fails if the volume was rewound since
+/// `like` began.
 fn beside(like: &MtrContent) -> MtrContent {
     MtrContent { timeline: like.timeline, uses_set_aside: like.uses_set_aside, ..MtrContent::default() }
 }
@@ -136,7 +139,7 @@ fn copy_ahead(
     Ok(())
 }
 
-/// The MTR with one image in place of all changes of each page of the parent.
+/// Rewrites the MTR so that each page inherited from the parent gets one full image in place of its changes.
 fn with_whole_pages(
     core: &WriterCore,
     base: &ForkBase,
@@ -147,7 +150,8 @@ fn with_whole_pages(
     let mut own = MtrContent {
         changes: content.changes.iter().filter(|change| !first.contains_key(&change.page)).cloned().collect(),
         expected: content.expected.iter().filter(|(page, _)| !first.contains_key(page)).copied().collect(),
-        // A full fork must accept a removal, although freeing inherited pages gains no space.
+        // A fork on a full disk must accept a removal, so treat the MTR as freeing space although inherited pages take
+        // none.
         detaches: content.frees_space(page_size),
         unread: content.unread.clone(),
         reserve: content.reserve,
@@ -166,7 +170,8 @@ fn with_whole_pages(
     Ok(own)
 }
 
-/// Adds the marks of freed pages to an MTR. Returns the number of new pages of marks.
+/// Adds changes to the MTR that mark these inherited pages as freed, in the fork's pages that store such marks. Returns
+/// how many of those pages it creates.
 fn add_marks(
     core: &WriterCore,
     base: &ForkBase,

@@ -15,6 +15,16 @@
 //!
 //! `Committer::append` returns after step 4, so the MTR is not durable yet. The caller waits for step 6 separately.
 //!
+//! The backup is *late* if a commit is older than the RPO and not yet in the bucket. By default that is only reported.
+//! With `Late::Hold`, step 1 blocks new commits, which bounds the data that would be lost with the machine. It also
+//! blocks them while a standby is being promoted to replace this writer. After `stall_max` a blocked commit fails with
+//! `WriteError::Backup`, and is not logged.
+//!
+//! The recheck in step 3 fails if a page whose version the MTR expects has got a newer record since step 2. Nothing is
+//! reserved, and the commit starts over. Step 2 then finds the cause. If the cleaner has only relocated the page, its
+//! version is unchanged and the commit proceeds. If another commit has changed or freed it, the caller gets
+//! `WriteError::Conflict`.
+//!
 //! The appender never waits. If the ring is full, space is missing, or a rewind or handover is under way, it fails
 //! before reserving anything. The committer then waits and starts over at step 1. After `stall_max` it refuses the
 //! commit, except that a full overlay only delays it.

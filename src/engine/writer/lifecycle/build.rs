@@ -22,7 +22,7 @@ use crate::engine::writer::tickets::CommitTickets;
 use crate::health::Gap;
 use std::sync::Arc;
 
-/// Earlier writers of which nothing is known yet.
+/// Stands for the volume's earlier writers while it is not known whether their writes have ended.
 struct UnknownWriters;
 
 impl EarlierWriters for UnknownWriters {
@@ -64,8 +64,8 @@ pub(crate) fn build(
         Some(superblock) => superblock.clone(),
         None => Superblock { slot, ..any.clone() },
     });
-    // An unreachable slot may have tail files too. And if there are possible gaps, writes of earlier processes may
-    // still be in flight.
+    // An unreachable slot may have tail files too. And if the superblock lists gaps or log that was not compared
+    // between the slots, writes of earlier processes may still be in flight.
     let doubts = !any.gaps.is_empty() || !any.unchecked.is_empty();
     seeded_bug!(QuietAfterClean: doubts = false);
     let (tails, all_seen) = (recovered.survey.has_tails(), recovered.survey.ours() == SlotSet::ALL);

@@ -52,7 +52,7 @@ pub(crate) struct Closing {
     check: u64,
     /// Whether the close ends as soon as everything is durable, without a checkpoint or clean mark.
     only_drains: bool,
-    /// The longest wait for slots that lack earlier log.
+    /// How long the close waits at most for slots with gaps to be repaired.
     whole_max: Duration,
 }
 
@@ -65,8 +65,8 @@ enum ClosePhase {
     Coding(Duration),
     /// Waits for live slots that lack earlier log.
     Copies(CopiesWait),
-    /// Waits until every live slot has the entire log, at most until the first time. Then waits for superblock writes
-    /// in progress, at most until the second time.
+    /// Waits until every live slot has the entire log, and then for superblock writes in progress. The two values are
+    /// the deadlines of these waits.
     Stragglers(Duration, Option<Duration>),
     /// Waits until the slots have released the space ahead of the log, at most until this time. The next writer may
     /// write there once there is a clean mark.
@@ -221,8 +221,8 @@ impl Closing {
     /// Advances the last checkpoint. Returns `Continue` if the checkpoint has ended, and otherwise `Break` with the
     /// result for `step`.
     fn drive_checkpoint(&mut self, w: &Writer, now: Duration) -> ControlFlow<Option<Result<(), CloseError>>> {
-        // If the writer is starved both before and after the step, and the step appends nothing, then no work in
-        // progress can help the checkpoint.
+        // Detect a checkpoint that cannot finish: the step appends nothing, and both before and after it the disks are
+        // full with no work in progress that could free space.
         let (starved, before) = (w.is_starved(), w.appender.appended());
         w.checkpointer.begin();
         if !w.checkpointer.drive() && !w.tickets.is_over() {

@@ -14,7 +14,7 @@ use std::time::Duration;
 /// Protection groups of 10 GiB in 64 TiB.
 const PGS: u64 = 6554;
 const MIB: u64 = 1 << 20;
-/// Extents that are left below the limit.
+/// The number of extents between the end of the test's log and the 64 TiB limit.
 const LEFT: u64 = 3;
 
 fn slot(at: &Path, slot: Slot) -> std::path::PathBuf {
@@ -51,7 +51,7 @@ fn resident() -> u64 {
     pages.split(' ').nth(1).unwrap().parse::<u64>().unwrap() * 4096
 }
 
-/// The bytes read of the slot of which most was read.
+/// The largest number of bytes that was read from any one slot.
 fn read_of_a_slot(health: &crate::Health) -> u64 {
     health.slots.iter().map(|s| s.bytes_read).max().unwrap()
 }
@@ -101,7 +101,7 @@ fn alone() {
         assert!(fds < SLOTS * 64 + 40, "{what}: {fds} descriptors");
         assert_eq!(volume.read(PageId::ROOT).unwrap()[16_383], 7);
     };
-    // No page lies in the missing log, so the cleaner would free it.
+    // Turn reclaiming off: no page lies in the log that the test only pretends to have, so the cleaner would free it.
     let options = Options { reclaim: false, ..Options::default() }.stall_max(Duration::from_secs(20));
     // A writer finds that the log is missing, and repairs it at once. A reader reads the same to open the volume, and no
     // more: superblocks, the end of the log, the frame with the newest checkpoint, and two blocks of each segment that
@@ -118,7 +118,7 @@ fn alone() {
     let page = mtr.alloc().unwrap();
     mtr.commit().unwrap().wait().unwrap();
     put(&volume, page, 1, 1).unwrap();
-    // The last checkpoint lies there as well.
+    // The close writes a checkpoint, which also lies near 64 TiB.
     volume.close().unwrap();
     let volume = Volume::open(at, &options).unwrap();
     put(&volume, page, 2, 1).unwrap();
@@ -132,7 +132,7 @@ fn alone() {
     drop(volume);
     assert_eq!(next.read(page).unwrap()[0], 2);
 
-    // The log ends at 64 TiB, and not an extent later.
+    // Commits are refused once the log reaches 64 TiB, and not an extent later.
     let mut n = 0u32;
     let refused = loop {
         match put(&next, page, n as u8, 16) {

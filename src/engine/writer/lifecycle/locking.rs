@@ -30,7 +30,7 @@ pub(crate) struct OpenMode<'a> {
     pub is_clone: bool,
     /// Data keys that the process already has.
     pub keys: Option<&'a crate::engine::seal::key_store::KeyStore>,
-    /// The state that a fork inherits, if its parent cannot be opened yet.
+    /// The parent's state that a fork inherits. It is passed in here if the parent cannot be opened yet.
     pub base: Option<&'a Arc<ForkBase>>,
     /// The failover candidate that is opening the volume, and the AZs as it found them earlier.
     pub heir: Option<(&'a Follower, &'a Azs)>,
@@ -38,7 +38,8 @@ pub(crate) struct OpenMode<'a> {
     pub first_keys: Option<&'a crate::config::keys::Keys>,
     /// No claim is made after this time.
     pub claim_by: Option<SystemTime>,
-    /// The backup's steps for opening a volume with synchronous commit. Without them, such a volume is refused.
+    /// The callbacks by which the backup takes part in opening a volume with synchronous commit. Without them, such a
+    /// volume is refused.
     pub synchronous: Option<SynchronousOpen>,
 }
 
@@ -62,7 +63,7 @@ pub(super) struct Locking<'a> {
     pub mode: OpenMode<'a>,
     pub workers: &'a Workers,
     pub options: &'a Options,
-    /// Only AZs that answered in time are asked again.
+    /// The AZs that have answered in time. The open does not access the others again.
     pub reached: Azs,
     pub taken: Option<(u64, Mutex<Locks>)>,
 }
@@ -78,8 +79,8 @@ impl Locking<'_> {
                     let why = "a fast failover needs a slot that the last writer has written";
                     return Err(OpenError::of_kind(ErrorKind::Retry, why));
                 }
-                // In a fast failover, the previous writer has hardly ended yet. The merge of tail files checks again
-                // later.
+                // Skip this check in a fast failover, where the previous writer's writes are unlikely to have ended
+                // yet. It is repeated before the tail files are merged.
                 if !short_timeout::is_on() && earlier_writes::have_ended(&self.reached, previous, *epoch, whole) {
                     Locks::tell_quiet(locks);
                 }
@@ -114,7 +115,8 @@ impl Locking<'_> {
         self.leave_out(silent);
         if overrules != BY_FORCE {
             locks::give_way(&self.reached, epoch, overrules)?;
-            // A claim that fails would fence the running writer for nothing.
+            // Give up before claiming the volume: a claim in too few AZs would fence the running writer without
+            // replacing it.
             if heir.is_some() && overrules > 0 && taken.azs().len() < 2 {
                 let why = "the failover candidate cannot create its lock file in two of the directories";
                 return Err(OpenError::of_kind(ErrorKind::Unavailable, why));

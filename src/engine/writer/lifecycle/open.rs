@@ -254,7 +254,7 @@ impl OpenVolume {
         self.real.as_ref().map(|real| &real.azs)
     }
 
-    /// The free bytes that a slot has last seen on its disk. The disk is not asked.
+    /// The free bytes on a slot's disk, as last measured. This does no I/O.
     pub fn disk_free(&self, slot: Slot) -> Option<u64> {
         let free = self.real.as_ref()?.workers.dir(slot).meter.disk_free.load(Ordering::Relaxed);
         (free > 0).then_some(free)

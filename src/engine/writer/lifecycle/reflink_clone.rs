@@ -107,7 +107,7 @@ impl Writer {
         self.appender.append_filler().is_ok_and(still) && beginning.is_held()
     }
 
-    /// A state of the origin, as a read point of this clone.
+    /// Turns a state of the volume that was cloned into a read point (a page index and an LSN) of this clone.
     pub fn as_own(&self, map: &PageIndex, at: Lsn) -> ReadPoint {
         let map = Arc::new(PageIndex { generation: self.reads.pages.map().generation, ..map.clone() });
         self.reads.view_of(map, at, self.clock.now())
@@ -137,7 +137,7 @@ impl OpenVolume {
         to: &Placement,
         options: &Options,
     ) -> Result<Option<OpenVolume>, HistoryError> {
-        // A fork's segments have only a part of its pages.
+        // A fork cannot be cloned by reflinks, because its segments lack the pages that it inherits.
         let Some(origin) = self.azs().filter(|_| !self.writer.geometry.is_fork) else { return Ok(None) };
         options.check()?;
         fork_places::check_outside(to)?;
@@ -180,8 +180,8 @@ impl OpenVolume {
                 clone.writer.finish_clone()?;
                 Ok(Some(clone))
             }
-            // The view was revoked, or the clone has freed log that only the view's state needs. A volume frees log ten
-            // seconds after its open at the earliest, so this is rare.
+            // Fall back to copying pages: the view was revoked, or the clone has freed log that the view's state needs.
+            // This is rare, because a volume frees no log in the first ten seconds after its open.
             Ok(()) | Err(HistoryError::GivenBack(_)) => {
                 drop(clone);
                 remove()?;

@@ -130,7 +130,8 @@ impl WriterKeys {
         self.core.geometry.is_fork || self.timeline.retention().named_forks().next().is_some()
     }
 
-    /// Whether this is a fork with other keys than its root had at the open.
+    /// Whether this is a fork whose keys differ from those that its root volume (the topmost parent) had when the fork
+    /// was opened.
     pub fn lacks_keys_of_root(&self) -> bool {
         let own = self.core.key_store().list();
         self.core.reads.root_keyring().is_some_and(|root| !ForkKey::of(own.as_ref(), Some(&root.list)).is_as_root())

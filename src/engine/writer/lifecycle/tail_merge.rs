@@ -128,7 +128,7 @@ impl TailMerge {
         self.follows_unclean
     }
 
-    /// Something is left to be merged.
+    /// Whether any tail files are still to be merged into the segments.
     #[cfg(feature = "sim")]
     pub fn is_pending(&self) -> bool {
         self.range.lock().is_some()

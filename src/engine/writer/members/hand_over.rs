@@ -27,7 +27,7 @@ pub(crate) fn hand_over(
     most: Duration,
 ) -> Result<u64, HandOverError> {
     core.check_open()?;
-    // Commits that wait at the gate must not time out.
+    // New commits wait during the handover, so limit it to half of `stall_max` to keep them from timing out.
     let deadline = core.clock.now() + most.min(core.options.stall_max / 2).min(Duration::from_secs(3600));
     let heir = ready_heir(core, member_server, to, deadline)?;
     core.set_gate(true);
@@ -86,7 +86,7 @@ fn behind_gate(
     wait(core, deadline, || (core.tickets.is_over() || core.tickets.vdl() >= durable).then_some(()))?;
     core.check_open()?;
     drop(wait(core, core.clock.now() + STRAGGLERS, || (!replication.lock().is_busy()).then_some(())));
-    // The candidate must start its claim within half of the remaining time, which leaves the rest for finishing it.
+    // The candidate must start claiming the volume within half of the remaining time, so that it has time to finish.
     let for_claim = deadline.saturating_sub(core.clock.now()) / 2;
     send_message(&heir.socket, &MemberMessage::Take(core.clock.wall_us() + for_claim.as_micros() as u64));
     wait(core, deadline, || match heir.heard.lock().answer.take()? {

@@ -21,7 +21,7 @@ pub(crate) struct Members {
     announced: AtomicU64,
     /// Called when the volume ends.
     on_end: OnceLock<Box<dyn Fn() + Send + Sync>>,
-    /// The hold of each member, by member number.
+    /// Each member's latest report of the log that it still needs, by member number.
     holds: Mutex<BTreeMap<u64, Hold>>,
     held: Mutex<HeldCheckpoints>,
 }
@@ -37,7 +37,7 @@ impl Members {
         self.on_end.get_or_init(|| Box::new(call));
     }
 
-    /// Notes the hold of the member with this number.
+    /// Records a member's report of the log that it still needs.
     pub fn set_hold(&self, member: u64, hold: Hold) {
         self.holds.lock().insert(member, hold);
     }

@@ -23,9 +23,9 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// The most members that a writer serves. Further members follow the files instead.
+/// The maximum number of members that a writer serves. Further members read new commits from the slots' files instead.
 const MEMBERS_MAX: usize = 15;
-/// A member that sends more messages in a second loses its connection.
+/// The maximum number of messages per second from one member. A member that sends more loses its connection.
 const MESSAGES_MAX: u32 = 1000;
 
 #[derive(Default)]
@@ -66,7 +66,7 @@ pub(crate) struct Heard {
     /// Whether the member can read fragments, which it announces before its first hold. None until either message
     /// arrives.
     reads_fragments: Option<bool>,
-    /// The last answer in a hand-over.
+    /// The member's last answer during a handover.
     pub answer: Option<MemberMessage>,
     /// The longest allowed pause between two messages of a failover candidate. None once it has announced that it
     /// leaves.
@@ -135,8 +135,8 @@ impl MemberServer {
                 let has_died = connection.heard.lock().pause_max.is_some();
                 let mut state = self.0.lock();
                 state.connections.retain(|other| other.number != connection.number);
-                // Each dead candidate was once admitted, and each new one removes an entry, so there are at most
-                // `MEMBERS_MAX`.
+                // The list of dead failover candidates has at most `MEMBERS_MAX` entries: each was once a member, and
+                // each candidate that joins removes one entry.
                 state.heirs_dead.extend(has_died.then_some(connection.info.pid));
                 drop(state);
                 peers.members.holds.lock().remove(&connection.number);

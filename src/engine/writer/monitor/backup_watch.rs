@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The most entries in `Lag::marks`. Beyond that, they are merged in pairs.
+/// The maximum number of entries in `Lag::marks`. Beyond that, adjacent entries are combined in pairs.
 const MARKS_MAX: usize = 1024;
 #[cfg(feature = "backup")]
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -47,8 +47,8 @@ pub(crate) struct BackupWatch {
 #[derive(Default)]
 struct WatchState {
     note: Option<BackupNote>,
-    /// The address from which log is kept for the backup, and the most bytes to keep. It is set before the cleaner's
-    /// first step.
+    /// The address from which log is kept for the backup, and the maximum number of bytes to keep. They are set before
+    /// the cleaner's first step.
     hold: Option<(Lsn, u64)>,
     lag: Lag,
     is_late: bool,
@@ -106,8 +106,8 @@ impl BackupWatch {
         BackupWatch { mode, core, replication, checkpointer, state, gate, bell: Progress::new(), wanted, is_closing }
     }
 
-    /// Keeps log for the backup according to the note that the open has found. A writer without a control socket gets
-    /// no later note.
+    /// Sets how much log is kept for the backup, from the shipper's progress report (note) that the open found on disk.
+    /// A writer without a control socket gets no later report.
     pub fn hold_at_open(&self, options: &Options, found: Option<&BackupNote>) {
         let own = options.backup.as_ref().map(|backup| BackupNote::of(backup, found));
         self.state.lock().hold = own.as_ref().or(found).map(|note| (note.position, note.hold));
@@ -129,7 +129,7 @@ impl BackupWatch {
             .map(|n| unshipped::age(&self.core.reads.pages.reader, n, vdl, self.core.clock.wall_us()));
         let mut state = self.state.lock();
         if let Some(age) = age {
-            // An epoch without a record begins above the end of the log.
+            // Find where the written log ends. That may be below VDL, because an epoch without records begins above it.
             let last = history.entries().iter().rfind(|e| e.begin < e.end.min(vdl)).map_or(vdl, |e| e.end.min(vdl));
             state.lag =
                 Lag { marks: age.map(|age| (last, age, self.core.clock.now())).into_iter().collect(), seen: vdl };
@@ -138,7 +138,7 @@ impl BackupWatch {
         let fence = state.note.as_ref().filter(|before| before.is_fenced).map(|before| before.is_paused);
         state.hold = note.as_ref().map(|note| (note.position, note.hold));
         state.note = note.map(|note| match fence {
-            // Once the volume is fenced, a note that is not fenced cannot clear that.
+            // Once the shipper has reported that the volume is fenced, a later report cannot clear that.
             Some(is_paused) if !note.is_fenced => BackupNote { is_fenced: true, is_paused, ..note },
             _ => note,
         });
@@ -273,7 +273,7 @@ impl BackupWatch {
     }
 }
 
-/// The calls of a shipper in this process.
+/// The methods that a shipper in this process calls.
 impl BackupWatch {
     /// Signaled by each note, and when a caller needs the shipper.
     #[cfg(feature = "backup")]
@@ -313,7 +313,7 @@ impl BackupWatch {
         let goal = self.mode.durable();
         let position = || self.note().map(|note| note.position.min(goal));
         let mut last = (position(), self.core.clock.now());
-        // A dead standby's claim delays a writer for one lease period.
+        // Allow one lease period more, because a dead standby's claim in the bucket delays the shipper for that long.
         let most = self.core.options.stall_max.saturating_add(self.mode.lease().unwrap_or_default());
         loop {
             let turn = self.core.progress.turn();

@@ -23,10 +23,10 @@ pub(crate) struct CommitMode {
     state: Mutex<ModeState>,
 }
 
-/// The settings that the bucket's lineage should have.
+/// The lease and retention settings (the *plan*) that the writer wants its lineage in the bucket to have.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct LinePlan {
-    /// The plan's version, which rises with each change.
+    /// The version number of these settings, which rises with each change.
     pub number: u64,
     pub lease: Option<Duration>,
     pub keep: Option<Duration>,
@@ -38,25 +38,26 @@ struct ModeState {
     /// The lease period. It is set while commits wait for the bucket.
     lease: Option<Duration>,
     plan: LinePlan,
-    /// The number of the last plan that a confirmed lineage of this writer has fulfilled.
+    /// The version number of the newest settings (`LinePlan`) that a confirmed lineage of this writer has in the
+    /// bucket.
     fulfilled: Option<u64>,
     /// The last term that this writer has owned.
     term: Option<u64>,
     /// The end of the lease by [`lease_time`]. None before the first renewal.
     expiry: Option<Duration>,
-    /// Stands in for `expiry` until the first renewal, if this writer has enabled synchronous commit. Standbys count
-    /// from the lineage, which is written later.
+    /// The end of the lease before its first renewal, if this writer has enabled synchronous commit. It is safe because
+    /// standbys start timing the lease only when they see the lineage, which is written later.
     first_expiry: Option<Duration>,
-    /// A renewal has found a claim that the shipper may not know.
+    /// A lease renewal has found a claim in the bucket that the shipper may not have seen yet.
     is_in_doubt: bool,
-    /// When the primary last offered its role. Renewals that began earlier are ignored.
+    /// When this primary last offered to let a standby replace it. Lease renewals that began earlier are ignored.
     offered: Duration,
     succession: Succession,
     /// The callers that were waiting at the last acknowledgement, and its time.
     last_group: (usize, Duration),
 }
 
-/// The facts that decide whether a primary offers its role to another site.
+/// The facts that decide whether a primary offers to let another site replace it.
 #[derive(Default)]
 #[cfg_attr(not(feature = "backup"), allow(dead_code, reason = "only a shipper's threads read them"))]
 pub(crate) struct Succession {
@@ -86,7 +87,8 @@ impl CommitMode {
         self.state.lock().lease
     }
 
-    /// Stores the mode on four slots, and then applies it to commits. After an error the volume has ended.
+    /// Stores the commit mode (synchronous or local) on four slots, and then applies it to commits. After an error the
+    /// volume has ended.
     #[cfg(feature = "backup")]
     pub fn store(&self, lease: Option<Duration>, is_forced: bool) -> Result<(), OpenError> {
         if self.lease() == lease {
@@ -105,12 +107,14 @@ impl CommitMode {
             let why = "the commit mode could not be written to four slots";
             self.core.tickets.end(EndReason::Stalled(why.into()));
             self.replication.notify();
-            // The next open may find the mode on the slots that have stored it.
+            // The outcome is unknown, because the next open may find the new commit mode on the slots that did store
+            // it.
             return Err(OpenError::of_kind(ErrorKind::OutcomeUnknown, why));
         }
         self.change(|state| {
             state.lease = lease;
-            // Standbys go by the newest renewal, even if its lease is shorter.
+            // Shorten the current lease if the new period is shorter, because standbys use the period of the newest
+            // renewal.
             state.expiry = state.expiry.zip(lease).map(|(expiry, lease)| expiry.min(lease_time() + lease));
             state.first_expiry =
                 lease.map(|lease| state.first_expiry.unwrap_or(Duration::MAX).min(lease_time() + lease));
@@ -170,7 +174,8 @@ impl CommitMode {
         self.core.tickets.vdl()
     }
 
-    /// Call this before a request to the bucket, and pass its result to [`CommitMode::counted`].
+    /// Requests a fence check, and returns the number of the last one that has begun. Call this before a request to the
+    /// bucket, and pass the number to [`CommitMode::counted`].
     #[cfg(feature = "backup")]
     pub fn begin_check(&self) -> u64 {
         // This fence check also serves the empty commits that are already waiting.
@@ -191,7 +196,8 @@ impl CommitMode {
         self.replication.notify();
     }
 
-    /// Whether fresh reads or empty commits wait for the bucket.
+    /// Whether an empty commit, or a read of the newest state, waits for the bucket to confirm that this is still the
+    /// primary.
     #[cfg(feature = "backup")]
     pub fn wants_confirmation(&self) -> bool {
         self.lease().is_some() && self.core.tickets.wants_confirmation_after().is_some()
@@ -202,7 +208,8 @@ impl CommitMode {
         self.lease().is_some() && self.state.lock().is_in_doubt
     }
 
-    /// Returns and clears the flag that a renewal has found a claim. If it was set, the caller must check the fence.
+    /// Returns and clears the flag that a lease renewal has found a claim in the bucket. If it was set, the caller must
+    /// check whether this primary is fenced.
     #[cfg(feature = "backup")]
     pub fn take_doubt(&self) -> bool {
         std::mem::take(&mut self.state.lock().is_in_doubt)
@@ -233,7 +240,8 @@ impl CommitMode {
 
 /// The lease.
 impl CommitMode {
-    /// The term in which the lease should be renewed. None while commits are failing, so that a standby takes over.
+    /// The term in the bucket whose lease should be renewed. None while commits are failing, so that a standby takes
+    /// over.
     #[cfg(feature = "backup")]
     pub fn term_to_renew(&self, lease: Duration) -> Option<u64> {
         let works = !self.core.tickets.is_over() && self.replication.lock().deserves(lease);

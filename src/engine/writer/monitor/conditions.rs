@@ -27,7 +27,8 @@ use std::time::Duration;
 
 /// The background thread checks at most this often, and not at all while the volume is idle.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// How long a commit that was refused for lack of space is reported. The shorter time applies once the log has grown.
+/// How long a commit that was refused for lack of space stays reported as a condition. The second, shorter time applies
+/// once the log has grown again.
 const REFUSAL_COUNTS: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(5));
 /// The background thread counts as hung if one turn takes longer than this.
 const TURN_MAX: Duration = Duration::from_secs(60);
@@ -44,7 +45,8 @@ pub(crate) struct ConditionWatch {
     checks: Mutex<ConditionChecks>,
     /// This lock is held while the damage files are written. No other lock is held then, and no commit needs it.
     damage: Mutex<DamageFiles>,
-    /// The findings of `verify` were read, and no other process has asked for the conditions since.
+    /// The damage that `verify` recorded on disk has been read, and need not be read again until another process asks
+    /// for the conditions.
     knows_findings: AtomicBool,
 }
 
@@ -252,7 +254,7 @@ impl ConditionWatch {
         checks.is_timed = !checks.behind.is_empty() || reports.refusal.is_some();
         drop(reports);
         let events = checks.list.update(found);
-        // A simulated run must not depend on who asks for its health.
+        // In a simulation, report no events from here, because asking for the volume's health must not change the run.
         events.into_iter().filter(|_| !self.core.is_driven()).for_each(|event| self.replication.report(event));
     }
 

@@ -1,4 +1,5 @@
-//! Keeps the damage that repair has found in the files of two conditions, so that it outlives the writer.
+//! Records the damage that repair has found in condition files on disk, so that it is still reported after the writer
+//! ends.
 
 use crate::base::lsn::SlotSet;
 use crate::engine::disk::short_timeout::with_short_timeout;

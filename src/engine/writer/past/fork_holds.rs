@@ -172,7 +172,8 @@ impl OpenVolume {
         let Some(azs) = self.azs().filter(|_| !w.key_store().is_locked() && w.check_open().is_ok()) else { return };
         let _turn = w.forks.listing.lock();
         let forks = w.timeline.retention().named_forks().collect();
-        // This fails only if two disks do, which other conditions report. The next open or scrub tries again.
+        // Ignore an error: the write fails only if two disks fail, which other conditions report. The next open or
+        // scrub tries again.
         drop(fork_list_files::write(azs, forks));
     }
 

@@ -85,7 +85,8 @@ impl Timeline {
         if self.is_on() { Err(AppendError::Paused) } else { Ok(()) }
     }
 
-    /// Like `check`, for MTRs that relocate pages. They change no contents, so their timeline does not matter.
+    /// Fails if an MTR that relocates pages may not be appended now, because a rewind is under way. Such an MTR changes
+    /// no contents, so it may have begun before an earlier rewind.
     pub fn check_move(&self) -> Result<(), AppendError> {
         if self.is_on() { Err(AppendError::Paused) } else { Ok(()) }
     }

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// The longest time for which readers share a view. The limit is a hundredth of `view_time` if that is shorter.
+/// The longest time for which readers share one view. If a hundredth of `view_time` is shorter, that applies instead.
 const SHARED_MAX: Duration = Duration::from_millis(100);
 
 /// The states for which readers share a view.
@@ -135,7 +135,7 @@ impl WriterViews {
         self.shared[of as usize].load()
     }
 
-    /// Has readers share this view from now on.
+    /// Makes this the view that readers share from now on.
     pub fn share(&self, of: SharedState, view: SharedView) {
         if self.shared[of as usize].swap(Some(Arc::new(view))).is_none() {
             self.core.background.wake();
@@ -166,7 +166,7 @@ impl WriterViews {
         if !self.taken.load(Ordering::SeqCst) {
             return None;
         }
-        // A view that is taken from now on is not too old before this time has passed.
+        // Check again after `view_time` at the latest: a view that is opened from now on cannot expire sooner.
         let in_time = Some(self.core.options.view_time).filter(|time| *time < NEVER);
         let views = self.core.reads.views.lock().oldest();
         if views.is_empty() {
@@ -185,7 +185,8 @@ impl WriterViews {
         let mut seen: Vec<*const crate::engine::page::overlay::Layer> = vec![Arc::as_ptr(&map.current)];
         seen.extend(map.frozen.as_ref().map(Arc::as_ptr));
         let mut held = 0;
-        // Newest first, so that the oldest views are beyond the limit.
+        // Add up the views' memory from the newest to the oldest, so that the oldest views are the ones that exceed the
+        // limit.
         for view in views.iter().rev() {
             let Some(layers) = view.map() else { continue };
             for layer in layers.frozen.iter().chain([&layers.current]) {

@@ -63,13 +63,14 @@ pub(crate) struct Replication {
     notices: Arc<Notices>,
     commit_timer: Arc<CommitTimer>,
     replicator: Mutex<Replicator>,
-    /// A thread has asked for a poll without waiting for the replicator's lock.
+    /// A thread has asked for the replicator to be run, without waiting for the replicator's lock.
     requested: AtomicBool,
     /// Four slots had nothing to write when the replicator ran last: an append can be sent off at once.
     idle: AtomicBool,
     /// Before this time, in microseconds, an append is not sent off although the slots are idle.
     gathers_until_us: AtomicU64,
-    /// The time until which the open group is held for returning threads, in microseconds, or 0.
+    /// Until this time, in microseconds, the open group waits for more commits from threads that were just
+    /// acknowledged. 0 if it does not wait.
     holds_until_us: AtomicU64,
     /// The value of `holds_until_us` for which a waiting thread has set a timer. One timer is enough.
     timed_hold_us: AtomicU64,
@@ -83,7 +84,7 @@ pub(crate) struct Replication {
     fork_upkeep: OnceLock<Arc<dyn ForkUpkeep>>,
     /// The epoch history without freed ranges.
     kept: RwLock<Vec<EpochEntry>>,
-    /// Runs the replicator for tasks.
+    /// The thread pool that runs the replicator on behalf of async tasks.
     poller: Arc<Pool>,
     /// The error of the last fetch from the bucket for repair, if it failed.
     fetch_trouble: Mutex<Option<String>>,
@@ -193,7 +194,8 @@ impl Replication {
         if self.holds_until_us.load(Ordering::Relaxed) != held {
             self.holds_until_us.store(held, Ordering::SeqCst);
             if held != 0 {
-                // A thread that is already waiting must set a timer for the end of the hold.
+                // The open group is being delayed for more commits. Wake a waiting thread, so that it sets a timer to
+                // send the group.
                 self.core.tickets.wake_newest_thread();
             }
         }
@@ -218,8 +220,8 @@ impl Replication {
             .for_each(|lsn| replicator.report_bad_copy(lsn));
     }
 
-    /// Tells waiting threads that something may have changed. Once the volume has ended, hides versions that a later
-    /// recovery may drop.
+    /// Tells waiting threads that something may have changed. Once the volume has ended, it also drops the page
+    /// versions above VDL from memory, because a later recovery may discard them.
     pub fn notify(&self) {
         if self.events_pending.swap(false, Ordering::SeqCst) {
             self.core.background.wake_now();
@@ -234,8 +236,8 @@ impl Replication {
         self.core.progress.moved();
     }
 
-    /// Hides all page versions above VDL after the volume has become read-only, because a later recovery may discard
-    /// them.
+    /// Drops all page versions above VDL from the overlay after the volume has become read-only, so that no read sees
+    /// what a later recovery may discard.
     pub fn hide_above_vdl(&self) {
         let _append = self.core.log_buffer.lock();
         let map = self.core.reads.pages.map();
@@ -306,7 +308,8 @@ impl Replication {
     /// the wait of a commit it does not count as a stall.
     pub fn is_still_writer(&self, most: Duration) -> bool {
         let check = self.core.tickets.next_check();
-        // Without inotify the slots' workers answer, and that takes a moment.
+        // Wait for a minimum time: without inotify, the slots' worker threads must read the claims, which takes a
+        // moment.
         let deadline = self.core.clock.now().saturating_add(most.max(AGAIN));
         while !self.core.tickets.is_over() && self.core.clock.now() < deadline {
             self.check_fence();
@@ -335,7 +338,8 @@ impl Replication {
             let now = self.core.clock.now();
             if self.core.tickets.has_reached(awaited) || self.core.tickets.is_over() || now >= deadline {
                 if timed_hold_us != 0 && self.holds_until_us.load(Ordering::SeqCst) == timed_hold_us {
-                    // This thread was timing the group's hold, so another waiter must take that over.
+                    // This thread had the timer for sending the delayed group, so wake another waiting thread to take
+                    // the timer over.
                     self.timed_hold_us.store(0, Ordering::SeqCst);
                     self.core.tickets.wake_newest_thread();
                 }
@@ -428,8 +432,8 @@ impl Replication {
         self.core.reads.is_here() && work() && self.is_still_writer(deadline.saturating_sub(self.core.clock.now()))
     }
 
-    /// Has another thread run the replicator, which checks the fence and starts writes. An async task must not wait for
-    /// the replicator, nor for the background thread, which may be reading a disk.
+    /// Asks another thread to run the replicator, which checks the fence and starts writes. An async task must not wait
+    /// for the replicator, nor for the background thread, which may be reading a disk.
     pub fn poll_elsewhere(self: &Arc<Self>) {
         if self.core.is_driven() {
             return self.poll_soon();

@@ -7,8 +7,8 @@ use crate::engine::log::ring;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The longest that all appends together wait for a slot to write one frame. A slot that hangs delays them once for
-/// this time, and one that writes less than 20 MiB a second falls behind.
+/// The maximum total time for which appends wait for a slow slot to write one frame. A slot that hangs delays them only
+/// once, and one that writes less than 20 MiB a second falls behind.
 const WAIT_MAX: Duration = Duration::from_millis(50);
 
 /// The slot that is furthest behind, and how long appends have waited for it.

@@ -21,7 +21,7 @@ use std::time::Duration;
 pub(super) struct BucketWait {
     /// The newest state that is confirmed in the bucket, or that was acknowledged before synchronous commit began.
     shipped: Lsn,
-    /// The newest local fence check that the bucket has confirmed.
+    /// The number of the newest local fence check after which the bucket has confirmed that this is still the primary.
     #[cfg_attr(not(feature = "backup"), allow(dead_code, reason = "only a shipper confirms"))]
     check: u64,
     stall: StallWatch,
@@ -96,7 +96,7 @@ impl Replicator {
         self.replicas.which(has_it).and(self.replicas.quorum.live()).len() >= WRITE_QUORUM
     }
 
-    /// Applies the stored commit mode to commits.
+    /// Makes commits follow the commit mode (synchronous or local) that was stored in the superblocks.
     #[cfg(feature = "backup")]
     pub fn apply_lease(&mut self) {
         let tickets = &self.replicas.tickets;

@@ -112,7 +112,8 @@ impl ReplicaSet {
         self.slots[0].superblock.redo
     }
 
-    /// The slots that can swap a stripe. Full slots are included, because swapping frees space.
+    /// The slots that can swap a stripe between full copy and fragment. Full slots are included, because swapping frees
+    /// space.
     fn able_to_swap(&self) -> SlotSet {
         let is_full = |slot: Slot| self.quorum.away(slot) == Some(Away::Full) && !self[slot].may_be_stale;
         self.quorum.live().union(Slot::ALL.into_iter().filter(|slot| is_full(*slot)).collect())
@@ -152,7 +153,8 @@ impl Replicator {
         if is_urgent || setting.goes_back() {
             coding.age.hurry(replicas.redo());
         }
-        // A job that has outlived its task must end first.
+        // A slot may still be working on a stripe conversion that was abandoned. That work must end before the next
+        // conversion starts.
         let busy = replicas.which(|replica| replica.has_job(JobKind::Coding) && coding.running.is_none());
         let is_quiet = replicas.drained || replicas.which(|replica| replica.merged) == SlotSet::ALL;
         seeded_bug!(SwapUndrained: is_quiet = true);
@@ -292,7 +294,7 @@ impl Replicator {
         (stored.len() >= WRITE_QUORUM, stored == live)
     }
 
-    /// Has the log below `to` erasure coded regardless of its age.
+    /// Requests erasure coding of the log below `to`, regardless of its age.
     pub fn code_soon(&mut self, to: Lsn) {
         self.coding.age.hurry(to);
     }
@@ -302,7 +304,8 @@ impl Replicator {
         self.cold().is_on() && !matches!(self.coding.step, PassStep::Done | PassStep::Stuck(_))
     }
 
-    /// Like `is_coding`, but only for coding into fragments that waits for nothing that may itself need space.
+    /// Whether a stripe is being converted to fragments, or can be without waiting for anything that may itself need
+    /// space.
     pub fn has_stripe_to_code(&self) -> bool {
         self.is_coding() && self.coding.step != PassStep::Wait && !self.cold().goes_back()
     }
@@ -342,7 +345,7 @@ impl Replicator {
         self.coding.trouble.clone()
     }
 
-    /// Adds or removes a hold. No coding task starts while a hold exists.
+    /// Pauses erasure coding, or ends one such pause. No stripe conversion starts until all pauses have ended.
     pub fn hold_coding(&mut self, holds: bool) {
         self.coding.holds = if holds { self.coding.holds + 1 } else { self.coding.holds - 1 };
     }
@@ -362,7 +365,7 @@ impl Replicator {
         self.coding.in_close
     }
 
-    /// A slot may be swapping.
+    /// Whether a slot may be converting a stripe between full copy and fragment.
     pub fn has_coding_task(&self) -> bool {
         self.coding.running.is_some() || self.replicas.which(|replica| replica.has_job(JobKind::Coding)).len() > 0
     }

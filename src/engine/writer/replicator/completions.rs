@@ -148,8 +148,8 @@ impl Replicator {
                 }
             }
             JobKind::RemoveOldEpochs => self.replicas[slot].has_old_epochs = true,
-            // Repair checks wait until all live slots have merged their tail files, so a slot that cannot must not stay
-            // live.
+            // Make a slot unavailable if it cannot merge its tail files, because repair compares the slots only once
+            // all live ones have merged theirs.
             JobKind::Merge if !is_full => self.mark_unavailable(slot, why),
             JobKind::Merge | JobKind::Reserve => (),
         }

@@ -121,7 +121,8 @@ impl FenceChecks {
         }
     }
 
-    /// Keeps the running fence check from allowing the next swap, for which it began too early.
+    /// Keeps the running fence check from authorizing the next conversion of a stripe, because the check began too
+    /// early for that.
     pub fn forget_coding(&mut self) {
         self.in_check.coding = false;
     }

@@ -12,16 +12,18 @@
 use crate::engine::writer::tickets::WaitCounts;
 use std::time::Duration;
 
-/// Groups gather only if a round trip takes this long. Otherwise it is better to write while the program makes its next
-/// commits.
+/// A group waits for more commits only if writing a group to four slots takes at least this long. On faster disks it is
+/// better to write while the program makes its next commits.
 const TRIP_MIN: Duration = Duration::from_micros(200);
 /// The longest time for which a group gathers.
 const GATHER_MAX: Duration = Duration::from_millis(5);
 /// The number of MTRs in the last two groups that makes a burst.
 const BURST: u64 = 8;
-/// Groups are held only if a round trip takes this long. Otherwise the threads' return takes as long as a second trip.
+/// A group waits for the next commits of threads that were just acknowledged only if writing a group takes at least
+/// this long. On faster disks, waiting for the threads takes as long as a second write.
 const HOLD_TRIP_MIN: Duration = Duration::from_micros(500);
-/// The most groups that are sent without a hold after a hold for which the threads did not come back.
+/// If a group has waited in vain for threads to commit again, the next groups are sent without waiting: at most this
+/// many.
 const SKIPPED_MAX: u32 = 128;
 /// After a group with a commit, background work waits this long for the next commit.
 const BACKGROUND_WAIT: Duration = Duration::from_millis(2);
@@ -35,11 +37,13 @@ pub struct Gathering {
     /// The total number of MTRs at the times when the last two groups were sent.
     counts: [u64; 2],
     until: Duration,
-    /// The wait counts when the last group was sent. The next field counts the threads that waited for that group.
+    /// The counters of waits for commits, as of when the last group was sent. The next field is the number of threads
+    /// that waited for that group.
     waits: WaitCounts,
     threads: u64,
     hold: Option<Hold>,
-    /// How many groups are sent without a hold after the last futile hold. The next field counts them down.
+    /// How many groups are sent without waiting for threads, after a group has waited for them in vain. The next field
+    /// counts these groups down.
     skipped: u32,
     skips_left: u32,
     /// The last group that was sent contains a foreground commit.
@@ -48,8 +52,8 @@ pub struct Gathering {
 }
 
 struct Hold {
-    /// The count of thread waits when the hold began. The hold ends when as many threads are back as the last group
-    /// had.
+    /// How many times threads had waited for a commit when this delay began. The delay ends once as many threads wait
+    /// again as waited for the last group.
     from: u64,
     until: Duration,
 }
@@ -86,7 +90,8 @@ impl Gathering {
         }
         let waits = waits();
         let all_threads = self.threads + waits.threads - self.waits.threads;
-        // A lone thread may be counted with two groups, if it has sent the second one before it began to wait.
+        // Do not delay the group for what may be a single thread. One thread is counted twice if it sent the second
+        // group before it began to wait.
         if all_threads <= 2 {
             return;
         }

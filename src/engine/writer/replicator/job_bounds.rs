@@ -1,5 +1,5 @@
-//! The last check of a job before it goes to a slot. Zeroing and punching cannot be undone, and all six slots get the
-//! same job, so a wrong job would leave no copy to repair from.
+//! The last check of a disk operation (job) before it goes to a slot. Zeroing and punching cannot be undone, and all
+//! six slots get the same job, so a wrong job would leave no copy to repair from.
 
 use crate::base::lsn::{Lsn, Slot, format};
 use crate::engine::checkpoint::freed;

@@ -11,7 +11,7 @@ use crate::engine::writer::replicator::replica::{Replica, ReplicaSet};
 use crate::health::Away;
 
 impl Replicator {
-    /// True if a group was closed.
+    /// Closes the open group if it is due, and starts the slots' next log writes. Returns true if a group was closed.
     pub(super) fn write_log(&mut self) -> bool {
         if self.replicas.tickets.is_over() {
             return false;
@@ -61,8 +61,8 @@ impl Replicator {
         closed
     }
 
-    /// Uses a volume's small blocks only while all live slots have small sectors. Returns the slots with larger
-    /// sectors.
+    /// Chooses the block size to which groups are padded: the small one only while all live slots have small disk
+    /// sectors. Returns the live slots with larger sectors.
     fn follow_sectors(&self) -> SlotSet {
         let ReplicaSet { geometry, quorum, disk, log, .. } = &self.replicas;
         if !geometry.has_small_blocks() {
@@ -98,7 +98,7 @@ impl Replicator {
         (awaits_commit || *now < self.gathering.until()) && !tickets.any()
     }
 
-    /// Until this time the open group may be held although threads wait for it.
+    /// Until this time the open group may be delayed for more commits, even though threads wait for its acknowledgment.
     #[inline]
     pub fn holds_until(&self) -> Option<std::time::Duration> {
         self.gathering.holds_until()

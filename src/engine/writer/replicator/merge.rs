@@ -8,8 +8,8 @@ use crate::engine::writer::replicator::replica::ReplicaSet;
 use std::time::Duration;
 
 impl Replicator {
-    /// Has the live slots merge their tail files and punch the `unused` addresses, after a fence check. Call this only
-    /// when every earlier writer is gone (I31). Returns true once all six slots are done.
+    /// Asks the live slots to merge their tail files and punch the `unused` addresses, after a fence check. Call this
+    /// only when every earlier writer is gone (I31). Returns true once all six slots are done.
     pub fn merge(&mut self, unused: (Lsn, Lsn), now: Duration) -> bool {
         if !self.replicas.are_all_merged() {
             self.fence.waiting.merge = Some(unused);
@@ -29,7 +29,8 @@ impl ReplicaSet {
     pub fn merge_tails(&mut self, unused: (Lsn, Lsn)) {
         for slot in self.quorum.live().minus(self.which(|replica| replica.merged)).iter() {
             let (geometry, history) = (self.geometry, self.history.clone());
-            // The job waits for late writes wherever the slot may have a gap.
+            // The slot's worker waits for an earlier process's writes to land in every range where the slot may have a
+            // gap.
             let possible_gaps = self.quorum.gaps(slot).iter().copied().chain([self.unchecked]).collect();
             seeded_bug!(DrainTailAlone: possible_gaps = Vec::new());
             self.give(slot, Job::Merge { geometry, history, unused, possible_gaps });

@@ -86,7 +86,8 @@ impl Punching {
 
     /// The slot has ranges to punch, and can do it now.
     pub fn can_punch(&self, slot: Slot, replicas: &ReplicaSet, now: Duration) -> bool {
-        // Log writes that the slot has yet to get in the range would allocate the space again.
+        // The slot must first write its log up to the end of the freed ranges. A write after the punch would allocate
+        // the space again.
         let end = self.end();
         seeded_bug!(PunchAhead: end = Lsn::NONE);
         let is_written = replicas.quorum.cursor(slot).is_some_and(|cursor| end <= cursor);

@@ -48,7 +48,8 @@ impl Replicator {
             self.stop_coding();
         }
         let replicas = &mut self.replicas;
-        // The unchecked range is compared without this slot meanwhile, so it becomes a possible gap of this slot.
+        // The log not yet compared since a crash will be compared without this slot, so record it as a possible gap of
+        // the slot.
         replicas.quorum.mark_possible_gap(slot, replicas.unchecked);
         let now = replicas.now;
         let replica = &mut replicas[slot];

@@ -27,7 +27,7 @@ use crate::health::event::Event;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A slot that takes longer to answer is left out of the job.
+/// A repair continues without a slot that takes longer than this to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 /// The timeout for fetching from a bucket. The bucket's own requests time out long before.
 const FETCH_MAX: Duration = Duration::from_secs(600);
@@ -40,17 +40,17 @@ pub struct Repair {
     scheduler: RepairScheduler,
     /// The damage that was found. It is only reported, and does not influence repair.
     damage: KnownDamage,
-    /// The job whose part of the log is being read, while the previous job is being written.
+    /// The repair of the range that is being read from the slots. The previous range may still be being written.
     reading: Option<RunningJob>,
     writing: Option<RunningJob>,
-    /// `writing` waits for a fence check.
+    /// The repair in `writing` must not write until a fence check is clear.
     needs_fence_check: bool,
     slots: [SlotPauses; SLOTS],
     /// When the current repair began. None while repair is idle.
     begun_at: Option<Duration>,
-    /// Bytes that were to be compared when repair began last.
+    /// The bytes of log that were still to be compared between the slots when repair last began.
     bytes_at_begin: u64,
-    /// The last search for a job found none, although all live slots were free.
+    /// The last search for a range to repair found none, although no live slot was busy.
     stuck: bool,
     /// Receives the parts of the log that must be fetched from a bucket.
     pub fetcher: Option<crossbeam_channel::Sender<LogPart>>,
@@ -90,14 +90,14 @@ struct RunningJob {
     fetching: Fetching,
     /// The search for a stripe's fragments, which comes first where the log may be erasure coded.
     search: Option<Box<StripeSearch>>,
-    /// The stripe that the search has found.
+    /// The erasure-coded stripe, decoded from what the slots have returned.
     stripe: Option<Arc<SolvedStripe>>,
     /// Slots are not waited for after this time.
     until: Duration,
 }
 
 impl Repair {
-    /// `share`: per cent of the time that repair takes while commits are made.
+    /// `share` is the percentage of the time that repair may take while commits are running.
     pub fn new(share: u32, scrub: ScrubMark) -> Repair {
         Repair {
             scheduler: RepairScheduler::new(share, scrub),
@@ -130,7 +130,7 @@ impl Repair {
             self.judge(replicas, superblocks);
             moved = true;
         }
-        // While commits are made, the next part is not read until the previous one is written.
+        // While commits are running, repair reads the next range only after it has written the previous one.
         let gives_way = self.scheduler.gives_way(replicas.now) && self.writing.is_some();
         if self.reading.is_none() && replicas.may_repair() && !gives_way && !self.waits_for_coding {
             moved |= self.begin_next(replicas, superblocks);
@@ -347,7 +347,8 @@ impl Repair {
         self.scheduler.ended(job, replicas.now);
     }
 
-    /// Discards the copies that were read from a slot that became unavailable. It may rejoin with another directory.
+    /// Discards the log that running repairs have read from a slot that became unavailable, because the slot may rejoin
+    /// with another directory.
     pub fn forget_copies(&mut self, slot: Slot) {
         seeded_bug!(CopiesKeptOnLeave: return);
         for running in self.running_mut() {
@@ -404,7 +405,7 @@ impl RunningJob {
         self.waiting.len() > 0 || matches!(self.fetching, Fetching::Asked(_))
     }
 
-    /// Asks slots for their copies of the part.
+    /// Asks the slots to read the range of the log that is being repaired.
     fn read(&mut self, slots: SlotSet, replicas: &mut ReplicaSet) {
         self.asked = self.asked.union(slots);
         self.waiting = slots;
@@ -425,12 +426,13 @@ impl RunningJob {
         let was_read = self.copies[slot.index()].is_some() && replicas.quorum.live().contains(slot);
         let is_whole = is_complete && was_read && !has_failed;
         seeded_bug!(SilenceFills: is_whole = is_complete && was_read);
-        // Nothing was compared beyond the slot's limit. A slot that was unavailable had no limit, and all of its log
-        // may be bad.
+        // The slot was compared only up to its address in `limits`. A slot that was unavailable has no such address,
+        // and any of its log may be bad.
         let limit = Some(job.limits[slot.index()]).filter(|limit| !limit.is_none());
         seeded_bug!(AwayForgotten: limit = Some(job.limits[slot.index()]));
         let to = job.stretch.to.min(limit.or(replicas.quorum.cursor(slot)).unwrap_or(Lsn::MAX));
-        // A part that is read for a reader or for the scrub may come from caches, and proves nothing.
+        // A read that a reader or the scrub asked for may be served from caches. It does not prove that the slot has
+        // the log durably, so it closes no gap.
         let counts = job.counts(slot);
         seeded_bug!(ReadFillsGap: counts = counts || job.targets.contains(slot));
         if is_whole && counts {

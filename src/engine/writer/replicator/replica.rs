@@ -124,7 +124,7 @@ pub struct ReplicaSet {
     pub history: EpochHistory,
     /// The ranges of the log that the newest referenced manifest has freed.
     pub freed: FreedRanges,
-    /// The history without the freed ranges.
+    /// The address ranges of all epochs, minus the freed ranges.
     pub kept: Vec<EpochEntry>,
     /// The range in which the slots have not been compared since a writer crashed.
     pub unchecked: Gap,

@@ -86,7 +86,7 @@ impl Replicator {
     }
 }
 
-/// Space ahead of the log.
+/// The methods that allocate disk space ahead of the log.
 impl Replicator {
     /// Requests space up to `end` for an append. `urgent` means that the append frees space or belongs to a checkpoint.
     /// Returns false if fewer than four slots can allocate it.
@@ -103,7 +103,7 @@ impl Replicator {
         }
     }
 
-    /// Like `want_space`, for log that has its own part of the reserve.
+    /// Requests space up to `end` for an append that has its own part of the reserve, as selected by `need`.
     pub fn want_space_for(&mut self, need: SpaceNeed, end: Lsn, now: Duration) -> bool {
         self.space.want(end, need, &mut self.replicas, now)
     }
@@ -125,7 +125,7 @@ impl Replicator {
         self.replicas.disk.submit();
     }
 
-    /// Fewer than four slots have space beyond what is allocated.
+    /// Whether fewer than four live slots can allocate more space.
     pub fn is_short_of_space(&self) -> bool {
         self.replicas.quorum.live().minus(self.full()).len() < WRITE_QUORUM
     }
@@ -210,7 +210,7 @@ impl Replicator {
     }
 }
 
-/// Freed ranges.
+/// The methods for freed ranges of the log, and for punching them.
 impl Replicator {
     pub fn history(&self) -> &EpochHistory {
         &self.replicas.history
@@ -320,7 +320,8 @@ impl Replicator {
         self.repair.outcome(&self.replicas, &self.superblocks)
     }
 
-    /// Whether the next writer will have something to merge or compare, while this writer has no job outstanding.
+    /// Whether this writer's slots are idle, but the next writer will have tail files to merge or log to compare or
+    /// repair.
     pub fn leaves_work(&self) -> bool {
         let replicas = &self.replicas;
         let has_gaps = Slot::ALL.iter().any(|slot| !replicas.quorum.gaps(*slot).is_empty());

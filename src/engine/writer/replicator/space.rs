@@ -15,7 +15,8 @@ use std::time::Duration;
 
 /// The first allocation step, and the minimum that a slot is asked for.
 const ALLOCATION_MIN: u64 = SPACE_LEAST;
-/// The allocation step of a full slot. The other slot on its disk may need the rest.
+/// The bytes that a full slot tries to allocate at once. This is small, because the other slot on its disk may need the
+/// remaining space.
 const LAST_STEP: u64 = format::BLOCK_MAX;
 /// A close leaves this much for the first commits of the next writer, so that they need not wait for space.
 const FIRST_COMMITS: u64 = 64 << 10;
@@ -26,7 +27,7 @@ const YOUNG_STEP: u64 = 4 << 20;
 /// Optional space is not allocated on a disk with fewer free bytes than this.
 #[cfg(feature = "mount")]
 const SPARED: u64 = 64 << 20;
-/// The step is doubled if the space that it gave is used up within this time.
+/// The amount of space allocated at once is doubled if the last allocation is used up within this time.
 const STEP_TIME_MIN: Duration = Duration::from_secs(1);
 
 pub struct SpaceAhead {
@@ -36,13 +37,15 @@ pub struct SpaceAhead {
     step_max: u64,
     /// When the target was moved last.
     moved_at: Duration,
-    /// Log that frees space needs space up to this address. On a full disk, the space comes from the reserve.
+    /// The address up to which appends that free space need space allocated. On a full disk, it comes from the reserve.
     urgent: Lsn,
-    /// Like `urgent`, for log that may use more of the reserve: see [`SpaceNeed::Reclaim`].
+    /// The address up to which appends that may use more of the reserve than others need space: see
+    /// [`SpaceNeed::Reclaim`].
     reclaiming: Lsn,
-    /// Like `urgent`, for log that may use less of the reserve: see [`SpaceNeed::Removal`].
+    /// The address up to which removals of keys need space. They may use only part of the reserve: see
+    /// [`SpaceNeed::Removal`].
     removing: Lsn,
-    /// Like `urgent`, for [`SpaceNeed::Merge`].
+    /// The address up to which a store's merges need space: see [`SpaceNeed::Merge`].
     merging: Lsn,
     /// The size that the reserve's part for removals should have, once a store has set it.
     for_removals: Option<u64>,
@@ -80,17 +83,20 @@ impl SpaceAhead {
         }
     }
 
-    /// Moves the target if the tail comes near it, and asks the slots that have less.
+    /// Raises the allocation target when the end of the log comes near it, and asks the slots below the target to
+    /// allocate.
     pub fn extend(&mut self, replicas: &mut ReplicaSet, now: Duration) {
         if replicas.tickets.is_over() {
             return;
         }
-        // Ordinary commits leave some of the space to appends that free space.
+        // Allocate beyond the log's end by the space that ordinary commits must leave for appends that free space.
         let tail = replicas.log.tail() + reserved_space(&replicas.log, replicas.log.tail());
-        // A clean close releases only space that no successor can write to, so no slot allocates beyond that.
+        // Allocate only below the address at which a successor's epoch could begin, because a clean close releases no
+        // space above it.
         let most = reach(replicas.log.tail());
         if replicas.log.tail() <= replicas.quorum.begin() {
-            // The last close has left this much, so a writer that only reads neither allocates nor releases space.
+            // Nothing is appended yet. Ask only for as much space as the last close left allocated, so that a writer
+            // that only reads neither allocates nor releases any.
             self.target = self.target.max((tail + FIRST_COMMITS).ceil(ALLOCATION_MIN).min(most));
         } else if !replicas.closing && tail + self.step / 2 >= self.target && self.target < most {
             if self.target > replicas.quorum.begin() && now < self.moved_at + STEP_TIME_MIN {
@@ -194,8 +200,8 @@ impl SpaceAhead {
         Slot::ALL.into_iter().filter(|slot| replicas[*slot].full || is_asked_again(*slot)).collect()
     }
 
-    /// Halves a slot's allocation step after its disk has refused the last one, and lowers the target of all slots to
-    /// match. Returns false if the step is already minimal, which means that the slot is full.
+    /// Halves the amount that a slot allocates at once after its disk has refused an allocation, and lowers the target
+    /// of all slots to match. Returns false if the amount is already minimal, which means that the slot is full.
     pub fn ask_for_less(&mut self, slot: Slot, replicas: &mut ReplicaSet) -> bool {
         let allocation = &mut replicas[slot].allocation;
         if *allocation <= ALLOCATION_MIN {
@@ -253,7 +259,7 @@ impl Replicator {
         self.space.for_removals.is_some_and(|size| size > 0)
     }
 
-    /// Keeps the steps small, so that no slot takes the space that the other one on its disk is about to need.
+    /// Keeps allocations small, so that no slot takes space that the other slot on its disk is about to need.
     pub fn allocate_sparingly(&mut self, is_sparing: bool) {
         self.space.step_max = if is_sparing { format::FRAME } else { ALLOCATION_MAX };
         self.space.step = self.space.step.min(self.space.step_max);
@@ -261,8 +267,8 @@ impl Replicator {
 }
 
 impl ReplicaSet {
-    /// Has the live slots release their preallocated space, except for what the next writer needs to free space on a
-    /// full disk. Appends must have stopped, and the log must be durable. A writer that takes over starts above the
+    /// Asks the live slots to release their preallocated space, except for what the next writer needs to free space on
+    /// a full disk. Appends must have stopped, and the log must be durable. A writer that takes over starts above the
     /// released range.
     pub fn give_back_space(&mut self) {
         let end = self.log.tail();

@@ -1,4 +1,4 @@
-//! Decides which slots get a small group later, together with the next ones.
+//! Decides for which slots the write of a small group is deferred, to be combined with later groups.
 //!
 //! A commit needs four slots. Writes to the other two compete with those four for processors, and for the disk if they
 //! share one. So the other two get several small groups in one write, or get them at once if one of the four is late.

@@ -10,16 +10,17 @@ const STEPS: u32 = 16;
 pub struct StallWatch {
     max: Duration,
     stall: Option<Stall>,
-    /// A commit got no space because slots are lost. Until they are back, it counts as one byte beyond the end of the
-    /// log.
+    /// A commit got no space because slots are lost. Until they are back, stall detection treats the log as one byte
+    /// longer, so that the commit counts as waiting.
     pub has_unappended: bool,
 }
 
 struct Stall {
-    /// VCL, and the last clear fence check if commits wait for nothing but another one.
+    /// Where progress has stopped: VCL, and the number of the last clear fence check if commits wait only for the next
+    /// one.
     at: (Lsn, Option<u64>),
-    /// How long the stall has lasted. Time in which the process was stopped counts as one step, because the process may
-    /// have missed the end of the stall.
+    /// How long the stall has lasted. A period in which the process was suspended counts only as a fraction of the
+    /// timeout, because the process may have missed the end of the stall.
     lasted: Duration,
     seen_at: Duration,
 }

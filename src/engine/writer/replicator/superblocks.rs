@@ -120,7 +120,7 @@ impl Superblocks {
         self.outdated = true;
     }
 
-    /// All live slots get a new version without the pause between two updates.
+    /// Schedules a superblock write on all live slots, without the usual pause between two updates.
     pub fn update_now(&mut self) {
         self.urgent = SlotSet::ALL;
     }

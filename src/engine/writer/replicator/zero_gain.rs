@@ -17,12 +17,13 @@ const INTERVAL_MAX: u32 = 8 * INTERVAL_MIN;
 /// The number of groups in a trial without zeros. The trial ends after `GROUPS_IF_SLOWER` if they are clearly slower.
 const GROUPS_WITHOUT: u32 = 64;
 const GROUPS_IF_SLOWER: u32 = 8;
-/// The number of groups in a trial with zeros. As many are skipped first, because the zeros must get ahead of the log.
+/// The number of groups that are timed in a trial of zeroing ahead. As many are skipped first, because the zeros must
+/// get ahead of the log.
 const GROUPS_WITH: u32 = 256;
 /// Round trips are capped at this time, because a longer one means that a disk has stalled.
 const TRIP_MAX: Duration = Duration::from_millis(50);
 
-/// The space that a group was written to.
+/// Whether the space that a group was written to had been zeroed in advance.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum GroupSpace {
     Zeroed,
@@ -68,7 +69,8 @@ impl Trips {
 
 pub struct ZeroGain {
     stage: Stage,
-    /// The groups until the next trial, or until a trial with zeros begins to count.
+    /// The number of groups until the next trial of whether zeroing pays, or until a trial with zeros starts timing
+    /// groups.
     left: u32,
     interval: u32,
     mean_group: u64,

@@ -44,19 +44,19 @@ const GROWTH_MAX: u64 = 48 << 20;
 const GROUP_MAX: u64 = 96 << 10;
 /// The bytes by which a burst may exceed `GROWTH_MAX` and `GROUP_MAX` without counting as a bulk load.
 const BURST: u64 = 8 << 20;
-/// A writer zeroes nothing until it has written this many groups or a quarter of a chunk. Zeroing would take longer
-/// than its commits.
+/// A writer zeroes nothing ahead of the log until it has written this many groups, or a quarter of the unit of zeroing.
+/// For so short a run, zeroing would take longer than the commits.
 const GROUPS_LEAST: u64 = 8;
-/// Space is zeroed for about this much time of log growth.
+/// Space is zeroed as far ahead as the log grows in about this time.
 const LEAD_TIME: Duration = Duration::from_secs(1);
-/// The fewest and the most chunks that are kept zeroed.
+/// The minimum and maximum space that is kept zeroed ahead of the log, in units of zeroing (chunks).
 const LEAD_CHUNKS: (u64, u64) = (2, 32);
-/// The pacer is asked only after this many bytes of log, which saves most small commits the call.
+/// Zeroing asks the pacer for budget only once per this many bytes of log, which spares most small commits the call.
 const ASK_EVERY: u64 = 16 << 10;
-/// The most chunks of one job.
+/// The maximum space that one request to a slot zeroes, in units of zeroing (chunks).
 const JOB_CHUNKS: u64 = 4;
-/// The number of pieces in which a chunk is zeroed. Smaller pieces slow down the median commit, because more commits
-/// meet one. Larger pieces raise the p99.
+/// The number of writes (pieces) into which a unit of zeroing is split. Smaller pieces slow down the median commit,
+/// because more commits coincide with one. Larger pieces raise the p99.
 const PIECES: u64 = 2;
 /// AZs take turns zeroing, but an AZ waits for another's job for at most this time.
 const TURN: Duration = Duration::from_millis(30);
@@ -64,7 +64,7 @@ const TURN: Duration = Duration::from_millis(30);
 pub struct Zeroing {
     /// The unit of zeroing, in bytes; 0 disables it.
     chunk: u64,
-    /// Commits go to four slots first.
+    /// `stagger` is on: commits are written to four slots first, and to the other two later.
     is_staggered: bool,
     slots: [SlotZeroing; SLOTS],
     target: Target,
@@ -108,14 +108,14 @@ impl SlotZeroing {
 #[derive(Default)]
 struct Target {
     address: Lsn,
-    /// The pacer is asked again once the log or the time has come this far.
+    /// Zeroing next asks the pacer for budget when the log reaches this address, or at the time in the next field.
     ask_at_tail: Lsn,
     ask_at: Duration,
 }
 
 impl Target {
-    /// Keeps the target about `lead` bytes ahead of the log's tail. The pacer's lag is 0 at an eighth more, and 1 at an
-    /// eighth less.
+    /// Keeps the address to be zeroed up to about `lead` bytes ahead of the log's tail. The urgency (lag) reported to
+    /// the pacer is 0 at 9/8 of `lead`, and 1 at 7/8.
     fn advance(&mut self, tail: Lsn, lead: u64, vdl: Lsn, pacer: &Pacer, now: Duration) {
         if tail < self.ask_at_tail && now < self.ask_at {
             return;
@@ -124,7 +124,8 @@ impl Target {
         self.ask_at = now + PAUSE;
         self.address = self.address.max(tail + lead * 7 / 8);
         let missing = (tail + lead * 9 / 8).0.saturating_sub(self.address.0);
-        // The lag stays below 1, because the target never falls more than an eighth of `lead` behind.
+        // Zeroing never demands full speed (a lag of 1), because the target is always kept at least 7/8 of `lead`
+        // ahead.
         let lag = (4.0 * missing as f64 / lead as f64).min(0.99);
         let bytes = match pacer.pace(lag, vdl, now) {
             // One slow commit looks like a pause, and a burst of zeros would make the next one slow, too.
@@ -145,10 +146,10 @@ impl Target {
 struct Growth {
     groups: u64,
     last_at: Duration,
-    /// The bytes written in excess of [`GROWTH_MAX`], and of [`GROUP_MAX`]. Log below these limits reduces the excess
-    /// again.
+    /// The bytes by which the log has exceeded the growth rate [`GROWTH_MAX`], and the group size [`GROUP_MAX`].
+    /// Writing below these limits reduces the excess again.
     excess: [u64; 2],
-    /// The bytes of the last period of [`LEAD_TIME`], and of the present one.
+    /// The bytes of log written in the previous period of [`LEAD_TIME`], and in the current one.
     periods: [u64; 2],
     period_begun: Duration,
 }
@@ -276,7 +277,8 @@ impl Zeroing {
         let mut to = (from + 1).ceil(JOB_CHUNKS * self.chunk).min(allocated);
         if in_pieces {
             let piece = self.chunk / PIECES;
-            // Pieces grow while the slot is far behind. Each slot has its own phase, so that a commit meets one piece at most.
+            // Zero more at once while the slot is far behind. The slots' writes end at different offsets, so that a
+            // commit coincides with at most one of them.
             let least = from + wanted.0.saturating_sub(from.0) / 16 + piece / 2;
             let phase = slot.index() as u64 * piece / SLOTS as u64;
             let end = (least.ceil(piece) + phase).ceil(block);
@@ -285,7 +287,8 @@ impl Zeroing {
         } else {
             to = to.min(wanted.ceil(self.chunk));
         }
-        // An open recognizes an outdated copy of a segment by the hole at its end, so the last chunk is zeroed late.
+        // Zero the end of a segment as late as possible, because an open recognizes an outdated segment file by the
+        // hole there.
         if to.0.is_multiple_of(replicas.geometry.pg_size) && to > tail + (LEAD_CHUNKS.0 + 1) * self.chunk {
             to = Lsn(to.0 - self.chunk);
         }

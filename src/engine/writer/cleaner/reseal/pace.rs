@@ -53,8 +53,8 @@ impl Cleaner {
         Ok(if is_at_rest { end } else { end.min(limit) })
     }
 
-    /// Has all cold log erasure coded regardless of its age, because that frees space. Returns whether coding is under
-    /// way.
+    /// Requests erasure coding of all cold log regardless of its age, because that frees space. Returns whether coding
+    /// is under way.
     fn codes_settled_log(&self) -> bool {
         let redo = self.checkpointer.redo();
         if !self.replication.lock().codes_new_log() {
@@ -97,7 +97,8 @@ impl Cleaner {
             drop(replicator);
             let ahead = allocated_to.0.saturating_sub(self.core.log_buffer.tail().0);
             let path = azs.slot(slot);
-            // A slot that does not answer is about to leave, and some file systems report no size.
+            // Skip a slot whose directory or free space cannot be read: it is about to become unavailable, or its file
+            // system reports no size.
             let (Ok(directory), Ok(space)) = (path.metadata(), rustix::fs::statvfs(&path)) else { continue };
             match disks.iter_mut().find(|disk| disk.device == directory.dev()) {
                 Some(disk) => {
@@ -114,7 +115,8 @@ impl Cleaner {
         disks
     }
 
-    /// The error for a disk without enough space. The amount includes reserves and gaps, which get freed space first.
+    /// The error for a disk with too little space to re-encrypt. The needed amount includes what refilling the slots'
+    /// reserves and gaps takes, because they get any new space first.
     fn no_room(&self, disk: &Disk, work: &ResealWork, kept: &[EpochEntry], azs: &Azs) -> HistoryError {
         let tail = self.core.log_buffer.tail();
         let for_fragments = if work.has_fragments { reserve::cold_size(bytes_in(kept, Lsn::NONE, tail)) } else { 0 };

@@ -52,7 +52,7 @@ impl OpenVolume {
         OpenVolume::create_as(at, options, NewVolume::Clone)
     }
 
-    /// Creates the volume of a named fork. It has no base until it is opened again.
+    /// Creates the volume of a named fork. It is not connected to its parent's state until it is opened again.
     pub fn create_fork(at: &Placement, options: &Options, no_backup: bool) -> Result<OpenVolume, OpenError> {
         let fork = OpenVolume::create_as(at, options, NewVolume::Fork { no_backup })?;
         fork.append_first_state()?;
@@ -97,8 +97,8 @@ impl OpenVolume {
         let locks = Mutex::new(locks);
         let create = if clone { open::create_clone::<Workers> } else { open::create::<Workers> };
         let opened = create(&workers, geometry, Durability::Dsync)?;
-        // There was no earlier writer. The lock file says `quiet` only now, so that it also proves that a volume was
-        // here.
+        // A new volume has no earlier writer, so mark the lock file as `quiet` (no earlier write is in flight). This is
+        // done only after the creation, so that the mark also proves that a volume existed here.
         Locks::tell_quiet(&locks);
         let volume = OpenVolume::assemble(opened, azs.clone(), workers, locks, options, false, None)?;
         if let Err(e) = volume.check_holes(options.cold.unwrap_or_default()) {

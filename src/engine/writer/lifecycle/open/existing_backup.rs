@@ -51,7 +51,7 @@ fn check_reachable(bucket: &Bucket) -> Result<(), RemoteError> {
 }
 
 impl OpenVolume {
-    /// Runs `check_none` for a volume that was created without its backup, and has had neither data nor a backup since.
+    /// Fails if the volume is empty, has never had a backup, and its bucket may hold another log's backup.
     /// Such a volume is usually created by the `quorate` command before a program first opens it.
     pub(crate) fn check_first_use(&self) -> Result<(), OpenError> {
         let w = &self.writer;

@@ -89,7 +89,7 @@ fn explain_one_of_three(at: &Placement, e: OpenError) -> OpenError {
     ))
 }
 
-/// The error for a place whose slots have all lost their files.
+/// The error for directories that once held a volume, but whose slots have all lost their files.
 fn was_here(at: &Placement, azs: &[PathBuf; 3]) -> OpenError {
     let exists = |slot: Slot| azs[slot.az()].join(format!("slot-{slot}")).is_dir();
     let fault = |slot| if exists(slot) { SlotFault::Blank } else { SlotFault::Missing };

@@ -48,7 +48,8 @@ impl OpenVolume {
         }
         let shipped = self.writer.backup.finish(most).map_err(CloseError::NotShipped);
         let is_quiet = result.is_ok() && self.writer.replicator().leaves_work();
-        // A job that is under way must end before another process can open the volume.
+        // Release the locks only after the slots' running I/O has ended, because another process can then open the
+        // volume.
         self.free_disks(|| self.release(is_quiet));
         queued.and(result).and(shipped)
     }

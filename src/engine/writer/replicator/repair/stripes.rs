@@ -13,7 +13,8 @@ use crate::engine::slot::job::{Job, JobKind};
 use crate::engine::writer::replicator::repair::{ANSWER_MAX, FETCH_MAX, Fetching, Repair, RunningJob};
 use crate::engine::writer::replicator::replica::ReplicaSet;
 
-/// Prepares the search for the job's first stripe, if that stripe may have fragments. The job is then limited to it.
+/// Prepares the search for the fragments of the first stripe to be repaired, if that stripe may be erasure coded. This
+/// repair is then limited to that stripe.
 pub(super) fn search_for(job: &mut RepairJob, replicas: &ReplicaSet) -> Option<Box<StripeSearch>> {
     let code = replicas.cold().present.code()?;
     let at = job.part.from.floor(STRIPE);
@@ -29,8 +30,8 @@ pub(super) fn search_for(job: &mut RepairJob, replicas: &ReplicaSet) -> Option<B
 }
 
 impl Repair {
-    /// Takes the search's next step, once all slots have answered the last. Returns false if it must wait for the
-    /// previous job.
+    /// Continues the search for a stripe's fragments, once all slots have answered the last request. Returns false if
+    /// it must wait for the previous repair.
     pub(super) fn go_on_with_search(&mut self, replicas: &mut ReplicaSet) -> bool {
         let Some(running) = &mut self.reading else { return false };
         let Some(search) = &mut running.search else { return false };
@@ -71,7 +72,8 @@ impl Repair {
         }
         running.job.part.to = stripe.spec.end();
         running.job.stretch.to = stripe.spec.end();
-        // An incomplete stripe was read on all slots, so all of them count as asked.
+        // If the stripe could not be decoded completely, the search has already read all slots, so count them all as
+        // asked.
         running.asked = if stripe.is_complete() { running.job.targets } else { able };
         running.copies = Slot::ALL.map(|slot| running.asked.and(able).contains(slot).then(SlotCopy::new));
         running.verdict.nowhere.clone_from(&stripe.nowhere);
@@ -88,7 +90,8 @@ impl Repair {
         let at = self.writing.as_ref().map(|running| running.job.part.from);
         match answer {
             StripeAnswer::Repaired { bytes, has_copy } => {
-                // A late answer belongs to an earlier stripe.
+                // An answer that the current repair does not wait for belongs to an earlier stripe, whose address is
+                // unknown.
                 let at = self.writing.as_mut().filter(waits).and(at).unwrap_or_default();
                 if has_copy || replicas.cold().goes_back() {
                     self.unswapped = self.unswapped.into_iter().chain([at.floor(STRIPE)]).min();
