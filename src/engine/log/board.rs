@@ -53,12 +53,12 @@ impl Board {
         Lsn(value)
     }
 
-    /// A futex that tells when the writer has ended.
+    /// The futex word from which members learn that the writer has ended.
     pub fn liveness_futex(&self) -> &AtomicU64 {
         &self.words()[LIVENESS_FUTEX]
     }
 
-    /// A futex that changes with VDL.
+    /// The futex word on which members wait for new commits. It changes when VDL advances.
     pub fn bell(&self) -> &AtomicU64 {
         &self.words()[BELL]
     }

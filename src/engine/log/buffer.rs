@@ -36,7 +36,7 @@ pub struct LogBuffer {
 
 /// The state under the append lock.
 pub struct BufferState {
-    /// The next byte to reserve.
+    /// The end of the log: the address at which the next reservation begins.
     tail: Lsn,
     group: Option<OpenGroup>,
     /// Groups are padded to a multiple of this size, which is itself a multiple of the block size.
@@ -52,7 +52,7 @@ pub struct BufferState {
     limit: Lsn,
     /// Bytes below both `space` and `limit` that are reserved for appends with [`Headroom::uses_set_aside`].
     set_aside: u64,
-    /// `space` has fallen since bytes were last set aside.
+    /// The end of the allocated space (`space`) has moved back since bytes were last set aside for queued writes.
     has_shrunk: bool,
     /// The log below this address is durable. The ring keeps everything above it.
     vdl: Lsn,
@@ -113,7 +113,7 @@ pub struct Headroom {
 }
 
 impl Headroom {
-    /// No headroom: the append leaves only the space that was set aside.
+    /// No headroom: the append may use all allocated space, except for the bytes set aside for queued writes.
     pub const NONE: Headroom = Headroom { bytes: 0, limited: false, uses_set_aside: false };
 }
 
@@ -381,8 +381,8 @@ impl AppendGuard<'_> {
         self.state.space
     }
 
-    /// The set-aside bytes that an append must leave. If that space was lost with a slot, appends that free space may
-    /// use what remains, because nothing else could regain it.
+    /// The bytes set aside for queued writes, which an append must leave unused. If a slot's failure has taken that
+    /// space away, appends that free space may use what remains, because nothing else could regain it.
     pub fn kept_from(&self, is_limited: bool) -> u64 {
         // Check `has_shrunk` too: the sum counts a queued commit twice until that commit releases its set-aside bytes.
         let are_lost = self.state.has_shrunk && self.state.tail + self.state.set_aside > self.state.space;
@@ -731,7 +731,7 @@ mod tests {
         assert!(matches!(reserve(Headroom::NONE), Err(ReserveError::Space(_))), "the rest is still set aside");
         log.release_set_aside(BLOCK);
         assert_eq!(reserve(Headroom::NONE), Ok(()));
-        // A slot is lost, and the next one has less.
+        // A slot is lost, and the slot that takes its place in the quorum has allocated less space.
         log.set_space(log.tail() + 2 * BLOCK);
         assert!(matches!(reserve(Headroom { limited: true, ..Headroom::NONE }), Err(ReserveError::Space(_))));
         assert_eq!(reserve(Headroom::NONE), Ok(()), "the cleaner can still make room");

@@ -115,7 +115,7 @@ impl Frame {
     /// # Safety
     /// The caller holds the only reservation of the range, and it is not yet published.
     pub unsafe fn fill<R>(&self, from: Lsn, len: usize, f: impl FnOnce(&mut [u8]) -> R) -> R {
-        // SAFETY: the caller's promise is the memory's.
+        // SAFETY: the caller guarantees exclusive access to the range, which is what `write` requires.
         unsafe { self.memory.write(self.range(from, len), f) }
     }
 
@@ -126,7 +126,8 @@ impl Frame {
     ///
     /// [`LogBuffer::published`]: crate::engine::log::buffer::LogBuffer::published
     pub unsafe fn read<R>(&self, from: Lsn, len: usize, f: impl FnOnce(&[u8]) -> R) -> R {
-        // SAFETY: the caller's promise is the memory's.
+        // SAFETY: the caller guarantees that the range is published, so nothing writes it, which is what `read`
+        // requires.
         unsafe { self.memory.read(self.range(from, len), f) }
     }
 
@@ -269,7 +270,7 @@ mod memory {
 
 #[cfg(quorate_bugs)]
 impl FrameTable {
-    /// A replaced frame, even if something still holds it.
+    /// A seeded bug: reuses a frame that has left the ring's table, even if a write or a reader still holds it.
     fn reuse_held(&mut self, base: Lsn) -> Option<Arc<Frame>> {
         if self.held.is_empty() {
             return None;
