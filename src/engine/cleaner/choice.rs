@@ -10,8 +10,8 @@ use std::collections::BTreeSet;
 pub const KEPT_PER_LIVE: (u64, u64) = (6, 5);
 /// An extent is cleaned only if at least 1/`LEAST_DEAD` of it is dead.
 pub const LEAST_DEAD: u64 = 8;
-/// Replaces `LEAST_DEAD` for requests when space is low. Cleaning a frame must gain more than the checkpoint that frees
-/// it costs.
+/// When space is requested and the disks are nearly full, a range is cleaned only if at least 1/n of it is dead, with
+/// this n. Cleaning a frame must gain more space than the checkpoint that frees it takes.
 pub const LEAST_DEAD_LOW_SPACE: u64 = 6;
 
 /// The facts that determine how urgently space must be reclaimed.
@@ -27,7 +27,8 @@ pub struct SpacePressure {
     pub requested: Option<u64>,
     /// Space is so short that single frames are cleaned.
     pub low_space: bool,
-    /// The log grows faster than it is sampled, or consists of too many separate ranges.
+    /// Cleaning is urgent: the log grows faster than the cleaner can sample it, or consists of too many separate
+    /// ranges.
     pub is_urgent: bool,
 }
 
@@ -37,7 +38,7 @@ impl SpacePressure {
         self.is_due() && !self.is_over(self.largest_unit + self.room) && !self.is_urgent && !self.low_space
     }
 
-    /// True if cleaning can be deferred only by using the extra allowance in `room`.
+    /// True if the log is so large that deferring cleaning any longer needs the extra allowance of dead log (`room`).
     pub fn needs_room(&self) -> bool {
         self.is_over(self.largest_unit)
     }
@@ -98,7 +99,7 @@ pub struct CleanerFacts<'a> {
 pub enum CleanerJob {
     /// Relocate the live pages of a range that is encrypted with an old key.
     Reseal(LogRange),
-    /// Relocate the live pages of a range, of which an estimated `dead`/256 is dead.
+    /// Relocate the live pages of a range. `dead` estimates the range's dead share, in units of 1/256.
     Clean {
         run: LogRange,
         dead: u64,

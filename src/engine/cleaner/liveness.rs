@@ -27,7 +27,8 @@ struct LivenessSample {
     read: u64,
     /// The live bytes in the sample.
     live: u64,
-    /// The value of `progress` when the sample was taken: see [`Liveness::due`].
+    /// The progress counter (bytes appended plus bytes of pages freed) when the sample was taken: see
+    /// [`Liveness::due`].
     taken_at: u64,
     /// Bytes of the extent that are known to have died since the sample was taken.
     died: u64,
@@ -50,7 +51,7 @@ pub struct ExtentUsage {
 pub struct LivenessSum {
     /// Bytes that are not freed.
     pub kept: u64,
-    /// Bytes that are live, as an upper bound.
+    /// An upper bound on the live bytes in the extents.
     pub live: u64,
 }
 

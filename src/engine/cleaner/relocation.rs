@@ -15,9 +15,9 @@ use crate::engine::format::patch::Patch;
 pub enum Relocation {
     /// No record of the page lies in the extent.
     Nothing,
-    /// The page, as a new image.
+    /// Append the whole page as a new image.
     Image,
-    /// These deltas, oldest first, above the image at `base`.
+    /// Append these deltas again, oldest first. They apply to the page's image at `base`, which stays in place.
     Deltas { base: Lsn, deltas: Vec<ChainLink> },
 }
 

@@ -20,7 +20,7 @@ pub fn spare_bytes(free: impl Iterator<Item = (usize, Option<u64>)>, mounts: &Sl
     free.filter_map(share).min().unwrap_or(0)
 }
 
-/// The number of bytes by which the log may exceed its usual bound while commits are running.
+/// The bytes of extra dead log that may accumulate while commits are running, beyond the cleaner's usual target.
 pub fn room(live: u64, spare_bytes: u64) -> u64 {
     spare_bytes.min(live / ROOM_PER_LIVE.1 * ROOM_PER_LIVE.0)
 }
