@@ -37,7 +37,7 @@ impl FreedRanges {
         self.0[..behind].last().is_some_and(|r| lsn < r.to)
     }
 
-    /// True if an address in `[from, to)` is freed.
+    /// True if any address in `[from, to)` lies in a freed range.
     pub fn touches(&self, from: Lsn, to: Lsn) -> bool {
         let behind = self.0.partition_point(|r| r.from < to);
         self.0[..behind].last().is_some_and(|r| from < r.to)
@@ -88,7 +88,7 @@ impl FreedRanges {
     /// Extends each range over neighbouring addresses that belong to no epoch. Nothing was ever written there, and two
     /// ranges may become one, which saves space in the manifest.
     pub fn absorb(&mut self, history: &EpochHistory) {
-        // An epoch without a record has no addresses.
+        // Skip the epochs in which no record was written, because they cover no addresses.
         let entries: Vec<&EpochEntry> = history.entries().iter().filter(|e| e.begin < e.end).collect();
         let extended = self.0.iter().map(|r| {
             let before = entries.partition_point(|e| e.begin < r.from);

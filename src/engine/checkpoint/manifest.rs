@@ -56,7 +56,7 @@ pub struct Manifest {
     pub wall_us: u64,
     /// When the checkpoint began, by the volume's monotonic clock.
     pub age_us: u64,
-    /// The state to which this manifest rewinds the volume; 0 for an ordinary checkpoint.
+    /// The LSN of the past state to which this manifest rewinds the volume; 0 for an ordinary checkpoint.
     pub rewound: Lsn,
     /// The retained states, without this checkpoint as a base. A pin whose base is this checkpoint has 0 for the base's
     /// address, which is known only once the manifest is appended: see [`Manifest::past_at`].

@@ -24,7 +24,7 @@ pub struct TableRoot {
     pub top: Vec<Lsn>,
     /// The addresses of the runs' records, in the order in which they were written.
     pub runs: Vec<Lsn>,
-    /// The changes that are in the runs, but not yet in a leaf.
+    /// The page table changes that checkpoints have logged in compact lists (runs), and not yet written to a leaf.
     pub pending: PendingChanges,
 }
 

@@ -16,7 +16,7 @@ const LEAF_OVERHEAD: u64 = 80;
 /// The number of low bits of a packed change that hold its entry, as a distance from the lowest entry among the leaf's
 /// changes. The high bits hold the page's index in the leaf.
 const DISTANCE_BITS: u32 = 53;
-/// The distance that marks a freed page.
+/// The special value that a packed page table change has, in place of its address offset, if the page was freed.
 const FREED_PAGE: u64 = (1 << DISTANCE_BITS) - 1;
 /// The number of changes per record of a run. That makes about 64 KiB, so the next commit does not wait long.
 const PART_CHANGES: usize = 8 << 10;
@@ -231,7 +231,7 @@ fn unpack_change(packed: &PackedChanges, word: u64) -> (usize, PageEntry) {
     ((word >> DISTANCE_BITS) as usize, entry)
 }
 
-/// Splits a run into chunks, one per record.
+/// Splits a run (a list of page table changes) into parts that each fit into one record.
 pub fn parts(run: &[EntryChange]) -> std::slice::Chunks<'_, EntryChange> {
     // A change takes about 7 bytes, and 15 at most.
     run.chunks(PART_CHANGES)

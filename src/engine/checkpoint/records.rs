@@ -27,7 +27,7 @@ impl CheckpointRecord {
         Ok(CheckpointRecord { fields: table_fields(level, number), payload })
     }
 
-    /// One part of a run.
+    /// The record for one part of a run, which is a list of page table changes.
     pub fn run(number: u64, changes: &[EntryChange]) -> Result<CheckpointRecord, Undecodable> {
         let payload = pending::encode(changes);
         Undecodable::unless(pending::decode(&payload).as_deref() == Some(changes), "a run of the page table")?;

@@ -113,8 +113,8 @@ impl Retention {
     pub fn base_of(&self, pin: &Pin) -> RestoreBase {
         let (lowest_stamp, highest_stamp) = (0, u64::MAX);
         let (lsn, redo, rewound) = (pin.base, pin.redo, Lsn::NONE);
-        // The time of a base outside the window is unknown. The pin's time is correct if no commit lies between the
-        // base and the pin.
+        // The start time of a checkpoint that has left the history window is unknown, so use the pin's time. That is
+        // correct if no commit lies between the checkpoint and the pinned state.
         let (wall_us, age_us) = (pin.wall_us, pin.age_us);
         let own = RestoreBase { lsn, redo, rewound, wall_us, age_us, lowest_stamp, highest_stamp };
         self.bases.iter().find(|b| b.redo == pin.redo).copied().unwrap_or(own)
@@ -169,7 +169,8 @@ impl Retention {
     /// [`UNDO_TIME`].
     pub fn resume(&mut self, wall_us: u64) -> u64 {
         let Some(newest) = self.bases.last().copied().filter(|base| !base.lsn.is_none()) else { return 0 };
-        // The last writer's clock may have been behind.
+        // The last writer's wall clock may have been slow, so measure the downtime from the latest checkpoint time that
+        // is not in the future.
         let passed = self.bases.iter().map(|base| base.wall_us).filter(|time| *time <= wall_us).max();
         let pause = wall_us - passed.filter(|_| newest.wall_us <= wall_us).unwrap_or(wall_us);
         let for_bases = pause.min((self.window.time_us / 2).max(PAUSE_COUNTED.as_micros() as u64));
@@ -188,9 +189,9 @@ impl Retention {
         self.retained.retain(|r| r.since <= redo);
     }
 
-    /// Retains the ranges that the newest base's manifest frees. After a crash, that manifest may not be referenced by
-    /// any superblock, so the ranges are not free yet (I40). No state needs them, and the next checkpoint frees them
-    /// again. `kept` is the epoch history minus the ranges that a referenced manifest has freed.
+    /// Moves the ranges that the newest checkpoint's manifest frees to the retained ranges. After a crash, possibly no
+    /// superblock references that manifest, so the ranges are not free yet (I40). No state needs them, and the next
+    /// checkpoint frees them again. `kept` is the epoch history minus the ranges that a referenced manifest has freed.
     pub fn retain_unnamed(&mut self, freed: &FreedRanges, kept: &[EpochEntry]) {
         let since = self.newest_redo();
         // Addresses that belong to no epoch hold nothing, so they do not count as retained.
@@ -201,7 +202,8 @@ impl Retention {
             within.filter(|r| r.from < r.to).for_each(|range| unnamed.add(range));
         }
         self.retained.extend(unnamed.ranges().iter().map(|range| RetainedRange { range: *range, since }));
-        // Ranges beyond a manifest's limit are an ordinary part of the log, and the cleaner finds them dead again.
+        // Drop the retained ranges that do not fit into a manifest. They become ordinary log, which the cleaner will
+        // find dead again.
         self.retained.truncate(RETAINED_MAX);
     }
 
@@ -252,7 +254,7 @@ impl Retention {
         self.retained.iter().filter(is_theirs).map(|r| r.range.to - r.range.from).sum()
     }
 
-    /// The retained bytes that one pin needs; others may need them, too.
+    /// The bytes of cleaned log that are kept because this pinned state needs them. Other states may need them, too.
     pub fn bytes_retained_by(&self, pin: &Pin) -> u64 {
         self.retained.iter().filter(|r| pin.needs(r)).map(|r| r.range.to - r.range.from).sum()
     }
@@ -301,7 +303,8 @@ impl Retention {
         let mut kept: Vec<RestoreBase> = Vec::with_capacity(self.bases.len());
         for (i, base) in self.bases.drain(..).enumerate() {
             match kept.last_mut() {
-                // The base of a rewind stays, because its states do not continue those of the base before.
+                // Never drop a rewind's checkpoint, because its states cannot be reconstructed from the previous
+                // checkpoint.
                 Some(before) if i < half && i % 2 == 1 && base.rewound.is_none() => {
                     (before.lowest_stamp, before.highest_stamp) =
                         (before.lowest_stamp.min(base.lowest_stamp), before.highest_stamp.max(base.highest_stamp));
