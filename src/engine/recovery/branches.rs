@@ -130,8 +130,8 @@ impl<'a> Evidence<'a> {
         self.extended(superblock)
     }
 
-    /// The history of a decision. If a slot is older than the epochs that the superblock lists, the manifest's are
-    /// added.
+    /// The epoch history of a decision. If a slot's newest epoch is older than all that `superblock` lists, the older
+    /// epochs are added from the manifest.
     fn complete(&self, superblock: &Superblock) -> EpochHistory {
         let mut history = superblock.history.clone();
         let is_older = |own: &&Superblock| by_superblock(own).is_in(&history) == Containment::Older;
@@ -153,7 +153,8 @@ impl<'a> Evidence<'a> {
     }
 }
 
-/// The most evidence that a slot can hold, judging by its superblock alone.
+/// An upper bound for a slot's evidence, from its superblock alone: it assumes that the slot has log of every epoch
+/// listed there.
 fn by_superblock(newest: &Superblock) -> SlotEvidence {
     SlotEvidence::new(newest.number, newest.history.clone(), EPOCHS_LISTED, |entry| Some(entry.begin))
 }

@@ -80,8 +80,8 @@ fn write_tail(dir: &dyn SlotDir, name: FileName, bytes: &[u8]) -> io::Result<()>
     reserve::with_reserve_of_tails(dir, || dir.write_at(name, 0, bytes))
 }
 
-/// Flushes the files that hold the log's tail and the chosen decision. Returns the slots where that succeeded: their
-/// copies, which were read before, are durable.
+/// Flushes the files that hold the log's tail and the chosen decision. Returns the slots on which the flush succeeded:
+/// what recovery has read from them is durable.
 pub fn flush_what_was_read<F: Fleet>(fleet: &F, recovered: &Recovered) -> SlotSet {
     seeded_bug!(ReaderCountsUnflushed: return SlotSet::ALL);
     let mut files = tail_segments(&recovered.log_end, &recovered.survey.geometry);
@@ -117,7 +117,7 @@ fn flush_copies(dir: &dyn SlotDir, files: &[FileName]) -> io::Result<()> {
     Ok(())
 }
 
-/// For a seeded bug: replaces the part of a group beyond the log's end with a filler.
+/// For a bug that tests inject: overwrites the part of a group beyond the log's end with padding.
 #[cfg(quorate_bugs)]
 fn fill_behind_end(group: bytes::Bytes, at: crate::base::lsn::Lsn, recovered: &Recovered) -> bytes::Bytes {
     use crate::engine::format::record;

@@ -89,7 +89,7 @@ fn superblocks(
     Slot::ALL.map(|s| took_part.contains(s).then(|| superblock(s)).flatten()).to_vec()
 }
 
-/// Lists the gaps that each slot may have, by all that the opener has read.
+/// Lists the gaps that each slot may have, judging by the superblocks, files and log that the opener has read.
 fn possible_gaps(recovered: &Recovered, missing: &[Vec<Gap>; SLOTS]) -> PossibleGaps {
     let survey = &recovered.survey;
     let newest = Slot::ALL.map(|s| survey.files(s).and_then(|f| f.newest()));

@@ -6,8 +6,8 @@ use crate::engine::recovery::recover::Recovered;
 use crate::engine::slot::missing;
 use crate::health::Gap;
 
-/// The gaps of each of `slots`; none for a slot that did not answer. After an unclean end the last writes are left out,
-/// because an opener has them compared on all slots.
+/// The gaps of each of `slots`; `None` for a slot that did not answer. After a crash, the last epoch's log above the
+/// redo point is not examined, because the next writer compares it on all slots.
 pub fn missing<F: Fleet>(fleet: &F, recovered: &Recovered, slots: SlotSet) -> [Option<Vec<Gap>>; SLOTS] {
     let (kept, geometry, end) = (recovered.kept(), recovered.survey.geometry, recovered.log_end.end);
     let last_writes = recovered.named.1.max(recovered.history.last().begin);

@@ -40,7 +40,7 @@ pub struct Opened {
     pub took_part: SlotSet,
     /// The superblock of each slot that took part. The writer writes new versions of them.
     pub superblocks: Vec<Option<Superblock>>,
-    /// Slots that were formatted on disks that were mounted over their former directories.
+    /// The slots that this open formatted on a disk whose mount hides the slot's former directory.
     pub covering: SlotSet,
     pub recovered: Recovered,
     /// Encrypts the epoch's records. None for an unencrypted volume, or if it was opened without a key.
@@ -204,7 +204,8 @@ fn raise_format<F: Fleet>(fleet: &F, opened: Opened) -> Result<Opened, OpenError
     Ok(Opened { took_part, ..opened })
 }
 
-/// Checks that this opener may decide, and completes the log's tail.
+/// Checks that no higher epoch is claimed and that another epoch fits, and then makes the log's tail durable on four
+/// slots.
 fn prepare<F: Fleet>(fleet: &F, recovered: &Recovered, took_part: SlotSet, number: u64) -> Result<(), OpenError> {
     if recovered.survey.claim() > number {
         return Err(OpenError::Outbid { epoch: recovered.survey.claim() });

@@ -17,7 +17,7 @@ use crate::error::OpenError;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// The most attempts to read the keys. A writer may free the manifest after the superblocks were read.
+/// The maximum number of attempts to read the keys. A writer may free the manifest after the superblocks were read.
 const TRIES: usize = 3;
 
 /// The list of a volume's keys. None if the volume is not encrypted.
@@ -54,7 +54,7 @@ fn survey(at: &Placement, keys: Option<&Keys>) -> Result<(Survey, SlotDirs), Ope
     let workers =
         start(&azs, &Options { keys: keys.cloned(), caretaker: true, io_uring: false, ..Options::default() })?;
     let survey = match Survey::take(&*workers) {
-        // Accept a parent that has branches, so that a rescue can read its fork.
+        // Accept a parent whose slots have diverged, so that a rescue can still read its fork.
         Err(OpenError::Diverged(_)) => Survey::take_all(&*workers),
         taken => taken,
     };

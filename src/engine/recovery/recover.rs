@@ -31,8 +31,8 @@ pub struct Recovered {
     pub named: (Lsn, Lsn),
     /// The end of the record of the manifest in `named`.
     pub named_end: Lsn,
-    /// The newest commit of a closed epoch that a scanned record of that epoch proves acknowledged, or 0. The history
-    /// up to this commit is final, even if the chosen decision is not.
+    /// The highest VDL that a scanned record of a closed epoch reports within that epoch, or 0. The history up to this
+    /// address is final, even if a later opener replaces the chosen decision.
     pub closed_vdl: Lsn,
     /// The ranges freed by the manifest that superblocks reference. Ranges freed only by a newer manifest are still
     /// needed, because the next opener may read the referenced one again (I40: see the protocol page).
@@ -137,7 +137,7 @@ pub struct KnownLog {
     pub stamps: (u64, u64),
 }
 
-/// The most attempts to read a volume whose running writer keeps finishing checkpoints meanwhile.
+/// The maximum number of attempts to read a volume whose running writer keeps finishing checkpoints meanwhile.
 const TRIES: usize = 8;
 
 /// Reads the volume, and decides where the log ends. Changes nothing.
@@ -281,7 +281,7 @@ pub(super) fn read_manifest(
         record = survey.reader(dirs.clone(), &history).record(lsn, 4096);
     }
     let record = record.map_err(|mut faults| {
-        // For slots that take no part, the fault that the survey found says more than that of the read.
+        // For slots that are excluded from the open, report why they were excluded instead of the read error.
         let found = survey.faults().0;
         faults.retain(|(slot, _)| !found.iter().any(|(s, _)| s == slot));
         faults.extend(found);
@@ -295,7 +295,8 @@ pub(super) fn read_manifest(
     }
     let mut manifest = decode_manifest(lsn, &record)?;
     history.extend_back(&manifest.history);
-    // The page table's runs may lie in epochs that only the manifest lists.
+    // Parts of the page table may be stored in old epochs that only the manifest lists, so read with the extended
+    // history.
     let reader = survey.reader(dirs.clone(), &history);
     manifest.root.pending = reader.pending(&manifest.root)?;
     Ok(NamedManifest { manifest, lsn, end: lsn + record.len, history })
@@ -342,7 +343,7 @@ fn closed_log<F: Fleet>(
         seen: FoundGroups::new(),
         groups: Groups::new(),
         bytes_read: 0,
-        // No commit was read, so any time is possible.
+        // No commit was read, so assume the widest range of commit times.
         stamps: (0, u64::MAX),
     })
 }
@@ -384,7 +385,8 @@ fn scan_log<F: Fleet>(
     })
 }
 
-/// Reads the manifests that are in the log above the named one, and adds their states.
+/// Reads the manifests in the log that are newer than the one that the superblocks reference, and adds their states to
+/// `states`.
 fn read_newer_states(
     reader: &LogReader,
     manifests: Vec<LoggedChange>,
@@ -397,7 +399,8 @@ fn read_newer_states(
         let record = reader.record(lsn, 4096).map_err(|faults| reader.unreadable(PageId::ROOT, lsn, faults))?;
         let mut manifest = decode_manifest(lsn, &record)?;
         manifest.root.pending = reader.pending(&manifest.root)?;
-        // Changes from before a rewind are not part of the state to which it went back.
+        // After a rewind, replay only from its manifest on: the earlier page changes are not part of the restored
+        // state.
         let redo = if is_rewind { lsn } else { manifest.redo };
         states.push(RecoveredState { manifest, lsn, since: end, redo });
     }

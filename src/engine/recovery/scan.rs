@@ -147,7 +147,8 @@ impl<'a, F: Fleet> Scanner<'a, F> {
         }
         let first = first.map_err(|lost| self.lost_error(lost, open.epoch))?;
         let groups = self.read_tail(&first, open.epoch, &mut seen);
-        // Decide again, because a slot may have failed since its groups were found.
+        // Decide the log's end again, because a slot may have failed between the scan and the second read of its
+        // groups.
         let log_end = log_end::decide_log_end(open, from, &seen, vdl_floor);
         let log_end = log_end.map_err(|lost| self.lost_error(lost, open.epoch))?;
         changes.retain(|c| c.lsn < open.begin || c.end <= log_end.end);

@@ -66,7 +66,7 @@ impl Survey {
 
     /// Like [`Survey::take`], but does not exclude diverged slots.
     pub fn take_all(fleet: &impl VolumeAccess) -> Result<Survey, OpenError> {
-        // If a superblock cannot be read, the file names may still show the claims.
+        // If a superblock cannot be read, take the slot's highest claim from the names of its files.
         let both = fleet.each(SlotSet::ALL, |_, dir| {
             let files = read_files(dir);
             let claim = files.as_ref().map_or_else(|_| highest_claim(dir).unwrap_or(0), |files| files.claim);
@@ -167,7 +167,8 @@ impl Survey {
         Ok(())
     }
 
-    /// The slots' evidence of the volume's history.
+    /// What each slot's superblocks and log show about the epochs that the slot took part in. It reveals diverged
+    /// slots.
     pub fn evidence(&self, fleet: &impl Fleet) -> Evidence<'_> {
         Evidence::new(Slot::ALL.map(|s| self.files(s)), self.answering_dirs(fleet))
     }

@@ -14,8 +14,8 @@ use crate::engine::seal::keyring::{Keyring, PLAIN};
 use crate::error::{KeyError, OpenError};
 use std::sync::Arc;
 
-/// The most epochs since the last checkpoint that an open without a key accepts. Such an open writes no checkpoint, and
-/// a superblock can list only 512 epochs.
+/// The maximum number of epochs since the last checkpoint that an open without a key accepts. Such an open writes no
+/// checkpoint, and a superblock can list only 512 epochs.
 const KEYLESS_EPOCHS_MAX: usize = 400;
 
 /// Unlocks the volume with the keyring of the manifest at `lsn`. One good copy is enough. Returns whether a copy could

@@ -7,12 +7,12 @@ use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::log_end::{FoundGroups, LogEnd};
 use crate::engine::recovery::recover::Recovered;
 
-/// The last changes in the log. Fillers do not count, because they change no state.
+/// The addresses of the last page changes or manifests in the log. Padding does not count, because it changes no state.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct LastChanges {
-    /// A state below this address lacks a change.
+    /// The address just past the last change. A state below it lacks that change.
     any: Lsn,
-    /// A state below this address lacks a change that four slots may have had.
+    /// The address just past the last change that four slots may have had.
     with_quorum: Lsn,
     /// The end of the log.
     end: Lsn,
@@ -26,7 +26,7 @@ impl LastChanges {
         let (log_end, voters) = (&recovered.log_end, recovered.choice.voters);
         let last_below = |bound: Lsn| {
             let changes = recovered.changes.iter().map(|change| change.end);
-            // A manifest may be a rewind.
+            // Count manifests as changes, because a manifest may rewind the volume.
             let manifests = recovered.states.iter().filter(|state| !state.lsn.is_none()).map(|state| state.lsn + 1);
             changes.chain(manifests).filter(|end| *end <= bound).max().unwrap_or(Lsn::NONE)
         };
@@ -51,8 +51,8 @@ impl LastChanges {
         })
     }
 
-    /// Like `above`, but none if all the changes are on too few slots, or wait for a bucket. That is the normal state
-    /// of a running writer's newest commits.
+    /// Like `above`, but `None` if none of these changes can have reached four slots, or if the volume uses synchronous
+    /// commit. Both are normal for a running writer's newest commits.
     pub fn with_quorum_above(&self, shown: Lsn) -> Option<Unsettled> {
         self.above(shown).filter(|_| shown < self.with_quorum && !self.is_synchronous)
     }

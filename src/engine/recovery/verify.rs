@@ -40,7 +40,8 @@ pub fn verify<F: Fleet>(fleet: &F, recovered: &Recovered, settled: Lsn) -> Verif
         }
     }
     let slots = recovered.survey.ours();
-    // Allow for unfinished writes only after a writer. A standby or a restore writes its slots differently.
+    // Unfinished writes are excused only if a writer has not closed the volume. A standby or a restore writes its slots
+    // differently.
     let is_unclosed = !recovered.clean && recovered.survey.upstream().is_none();
     verify_superblocks(fleet, slots, recovered.choice.decision.number, is_unclosed, &mut found);
     let mut walk = Walk::new(fleet, recovered);
@@ -108,7 +109,7 @@ fn superblock_faults(slot: Slot, dir: &dyn SlotDir, number: u64, is_unclosed: bo
     let mut wrong = Vec::new();
     let names = dir.list()?;
     let (epoch, claim) = (FileName::Epoch(number), FileName::Claim(number));
-    // A newer epoch has begun meanwhile, and its writer removes the older files.
+    // Report nothing if a newer epoch has begun meanwhile, because its writer removes the files of this epoch.
     if names.iter().any(|n| matches!(n, FileName::Claim(n) | FileName::Epoch(n) if *n > number)) {
         return Ok(wrong);
     }
@@ -155,11 +156,11 @@ struct GroupComparison<'w, 'a, F> {
     may_wait: bool,
     /// No slot had the previous group, even on a second read.
     is_in_hole: bool,
-    /// The frame of a coded stripe that was last read twice, and on which slots.
+    /// The last frame of a coded stripe that was read a second time, and the slots whose bad copies caused that.
     reread: Option<(Lsn, SlotSet)>,
-    /// The stretch in which writes may be unfinished.
+    /// The range of log in which the last writer's writes may be unfinished.
     last_writes: Gap,
-    /// The slots on which the last groups of this epoch were taken for unfinished writes.
+    /// The slots whose latest bad groups in this epoch were classified as unfinished writes, and not as damage.
     lagging: SlotSet,
     /// The unfinished writes that reached their slot in part.
     torn: Vec<(Slot, Lsn)>,
@@ -174,8 +175,8 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
         found.bytes += self.walk.load_fragments(bad, at);
         let slots = self.walk.with_copies(at);
         let bad = bad.and(slots);
-        // Reread each frame of a coded stripe only once: a slot that swapped back had its entire copy before its
-        // fragment was read.
+        // Reread each frame of a coded stripe only once. That is enough: a slot that replaces its fragment by a full
+        // copy writes the entire copy first.
         let is_known = self.walk.fragments(at).is_some()
             && self.reread.replace((at.floor(format::FRAME), bad)) == Some((at.floor(format::FRAME), bad));
         // Do not reread within a hole. It is crossed block by block, and each reread would fetch a frame from every
