@@ -1,4 +1,4 @@
-//! Chooses the next stripe to convert between copies and fragments. A *pass* moves up the settled log: it surveys the
+//! Chooses the next stripe to convert between copies and fragments. A *pass* moves up the cold log: it surveys the
 //! slots' files, queues the stripes that have the wrong form, and later retries the stripes that it had to skip.
 
 use crate::base::backoff::Backoff;
@@ -13,11 +13,11 @@ use crate::health::Gap;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The most stripes that one survey covers.
+/// The maximum number of stripes that one survey covers.
 const SURVEY_MAX: u64 = 1024;
 /// The delay before skipped stripes are retried. It doubles until a swap succeeds.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(60));
-/// Log is coded once it has been settled for one to two times this duration. Much of it is dead by then.
+/// Log is coded once it has been cold for one to two times this duration. Much of it is obsolete by then.
 const AGE: Duration = Duration::from_secs(60);
 /// Log younger than `AGE` is coded too, as far as it exceeds both this size and a sixteenth of the entire log.
 const YOUNG_MAX: u64 = 256 << 20;
@@ -29,7 +29,7 @@ pub struct StripePlace {
     pub fragment_bytes: u64,
 }
 
-/// The advice for both damage and gaps, because known damage is treated as a gap.
+/// The advice in messages about a stripe that cannot be converted because of damage or a gap.
 const REPAIR: &str = "`quorate repair` fixes it, or reports why it cannot";
 
 /// Why a stripe cannot change its form now.
@@ -65,7 +65,7 @@ pub struct CodingFacts<'a> {
     pub due: Lsn,
     /// The slots that take jobs.
     pub usable: SlotSet,
-    /// Whether a slot may lack something in a stretch.
+    /// Whether a slot may lack any log in a range.
     pub lacks: &'a dyn Fn(Slot, Gap) -> bool,
     /// Repair is filling gaps, so a stripe with a gap is waited for instead of skipped.
     pub repair_goes_on: bool,
@@ -109,9 +109,9 @@ pub enum PassStep {
 
 #[derive(Debug)]
 pub struct CodingPass {
-    /// The slots and the setting with which the pass began.
+    /// The available slots and the cold log setting at the start of this pass over the log.
     begun_with: (SlotSet, ColdSetting),
-    /// The address up to which the log has been surveyed.
+    /// The address up to which this pass has checked whether stripes are stored as full copies or as fragments.
     at: Lsn,
     queue: VecDeque<Lsn>,
     skipped: Option<SkippedStripes>,
@@ -289,7 +289,7 @@ impl CodingPass {
         Some(if now < self.rests_until { self.rests_until } else { skipped.retry_at })
     }
 
-    /// Whether all stripes below `to` have the wanted form.
+    /// Whether all stripes below `to` are stored as the setting demands: as full copies, or as fragments.
     pub fn is_past(&self, to: Lsn) -> bool {
         let left = self.queue.front().copied().into_iter().chain(self.skipped.as_ref().map(|skipped| skipped.first));
         left.fold(self.at, Lsn::min) >= to
@@ -314,7 +314,7 @@ impl SkippedStripes {
     }
 }
 
-/// Tracks how much of the settled log is old enough to be coded.
+/// Tracks how much of the cold log is old enough to be coded.
 #[derive(Debug)]
 pub struct LogAge {
     old_below: Lsn,
@@ -324,12 +324,12 @@ pub struct LogAge {
 }
 
 impl LogAge {
-    /// Treats all log of earlier processes, up to `settled`, as old.
+    /// Treats the cold log of earlier processes, which ends at `settled`, as old enough to be coded.
     pub fn new(settled: Lsn) -> LogAge {
         LogAge { old_below: settled, aging: None, settled }
     }
 
-    /// Lets the log below `to` be coded as soon as it is settled.
+    /// Lets the log below `to` be coded as soon as it is cold, without waiting for it to age.
     pub fn hurry(&mut self, to: Lsn) {
         self.old_below = self.old_below.max(to);
     }

@@ -6,14 +6,15 @@ use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::repair::judge::Verdict;
 use crate::health::Gap;
 
-/// The most ranges that are listed for each kind of damage. The last range grows to cover any further damage.
+/// The maximum number of ranges that are listed for each kind of damage. The last range grows to cover any further
+/// damage.
 const STRETCHES_MAX: usize = 256;
 /// The number of slots that must answer to prove a loss, because an acknowledged record is on four.
 const ANSWERS_NEEDED: usize = 3;
 
 #[derive(Clone, Debug, Default)]
 pub struct KnownDamage {
-    /// Stretches without a good copy in reach.
+    /// The ranges of log of which no reachable slot has a good copy.
     pub no_copy: Vec<Gap>,
     /// The first bytes of groups with copies that verify and differ.
     pub differing: Vec<Gap>,
@@ -61,7 +62,7 @@ impl KnownDamage {
     }
 }
 
-/// The stretches below `end` in which fewer than `needed` slots have no gap. `gaps` are those of each slot in reach.
+/// The ranges below `end` that fewer than `needed` slots have. `gaps` lists the gaps of each reachable slot.
 pub fn held_by_too_few(gaps: &[&[Gap]], needed: usize, end: Lsn) -> Vec<Gap> {
     let mut bounds: Vec<Lsn> = gaps.iter().copied().flatten().flat_map(|gap| [gap.from, gap.to]).collect();
     bounds.retain(|bound| *bound < end);

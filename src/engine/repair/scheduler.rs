@@ -18,9 +18,10 @@ use crate::health::Gap;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// The most frames with reported bad copies that are queued. A later read or the scrub finds any others again.
+/// The maximum number of frames with reported bad copies that are queued. A later read or the scrub finds any others
+/// again.
 const BAD_COPIES_MAX: usize = 1024;
-/// The most frames that are remembered as unrepairable.
+/// The maximum number of frames that are remembered as unrepairable.
 const UNREPAIRABLE_MAX: usize = 4096;
 /// Repair limits itself for this time after a commit.
 const ACTIVE: Duration = Duration::from_millis(100);
@@ -37,7 +38,8 @@ pub struct RepairScheduler {
     bad_copies: VecDeque<Lsn>,
     /// Frames that could not be repaired, with the slots that were read for them.
     unrepairable: BTreeMap<Lsn, SlotSet>,
-    /// The range in which a survey was not enough, so that its frames are reread one by one, keeping all bytes.
+    /// The range that comparing hashes could not repair. Its frames are reread one by one, keeping the bytes of all
+    /// slots.
     in_full: Gap,
     scrub: Option<ScrubRound>,
     /// How far the scrub has come, as superblocks store it.
@@ -84,16 +86,17 @@ pub enum RepairReason {
 #[derive(Clone, Debug)]
 pub struct RepairJob {
     pub why: RepairReason,
-    /// The range that this job completes. It may begin before the part, at addresses that hold no log.
+    /// The range of addresses that counts as compared after this job. It may begin before `part`, at addresses that
+    /// hold no log.
     pub stretch: Gap,
     pub part: LogPart,
-    /// The slots that the job is for.
+    /// The slots that this job checks and repairs.
     pub targets: SlotSet,
     /// The slots that are read first. The other slots are read only if needed.
     pub read: SlotSet,
-    /// The slots whose bytes are kept.
+    /// The slots that return the bytes of their groups. The others return only hashes.
     pub keep: SlotSet,
-    /// Each slot should have the groups that begin below its limit.
+    /// For each slot, the address below which it should have every group.
     pub limits: [Lsn; SLOTS],
     pub begun: Duration,
     /// The number of scrubs that were requested before the job began.
@@ -101,12 +104,12 @@ pub struct RepairJob {
 }
 
 impl RepairJob {
-    /// Whether the job is a survey, which does not keep the bytes of all slots.
+    /// Whether the job is a *survey*: a first read, in which some or all slots return only hashes of their groups.
     pub fn is_survey(&self) -> bool {
         self.keep != SlotSet::ALL
     }
 
-    /// True if the job may end a gap of the slot. The log found there must then be flushed.
+    /// Whether this job may close a gap of the slot. The log that it finds on the slot must then be flushed.
     pub fn counts(&self, slot: Slot) -> bool {
         matches!(self.why, RepairReason::Check | RepairReason::Gap) && self.targets.contains(slot)
     }
@@ -117,7 +120,7 @@ pub struct RepairInputs<'a> {
     /// The history without freed ranges.
     pub history: &'a [EpochEntry],
     pub writer: &'a QuorumState,
-    /// The stretch that is unchecked since a writer died.
+    /// The range that a crashed writer may have written to only some slots, and that has not been compared since.
     pub unchecked: Gap,
     /// The live slots that are not busy with a read for repair.
     pub able: SlotSet,
@@ -221,7 +224,8 @@ impl RepairScheduler {
                 let mut from = inputs.behind(why, gap.from);
                 let (part, survey) = loop {
                     let (wide, survey) = self.width(from, inputs.now);
-                    // Without a source or a bucket all slots keep their bytes, which is much memory for several frames.
+                    // If no other slot or bucket is known to have this log, the bytes of all slots are held in memory,
+                    // so read only one frame.
                     let frames = if sources.is_empty() && !inputs.has_bucket { 1 } else { wide };
                     let Some(part) = part_at(inputs.history, from, gap.to.min(to), frames) else {
                         if from == gap.from && gap.to <= to {
@@ -255,7 +259,7 @@ impl RepairScheduler {
         Some(Choice { why, stretch, part, targets, read, keep: if survey { keep } else { SlotSet::ALL } })
     }
 
-    /// The next part of the scrub. Ends the scrub if it has read everything.
+    /// Chooses the next range of log for the scrub to compare. Ends the scrub if it has read everything.
     fn next_scrub(&mut self, inputs: &RepairInputs<'_>, to: Lsn) -> Option<Choice> {
         let why = RepairReason::Scrub;
         // A job of an earlier scrub must end first, because its part is read again.
@@ -268,7 +272,7 @@ impl RepairScheduler {
             let (targets, read, keep) = (inputs.able, inputs.able, kept_of_all(survey));
             return Some(Choice { why, stretch: Gap { from, to: part.to }, part, targets, read, keep });
         }
-        // The scrub has not reached `end` while one of its jobs is still being written.
+        // Advance the scrub to `end` only once the repairs of its previous job have been written.
         if from <= self.mark.at {
             self.mark.at = self.mark.at.max(end);
             if end >= round.to {
@@ -281,7 +285,7 @@ impl RepairScheduler {
         None
     }
 
-    /// The number of frames to read from `from` on, and whether a survey is enough.
+    /// The number of frames to read from `from` on, and whether hashes are enough instead of the bytes of all slots.
     fn width(&self, from: Lsn, now: Duration) -> (u64, bool) {
         let in_full = self.in_full.from <= from && from < self.in_full.to;
         let wide = !in_full && self.unrepairable.is_empty() && !self.gives_way(now);
@@ -342,7 +346,7 @@ impl RepairScheduler {
         self.in_full = Gap { from: job.stretch.from.min(job.part.from), to: job.part.to };
     }
 
-    /// Notes that the slots in `read` have no good copy of a group in the part.
+    /// Records that `part` has a group of which no slot in `read` has a good copy.
     pub fn mark_unrepairable(&mut self, part: &LogPart, read: SlotSet) {
         seeded_bug!(RepairForever: return);
         if self.unrepairable.len() < UNREPAIRABLE_MAX {
@@ -403,7 +407,7 @@ impl RepairScheduler {
     }
 }
 
-/// The slots whose bytes are kept in a job that reads all slots.
+/// The slots that return their bytes in a job that reads all slots: none in a survey, and otherwise all.
 fn kept_of_all(survey: bool) -> SlotSet {
     if survey { SlotSet::NONE } else { SlotSet::ALL }
 }
@@ -423,7 +427,7 @@ pub fn part_at(entries: &[EpochEntry], from: Lsn, to: Lsn, frames: u64) -> Optio
     Some(LogPart { from, to, entries: within.copied().collect() })
 }
 
-/// The address below which `entries` have `bytes` bytes.
+/// The address at which the first `bytes` bytes of the log in `entries` end.
 fn address_of(entries: &[EpochEntry], bytes: u64) -> Lsn {
     let mut left = bytes;
     for e in entries {
@@ -436,7 +440,7 @@ fn address_of(entries: &[EpochEntry], bytes: u64) -> Lsn {
     Lsn(format::NUMBER_LIMIT)
 }
 
-/// The entries as if each epoch had all addresses up to the next one.
+/// For a bug that tests inject: extends each epoch entry up to the start of the next one.
 #[cfg(quorate_bugs)]
 fn without_ends(entries: &[EpochEntry]) -> Vec<EpochEntry> {
     let mut entries = entries.to_vec();
