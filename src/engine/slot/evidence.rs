@@ -33,7 +33,8 @@ pub fn read(dir: &dyn SlotDir, newest: &Superblock, ends: &EpochEnds) -> SlotEvi
         let bytes = read_or_empty(dir, name, offset, geometry.block() as usize).unwrap_or_default();
         group::decode_header(&bytes, at, geometry.seed()).is_ok_and(|h| h.epoch == entry.epoch)
     };
-    // A slot that has rejoined may lack the epoch's first group, so also look at the edges of its gaps.
+    // To find out whether the slot has log of an epoch, also look at the edges of its gaps: a slot that has rejoined
+    // may lack the epoch's first group.
     let own_gaps = newest.gaps.iter().filter(|(slot, _)| *slot == newest.slot).flat_map(|(_, gap)| [gap.from, gap.to]);
     let gap_ends: Vec<Lsn> = own_gaps.collect();
     let wrote_something = |entry: &EpochEntry| {
@@ -43,7 +44,7 @@ pub fn read(dir: &dyn SlotDir, newest: &Superblock, ends: &EpochEnds) -> SlotEvi
     SlotEvidence::new(newest.number, newest.history.clone(), dir.epochs_listed(), |entry| {
         let known = match newest.clean.filter(|_| entry.end == Lsn::MAX) {
             Some(end) => Some(end).filter(|end| *end > entry.begin),
-            // Superblocks name a manifest when VDL has passed it.
+            // A superblock references a manifest only after the VDL has passed it, so the log up to there was durable.
             None if newest.manifest >= entry.begin => Some(newest.manifest),
             None => wrote_something(entry).then_some(entry.begin),
         };
@@ -60,8 +61,8 @@ pub fn apart(dir: &dyn SlotDir, newest: &Superblock, history: &EpochHistory) -> 
     is_apart.then(|| SlotFault::Apart { epoch: newest.number, volume: history.last().epoch })
 }
 
-/// The highest VDL in groups of `epoch` beyond `end`. The VDL in a record is less than a LAL plus an MTR below the
-/// record, which bounds the search.
+/// The highest VDL recorded in the slot's groups of `epoch` beyond `end`. The search stops after one LAL plus one MTR,
+/// because the VDL in a record is never further below that record.
 fn known_beyond(dir: &dyn SlotDir, geometry: &Geometry, epoch: u64, end: Lsn) -> Lsn {
     let (mut at, mut highest) = (end.ceil(geometry.group_alignment()), Lsn::NONE);
     let until = end.0.saturating_add(format::LAL + format::MTR_MAX);

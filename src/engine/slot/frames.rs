@@ -69,8 +69,8 @@ pub fn read_by(
     Ok(copy)
 }
 
-/// Reads the part's frames in one call, up to the end of their segment. Returns nothing if there is only one, or if one
-/// of them cannot be read.
+/// Reads the frames of `part` in one call, up to the end of their segment. Returns nothing if there is only one frame,
+/// or if one of them cannot be read.
 fn read_ahead(dir: &dyn SlotDir, part: &LogPart, geometry: &Geometry) -> Vec<Bytes> {
     let base = part.from.floor(format::FRAME);
     let (name, offset) = FileName::segment_of(base, geometry.pg_size);
@@ -261,13 +261,14 @@ fn bad_runs(there: &[u8], bytes: &[u8], at: Lsn, seed: u32) -> Vec<Range<usize>>
     runs
 }
 
-/// For seeded bugs: a group's header, without a check of the group.
+/// For bugs that tests inject: reads a group's header without verifying the group.
 #[cfg(quorate_bugs)]
 fn unverified_header(bytes: &[u8], at: Lsn, seed: u32) -> Option<group::GroupHeader> {
     group::decode_header(bytes, at, seed).ok().filter(|h| h.len as usize <= bytes.len())
 }
 
-/// For a seeded bug: a group's header by the address that the group gives itself.
+/// For a bug that tests inject: decodes a group's header using the address stored in it, instead of the address where
+/// it was found.
 #[cfg(quorate_bugs)]
 fn misdirected_header(
     bytes: &[u8],

@@ -19,7 +19,7 @@ use std::sync::mpsc::{Sender, channel};
 /// The six slots.
 pub(crate) struct MemorySlots {
     pub files: [Arc<dyn TemporaryDir>; SLOTS],
-    /// Count each slot's log writes.
+    /// The counters of each slot's log writes.
     pub meters: [IoMeter; SLOTS],
     pub key_store: Arc<KeyStore>,
     pub completions: Completions,

@@ -26,15 +26,16 @@ use uuid::Uuid;
 
 /// A task for a slot's worker.
 pub enum Job {
-    /// Allocates space for the addresses, and creates segments where they are missing. A full disk gives up its reserve
-    /// for log that frees space.
+    /// Allocates space for the log from `from` to `to`, and creates missing segments. On a full disk, log that will
+    /// free space may use the slot's reserve.
     Allocate { from: Lsn, to: Lsn, need: SpaceNeed, parts: ReserveParts, pg_size: u64, epoch: u64 },
     /// Releases the preallocated space at these addresses, which lie beyond the end of a log that accepts no more
     /// appends.
     GiveBack { from: Lsn, to: Lsn, pg_size: u64, epoch: u64 },
     /// Writes zeros over allocated space. With `flushes`, these and all earlier zeros in the segment become durable.
     Zero { from: Lsn, to: Lsn, pg_size: u64, epoch: u64, flushes: bool },
-    /// Writes the next version of this epoch's superblock. If the slot is `whole`, it gives up its join point.
+    /// Writes the next version of this epoch's superblock. `whole` says that the slot has the entire log, which clears
+    /// its join point.
     WriteSuperblock { superblock: Box<Superblock>, whole: bool },
     /// Reads the slot's highest claim for this volume, for a fence check by the writer with this history.
     ReadClaims(Uuid, EpochHistory),
@@ -44,8 +45,8 @@ pub enum Job {
     /// Merges tail files into the segments, and punches the `unused` addresses between the old end of the log and its
     /// new start. Waits for writes of earlier processes there, and in the segments of `possible_gaps`.
     Merge { geometry: Geometry, history: EpochHistory, unused: (Lsn, Lsn), possible_gaps: Vec<Gap> },
-    /// Allocates the first part of the reserve, which an open uses on a full disk. If `for_store` is set, resizes the
-    /// parts for removals and for merges instead.
+    /// Allocates the first part of the reserve, which an open uses on a full disk. If `for_store` is set, instead
+    /// resizes the parts that are kept for removing keys and for merging them into trees.
     Reserve { for_store: Option<u64> },
     /// Removes claims and superblocks of epochs below `below`, which a newer decision made obsolete.
     RemoveOldEpochs { below: u64 },
@@ -53,9 +54,9 @@ pub enum Job {
     ReadPart { part: LogPart, geometry: Geometry, keep: bool, flush: bool },
     /// Writes the groups that do not verify on the slot.
     Repair { pieces: Vec<RepairPiece>, geometry: Geometry, epoch: u64, is_coded_later: bool },
-    /// The slot's part in the repair of a stripe that has fragments.
+    /// One slot's share of the work of repairing a stripe that has fragments.
     Stripe(Slot, StripeJob),
-    /// The slot's part in converting cold log between copies and fragments.
+    /// One slot's share of the work of converting cold log between full copies and fragments.
     Coding(Slot, StripeJob),
     /// Punches the freed ranges `runs`, and removes segments that lie whole in `all`, the ranges freed so far.
     Punch { runs: Vec<LogRange>, all: Vec<LogRange>, geometry: Geometry, epoch: u64 },
@@ -125,7 +126,7 @@ pub enum JobOutput {
     OldEpochsRemoved,
     /// Where the part begins, and the groups of it that verify.
     PartRead(Lsn, SlotCopy),
-    /// Number of bytes that were written.
+    /// The number of bytes that a repair has written.
     Repaired(u64),
     /// Whether the superblock or the claim had to be repaired.
     SuperblockChecked(bool),
@@ -224,7 +225,8 @@ fn allocate(
     }
     let parts = in_segments(from, to, pg_size);
     let frees_space = need > SpaceNeed::Merge;
-    // A commit refills the reserve first, which must not use up the quota's margin either.
+    // Space for a commit refills the reserve first, so check the disk quota before that refill can use up what is left
+    // of it.
     if need == SpaceNeed::Commit {
         dir.check_quota(to - from, frees_space)?;
     }

@@ -31,8 +31,8 @@ pub(crate) fn examine(slots: &[PathBuf; SLOTS]) -> Option<LeftOver> {
     let (mut found, mut has_log) = (LeftOver::Formatting, false);
     let mut first_superblocks = 0;
     for slot in slots {
-        // A link means that the slot was moved, so the volume has been in use. Only a fork can be created with a linked
-        // slot.
+        // A link means that the slot was moved to another disk, so the volume has been in use. The exception is a fork,
+        // whose slots may be links from its creation on.
         let is_of_fork = slot.ancestors().nth(2).is_some_and(|forks| forks.ends_with(FORKS));
         if slot.is_symlink() && !(is_of_fork && slot.is_dir()) {
             return None;

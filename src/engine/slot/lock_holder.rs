@@ -18,18 +18,19 @@ pub(crate) struct LockText {
     namespace: String,
     /// The process takes requests as soon as it has opened the volume.
     pub takes_requests: bool,
-    /// No write of an earlier process is in flight, and a record lock on this file covers this process's writes.
+    /// No write of an earlier process is in flight, and this process holds a record lock on the file until its own
+    /// writes have ended.
     pub quiet: bool,
-    /// Each commit of SQLite gives the first block of its file a new version.
+    /// The writer rewrites the first block of a SQLite file in each SQLite commit, which earlier releases do not.
     pub marks: bool,
     pub address: String,
 }
 
-/// The word for [`LockText::takes_requests`].
+/// The word in a lock file that sets [`LockText::takes_requests`].
 const TAKES_REQUESTS: &str = "door";
-/// The word for [`LockText::quiet`].
+/// The word in a lock file that sets [`LockText::quiet`].
 const QUIET: &str = "quiet";
-/// The word for [`LockText::marks`].
+/// The word in a lock file that sets [`LockText::marks`].
 const MARKS: &str = "marks";
 
 impl LockText {

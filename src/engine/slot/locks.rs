@@ -93,7 +93,8 @@ impl Locks {
             let mut azs = covered.filter_map(|held| held.path.parent().map(Path::to_path_buf));
             ([(); 3].map(|()| azs.next()), locks.epoch, locks.text.encode(locks.epoch))
         };
-        // The line only grows, so no process reads half of it. If the write fails, the next writer merely has to wait.
+        // Overwrite the lock file in place. Its new text only adds a word, so no process reads half a line. If the
+        // write fails, the next writer merely has to wait.
         let tell = move |az: &Path| {
             let write = || File::options().write(true).open(lock_path(az, epoch))?.write_all(line.as_bytes());
             write().or_else(|e| {
@@ -111,7 +112,8 @@ impl Locks {
         let (epoch, text, held) = {
             let locks = locks.lock();
             let held = locks.held.iter().find(|held| held.path.parent() == Some(az));
-            // The new lock file must not say `quiet`, because the io_uring does not refer to it.
+            // The new lock file must not say `quiet`: the io_uring does not keep this file open, so its lock could end
+            // before this process's writes do.
             let mut text = locks.text.clone();
             text.quiet = false;
             (locks.epoch, text.encode(locks.epoch), held.and_then(|held| held.file.try_clone().ok()))
@@ -229,7 +231,7 @@ pub(crate) fn served_since(azs: &Azs) -> Option<std::time::SystemTime> {
     found.into_iter().flatten().flatten().max()?.1
 }
 
-/// Like [`holder`], but considers only epochs above `overruled`.
+/// Like [`holder`], but ignores the locks of epochs up to and including `overruled`.
 pub(crate) fn holder_above(azs: &Azs, overruled: u64) -> (Option<Holder>, SlotSet) {
     let (held, silent) = each_az(azs.present(), move |az| holder_in(az, |epoch| epoch > overruled));
     (held.into_iter().flatten().flatten().max_by_key(|holder| (holder.epoch, holder.pid)), silent)
@@ -269,7 +271,7 @@ pub(crate) fn promised_socket(az: &Path, epoch: u64) -> Option<Duration> {
     LockText::decode(&text).filter(|text| text.takes_requests).and_then(|_| taken.elapsed().ok())
 }
 
-/// The holder of the highest lock that is held in an AZ, of the epochs that `counts` accepts.
+/// The process that holds the lock with the highest epoch in an AZ, among the epochs that `counts` accepts.
 fn holder_in(az: &Path, counts: impl Fn(u64) -> bool) -> Option<Holder> {
     let mut highest: Option<Holder> = None;
     for (epoch, path) in lock_files(az).into_iter().filter(|(epoch, _)| counts(*epoch)) {
@@ -324,7 +326,7 @@ fn take_in(az: &Path, epoch: u64, text: &str) -> Result<Option<HeldLock>, OpenEr
     let mut tries = 0;
     let locked = loop {
         match file.try_lock() {
-            // A process that asks for the holder locks the file for a moment.
+            // Retry, because another process that checks who holds the lock also locks the file for a moment.
             Err(TryLockError::WouldBlock) if tries < LOCK_TRIES => tries += 1,
             other => break other,
         }

@@ -62,7 +62,7 @@ pub fn merge_tail_files(
             at = at + len;
         }
     }
-    // A later opener's tail files stay, because it may count on them (C28).
+    // Skip the tail files of later epochs, because their openers may rely on them (C28).
     let own_epoch = history.last().epoch;
     seeded_bug!(MergeSuccessors: own_epoch = u64::MAX);
     for tail in names.iter().copied().filter(|name| matches!(name, FileName::Tail(n) if *n <= own_epoch)) {

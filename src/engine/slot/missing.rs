@@ -14,20 +14,20 @@ use crate::engine::slot::read_around::read_or_empty;
 use crate::health::Gap;
 use std::io;
 
-/// The most holes that are examined on a slot. A directory that was copied by a tool that skips zeros may have
-/// millions.
+/// The maximum number of holes that are examined on a slot. A directory that was copied by a tool that skips zeros may
+/// have millions.
 const HOLES_MAX: usize = 4 << 10;
-/// The most frames that are read to find out whether a hole in them merely stands for zeros.
+/// The maximum number of frames that are read to find out whether a hole in them merely stands for zeros.
 const FRAMES_MAX: usize = 8;
-/// The most frames that are checked for zeros before gaps. A writer zeroes less than an extent plus a LAL ahead of its
-/// log.
+/// The maximum number of frames that are checked for zeros before gaps. A writer zeroes less than an extent plus a LAL
+/// ahead of its log.
 const ZEROED_MAX: u64 = 2 * (format::EXTENT + format::LAL) / format::FRAME;
 /// The number of newest segments whose first group is read, to check that they belong to this volume. Each keeps a
 /// descriptor open.
 const SEGMENTS_MAX: usize = 16;
 /// Bytes that are read at a time while groups are verified. A longer group is read again, as a whole.
 const PIECE: u64 = 64 << 10;
-/// The most attempts to examine the files, while a running writer keeps swapping stripes.
+/// The maximum number of attempts to examine the files, while a running writer keeps swapping stripes.
 const TRIES: usize = 8;
 
 /// The slot's gaps below `end` within `kept`, the log that is not freed. Other log may still be damaged, which the
@@ -157,8 +157,8 @@ fn lies_over_a_group(hole: Gap, begin: Lsn) -> bool {
     hole.from == begin || hole.from.ceil(format::FRAME) < hole.to
 }
 
-/// Extends a hole by the preceding frame, because an outdated file has zeros before its hole that were written ahead of
-/// the log.
+/// Extends a hole back to the start of the preceding frame. A writer fills space ahead of its log with zeros, so in an
+/// outdated file the data just before a hole may be such zeros.
 fn widened(hole: Gap, part: &EpochEntry) -> Gap {
     let from = Lsn(hole.from.floor(format::FRAME).0.saturating_sub(format::FRAME));
     Gap { from: from.max(part.begin), to: hole.to }
@@ -185,7 +185,8 @@ fn has_group(dir: &dyn SlotDir, at: Lsn, epoch: u64, geometry: &Geometry) -> boo
     group::decode_header(&block, at, geometry.seed()).is_ok_and(|header| header.epoch == epoch)
 }
 
-/// Reads the frame that holds `within`. Returns an empty gap if the part's groups in it verify.
+/// Verifies the groups of `part` in the frame that holds `within`. Returns the range that the slot may lack, which is
+/// empty if they all verify.
 fn unverified(dir: &dyn SlotDir, within: Gap, part: &EpochEntry, geometry: &Geometry) -> Gap {
     let base = within.from.floor(format::FRAME);
     let (from, to) = (base.max(part.begin), part.end.min(base + format::FRAME));

@@ -37,7 +37,7 @@ pub(crate) struct Azs {
     pub probes: [Option<Probe>; 3],
     /// Slots whose AZ did not answer in time. The rest of the open does not wait for them again.
     pub silent: SlotSet,
-    /// Options of the volume, kept for a directory that replaces a slot's later.
+    /// The volume's options for file systems. They are kept to check a directory that later replaces a slot's.
     pub allow_volatile: bool,
     pub allow_remote: bool,
     /// The mode of new files: users who may read the superblocks may read them, too.
@@ -131,7 +131,7 @@ impl Azs {
         self
     }
 
-    /// Makes the directories of the slots in the AZs that are present, for the new copy of a fork.
+    /// Makes the slots' directories in the AZs that are present, for a fork that is being restored or followed.
     #[cfg(feature = "backup")]
     pub fn with_new_slots(self, file_mode: u32) -> Result<Azs, OpenError> {
         let present: Vec<PathBuf> = self.present().into_iter().flatten().cloned().collect();
@@ -221,7 +221,7 @@ impl Azs {
         Ok(())
     }
 
-    /// A copy of these AZs in which each AZ without any of `slots` counts as missing.
+    /// A clone of this value in which each AZ without any of `slots` counts as missing.
     pub fn only(&self, slots: SlotSet) -> Azs {
         let mut azs = self.clone();
         for (az, probe) in azs.probes.iter_mut().enumerate() {

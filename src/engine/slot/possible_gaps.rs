@@ -11,10 +11,11 @@ use crate::engine::quorum::gaps::Gaps;
 use crate::engine::quorum::vote::Join;
 use crate::health::Gap;
 
-/// The gaps, and the stretches still to be checked, that the new epoch's superblocks list.
+/// The ranges that the new epoch's superblocks list: each slot's gaps, and the log that must still be compared on all
+/// slots.
 pub struct PossibleGaps {
     pub gaps: Vec<(Slot, Gap)>,
-    /// The stretch that repair must still compare on all slots.
+    /// The range of log that repair must still compare on all slots.
     pub unchecked: Gap,
     /// The position at which the scrub resumes.
     pub scrub: ScrubMark,
@@ -45,8 +46,8 @@ impl GapEvidence<'_> {
         let decided = || self.newest.iter().flatten().filter(|s| s.number == self.number);
         let mut unchecked = decided().map(|s| s.unchecked).fold(Gap::NONE, Gap::hull);
         if !self.clean {
-            // Writes in flight when the writer died may have landed on some slots only, or in part. The log below the
-            // redo point is listed in the superblocks of the checkpoint.
+            // Writes in flight when the writer died may have landed on some slots only, or in part. Only the log above
+            // the redo point is added: the last checkpoint's superblocks already list what may be missing below it.
             let last_writes = Gap { from: self.redo.max(self.history.last().begin), to: self.end };
             seeded_bug!(UncheckedForgotten: last_writes = Gap::NONE);
             unchecked = unchecked.hull(last_writes);
@@ -83,8 +84,8 @@ pub fn of_slot(own: Option<&Superblock>, slot: Slot, history: &EpochHistory, to:
     let listed: Vec<Gap> = listed.collect();
     let lacks_all = match own.join {
         Join::Full => false,
-        // A slot keeps its join point until its gaps are repaired. With a join point but no listed gap, its contents
-        // are unknown.
+        // A slot keeps its join point until its gaps are repaired. So if it has a join point but lists no gap, its
+        // contents are unknown, and it may lack everything.
         Join::At { .. } => listed.is_empty() || own.join.needs_one(history),
         Join::Unset => true,
     };
@@ -95,7 +96,7 @@ pub fn of_slot(own: Option<&Superblock>, slot: Slot, history: &EpochHistory, to:
     seeded_bug!(OldImageTrusted: stale = false);
     if stale || own.number < history.last().epoch {
         // The slot had everything below its redo point, except for writes that were in flight when that checkpoint
-        // began. An extent covers those.
+        // began. Starting the gap one extent earlier covers those writes.
         let from = own.redo.0.saturating_sub(format::EXTENT);
         lacks.add(Gap { from: Lsn(from).max(everything.from), to });
     }

@@ -34,15 +34,16 @@ pub struct Rejoined {
     pub no_space: bool,
     /// Where the slot lies.
     pub mount: Option<SlotMount>,
-    /// The slot was formatted on a disk that was mounted over its former directory.
+    /// The slot was formatted on a disk whose mount hides the slot's former directory.
     pub covers: bool,
 }
 
-/// The most frames that are read to find out whether files without a superblock belong to this volume. If none has one
-/// of this volume's groups, the slot is refused unless it is blank.
+/// The maximum number of frames that are read to find out whether files without a superblock belong to this volume. If
+/// none has one of this volume's groups, the slot is refused unless it is blank.
 pub const PROBES: usize = 256;
 
-/// The most segments that a slot without a superblock may have and still count as blank. A young slot has few.
+/// The maximum number of segments that a slot without a superblock may have and still count as blank. A young slot has
+/// few.
 const BLANK_SEGMENTS_MAX: usize = 4;
 
 /// Prepares the slot to rejoin. `superblock` is the newest one, with the join point that a blank slot would get. A
@@ -133,7 +134,8 @@ fn may_be_formatted(dir: &dyn SlotDir, names: &[FileName], superblock: &Superblo
         read_or_empty(dir, name, offset, geometry.block() as usize).ok()
     };
     let tails = || names.iter().filter(|n| matches!(n, FileName::Tail(_)));
-    // An opener that died before it wrote its superblock leaves a tail file (C80).
+    // Look at tail files too, because an opener that died before it wrote its superblock may have left only such a file
+    // (C80).
     let is_ours = |name: &FileName| {
         let file = read_or_empty(dir, *name, 0, tail_file::BYTES_MAX).unwrap_or_default();
         tail_file::decode(&file, geometry.volume).is_some()
@@ -169,7 +171,8 @@ fn may_be_formatted(dir: &dyn SlotDir, names: &[FileName], superblock: &Superblo
         FileName::Segment(pg) => FileName::begin_of(*pg, geometry.pg_size),
         _ => None,
     };
-    // The rest of a log that was reclaimed may begin at any frame. The first segment's log begins at its second block.
+    // Look at the start of every frame, because after reclaiming the remaining log may begin at any frame. Also look at
+    // the second block, where the first segment's log begins.
     let frames = |at: Lsn| (0..geometry.pg_size).step_by(format::FRAME as usize).map(move |frame| at + frame);
     let begins = || names.iter().filter_map(begin);
     let mut places = begins().flat_map(|at| frames(at).chain([at + geometry.block()]));

@@ -30,7 +30,7 @@ fn io_at(path: &Path) -> impl Fn(io::Error) -> ReplaceError + '_ {
     move |source| ReplaceError::Io { path: path.to_path_buf(), source }
 }
 
-/// A replacement that was checked and can be carried out.
+/// A replacement of a slot's or an AZ's directory that was checked and can be carried out.
 #[derive(Debug)]
 pub(crate) struct Replacement {
     volume: Uuid,

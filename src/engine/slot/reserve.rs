@@ -39,7 +39,7 @@ const REST_MAX: u64 = 2 << 20;
 /// The bytes that are given up at a time.
 const STEP: u64 = 64 << 10;
 
-/// The offset of the parts for fragments in the reserve. Their sizes follow.
+/// The offset in the reserve file of the parts that are kept for erasure coding. The next constants are their sizes.
 const COLD_AT: u64 = FIRST + REST_MAX;
 const FOR_SWAPS: u64 = 5 << 20;
 const FOR_RECLAIMING: u64 = 12 << 20;
@@ -50,19 +50,20 @@ const COLD_STEP: u64 = 1 << 20;
 const REMOVALS_AT: u64 = 32 << 20;
 const REMOVALS_MAX: u64 = 512 << 20;
 const REMOVALS_STEP: u64 = 2 << 20;
-/// The free space that the part for removals, and with it each commit, leaves on a disk: a directory refuses a step
-/// that is more than an eighth of the free space. So no slot takes the space that another slot needs to empty a frame.
+/// The disk space that must stay free when the reserve's part for key removals is allocated, and therefore before each
+/// commit. A slot refuses to allocate more than an eighth of the free space at once. So no slot takes the space that
+/// another slot needs to reclaim a frame.
 pub const FREE_BESIDE_REMOVALS: u64 = 8 * REMOVALS_STEP;
 
 /// The largest size of the part for merges.
 const MERGES_MAX: u64 = 512 << 20;
-/// The log that a merge of sorted runs writes before the space of its earlier steps has come back.
+/// The bytes of log that a merge of sorted runs writes before the space freed by its earlier steps can be reused.
 const RUN_STEPS_SPACE: u64 = 16 << 20;
 
-/// The sizes that the parts for fragments, for removals and for merges should have.
+/// The target sizes of the reserve's parts for erasure coding, for key removals and for merges.
 #[derive(Clone, Copy)]
 pub struct ReserveParts {
-    /// The bytes of log that the volume has ever written, which give the size of the first parts.
+    /// The bytes of log that the volume has ever written. They determine the size of the reserve's basic part.
     pub written: u64,
     pub fragments: u64,
     pub removals: u64,
@@ -73,13 +74,13 @@ pub struct ReserveParts {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SpaceNeed {
     Commit,
-    /// Log that merges buffered inserts or sorted runs. No other purpose gets the part for merges.
+    /// Space for log that merges buffered inserts or sorted runs. Nothing else may use the reserve's part for merges.
     Merge,
     /// Log that lists removed keys.
     Removal,
-    /// Log that frees pages; or a repair.
+    /// Space for log that frees pages, or for a repair.
     Upkeep,
-    /// Relocated pages and checkpoints.
+    /// Space for relocated pages and for checkpoints.
     Reclaim,
     Swap,
 }
@@ -89,7 +90,8 @@ pub fn cold_size(log_bytes: u64) -> u64 {
     if log_bytes < STRIPE / 2 { 0 } else { (FOR_SWAPS + log_bytes / 2).min(COLD_MAX) / COLD_STEP * COLD_STEP }
 }
 
-/// Makes a call. While the disk is full it gives up the parts for fragments that are there for `need`, step by step.
+/// Runs `call`. While the disk is full, releases another step of the erasure coding reserve that `need` may use, and
+/// retries.
 fn with_cold_parts(dir: &dyn SlotDir, need: SpaceNeed, call: impl Fn() -> io::Result<()>) -> io::Result<()> {
     give_up_in_steps(dir, COLD_AT + kept_from(need)..COLD_AT + COLD_MAX, COLD_STEP, call)
 }
@@ -118,7 +120,7 @@ pub fn refill_after_swap(dir: &dyn SlotDir, log_bytes: u64) -> io::Result<()> {
     refill_for_swaps(dir)
 }
 
-/// Allocates as much as the disk allows of the part for swaps.
+/// Allocates as much as the disk allows of the reserve's part for replacing a stripe's copy by its fragment.
 pub fn refill_for_swaps(dir: &dyn SlotDir) -> io::Result<()> {
     unless_full(allocate_in_steps(dir, FileName::Reserve, COLD_AT..COLD_AT + FOR_SWAPS))
 }
@@ -131,21 +133,23 @@ pub fn give_up_cold_parts(dir: &dyn SlotDir) -> io::Result<()> {
     }
 }
 
-/// The size of the part for removals in a volume with `log_bytes` of log, where removing all keys would take `all_keys`
-/// bytes. Together with the fixed part it can list an eighth of the keys, up to a tenth of the log.
+/// The size of the reserve's part for key removals. The volume has `log_bytes` of log, and logging the removal of all
+/// keys would take `all_keys` bytes. Together with the reserve's basic part, the result suffices to remove an eighth of
+/// the keys, but is at most a tenth of the log.
 pub fn removals_size(all_keys: u64, log_bytes: u64) -> u64 {
     let wanted = (all_keys / 8).min(log_bytes / 10).saturating_sub(REST_MAX);
     wanted.min(REMOVALS_MAX) / REMOVALS_STEP * REMOVALS_STEP
 }
 
-/// The size of the part for merges, given the bytes of inserts in the largest journal, and of entries in sorted runs. A
-/// tree takes 1.5 times their space. A journal is freed at the end of its merge, and a run step by step.
+/// The size of the reserve's part for merges, given the bytes of inserts in the largest journal, and of entries in
+/// sorted runs. In a tree, entries take 1.5 times as much space. A journal is freed only at the end of its merge, and a
+/// sorted run step by step.
 pub fn merges_size(inserted: u64, in_runs: u64) -> u64 {
     let for_runs = (in_runs / 2 + in_runs.min(RUN_STEPS_SPACE)).min(MERGES_MAX);
     (inserted + inserted / 2 + for_runs).next_multiple_of(REMOVALS_STEP).min(MERGES_MAX)
 }
 
-/// Gives the parts for removals and for merges this size together, as far as the disk allows.
+/// Resizes the reserve's parts for key removals and for merges to `size` bytes in total, as far as the disk allows.
 pub fn resize_for_store(dir: &dyn SlotDir, size: u64) -> io::Result<()> {
     let is_longer = match dir.read(FileName::Reserve, REMOVALS_AT + size, 1) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => false,
@@ -165,8 +169,8 @@ fn refill_for_removals(dir: &dyn SlotDir, size: u64) -> io::Result<()> {
     steps.try_for_each(|at| dir.allocate(FileName::Reserve, at, REMOVALS_STEP))
 }
 
-/// Allocates space for the log with `call`, beside a part for removals of `size` bytes. A commit gets space only if
-/// that part is fully allocated.
+/// Allocates space for the log with `call`, in a volume whose reserve has `size` bytes for key removals. A commit gets
+/// space only if those bytes are fully allocated.
 pub fn allocate_beside_removals(
     dir: &dyn SlotDir,
     need: SpaceNeed,
@@ -182,7 +186,8 @@ pub fn allocate_beside_removals(
     give_up_in_steps(dir, REMOVALS_AT + kept..REMOVALS_AT + size, size / 64, call)
 }
 
-/// Allocates space for a merge by `call`. While the disk is full it gives up the part for merges, step by step.
+/// Allocates space for a merge with `call`. While the disk is full, releases another step of the reserve's part for
+/// merges, and retries.
 pub fn with_part_for_merges(
     dir: &dyn SlotDir,
     parts: ReserveParts,
@@ -207,7 +212,8 @@ pub fn with_reserve<T>(dir: &dyn SlotDir, call: impl Fn() -> io::Result<T>) -> i
     }
 }
 
-/// Makes a call that writes or merges a tail file. On a full disk it leaves the space for decisions.
+/// Runs `call`, which writes a tail file or copies one into the segments. On a full disk it may use the whole reserve,
+/// except the space that is kept for claims and decisions.
 pub fn with_reserve_of_tails<T>(dir: &dyn SlotDir, call: impl Fn() -> io::Result<T>) -> io::Result<T> {
     with_all_above(dir, FIRST / 2, call)
 }
@@ -253,7 +259,8 @@ pub fn allocate_beside(
     call: impl Fn() -> io::Result<()>,
 ) -> io::Result<()> {
     if urgent {
-        // The call needs no space if the last writer has allocated it.
+        // Run the call even if the reserve cannot be refilled: it needs no new space if the last writer has already
+        // allocated this range.
         return with_all_above(dir, FIRST, || unless_full(refill_first(dir)).and_then(|()| call()));
     }
     refill(dir, written)?;
@@ -295,7 +302,7 @@ fn allocate_in_steps(dir: &dyn SlotDir, name: FileName, range: Range<u64>) -> io
     if dir.allocate(name, range.start, range.end - range.start).is_ok() {
         return Ok(());
     }
-    // A disk that is nearly full refuses large steps.
+    // A nearly full disk refuses large allocations, so retry in small ones.
     range
         .clone()
         .step_by(SPACE_LEAST as usize)

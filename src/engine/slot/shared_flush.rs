@@ -8,7 +8,7 @@ use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use std::num::NonZeroU64;
 use std::time::{Duration, Instant};
 
-/// The age up to which another slot's write delays a shared flush.
+/// A shared flush waits for another slot's write only until that write has taken this long.
 const WRITE_MAX: Duration = Duration::from_millis(1);
 /// A slot waits this long for another slot's flush. Then it flushes its own file.
 const FLUSH_MAX: Duration = Duration::from_millis(50);
@@ -24,7 +24,7 @@ enum FlushStage {
     Written,
     /// The slot's file is being flushed.
     Flushing,
-    /// The flush of another slot began after the write had ended.
+    /// The write has ended, and a flush that the slot `by` began afterward will make it durable.
     Covered { by: Slot, until: Instant },
 }
 

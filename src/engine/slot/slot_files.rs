@@ -51,7 +51,8 @@ pub fn read_files(dir: &dyn SlotDir) -> io::Result<SlotFiles> {
                 files.claim = files.claim.max(n);
                 match Superblock::newest_of(superblock_io::read_super(dir, name)?) {
                     Ok(s) if s.number == n => files.superblocks.push(s),
-                    // An opener writes only superblocks that have the file's number.
+                    // A superblock whose epoch differs from the number in its file's name is damaged, because no opener
+                    // writes such a file.
                     Ok(_) => files.fault = Some(SuperFault::Damaged),
                     Err(fault) => files.fault = Some(fault),
                 }

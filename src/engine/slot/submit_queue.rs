@@ -7,7 +7,7 @@
 use crate::base::sync::Mutex;
 use crate::base::sync::atomic::{AtomicBool, Ordering};
 
-/// A queue of `T`, whose owner needs an `O` to work.
+/// A queue of `T` for one consuming thread, its *owner*. `O` is the resource that passes from one owner to the next.
 pub struct SubmitQueue<T, O> {
     queue: Mutex<Vec<T>>,
     /// The owner has been woken, or will look into the queue without that.
@@ -44,13 +44,13 @@ impl<T, O> SubmitQueue<T, O> {
         std::mem::take(&mut *self.queue.lock())
     }
 
-    /// Whether a submitter that must wake the owner has to wake a new one.
+    /// Whether no thread owns the queue, so that a submitter must wake a new owner.
     pub fn has_no_owner(&self) -> bool {
         self.left.lock().is_some()
     }
 
-    /// Ends the ownership, and leaves `left` to the next owner. If the owner was woken since its last
-    /// [`SubmitQueue::take`], it gets `left` back and must continue.
+    /// Ends this thread's ownership of the queue, and stores the resource `left` for the next owner. If the thread was
+    /// woken since its last [`SubmitQueue::take`], it gets `left` back and must continue.
     pub fn leave(&self, left: O) -> Option<O> {
         let mut place = self.left.lock();
         if self.woken.load(Ordering::SeqCst) {
@@ -60,7 +60,8 @@ impl<T, O> SubmitQueue<T, O> {
         None
     }
 
-    /// A new thread becomes the owner, and gets what the last one left. None if there is an owner already.
+    /// Makes the calling thread the queue's owner, and returns the resource that the last owner left. `None` if there
+    /// is an owner already.
     pub fn become_owner(&self) -> Option<O> {
         self.left.lock().take()
     }

@@ -33,8 +33,8 @@ pub fn write_super(dir: &dyn SlotDir, superblock: &Superblock) -> io::Result<()>
     dir.write_at(name, (superblock::PLACE - first) as u64, &bytes)
 }
 
-/// Writes the next version of an epoch's superblock. The slot keeps its own incarnation, and its own join point unless
-/// it is `whole`.
+/// Writes the next version of an epoch's superblock. The slot keeps its own count of formattings (`incarnation`). It
+/// also keeps its join point, unless `whole` says that it has the entire log.
 pub fn next_version(dir: &dyn SlotDir, superblock: Superblock, whole: bool) -> io::Result<()> {
     let copies = read_super(dir, FileName::Epoch(superblock.number))?;
     // A blank directory in the slot's place must not become a full member: a rejoin formats it.

@@ -109,7 +109,7 @@ impl TaskQueue {
         true
     }
 
-    /// Reports the limit of threads until this queue's next task begins.
+    /// Reports that the process has reached its thread limit. The report stays until this queue's next task begins.
     fn report_shortage(&self) {
         self.limits.met(Limit::Threads);
         let pool = &self.handle.0;

@@ -127,7 +127,7 @@ impl UringWriter {
         Ok(UringWriter { shared, end })
     }
 
-    /// Takes a write. It is sent off by [`UringWriter::submit`].
+    /// Queues a log write. The next [`UringWriter::submit`] starts it.
     pub fn write(&mut self, write: LogWrite) {
         let (name, offset) = FileName::segment_of(write.from, self.shared.pg_size);
         let dir = self.shared.workers.dir(write.slot);
@@ -157,7 +157,8 @@ impl UringWriter {
         self.shared.vcl.store(vcl.0, Ordering::Relaxed);
     }
 
-    /// Has the ring's thread end after the writes that it has. Then the ring holds no file.
+    /// Tells the io_uring's thread to end once its pending writes have ended. After that the io_uring keeps no file
+    /// open.
     pub fn close(&self) -> WorkEnd {
         if !self.shared.closed.swap(true, Ordering::SeqCst) {
             self.shared.wake();
@@ -178,7 +179,7 @@ impl Drop for UringWriter {
 /// The state that the writer shares with the ring's thread.
 struct RingState {
     queue: SubmitQueue<RingWrite, WriteRing>,
-    /// Wakes the thread: the ring reads it.
+    /// Writing to this descriptor wakes the io_uring's thread, because the io_uring has a read of it in flight.
     eventfd: OwnedFd,
     /// A parked thread that has submitted nothing yet. It takes over the ring after the current thread has ended.
     successor: Mutex<Option<Thread>>,
@@ -417,7 +418,7 @@ struct WriteRing {
     ring: OwnRing,
     /// The tags of the entries that the kernel has not taken yet, in order.
     queued: Vec<u64>,
-    /// Writes that the kernel has given up, because it had no thread for them.
+    /// Writes that the kernel has cancelled, because it could not start a worker thread for them.
     cancelled: Vec<RingWrite>,
     in_flight: [Option<RingWrite>; SLOTS],
     flushes: SharedFlushes,

@@ -111,13 +111,13 @@ impl Workers {
     }
 
     /// Lets the slots wait indefinitely for a free file descriptor. Only a writer may do so: it reports the limit in an
-    /// event, and a failed slot would cost it a copy.
+    /// event, and failing the slot instead would cost the volume one of its copies.
     pub fn wait_for_descriptors(&self) {
         self.slots.iter().for_each(|slot| slot.dir.patient.store(true, Ordering::Relaxed));
     }
 
-    /// Has each slot's thread close its files for good, after the jobs that it has. Waits until `deadline` at most, and
-    /// not for a slot that is known to hang.
+    /// Tells each slot's thread to close its files permanently, after its queued jobs. Waits until `deadline` at most,
+    /// and not for a slot that is known to hang.
     pub fn close(&self, deadline: Instant) {
         let mut closing = Vec::new();
         for worker in &self.slots {
@@ -137,14 +137,14 @@ impl Workers {
         }
     }
 
-    /// Has the slots close the files that an idle volume does not need.
+    /// Tells the slots to close the files that an idle volume does not need.
     pub fn close_idle_files(&self) {
         for worker in self.slots.iter().filter(|worker| worker.dir.has_idle_files() && worker.tasks.is_empty()) {
             worker.send(Box::new(|dir| dir.close_idle_files()));
         }
     }
 
-    /// The limits of the process that the volume has met.
+    /// The resource limits of the process, such as on threads or file descriptors, that the volume has run into.
     pub fn limits(&self) -> &Arc<ProcessLimits> {
         &self.limits
     }
@@ -197,7 +197,7 @@ impl Workers {
         for slot in set.iter() {
             let (call, send) = (call.clone(), send.clone());
             let task: Task = Box::new(move |dir| {
-                // The caller may have stopped waiting.
+                // Ignore a failed send, because the caller may have stopped waiting for the answer.
                 let _ = send.send((slot, call(slot, &**dir)));
             });
             let worker = &self.slots[slot.index()];

@@ -16,13 +16,13 @@ use std::sync::OnceLock;
 
 /// The six slots, as the writer uses them.
 pub(crate) trait WriterDisk: Send {
-    /// Takes a write. It is sent off at the latest by the next [`WriterDisk::submit`].
+    /// Queues a log write. It starts at the latest with the next [`WriterDisk::submit`].
     fn write(&mut self, write: LogWrite);
-    /// Sends off the writes that were taken.
+    /// Starts the log writes that were queued.
     fn submit(&mut self);
     /// Hands a job to the slot's worker.
     fn job(&mut self, slot: Slot, job: job::Job);
-    /// Collects completions.
+    /// Collects the results of the writes, jobs and fence checks that have ended.
     fn reap(&mut self, done: &mut Vec<Completion>);
     /// Hints that VCL advances once `completions` more writes beyond `vcl` have ended. Until then, completions need not
     /// be reported one by one.
@@ -56,11 +56,11 @@ pub(crate) trait WriterDisk: Send {
     fn shares_flushes(&self, _slot: Slot) -> bool {
         false
     }
-    /// The limits of the process that the disk has met.
+    /// The resource limits of the process, such as on threads or file descriptors, that the slots have run into.
     fn limits(&self) -> Option<&ProcessLimits> {
         None
     }
-    /// Reads what happened to the slots' directories. Called when no fence check is due.
+    /// Processes the pending notifications of changes in the slots' directories. Called when no fence check is due.
     fn read_events(&mut self) {}
     /// The slots whose directory was removed or replaced since the last call, or that lost a segment that `needs`
     /// accepts.
@@ -102,7 +102,7 @@ pub struct Completions {
 }
 
 impl Completions {
-    /// Adds a completion, and makes the writer take it.
+    /// Adds the result of a write or a job, and makes the writer process it.
     pub fn push(&self, done: Completion) {
         self.done.lock().push(done);
         if let Some(hook) = self.hook.get() {
@@ -110,7 +110,7 @@ impl Completions {
         }
     }
 
-    /// Adds several completions, and makes the writer take them.
+    /// Adds the results of several writes or jobs, and makes the writer process them.
     pub fn push_all(&self, mut done: Vec<Completion>) {
         self.done.lock().append(&mut done);
         if let Some(hook) = self.hook.get() {

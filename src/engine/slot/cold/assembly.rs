@@ -33,7 +33,8 @@ pub struct StripeSpec {
     pub epoch: u64,
     /// The volume's erasure code. Fragments in another code are read, but never written.
     pub code: Option<ErasureCode>,
-    /// The most bytes per call when reading a copy, or writing or comparing a fragment. A frame is a multiple of it.
+    /// The maximum number of bytes per call when reading a copy, or writing or comparing a fragment. A frame is a
+    /// multiple of it.
     pub call_bytes: usize,
 }
 
@@ -100,7 +101,7 @@ pub struct StripeAssembly {
     fragments: [Option<Bytes>; SLOTS],
     /// The groups that were read from copies, at their offsets in the stripe.
     copied: Option<MmapMut>,
-    /// For each group in `copied`, its end and the slots that have it.
+    /// For each group in `copied`, by its address: where it ends, and the slots that have it.
     groups: BTreeMap<Lsn, (Lsn, SlotSet)>,
     differs: Vec<Differs>,
 }
@@ -128,7 +129,7 @@ pub struct CodedStripe {
 #[derive(Default, PartialEq, Eq, Debug)]
 pub struct WrongCells {
     pub bad: Vec<usize>,
-    /// Cells that verify, but differ from the fresh encoding.
+    /// Cells whose checksums are valid, but whose bytes differ from a new encoding of the stripe.
     pub differing: Vec<usize>,
 }
 
@@ -326,7 +327,8 @@ impl StripeAssembly {
 
     fn solved(&self, input: MmapMut) -> SolvedStripe {
         let FoundInStripe { mut groups, nowhere } = self.spec.find_groups(self.spec.at, &input);
-        // Either version may be the right one, so neither is copied.
+        // Drop groups that have two different valid versions. Either may be the right one, so neither is copied to
+        // other slots.
         groups.retain(|group| self.differs.iter().all(|differs| differs.at != group.from));
         let input = Bytes::from_owner(input);
         SolvedStripe { spec: self.spec.clone(), input, coded: None, groups, nowhere, differs: self.differs.clone() }

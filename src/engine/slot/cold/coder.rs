@@ -37,9 +37,9 @@ enum CodingStage {
 pub enum TaskStep {
     /// Run the job on these slots. A job that [writes](StripeJob::writes) needs a clear fence check first.
     Run(SlotSet, StripeJob),
-    /// The task has ended, and the stripe is swapped.
+    /// The task has ended, and the stripe is converted between full copies and fragments.
     Swapped,
-    /// The task has ended without a swap, and has found these gaps.
+    /// The task has ended without converting a stripe, and has found these gaps.
     Ended(Vec<(Slot, Gap)>),
     /// The task has ended, because this slot's superblock is too old to allow the swap.
     OldSuperblock(Slot),

@@ -56,7 +56,8 @@ pub enum StripeAnswer {
         may_swap: bool,
     },
     Solved(Arc<SolvedStripe>),
-    /// The slot was repaired. `has_copy` says that it holds a copy, which still has to be swapped.
+    /// The slot was repaired. `has_copy` says that it holds a full copy of the stripe, which has yet to be replaced by
+    /// a fragment.
     Repaired {
         bytes: u64,
         has_copy: bool,
@@ -135,7 +136,7 @@ fn scan<T>(dir: &dyn SlotDir, (name, offset): (FileName, u64), len: usize, mut f
     scanned.ok().and(result).unwrap_or_else(|| f(&read_or_empty(dir, name, offset, len).unwrap_or_default()))
 }
 
-/// The first of the slots whose file system has no holes, if the form needs them.
+/// The first of `slots` whose file system cannot punch holes, which erasure coding needs. `None` if `wanted` is off.
 pub fn slot_without_holes(workers: &impl Fleet, slots: SlotSet, wanted: Cold) -> Option<Slot> {
     if wanted == Cold::Off {
         return None;

@@ -12,11 +12,12 @@ use crate::engine::repair::coding::StripePlace;
 use crate::engine::slot::read_around::read_or_empty;
 use std::io;
 
-/// The most holes of a file that one call examines. The rest of the file counts as data.
+/// The maximum number of holes of a file that one call examines. The rest of the file counts as data.
 const HOLES_MAX: usize = 256 << 10;
-/// The most fragments that an open checks, starting with the newest file. The coder checks the rest later (K9).
+/// The maximum number of fragments that an open checks, starting with the newest file. The coder checks the rest later
+/// (K9).
 const OPEN_FRAGMENTS_MAX: usize = 4 << 10;
-/// The most fragment files from which an open reads a header.
+/// The maximum number of fragment files from which an open reads a header.
 const OPEN_FILES_MAX: usize = 16;
 
 /// The data of one file in one stripe, in bytes.

@@ -38,7 +38,7 @@ pub struct StripeSearch {
     asked_for_fragment: SlotSet,
     asked_for_copy: SlotSet,
     with_header: SlotSet,
-    /// The slots whose superblocks allow a fragment.
+    /// The slots whose superblocks allow replacing their copy of the stripe by a fragment.
     pub may_swap: SlotSet,
     fetched: SlotCopy,
     /// The assembled stripe. None if more was read since it was last assembled.
@@ -60,7 +60,8 @@ impl StripeSearch {
         }
     }
 
-    /// The next step. `able` are the slots that take jobs and have failed none of this search.
+    /// The next step of the search for the stripe. `able` are the slots that accept jobs and have not failed during
+    /// this search.
     pub fn next(&mut self, able: SlotSet) -> SearchStep {
         let needs_code = self.purpose != SearchPurpose::ToCopies;
         if self.solved.as_ref().is_some_and(|solved| solved.is_complete() && (solved.coded.is_some() || !needs_code)) {
@@ -137,7 +138,7 @@ impl StripeSearch {
         self.with_header != SlotSet::NONE
     }
 
-    /// Adds groups from a bucket, so that the stripe is assembled again with them.
+    /// Adds groups that were fetched from a bucket, and makes the next step assemble the stripe again.
     pub fn add_fetched(&mut self, groups: SlotCopy) {
         self.fetched = groups;
         self.solved = None;

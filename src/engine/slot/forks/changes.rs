@@ -16,16 +16,16 @@ use crate::error::{ErrorKind, ForkError, OpenError, RemoteError};
 use std::path::PathBuf;
 use uuid::Uuid;
 
-/// The volume whose forks are changed.
+/// The operations on a parent volume that creating, resetting or removing one of its forks needs.
 pub(crate) trait ForkParent {
     /// The identities and names of the parent's named forks. Without a writer, the list may lack a pin that a killed
     /// process has written and that the next writer recovers.
     fn pins(&self) -> Result<Vec<(Uuid, String)>, ForkError>;
 
-    /// Completes a checkpoint without the pin of this fork, whether there was one or not.
+    /// Makes the parent complete a checkpoint that does not pin the fork `id`, whether or not it was pinned before.
     fn release(&self, id: Uuid) -> Result<(), ForkError>;
 
-    /// Whether a process writes the volume in the directories of this fork.
+    /// Whether a process has the fork `name` open for writing.
     fn has_writer(&self, name: &str) -> Result<bool, ForkError>;
 
     /// Whether a process has this fork open.
@@ -37,13 +37,15 @@ pub(crate) trait ForkParent {
 
 /// The fork that a creation or a reset makes.
 pub(crate) trait NewFork {
-    /// Takes over the settings of the fork `old`, which is being replaced. The new fork has no directories yet.
+    /// Copies the settings of the fork `old`, which is being replaced, to the new fork. The new fork has no directories
+    /// yet.
     fn inherit(&mut self, old: Uuid) -> Result<(), ForkError>;
 
     /// Durably creates the fork's volume in these empty AZs, and returns its identity.
     fn build(&mut self, azs: &[PathBuf; 3]) -> Result<Uuid, ForkError>;
 
-    /// Has the parent pin the fork's state. The same checkpoint drops any other pin with the fork's name.
+    /// Makes the parent pin the fork's state in a checkpoint. That checkpoint also drops any other pin with the fork's
+    /// name.
     fn hold(&mut self, id: Uuid) -> Result<(), ForkError>;
 }
 
@@ -83,7 +85,7 @@ impl<'a> ForkChange<'a> {
     pub fn create(self, new: &mut dyn NewFork) -> Result<(), ForkError> {
         let ForkChange { parent, tree, name } = self;
         let pins = self.pins()?;
-        // Directories without a pin may be those of a fork that another branch holds.
+        // If the parent has branches, do not reuse directories that it does not pin: another branch may pin their fork.
         if pins.own.is_some() || tree.names()?.contains(name) && parent.has_branches()? {
             return Err(ForkError::Exists(name.into()));
         }
@@ -111,7 +113,7 @@ impl<'a> ForkChange<'a> {
             return Err(OpenError::Missing(self.tree.azs[az].clone()).into());
         }
         if self.tree.az_away().is_some() {
-            // Have a writer open the parent. It creates its slots on a new disk, but not on the mount point of a
+            // Open the parent for writing. That recreates its slots on a new disk, but not on the mount point of a
             // missing one.
             self.parent.release(Uuid::nil())?;
         }
@@ -120,14 +122,16 @@ impl<'a> ForkChange<'a> {
         Err(OpenError::Placement(format!("{}: {why}", az.display())).into())
     }
 
-    /// Makes sure that directories without a pin never get one. Their creation may have been killed during its checkpoint.
+    /// Makes sure that the parent never pins the leftover directories of this name. Their creation may have been killed
+    /// during the checkpoint that adds the pin, which the next writer could still recover.
     fn release_leftover(self) -> Result<(), ForkError> {
         seeded_bug!(LeftoverUnreleased: return Ok(()));
         let Some(leftover) = identity::of_fork(self.tree.files, &self.tree.existing(self.name)?)? else {
             return Ok(());
         };
         match self.parent.release(leftover.log) {
-            // A writer that accepts no requests cannot be in the middle of adding a pin.
+            // Ignore a parent that cannot be written, or whose writer accepts no requests: it cannot be in the middle
+            // of adding a pin.
             Err(e) if is_given_up(&e) || is_unasked(&e) => Ok(()),
             released => released,
         }
@@ -144,7 +148,8 @@ impl<'a> ForkChange<'a> {
         let ForkChange { parent, tree, name } = self;
         let pins = self.pins()?;
         self.check_unused(pins.own)?;
-        // A lost fork may be removed despite its own forks, because removing those would require opening it.
+        // A fork with too few slots left may be removed even if it has forks of its own, because removing those would
+        // require opening it.
         if pins.own.is_some() && tree.has_forks_below(name)? && !tree.is_lost(name)? {
             return Err(ForkError::HasForks(name.into()));
         }
@@ -189,7 +194,8 @@ impl<'a> ForkChange<'a> {
         if tree.has_forks_below(name)? {
             return Err(ForkError::HasForks(name.into()));
         }
-        // Check for users last, so that a caller who then stops the fork's user meets no other refusal.
+        // Check last whether a process has the fork open, so that a caller who then stops that process is not refused
+        // for another reason.
         self.check_unused(Some(old))?;
         swap.delete_old()?;
         tree.unmark(name)?;
@@ -218,7 +224,8 @@ impl<'a> ForkChange<'a> {
             return Ok(());
         }
         seeded_bug!(SettledUnconfirmed: return self.follow_pin());
-        // A change of the pin may still be in flight, or on too few slots. One more checkpoint decides it for good.
+        // A change of the pin may still be in flight, or on too few slots. One more checkpoint of the parent makes the
+        // outcome final.
         match self.parent.release(Uuid::nil()) {
             Err(e) if !is_given_up(&e) => Err(e),
             _ => self.follow_pin(),

@@ -30,7 +30,7 @@ pub(crate) trait ForkFiles {
 
     fn read_link(&self, link: &Path) -> io::Result<PathBuf>;
 
-    /// Reads a superblock's file, as far as it can hold superblocks.
+    /// Reads the start of a superblock file: the part that holds the two copies of the superblock.
     fn read_superblock(&self, file: &Path) -> io::Result<Vec<u8>>;
 
     /// Creates a directory with the same owner as the directory `like`.

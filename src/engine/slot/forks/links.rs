@@ -16,8 +16,8 @@ use crate::error::OpenError;
 use std::path::{Path, PathBuf};
 
 const INNER: &str = ".new";
-/// The most directory names that are tried for a moved slot. Forks that were removed while the disk was away may have
-/// left files under some.
+/// The maximum number of directory names that are tried for a moved slot. Forks that were removed while the disk was
+/// away may have left files under some.
 const NAMES_MAX: usize = 100;
 
 /// Makes the links to moved slots in the empty AZs `own` of the fork `name`. Each link is made before its target, so
@@ -45,7 +45,8 @@ pub(super) fn make(tree: ForkTree<'_>, name: &str, own: &[PathBuf; 3]) -> Result
 
 fn free_place(files: &dyn ForkFiles, forks: &Path, name: &str) -> Result<PathBuf, OpenError> {
     let mut names = [name.to_string()].into_iter().chain((1..NAMES_MAX).map(|number| format!(".{name}-{number}")));
-    // An empty directory with another spelling may be the blank slot of another fork.
+    // Reuse an empty directory only if it has exactly this name. On a file system that ignores case, it may otherwise
+    // be the blank slot of another fork.
     let is_free = |name: &String| {
         let path = forks.join(name);
         let is_empty = files.names(&path).is_ok_and(|names| names.is_empty());

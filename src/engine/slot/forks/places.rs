@@ -32,7 +32,8 @@ const TURN_MAX: Duration = Duration::from_secs(60);
 )]
 struct ForksBusy;
 
-/// The number that is locked for a fork, made from random bits of its identity.
+/// The offset at which a fork's lock lies in its parent's AZ directories. It is made from random bits of the fork's
+/// identity.
 fn number_of(id: Uuid) -> i64 {
     (id.as_u64_pair().1 & ((1 << 62) - 1)) as i64
 }

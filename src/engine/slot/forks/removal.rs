@@ -28,8 +28,8 @@ pub(crate) fn finish(parent: &Azs) -> Result<(), OpenError> {
 }
 
 impl ForkTree<'_> {
-    /// Deletes the files of a fork, unless they are those of one of `others`. Returns whether it had a directory. The caller
-    /// has [`DirectoryLocks::of_change`].
+    /// Deletes the files of the fork `name`, unless they belong to one of the forks in `others`. Returns whether it had
+    /// a directory. The caller must hold [`DirectoryLocks::of_change`].
     pub fn delete(self, name: &str, others: &[Uuid]) -> Result<bool, OpenError> {
         let files = self.files;
         self.check_owner(name, others)?;
@@ -59,7 +59,7 @@ impl ForkTree<'_> {
         Ok(was_there)
     }
 
-    /// Marks a fork as removed in the reachable AZs, although they never held it.
+    /// Writes a fork's removal mark in the reachable AZs, even though they have no directory of that fork.
     #[cfg(feature = "backup")]
     pub fn mark_removed(self, name: &str) -> Result<(), OpenError> {
         let mark = format!("{REMOVED}{name}");
@@ -92,7 +92,8 @@ impl ForkTree<'_> {
         self.check_owner(name, &[])?;
         delete_directories(self.files, &[directory.into()])?;
         sync_above(self.files, directory)?;
-        // Delete the marks only if all AZs are present. Otherwise they would remain in only some.
+        // Delete the fork's removal marks only if all AZs are present. Otherwise the marks would remain in only some
+        // AZs.
         if self.az_away().is_none() { self.unmark(name) } else { Ok(()) }
     }
 

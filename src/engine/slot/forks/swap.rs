@@ -142,7 +142,8 @@ impl ForkSwap<'_> {
         Ok(self.existing(CURRENT)?.into_iter().any(has_id))
     }
 
-    /// Whether the renames have begun, which shows without a key that the reset has taken effect.
+    /// Whether a reset has begun to rename the fork's directories. That proves that the reset has taken effect, without
+    /// reading the parent's encrypted manifest.
     pub fn has_begun(self) -> Result<bool, OpenError> {
         if !self.existing(OLD)?.is_empty() {
             return Ok(true);

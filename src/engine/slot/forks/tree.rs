@@ -20,7 +20,7 @@ pub(super) const OLD: &str = ".old-";
 /// The name prefix of the empty file that marks a fork as removed while an AZ was away.
 pub(super) const REMOVED: &str = ".removed-";
 
-/// The AZs of a volume, as the place of its forks.
+/// The three AZ directories of a volume, which contain the directories of its forks.
 #[derive(Clone, Copy)]
 pub(crate) struct ForkTree<'a> {
     pub files: &'a dyn ForkFiles,
@@ -44,12 +44,12 @@ impl<'a> ForkTree<'a> {
         azs.find(|(az, is_present)| !is_present || !has_slots(self.files, az)).map(|(az, _)| az)
     }
 
-    /// The paths of an entry among the forks, in all AZs.
+    /// The path `<az>/forks/<entry>` in each AZ.
     pub fn paths(self, entry: &str) -> [PathBuf; 3] {
         self.azs.each_ref().map(|az| az.join(FORKS).join(entry))
     }
 
-    /// Whether an AZ lists exactly this entry among its forks.
+    /// Whether `<az>/forks` has an entry with exactly this name.
     pub(super) fn has(self, az: &Path, entry: &str) -> Result<bool, OpenError> {
         let forks = az.join(FORKS);
         self.files.lists(&forks, entry).map_err(io_at(&forks))
@@ -92,7 +92,8 @@ impl<'a> ForkTree<'a> {
         links::make(self, name, &self.paths(entry))
     }
 
-    /// Makes the directories for a standby's copy of a fork. One AZ may be away, because a promotion needs the copy.
+    /// Makes the directories for a fork on a standby. One AZ may be unavailable, because a promotion needs the fork and
+    /// must not wait for that AZ.
     #[cfg(feature = "backup")]
     pub fn make_copy(self, name: &str) -> Result<(), OpenError> {
         let present = [0, 1, 2].map(|az| self.present[az] && has_slots(self.files, &self.azs[az]));
@@ -104,7 +105,7 @@ impl<'a> ForkTree<'a> {
         ForkTree { present, ..self }.make_in_reach(name, name)
     }
 
-    /// The entries among the forks, for each AZ that is in reach.
+    /// The names in `<az>/forks`, for each reachable AZ.
     fn listings(self) -> Result<Vec<BTreeSet<String>>, OpenError> {
         self.in_reach().map(|az| entries(self.files, az).map_err(io_at(&az.join(FORKS)))).collect()
     }
@@ -122,7 +123,7 @@ impl<'a> ForkTree<'a> {
 
     /// Whether too few slots of the fork `name` are left to read it, although all disks are there.
     pub fn is_lost(self, name: &str) -> Result<bool, OpenError> {
-        // A link may lead to a disk that is not mounted.
+        // Count a slot that is a link as present, because it may lead to a disk that is not mounted.
         let may_be_left =
             |slot: &PathBuf| self.files.is_link(slot) || !matches!(identity::of_slot(self.files, slot), Ok(None));
         let left = self.existing(name)?.iter().flat_map(|az| slots_in(az)).filter(may_be_left).count();
@@ -147,8 +148,8 @@ impl<'a> ForkTree<'a> {
         Ok(self.existing(name)?.into_iter().partition(|own| marks.iter().any(|mark| mark.parent() == own.parent())))
     }
 
-    /// The directory of an earlier fork of this name, in an AZ that has missed both that fork's removal and the copy of
-    /// the fork `id`.
+    /// Finds the directory of an earlier fork of this name, in an AZ that was unavailable both when that fork was
+    /// removed and when the fork `id` was created.
     pub fn superseded_by(self, name: &str, id: Uuid) -> Result<Option<PathBuf>, OpenError> {
         let (marked, unmarked) = self.by_mark(name)?;
         let [missed] = &unmarked[..] else { return Ok(None) };
@@ -156,7 +157,8 @@ impl<'a> ForkTree<'a> {
         Ok((is_copied && identity::has_only_other_forks(self.files, missed, id)?).then(|| missed.clone()))
     }
 
-    /// Applies `superseded_by` to each fork whose identity two marked AZs agree on. Returns the names and directories.
+    /// Finds the directories of removed forks whose names newer forks have taken (see `superseded_by`). Both AZs with
+    /// the removal mark must hold the same newer fork. Returns the names and directories.
     pub(super) fn superseded(self) -> Result<Vec<(String, PathBuf)>, OpenError> {
         let listings = self.listings()?;
         let mut found = Vec::new();
@@ -243,7 +245,8 @@ pub(super) fn forks_among(listings: &[BTreeSet<String>]) -> BTreeSet<String> {
     let is_removed = |name: &String| {
         let mark = format!("{REMOVED}{name}");
         let marked: Vec<_> = listings.iter().filter(|entries| entries.contains(&mark)).collect();
-        // Earlier releases may leave marks when they make a new fork of that name. Only one AZ can miss a removal.
+        // Trust a removal mark only if the fork's directory is in a single AZ, because only one AZ can miss a removal.
+        // Earlier releases may leave the marks behind when they create a new fork of that name.
         let is_in_one_az = listings.iter().filter(|entries| entries.contains(name)).count() == 1;
         seeded_bug!(MarkTrusted: is_in_one_az = true);
         is_in_one_az && !marked.is_empty() && marked.iter().all(|entries| !entries.contains(name))

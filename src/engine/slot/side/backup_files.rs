@@ -30,7 +30,7 @@ impl NoteFile {
         if self.is_fence { FENCE } else { NOTE }
     }
 
-    /// The note, and the fence.
+    /// The two files: the backup note, and the fence that keeps writers from opening the volume.
     pub fn both(mode: u32) -> [NoteFile; 2] {
         [false, true].map(|is_fence| NoteFile { is_fence, mode })
     }
@@ -70,8 +70,8 @@ impl SideFile for NoteFile {
 
     fn choose(&self, copies: &[SideCopy<Arc<BackupNote>>]) -> Option<Arc<BackupNote>> {
         let good = || copies.iter().filter_map(SideCopy::good);
-        // Stopping a backup leaves at most one ordinary note. So two of them belong to a later backup, whatever their
-        // timestamps say.
+        // After a backup is stopped, at most one AZ still has an ordinary note. So if two AZs have one, a later backup
+        // wrote them, and they outrank the final note whatever their timestamps say.
         let runs = good().filter(|note| !is_end(note)).count() >= 2;
         let newest = good().filter(|note| !(runs && is_end(note))).max_by_key(|note| (note.told_us, is_end(note)));
         if self.is_fence { in_half(copies) } else { newest }.cloned()
@@ -123,8 +123,8 @@ pub(crate) fn write(azs: &Azs, note: &BackupNote) -> Result<(), OpenError> {
     Ok(NoteFile { is_fence: note.is_fenced, mode: azs.file_mode }.write(&azs.side_dirs(), Arc::new(note.clone()))?)
 }
 
-/// Gives the note to the AZs that have none, because their disks are new. Otherwise the volume would forget its backup
-/// once all three were replaced between two runs.
+/// Copies the backup note to the AZs that have none, because their disks are new. Otherwise the volume would forget its
+/// backup once all three disks were replaced between two backup runs.
 pub(crate) fn spread(azs: &Azs) -> Result<(), OpenError> {
     if azs.backup.lacks_note {
         NoteFile { is_fence: false, mode: azs.file_mode }.fill(&azs.side_dirs(), &azs.side_dirs())?;
@@ -132,7 +132,8 @@ pub(crate) fn spread(azs: &Azs) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Gives the note to one AZ that has returned to a running writer. `all` lists the AZs to read it from.
+/// Copies the backup note to an AZ that has become available again while a writer is running. `all` lists the AZs to
+/// read the note from.
 pub(crate) fn renew(
     az: &Path,
     all: &[PathBuf],

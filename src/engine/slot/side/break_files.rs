@@ -17,7 +17,7 @@ use uuid::Uuid;
 const KINDS: [(HistoryBreak, &str); 3] =
     [(HistoryBreak::Rewind, "rewind"), (HistoryBreak::Promotion, "promotion"), (HistoryBreak::Switch, "switch")];
 
-/// The number of the newest break of each kind.
+/// For each kind of break in the history, such as a rewind or a promotion, the number of the newest one.
 type Breaks = [Option<u64>; 3];
 
 #[derive(Clone, Copy)]
@@ -36,7 +36,8 @@ impl BreakFiles {
         Ok(self.prefixes().map(|prefix| names.iter().filter_map(|name| name.strip_prefix(&prefix)?.parse().ok()).max()))
     }
 
-    /// Records a break in the place of the last one of its kind, with a number of at least `least`.
+    /// Records a break in the history, such as a rewind, replacing the last one of its kind. Its number is at least
+    /// `least`.
     pub fn add(self, dirs: &SideDirs, kind: HistoryBreak, least: u64) -> Result<(), SideError> {
         let earlier = with_short_timeout(|| self.read(dirs)).into_iter().flatten().flatten().max();
         let number = earlier.unwrap_or(0).saturating_add(1).max(least);

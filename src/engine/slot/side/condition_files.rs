@@ -130,7 +130,7 @@ pub(crate) fn is_backup_running(azs: &Azs) -> bool {
     copies.iter().flatten().filter_map(SideCopy::good).any(|copy| copy.is_locked || copy.is_of_process)
 }
 
-/// The copies of each file. Each AZ is asked once for all.
+/// Reads each of the condition `files` in every AZ, with one call per AZ. Returns the copies of each file.
 fn copies_of(dirs: &SideDirs, files: &[ConditionFile]) -> Vec<Vec<SideCopy<Recorded>>> {
     let asked = files.to_vec();
     let answers = dirs.each(move |dir| Ok(Vec::from_iter(asked.iter().map(|file| file.load(&**dir)))));
@@ -178,8 +178,8 @@ pub(crate) fn clear(azs: &Azs) -> Result<(), OpenError> {
     Ok(azs.side_dirs().change(move |dir| names.iter().try_for_each(|name| dir.remove(name))).map(drop)?)
 }
 
-/// A condition that takes effect when this value is dropped or its process dies, unless another process has armed the
-/// same kind.
+/// A condition that is written in advance, and takes effect when this value is dropped or its process dies. It does not
+/// if another process has meanwhile prepared the same kind of condition.
 #[cfg(feature = "backup")]
 pub(crate) struct Armed {
     kind: ConditionKind,

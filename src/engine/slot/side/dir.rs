@@ -23,7 +23,7 @@ pub(crate) struct Contents {
 /// The access that accounts other than the volume's owner get to a new file.
 #[derive(Clone, Copy)]
 pub(crate) enum Access {
-    /// The permission bits.
+    /// The file gets these permission bits.
     Mode(u32),
     /// Only the owner has access.
     Private,

@@ -44,7 +44,7 @@ enum Waiting {
 
 #[derive(Clone)]
 pub(crate) struct SideDirs {
-    /// None for a directory that is left out.
+    /// The directories. `None` for one that calls skip.
     places: Vec<Option<Place>>,
     /// The number of directories in which a change must succeed.
     needed: usize,
@@ -101,7 +101,7 @@ impl SideDirs {
         SideDirs { needed, ..self }
     }
 
-    /// Leaves out the directories at whose positions `is_kept` is false.
+    /// A set with only the directories whose index `is_kept` accepts.
     pub fn only(&self, is_kept: impl Fn(usize) -> bool) -> SideDirs {
         let places = self.places.iter().enumerate().map(|(i, place)| place.clone().filter(|_| is_kept(i))).collect();
         SideDirs { places, writer: self.writer.clone(), ..*self }

@@ -33,7 +33,8 @@ fn parse(file: &str) -> Option<(Uuid, String)> {
     Some((id.parse().ok()?, name.strip_prefix(HAS_FORK)?.strip_suffix('-')?.into()))
 }
 
-/// The entries, and whether the marker is there.
+/// The forks that a directory lists, and whether it has the file `has-fork-list`, which shows that the list was
+/// written.
 fn list(dir: &dyn SideDir) -> io::Result<(ForkSet, bool)> {
     let files = dir.names()?;
     Ok((files.iter().filter_map(|file| parse(file)).collect(), files.iter().any(|file| file == MARKER)))

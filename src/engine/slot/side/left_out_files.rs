@@ -47,7 +47,7 @@ pub(crate) fn read(azs: &Azs) -> BTreeSet<Uuid> {
     with_short_timeout(|| LeftOutFiles { mode: azs.file_mode }.read(&azs.side_dirs())).unwrap_or_default()
 }
 
-/// Replaces the record of an earlier promotion.
+/// Records the forks that a promotion has skipped, replacing those of an earlier promotion.
 #[cfg(feature = "backup")]
 pub(crate) fn write(azs: &Azs, forks: BTreeSet<Uuid>) -> Result<(), OpenError> {
     if read(azs) == forks { Ok(()) } else { Ok(LeftOutFiles { mode: azs.file_mode }.write(&azs.side_dirs(), forks)?) }

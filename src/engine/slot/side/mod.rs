@@ -101,7 +101,7 @@ pub(crate) trait SideFile: Clone + Send + Sync + 'static {
         dirs.change(move |dir| file.store(&**dir, &value)).map(drop)
     }
 
-    /// Gives the value that counts in `from` to the directories of `to` that lack it.
+    /// Reads the value in effect from the directories of `from`, and writes it to those of `to` that lack it.
     fn fill(&self, from: &SideDirs, to: &SideDirs) -> Result<(), SideError> {
         let Some(value) = self.read(from) else { return Ok(()) };
         let file = self.clone();
@@ -112,7 +112,7 @@ pub(crate) trait SideFile: Clone + Send + Sync + 'static {
         filled.map(drop)
     }
 
-    /// Copies the file of a directory to the one that takes its place.
+    /// Copies this side file from a directory to the directory that replaces it.
     fn carry_over(&self, old: &dyn SideDir, new: &dyn SideDir) -> io::Result<()> {
         self.load(old).good().map_or(Ok(()), |value| self.store(new, value))
     }

@@ -82,9 +82,9 @@ impl SettingsFile {
         }
     }
 
-    /// Copies the newest settings to the slots of `own` that lack them. Locked slots are skipped, because the lock's
-    /// holder updates them. Fails unless four of the other slots then have the settings, or all of them if they are
-    /// fewer.
+    /// Copies the newest settings to the slots of `own` that lack them. Slots that another process has locked are
+    /// skipped, because that process updates them. Fails unless four of the remaining slots then have the settings, or
+    /// all of them if fewer than four remain.
     pub fn fill_slots(self, slots: &SideDirs, own: SlotSet) -> Result<(), SideError> {
         let locked = slots.only_slots(own).needing(0).after(|dir| dir.try_lock())?;
         self.fill(slots, &locked.clone().needing(locked.count().min(WRITTEN_MIN)))

@@ -38,7 +38,8 @@ impl SuccessorCheck {
                     has_successor |= claim_of(&*dir, self.volume, &self.history).is_ok_and(|claim| claim > own);
                 }
                 Ok(claim) => has_own_claim |= claim == own,
-                // A slot that cannot be read shows no successor.
+                // Assume that a slot which cannot be read has no successor's claim, unless this writer has closed its
+                // files.
                 Err(_) => dir.on_files().map_or(Ok(()), |files| files.check_not_closed())?,
             }
         }
