@@ -12,12 +12,12 @@ use std::time::Duration;
 
 /// A failed call is not retried once its tries and pauses add up to this time.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// The most time that one try counts toward `PATIENCE`, so that a call that times out gets three tries.
+/// The maximum time that one try counts toward `PATIENCE`, so that a call that times out gets three tries.
 const TRY_MAX: Duration = Duration::from_secs(4);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(2));
 /// The number of names that every object store can list or remove in one call.
 pub const PAGE: usize = 1000;
-/// The most names that one listing asks for.
+/// The maximum number of names that one listing asks for.
 const PAGE_MAX: usize = 256 * PAGE;
 
 /// The size of the listing that follows one of `most` names. Sizes grow quickly, because a file system reads a whole

@@ -9,7 +9,8 @@ use crate::engine::remote::objects::put_numbers;
 use crate::engine::remote::objects::take_numbers;
 use uuid::Uuid;
 
-/// The most removed forks in a list. Beyond this limit the oldest are forgotten, and their objects stay in the bucket.
+/// The maximum number of removed forks in a list. Beyond this limit the oldest are forgotten, and their objects stay in
+/// the bucket.
 #[cfg(feature = "backup")]
 const REMOVED_MAX: usize = 16_384;
 
@@ -21,7 +22,7 @@ pub enum ForkState {
     Pending,
     /// The fork's backup has a complete state, so a bucket without one is damaged.
     Stored,
-    /// The fork was removed at this age of the backup. Past states of its parent still include it.
+    /// The fork was removed this many seconds after the backup began. Past states of its parent still include it.
     Removed(u64),
     /// The fork's objects are being deleted.
     Expired,

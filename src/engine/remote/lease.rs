@@ -15,7 +15,8 @@ pub use series::RENEWALS;
 
 /// The prefix of the objects that [`test_races`] creates.
 const RACES: &str = "race/";
-/// How many numbers a renewal tries. A process that has been replaced may still take one.
+/// The number of attempts to store a renewal, each under the next free number. A replaced primary may still take one of
+/// these numbers.
 const TRIES: usize = 4;
 
 /// An object that shows that the owner of a term is alive, or that it offers its role.

@@ -26,21 +26,21 @@ use std::sync::{Arc, OnceLock};
 
 /// The size of the first read of a log object. It covers all of a small object, and the header of nearly every other.
 const FIRST_READ: u64 = 48 << 10;
-/// The most log objects, and the most bytes, that are read ahead. Twice as much is cached.
+/// The maximum number of log objects, and of bytes, that are read ahead. Twice as much is cached.
 const AHEAD: (usize, u64) = (64, 24 << 20);
 /// How much log is listed ahead of a sequential reader.
 const LISTED_AHEAD: u64 = 64 << 20;
-/// The most names and headers that are cached.
+/// The maximum number of log objects whose names and headers are cached.
 const NAMES_MAX: usize = 128 << 10;
 const HEADERS_MAX: usize = 256;
 /// How often the search for a lineage is tried. A new owner may remove the lineage between the listing and the read.
 const TRIES: usize = 8;
-/// The most damaged log objects that a rescue skips.
+/// The maximum number of damaged log objects that a rescue skips.
 const DAMAGED_MAX: usize = 1024;
 
 /// The size of the first listing in a search for the newest object. Most buckets need no second listing.
 const FIRST_LIST: usize = 8;
-/// The most backward clock steps that a search by time considers. The newest ones are used.
+/// The maximum number of backward clock steps that a search by time considers. The newest ones are used.
 #[cfg(feature = "backup")]
 const CLOCK_STEPS_MAX: usize = 64;
 
@@ -200,7 +200,8 @@ impl RemoteLog {
     pub fn or_stand_in(self, read: impl FnOnce(Line) -> Remote<RemoteLog>) -> Remote<RemoteLog> {
         let Some(term) = self.stand_in() else { return Ok(self) };
         let line = read_line(&self.calls, term)?.ok_or_else(|| self.calls.lost(&numbered(LINES, term)))?;
-        // Only the newer lineage knows which branches are still kept.
+        // Use the newer lineage's list of branches, because the stand-in's own list may name branches that have
+        // expired.
         let branches = self.line.branches.into_iter().filter(|(branch, _)| *branch != term).collect();
         Ok(RemoteLog { unfinished: Some(self.line.term), ..read(Line { branches, ..line })? })
     }

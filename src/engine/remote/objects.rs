@@ -31,7 +31,8 @@ pub const PIECES: &str = "log/";
 pub const DRILLS: &str = "drill/";
 #[cfg(feature = "backup")]
 pub const CLOCK_STEPS: &str = "clock/";
-/// A special age for a branch, which marks it as the stand-in of a lineage that has not caught up (I80).
+/// A reserved value for a branch's age. It marks the branch as the *stand-in*: the log that readers use until the new
+/// lineage has caught up (I80).
 pub const STANDS_IN: u64 = format::NUMBER_LIMIT - 1;
 /// The contents of a *mark*: an object whose name is all that matters.
 pub const MARK: &[u8] = b"QUORMARK";
@@ -208,7 +209,8 @@ pub fn end_of_term(spans: &[Span], term: u64) -> Lsn {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Line {
     pub term: u64,
-    /// `geometry.volume` identifies the copy of the volume that owns the backup.
+    /// The volume's layout. Its `volume` field identifies which volume, of the primary and its standbys, owns the
+    /// backup.
     pub geometry: Geometry,
     /// The last term in which a standby was promoted, or 0.
     pub promoted: u64,
@@ -241,7 +243,8 @@ impl Line {
         PieceName { term: self.term, from: self.spans.last().map_or(Lsn::NONE, |span| span.to) }
     }
 
-    /// The term of this lineage's stand-in when it was written (I80), and the end of the log that the two share.
+    /// The term of the lineage that readers use until this lineage has caught up (I80), and the end of the log that the
+    /// two share. `None` if it was written without such a stand-in.
     pub fn stand_in(&self) -> Option<(u64, Lsn)> {
         let (term, _) = self.branches.iter().find(|(_, age)| *age == STANDS_IN)?;
         Some((*term, end_of_term(&self.spans, *term)))

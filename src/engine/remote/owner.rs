@@ -21,12 +21,13 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// The most truncated lineages that are kept as branches.
+/// The maximum number of truncated lineages that are kept as branches.
 const BRANCHES_MAX: usize = 64;
-/// The most claims before a promotion that `has_replaced` reads, and the most lost claims that one run replaces.
+/// The maximum number of claims before a promotion that `has_replaced` reads, and of lost claims that one run replaces.
 const DEAD_CLAIMS_MAX: usize = 8;
 const LOST_CLAIMS_MAX: usize = 10_000;
-/// The most old lineages that one term removes. Without permission to delete, each term leaves one more behind.
+/// The maximum number of old lineages that one term removes. Without permission to delete, each term leaves one more
+/// behind.
 const OLD_LINES_MAX: usize = 16;
 /// The length of an object's magic and checksum, and the number of recent objects for which an owner remembers these
 /// bytes.
@@ -75,7 +76,8 @@ pub fn has_replaced(calls: &Calls, line: &Line, volume: Uuid) -> Remote<bool> {
     Ok(false)
 }
 
-/// Replaces each lost claim up to the term `last` with a mark, which stops an earlier owner just as the claim would.
+/// Puts a placeholder object under the name of each lost claim up to the term `last`. It stops an earlier owner just as
+/// the claim would.
 pub fn replace_lost_claims(calls: &Calls, last: u64) -> Remote<()> {
     let mut there = BTreeSet::new();
     calls.list_on(CLAIMS, "", |name, _| {
@@ -226,7 +228,8 @@ impl Claimed {
         let owner = Owner::new(self.calls, line);
         owner.create(&numbered(LINES, self.term), &owner.line.encode()?)?;
         owner.create(&numbered(STARTS, self.term), STARTED)?;
-        // A successor from an older release closes no term. If it claims after this check, it finds the lineage.
+        // Check the fence for a successor from an older release, which does not close earlier terms. If it claims after
+        // this check, it finds the new lineage.
         owner.check_fence()?;
         Ok(owner)
     }

@@ -37,7 +37,7 @@ pub struct Position {
     /// Log freed by the manifest at this address was not shipped. Only states based on that manifest or a later one are
     /// complete.
     pub floor: Lsn,
-    /// The newest complete state.
+    /// The LSN of the newest state that can be restored from the bucket.
     pub whole: Lsn,
     /// The times of the last MTR and of the upload, in seconds since 1970.
     pub stamp: u64,

@@ -66,8 +66,8 @@ pub fn move_horizon(log: &RemoteLog, line: &mut Line, cutoff: u64) -> Remote<Opt
     Ok(Some(needed))
 }
 
-/// Deletes the unneeded objects whose names are below `spared` and whose terms precede that of `line`. Returns their
-/// number.
+/// Deletes the unneeded log objects and end markers of terms before that of `line`, except those from the name `spared`
+/// on. Returns how many were deleted.
 pub fn delete(calls: &Calls, line: &Line, needed: &Needed, spared: PieceName) -> Remote<u64> {
     assert!(spared.term <= line.term, "I77: log objects of a later term would be deleted");
     // The listing goes from newest to oldest, so each log object ends at or below the start of the one listed before

@@ -10,9 +10,9 @@ use crate::engine::remote::{Remote, log};
 use crate::error::RemoteError;
 use uuid::Uuid;
 
-/// The most sites of one bucket.
+/// The maximum number of sites that share one bucket.
 pub const SITES_MAX: usize = 64;
-/// The most characters in a site's name or error.
+/// The maximum number of characters in a site's name or error.
 const TEXT_MAX: usize = 400;
 /// How often a change of the table is tried when other sites keep storing the next version first.
 pub const TRIES: usize = 8;
@@ -184,7 +184,7 @@ impl Sites {
         if log::highest(calls, objects::LINES)? == 0 {
             return Err(calls.unavailable("list", "the table of sites", &std::io::ErrorKind::NotFound.into()));
         }
-        // The disk may have come back between the two requests.
+        // List the table again, because the bucket's disk may have come back between the two requests.
         Sites::list(calls)
     }
 
@@ -206,7 +206,8 @@ impl Sites {
         } else if log::highest(calls, objects::LINES)? == 0 {
             return Err(RemoteError::NoBackup { bucket: calls.name() });
         } else if log::highest(calls, SITE_TABLES)? > 1 {
-            // The bucket was away when this process found no table. A second series would split the sites.
+            // Later versions exist, so the bucket was unavailable when this process found no table. Starting again at
+            // version 1 would give the sites two separate tables.
             return Err(calls.lost(&numbered(SITE_TABLES, 1)));
         }
         series::add(calls, SITE_TABLES, self.version, &self.encode())
