@@ -99,7 +99,8 @@ impl Claimant<'_> {
             return Err(RemoteError::Fenced { bucket, shipped: self.shipped }.into());
         }
         let log = match self.anew && (is_mine || self.adopt) {
-            // The states before the damage are kept as a branch.
+            // If the bucket's log is damaged, ship the whole volume again, and keep the states before the damage as a
+            // branch.
             true => match RemoteLog::rescue(self.calls, line)? {
                 (log, Some(_)) => return Ok((Some(log), None)),
                 (log, None) => log,
@@ -125,7 +126,8 @@ impl Claimant<'_> {
                 return Err(RemoteError::Fenced { bucket, shipped: shared }.into());
             }
             (false, false) => return Err(RemoteError::Diverged { bucket, shipped }.into()),
-            // Cloned machines have the same epochs, so nothing shows where their logs diverged.
+            // Ship the whole volume again if that was requested, or after a machine was cloned: both machines have the
+            // same epochs, so nothing shows where their logs diverged.
             _ if self.anew || is_twin => None,
             _ => match owner::last_common(&log, holds)? {
                 Some(last) if last != head && self.own.has_last_group(&log, &last)? != Some(true) => None,
@@ -161,8 +163,8 @@ impl Claimant<'_> {
         let own = self.own.durable()?;
         let holds = old.head.as_ref().is_none_or(|head| judge::holds((&self.own.history(), own), head));
         match is_mine {
-            // If the stand-in belongs to another volume, this volume was told to adopt the backup when it wrote the
-            // lineage.
+            // If the previous lineage belongs to another volume, the user told this volume to take over the backup, so
+            // the two logs need not match.
             true if holds || old.line.geometry.volume != self.own.geometry().volume => Ok(()),
             true if own < shipped => Err(RemoteError::Behind { bucket, shipped, own }.into()),
             _ => Err(RemoteError::Diverged { bucket, shipped }.into()),
@@ -219,8 +221,8 @@ impl Claimant<'_> {
         Ok(line)
     }
 
-    /// Sets the ages of a new lineage's branches. A log that the lineage truncates is its stand-in until it has caught
-    /// up.
+    /// Records when each branch of a new lineage was cut off, which starts its retention period. A log that the lineage
+    /// truncates stays in effect, as its *stand-in*, until the lineage has caught up.
     fn date_branches(&self, line: &mut Line, log: &RemoteLog, now: u64) -> Outcome<()> {
         let has_more = next_stretch(&self.own.history(), line.first().from, self.goal).is_some();
         let has_state = log.head.as_ref().is_some_and(|head| !head.position.whole.is_none());

@@ -44,7 +44,7 @@ fn backup_of(options: &Options, note: Option<&BackupNote>) -> Remote<Backup> {
     }
     let note = note.ok_or_else(|| refuse("its bucket", UNKNOWN))?;
     let bucket = Bucket::url(&note.bucket).map_err(|e| refuse(&note.bucket, format!("{UNKNOWN} ({e})")))?;
-    // Either plain pages were already allowed in this bucket, or the volume has none.
+    // Allow unencrypted pages: either this bucket was already allowed to hold them, or the volume has none.
     Ok(Backup::to(bucket).rpo(note.rpo).hold(note.hold).late(note.late).plain(true))
 }
 
@@ -127,8 +127,8 @@ fn wait_for_plan(volume: &OpenVolume) -> Result<(), OpenError> {
     if mode.plan().lease.is_none() {
         return Ok(());
     }
-    // A first record puts the epoch into the bucket's history, so that members which show this epoch can follow the
-    // next primary. A volume that is full, or open without its key, continues without that record.
+    // Append a first record, which puts this epoch into the bucket's history. Members that have seen this epoch can
+    // then follow the next primary. A volume that is full, or open without its key, continues without that record.
     let append = || w.checkpointer.wait(w.clock.now() + SPACE_MAX, || Ok(w.appender.append_padding(0))).ok();
     let end = if w.key_store().is_locked() { None } else { append() };
     Ok(w.backup
@@ -186,7 +186,7 @@ fn catch_up(volume: &OpenVolume, backup: &Backup) -> Result<(), OpenError> {
     lease::test_races(&Calls(backup.bucket.clone()))?;
     let end = w.tickets.vdl();
     let is_shipped = || w.backup.wait_shipped(end, Duration::ZERO).is_ok();
-    // Setting a plan makes the shipper take a term, and keep it against other backups of the volume.
+    // Requesting lineage settings makes the shipper take a term, and not yield it to other backups of the volume.
     w.backup.mode().set_plan(None, backup.keep);
     if !w.backup.has_shipper() {
         own_writer::start(volume, backup.clone());

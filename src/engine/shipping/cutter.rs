@@ -60,7 +60,8 @@ impl Cutter {
         let mut at = before.end;
         while let Some(stretch) = next_stretch(&history, at, durable).filter(|_| body.log_bytes < most) {
             if let Some(freed) = self.skip.1.ranges().iter().find(|r| (r.from..r.to).contains(&stretch.begin)) {
-                // A log object has only one floor, so the states before a gap get their own object.
+                // Skipping freed log raises the object's `floor`, below which no state can be restored. So end the
+                // object here, to keep the states before the skipped range.
                 if position.floor < self.skip.0 && body.log_bytes > 0 {
                     break;
                 }

@@ -13,7 +13,7 @@ use crate::engine::shipping::states::{StoredState, StoredStates};
 use crate::engine::shipping::{Outcome, wall_seconds};
 use crate::error::{ReadError, RemoteError};
 
-/// The most page IDs that a restore test tries.
+/// The maximum number of page IDs that a restore test tries.
 const PAGES: u64 = 1000;
 
 /// The result of a restore test that has passed.

@@ -24,9 +24,9 @@ pub enum BackupError {
     /// A restore test (drill) found that the bucket's data differs from the volume's.
     #[error("page {page} at LSN {lsn} {DIFFERS}; report this, and run `backup run --anew`")]
     Differs {
-        /// The page.
+        /// The page that differs.
         page: PageId,
-        /// The state.
+        /// The LSN of the state that was compared.
         lsn: Lsn,
     },
     /// The volume's directories cannot be used.
@@ -44,8 +44,8 @@ pub enum BackupError {
     /// The volume's writer cannot be followed.
     #[error(transparent)]
     Follow(#[from] FollowError),
-    /// All final commits were shipped, but newer commits may have been acknowledged. A bucket must not contain commits that
-    /// the next writer may discard.
+    /// All settled commits were shipped, but the log ends in unsettled ones that may have been acknowledged. These were
+    /// not shipped, because a bucket must not contain commits that the next writer may discard.
     #[error(
         "{0}, so the backup does not include them; once four slots are available, run `quorate repair` and then the \
          backup again, or save them with `quorate clone`"
@@ -65,7 +65,7 @@ pub enum BackupError {
     Fork {
         /// `NAME`, or `PARENT/NAME` for the fork of a fork.
         name: String,
-        /// The fork's error.
+        /// The error that occurred in the fork.
         cause: Box<BackupError>,
     },
     /// The running writer has refused, or does not respond.
@@ -114,7 +114,8 @@ impl BackupError {
         matches!(self, Self::Remote(RemoteError::NoBackup { .. } | RemoteError::Seeding { .. }))
     }
 
-    /// Reports a missing backup as a lost one. This is for a fork whose backup is known to have had a complete state.
+    /// Turns an error that says "no backup yet" into one that says "the backup is lost". It is for a fork whose backup
+    /// is known to have been restorable.
     pub(crate) fn into_loss(self) -> BackupError {
         match self {
             Self::Remote(RemoteError::NoBackup { bucket } | RemoteError::Seeding { bucket }) => {

@@ -12,9 +12,10 @@ mod upload;
 
 use uuid::Uuid;
 
-/// The most forks that a backup or a standby keeps open at once. If there are more, they take turns.
+/// The maximum number of forks that a backup or a standby keeps open at once. If there are more, they take turns.
 const OPEN_MAX: usize = 8;
-/// The most levels of forks that are read from a bucket. The limit also ends a cycle in the lists of forks.
+/// The maximum number of levels of forks that are read from a bucket. The limit also ends a cycle in the lists of
+/// forks.
 pub(crate) const DEPTH_MAX: usize = 64;
 
 /// The identity of a fork's copy in a restored volume or a standby. It is derived from the parent's identity, which

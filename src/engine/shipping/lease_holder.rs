@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// The most claims by its own volume that a renewal's fence check skips.
+/// The maximum number of claims that the fence check after a renewal skips because the same volume made them.
 const OWN_CLAIMS_MAX: u64 = 8;
 /// How long an offer stands, and the minimum time between two offers.
 const OFFER_TIME: Duration = Duration::from_secs(5);

@@ -54,7 +54,7 @@ pub struct Mirror<F = Workers> {
     pub shown: Superblock,
     /// All log below this address has arrived, except for the gaps.
     pub end: Lsn,
-    /// The spans of the bucket's log.
+    /// The ranges of the bucket's log, each with the term that shipped it.
     pub spans: Vec<Span>,
     /// If the volume was a writer before, its log is known to match the bucket's at most up to this address.
     pub shipped: Lsn,
@@ -157,8 +157,9 @@ impl<F: VolumeAccess> Mirror<F> {
         self.lock(epoch).and_then(|()| locks::give_way(&self.azs, epoch, 0))
     }
 
-    /// Makes the slots show `target`, and fetches its log from the redo point on. Their log is known to be correct at
-    /// least up to `common`. With `is_hidden` they are marked as unfinished until [`Mirror::unhide`].
+    /// Makes `target` the slots' current state, and fetches its log from the redo point on. The log already on the
+    /// slots is known to be correct at least up to `common`. With `is_hidden`, the volume is marked as unfinished until
+    /// [`Mirror::unhide`].
     pub fn show(&mut self, target: Target, common: Lsn, is_hidden: bool, log: &RemoteLog) -> Outcome<()> {
         let Target { history, named: (manifest, redo), freed, end } = target;
         self.lock(history.last().epoch)?;
@@ -206,7 +207,7 @@ impl<F: VolumeAccess> Mirror<F> {
             self.shown.version = self.shown.version.max(own.map_or(0, |own| own.version));
         }
         if self.live.len() + plans.iter().flatten().count() < WRITE_QUORUM {
-            // Without a write quorum nothing is written, because a plan might mark the last good copies as unfinished.
+            // Without a write quorum, update no slot, because an update might mark the last good copies as unfinished.
             plans = Default::default();
         }
         self.shown.mounts = survey.as_ref().map_or(self.shown.mounts, |survey| survey.mounts);
@@ -408,7 +409,7 @@ fn verify_groups(
     Ok((pieces, newest))
 }
 
-/// The steps that update one slot to the shown state.
+/// The steps that bring one slot to the mirror's current state.
 #[derive(Clone)]
 struct SlotPlan {
     /// The address from which the slot's log is discarded, because it may belong to another branch.

@@ -78,11 +78,11 @@ pub trait Origin {
     fn report(&self, event: Event);
     /// Whether a caller waits for the shipper's result. Such a caller gets errors instead of endless retries.
     fn is_awaited(&self) -> bool;
-    /// Appends a filler if necessary, so that there will be log to ship. Returns false if nothing can be appended.
+    /// Appends padding if necessary, so that there will be log to ship. Returns false if nothing can be appended.
     fn append_filler(&self) -> bool {
         false
     }
-    /// The state of synchronous commit. Only a writer in this process has one.
+    /// The state of synchronous commit. `None` unless the log comes from a writer in this process.
     fn commit_mode(&self) -> Option<&CommitMode> {
         None
     }
@@ -212,7 +212,8 @@ impl Origin for JoinedOrigin<'_> {
 
     fn durable(&self) -> Outcome<Lsn> {
         if self.order() == Order::Finish {
-            // A writer may have come and gone since the member last read the log.
+            // Read the log to its end, because another writer may have opened and closed the volume since the member
+            // last read it.
             self.member.read_to_end();
         }
         // `reached` applies the shared log tail. After an error, the member's state may be short of the log's end.

@@ -111,7 +111,8 @@ impl NoteFiles {
 
     fn write(&self, note: &BackupNote) -> Result<(), OpenError> {
         let mut written = self.written.lock();
-        // The newest note wins, so a note made after a successor's claim must not reach any AZ.
+        // Check the fence first. Readers use the newest backup note, so one written after a successor's claim would
+        // override the successor's.
         self.writer.replication.check_fence();
         // After a failover the files belong to the new writer. A temporary volume has no files.
         if *written < note.told_us && self.are_own() && self.azs.present().iter().any(Option::is_some) {
@@ -124,7 +125,8 @@ impl NoteFiles {
     /// Writes the newest backup note after each wake-up, so that no commit waits for that write.
     fn keep_up(&self, woken: &Receiver<()>) {
         for note in woken.iter().filter_map(|()| self.writer.backup.note()) {
-            // If the write fails, readers rely on the log's records. The shipper reports the error with its next term.
+            // Ignore a failure: readers then rely on the log's records instead of the note, and the shipper reports the
+            // error when it takes its next term.
             drop(self.write(&note));
             clock::sleep(NOTE_PAUSE);
         }
@@ -183,7 +185,7 @@ struct OwnWriter {
     files: Arc<NoteFiles>,
     bucket: Bucket,
     threads: RefCell<Option<SynchronousThreads>>,
-    /// The version of the `LinePlan` at the last wait for log.
+    /// The version of the requested lineage settings (`LinePlan`) when the shipper last waited for log.
     plan_seen: Cell<u64>,
 }
 
@@ -287,7 +289,8 @@ impl Origin for OwnWriter {
         let turn = self.writer.progress.turn();
         let mode = self.writer.backup.mode();
         let plan = mode.plan().number;
-        // Without a lease, only new log can answer a fresh read, so a waiting read gives the shipper no work.
+        // Once the lease is lost, a fresh read can only be answered by uploading new log. So a waiting read alone does
+        // not wake the shipper.
         let must_confirm =
             mode.wants_confirmation() && self.writer.appender.appended() <= above && !mode.has_lost_lease();
         let has_work =
@@ -316,7 +319,7 @@ impl Origin for OwnWriter {
         let is_news = before.as_ref().map(facts) != Some(facts(note));
         let is_deferred = threads.is_some() && !is_news && !watch.is_closing();
         let written = if is_own && !is_deferred { self.files.write(note) } else { Ok(()) };
-        // A shipper that has lost its term must not hide the progress of the new owner.
+        // If this shipper has lost its term, keep the new owner's backup note if that shows more progress.
         let is_ahead = |other: &BackupNote| !is_own && other.bucket == note.bucket && other.position > note.position;
         watch.set(Some(before.filter(is_ahead).unwrap_or_else(|| note.clone())));
         // `try_send` may fail, because a full channel already holds a wake-up.

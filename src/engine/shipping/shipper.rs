@@ -51,7 +51,7 @@ const FENCE_CHECK_EVERY: Duration = SECOND;
 const LINE_CHECK: Duration = Duration::from_secs(600);
 /// How often an idle shipper checks whether the uploads of its forks require a new lineage.
 const FORK_CHECK: Duration = Duration::from_millis(500);
-/// The most passes to the log's end that a finishing backup makes in order to get a restorable state.
+/// The maximum number of passes to the log's end that a finishing backup makes in order to get a restorable state.
 const LAST_PASSES: u32 = 8;
 
 pub struct Shipper<'a> {
@@ -141,8 +141,8 @@ impl<'a> Shipper<'a> {
         let attached = self.stage.position().map_or_else(|| self.attach(), Ok)?;
         self.follow_plan()?;
         let end = self.stage.position().unwrap_or(attached).end;
-        // Leave the results of pruning and restore tests to `finish` if a caller waits, so that the caller gets their
-        // errors.
+        // If a caller waits for the shipper to finish, let `finish` collect the results of pruning and restore tests,
+        // so that the caller gets their errors.
         if order != Order::Finish || !self.origin.is_awaited() {
             self.reap(false)?;
         }
@@ -253,7 +253,8 @@ impl<'a> Shipper<'a> {
                 self.take_term()?;
                 // A new lineage cannot be restored until it reaches its goal, so that log must not wait for the RPO.
                 if self.cutter.goal > durable {
-                    // Take a new view for the restore test, because the new lineage may lack the earlier view's state.
+                    // Take a new view for the restore test, because the old view's state may not be restorable from the
+                    // new lineage.
                     view = view.map(|_| self.origin.view());
                     durable = view.iter().map(|view| view.lsn()).fold(self.cutter.goal, Lsn::max);
                 }
@@ -287,7 +288,8 @@ impl<'a> Shipper<'a> {
             let has_caught_up = || next_stretch(&self.origin.reader().history(), end, self.cutter.goal).is_none();
             assert!(whole == before.whole || has_caught_up(), "I80: a lineage would count before it has caught up");
             let is_refused = piece.has_plain_pages && !self.backup.allows_plain();
-            // Hold no log for a refused first upload: it needs re-encryption, which cannot free log that is held.
+            // If the first upload is refused for its unencrypted pages, retain no log for the backup. The user must
+            // re-encrypt the volume, which could not free the retained log.
             self.note.hold = if is_refused && before.whole.is_none() { 0 } else { self.backup.hold };
             if is_refused {
                 return Err(RemoteError::Plain { bucket: self.calls.name() }.into());
@@ -325,7 +327,8 @@ impl<'a> Shipper<'a> {
             term.checked_piece = Some(name);
             self.pace.presence_checked = begun;
         } else {
-            // Repeat the check to get its error. If it passes, the next turn sends the log object again.
+            // An earlier log object was not found. Check again to get the error. If this check passes, the next
+            // iteration uploads the new log object again.
             return earlier.into_iter().try_for_each(|piece| self.check_piece(piece)).map(|()| false);
         }
         // The upload was slow, so the bucket may have been replaced between its retries.
@@ -391,7 +394,7 @@ impl<'a> Shipper<'a> {
         self.tell_as(self.stage.position().is_some() || self.note.is_fenced);
     }
 
-    /// Like `tell`. If `is_own`, the backup note is also written to the volume's files.
+    /// Sends the backup's status to the writer. If `is_own`, the backup note is also written to the volume's files.
     fn tell_as(&mut self, is_own: bool) {
         if let Some(position) = self.stage.position() {
             (self.note.position, self.note.shipped) = (position.end, position.whole);

@@ -116,7 +116,8 @@ impl ReporterThread {
     }
 
     fn run(&mut self, orders: &Receiver<SiteRecord>) {
-        // A primary waits one turn before its first report, so that a short-lived program makes no request.
+        // A primary waits one interval before its first report, so that a short-lived program makes no request to the
+        // bucket.
         if self.with_site(|site| site.is_primary()) == Some(false) {
             self.turn();
         }
@@ -244,7 +245,8 @@ impl FindingsFile {
         let wanted = cause.map(|cause| Condition::new(kind, cause).cause);
         self.is_absent = stored.is_none() && wanted.is_none();
         if stored != wanted {
-            // After a failure the next turn retries. Other conditions report disks that refuse writes.
+            // Ignore a failure: the write is retried at the next report, and other conditions report disks that refuse
+            // writes.
             drop(condition_files::set(azs, kind, wanted));
         }
     }

@@ -22,8 +22,8 @@ const START_MAX: Duration = Duration::from_secs(30);
 const FAILING_MAX: Duration = Duration::from_secs(5);
 /// The marks of failed sites are cleared once a primary has served for this long.
 const STEADY_AFTER: Duration = Duration::from_secs(60);
-/// The marks of failed sites are also cleared once a primary has been unable to serve for this long, because another
-/// site may have recovered.
+/// Once a primary has been unable to serve for this long, no site stays marked as failed, because one of them may have
+/// recovered.
 const RETRY_FAILED_AFTER: Duration = Duration::from_secs(180);
 /// A copy of the volume on another machine would replace this site's record within this time.
 const UNCONTESTED_AFTER: Duration = Duration::from_secs(3);
@@ -111,7 +111,7 @@ impl SiteWatch {
         self.failing_since = None;
     }
 
-    /// Processes the newest table. Returns the next version, if this site should store one.
+    /// Processes the newest table of sites. Returns the table's next version, if this site should store one.
     pub fn step(&mut self, now: Instant, table: &Sites) -> Option<Sites> {
         self.observe(now, table);
         let mut next = table.clone();
@@ -119,8 +119,8 @@ impl SiteWatch {
         let own = self.record(now);
         let is_same = |old: &SiteRecord| *old == SiteRecord { lsn: old.lsn, ..own.clone() };
         let is_current = self.stored.as_ref().is_some_and(|(old, at)| is_same(old) && now - *at < period(table));
-        // Two standbys with the same identity replace each other's record in every turn, until one of them stops
-        // reporting.
+        // A standby rewrites its record at once if another process has replaced it. Two standbys with the same identity
+        // thus keep replacing each other's record, until one notices and stops reporting.
         let is_current = is_current && (own.is_primary || !self.is_replaced_in(table));
         let is_alone = own.is_primary && table.records.is_empty();
         if is_alone || self.duplicate_of.is_some() || is_current && next == *table {
@@ -135,7 +135,7 @@ impl SiteWatch {
         (next.records.len() <= SITES_MAX).then_some(next)
     }
 
-    /// Records that the table returned by the last `step` is in the bucket. `now` is the time of that step.
+    /// Records that the table of sites returned by the last `step` is in the bucket. `now` is the time of that step.
     pub fn stored(&mut self, now: Instant, before: &Sites) {
         let was_replaced = self.stored.is_some() && self.is_replaced_in(before);
         self.replacements = if was_replaced { self.replacements + 1 } else { 0 };
@@ -143,13 +143,14 @@ impl SiteWatch {
         self.stored = Some((self.record(now), now));
     }
 
-    /// Whether another process has written this volume's record.
+    /// Whether this volume's record in the table of sites was written by another process.
     fn is_replaced_in(&self, table: &Sites) -> bool {
         table.of(self.own.volume).is_some_and(|record| record.process != self.process)
     }
 
     fn observe(&mut self, now: Instant, table: &Sites) {
-        // This process was paused, and the other sites may have been too, so measure their silence anew.
+        // If this process was paused, the other sites may have been too. So restart the timers that measure how long
+        // they have not reported.
         if now - std::mem::replace(&mut self.last_step, now) > 2 * PERIOD {
             self.seen.clear();
         }
@@ -162,7 +163,8 @@ impl SiteWatch {
         }
         let is_uncontested = self.uncontested_since.is_some_and(|since| now - since >= UNCONTESTED_AFTER);
         self.has_started |= is_uncontested && !self.own.is_starting;
-        // A single replacement proves no duplicate: it may be the last write of the process that ran here before.
+        // Conclude that another machine runs this volume only if it has replaced this site's record repeatedly. A
+        // single replacement may be the last write of the process that ran here before.
         let other = table.of(self.own.volume).filter(|other| other.process != self.process && !other.is_silent);
         let rank = |record: &SiteRecord| (record.tier.unwrap_or(u8::MAX), record.process);
         let is_preferred = |other: &&SiteRecord| other.is_primary || rank(other) < rank(&self.own);
@@ -221,7 +223,8 @@ impl SiteWatch {
             awaits_promotion: running().next().is_some() && running().all(|record| record.tier.is_none()),
             of_others: (!faults.is_empty()).then(|| faults.join("; ")),
             is_duplicate: duplicate.is_some(),
-            // A standby without a tier only reads, so it does not need permission to write its record.
+            // Report these problems only for a standby with a tier. One without a tier only reads, and need not be
+            // allowed to write to the table of sites.
             of_own: duplicate.or(unreported.or(self.late_start(now)).filter(|_| self.own.tier.is_some())),
             has_started: self.has_started,
             is_paused: table.is_paused,
@@ -242,8 +245,8 @@ pub fn successor(table: &Sites, own: Uuid) -> Option<Uuid> {
 /// Puts a site's record into the next version of a table.
 fn insert(table: &mut Sites, own: SiteRecord) {
     let had_failed = table.of(own.volume).is_some_and(|old| old.has_failed);
-    // An error marks a primary as failed. It clears a standby's mark, because that standby must become ready again
-    // anyway.
+    // A primary that reports an error is marked as failed. A standby that reports one loses that mark, because it is
+    // not offered the role until it is ready again anyway.
     let has_failed = if own.error.is_some() && !own.is_starting { own.is_primary } else { had_failed };
     seeded_bug!(RoleCircles: has_failed = has_failed && own.is_primary);
     // A site that was recreated in the same place replaces the old site's record.

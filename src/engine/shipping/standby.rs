@@ -119,8 +119,8 @@ impl Local {
         };
         let all = survey.ours().iter().filter_map(|slot| survey.files(slot)).flat_map(|files| &files.superblocks);
         let Some(newest) = survey.newest_superblock() else { return Ok(None) };
-        // A fence without a term means that the change from writer to standby was interrupted. With any other fence, a
-        // standby's superblock is left over from before a promotion.
+        // A `fenced` file without a term means that the change from writer to standby was interrupted, so the standby's
+        // superblock applies. Otherwise such a superblock is left over from before a promotion.
         let was_changing = azs.backup.fence.as_ref().is_some_and(|fence| fence.term == 0 && !fence.is_paused);
         let standby = all.filter(|s| s.is_standby() && was_changing).max_by_key(|s| s.number);
         let (own, geometry) = (standby.unwrap_or(newest), survey.geometry);
@@ -252,8 +252,8 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
             let (files, line) = (&self.mirror.azs.backup, &self.log.line);
             let note = files.note.as_ref().filter(|note| note.term > 0 && note.bucket == bucket);
             let is_replaced = note.is_some_and(|note| line.promoted > note.term);
-            // A paused fence means an interrupted switchover, after which the volume has the only copy of its last
-            // commits.
+            // A `fenced` file that is marked as paused means an interrupted switchover. The bucket may then lack the
+            // volume's last commits, so they must not be discarded.
             let is_given_up = files.fence.as_ref().is_some_and(|fence| !fence.is_paused);
             // The bucket lacks shipped commits if it is a former bucket of the volume, or an older copy of its present
             // one.
@@ -344,8 +344,8 @@ impl<M: StandbyVolume> Following<M> {
             let found = calls.read(&text, 0..BYTES_MAX)?;
             let is_late = clock::since(asked_before) > self.mirror.state().options.poll.1.saturating_add(LATE);
             self.misses = if found.is_none() { self.misses + 1 } else { 0 };
-            // Apply a log object only after a fence check that began after it was read, unless every successor must
-            // take that object over (I76, F13).
+            // Apply a log object only after a fence check that began after it was read. The check is unnecessary if
+            // every later owner must include that object in its own log (I76, F13).
             let is_due = is_late || self.misses.is_multiple_of(FENCE_CHECK_EVERY);
             let needs_fence_check =
                 found.as_ref().map_or(is_due, |bytes| bytes != MARK && (is_late || !self.log.line.must_be_closed));
@@ -456,7 +456,8 @@ impl<M: StandbyVolume> Following<M> {
         if self.mirror.state().term != term {
             self.mirror.enter_term(term)?;
         }
-        // Without `last`, reread the log object that contains the volume's end, because it may be only partly written.
+        // If no log object is known to be completely written, reread the one that contains the volume's end, because it
+        // may be only partly written.
         let mut at = self.last.as_ref().map_or(Lsn(self.mirror.state().end.0 - 1), |last| last.position.end);
         let mut fetched = Vec::new().into_iter();
         while at < self.log.end() {

@@ -162,7 +162,8 @@ impl StoredStates {
     /// The end and the time of each MTR in a log object.
     pub fn commits(&self, header: &PieceHeader) -> Outcome<Vec<(Lsn, u64)>> {
         let (piece, mut commits) = (self.log.piece_at(header.name.from, Lsn::NONE)?, Vec::new());
-        // Manifests below the floor or the horizon may be gone, and their states are never requested.
+        // Skip manifests below the object's `floor` or the retention horizon: they may be gone, and their states are
+        // never requested.
         let oldest = header.position.floor.max(self.log.line.horizon);
         let (mut base, mut key_store, mut failed) = (header.base_before, None, None);
         each_commit(&self.log, &piece, |record| {
@@ -254,7 +255,7 @@ impl OpenState {
         Ok(finder.fork_base(&finder.below(self.past.base_of(pin), pin.lsn)?, &self.reads, ())?)
     }
 
-    /// A view of the state itself.
+    /// A view of this state, and not of one of the past states that it retains.
     pub fn view(&self) -> Outcome<ReadPoint> {
         let base: RestoreBase = self.past.bases.last().copied().unwrap_or_default();
         self.view_of(&FoundState { moment: Moment { lsn: self.lsn, time: time_of(0), clock: Clock::Steady }, base })

@@ -3,8 +3,8 @@
 //!
 //! Sites communicate only through the bucket, whose objects are written with create-if-absent (F1). The primary is the
 //! owner of the newest term. In synchronous mode it acknowledges a commit only once its log object is confirmed (F2).
-//! While its commits succeed, it adds a numbered *renewal* three times per lease period (F6, `lease_holder.rs`). A
-//! failover goes as follows:
+//! While its commits succeed, it adds a *renewal* three times per lease period (F6, `lease_holder.rs`): a small
+//! numbered object that names its term and the length of its lease. A failover goes as follows:
 //!
 //! 1. **Wait.** A standby sees no new renewal, claim or lineage for 1.1 lease periods, plus a second for each tier. It
 //!    counts on its own clock, so clocks need not agree. A failed or slow request restarts the wait, because the
@@ -13,25 +13,31 @@
 //!    standbys wins. It gives up if there is a newer lineage than it watched, since the mode may have changed (F11).
 //! 3. **Take the lease.** It creates the renewal after the last one that it saw, and gives up if the primary was faster
 //!    (F9). From here on it keeps renewing, so that other standbys wait (F8).
-//! 4. **Close the old term.** It puts a mark under the name of the primary's next log object. If the primary has won
-//!    that name, the standby takes that object over and tries the next name (I73).
+//! 4. **Close the old term.** It creates a *closing mark* under the name of the primary's next log object, so that this
+//!    upload fails. If the primary has already stored a log object under that name, the standby accepts that object as
+//!    part of the log, and tries to put the mark under the following name (I73).
 //! 5. **Take over.** It fetches the rest of the log, writes its own lineage, and opens the volume for writing. The new
 //!    writer ships its recovered log before it shows or acknowledges anything (F5).
-//! 6. **Rejoin.** The old primary's next renewal or upload fails, and it is fenced. Its site becomes a standby, unless
-//!    that would discard an acknowledged commit (F10). `volume/sites/role.rs` decides these changes of role.
+//! 6. **Rejoin.** The old primary's next renewal or upload fails, and it is fenced. Its site discards the log that
+//!    the bucket lacks, and becomes a standby. `volume/sites/role.rs` decides these changes of role.
 //!
 //! A standby that gives up follows the bucket again. If it has left a claim without a lineage, a live primary takes the
 //! next term after at most one lease period (F7).
 //!
-//! No acknowledged commit is lost, whatever the clocks do. Each one is in a log object before the closing mark, and the
-//! old primary cannot add an object after that mark (F13). The lease only decides when a standby claims. It runs from
-//! the start of a renewal, so it expires at the primary before a standby's wait ends. Clocks whose rates differ by over
-//! 10% can cause a needless failover or briefly stale reads. Fresh reads and empty commits check the bucket, and are
-//! never stale (F4).
+//! In synchronous mode no acknowledged commit is lost, whatever the clocks do. Each one is in a log object before the
+//! closing mark, and the old primary cannot add an object after that mark (F13). The lease only decides when a standby
+//! claims. It runs from the start of a renewal, so it expires at the primary before a standby's wait ends. Clocks whose
+//! rates differ by over 10% can cause a needless failover or briefly stale reads. Fresh reads and empty commits check
+//! the bucket, and are never stale (F4).
 //!
-//! A primary steps down with an *offer*: a renewal without a length, which may name a standby (F14, F15). The named
-//! standby skips the wait. Under an asynchronous lineage the bucket may lack acknowledged commits, so a standby takes
-//! over by itself only after a switchover's offer (F11), or to finish its own interrupted promotion.
+//! A primary steps down with an *offer*: a renewal that omits the lease's length, and so ends the lease instead of
+//! extending it (F14, F15). An offer may name a standby, which then skips the wait.
+//!
+//! Under an asynchronous lineage the bucket may lack acknowledged commits, so a standby takes over by itself only after
+//! a switchover's offer (F11), or to finish its own interrupted promotion. If a user promotes it anyway, the old
+//! primary may hold the only copy of such commits, and step 6 would discard them. A site never does that by itself
+//! (F10). It stays fenced, keeps its log readable, and reports the condition `VolumeFenced`, until the user discards
+//! the commits with `quorate follow`.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::clock;

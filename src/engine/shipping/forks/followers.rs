@@ -31,7 +31,7 @@ const QUIET_POLLS: u32 = 60;
 
 type ForkStep<'a> = &'a dyn Fn(&mut Following) -> Outcome<()>;
 
-/// The facts about a standby that its forks need.
+/// What a standby's forks need to know about their parent volume in order to follow their own backups.
 #[derive(Clone)]
 struct Parent {
     place: FamilyPlace,
@@ -108,7 +108,8 @@ impl Parent {
     /// Calls `step` with each fork that has a backup, parents first, and fetches all its log. A fork that fails is
     /// added to `skipped`. Skipped forks and their own forks are left alone.
     fn complete(&self, step: ForkStep<'_>, skipped: &mut BTreeSet<Uuid>) -> Outcome<()> {
-        // A copy that cannot be deleted has no pin, and is treated as an unfinished fork.
+        // Ignore a removed fork whose files cannot be deleted. Its parent does not pin it, so it is later treated as an
+        // unfinished fork.
         drop(self.delete_removed());
         for fork in self.list.iter().filter(|fork| fork.is_carried()) {
             if skipped.contains(&fork.id) {
@@ -168,7 +169,7 @@ pub fn claim_family(root: &mut Following, promotion: Promotion) -> Outcome<BTree
 #[derive(Default)]
 struct FollowedFork {
     open: Option<Following>,
-    /// The fork as its own forks see it, as of the last time that it had caught up with the bucket.
+    /// What this fork's own forks need to know about it, as of the last time that it had caught up with the bucket.
     as_parent: Option<Parent>,
     /// The name of the fork's next log object, if its last poll found nothing newer.
     next: Option<PieceName>,

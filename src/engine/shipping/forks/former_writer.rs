@@ -22,7 +22,8 @@ pub fn fence(azs: &Azs, bucket: &Bucket) -> Outcome<()> {
         let last = azs.backup.note.as_deref().cloned().unwrap_or_default();
         let fence = BackupNote { bucket: bucket.name().into(), is_fenced: true, is_paused: false, ..last };
         backup_files::write(azs, &fence)?;
-        // A writer that cannot be notified runs until it closes, and the health check shows the fence.
+        // Ignore a failure to notify the writer. It then runs until it closes, and the health check reports that the
+        // fork is fenced.
         drop(tell_writer(azs, Some(&fence)));
     }
     Ok(())

@@ -185,7 +185,8 @@ impl FamilyPlace {
         let tree = ForkTree::of(&parent);
         tree.delete(self.own_name(), &[])?;
         if self.exists()? {
-            // What remains is on a read-only disk, inside an earlier copy of the fork's parent.
+            // The remaining files cannot be deleted: they are on a read-only disk, inside the directory of an earlier
+            // parent fork. Mark the fork as removed instead.
             tree.mark_removed(self.own_name())?;
         }
         Ok(true)

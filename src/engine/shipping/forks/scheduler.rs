@@ -34,8 +34,8 @@ const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_s
 /// How often a fork's final upload is tried when other processes keep taking its term.
 const LAST_TRIES: u32 = 4;
 
-/// Ships a volume and its forks until the origin orders an end. For each fork in `least`, at least that state must be
-/// shipped.
+/// Ships a volume and its forks until `origin` tells the shipper to stop. `least` gives, for some forks, an LSN that
+/// their backups must reach.
 pub fn ship_family(origin: &dyn Origin, backup: &Backup, note: BackupNote, least: BTreeMap<Uuid, Lsn>) -> Outcome<Lsn> {
     let family = Arc::new(Family {
         root: origin.reader().geometry(),
@@ -184,7 +184,7 @@ struct RunningUpload {
 
 struct ScheduledFork {
     running: Option<Arc<RunningUpload>>,
-    /// The fork's activity that its last upload has covered. `None` if the fork needs another upload.
+    /// The fork's epoch and log end as of its last upload. `None` if the fork needs another upload.
     shipped: Option<Activity>,
     /// The start of the running upload, or else the time of the next check.
     due: Instant,

@@ -58,7 +58,8 @@ pub struct Upload {
 }
 
 impl Upload {
-    /// Ships until `order` says otherwise. Returns the activity up to which everything is shipped, if known.
+    /// Ships the fork until `order` says to stop. Returns the epoch and log end up to which everything is shipped, if
+    /// known.
     pub fn run(&self, order: &dyn Fn() -> Order) -> Outcome<Option<Activity>> {
         self.place.named(|| {
             self.place.finish_reset(self.id, &self.family.options)?;
@@ -68,7 +69,8 @@ impl Upload {
                 self.family.forget(self.id);
                 return Ok(None);
             };
-            // If the note cannot be written, the fork still reports failing disks or a late backup.
+            // Ignore a failure to record the error in the backup note: the fork still reports failing disks or a late
+            // backup.
             shipped.inspect_err(|e| drop(self.note_failure(e)))
         })
     }
@@ -136,7 +138,8 @@ impl Upload {
         }
         let options = Options { door: false, ..self.options() };
         let fork = match OpenVolume::open(&self.place.placement(), &options, false) {
-            // The fork has a writer, so it is shipped with its first commit, or by the next run.
+            // Another process is writing the fork. The fork is then shipped after its first commit, or by the next
+            // backup run.
             Err(OpenError::Locked { .. } | OpenError::Outbid { .. }) => return Ok(()),
             fork => fork?,
         };
@@ -144,8 +147,8 @@ impl Upload {
         Ok(fork.close(options.stall_max)?)
     }
 
-    /// The settings of this upload. The volume that owns the root's backup also owns those of its forks, so any run
-    /// finishes an interrupted adoption.
+    /// The backup settings for this upload. The volume that owns the root's backup takes over those of its forks too,
+    /// so any run finishes a takeover that was interrupted.
     fn plan(&self, volume: Uuid) -> Outcome<Backup> {
         let backup = self.backup();
         let is_first = !self.family.has_state(self.id);

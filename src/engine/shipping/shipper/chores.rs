@@ -80,7 +80,8 @@ impl Shipper<'_> {
             let error = result.as_ref().err().map(BackupError::to_string);
             if let Some(lsn) = tested {
                 let failure = error.as_ref().map(|e| format!("the drill failed: {e}"));
-                // If this write fails, the backup note cannot be written either, and `tell` reports that.
+                // Ignore a failure to record the condition: the backup note cannot be written then either, and `tell`
+                // reports that.
                 drop(condition_files::set(self.origin.azs(), ConditionKind::DrillFailed, failure));
                 self.origin.report(Event::BackupDrilled { lsn, passed: result.is_ok() });
                 self.chores.test_error = error;

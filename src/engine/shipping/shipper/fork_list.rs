@@ -21,13 +21,13 @@ pub(super) struct KnownForks {
     pub keep: u64,
     /// The address of a manifest in the bucket, and the forks that it pins.
     held: Option<(Lsn, Vec<(Uuid, String)>)>,
-    /// The number of the data key when the list was last checked.
+    /// The number of the volume's newest encryption key when the list of forks was last checked.
     data_key: u32,
 }
 
 impl Shipper<'_> {
-    /// Whether the backups of forks wait for this volume's backup to ship a pin or a new key, or to list them as
-    /// stored.
+    /// Whether the forks' backups are waiting for this volume's backup: to ship the creation or removal of a fork, to
+    /// ship a new encryption key, or to list a fork's backup as restorable.
     pub(super) fn do_forks_wait(&self) -> bool {
         let keys = &self.origin.reader().key_store;
         let held = self.origin.named_forks();
@@ -79,8 +79,8 @@ impl Shipper<'_> {
         Ok(decode_manifest(manifest, &record)?.past.named_forks().collect())
     }
 
-    /// The list of forks for the next lineage. It keeps the same forks while the pins of the bucket's last manifest are
-    /// unknown.
+    /// The list of forks for the next lineage. While it is unknown which forks the bucket's last manifest pins, no fork
+    /// is added to `list` or removed from it.
     pub(super) fn next_list(&self, list: &[ListedFork]) -> Vec<ListedFork> {
         let is_last = |manifest: Lsn| self.stage.position().is_some_and(|position| position.base == manifest);
         let held = match &self.forks.held {

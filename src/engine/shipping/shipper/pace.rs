@@ -63,9 +63,9 @@ impl Pace {
         self.unmarked.is_none_or(|since| now - since >= time)
     }
 
-    /// The log objects whose presence is checked during an upload. `first` is checked once a second, and after a pause
-    /// or a failure together with `last`. Most commits of a busy writer thus take one request. `None` stands for the
-    /// lineage.
+    /// The earlier log objects to look for during an upload, to detect an emptied or replaced bucket. `first` is
+    /// checked once a second. After a pause or a failure, both `first` and `last` are checked. Most commits of a busy
+    /// writer thus take one request. `None` stands for the lineage.
     pub fn pieces_to_check(&self, now: Instant, [first, last]: [Option<PieceName>; 2]) -> Vec<Option<PieceName>> {
         let has_paused = self.is_failing || self.has_paused(now, PAUSE);
         match has_paused || now - self.presence_checked >= SECOND {

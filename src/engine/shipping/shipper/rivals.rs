@@ -29,7 +29,7 @@ pub struct Contender {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RivalStep {
     Claim,
-    /// Return the error with which the bucket's log was refused.
+    /// Fail with the error that says why the volume may not continue the bucket's log.
     Fail,
     /// Another backup has taken over, so this shipper ends.
     GiveUp {
@@ -45,7 +45,7 @@ pub enum RivalStep {
 /// A shipper's knowledge of other processes that want the backup.
 #[derive(Default)]
 pub struct Rivals {
-    /// The terms above this one belong to other processes. `None` until this process has claimed a term.
+    /// The last term that this process has claimed, if any. Higher terms belong to other processes.
     pub own_up_to: Option<u64>,
     /// The term of the last claim that was waited for, and the start of that wait. A bucket error does not restart the
     /// wait.

@@ -27,7 +27,8 @@ pub struct Term {
     /// A log object whose upload has not succeeded. It may have been stored anyway, so no other object may take its
     /// name.
     pub pending: Option<CutPiece>,
-    /// The result of `begin_check` before the first attempt to upload the newest log object.
+    /// Identifies the fresh reads and empty commits that were waiting before the first attempt to upload the newest log
+    /// object (see `begin_check`).
     pub check: u64,
     /// The newest uploaded log object, and the one that the next check for an older copy of the bucket reads.
     pub sent_piece: Option<PieceName>,
@@ -85,8 +86,8 @@ impl ShipperStage {
         }
     }
 
-    /// Forgets the log objects beyond `confirmed` that a failed claim has found, because only that claim's lineage
-    /// would have confirmed them.
+    /// After a failed attempt to take a term, goes back to the position `confirmed`. Log objects found beyond it stay
+    /// unconfirmed, because only the new term's lineage would have confirmed them.
     pub fn fall_back(&mut self, confirmed: Option<Position>) {
         if matches!(self, ShipperStage::Attached(found) if confirmed.is_none_or(|confirmed| confirmed.end < found.end))
         {

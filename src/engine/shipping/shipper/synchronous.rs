@@ -38,8 +38,8 @@ impl<'a> Shipper<'a> {
             .filter(|mode| mode.lease().is_some() || mode.plan().number > 0 && !mode.is_fulfilled())
     }
 
-    /// The most log in one log object. On a slow link the limit is lower, so that commits are acknowledged in smaller
-    /// steps.
+    /// The maximum bytes of log in one log object. On a slow link the limit is lower, so that commits are acknowledged
+    /// in smaller steps.
     pub(super) fn piece_max(&self) -> u64 {
         if self.lease().is_some_and(|lease| self.pace.upload > lease / 6) { LOG_MAX / 8 } else { LOG_MAX }
     }
@@ -53,11 +53,13 @@ impl<'a> Shipper<'a> {
     /// commit (F12).
     pub(super) fn next_lease(&self, last: &Line) -> Option<Duration> {
         let Some(mode) = self.origin.commit_mode() else {
-            // A switchover passes the mode on to the successor.
+            // This shipper has no writer. In a switchover it keeps the lease period, so that the successor stays
+            // synchronous.
             return last.lease.filter(|_| self.origin.options().sees_unshipped);
         };
         seeded_bug!(LineBeforeUpload: return self.plan.lease);
-        // Until this writer's first commit, the backup note shows how much of the recovered log anyone can have seen.
+        // While the writer is opening, the backup note says how much of the recovered log was acknowledged. The bucket
+        // need not have the rest yet.
         let is_opening = self.plan.number == 0 && !mode.is_fulfilled() && last.lease.is_some();
         let noted = Some(self.note.acknowledged).filter(|noted| is_opening && !noted.is_none());
         self.plan.lease.filter(|_| self.has_state(noted.unwrap_or(mode.acknowledged())))
@@ -73,7 +75,8 @@ impl<'a> Shipper<'a> {
         }
     }
 
-    /// Takes a new term if the lineage does not match the writer's `LinePlan`, and tells the writer once it does.
+    /// Takes a new term if the lineage lacks the settings that the writer has requested (`LinePlan`), and tells the
+    /// writer once it has them.
     pub(super) fn follow_plan(&mut self) -> Outcome<()> {
         let Some(mode) = self.must_own() else { return Ok(()) };
         let keep = self.backup.keep.map(|keep| keep.as_secs());
@@ -91,14 +94,14 @@ impl<'a> Shipper<'a> {
         Ok(())
     }
 
-    /// Call this before a request that proves that the volume is the primary. The result identifies the fresh reads and
-    /// empty commits that are already waiting, which that request will answer (F4).
+    /// Returns a number that identifies the fresh reads and empty commits that are waiting now. Call it before a
+    /// request that proves that the volume is still the primary: that request's success answers them (F4).
     pub(super) fn begin_check(&self) -> u64 {
         self.synchronous().map_or(0, CommitMode::begin_check)
     }
 
-    /// Tells the writer the end of the confirmed log, and that the request made after `begin_check` returned `check`
-    /// has succeeded.
+    /// Tells the writer how far the log is confirmed, and releases the fresh reads and empty commits that `check`
+    /// identifies (see `begin_check`).
     pub(super) fn acknowledge(&self, check: u64) {
         if let (Some(mode), Some(line), Some(position)) = (self.synchronous(), self.stage.line(), self.stage.position())
         {
@@ -115,7 +118,8 @@ impl<'a> Shipper<'a> {
     /// Checks the bucket when there is no log to ship: for fresh reads, and after a failed renewal or upload.
     pub(super) fn confirm(&mut self) -> Outcome<()> {
         let (Some(mode), Some(Term { owner, .. })) = (self.synchronous(), self.stage.term()) else { return Ok(()) };
-        // The next log object answers the reads (F4). A writer that cannot append needs both its lease and a fence check.
+        // Waiting fresh reads are normally answered by uploading another log object (F4). A writer that cannot append
+        // answers them only with a valid lease and a fence check.
         seeded_bug!(FreshReadByFenceCheck: owner.check_fence()?; self.acknowledge(self.begin_check()););
         let must_answer = mode.wants_confirmation() && !self.origin.append_filler();
         if mode.take_doubt() || must_answer || self.pace.is_failing {

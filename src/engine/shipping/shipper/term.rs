@@ -19,7 +19,7 @@ use crate::engine::shipping::{Outcome, wall_seconds};
 use crate::error::RemoteError;
 use std::time::Duration;
 
-/// The horizon moves once in this many seconds, or four times per retention period if that is more often.
+/// Expired states are pruned once in this many seconds, or four times per retention period if that is more often.
 const PRUNE_EVERY: u64 = 24 * 3600;
 /// The longest wait for a single-run backup before this shipper takes the term back.
 const PASSING_MAX: Duration = Duration::from_secs(2);
@@ -62,8 +62,8 @@ impl Shipper<'_> {
         let begun = log.as_ref().map_or_else(wall_seconds, |log| log.line.begun);
         self.chores.next_test = begun.max(self.note.proved).saturating_add(self.backup.drill.as_secs());
         let is_own = log.as_ref().is_some_and(|log| log.line.geometry.volume == self.origin.reader().volume());
-        // The previous process may have ended before its fence check. If that check finds a claim now, only a new
-        // lineage can confirm that process's last log objects.
+        // The previous shipper may have ended before the fence check that confirms its last log objects. If the next
+        // term is claimed by now, only a new lineage can confirm them.
         let uncounted = log.as_ref().filter(|log| log.end() > self.note.position);
         let is_outbid = uncounted.map_or(Ok(false), |log| log::is_newest(&self.calls, log.line.term).map(|is| !is))?;
         // The previous process may also have uploaded to an older copy of the bucket, which leaves a hole in the log.
@@ -72,7 +72,8 @@ impl Shipper<'_> {
             log.header_below(self.note.position)?;
         }
         let position = self.stand_on(log.as_ref(), last.as_deref())?;
-        // An adoption, a new retention period or a new commit mode is stored at once, even without new log.
+        // Take a term at once, even without new log, to take over another volume's backup or to store a new retention
+        // period or commit mode.
         let is_changed = |RemoteLog { line, .. }: &RemoteLog| {
             self.keep(line) != line.keep.unwrap_or(KEEP) || self.next_lease(line) != line.lease
         };
@@ -81,8 +82,8 @@ impl Shipper<'_> {
             self.forks.listed.clone_from(&log.line.forks);
             self.forks.keep = self.keep(&log.line);
         }
-        // Continue in the promotion's term, because commits are waiting. With branches, a new lineage is needed to set
-        // their ages.
+        // Reuse the term that the promotion has taken, because commits are waiting. If its lineage has branches, take a
+        // new term, whose lineage starts their retention periods.
         let promoted = self.backup.promoted.take().filter(|_| !must_take && !is_outbid && self.lease().is_some());
         let line =
             log.as_ref().map(|log| &log.line).filter(|line| Some(line.term) == promoted && line.branches.is_empty());
@@ -164,7 +165,8 @@ impl Shipper<'_> {
         self.stage.drop_term();
         self.rivals.own_up_to = Some(last_term + 1);
         let purpose = if self.backup.is_brief { Purpose::ShipOnce } else { Purpose::Ship };
-        // Winning the claim proves that there was no successor before it.
+        // A successful claim proves that no successor existed before it, so it also answers the fresh reads that are
+        // waiting now.
         let check = self.begin_check();
         let mut claimed = Claimed::after(&calls, last_term, reader.volume(), reader.history().last().epoch, purpose)?;
         // Skip the test in synchronous mode: commits wait for this term, and enabling the mode has tested the object
@@ -202,7 +204,8 @@ impl Shipper<'_> {
             self.deleted(refusal);
         }
         (self.note.term, self.note.is_paused, self.backup.anew, self.backup.adopt) = (line.term, false, false, false);
-        // Stop reporting the gap if it has expired, or the new lineage does not include it.
+        // Stop reporting log that was never shipped, once its states have expired or the new lineage does not cover
+        // that range.
         if line.horizon >= self.note.gap_below || position.floor < self.note.gap_below {
             self.note.gap_below = Lsn::NONE;
         }
@@ -221,8 +224,8 @@ impl Shipper<'_> {
         loop {
             let written = log::highest(&self.calls, LINES)?;
             let highest = log::highest(&self.calls, CLAIMS)?.max(written);
-            // Commits are waiting, and no other process has claimed since this volume did. The log is checked after the
-            // claim.
+            // Return at once: commits are waiting, and no other process has claimed a term since this volume did. The
+            // bucket's log is checked after the claim.
             if self.lease().is_some() && highest == self.note.term && written == highest {
                 return Ok(highest);
             }
@@ -256,7 +259,8 @@ impl Shipper<'_> {
         let synchronous_wait = self.lease().map(|lease| lease.min(stall_max / 2));
         Contender {
             volume: reader.volume(),
-            // A writer that needs a term does not yield to another backup of its own epoch.
+            // A writer that needs its own term for synchronous commit does not yield to another backup process of the
+            // same epoch.
             first_rival_epoch: reader.history().last().epoch + u64::from(self.must_own().is_some()),
             runs_once: self.backup.is_brief,
             promotion_wait: synchronous_wait.unwrap_or(self.backup.promotion_wait(stall_max)),

@@ -90,7 +90,8 @@ impl<M: StandbyVolume> Following<M> {
     }
 
     pub fn claim_once(&mut self, promotion: Promotion) -> Outcome<()> {
-        // Skip the preparation in the usual case, where the standby's last poll has just found nothing new.
+        // Skip catching up before the claim in the usual case, where the standby's last poll has just found nothing
+        // new.
         let is_current = promotion.vacancy.is_some()
             || promotion.end.is_none() && self.log.line.lease.is_some() && clock::since(self.asked) < 2 * super::LATE;
         if !is_current || !self.is_level() || self.misses == 0 {

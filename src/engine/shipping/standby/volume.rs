@@ -32,7 +32,8 @@ pub trait StandbyVolume {
     fn set_spans(&mut self, _: &[Span]) {}
     fn enter_term(&mut self, term: u64) -> Outcome<()>;
     fn apply(&mut self, piece: &Piece, log: &RemoteLog) -> Outcome<()>;
-    /// Shows the newest state of `log`. The volume's log is known to be correct at least up to `common`.
+    /// Makes the newest state of `log` the volume's current state. The volume's own log is known to be correct at least
+    /// up to `common`.
     fn jump(&mut self, common: Lsn, log: &RemoteLog) -> Outcome<()>;
     fn check_slots(&mut self) -> Outcome<()>;
     /// Fetches the log that a writer's recovery reads.
