@@ -59,7 +59,8 @@ impl OpenStore {
         open.unwrap_or_else(|| {
             let new = Arc::<OpenStore>::new_cyclic(|own| OpenStore::new(volume.clone(), own.clone()));
             *structure = Some(Arc::<OpenStore>::downgrade(&new));
-            // `compact` and `close` finish the merge and the freeing. A simulated volume keeps its own schedule.
+            // `compact` and `close` finish merging journals and freeing pages. In a simulated volume, commits trigger
+            // that work instead.
             if !volume.is_driven() {
                 let merger = new.lifetime.unpinned(&new.merger);
                 volume.free_unused_with(move |begun, purpose| {

@@ -260,7 +260,7 @@ pub(crate) struct ChangedEntries {
     new: TableState,
     /// One comparison for the table's tree, then one for each tree of its sorted runs, each with its peeked next key.
     trees: Vec<(How, Option<diff::ChangedKey>)>,
-    /// The next key in which the trees differ, once it was found.
+    /// The next key whose value differs between the older and the newer state's trees, once it has been found.
     of_trees: Option<TreeChange>,
     /// The remaining [`buffered_keys`], in descending order.
     buffered: Vec<Vec<u8>>,

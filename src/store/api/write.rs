@@ -62,7 +62,8 @@ pub struct WriteTxn {
     /// The state that the transaction reads. [`WriteTxn::renew_view`] may replace it.
     snapshot: Mutex<TxnSnapshot>,
     open: OpenTxn,
-    /// The turn of an exclusive transaction, or of one that has reserved tables. Other commits wait for it.
+    /// The transaction's place in the queue of table reservations, if it is exclusive or has reserved tables. Other
+    /// commits wait until this is dropped.
     turn: Option<HeldTurn>,
     seen: SeenPages,
     catalogue: Catalogue,

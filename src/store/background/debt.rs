@@ -51,8 +51,8 @@ impl DebtPayer {
         self.volume.pages_allocated() >= self.due_at.load(Ordering::Relaxed)
     }
 
-    /// Pays debt if a check is due. Called after each commit and each batch of staged pages, with no lock held. A
-    /// simulated volume keeps its own schedule.
+    /// Checks the debt if a check is due, and frees pages or merges if the debt is beyond its bound. Called after each
+    /// commit and each batch of staged pages, with no lock held. Does nothing in a simulated volume.
     pub fn pay_if_due(&self) {
         if !self.is_due() || self.volume.is_driven() {
             return;
@@ -99,7 +99,7 @@ impl DebtPayer {
         let debt = DebtFacts {
             page_size: self.volume.page_size() as u64,
             pages: self.volume.cleaner().pages_at_most(),
-            // The estimate reads pages, so skip it if this commit owes nothing.
+            // Estimating the unfreed pages takes reads, so skip that if this commit need not free any pages.
             unfreed: if turnover.pages_owed() > 0 { estimate_pages(&pages, parts)? } else { 0 },
             journals,
             has_excess_runs: has_excess_runs(&pages, catalogue)?,

@@ -34,12 +34,12 @@ pub(super) struct DebtFacts {
     pub has_excess_runs: bool,
 }
 
-/// The pages that were allocated and freed since the last payment.
+/// The numbers of pages allocated and freed since a commit last checked the debt.
 #[derive(Clone, Copy, Default)]
 pub(super) struct PageTurnover {
     pub allocated: u64,
     pub freed: u64,
-    /// Whether this is the process's first payment.
+    /// Whether this is the process's first check of the debt.
     pub is_first: bool,
 }
 
@@ -52,12 +52,12 @@ pub(super) struct Payment {
 }
 
 impl DebtFacts {
-    /// The number of remaining journals at which a payment's merge steps stop early.
+    /// A commit that merges to reduce the debt stops early once only this many journals remain.
     pub fn journals_after_payment(self) -> usize {
         if self.journals > JOURNALS_MAX {
             JOURNALS_MAX
         } else if self.has_excess_runs {
-            // Runs are merged only after all closed journals.
+            // Sorted runs are merged only after all closed journals have been merged.
             0
         } else {
             JOURNALS_USUAL

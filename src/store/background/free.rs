@@ -41,7 +41,8 @@ struct FreeStep {
     freed: Vec<PageId>,
     /// Child parts that remain for later steps.
     left: Vec<Part>,
-    /// The number of entries in freed leaves of removed ranges, by table number and count series.
+    /// The number of entries in the freed leaves of removed ranges, to subtract from the tables' entry counts. The key
+    /// is the table number and the `series` of its count.
     counted: BTreeMap<(u32, u32), u64>,
 }
 
@@ -94,7 +95,7 @@ impl FreeStep {
     }
 }
 
-/// Frees some pages of the most recently detached parts within `edit`, so that a full volume accepts the commit.
+/// Frees some pages of the most recently removed data as part of `edit`, so that a full volume accepts the commit.
 pub(crate) fn free_at_once(catalogue: &Catalogue, edit: &mut Edit) -> Result<(), StoreError> {
     FreeStep::of(edit, catalogue.detached(edit, STEP)?)?.free(catalogue, edit)
 }
@@ -114,23 +115,24 @@ struct Ready {
     at: Lsn,
 }
 
-/// Frees detached parts, and staged pages whose commit never came.
+/// Frees the parts of trees, files and values that commits have detached, and staged pages whose commit never came.
 pub(crate) struct Freeing {
     volume: Volume,
     locks: Arc<Locks>,
     lifetime: Arc<Lifetime>,
-    /// The first list page of each set of staged pages that is in use. An id can appear twice: the owner of staged
-    /// pages may outlive their commit, and a later set may get the same first page.
+    /// The sets of staged pages that are in use, each identified by the first page of its list of page ids. An id can
+    /// appear twice: the owner of a set may outlive its commit, and a later set may get the same first page.
     staged: Mutex<Vec<PageId>>,
     /// Serializes freeing steps, because the catalog keys that identify parts are reused.
     turn: Mutex<()>,
     pub lost: LostParts,
     pub reserve: RemovalReserve,
-    /// The number of freeing steps, plus the steps in which leaf shrinking freed log.
+    /// The number of steps that have freed pages, plus those that have freed log by shrinking leaves.
     pub(super) steps: AtomicU64,
     /// The number of pages that the steps have freed.
     pages: AtomicU64,
-    /// The end LSN of the last commit that freed parts itself. Changed under the tree lock.
+    /// The end LSN of the last commit that freed detached pages itself because the volume was full. Changed under the
+    /// tree lock.
     at_once: AtomicU64,
     is_running: AtomicBool,
     /// In a simulated volume, whether parts wait to be freed.
@@ -170,7 +172,7 @@ impl Freeing {
         self.pages.load(Ordering::Relaxed)
     }
 
-    /// Records that a commit ending at `lsn` has freed parts itself. The caller holds the tree lock.
+    /// Records that the commit ending at `lsn` has freed detached pages itself. The caller holds the tree lock.
     pub fn has_freed_at_once(&self, lsn: Lsn) {
         self.at_once.store(lsn.0, Ordering::SeqCst);
     }
@@ -180,7 +182,7 @@ impl Freeing {
         self.ended.lock().take()
     }
 
-    /// Protects the staged pages whose list starts at `first` from being freed.
+    /// Protects a set of staged pages from being freed. `first` is the first page of the set's list of page ids.
     pub fn keep_staged(&self, first: PageId) {
         self.staged.lock().push(first);
     }
@@ -195,7 +197,7 @@ impl Freeing {
         self.free_soon();
     }
 
-    /// The first list pages of the pages that are being staged.
+    /// The sets of staged pages that are in use, each identified by the first page of its list of page ids.
     pub fn staged(&self) -> Vec<PageId> {
         self.staged.lock().clone()
     }
@@ -210,7 +212,8 @@ impl Freeing {
     fn find_parts(&self) -> Result<Option<FreeParts>, StoreError> {
         let before = TxnSnapshot::new(self.volume.newest());
         let Some(catalogue) = Catalogue::find(&before)? else { return Ok(None) };
-        // Read the lists in use between two states. A list that only the second state has is new, not abandoned.
+        // Read the catalog's sets of staged pages both before and after reading which sets are in use. A set that
+        // appears only in the second read is new, not abandoned.
         let (before, in_use) = (catalogue.staged_lists(&before)?, self.staged.lock().clone());
         let snapshot = TxnSnapshot::new(self.volume.newest());
         let Some(catalogue) = Catalogue::find(&snapshot)? else { return Ok(None) };
@@ -269,8 +272,8 @@ impl Freeing {
         drop(trees);
         if pace != Pace::FullSpeed {
             self.volume.note_step(Pace::Step(STEP_BYTES), LAG_WITHOUT_DEADLINE);
-            // Let the next commit carry this step to the disks. Waiting at once would write the step alone, ahead of
-            // that commit.
+            // Pause, so that this freeing step is written to the disks together with the next commit. Waiting for the
+            // step at once would cost a separate write ahead of that commit.
             clock::sleep(PAUSE);
         }
         // Wait, so that freeing does not run ahead of the disks.
@@ -281,8 +284,9 @@ impl Freeing {
         Ok(())
     }
 
-    /// Finishes freeing before a commit that may have to wait for space. That commit would hold the tree lock, which
-    /// freeing needs, while the cleaner relocated the very pages that are due to be freed. The caller holds no lock.
+    /// If the log is near its size limit, frees unused pages before a commit that may have to wait for space. That
+    /// commit would hold the tree lock, which freeing needs, while the cleaner relocated the very pages that are due to
+    /// be freed. The caller holds no lock.
     pub fn free_before_growing(&self) {
         // Until the first commit no thread works on the parts that an earlier process has left.
         if (self.is_running.load(Ordering::Relaxed) || !self.volume.has_committed()) && self.volume.is_here() {
@@ -369,7 +373,8 @@ pub(crate) mod tests {
         (dir, store)
     }
 
-    /// A range is removed from the tree at once, and a key only by the merge.
+    /// Removes the value as a range, because that changes the tree at once. Removing a single key would wait for a
+    /// merge.
     fn remove_from_tree(store: &Store) {
         store.update(|txn| txn.table(BLOBS)?.remove_range(1..=1)).unwrap().1.wait().unwrap();
     }

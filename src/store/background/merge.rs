@@ -49,13 +49,14 @@ const STEP_KEYS: usize = 2048;
 const PREFETCHED: usize = 64;
 /// The maximum bytes of entries that are carried over to a newer journal because their leaves cannot be read.
 const LEFT_MAX: usize = 256 << 10;
-/// The maximum bytes carried over because the volume is full. The old journal must also be this much larger than them.
+/// The maximum bytes of entries that are moved to a newer journal because the volume is too full to merge them. The old
+/// journal must also be larger than these entries by this many bytes.
 const LEFT_IF_FULL: usize = 64 << 10;
 /// With less free space than this, freeing goes first. A merge step that waited for space would block it.
 const SPACE_FOR_STEP: u64 = 1 << 20;
 /// The number of entries sampled per table to estimate their typical length and the share of removals.
 const SAMPLED_ENTRIES: usize = 256;
-/// A step takes no further keys out of sorted runs once it has changed so many bytes of their pages.
+/// A merge step stops deleting keys from sorted runs once it has changed this many bytes of pages.
 const STEP_RUN_BYTES: usize = 1 << 20;
 
 /// The merge of one journal, in progress.
@@ -70,15 +71,16 @@ pub(crate) struct JournalMerge {
     /// The number of keys that are done.
     pub done: usize,
     rules: RunRules,
-    /// The pace of the current step, and the bytes per leaf that the previous step logged.
+    /// How much the current merge step may append, and the bytes per leaf that the previous step logged.
     pace: Pace,
     logged_per_leaf: usize,
-    /// Whether a pause or an explicit call started the merge, rather than further commits.
+    /// Whether the merge was started by a pause in commits or by an explicit call, rather than by further commits.
     is_last: bool,
     /// Whether space is reserved for the merge, and whether only that reserve was left when the last step was planned.
     has_reserve: bool,
     needs_reserve: bool,
-    /// The table of the last step, and the approximate keys per step if its inserts go to a sorted run.
+    /// The table of the last merge step, and the approximate number of keys per step if that table's inserts go to a
+    /// sorted run.
     table: Option<u32>,
     run_step_keys: Option<usize>,
     /// Whether the table's removals go to the sorted run too.
@@ -204,7 +206,8 @@ impl JournalMerge {
         Ok((count, leaves))
     }
 
-    /// The entry to merge for a key. None if it is hidden, or a newer journal has the key.
+    /// The oldest journal's entry for a key. None if a newer journal has the key, or a later write to the tree has
+    /// superseded the entry.
     fn entry<'l>(&self, layers: &'l BufferLayers, key: &SortedKey) -> Option<JournalEntry<'l>> {
         let found = layers.entry_of_oldest(key);
         seeded_bug!(HiddenKeyMerged: found = found.or_else(|| layers.0[0].entry_in_cell(key.cell)));
@@ -242,7 +245,8 @@ impl JournalMerge {
                 for_run.push((entry.key, entry.written()));
                 continue;
             }
-            // If the step ends before this key, the journal still determines its value.
+            // It is safe to delete the key from the runs even if this step does not get to write it to the tree,
+            // because the journal still determines its value.
             runs::remove(edit, &runs, entry.key)?;
             places.push(place);
             changes.push((entry.key, entry.written()));
@@ -274,8 +278,8 @@ impl JournalMerge {
         Ok(())
     }
 
-    /// Marks all remaining keys to be carried over, so that a full volume can free the journal. Fails if that gains no
-    /// space.
+    /// Marks all unmerged keys to be moved to a newer journal, so that a full volume can free this journal. Fails if
+    /// that gains no space.
     fn leave_rest(&mut self, pages: &TxnSnapshot, layers: &BufferLayers, reason: StoreError) -> Result<(), StoreError> {
         let mut bytes = self.left_bytes;
         let mut rest = Vec::new();
@@ -354,7 +358,7 @@ impl MergeWorker {
             },
         };
         merge.pace = pace;
-        // Freeing reports its own errors.
+        // Errors of freeing pages can be ignored here, because the code that frees them reports them.
         if !self.volume.has_space_for(SPACE_FOR_STEP) && matches!(self.freeing.free_some(), Ok(true)) {
             return Ok(MergeStep::Moved);
         }
@@ -383,8 +387,9 @@ impl MergeWorker {
         }
     }
 
-    /// Whether a close should leave the journals to the next writer, because their merge would read many leaves and
-    /// free little. Inherited journals are never left again, so short-lived processes cannot pile them up.
+    /// Whether a close should leave the journals to the next writer, because merging them would read many leaves and
+    /// free little. False if any journal comes from an earlier writer, so that short-lived processes cannot pile
+    /// journals up.
     pub(super) fn is_worth_leaving(&self) -> bool {
         if !self.volume.outgrows_cache() {
             return false;
@@ -422,8 +427,9 @@ impl MergeWorker {
         merge.leave_rest(&pages, &layers, full)
     }
 
-    /// Merges the entries that remove or replace long values ahead of their turn. Skips the entries in `checked`, and
-    /// adds the others to it. A merge takes space before it frees any, so a full volume cannot wait for key order.
+    /// Merges, out of key order, the journal entries that remove or replace long values, so that those values can be
+    /// freed. Skips the entries in `checked`, and adds the others to it. A merge takes space before it frees any, so a
+    /// full volume cannot wait for key order.
     fn detach_replaced_values(
         &self,
         (catalogue, mtr): (Catalogue, &Mtr),
@@ -435,12 +441,12 @@ impl MergeWorker {
             let Some(table) = catalogue.tree_entry(&pages, entry.table)? else { continue };
             match table.tree.get(&pages, entry.key) {
                 Ok(Some(Stored::Overflow { .. })) => {
-                    // The view would keep the values from being reclaimed.
+                    // Drop the view, because it would keep the replaced values from being reclaimed.
                     drop(pages);
                     self.detach_replaced((catalogue, mtr), entry)?;
                     pages = TxnSnapshot::new(self.volume.newest());
                 }
-                // The merge reports a lost leaf when it gets there.
+                // Skip a damaged leaf. The merge in key order reports it when it reaches that leaf.
                 Err(e) if !e.is_damage() => return Err(e),
                 _ => (),
             }
@@ -456,7 +462,7 @@ impl MergeWorker {
         (catalogue, mtr): (Catalogue, &Mtr),
         JournalEntry { table, key, .. }: JournalEntry<'_>,
     ) -> Result<(), StoreError> {
-        // The tree lock keeps commits from hiding keys meanwhile.
+        // Hold the tree lock, so that no commit writes a newer value to the tree before this older entry is applied.
         let _trees = self.locks.lock_trees()?;
         let layers = self.locks.lock_commits(mtr)?.journals(&self.volume)?.layers();
         let mut edit = Edit::new(&self.volume, mtr.again());
@@ -494,8 +500,8 @@ impl MergeWorker {
         }
         let mut mtr = edit.finish();
         for (list, _) in broken {
-            // End the list at the unreadable page, so that it can be freed. The pages that it named cannot be found,
-            // and stay.
+            // Overwrite the unreadable page of the journal's page list with zeros, which ends the list there so that it
+            // can be freed. The journal pages that it listed cannot be found, and stay allocated.
             mtr.put(list, vec![0; self.volume.page_size()]);
         }
         mtr.detaches();
@@ -555,8 +561,8 @@ impl MergeWorker {
         }))
     }
 
-    /// Merges the next keys. If a page is damaged, retries with a single leaf, and carries its keys over if that fails
-    /// too.
+    /// Merges the journal's next keys. If a page is damaged, retries with a single leaf. If that fails too, marks that
+    /// leaf's keys to be moved to a newer journal.
     fn merge_keys(&self, merge: &mut JournalMerge) -> Result<Option<Commit>, StoreError> {
         let mut count = 1;
         let mut merge_leaves = |merge: &mut JournalMerge, most| {
@@ -566,7 +572,7 @@ impl MergeWorker {
             let (planned, leaves) = merge.plan(&pages, most)?;
             count = planned;
             pages.prefetch(&leaves);
-            // The view would keep a full volume from freeing space for the step.
+            // Drop the view, because it would keep a full volume from freeing space for this merge step.
             drop(pages);
             self.append_step(merge, planned, leaves.len())
         };
@@ -590,7 +596,8 @@ impl MergeWorker {
     }
 
     fn append_step(&self, merge: &mut JournalMerge, count: usize, leaves: usize) -> Result<Commit, StoreError> {
-        // The tree lock keeps commits from hiding keys meanwhile.
+        // Hold the tree lock, so that no commit writes newer values to the trees before these older entries are
+        // applied.
         let trees = self.locks.lock_trees()?;
         let layers = self.locks.lock_commits(&merge.mtr)?.journals(&self.volume)?.layers();
         let mut edit = Edit::of_merge(&self.volume, merge.mtr.again());

@@ -32,7 +32,7 @@ const AFTER_FULL_MAX: Duration = Duration::from_secs(4);
 /// A commit that waits for the merge checks again after this time, even without a notification.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How far a caller needs the buffered entries to be merged.
+/// Where buffered entries must be when a merge returns: just out of the journals, or in their tables' trees.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MergeDepth {
     /// The entries may stay in sorted runs.
@@ -149,8 +149,8 @@ impl Merger {
         self.removals.load(Ordering::SeqCst)
     }
 
-    /// Wakes the merge thread so that it ends, once the store has no handle left. Returns the channel that its end
-    /// disconnects.
+    /// Wakes the merge thread so that it exits, once the store has no handle left. Returns a channel that is
+    /// disconnected when the thread has exited.
     pub fn end(&self) -> Option<Receiver<()>> {
         self.sleeper.unpark();
         self.ended.lock().take()
@@ -203,7 +203,7 @@ impl Merger {
         trouble.follow(self.volume.begin().timeline(), journals);
         change(&mut trouble);
         if has_held || trouble.holds() {
-            // A writer that has stopped reports its own condition.
+            // Clear `MergeStuck` if the writer has stopped, because a stopped writer reports a condition of its own.
             let is_watched = self.volume.takes_writes() && !self.lifetime.is_over();
             self.volume.report(ConditionKind::MergeStuck, trouble.cause().filter(|_| is_watched));
         }
@@ -271,7 +271,7 @@ impl Merger {
         let is_close = purpose == FreeingFor::Close;
         let is_left = is_close && *self.is_left.get_or_init(|| self.worker.is_worth_leaving());
         if is_close {
-            // After an error the next writer repeats a few steps.
+            // Save the progress of the merges of sorted runs. If that fails, the next writer only repeats a few steps.
             drop(self.locks.check_here().and_then(|()| self.work.lock().runs.save_progress()));
         }
         let depth = if is_close { MergeDepth::OutOfJournals } else { MergeDepth::IntoTrees };
@@ -366,7 +366,8 @@ struct MergerThread {
     /// The backoff after failures, and the end of the current pause.
     backoff: Backoff,
     paused_until: Instant,
-    /// Whether the last step failed. If entries were merely carried over, only the journal that received them waits.
+    /// Whether the last merge step failed. If it only moved entries to a newer journal, the pause applies to that
+    /// journal alone.
     has_failed: bool,
     /// Whether the thread has already cleared `has_merger`.
     has_ended: bool,

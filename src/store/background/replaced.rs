@@ -27,12 +27,12 @@ const VALUES_MAX: usize = 64;
 /// The number of a table, and one of its keys.
 type TableKey = (u32, Vec<u8>);
 
-/// One walk over the entries of all runs.
+/// One search through all sorted runs for entries that replace long values.
 #[derive(Default)]
 struct RunSearch {
     timeline: u64,
-    /// The runs at the start of the search. It is repeated only if they change, because writing a new long value
-    /// deletes its key from all runs.
+    /// The sorted runs at the start of the search. The search is repeated only if the runs change, because writing a
+    /// new long value deletes its key from all runs.
     runs: Vec<SortedRun>,
     /// The key at which the search continues. None once it is finished.
     next: Option<TableKey>,

@@ -114,7 +114,7 @@ struct RunSchedule {
     merges: Vec<RunMerge>,
     /// The number of the oldest journal when the merges were last planned.
     planned_at: Option<u64>,
-    /// The awaited merges cover all runs of the journals created before this LSN.
+    /// The merges that a caller is waiting for cover all sorted runs of the journals created before this LSN.
     awaited_below: Lsn,
     /// The highest level of any run when the merges were last planned.
     level: u8,
@@ -148,7 +148,8 @@ impl RunMerger {
         }
     }
 
-    /// Records that `keys` keys have left a journal. Each may be copied once per level, and once to the tree.
+    /// Adds the work for `keys` keys from a journal to what the merges of sorted runs must copy. Each key may be copied
+    /// once per level of runs, and once to the tree.
     pub fn owe(&mut self, keys: usize) {
         self.schedule.owed += keys * (usize::from(self.schedule.level) + 2);
     }
@@ -157,8 +158,9 @@ impl RunMerger {
         self.schedule.owed > 0
     }
 
-    /// Makes one step of merging into the trees the runs of the journals older than `before`, which must be merged
-    /// already. With `Lsn::NONE`, makes a step of any merge that is due. Returns whether there was work.
+    /// Makes one step of merging sorted runs into their trees. It covers the runs that came from journals older than
+    /// `before`, and those journals must be merged already. With `Lsn::NONE`, makes a step of any merge that is due.
+    /// Returns whether there was work.
     pub fn step(&mut self, before: Lsn) -> Result<bool, StoreError> {
         let mtr = self.volume.begin();
         if self.schedule.timeline != mtr.timeline() {
@@ -193,7 +195,7 @@ impl RunMerger {
         let pages = TxnSnapshot::new(self.volume.newest());
         self.freeing.reserve.resize_for_runs(&pages);
         let mut all = catalogue.all_runs(&pages)?;
-        // Skip the run of a journal that still exists, because it may get more entries.
+        // Skip a sorted run whose source journal still exists, because the run may get more entries.
         all.retain(|run| oldest.is_none_or(|oldest| run.id.journal < oldest));
         let registry = BufferRegistry::of(&pages.view);
         for runs in all.chunk_by(|a, b| a.table == b.table) {
@@ -223,7 +225,8 @@ impl RunMerger {
         Ok(())
     }
 
-    /// Makes a step of the next merge. A merge that fails lets all others go first, and then retries the same step.
+    /// Makes one step of the next merge of sorted runs. A merge that fails goes to the back of the queue, and later
+    /// retries the failed step.
     fn step_of_next(&mut self, mtr: &Mtr, before: Lsn) -> Result<bool, StoreError> {
         let next = self.schedule.merges.iter().rposition(|merge| before.is_none() || merge.is_awaited);
         let Some(at) = next else { return Ok(false) };
@@ -272,7 +275,7 @@ impl RunMerger {
         // The tree lock keeps commits from deleting keys from the source runs meanwhile.
         let trees = self.locks.lock_trees()?;
         let mut edit = Edit::of_merge(&self.volume, mtr.again());
-        // The reserve holds one copy of each entry, so merges between runs do not get it.
+        // The reserve has space to write each entry only once, so only merges into the tree may use it.
         if merge.plan.target.is_none() {
             edit.mtr().uses_reserve(ReserveUse::Merge);
         }
@@ -280,7 +283,8 @@ impl RunMerger {
         let mut entries = Vec::new();
         let mut bytes = 0;
         let usual = pace::run_step_bytes(pace::limits(self.volume.write_buffer_bytes()));
-        // A step into the tree is bounded by the leaves that were read ahead, so the pace need not limit it again.
+        // A step that writes to the tree is already limited to the prefetched leaves, so pacing need not limit it
+        // again.
         let most = if end.is_some() { usual } else { self.pace.limit(usual) };
         while bytes < most
             && let Some((key, value)) = left.next_change(&edit)?

@@ -36,7 +36,7 @@ pub(super) struct JournalShare {
     pub removals: f64,
     /// The volume is larger than its cache.
     pub is_large: bool,
-    /// Whether a pause or an explicit call started the merge, rather than further commits.
+    /// Whether the merge was started by a pause in commits or by an explicit call, rather than by further commits.
     pub is_last: bool,
     /// Whether the merge can use only the reserve, which is little larger than the entries themselves.
     pub needs_reserve: bool,

@@ -31,39 +31,42 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A pass ends after reading this much log in a row without a gain. The next pass continues from there.
+/// A pass of leaf shrinking ends after reading this much log in a row without freeing any. The next pass continues from
+/// there.
 const READ_IN_VAIN_MAX: u64 = 128 << 20;
-/// The number of removed keys that are sampled. A pass starts with the units that hold their leaves.
+/// The number of removed keys that are sampled. A pass of leaf shrinking starts with the ranges of log that hold the
+/// leaves of these keys.
 const SAMPLED_KEYS: usize = 32;
-/// After a pass without a gain, another is worth its reads once the log has grown by this much.
+/// After a pass of leaf shrinking that freed nothing, another pass is worthwhile once the log has grown by this much.
 const WORTH_A_PASS: u64 = 2 << 20;
 /// The maximum bytes of log, and the maximum number of leaves, in one MTR.
 const MTR_BYTES: u64 = 1 << 20;
 const MTR_LEAVES: usize = 1024;
 
-/// The bytes of log that freeing a unit takes.
+/// The bytes that must be written to free one unit, which is a range of log that is freed as a whole.
 #[derive(Clone, Copy, Default, Debug)]
 struct UnitCost {
-    /// The size of the unit's leaves after the rewrite.
+    /// The total size of the leaves in this range of log, once they are rewritten.
     leaves: u64,
     /// The bytes by which the leaves with buffered removals get shorter.
     removed: u64,
-    /// The size of everything else, which the cleaner must relocate afterwards.
+    /// The size of the other live data in this range of log, which the cleaner must relocate afterwards.
     others: u64,
-    /// Whether a journal or sorted run removes some of the unit's keys.
+    /// Whether a journal or sorted run removes a key of a leaf in this range of log.
     has_removals: bool,
 }
 
 impl UnitCost {
-    /// Whether rewriting the unit is worthwhile. The gain must pay for a checkpoint, and the cleaner must find the unit
-    /// dead enough. A small gain is accepted only for removals, or a volume that only grows would be rewritten
-    /// repeatedly before it is full.
+    /// Whether it is worthwhile to rewrite the leaves in a range of log, to free `frees` bytes. The gain must outweigh
+    /// the cost of a checkpoint, and enough of the range must be dead for the cleaner to take it. A small gain is
+    /// accepted only for removals, or a volume that only grows would be rewritten repeatedly before it is full.
     fn is_worth(self, frees: u64) -> bool {
         let most = if self.removed >= frees / 64 { frees / 16 * 15 } else { frees / 4 * 3 };
         self.leaves + self.others <= most && self.others <= frees / 4 * 3
     }
 
-    /// Whether the unit's removals can be applied with at most a small loss of space, which the reserve covers.
+    /// Whether the leaves in a range of log can be rewritten without their removed keys at a small loss of space at
+    /// most, which the reserve covers. Freeing the range gains `frees` bytes.
     fn can_apply_removals(self, frees: u64) -> bool {
         self.has_removals && self.leaves + self.others <= frees + frees / 32 && self.others <= frees / 4 * 3
     }
@@ -119,7 +122,7 @@ impl ShrunkLeaf {
         }
         if !kept.is_empty() {
             let image = leaf.image.insert(vec![0; bytes.len()]);
-            // With a longer prefix an insert might have to rewrite the page.
+            // Do not lengthen the leaf's common key prefix, or a later insert might have to rewrite the whole page.
             node::write(image, node.place(), &kept, node.prefix().len()).map_err(|damage| damage.at(page))?;
         }
         Ok(Some(leaf))
@@ -151,13 +154,14 @@ fn trees_of(
     Ok([entry.tree].into_iter().chain(catalogue.runs(pages, table)?.iter().map(|run| run.tree)).collect())
 }
 
-/// One walk over the units of the log.
+/// One pass of leaf shrinking over the ranges of log that can be freed.
 #[derive(Default)]
 struct ShrinkPass {
     left: VecDeque<LogRange>,
     /// The LSN at which the next pass starts.
     resumes_at: Lsn,
-    /// The end of the log and the number of removed keys when the pass started. None if it gained space or was blocked.
+    /// The end of the log and the number of removed keys when this pass of leaf shrinking started. None if the pass
+    /// freed space or was blocked.
     in_vain_at: Option<(Lsn, u64)>,
     /// The number of buffered removals when [`Shrinker::apply_removals`] last found none that it could apply.
     unappliable: usize,
@@ -171,7 +175,7 @@ pub(crate) struct Shrinker {
     replaced: ReplacedValues,
     /// Locked for the duration of a step, and before the tree lock.
     pass: Mutex<ShrinkPass>,
-    /// The number of keys removed by means of the reserve since the last gain.
+    /// The number of keys removed using the reserve since leaf shrinking last freed space.
     removed: AtomicU64,
     /// The number of leaves that shrinking has made shorter.
     rewritten: AtomicU64,
@@ -190,7 +194,7 @@ impl Shrinker {
         }
     }
 
-    /// A number that falls when the volume has fewer pages, or shorter leaves.
+    /// A measure of how full the volume is. It falls when pages are freed or leaves are shrunk.
     pub fn fill(&self) -> i64 {
         self.volume.pages_gained() - self.rewritten.load(Ordering::Relaxed) as i64
     }
@@ -227,14 +231,16 @@ impl Shrinker {
         self.next_unit(&mut pass)
     }
 
-    /// Frees the next unit, if a pass is in progress and less than `wanted` bytes are free. Returns whether it did.
+    /// Frees the next range of log by shrinking its leaves, if a pass is in progress and less than `wanted` bytes are
+    /// free. Returns whether it did.
     pub fn go_on_below(&self, wanted: u64) -> Result<bool, StoreError> {
         let mut pass = self.pass.lock();
         Ok(!pass.left.is_empty() && !self.volume.has_space_for(wanted) && self.next_unit(&mut pass)?)
     }
 
-    /// Rewrites all units that have leaves with buffered removals, with or without a gain. Afterwards the merge of
-    /// their journals needs no space. Returns whether there was such a unit. The caller holds no lock.
+    /// Rewrites every range of log that has leaves with buffered removals, even if that frees no space. Afterwards,
+    /// merging the journals of those removals needs no space. Returns whether there was such a range. The caller holds
+    /// no lock.
     pub fn apply_removals(&self) -> Result<bool, StoreError> {
         let mut pass = self.pass.lock();
         let layers = TxnSnapshot::new(self.volume.newest()).layers()?.unwrap_or_default();
@@ -251,7 +257,7 @@ impl Shrinker {
             }
             let Some(unit) = cleaner.contents_of(run) else { continue };
             let Some(others) = unless_damaged(self.rewrite(&unit, UnitCost::can_apply_removals))? else { continue };
-            // Stop if the unit was not freed: rewriting a second one would use up the remaining space.
+            // Stop if this range of log was not freed: rewriting a second one would use up the remaining space.
             if !cleaner.free_unit(&unit, others) {
                 return Ok(has_applied);
             }
@@ -275,7 +281,8 @@ impl Shrinker {
         Ok(catalogue.tables(&pages)?.iter().any(|(name, _)| is_users(name)))
     }
 
-    /// The units of a new pass. Older ones come first, because their leaves have deltas in newer ones.
+    /// The ranges of log that a new pass tries to free. Those with sampled removed keys come first. Otherwise older
+    /// ranges from `from` on come first, because their leaves have deltas in newer ones.
     fn units(&self, from: Lsn) -> Result<VecDeque<LogRange>, StoreError> {
         let mut all = self.volume.cleaner().units(self.volume.is_at_limit());
         let images = if all.is_empty() { BTreeSet::new() } else { self.images_of_removed()? };
@@ -301,7 +308,7 @@ impl Shrinker {
         Ok(images)
     }
 
-    /// Frees the next unit that is worth rewriting. If there is none, ends the pass and returns false.
+    /// Frees the next range of log whose leaves are worth rewriting. If there is none, ends the pass and returns false.
     fn next_unit(&self, pass: &mut ShrinkPass) -> Result<bool, StoreError> {
         let cleaner = self.volume.cleaner();
         let mut left = std::mem::take(&mut pass.left);
@@ -318,7 +325,7 @@ impl Shrinker {
             let Some(unit) = cleaner.contents_of(run) else { continue };
             read += unit.frees;
             let Some(others) = unless_damaged(self.rewrite(&unit, UnitCost::is_worth))? else { continue };
-            // Stop if the unit was not freed: rewriting a second one would use up the remaining space.
+            // Stop if this range of log was not freed: rewriting a second one would use up the remaining space.
             if !cleaner.free_unit(&unit, others) {
                 pass.in_vain_at.take_if(|_| cleaner.holder().is_some());
                 break;
@@ -331,8 +338,8 @@ impl Shrinker {
         Ok(false)
     }
 
-    /// Rewrites the leaves of a unit, and returns the bytes that are still live there. Returns None if `is_worth`
-    /// rejects the cost, or the leaves do not fit on the volume.
+    /// Rewrites the leaves in a range of log, and returns the bytes that are still live in that range. Returns None if
+    /// `is_worth` rejects the cost, or the leaves do not fit on the volume.
     fn rewrite(&self, unit: &UnitContents, is_worth: fn(UnitCost, u64) -> bool) -> Result<Option<u64>, StoreError> {
         let mtr = self.volume.begin();
         let pages = TxnSnapshot::new(self.volume.newest());
@@ -354,7 +361,7 @@ impl Shrinker {
             shorter += u64::from(after < before);
             leaves.push((page, after));
         }
-        // The view would keep the unit from being freed.
+        // Drop the view, because it would keep this range of log from being freed.
         drop(pages);
         if !is_worth(cost, unit.frees) {
             return Ok(None);
@@ -382,7 +389,7 @@ impl Shrinker {
         leaves: impl Iterator<Item = PageId>,
         for_cleaner: u32,
     ) -> Result<(), StoreError> {
-        // The tree lock keeps commits from hiding keys meanwhile.
+        // Hold the tree lock, so that no commit writes a key to the tree again before its buffered removal is applied.
         let trees = self.locks.lock_trees()?;
         let layers = self.locks.lock_commits(mtr)?.journals(&self.volume)?.layers();
         let mut edit = Edit::of_merge(&self.volume, mtr.again());

@@ -17,9 +17,10 @@ pub(super) struct MergeTrouble {
     timeline: u64,
     /// The error of the last step.
     failed: Option<String>,
-    /// Why entries were carried over to a newer journal, and an LSN below which that journal was created.
+    /// Why entries could not be merged and were moved to a newer journal, and an LSN before which that journal was
+    /// created.
     left: Option<(String, Lsn)>,
-    /// The value of the merger's removal counter before the step that encountered the error.
+    /// How many commits had removed tables or many buffered entries before the merge step that hit the error.
     removals: u64,
 }
 

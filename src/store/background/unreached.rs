@@ -24,7 +24,7 @@ pub(super) struct FreeParts {
     pub catalogue: Catalogue,
     /// The parts, each with its catalog key.
     pub parts: Vec<(Vec<u8>, Part)>,
-    /// The state in which the parts were found.
+    /// The state in which the detached parts were looked up.
     pub snapshot: TxnSnapshot,
 }
 
@@ -32,8 +32,8 @@ pub(super) struct FreeParts {
 pub(crate) struct LostParts {
     volume: Volume,
     locks: Arc<Locks>,
-    /// The parts whose pages could not be found, because data in use is damaged, too. The search reads all trees, so it is
-    /// repeated only for other parts, or on request.
+    /// The detached parts for which the search for unused pages failed, because data in use is damaged too. The search
+    /// reads all trees, so it is repeated only for other parts, or on request.
     searched_in_vain: Mutex<Vec<Part>>,
 }
 
@@ -47,9 +47,9 @@ impl LostParts {
         self.searched_in_vain.lock().clear();
     }
 
-    /// Replaces all detached parts with lists of the pages that are not in use. The caller holds the freeing step lock,
-    /// and `loss` is the error of its step. `begun` is an MTR begun before the state was read, and `at_once` is the end
-    /// of the last commit that freed parts itself.
+    /// Replaces all detached parts in the catalog with lists of the pages that are not in use. The caller holds the
+    /// lock for freeing steps, and `loss` is the error that its step hit. `begun` is an MTR begun before the state was
+    /// read, and `at_once` is the end of the last commit that freed detached pages itself.
     pub(super) fn replace(
         &self,
         FreeParts { catalogue, parts, snapshot }: FreeParts,
@@ -91,7 +91,8 @@ struct Unreached {
     pages: Vec<PageId>,
     /// The keys of the catalog entries that refer to some of these pages.
     entries: Vec<Vec<u8>>,
-    /// Entries of removed ranges that table counts still include, as (table number, count series, number of entries).
+    /// Entries of removed ranges that the tables' entry counts still include, as (table number, `series` of its count,
+    /// number of entries).
     counted: Vec<(u32, u32, u64)>,
 }
 
@@ -127,15 +128,16 @@ impl Unreached {
         Ok(Unreached { pages, entries, counted })
     }
 
-    /// Removes the old catalog entries. This must precede freeing any of the pages: if a disk brought the lost page
-    /// back, they would be freed twice.
+    /// Removes the catalog entries of the detached parts. This must precede freeing any of their pages: if a disk
+    /// brought the lost page back, the pages would be freed twice.
     fn forget_parts(&self, catalogue: &Catalogue, edit: &mut Edit) -> Result<(), StoreError> {
         self.entries.iter().try_for_each(|entry| catalogue.forget(edit, entry))?;
         self.counted.iter().try_for_each(|(table, series, entries)| uncount(catalogue, edit, *table, *series, *entries))
     }
 }
 
-/// Subtracts entries of removed ranges from a table's count, unless the count was restarted since.
+/// Subtracts the entries of removed ranges from a table's entry count, unless the count has been reset since the
+/// removal, which changes its `series`.
 pub(super) fn uncount(
     catalogue: &Catalogue,
     edit: &mut Edit,
@@ -149,7 +151,7 @@ pub(super) fn uncount(
     }
 }
 
-/// Names the pages in lists, which are freed like any other part.
+/// Writes the ids of `pages` into new pages, and adds these lists to the catalog for freeing in the background.
 fn detach_listed(catalogue: &Catalogue, edit: &mut Edit, pages: &[PageId]) -> Result<(), StoreError> {
     for named in pages.chunks((edit.page_size() - IDS_AT) / size_of::<u64>()) {
         let list = edit.alloc()?;

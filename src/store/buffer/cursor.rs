@@ -67,7 +67,8 @@ pub(crate) struct BufferCursor {
     parts: Vec<RunPart>,
     /// The entry that was peeked at each end, if any.
     peeked: [Option<PeekedVersion>; 2],
-    /// The number of keys that were passed over, because they are hidden or removed.
+    /// The number of keys that the cursor has skipped, because they are removed or a write to the tree has superseded
+    /// their entries.
     pub skipped: u64,
 }
 
@@ -170,7 +171,7 @@ impl BufferCursor {
             Some((layer, version)) => {
                 PeekedVersion { layer, place: version.place, counts: self.layers.counts(layer, version) }
             }
-            // Only later states have the key.
+            // The key was added to the buffer after this state, so it does not count.
             None => PeekedVersion { layer: next.0, place: next.1.first, counts: false },
         })
     }

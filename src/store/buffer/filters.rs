@@ -21,14 +21,15 @@ const OVERHEAD: u64 = 112;
 /// The keys of a journal that one step has merged.
 pub(crate) struct MergedKeys {
     pub journal: Journal,
-    /// The end of the log before the step. States with an older record of a leaf may lack entries that the step saw.
+    /// The end of the log before the merge step. A state whose version of a leaf is older than this may lack journal
+    /// entries that the step saw.
     pub after: Lsn,
     pub keys: RangeInclusive<Vec<u8>>,
 }
 
 #[derive(Clone)]
 pub(crate) struct LeafFilter {
-    /// The page's newest record, before and after its last relocation.
+    /// The LSN of the leaf's newest record, before and after the cleaner last relocated the leaf.
     heads: [Lsn; 2],
     bits: Arc<[u8]>,
     /// The merge step that wrote the leaf, if its keys came from a journal.

@@ -33,7 +33,7 @@ impl BufferHolder {
 pub(super) struct BufferHolders(Vec<Weak<BufferHolder>>);
 
 impl BufferHolders {
-    /// Gives buffers to a holder, and returns those that it held before.
+    /// Makes `holder` keep these write buffers in memory for its state, and returns the buffers that it kept before.
     pub fn give(&mut self, holder: &Arc<BufferHolder>, held: HeldBuffers) -> Option<HeldBuffers> {
         let before = holder.0.lock().replace(held);
         if before.is_none() {

@@ -14,16 +14,17 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use zerocopy::little_endian::U32;
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// The place of the first entry. Place 0 means no entry.
+/// The offset of the first entry in the buffer's memory. Offset 0 means no entry.
 pub(super) const FIRST_PLACE: u32 = 1;
-/// The maximum memory of an entry beyond its bytes in the journal: its links, two cells, its end, and its sorted key.
+/// The maximum memory of an entry beyond its bytes in the journal: its header, two slots of the hash index, its end
+/// offset, and its sorted key.
 pub(super) const OVERHEAD: usize = size_of::<VersionLinks>() + 2 * 4 + 4 + 24;
 
 /// The header that precedes each entry in the arena.
 #[derive(FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
 struct VersionLinks {
-    /// The key's cell in the index.
+    /// The key's position in the hash index.
     cell: U32,
     /// The number of the key's earlier versions, and the place of the last one.
     depth: U32,
@@ -42,7 +43,7 @@ pub(crate) struct BufferedVersion<'b> {
 }
 
 impl BufferedVersion<'_> {
-    /// The place of the next entry.
+    /// The offset of the next entry in the buffer.
     pub(super) fn end(&self) -> u32 {
         self.place + (size_of::<VersionLinks>() + self.entry.len()) as u32
     }
@@ -65,7 +66,7 @@ pub(crate) struct WriteBuffer {
     /// The end offset of each entry in the arena.
     ends: AtomicWords,
     len: AtomicU32,
-    /// The places of the entries that hide ranges.
+    /// The offsets of the `HideRange` entries in the buffer.
     hidden_ranges: RwLock<Vec<u32>>,
     /// The number of journal pages that have been read completely.
     pages_read: Mutex<usize>,
@@ -139,7 +140,7 @@ impl WriteBuffer {
         self.hidden_ranges.read().iter().copied().take_while(|place| *place < end).collect()
     }
 
-    /// The entry that begins at a place.
+    /// The entry that begins at the offset `place` in the buffer.
     #[inline]
     pub(super) fn version(&self, place: u32) -> BufferedVersion<'_> {
         let split = VersionLinks::ref_from_prefix(&self.arena.bytes()[place as usize..]).ok();
@@ -148,7 +149,7 @@ impl WriteBuffer {
         version.unwrap_or_else(|| unreachable!("a place is known only after its entry was appended"))
     }
 
-    /// The entries between two places, oldest first.
+    /// The entries between two offsets in the buffer, oldest first.
     pub(super) fn versions(&self, from: u32, end: u32) -> impl Iterator<Item = BufferedVersion<'_>> {
         let at = move |place: u32| (place < end).then(|| self.version(place));
         std::iter::successors(at(from), move |version| at(version.end()))
@@ -170,7 +171,7 @@ impl WriteBuffer {
         std::hint::black_box(lines.fold(0, |all, byte| all ^ byte));
     }
 
-    /// Prefetches the index cells and newest versions for the keys of these entries.
+    /// Prefetches, into the CPU cache, the hash index positions and the newest buffered entries of these entries' keys.
     pub fn prefetch<'e>(&self, entries: impl Iterator<Item = JournalEntry<'e>>) {
         let cells: Vec<u32> = entries.map(|entry| self.first_cell(entry.table, entry.key).0 as u32).collect();
         self.prefetch_cells(cells.into_iter());
@@ -196,7 +197,7 @@ impl WriteBuffer {
         }
     }
 
-    /// A key's newest version below a place.
+    /// A key's newest entry before the offset `end` in the buffer.
     #[inline]
     pub(super) fn find(&self, table: u32, key: &[u8], end: u32) -> Option<BufferedVersion<'_>> {
         self.below(self.cell_of(table, key).2?, end)

@@ -147,7 +147,7 @@ impl JournalBatch {
 /// The position at which a journal's next entry is written.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct JournalEnd {
-    /// The last list page, and the offset after its last id.
+    /// The last page of the journal's list of page ids, and the offset after the last id in it.
     list: PageId,
     listed: usize,
     /// The last journal page, the offset after its last entry, and the number of its deltas.
@@ -258,7 +258,7 @@ impl<'a> JournalPage<'a> {
     }
 }
 
-/// The ids of a journal's pages, read from its list pages.
+/// The ids of a journal's pages, read from the chain of pages that lists them.
 pub(super) struct JournalPages {
     lists: Vec<bytes::Bytes>,
     last_list: PageId,

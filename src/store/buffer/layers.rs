@@ -18,7 +18,7 @@ const SAMPLED_ENTRIES: u32 = 16;
 #[derive(Clone)]
 pub(crate) struct BufferLayer {
     pub buffer: Arc<WriteBuffer>,
-    /// The number of entries, and the place after the last one.
+    /// The number of the journal's entries that the state sees, and the buffer offset after the last one.
     pub count: u32,
     pub end: u32,
     /// The places of the entries that hide ranges.
@@ -26,7 +26,7 @@ pub(crate) struct BufferLayer {
 }
 
 impl BufferLayer {
-    /// A layer of the first `count` entries of `buffer`, which must have that many.
+    /// A state's part of a journal: the first `count` entries of `buffer`, which must have that many.
     pub fn new(buffer: Arc<WriteBuffer>, count: u32) -> BufferLayer {
         let end = buffer.end_of(count);
         BufferLayer { hidden_ranges: buffer.hidden_ranges(end), buffer, count, end }
@@ -36,7 +36,8 @@ impl BufferLayer {
         JournalSize { entries: self.count, bytes: WriteBuffer::bytes_below(self.end, self.count) }
     }
 
-    /// The estimated bytes of the layer's inserts, or 0 if they are too few to reserve space for their merge.
+    /// The estimated bytes of the inserts among these journal entries, or 0 if they are too few to reserve space for
+    /// their merge.
     pub fn inserts_to_reserve_for(&self) -> u64 {
         let bytes = u64::from(self.size().bytes);
         if bytes < RESERVED_FROM {
@@ -44,7 +45,7 @@ impl BufferLayer {
         }
         let mut sampled = 0;
         let mut inserted = 0;
-        // An odd step samples both kinds even if inserts and removals alternate.
+        // Sample at an odd interval, so that both inserts and removals are seen even if they alternate.
         for number in (0..self.count).step_by((self.count / SAMPLED_ENTRIES) as usize | 1) {
             let entry = self.buffer.version(self.buffer.end_of(number)).entry;
             sampled += entry.len() as u64;
@@ -58,7 +59,7 @@ impl BufferLayer {
         self.buffer.find_in_cell(cell, self.end).map(|version| version.entry)
     }
 
-    /// Whether an entry after the place `after` hides a range that contains the key.
+    /// Whether a `HideRange` entry after the buffer offset `after` covers the key.
     fn hides(&self, after: u32, JournalEntry { table, key, .. }: JournalEntry<'_>) -> bool {
         let later = self.hidden_ranges.iter().rev().take_while(|place| **place > after);
         later
@@ -72,8 +73,9 @@ impl BufferLayer {
 pub(crate) struct BufferLayers(pub Vec<BufferLayer>);
 
 impl BufferLayers {
-    /// The largest [estimate of any one journal](BufferLayer::inserts_to_reserve_for). This suffices because each
-    /// journal is freed before the next is merged.
+    /// The bytes of inserts for whose merge space must be reserved: the largest [estimate of any one
+    /// journal](BufferLayer::inserts_to_reserve_for). This suffices because each journal is freed before the next is
+    /// merged.
     pub fn inserts_to_reserve_for(&self) -> u64 {
         self.0.iter().map(BufferLayer::inserts_to_reserve_for).max().unwrap_or(0)
     }
@@ -96,7 +98,8 @@ impl BufferLayers {
             .for_each(|layer| layer.buffer.prefetch(keys.iter().filter_map(|key| oldest.entry_in_cell(key.cell))));
     }
 
-    /// The oldest layer's entry for a key, unless it is hidden or a newer layer has the key.
+    /// The oldest journal's entry for a key, unless a newer journal has the key or a later write to the tree has
+    /// superseded the entry.
     pub fn entry_of_oldest(&self, key: &SortedKey) -> Option<JournalEntry<'_>> {
         let (oldest, newer) = self.0.split_first()?;
         let version = oldest.buffer.find_in_cell(key.cell, oldest.end)?;
@@ -140,7 +143,7 @@ impl BufferLayers {
         versions.map(|version| version.entry.table)
     }
 
-    /// Whether these layers hide a range of `table` that `other` does not hide.
+    /// Whether this state's journals have a `HideRange` entry for `table` that `other` lacks.
     pub fn hides_more_than(&self, other: &BufferLayers, table: u32) -> bool {
         self.0.iter().any(|layer| {
             let mut more = layer.hidden_ranges.iter().filter(|place| **place >= other.end_in(layer));
@@ -148,7 +151,7 @@ impl BufferLayers {
         })
     }
 
-    /// The place at which this state's entries end in the journal of `layer`.
+    /// The buffer offset at which this state's entries end in the journal of `layer`.
     fn end_in(&self, layer: &BufferLayer) -> u32 {
         let own = self.0.iter().find(|own| own.buffer.journal == layer.buffer.journal);
         own.map_or(FIRST_PLACE, |own| own.end)

@@ -18,10 +18,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// mistaken for a complete one.
 static NEXT_NUMBER: AtomicU64 = AtomicU64::new(1 << 63);
 
-/// The pages of a journal that its list pages name.
+/// The ids of a journal's pages, as far as the chain of pages that lists them can be read.
 pub(crate) struct ListedPages {
     ids: Vec<PageId>,
-    /// The first list page that cannot be read, and the reason.
+    /// The first page of the journal's list of page ids that cannot be read, and the reason.
     pub broken: Option<(PageId, StoreError)>,
 }
 

@@ -15,14 +15,21 @@
 //!    fill the next journal, throttled to the speed of the merge (`pace`).
 //! 4. **Removed.** One MTR deletes the journal from the catalog, and its pages are freed in the background.
 //!
+//! Sorted runs reach the tree later (`background::run_rules`). Eight runs of one level are merged into one of the next.
+//! All of a table's runs are merged into its tree once they have as many entries as the tree, once they have cost
+//! readers as much as that merge would, or once two journals in a row have added no run or no journal is left.
+//!
 //! Reads are correct at every step, and after a crash, because of these invariants:
 //!
 //! - A view of the volume fully defines the state of the tables. Its pages say which journals exist and how many
-//!   entries each has, and the [`registry`] gives the view [`layers`] with exactly those entries. A commit's entries
-//!   are in one MTR, so they appear together or not at all (S3). They are decoded before they are written (I83).
-//! - Only the writer that created a journal appends to it, and only until a rewind. Every state therefore sees a prefix
-//!   of the same entries, and all states can share one index. To append to any other journal, a writer first gives it a
-//!   new identity.
+//!   entries each has. From the [`registry`] the view gets one *layer* per journal ([`layers`]): the journal's index,
+//!   limited to that many entries. A commit's entries are in one MTR, so they appear together or not at all (S3).
+//! - The writer checks that entries can be decoded before it writes them (I83), because one undecodable entry would
+//!   make its journal, and with it every table, unreadable in all six copies.
+//! - All states that have a journal see a prefix of the same entries, so they can share one index. A journal's
+//!   *identity* is its catalog entry, which includes its creation LSN, and each identity has its own index. Only one
+//!   writer appends under an identity, and only until a rewind. A writer that reopens a closed journal, for removals on
+//!   a full volume, first gives it a new creation LSN, because the old index may hold entries that a rewind undid.
 //! - A journal's entries stay in effect until the whole journal is removed, so a merge changes nothing that a reader
 //!   sees. Merging an entry twice is harmless, so an interrupted merge simply starts over. The removal follows the
 //!   merge's steps in the log, so it cannot survive a crash without them (S4).

@@ -4,8 +4,8 @@ use crate::store::buffer::index::OVERHEAD;
 use crate::store::catalogue::journals::JournalSize;
 use std::time::Duration;
 
-/// A journal is closed after this many bytes of log, or twice its own limit if that is more. Reading the journal reads
-/// all of that log.
+/// A journal is closed once the log has grown by this many bytes since its creation, or by twice the journal's size
+/// limit if that is more. Reading the journal reads all of that log.
 const LOG_MAX: u64 = 64 << 20;
 /// A journal is merged after this time without a commit.
 pub(crate) const IDLE: Duration = Duration::from_secs(1);
@@ -15,8 +15,8 @@ pub(crate) const AGE_MAX: Duration = Duration::from_secs(60);
 pub(crate) const COMMIT_MAX: u32 = 4 << 20;
 /// The share of a journal that commits may fill before the merge of the previous journal has made any progress.
 const HEAD_START: f64 = 0.3;
-/// Once leaf shrinking has started, it continues until this much space is free. Shrinking gains space as it removes
-/// keys, whereas a merge first costs space.
+/// Once a full volume has started to rewrite leaves without their removed keys, it continues until this much space is
+/// free. That gains space at once, whereas a merge first costs space.
 pub(crate) const SPACE_AFTER_SHRINKING: u64 = 16 << 20;
 /// The maximum bytes of entries that a step moves to or from sorted runs. Commits wait behind the step in the log.
 const RUN_STEP_BYTES: usize = 256 << 10;

@@ -43,7 +43,7 @@ struct RegisteredBuffers {
 }
 
 impl RegisteredBuffers {
-    /// Keeps the buffers of the state at `at`, and returns the buffers that they replace.
+    /// Keeps the write buffers of the state at `at` in memory, and returns the buffers that were kept before.
     fn keep(&mut self, at: Lsn, buffers: KeptBuffers) -> KeptBuffers {
         self.newest_at = self.newest_at.max(at);
         std::mem::replace(if at == self.newest_at { &mut self.newest } else { &mut self.past }, buffers)
@@ -78,8 +78,8 @@ impl BufferRegistry {
         view.structure()
     }
 
-    /// Returns a journal's buffer, or creates an empty one. Creating one evicts the buffers of older states beyond the
-    /// memory of two full buffers.
+    /// Returns a journal's buffer, or creates an empty one. Creating one evicts the buffers of older states if they
+    /// take more memory than two full buffers.
     pub fn buffer(&self, journal: Journal) -> Result<Arc<WriteBuffer>, StoreError> {
         let mut known = self.buffers.lock();
         let RegisteredBuffers { all, newest, holders, .. } = &mut *known;
@@ -96,8 +96,8 @@ impl BufferRegistry {
         Ok(new)
     }
 
-    /// Lets a new state hold the newest buffers, which it probably needs. Otherwise it would have to reread the
-    /// journals after their merge.
+    /// Makes a new state keep the newest write buffers in memory, because it probably needs them. Otherwise it would
+    /// have to reread the journals once they are merged.
     pub fn hold_newest(&self, holder: &OnceLock<Arc<BufferHolder>>) {
         let known = &mut *self.buffers.lock();
         if !known.newest.is_empty() {
@@ -152,7 +152,8 @@ pub(crate) fn read_layer(pages: &TxnSnapshot, buffer: Arc<WriteBuffer>) -> Resul
     let last_page = JournalPage::open(&bytes).map_err(|damage| damage.at(last))?;
     let count = last_page.before.saturating_add(last_page.count);
     if buffer.len() < count {
-        // The writer holds the filler lock from before its append until the buffer has the commit.
+        // Taking this lock waits for the writer, which holds it from before it appends a commit until the buffer has
+        // the commit's entries.
         let mut filler = buffer.filler();
         if buffer.len() < last_page.before {
             let unread: Vec<PageId> = ids.iter().skip(*filler.pages_read).take_while(|id| *id != last).collect();

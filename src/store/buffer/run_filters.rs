@@ -32,7 +32,7 @@ pub(crate) fn version(pages: &TxnSnapshot, run: &SortedRun) -> FilterVersion {
 /// The filters of one run, in order.
 #[derive(Default)]
 struct FilterCopy {
-    /// The first word of each filter's last key.
+    /// The first eight bytes of each filter's last key, as a number.
     heads: Vec<u64>,
     /// For each filter: where its last key begins in `bytes`, where its bits begin, and where they end.
     places: Vec<[usize; 3]>,

@@ -47,15 +47,15 @@ pub(crate) struct ViewState {
     is_rewound: bool,
     /// The catalog, and whether any table has a sorted run.
     catalogue: OnceLock<Option<(Catalogue, bool)>>,
-    /// The runs of the tables that were read first.
+    /// A cache of the sorted runs of the first few tables that were read in this state.
     runs: OnceLock<Box<[OnceLock<KeptRuns>; TABLES_MAX]>>,
     tables: [OnceLock<(Box<str>, TableEntry)>; TABLES_MAX],
-    /// The numbers of the tables that were counted first, and their lengths.
+    /// A cache of the entry counts of the first few tables that were counted in this state, by table number.
     lens: [OnceLock<(u32, u64)>; TABLES_MAX],
-    /// The layers that were found first. The reference is valid until they are evicted from `holder`.
+    /// The state's buffered entries, cached on first use. The reference is valid until they are evicted from `holder`.
     layers: OnceLock<Option<Weak<BufferLayers>>>,
     holder: OnceLock<Arc<BufferHolder>>,
-    /// In a rescue, the state's buffered entries, which the registry does not know.
+    /// In a rescue, the state's buffered entries. They are not shared with other states.
     rescued: OnceLock<Arc<BufferLayers>>,
     /// A direct-mapped cache of branch pages, indexed by page id.
     branches: OnceLock<Box<[KeptBranch]>>,
@@ -64,7 +64,7 @@ pub(crate) struct ViewState {
 struct KeptRuns {
     table: u32,
     runs: Vec<SortedRun>,
-    /// For single-key reads: the registry that owns the filter copies, and the filter version of each run.
+    /// For single-key reads: the registry that caches the runs' Bloom filters, and the version of each run's filters.
     filters: OnceLock<(Arc<BufferRegistry>, Vec<FilterVersion>)>,
 }
 
@@ -165,8 +165,8 @@ impl TxnSnapshot {
         // In a forked child the locks of the registry may be held forever.
         self.view.state().reads().check_here()?;
         let Some(KeptRuns { runs, filters, .. }) = self.kept_runs(table) else {
-            // On a state's first read, which may be its only one, finding the filter versions would cost as much as it
-            // saves.
+            // Skip the cached Bloom filters on a state's first read, which may be its only one. Finding their versions
+            // would cost as much as they save.
             let runs = self.runs(table)?;
             BufferRegistry::of(&self.view).run_waste.add(table, runs.len() as u64);
             return runs::get(self, &runs, key);

@@ -24,7 +24,7 @@ pub(crate) fn head_of(table: u32, key: &[u8]) -> KeyHead {
 #[derive(Clone, Copy)]
 pub(crate) struct SortedKey {
     pub head: KeyHead,
-    /// The place of the key's first version.
+    /// The buffer offset of the key's first entry.
     pub first: u32,
     /// The key's index cell, which leads to all its versions.
     pub cell: u32,
@@ -40,19 +40,20 @@ impl SortedKey {
         buffer.version(self.first).entry.key
     }
 
-    /// Compares this key with another, whose `head` is given. `key` is called only if the heads are equal.
+    /// Compares this key with another. `head` is the other key's table number and first bytes, and `key` is called for
+    /// the whole key only if those are equal.
     #[inline]
     pub fn order<'k>(&self, buffer: &WriteBuffer, head: KeyHead, key: impl FnOnce() -> &'k [u8]) -> Ordering {
         self.head.cmp(&head).then_with(|| self.bytes(buffer).cmp(key()))
     }
 }
 
-/// Keys in order. No two runs of a buffer have the same key.
+/// A sorted list of a buffer's keys, in memory. No key is in two of a buffer's lists.
 pub(crate) type KeyRun = Arc<Vec<SortedKey>>;
 
 #[derive(Default)]
 pub(crate) struct SortedKeys {
-    /// The keys below this place are in the runs.
+    /// The keys of all entries before this buffer offset have been sorted.
     end: u32,
     /// The key runs, longest first.
     runs: Vec<KeyRun>,

@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 /// The next entry, if one is left.
 pub(crate) type NextEntry = Result<Option<SharedEntry>, StoreError>;
-/// The next key that a layer knows of, if one is left, and its value if it has one.
+/// The next key, if one is left, with its value. The value is None if the key is removed or its entry is superseded.
 pub(crate) type NextKey = Result<Option<(SmallBytes, Option<Stored>)>, StoreError>;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -185,7 +185,7 @@ impl TableCursor {
         Ok(None)
     }
 
-    /// Like `next`, but also stops at each removed or hidden buffered key, so it never looks far ahead.
+    /// Like `next`, but also returns buffered keys that are removed or superseded, so that it never reads far ahead.
     #[inline]
     pub fn next_key(&mut self, end: RangeEnd, pages: &TxnSnapshot) -> NextKey {
         let Some(tree) = &mut self.tree else { return Ok(None) };

@@ -31,7 +31,8 @@ pub(crate) fn estimate_pages(pages: &impl ReadPages, parts: Vec<Part>) -> Result
     Ok((extrapolate(pages, small)? + extrapolate(pages, large)?).round() as u64)
 }
 
-/// Estimates the pages level by level. Each sampled part stands for an equal share of its level.
+/// Estimates the number of pages in detached subtrees, level by level. Each sampled subtree stands for an equal share
+/// of its level.
 fn extrapolate(pages: &impl ReadPages, mut level: Vec<Part>) -> Result<f64, StoreError> {
     let mut total = 0.0;
     let mut weight = 1.0;

@@ -24,7 +24,7 @@ pub(crate) fn blocks_of(stored: Stored) -> Blocks {
     stored.blocks().unwrap_or(Blocks::EMPTY)
 }
 
-/// The table of all contents, and the contents of one file.
+/// Returns the catalog entry of the table of file contents, and the block map of the file `number`.
 pub(crate) fn contents_of(
     catalogue: &Catalogue,
     pages: &impl ReadPages,

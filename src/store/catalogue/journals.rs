@@ -16,7 +16,7 @@ pub(crate) struct Journal {
     /// The end of the log when the journal was created. In a clone this may be an LSN of the origin's log, which
     /// implies no order.
     pub made_at: Lsn,
-    /// The journal's first list page.
+    /// The first page of the journal's list of page ids.
     pub list: PageId,
     pub limits: JournalSize,
 }

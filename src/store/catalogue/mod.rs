@@ -36,7 +36,7 @@ const MARK: &[u8; 8] = b"QSTORE01";
 const BUFFERED_MARK: &[u8; 8] = b"QSTORE02";
 /// The magic string of a store while it has sorted runs.
 const RUNS_MARK: &[u8; 8] = b"QSTORE03";
-/// The magic string from the first run with removals until no run is left.
+/// The magic string in page 0 from when a sorted run first holds removals until no sorted run is left.
 const REMOVALS_MARK: &[u8; 8] = b"QSTORE04";
 const ROOT_AT: usize = 8;
 const FIRST_PAGE_USED: usize = 16;
@@ -103,9 +103,9 @@ pub(crate) enum Part {
         level: u32,
         root: PageId,
     },
-    /// List pages, and the pages that they name: staged ones, or those of a merged journal.
+    /// A chain of pages that lists page ids, together with the listed pages: staged ones, or those of a merged journal.
     Listed(PageId),
-    /// List pages, without the pages that they name.
+    /// A chain of pages that lists page ids, without the listed pages.
     List(PageId),
     /// The pages of a tree without its overflow values, which another tree has taken over.
     TreeAlone(PageId),
@@ -319,7 +319,8 @@ impl Catalogue {
         Ok(all)
     }
 
-    /// The names whose entries differ between two states that have this catalog. `changed` are the pages that differ.
+    /// The table names whose catalog entries differ between two states that share this catalog. `changed` are the pages
+    /// that differ.
     pub fn changed_names(
         &self,
         old: &impl ReadPages,
@@ -365,7 +366,7 @@ impl Catalogue {
         self.tree.remove(pages, &table_key(name)).map(drop)
     }
 
-    /// Remembers a part that must be freed.
+    /// Records in the catalog that a part of a tree, file or value is unreferenced and must be freed.
     pub fn detach(&self, pages: &mut impl PagesMut, part: Part) -> Result<(), StoreError> {
         pages.must_free();
         let last = self.entries(LIMBO).next_back(pages)?.map(|(key, _)| decode_key::<(u8, u64)>(&key)).transpose()?;
@@ -390,22 +391,24 @@ impl Catalogue {
         Ok(all)
     }
 
-    /// The catalog key for the staged pages whose first list page is `list`.
+    /// The catalog key of a set of staged pages. `list` is the first page of the set's list of page ids.
     pub fn staged_key(list: PageId) -> Vec<u8> {
         own_key::<(u8, u64)>(&(STAGED, list.0))
     }
 
-    /// Records that pages are being staged. `list` is their first list page.
+    /// Records a new set of staged pages. `list` is the first page of the set's list of page ids.
     pub fn begin_staging(&self, pages: &mut impl PagesMut, list: PageId) -> Result<(), StoreError> {
         self.put(pages, &Catalogue::staged_key(list), &[])
     }
 
-    /// Removes the entry for the staged pages with this first list page. Returns whether it existed.
+    /// Removes the catalog entry of the staged pages whose list of page ids starts at `list`. Returns whether it
+    /// existed.
     pub fn end_staging(&self, pages: &mut impl PagesMut, list: PageId) -> Result<bool, StoreError> {
         Ok(self.tree.remove(pages, &Catalogue::staged_key(list))?.is_some())
     }
 
-    /// The first list page of each set of staged pages, including those left by a process that died.
+    /// All sets of staged pages, including those left by a process that died. Each is identified by the first page of
+    /// its list of page ids.
     pub fn staged_lists(&self, pages: &impl ReadPages) -> Result<Vec<PageId>, StoreError> {
         let (mut entries, mut all) = (self.entries(STAGED), Vec::new());
         while let Some((key, _)) = entries.next(pages)? {

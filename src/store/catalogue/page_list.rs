@@ -1,11 +1,12 @@
-//! Chains of pages that name other pages: those of a journal, or those that are staged for a commit.
+//! *List pages*: chains of pages that list the ids of a journal's pages, or of the pages staged for a commit.
 
 use crate::base::lsn::PageId;
 
-/// The offset of the page ids in a list page. The id of the next list page precedes them, and a 0 ends them.
+/// The offset of the page ids in each page of a chain. The id of the chain's next page precedes them, and a 0 ends
+/// them.
 pub(crate) const IDS_AT: usize = 8;
 
-/// The next list page, and the pages that a list page names.
+/// Decodes one page of a chain. Returns the chain's next page, and the page ids that this page lists.
 pub(crate) fn listed(page: &[u8]) -> (Option<PageId>, Vec<PageId>) {
     let ids = page.chunks_exact(8).map(|id| PageId(u64::from_le_bytes(id.try_into().unwrap_or_default())));
     let mut ids = ids.collect::<Vec<_>>().into_iter();

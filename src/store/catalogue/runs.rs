@@ -48,8 +48,9 @@ impl SortedRun {
         self.key_trees().chain([self.filters])
     }
 
-    /// Charges the run for `bytes` of long values written to its table. They count like entries toward the merge into
-    /// the tree, because a short entry of a later run may replace any of them, and only that merge frees the value.
+    /// Adds `bytes` of long values that were written to the run's table to the run's size. They bring the merge into
+    /// the tree forward as entries do, because a short entry of a later run may replace any of them, and only that
+    /// merge frees the value.
     pub fn charged(self, bytes: u64) -> SortedRun {
         let entry_len = (self.bytes / self.entries.max(1)).max(1);
         let entries = self.entries.saturating_add(bytes / entry_len);

@@ -16,10 +16,10 @@ const UNCOUNTED: u64 = 1 << 63;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct TreeEntry {
     pub tree: Tree,
-    /// The entries in the tree, and in the parts of removed ranges that have this `series` and are not freed yet. Removing a
-    /// range does not read its leaves, and freeing does.
+    /// The number of entries in the tree, plus those in subtrees of removed ranges that have this `series` and are not
+    /// freed yet. Removing a range does not read its leaves, so their entries are subtracted only when they are freed.
     count: u64,
-    /// Incremented whenever the count is restarted.
+    /// The generation of `count`, incremented whenever the count is reset.
     pub series: u32,
 }
 
@@ -47,8 +47,8 @@ impl TreeEntry {
         (self.count < UNCOUNTED / 2).then_some(self.count)
     }
 
-    /// Corrects the count, given that the earlier entry `then` should have had `count`. Returns None if the table was
-    /// counted meanwhile.
+    /// Corrects the table's entry count, given that the true count was `count` when the catalog entry was `then`.
+    /// Returns None if the table was counted meanwhile.
     pub fn corrected(self, then: TreeEntry, count: u64) -> Option<TreeEntry> {
         let is_same = self.entries().is_none() && self.series == then.series;
         is_same.then(|| TreeEntry { count: self.count.wrapping_sub(then.count).wrapping_add(count), ..self })

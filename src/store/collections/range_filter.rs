@@ -7,7 +7,7 @@ type KeyNumber = u128;
 pub(super) struct RangeFilter {
     /// The common prefix of the start keys of all ranges.
     prefix: Vec<u8>,
-    /// The first and the last number of each span, in order. No two overlap.
+    /// The first and the last `KeyNumber` of each span of keys that passes the filter, in order. No two spans overlap.
     spans: Vec<(KeyNumber, KeyNumber)>,
     /// The index in `spans` of the last search. The keys of a commit ascend, so the next result is often nearby.
     near: usize,

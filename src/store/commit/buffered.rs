@@ -20,7 +20,7 @@ use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
 use std::collections::BTreeMap;
 
-/// The entries of a commit, and the page versions and transaction that belong to it.
+/// A commit to a journal: its entries, the page versions that it read, and its transaction.
 struct JournalCommit<'c> {
     batch: &'c JournalBatch,
     mtr: &'c Mtr,

@@ -24,8 +24,8 @@ use crate::volume::mtr::Mtr;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-/// The number of keys whose leaves a direct commit reads before it takes the locks. With more keys it is a
-/// [`LongCommit`].
+/// The maximum number of keys whose leaves are prefetched, before the locks are taken, by a commit that changes the
+/// trees directly. With more keys it is a [`LongCommit`].
 const READ_AHEAD: usize = 8;
 /// A direct commit of this many keys first opens a journal, if none is open, so that commits to other tables can
 /// continue.
@@ -131,8 +131,8 @@ impl Committer {
         Ok(CommitStep::Done(commit))
     }
 
-    /// Returns the entries that hide the buffered keys of a direct commit, and makes space for them in the open
-    /// journal. Returns None if there are too many.
+    /// For a commit that changes the trees directly, returns the journal entries that invalidate the older buffered
+    /// values of its keys, and makes space for them in the open journal. Returns None if there are too many.
     fn prepare_journal(&self, state: &mut CommitState, set: &mut WriteSet) -> Result<Option<JournalBatch>, StoreError> {
         // Creating a table also reads the journals, because with a lost journal the new table would be unreadable too.
         if set.changed_tables().next().is_none() && !set.makes_users_table() {

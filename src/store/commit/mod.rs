@@ -53,9 +53,10 @@ use crate::volume::commit::Commit;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The maximum bytes of entries with which a direct commit hides buffered keys. If it needs more, it merges them first.
+/// The maximum bytes of `Hide` and `HideRange` entries with which a commit to the trees invalidates older buffered
+/// values. A commit that needs more first merges the journals.
 const HIDING_MAX: u32 = if cfg!(test) { 16 << 10 } else { 1 << 20 };
-/// How many merges a direct commit waits for, and how long it keeps other commits from its tables during each.
+/// How many merges a commit to the trees waits for, and how long it keeps other commits from its tables during each.
 const MERGES_MAX: (usize, Duration) = (4, Duration::from_secs(60));
 /// The maximum number of retries of a commit on a full volume that is no emptier than at an earlier try.
 const TRIES_IN_VAIN: usize = 8;
@@ -84,12 +85,12 @@ enum CommitStep {
     NeedsTurn,
     /// The commit cannot go to a journal.
     NeedsTrees,
-    /// The commit would have to hide too many buffered keys.
+    /// The commit would supersede too many buffered keys, so the journals must be merged first.
     NeedsMerge,
 }
 
-/// Bounds the retries of a commit on a full volume. A failed attempt may leave staged pages, and freeing them looks
-/// like a gain.
+/// Bounds the retries of a commit on a full volume. Otherwise it could retry forever: a failed attempt may leave staged
+/// pages, and freeing them looks like progress.
 #[derive(Default)]
 struct SpaceTries {
     lowest_fill: Option<i64>,
@@ -132,9 +133,9 @@ impl Committer {
         }
     }
 
-    /// Commits a transaction. `turn` is the reservation with which it began, if any.
+    /// Commits a transaction. `turn` is the reservation of tables with which it began, if any.
     pub fn commit(&self, set: &mut WriteSet, mut turn: Option<HeldTurn>) -> Result<Commit, StoreError> {
-        // No more user code runs, so prolonging the reservation cannot cause a deadlock.
+        // No more user code runs, so prolonging the reservation of the tables cannot cause a deadlock.
         turn.iter().for_each(|turn| turn.prolong(MERGES_MAX.1));
         let mut entries = set.as_entries(self.volume.page_size(), self.commit_max());
         let mut merges = 0;
@@ -148,8 +149,8 @@ impl Committer {
                 None => self.try_trees(set, own),
             };
             let step = match step {
-                // If this merge finds the volume full, the removal uses the reserve. The merge may need the very space
-                // that the removal frees.
+                // Merge here, so that the removal can fall back on the reserve if the merge finds the volume full. The
+                // merge may need the very space that the removal frees.
                 Ok(CommitStep::NeedsMerge) if merges == 0 && set.is_removal() => {
                     self.merger.merge_all(MergeDepth::OutOfJournals).and(step)
                 }

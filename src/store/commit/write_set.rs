@@ -32,7 +32,8 @@ use std::sync::Arc;
 /// read, so they are kept rare.
 const HIDDEN_ONE_BY_ONE: usize = 64;
 
-/// The bytes of keys and values that a removal may also write: per removed key or range, and in total.
+/// The bytes of keys and values that a commit may write and still count as a removal: per removed key or range, and in
+/// total.
 const BESIDE_REMOVAL: (usize, usize) = (32, 1024);
 
 /// The pseudo-name under which the list of tables is reserved. No table has this name.
@@ -74,7 +75,7 @@ impl OpenedTable {
         matches!(self.now, Now::Changed(None, ..))
     }
 
-    /// Whether the name leads to another tree afterwards, or to none.
+    /// Whether the commit makes the table's name refer to another tree, or to none.
     pub fn changes_its_entry(&self) -> bool {
         self.before.as_ref() != self.stored().map(|(entry, _)| entry)
     }
@@ -95,8 +96,8 @@ impl OpenedTable {
         Some((entry.number, keys))
     }
 
-    /// Adopts the name's entry in the newest state, or returns false if that is a conflict. Another transaction's load
-    /// or creation of the table is no conflict in itself: the keys that were read decide.
+    /// Updates the table's catalog entry to that of the newest state, or returns false if that is a conflict. Another
+    /// transaction's load or creation of the table is a conflict only if it changes keys that this transaction read.
     pub fn rebase(&mut self, newest: Option<&TableEntry>) -> bool {
         if self.before.as_ref() == newest {
             return true;
@@ -266,8 +267,8 @@ impl WriteSet {
         Ok(())
     }
 
-    /// The entries that hide the buffered values of all keys that the commit changes in the trees. None if they exceed
-    /// `most` bytes.
+    /// The `Hide` and `HideRange` entries that invalidate the buffered values of all keys that the commit changes in
+    /// the trees. None if they exceed `most` bytes.
     pub fn hiding(&self, layers: &Arc<BufferLayers>, most: u32) -> Option<JournalBatch> {
         let mut batch = JournalBatch::default();
         seeded_bug!(BufferedKeyStays: return Some(batch));
@@ -291,8 +292,8 @@ impl WriteSet {
     }
 
     /// Whether the commit removes ranges with a page's worth of buffered entries, or all buffered entries of a table.
-    /// The merge then needs less space, so a full volume should accept the commit. Smaller removals would use up the
-    /// space that is kept for this.
+    /// The merge then needs less space, so a full volume should accept the commit. Accepting smaller removals would use
+    /// up the space that is kept for such commits.
     pub fn spares_the_merge(&self, layers: &Arc<BufferLayers>, page_size: usize) -> bool {
         let mut bytes = 0;
         let mut is_enough = |table, range: ByteRange| {
@@ -328,8 +329,8 @@ impl WriteSet {
         }
     }
 
-    /// Puts all changes into the newest trees. Each table [has the newest entry](OpenedTable::rebase). `made` gets the numbers
-    /// of new tables.
+    /// Applies all changes to the newest trees. Each table must have been [rebased](OpenedTable::rebase) on the newest
+    /// state. `made` gets the numbers of new tables.
     pub fn apply(&self, edit: &mut Edit, made: &mut BTreeMap<String, u32>) -> Result<ChangedTrees, StoreError> {
         let catalogue = &self.catalogue;
         self.detach_old_tables(edit)?;

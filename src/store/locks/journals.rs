@@ -44,7 +44,7 @@ pub(crate) struct Journals {
     pub open: Option<OpenJournal>,
     /// The number of the newest journal that this writer inherited rather than created.
     last_found: u64,
-    /// The share of the oldest journal that is merged.
+    /// The fraction of the oldest journal that has been merged.
     pub merged: f64,
     /// The largest merge backlog since `closed` was last empty, in full journals.
     backlog: f64,
@@ -52,7 +52,7 @@ pub(crate) struct Journals {
     pub is_stuck: bool,
     /// Merged journals may have left sorted runs.
     pub has_runs: bool,
-    /// The LSN up to which the last successful check of the space for a merge is valid.
+    /// There was space to merge the journals at the last check. No new check is needed until the log reaches this LSN.
     has_space_until: Lsn,
 }
 
@@ -117,8 +117,8 @@ impl Journals {
         self.closed.extend(self.open.take().map(|open| BufferLayer::new(open.buffer, open.end.size.entries)));
     }
 
-    /// Closes the open journal if it costs opens or readers too much, and no other waits for the merge. Returns whether
-    /// it did.
+    /// Closes the open journal if it slows down readers or the next open of the store too much, and no other journal
+    /// waits to be merged. Returns whether it did.
     pub fn close_if_due(&mut self, volume: &Volume) -> bool {
         let is_due = self.open.as_ref().filter(|_| self.closed.is_empty()).is_some_and(|open| {
             let Journal { made_at, limits, .. } = open.buffer.journal;
@@ -164,7 +164,7 @@ impl Journals {
         volume.expect_frees_from(layers.0.first().map(|oldest| oldest.buffer.journal.made_at));
     }
 
-    /// The lag of the merges, for the pacer.
+    /// How far behind the merges are, for pacing background work. From 1 on, they run at full speed.
     pub fn merge_lag(&self, volume: &Volume) -> f64 {
         match (&self.closed[..], &self.open) {
             ([closed], _) if pace::is_wasteful(closed.size(), closed.buffer.wasted.load(Ordering::Relaxed)) => 1.0,
@@ -187,8 +187,9 @@ impl Journals {
         (all - done) / self.backlog.max(1.0)
     }
 
-    /// Whether there is space to merge the journals plus `more`. A merge takes space before it frees any, so a nearly
-    /// full volume keeps no journal. Any other volume reserves that space, in case another program fills the disk.
+    /// Whether there is space to merge the journals and `more` further entries. A merge takes space before it frees
+    /// any, so a nearly full volume keeps no journal. Any other volume reserves that space, in case another program
+    /// fills the disk.
     pub fn has_space_for_merge(&mut self, volume: &Volume, more: JournalSize) -> bool {
         let now = volume.appended();
         if now + u64::from(more.bytes) < self.has_space_until {
@@ -210,12 +211,12 @@ impl Journals {
         let held_up = if self.is_stuck { Admission::Direct } else { Admission::Wait };
         let had_space = !self.has_space_until.is_none();
         if !self.has_space_for_merge(volume, size) {
-            // Close only once, or each commit that hides a key would open another journal with the space kept for
-            // removals.
+            // Close the journal only when space first runs short. Otherwise each commit that writes a `Hide` entry
+            // would open another journal, using the space kept for removals.
             if had_space && self.closed.len() < CLOSED_MAX {
                 self.close();
             }
-            // The remaining space belongs to the merge.
+            // The remaining space is needed to merge the closed journals.
             return if self.closed.is_empty() { Admission::Direct } else { held_up };
         }
         if self.closed.len() >= CLOSED_MAX {
@@ -235,7 +236,8 @@ impl Journals {
         if is_full || is_ahead { held_up } else { Admission::Append }
     }
 
-    /// Like `admit`, during a long commit that needs the space `needed` in the open journal. No merge runs meanwhile.
+    /// Like `admit`, while a long commit changes the trees and needs the space `needed` in the open journal. No merge
+    /// runs meanwhile.
     pub fn admit_beside(&mut self, volume: &Volume, size: JournalSize, needed: JournalSize) -> Admission {
         let size = size.plus(needed);
         if self.has_capacity(size) && self.has_space_for_merge(volume, size) {
@@ -245,7 +247,7 @@ impl Journals {
         }
     }
 
-    /// Whether the open journal has capacity for `size` more.
+    /// Whether the open journal has capacity for further entries of this `size`.
     fn has_capacity(&self, size: JournalSize) -> bool {
         self.open.as_ref().is_some_and(|open| open.end.size.plus(size).fits(open.buffer.journal.limits))
     }
@@ -316,15 +318,17 @@ impl Journals {
         if self.closed.len() >= 2 * CLOSED_MAX {
             return Ok(None);
         }
-        // Use one MTR: if a refusal left an empty journal, freeing that would look like a reason to retry.
+        // Create the journal and append to it in one MTR. Otherwise a full volume could leave an empty journal behind,
+        // and freeing that would look like a reason to retry.
         let (mtr, mut new) = self.make(volume, base, batch.size(), volume.write_buffer_bytes().max(REMOVAL_MEMORY))?;
         let commit = new.append(mtr, volume.page_size(), batch).map_err(of_commit)?;
         self.set_open(volume, new, commit.lsn());
         Ok(Some(commit))
     }
 
-    /// Reopens the newest closed journal. Otherwise each process would add a journal that cannot be merged. It gets a
-    /// new `made_at`, and therefore a new buffer: the old buffer may have entries from before a rewind.
+    /// Reopens the newest closed journal, because otherwise each process would add a journal that the full volume
+    /// cannot merge. The journal gets a new `made_at`, and therefore a new buffer: the old buffer may have entries from
+    /// before a rewind.
     fn reopen_last(
         &mut self,
         volume: &Volume,
@@ -358,7 +362,7 @@ impl OpenJournal {
     #[inline]
     fn append(&mut self, mut mtr: Mtr, page_size: usize, batch: &JournalBatch) -> Result<Commit, WriteError> {
         let end = self.end.write(&mut mtr, page_size, batch)?;
-        // A reader whose view has the commit waits here until the buffer has it, too.
+        // Lock before appending, so that a reader whose view has the commit waits until the buffer has its entries too.
         let mut filler = self.buffer.filler();
         let commit = mtr.append()?;
         if batch.size().entries > 1 {

@@ -1,4 +1,4 @@
-//! The facts about the newest state that commits share. The commit lock guards them.
+//! What commits cache about the newest state, such as its catalog entries and journals. The commit lock guards it.
 
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalogue::journals::JournalSize;
@@ -32,7 +32,7 @@ pub(crate) struct LongCommit {
 pub(crate) struct CommitState {
     /// The long commit in progress, if any. Its thread holds the tree lock.
     pub long_commit: Weak<LongCommit>,
-    /// The number of rewinds before the facts were found.
+    /// The number of rewinds when the cached data was read.
     timeline: u64,
     catalogue: Option<Catalogue>,
     tables: HashMap<String, KnownTable, foldhash::fast::RandomState>,

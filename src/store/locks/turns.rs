@@ -47,11 +47,12 @@ impl TableScope {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum TurnKind {
-    /// A turn for one commit that had to wait. It blocks later reservations, but no other commit.
+    /// A place in the queue for one commit that had to wait. It blocks later reservations of tables, but no other
+    /// commit.
     Commit,
     /// A reservation for a closure on this thread, for at most this long. Conflicts are still detected.
     Reserved(Duration),
-    /// A reservation without a time limit.
+    /// A reservation of tables without a time limit.
     Exclusive,
 }
 
@@ -60,7 +61,7 @@ struct QueuedTurn {
     scope: TableScope,
     kind: TurnKind,
     thread: ThreadId,
-    /// Whether the turn has stopped waiting.
+    /// Whether this entry of the queue has stopped waiting, and holds its tables.
     has_begun: bool,
     /// The end of a reservation that has begun.
     until: Option<Instant>,
@@ -77,15 +78,15 @@ impl QueuedTurn {
             && self.scope.overlaps(scope)
     }
 
-    /// Whether this is a running reservation of the current thread. A commit from within its closure must not wait for
-    /// it.
+    /// Whether this is an unexpired reservation of tables by the current thread. A commit from within the closure that
+    /// holds the reservation must not wait for it.
     fn is_running_here(&self, now: Instant) -> bool {
         self.until.is_some_and(|until| now < until) && self.thread == std::thread::current().id()
     }
 }
 
-/// Whether the turn at `place` may begin. It yields to turns that have begun, and to earlier ones. However, an earlier
-/// turn that is waiting for a closure blocks nobody from other tables meanwhile.
+/// Whether the queue entry at `place` may begin. It yields to entries that have begun, and to earlier ones. However, an
+/// earlier entry that is itself waiting for a transaction's reservation blocks nobody from other tables meanwhile.
 fn may_begin(queue: &[QueuedTurn], place: usize, now: Instant) -> bool {
     let own = &queue[place];
     if own.kind != TurnKind::Exclusive && queue.iter().any(|other| other.is_running_here(now)) {

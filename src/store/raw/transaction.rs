@@ -32,8 +32,8 @@ pub(crate) struct VersionedFile {
 pub(crate) struct FileTxn {
     base: RawFile,
     changes: FileChanges,
-    /// Set once blocks have been staged. It is dropped after the view and the changes, which would keep it from
-    /// reclaiming space.
+    /// Reclaims space on drop if a full volume refused staged blocks. Set once blocks have been staged. It is dropped
+    /// after the view and the changes, which would keep it from reclaiming space.
     refusal_guard: Option<RefusalGuard>,
 }
 
@@ -80,7 +80,7 @@ impl FileVersion {
             return Ok((FileVersion { lsn, ..FileVersion::NONE }, is_changed));
         };
         let version = FileVersion::of(state, blocks)?;
-        // A state with unsettled commits may be followed by an earlier one.
+        // The LSN can go back if the known state had unsettled commits. That counts as a change.
         Ok((version, lsn < known.lsn || version.is_changed_since(state, known)?))
     }
 
@@ -110,7 +110,7 @@ impl VersionedFile {
         Ok(file)
     }
 
-    /// Another handle of the file, which notices the same rewinds.
+    /// Another handle of the file. It fails after any rewind since this handle was opened.
     pub fn again(&self) -> VersionedFile {
         let RawFiles { store, catalogue, opened } = &self.files;
         let files = RawFiles { store: store.clone(), catalogue: *catalogue, opened: opened.again() };
@@ -181,8 +181,8 @@ impl FileTxn {
         self.changes.write_at(&self.base.state, offset, bytes, |_| Ok(()))
     }
 
-    /// Moves to the newest durable state if the file is unchanged there. The old view would pin the log that was freed
-    /// since.
+    /// Moves the transaction to the newest durable state if the file is unchanged there. The old view would pin all log
+    /// that was freed since it was taken.
     fn renew_view(&mut self, file: &VersionedFile) {
         // After an error the transaction keeps its view.
         if let Ok(newest) = file.again().begin()
@@ -232,8 +232,8 @@ pub(crate) fn commit(
                 let detached = changes.apply(edit, blocks)?;
                 let header = blocks.page(edit, 0)?;
                 if let Some(header) = header.filter(|header| seen.contains_key(header)) {
-                    // In exclusive locking mode SQLite does not count its commits. Force a new header version, so that
-                    // readers notice.
+                    // In exclusive locking mode SQLite does not update the change counter in the file's header. Force a
+                    // new version of that page, so that readers notice the commit.
                     let page = edit.read(header)?;
                     if page[..] == store.volume().read(header)?[..] {
                         edit.mtr().patch(header, 0, &page[..1]);

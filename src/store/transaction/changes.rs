@@ -20,14 +20,14 @@ pub(crate) struct TableChanges {
     removed: RangeSet,
     /// The value of each key that was written. None: the key was removed.
     written: SharedMap<Option<Stored>>,
-    /// Keys whose value is an addition to a stored value that does not count as read. The commit recomputes them from
-    /// the newest state.
+    /// The keys to whose stored value the transaction adds an amount without reading it. The commit recomputes their
+    /// values from the newest state.
     pub added: SharedMap<Addition>,
     /// The approximate memory that the changes take.
     bytes: usize,
-    /// The stager, once a value has been staged.
+    /// The store's `Stager`, once the transaction has staged a value for this table.
     pub stager: Weak<Stager>,
-    /// The timeline of the staged values.
+    /// The number of rewinds when the values were staged.
     pub timeline: u64,
     /// The number of entries of the tree below the changes, if the transaction has loaded it.
     pub loaded: Option<u64>,
@@ -140,7 +140,7 @@ impl TableChanges {
         })
     }
 
-    /// Recomputes the value of each added key with `sum`.
+    /// Recomputes, with `sum`, the value of each key to which the transaction adds an amount.
     pub fn add_again<E>(&mut self, mut sum: impl FnMut(&[u8], Addition) -> Result<Stored, E>) -> Result<(), E> {
         for (key, addition) in self.added.iter() {
             self.written.insert(key.clone(), Some(sum(key, *addition)?));

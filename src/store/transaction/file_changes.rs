@@ -20,7 +20,7 @@ pub(crate) struct FileChanges {
     spill: Option<Spill>,
     /// Whether `base` was staged, and replaces the old contents.
     is_new: bool,
-    /// Contents that were written ahead, and replaced by later ones.
+    /// File contents that were staged, and then replaced by later ones.
     unused: Vec<Blocks>,
 }
 

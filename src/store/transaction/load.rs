@@ -174,7 +174,8 @@ impl<'d> Load<'d> {
         if let Some((tree, entries)) = ordered.filter(|_| needs_no_merge) {
             return Ok(Loaded { tree, entries, unused: self.unused, repeated: self.repeated });
         }
-        // The readers of `merged_max` runs take as much memory as one batch.
+        // Limit how many sorted batches are merged at once, so that their read buffers take as much memory as one
+        // batch.
         let merged_max = (self.sorted_max / (2 * BLOCK)).max(2);
         while self.runs.len() > merged_max {
             self.combine_runs(merged_max, &newest())?;
@@ -326,7 +327,7 @@ struct Merge<'p, P> {
     /// Whether the first source is the existing table, whose keys do not count as repeated.
     has_old: bool,
     page_size: usize,
-    /// The key that is being passed over.
+    /// The key whose entries `advance` is consuming.
     passed: Vec<u8>,
     /// The overflow values that were replaced.
     unused: Vec<Part>,
@@ -354,7 +355,7 @@ impl<'p, P: ReadPages> Merge<'p, P> {
         self.heads.peek().map(|head| (&head.key.0[..], head.value()))
     }
 
-    /// Passes over the first entry, and the entries that it replaces.
+    /// Consumes the entry with the lowest key, and the older entries with that key in other sources.
     fn advance(&mut self, mut scratch: Option<&mut Scratch>) -> Result<(), StoreError> {
         let mut is_first = true;
         while let Some(mut head) = self.heads.peek_mut() {

@@ -21,7 +21,8 @@ pub(crate) struct Merged {
     stored: StoredEntries,
     /// The keys that were read, and those that remain. None outside a write transaction.
     span: Option<SharedSpan>,
-    /// The remaining range before the last step. It is a field so that its allocation is reused.
+    /// A copy of the cursor's remaining range from before it last advanced. It is a field so that its allocation is
+    /// reused.
     before: ByteRange,
 }
 
@@ -30,13 +31,13 @@ pub(crate) struct Merged {
 struct StoredEntries {
     cursor: TableCursor,
     peeked: Peeked<Option<Stored>>,
-    /// The number of keys and ranges without entries that were passed over.
+    /// The number of removed keys and empty ranges that the cursor has skipped.
     skipped: u64,
 }
 
 impl StoredEntries {
-    /// Returns the next stored key, even if it has no value. A key of the transaction may come next, and then no later
-    /// key must be read.
+    /// Returns the next stored key, even if it is removed. Skipping it could read too far, because a key that the
+    /// transaction has written may come next.
     fn next(&mut self, end: RangeEnd, pages: &TxnSnapshot, changes: &TableChanges) -> NextKey {
         self.peeked.take_or(end, || {
             let Some((key, value)) = self.cursor.next_key(end, pages)? else { return Ok(None) };
@@ -147,7 +148,8 @@ impl Merged {
     }
 }
 
-/// Finds the entry at one end of `left`, and narrows `left` past the removed keys before it.
+/// Finds the first or last entry in the remaining range `left`, and narrows `left` to exclude the removed keys on the
+/// way.
 fn find(
     stored: &mut StoredEntries,
     left: &mut ByteRange,

@@ -23,7 +23,7 @@ pub(crate) struct CursorSpan {
 pub(crate) type SharedSpan = Arc<Mutex<CursorSpan>>;
 
 impl CursorSpan {
-    /// The parts that were read, from the front and from the back.
+    /// The key ranges that the cursor has read, from the front and from the back.
     fn read(&self) -> impl Iterator<Item = ByteRange> + use<> {
         let (from, to) = self.all.clone();
         let parts = match self.left.clone().filter(|left| !ranges::is_empty(left)) {
@@ -48,7 +48,7 @@ pub(crate) struct KeysRead {
     is_all: bool,
     /// Cursors that may still move.
     cursors: Vec<SharedSpan>,
-    /// The number of cursors at which the dropped ones are converted to ranges.
+    /// Once this many cursors are tracked, the dropped ones are replaced by the key ranges that they read.
     cursors_max: usize,
 }
 
@@ -103,7 +103,8 @@ impl TableReads {
         self.keys.lock().note_all();
     }
 
-    /// The span of a new cursor. All that the cursor passes is noted in `reads`.
+    /// Creates the record of a new cursor's progress through `all`. Every key that the cursor passes counts as read in
+    /// `reads`.
     pub fn span(reads: Option<&TableReads>, all: ByteRange) -> SharedSpan {
         let span = Arc::new(Mutex::new(CursorSpan { left: Some(all.clone()), all }));
         reads.inspect(|reads| reads.add(&span));

@@ -174,7 +174,8 @@ impl RunWriter {
 
 /// Reads a run. It holds up to two blocks and a key.
 pub(super) struct RunReader {
-    /// The part of the run that is not in `buffer` yet, except for the first `staged_read` bytes of its staged pages.
+    /// The part of the sorted batch that is not in `buffer` yet. The first `staged_read` bytes of its staged pages have
+    /// been read already.
     run: SpilledRun,
     staged_read: u64,
     buffer: Vec<u8>,

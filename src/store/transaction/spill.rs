@@ -15,8 +15,8 @@ use std::collections::BTreeMap;
 /// The blocks of a file that were written ahead. Dropping it frees them, unless they were committed.
 pub(crate) struct Spill {
     staged: StagedPages,
-    /// The staged blocks, oldest layer first. Staged pages cannot be freed, so a truncation only hides the end of a
-    /// layer, and starts a new one.
+    /// The staged blocks, as block maps that overlay each other, oldest first. Staged pages cannot be freed, so a
+    /// truncation only marks the end of a map as invalid, and starts a new map.
     layers: Vec<BlockLayer>,
 }
 

@@ -27,7 +27,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Bytes of pages in one MTR.
 pub(crate) const BATCH: usize = 4 << 20;
-/// Bytes of contents in one MTR. Longer values are written ahead of their commit.
+/// The maximum bytes of a file or value in one MTR. Longer values are staged ahead of their commit.
 pub(crate) const PART: usize = BATCH / 2;
 
 /// With less free space than this, dead log is reclaimed before a load or a stream.
@@ -43,9 +43,9 @@ pub(crate) struct Stager {
     freeing: Arc<Freeing>,
     merger: Arc<Merger>,
     payer: Arc<DebtPayer>,
-    /// The number of freed pages when all space was last reclaimed.
+    /// The total number of freed pages when the cleaner last reclaimed all dead log for staging.
     reclaimed_at: Mutex<Option<u64>>,
-    /// The number of times that staged pages have found the volume full.
+    /// The number of times that staging pages has failed because the volume was full.
     refusals: AtomicU64,
 }
 
@@ -108,7 +108,7 @@ impl Stager {
         appended
     }
 
-    /// A state that has all pages that were staged so far on this timeline.
+    /// A state that has all pages staged so far. `timeline` is the number of rewinds when they were staged.
     pub fn pages(&self, timeline: u64) -> TxnSnapshot {
         TxnSnapshot::of_staged(self.view(timeline))
     }
@@ -144,8 +144,8 @@ impl Stager {
     }
 }
 
-/// Reclaims space on drop, if a full volume refused staged pages meanwhile. The pages staged until then are dead log,
-/// which the next transaction could not reclaim under its own view, so every retry would be refused too.
+/// Reclaims space on drop, if a full volume refused staged pages during the guard's life. The pages staged before the
+/// refusal are dead log. The next transaction's view would pin that log, so every retry would be refused too.
 pub(crate) struct RefusalGuard {
     stager: Pinned<Stager>,
     refusals: u64,
@@ -173,7 +173,7 @@ pub(crate) struct StagedPages {
     /// The template for staging MTRs, so that they detect any rewind since staging began.
     mtr: Mtr,
     first: PageId,
-    /// The list page that is being filled, and the offset after its last id.
+    /// The last page of the list of staged page ids, and the offset after the last id in it.
     last: PageId,
     used: usize,
 }
@@ -252,7 +252,8 @@ impl StagedPages {
         Ok(())
     }
 
-    /// Hands the staged pages over to the structures that refer to them, as part of `commit`. The list pages are freed.
+    /// Hands the staged pages over to the structures that refer to them, as part of `commit`. The pages that list their
+    /// ids are freed.
     pub fn end(&self, commit: &mut impl PagesMut) -> Result<(), StoreError> {
         if !self.catalogue.end_staging(commit, self.first)? {
             // The pages were abandoned, and their ids may have been reused.

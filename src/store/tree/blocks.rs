@@ -97,7 +97,7 @@ pub(crate) fn read_blocks(
 impl Blocks {
     pub const EMPTY: Blocks = Blocks { len: 0, root: HOLE };
 
-    /// The whole map as a part to be freed. None if it has no page.
+    /// The whole block map, as a part to be freed. None if it has no page.
     pub fn detached(self, page_size: usize) -> Option<Detached> {
         (self.root != HOLE).then(|| Detached { level: levels(page_size, self.len), root: self.root })
     }
@@ -270,7 +270,7 @@ impl Blocks {
         Ok(new)
     }
 
-    /// Makes the contents shorter or longer. Returns the parts of the map that are not in use afterwards.
+    /// Sets the length of the file or value. Returns the parts of its block map that are no longer in use.
     pub fn set_len(&mut self, pages: &mut impl PagesMut, len: u64) -> Result<Vec<Detached>, StoreError> {
         let detached = self.cut(pages, len)?;
         self.grow(pages, len)?;

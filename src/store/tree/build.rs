@@ -21,7 +21,7 @@ pub(crate) struct Builder {
 /// A page that is being filled.
 #[derive(Default)]
 struct Level {
-    /// The separator before the page.
+    /// The separator key between this page and the previous one on its level.
     separator: Vec<u8>,
     /// The first child; 0 in a leaf.
     first: PageId,

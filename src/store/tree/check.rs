@@ -64,7 +64,7 @@ impl Tree {
     }
 }
 
-/// Checks the subtree at `page`. Its keys must be at or above the first fence, and below the second.
+/// Checks the subtree at `page`. Its keys must be at or above the given lower bound, and below the upper bound.
 fn check(
     pages: &impl ReadPages,
     page: PageId,

@@ -57,7 +57,7 @@ fn detach(
     let level = Some(node.place().level);
     let children = (start..=end).map(|child| node.child(child)).collect::<Result<Vec<_>, _>>().map_err(damaged)?;
     drop(bytes);
-    // The children that go: all between the edges, and an edge if nothing is left of it.
+    // The children to remove: all between the two at the range's edges, and each of those two if it becomes empty.
     let mut gone = start + 1..end;
     match children[..] {
         [] => return Err(node::OUT_OF_ORDER.at(page)),

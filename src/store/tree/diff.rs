@@ -171,7 +171,7 @@ fn branches_above(
         let Some(key) = key_below(pages, *page, table)? else { continue };
         let (path, leaf) = tree.descend(pages, &key)?;
         let path: Vec<_> = path.iter().map(|step| step.branch).chain([leaf]).collect();
-        // A changed page that is not on the path has been detached.
+        // A changed page that the search for its own key does not reach has been removed from the tree.
         if let Some(depth) = path.iter().position(|on_path| on_path == page) {
             above.extend(&path[..depth]);
         }
@@ -217,7 +217,7 @@ pub(super) fn key_below(pages: &impl ReadPages, mut page: PageId, table: u32) ->
     let mut above = None;
     loop {
         let bytes = match pages.read(page) {
-            // The page was freed, so its parent has changed too.
+            // The page was freed. Its parent has then changed too, so this page can be ignored.
             Err(StoreError::Read(ReadError::NoSuchPage(_))) => return Ok(None),
             bytes => bytes?,
         };

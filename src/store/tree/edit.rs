@@ -24,7 +24,7 @@ pub(crate) struct Edit {
     volume: Volume,
     mtr: Mtr,
     changed: BTreeMap<PageId, Changed>,
-    /// Whether new pages will be staged. If so, changed blocks move to new pages.
+    /// Whether new pages will be staged. If so, a changed block of a file or value is written to a new page.
     is_staging: bool,
     /// Whether the edit has detached a part that must be freed in the background.
     pub must_free: bool,
@@ -130,7 +130,7 @@ impl Edit {
         Ok(())
     }
 
-    /// Records that a redo log has moved on from this page to the next.
+    /// Records that a database's redo log file has moved on from writing this page to the next one.
     #[cfg(any(feature = "mount", feature = "sqlite"))]
     pub fn leave_redo_page(&mut self, page: PageId) {
         let untouched = Changed::Unread { offset: 0, bytes: Vec::new(), is_last: false };

@@ -60,7 +60,8 @@ pub(crate) trait PagesMut: ReadPages {
         self.edit(page).map(|page| page[at..][..bytes.len()].copy_from_slice(bytes))
     }
 
-    /// Whether a block must get a new page when it is written. Then it can be written ahead of the commit.
+    /// Whether writing a block of a file or value must allocate a new page for it, so that the block can be staged
+    /// ahead of the commit.
     fn must_move(&self, _page: PageId) -> bool {
         false
     }

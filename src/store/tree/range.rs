@@ -19,7 +19,7 @@ pub(super) struct Cut {
 }
 
 impl Cut {
-    /// The cuts at the start and end of a range. None is the end of the tree.
+    /// Converts the bounds of a range to positions between keys. None is the end of the tree.
     pub fn range(from: Bound<&[u8]>, to: Bound<&[u8]>) -> (Cut, Option<Cut>) {
         let cut = |key: &[u8], after| Cut { key: key.to_vec(), after };
         let from = match from {
@@ -49,15 +49,15 @@ pub(crate) struct Entries {
     leaf: Option<Leaf>,
 }
 
-/// A leaf, with the part of its entries that lies between the cuts.
+/// A leaf, with the part of its entries that lies within the cursor's range.
 #[derive(Debug)]
 struct Leaf {
     page: PageId,
     bytes: Bytes,
     from: usize,
     to: usize,
-    /// The index in this leaf of the cursor's cut, on the side that is being read. The cut catches up with the returned
-    /// entries only when it is needed.
+    /// The index in this leaf of the cursor's bound, on the side that is being read. The bound is moved past the
+    /// returned entries only when it is needed.
     cut: usize,
     /// Whether the leaf was loaded for reading forward rather than backward.
     forward: bool,
@@ -178,7 +178,7 @@ impl Entries {
         }
     }
 
-    /// Moves the range's cut to the last entry that was returned.
+    /// Moves the cursor's bound past the last entry that was returned.
     fn move_cut(&mut self) -> Result<(), StoreError> {
         let Some(leaf) = &mut self.leaf else { return Ok(()) };
         if leaf.forward && leaf.from > leaf.cut {
@@ -261,7 +261,7 @@ impl Tree {
         Ok(self.leaf_of(pages, |node| Ok(node.len()))?.0)
     }
 
-    /// The first leaf that may have keys behind `from`, or the last one that may have keys before `to`.
+    /// The first leaf that may have keys after `from`, or the last one that may have keys before `to`.
     fn leaf(&self, pages: &impl ReadPages, from: &Cut, to: Option<&Cut>, forward: bool) -> Result<Leaf, StoreError> {
         let mut border = None;
         let end = |node: &Node<'_>| to.map_or(Ok(node.len()), |to| node.before(&to.key, to.after));

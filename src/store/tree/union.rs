@@ -32,9 +32,10 @@ pub(crate) struct ManyTrees {
     parts: Vec<UnionPart>,
     /// The end that was read last.
     end: RangeEnd,
-    /// The parts that have a peeked entry at `end`, each with the first word of its key. The next to return is last.
+    /// The trees that have a peeked entry at `end`, each as the first eight bytes of that key and its index in `parts`.
+    /// The next one to return is last.
     queue: Vec<(u64, usize)>,
-    /// The parts that are not in `queue`, unless they are known to be empty.
+    /// The indexes of the trees that are not in `queue`, except those known to have no entries left.
     unread: Vec<usize>,
     /// Counts the removed keys that are passed over.
     skipped: Option<Arc<AtomicU64>>,
@@ -61,7 +62,7 @@ impl ManyTrees {
         self.unread.extend(self.queue.drain(..).map(|(_, part)| part));
     }
 
-    /// Compares the keys of two members of the queue.
+    /// Compares the peeked keys of two trees in `queue`.
     #[inline]
     fn order(&self, a: (u64, usize), b: (u64, usize)) -> Ordering {
         let key = |part: usize| self.parts[part].peeked[self.end as usize].as_ref().map(|(key, _)| &key[..]);

@@ -168,7 +168,7 @@ macro_rules! variable {
     )*};
 }
 
-/// Implements further key prefixes. Each line has the key type and a type of its prefixes.
+/// Implements `KeyPrefix` for further types. Each line has the key type, and a type that is accepted as its prefix.
 macro_rules! prefixes {
     ($($type:ty, $prefix:ty;)*) => {$(
         impl KeyPrefix<$type> for $prefix {

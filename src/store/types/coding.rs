@@ -300,7 +300,7 @@ fn not_of_type(DecodeError(what): DecodeError, bytes: &[u8], name: &str) -> Deco
     let len = bytes.len();
     let shown = bytes[..len.min(SHOWN_MAX)].escape_ascii().to_string().replace("\\\"", "\"");
     let more = if len > SHOWN_MAX { "..." } else { "" };
-    // The names of the serde types stay the same when the program's type changes, so the advice differs.
+    // `Json` and `Postcard` keep their type names when the program's type changes, so they need different advice.
     let advice = if name.contains(super::JSON) || name.contains("quorate::Postcard") {
         "read them with a matching type, or rewrite the entry: see \"Changing a type\" in the manual"
     } else {

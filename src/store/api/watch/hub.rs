@@ -47,10 +47,11 @@ pub(crate) struct WatchHub {
     pub(super) feed: Feed,
     /// Locked for a whole round, so the methods of a watch never take this lock.
     group: Mutex<WatchGroup<Weak<Subscription>>>,
-    /// The state that the group has reached, while it has members. It changes only after the affected watches have
-    /// left.
+    /// The state that the group of caught-up watches has reached, unless the group is empty. It advances only after the
+    /// watches that the newer state affects have left the group.
     group_state: Mutex<Option<Arc<ReadTxn>>>,
-    /// The starting state of the newest watch created since the last round, which further new watches can share.
+    /// The starting state of the newest watch created since the watch thread's last round. Further new watches can
+    /// share this state.
     last_base: Mutex<Weak<ReadTxn>>,
     state: Mutex<HubState>,
     sleeper: Arc<Sleeper>,
@@ -71,9 +72,9 @@ struct HubState {
     has_thread: bool,
 }
 
-/// The result of a round.
+/// The result of one round of the watch thread, in which it advances the watches to the newest state.
 struct RoundEnd {
-    /// An LSN that the watches have reached. `None` if all of them are waiting for their users.
+    /// An LSN that the watches have reached. `None` if every watch is waiting for its user to take changes or an error.
     seen: Option<Lsn>,
     /// Whether no watch had to be advanced individually.
     was_idle: bool,
@@ -95,7 +96,8 @@ struct Inbox {
     error: Option<StoreError>,
     /// Set by an error. The thread retries the watch only when its user waits again.
     is_paused: bool,
-    /// The watch has no position, and no changes up to the group's state but the unread ones.
+    /// Whether the watch advances with the group of caught-up watches. If so, it has no position of its own, and
+    /// `unread` has all its pending changes up to the group's state.
     follows_group: bool,
     waker: Option<Waker>,
 }
@@ -250,7 +252,8 @@ impl WatchHub {
         };
         let new = panics::caught(compare).ok().and_then(Result::ok);
         if new.is_none() {
-            // Dissolve the group: each watch then hits the error by itself, and recovers from it or reports it.
+            // Take all watches out of the group. Each then hits the error by itself, and recovers from it or reports
+            // it.
             group.take_all(&mut concerned);
         }
         concerned.iter().filter_map(Weak::upgrade).for_each(|watch| watch.leave_group(&mut watch.position.lock()));
@@ -297,7 +300,8 @@ impl Subscription {
         self.hub.state.lock().single.insert(self.number, Arc::downgrade(self));
     }
 
-    /// Moves the watch into the group, if its position is the group's state or the group has no state.
+    /// Moves the watch into the group of caught-up watches, if the watch has reached the group's state or the group is
+    /// empty.
     fn join(self: &Arc<Self>, position: &mut Option<WatchPosition>, group: &mut WatchGroup<Weak<Subscription>>) {
         let Some(own) = position.as_ref().and_then(WatchPosition::reached) else { return };
         let state = self.hub.group_state.lock().clone().unwrap_or_else(|| own.clone());
@@ -327,8 +331,8 @@ impl Subscription {
         self.advance(&mut position, &mut round);
     }
 
-    /// Finds the changes up to the round's state, as far as the inbox has space. May read from disk. Returns false if
-    /// the watch cannot continue until its user has taken changes or an error.
+    /// Advances the watch to the newest state of this round, collecting changes while its inbox has space. May read
+    /// from disk. Returns false if the watch cannot continue until its user has taken changes or an error.
     fn advance(&self, position: &mut Option<WatchPosition>, round: &mut WatchRound<'_>) -> bool {
         let Some(position) = position else { return true };
         loop {

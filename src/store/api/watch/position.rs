@@ -22,8 +22,8 @@ pub(super) struct Watched {
     pub keys: KeySpan,
 }
 
-/// The newest state and the comparisons that all watches share in one round, since most advance between the same
-/// states.
+/// What all watches share in one round of the watch thread: the newest state, and the comparisons of states. Most
+/// watches advance between the same two states.
 pub(super) struct WatchRound<'f> {
     feed: &'f Feed,
     /// Whether the feed could still deliver newer states, checked before `newest` is read.
@@ -37,7 +37,7 @@ impl<'f> WatchRound<'f> {
         WatchRound { feed, was_live: feed.check_live().is_ok(), newest: None, compared: Vec::new() }
     }
 
-    /// If the feed had ended before this round, the error for a watch that has reached the round's state.
+    /// The error to give a watch that has caught up, if the feed of new states had ended before this round.
     pub fn feed_end(&self) -> Option<StoreError> {
         if self.was_live { None } else { self.feed.check_live().err().map(StoreError::from) }
     }
@@ -102,8 +102,8 @@ pub(super) fn state_at(feed: &Feed, point: &Point) -> Result<ReadTxn, StoreError
     let Point::Lsn(since) = *point else { return state };
     match state {
         Err(e) if is_gone(&e) => Err(StoreError::ChangesGone { since }),
-        // The log has lost the requested state. Starting from the one before would leave lost changes in the user's
-        // copy.
+        // The log has lost the requested state. If the watch started from the state before it, the user would keep
+        // changes that the volume has lost.
         Ok(below) if below.snapshot().view.state().reads().pages.reader.history().is_skipped(since) => {
             Err(StoreError::ChangesGone { since })
         }

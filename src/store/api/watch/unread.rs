@@ -20,7 +20,7 @@ pub(super) struct Unread {
     bytes: usize,
     /// All changes up to this LSN were added.
     found: Lsn,
-    /// Some changes beyond `found` were added, too.
+    /// Whether some, but not all, changes after the LSN `found` have been added too.
     is_partial: bool,
     /// All changes up to this LSN were taken by the user.
     taken: Lsn,
@@ -56,7 +56,7 @@ impl Unread {
         size(&change.key, &change.old, &change.new)
     }
 
-    /// Adds changes. If `reached` is given, they complete the changes up to that LSN.
+    /// Adds changes that the watch has found. If `reached` is given, all changes up to that LSN have then been added.
     pub fn add(&mut self, changes: Vec<EncodedChange>, reached: Option<Lsn>) {
         if changes.is_empty() && reached.is_none() {
             return;

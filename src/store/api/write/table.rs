@@ -379,7 +379,8 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         };
         self.note_all_read();
         let mut staged = self.begin_staging()?;
-        // Unless the old tree has all of the table's entries, they are loaded again and none of that tree is reused.
+        // If the transaction has changed the table, or the table still has entries outside its tree, all its current
+        // entries go through the load too, and the old tree is not reused.
         let is_unchanged = self.changes_mut().is_empty() && self.merge_buffered()?;
         let mut load = Load::new(self.volume().clone(), &mut staged, number);
         if !is_unchanged {
@@ -418,8 +419,8 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
             true => Part::TreeAlone(tree.root),
             false => Part::Tree(tree.root),
         });
-        // The commit detaches the old tree if the catalog refers to it. List it here if not, or if its long values live
-        // on in the new tree.
+        // The commit frees the old tree if the catalog refers to it. Otherwise, or if the tree's long values live on in
+        // the new tree, add it to the transaction's unused parts here.
         let is_named = self.entry.as_ref().is_some_and(|entry| self.txn.is_named(entry.root));
         self.txn.unused.lock().extend(unused.into_iter().chain(replaced.filter(|_| is_unchanged || !is_named)));
         self.txn.take_memory(-(self.changes_mut().bytes() as isize))?;
