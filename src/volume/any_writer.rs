@@ -21,7 +21,7 @@ pub enum AnyWriter<'a, E> {
     Elsewhere {
         /// Sends requests to that process.
         writer: RunningWriter,
-        /// Opens the volume's newest state.
+        /// Opens a `Reader` of the volume's newest state.
         #[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only the command asks for the health"))]
         open_reader: Box<dyn Fn() -> Result<Reader, E> + Sync + 'a>,
     },

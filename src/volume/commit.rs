@@ -63,8 +63,8 @@ impl Commit {
 
     /// A ticket for a commit that changes nothing in the newest state.
     pub(crate) fn empty(writer: Arc<Writer>) -> Commit {
-        // Read the check number before the end of the log, so that the fence check that acknowledges a later MTR also
-        // satisfies this ticket.
+        // Read the number of the next fence check before reading the end of the log, so that the fence check that
+        // acknowledges a later MTR also satisfies this ticket.
         let check = writer.tickets.next_check();
         let awaited = Awaited { end: writer.appended(), check, is_confirmed: true };
         seeded_bug!(ConfirmationSkipped: awaited = Awaited { is_confirmed: false, ..awaited });
@@ -111,8 +111,8 @@ impl Commit {
         }
     }
 
-    /// Stores this ticket of a background step in `in_flight`. At full speed, also sends the step and waits for the
-    /// previous one. Otherwise the step is written with the next commit.
+    /// Stores this ticket, for one MTR of background work, in `in_flight`. At full speed, also starts writing the MTR
+    /// and waits for the previous one. Otherwise the MTR is written with the next commit.
     pub(crate) fn follow(self, in_flight: &mut Option<Commit>, pace: Pace) -> Result<(), WriteError> {
         if pace != Pace::FullSpeed {
             *in_flight = Some(self);
@@ -148,8 +148,8 @@ impl Commit {
         self.wait_uncounted(most)
     }
 
-    /// Like [`wait`](Self::wait), but no group is held open for this thread's next commit. A database forms its own
-    /// groups.
+    /// Like [`wait`](Self::wait), but the writer does not delay its next write to batch it with this thread's next
+    /// commit. A database server does its own group commit.
     #[cfg(any(feature = "mount", feature = "sqlite"))]
     pub(crate) fn wait_without_hold(&self) -> Result<(), WriteError> {
         self.check_here()?;
@@ -193,8 +193,8 @@ impl Commit {
     }
 
     fn failure(&self, ended: &EndReason) -> WriteError {
-        // No read may see a commit after its failure is reported. The thread that ended the volume may not have hidden
-        // the commit yet, so do that here.
+        // No read may see a commit after its failure is reported. The thread that stopped the volume may not have made
+        // the unacknowledged commits invisible yet, so do that here.
         self.writer.replication.hide_above_vdl();
         let is_certain = self.is_empty || self.writer.tickets.vdl() >= self.lsn();
         let refusal = self.writer.check_open().err().filter(|_| is_certain);

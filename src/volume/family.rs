@@ -72,7 +72,8 @@ struct Access {
 }
 
 impl Access {
-    /// The access for a health check, with the keys of the open volume in `azs`, if it has any.
+    /// The options and keys with which a health check opens the parents and forks of the open volume in `azs`. The
+    /// keys, if any, are that volume's.
     fn for_health(azs: &Azs, reads: &Reads, is_fork: bool) -> Access {
         let key_store = &reads.pages.reader.key_store;
         let root = if is_fork { reads.root_keyring() } else { key_store.ring() };
@@ -164,7 +165,7 @@ impl Reader {
         }
     }
 
-    /// The condition that reports this volume's forks without files, or that its list of forks is missing.
+    /// The condition, if any, that some of this volume's forks have no files, or that its list of forks is missing.
     #[doc(hidden)]
     pub fn condition_of_missing_forks(&self) -> Option<Condition> {
         let azs = self.inner.azs()?;

@@ -264,13 +264,14 @@ impl Member {
         Volume::open_read_only(self.inner().at.clone(), &self.inner().options)
     }
 
-    /// Returns a notification for the first state above `after`. Checkpoints and fillers create new states, too.
+    /// Returns a notification for the first state above `after`. Checkpoints and filler records, which change no page,
+    /// create new states too.
     pub fn news(&self, after: Lsn) -> News {
         News::new(self.0.membership.clone(), after)
     }
 
-    /// Makes a failover candidate preload what its first commit would need, unless it is already the writer. The
-    /// member's thread then keeps that data current.
+    /// If this member is a failover candidate and not the writer, preloads the store data that its first commit would
+    /// need. The member's thread then keeps that data current.
     pub(crate) fn follow_structure(&self) {
         if self.inner().own_writer().is_none() {
             self.inner().follow_structure();
@@ -382,7 +383,8 @@ impl Member {
         Some((epoch, format!("{volume} {epoch}"), self.inner().azs.paths.clone()))
     }
 
-    /// Catches up with every acknowledged commit. Returns whether the writer marks SQLite's commits.
+    /// Catches up with every acknowledged commit. Returns false if the writer is an earlier release, which does not
+    /// mark the commits of SQLite databases.
     #[cfg(feature = "sqlite")]
     pub(crate) fn reach_acknowledged(&self) -> Result<bool, FollowError> {
         self.inner().reach_acknowledged(Duration::from_secs(2))?;

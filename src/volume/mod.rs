@@ -230,8 +230,8 @@ impl Volume {
         let least = writer.appended();
         seeded_bug!(NewestStateStale: least = writer.log_buffer.vdl());
         let view = || {
-            // An idle writer makes no fence checks. Shared views expire, so checking here finds a successor
-            // periodically.
+            // An idle writer makes no fence checks, so make one here. The cached view expires regularly, so this
+            // periodically detects a writer that has taken over.
             if writer.views.shared(SharedState::Newest).is_none() && writer.reads.is_here() && self.may_be_replaced() {
                 writer.replication.is_still_writer(std::time::Duration::ZERO);
             }

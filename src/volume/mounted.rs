@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl super::Volume {
-    /// Sets aside `bytes` more of the allocated log for MTRs that call
-    /// [`Mtr::uses_set_aside`](super::mtr::Mtr::uses_set_aside). If four slots do not have that much allocated, returns
+    /// Sets aside `bytes` more of the disk space preallocated for the log, for MTRs that call
+    /// [`Mtr::uses_set_aside`](super::mtr::Mtr::uses_set_aside). Unless four slots have preallocated that much, returns
     /// false and asks them to allocate more. Does not wait for a disk.
     pub(crate) fn set_aside(&self, bytes: u64) -> bool {
         let w = &self.handle.writer;

@@ -59,7 +59,7 @@ impl super::Volume {
         let free = Slot::ALL.map(|slot| self.handle.disk_free(slot));
         let engine = w.replicator();
         let left_free = if engine.reserves_for_removals() { FREE_BESIDE_REMOVALS } else { 0 };
-        // All slots may share one disk.
+        // All slots may share one disk, so count only a sixth of the free space for each.
         let shares = free.map(|free| free.map_or(u64::MAX, |free| free.saturating_sub(left_free) / SLOTS as u64));
         let live = engine.quorum().live();
         let has_space = |slot: &Slot| {
@@ -339,12 +339,12 @@ impl Mtr {
         };
     }
 
-    /// Keeps this MTR's pages from being folded unless they must be: see [`MtrContent::never_folds`].
+    /// Keeps the writer from combining the deltas of this MTR's pages unless it must: see [`MtrContent::never_folds`].
     pub(crate) fn never_folds(&mut self) {
         self.content.never_folds = true;
     }
 
-    /// Has this MTR's page images cached as they are: see [`MtrContent::hands_over_images`].
+    /// Lets the cache keep this MTR's page images without copying them: see [`MtrContent::hands_over_images`].
     pub(crate) fn hands_over_images(&mut self) {
         self.content.hands_over_images = true;
     }
@@ -466,7 +466,7 @@ impl Mtr {
 
 impl Drop for Mtr {
     fn drop(&mut self) {
-        // After a rewind these ids may belong to pages again: the allocator checks the timeline.
+        // Return the allocated page ids. After a rewind they may be in use again, so the allocator then ignores them.
         if !self.allocated.is_empty() && self.writer.reads.is_here() {
             let ids = std::mem::take(&mut self.allocated).into_keys();
             self.writer.appender.give_back(ids, self.content.timeline);

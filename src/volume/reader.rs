@@ -93,7 +93,7 @@ impl Reader {
     #[doc(hidden)]
     pub fn record_finding(&self, kind: ConditionKind, cause: Option<String>) -> Result<(), OpenError> {
         self.inner.record_finding(kind, cause)?;
-        // Asking a running writer for its conditions makes it read the findings.
+        // Ask a running writer for its conditions, because that makes it read the newly recorded one.
         self.own_health();
         Ok(())
     }
@@ -178,7 +178,8 @@ impl Reader {
         health
     }
 
-    /// Reports an unfinished restore whose bucket is gone. If the volume has a writer, that checks the bucket instead.
+    /// Adds a condition if a restore is unfinished and its bucket is gone. If the volume has a writer, the writer
+    /// checks the bucket instead.
     #[cfg(feature = "backup")]
     fn add_lost_upstream(&self, health: &mut Health) {
         use crate::health::condition::{Condition, in_order};

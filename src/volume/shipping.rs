@@ -39,8 +39,8 @@ impl Volume {
         }
     }
 
-    /// While `keeps_role` is set, `server_down` does not make a primary offer its role, because another site would
-    /// serve no sooner.
+    /// While `keeps_role` is set, the condition `server_down` does not make a primary offer its role to a standby. Set
+    /// it when another site could not serve any sooner.
     #[doc(hidden)]
     #[cfg(feature = "backup")]
     pub fn keep_role_while_server_is_down(&self, keeps_role: bool) {
@@ -78,8 +78,8 @@ impl Volume {
         self.handle
     }
 
-    /// Appends a filler and waits until it is shipped. This detects a clone of this volume that was promoted too,
-    /// before any commit.
+    /// Appends an empty record and waits until it is in the bucket. This detects, before any commit, whether a clone of
+    /// this volume was promoted too.
     #[cfg(feature = "backup")]
     pub(crate) fn prove_ownership(&self) -> Result<(), crate::engine::shipping::error::BackupError> {
         let w = &self.handle.writer;
@@ -96,8 +96,8 @@ impl Reader {
     }
 }
 
-/// If a volume is about to get its first backup and `is_empty` finds no data in it, checks its bucket as creating a
-/// volume would.
+/// If a volume is about to get its first backup and `is_empty` finds no data in it, fails if the bucket may already
+/// hold a backup, as creating a volume does.
 pub(crate) fn check_first_backup(
     at: &Placement,
     options: &Options,
@@ -111,7 +111,7 @@ pub(crate) fn check_first_backup(
     let open = || Volume::open_read_only(at.clone(), &quiet);
     let reader = match open() {
         Ok(reader) => reader,
-        // A creation makes its own check, and any volume may start beside an empty bucket.
+        // Creating a volume checks the bucket by itself. If the bucket has no backup, there is nothing to protect.
         Err(e) if e.kind() == ErrorKind::NotFound => return Ok(()),
         Err(_) if existing_backup::check_none(Some(backup), None).is_ok() => return Ok(()),
         // Another process may have been creating the volume, and have started this backup since.
@@ -124,7 +124,7 @@ pub(crate) fn check_first_backup(
     reader.check_may_start_empty(backup)
 }
 
-/// Opens a volume that may be synchronous.
+/// Opens a volume for writing, with support for synchronous commit.
 pub(crate) fn open(at: &Placement, options: &Options, mode: OpenMode<'_>) -> Result<OpenVolume, OpenError> {
     #[cfg(feature = "backup")]
     let mode = OpenMode { synchronous: mode.synchronous.or(Some(commit_mode::USUAL)), ..mode };
@@ -161,7 +161,8 @@ pub(crate) fn set_commit_mode(volume: &OpenVolume) -> Result<(), OpenError> {
 pub(super) fn begin(volume: &OpenVolume) {
     let none = volume.is_temporary().then(Azs::none);
     let (w, Some(azs)) = (&volume.writer, volume.azs().or(none.as_ref())) else { return };
-    // If copying the backup note fails, another AZ still has it, and the next open or upload retries.
+    // Copy the backup's progress record to all AZs. If that fails, another AZ still has it, and the next open or upload
+    // retries.
     drop(backup_files::spread(azs));
     #[cfg(feature = "backup")]
     if w.backup.shipper_result().is_some() {

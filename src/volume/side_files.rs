@@ -123,7 +123,7 @@ pub(super) fn fill_live_slots(volume: &OpenVolume) {
 }
 
 /// The named forks of a volume, if they are known. `pinned` are the forks in its manifest. Without the key the manifest
-/// shows none, so the list of forks in the side files is read instead.
+/// shows none, so the separate file that lists the forks is read instead.
 pub(super) fn named_forks(azs: &Azs, key_store: &KeyStore, pinned: Vec<(Uuid, String)>) -> Option<Vec<(Uuid, String)>> {
     if key_store.is_locked() { fork_list_files::read(azs).map(Vec::from_iter) } else { Some(pinned) }
 }

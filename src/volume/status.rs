@@ -18,7 +18,7 @@ use std::time::Duration;
 pub(super) const SILENT_AFTER: Duration = Duration::from_secs(4);
 /// The pause between two checks for the control socket of a process that opens or closes the volume.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// How much of the log's end two slots of a busy writer may still lack: a few deferred writes.
+/// The bytes at the end of the log that two slots may lack while the writer is busy, because their writes are deferred.
 const IN_FLIGHT_BYTES: u64 = 256 << 10;
 
 impl super::Volume {
@@ -70,7 +70,8 @@ pub(super) fn add_to(health: &mut Health) {
     }
     let told = match answer {
         Ok(Some(mut status)) => {
-            // Trust the files on whether a switchover has finished, because the writer may have missed that.
+            // Trust the files on disk, not the writer, on whether a switchover has finished, because the writer may not
+            // have noticed.
             let is_fence =
                 |c: &Condition| matches!(c.kind(), Some(ConditionKind::VolumeFenced | ConditionKind::SwitchUnfinished));
             if own.iter().any(is_fence) {

@@ -23,7 +23,8 @@ use crate::volume::forks::parent::Parent;
 use crate::volume::reader::Reader;
 use std::time::Duration;
 
-/// The maximum number of walks over the forks in one key change. Each finds forks created or removed during the last.
+/// The maximum number of walks over the forks in one key change. Each walk finds the forks that were created or removed
+/// during the previous one.
 const WALKS_MAX: usize = 3;
 /// The minimum time to re-encrypt a fork that is opened just for that, because closing it discards unfinished work.
 const RESEAL_MIN: Duration = Duration::from_secs(10);

@@ -41,15 +41,16 @@ pub(super) enum Parent<'a> {
 /// Keeps other processes from changing or opening the parent's forks.
 pub(super) struct ChangeLocks {
     locks: Option<DirectoryLocks>,
-    /// A writer opened for this change, if the parent is synchronous and had none. Its close ships the forks, which
-    /// needs the locks, so they are released first.
+    /// A writer opened for this change, if the parent uses synchronous commit and had no writer. Closing it uploads the
+    /// forks to the bucket, which needs `locks`, so those are released first.
     writer: Option<Volume>,
 }
 
 impl Drop for ChangeLocks {
     fn drop(&mut self) {
         self.locks = None;
-        // A checkpoint is durable without a clean close.
+        // A failed close can be ignored: the change to the forks is in a checkpoint, which is durable without a clean
+        // close.
         let _ = self.writer.take().map(Volume::close);
     }
 }
@@ -98,7 +99,8 @@ impl<'a> Parent<'a> {
         let options = self.options();
         let _alone = self.begin_change()?;
         Volume::end_lingering(&place, options);
-        // Audit a removal that only deleted files. Otherwise the writer audits it when it drops the pin.
+        // Record the removal in the audit trail if it only deleted files. Otherwise the parent's writer records it when
+        // it releases the fork's state.
         if self.change(name)?.remove()? == Removed::Files {
             options.record(Action::ForkRemoved, (0, Lsn::NONE), name, None, |event| options.deliver(event));
         }
@@ -175,8 +177,8 @@ impl<'a> Parent<'a> {
         all.find(|fork| fork.name.as_deref() == Some(name)).ok_or_else(|| ForkError::Missing(name.into()))
     }
 
-    /// The parent's current pins. Directories without a pin get deleted, so this fails for a handle that may miss a
-    /// pin.
+    /// The states that the parent currently pins, including those of its forks. The directories of a fork without a
+    /// pinned state get deleted, so this fails if the handle might not know all pins.
     fn retention(self) -> Result<Retention, ForkError> {
         let azs = self.azs()?;
         let past = match self {
@@ -218,7 +220,8 @@ impl<'a> Parent<'a> {
                 Some(writer) => {
                     match change(&AnyWriter::Elsewhere { writer: writer.clone(), open_reader: Box::new(open_reader) }) {
                         Err(ForkError::Ask(e)) => {
-                            // A writer that releases its lock during the check also seems to refuse, but only once.
+                            // A writer that releases its lock during `refuses_requests` also seems to refuse, so only a
+                            // second refusal in the same epoch counts.
                             let refuses = writer.refuses_requests().then_some(writer.holder().epoch);
                             let is_lasting = refuses.is_some() && refuses == refused_by;
                             refused_by = refuses;

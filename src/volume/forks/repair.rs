@@ -91,7 +91,8 @@ struct RepairState {
     next_check: Option<Instant>,
     /// Whether a check was requested since the last one, which resets the backoff.
     has_news: bool,
-    /// Request counters: the latest scrub requested, the latest that all forks passed, and the latest that any failed.
+    /// The sequence numbers of scrub requests: the latest one made, the latest that all forks passed, and the latest
+    /// that any fork failed.
     requested: u64,
     passed: u64,
     failed: u64,
@@ -177,7 +178,8 @@ impl ForkRepair {
         state.check_within(within);
         if !state.is_running && !state.is_stopped {
             let own = self.clone();
-            // Without a thread a requested scrub fails, and the forks keep their conditions, which advise a repair.
+            // If the thread cannot start, a requested scrub fails, and the forks keep the conditions that advise a
+            // repair.
             state.is_running = panics::spawn("quorate-repair", None, move || own.run()).is_ok();
         }
         self.changed.notify_all();
@@ -279,7 +281,7 @@ impl ForkRepair {
         let is_whole = if health.holder.is_none() {
             drop(reader);
             match self.repair_closed(fork, scrub) {
-                // The parent's conditions report the copies that the fork lacks.
+                // The error can be ignored, because the parent's conditions report the copies that the fork lacks.
                 Err(_) if scrub == Scrub::None => None,
                 result => result?,
             }

@@ -121,7 +121,7 @@ impl Volume {
         let works = |holder: Holder| holder.epoch == epoch && !holder.inherited && !is_stopped(holder.pid);
         let with_socket = || azs.present().into_iter().flatten().find(|az| control_socket::is_in(az, epoch));
         let begun = clock::now();
-        // Without a control socket the process is opening the volume or closing it. An extension may never have one.
+        // A process without a control socket is opening or closing the volume. The SQLite extension may never open one.
         let is_repair = text.address == FORK_REPAIR;
         let mut most = if is_repair { LET_GO_MAX } else { TURN };
         while lets_go(&text)

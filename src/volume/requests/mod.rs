@@ -155,7 +155,8 @@ fn rekey(volume: &Volume, message: &[u8], walks_family: bool) -> Result<(), Refu
     Ok(writer.keys.rekey_to(&ring.ok_or_else(|| Refusal::new(ErrorKind::Invalid, WRONG))?)?)
 }
 
-/// Stores the note of a backup that another process ships. Returns the end of the acknowledged commits.
+/// Stores the progress record (`BackupNote`) of a backup that another process runs. Returns the end of the acknowledged
+/// commits.
 fn take_note(volume: &Volume, note: Option<BackupNote>) -> Result<Lsn, Refusal> {
     let w = &volume.handle.writer;
     let is_other = |note: &BackupNote| w.backup.note().is_some_and(|own| own.bucket != note.bucket);

@@ -215,8 +215,8 @@ impl SiteKeeper {
         let watch = self.watch.insert(watch);
         let vacancy = vacancy::poll(watch, &self.calls, tier)?;
         let has_primary = watch.is_held_by_other(clock::now());
-        // Only the process that follows has a current table of sites, so read it here. An unreadable table does not
-        // pause failover.
+        // Only the process that follows the bucket has a current list of the sites, so any other process reads it here.
+        // If the list cannot be read, failover does not count as paused.
         let is_paused =
             vacancy.is_some() && self.standby.is_none() && Sites::list(&self.calls).is_ok_and(|table| table.is_paused);
         Ok(RoleEvent::Watched { vacancy: vacancy.filter(|_| !self.is_held_back(is_paused)), has_primary })

@@ -81,7 +81,8 @@ fn open_fork(
     skipped: &BTreeSet<Uuid>,
 ) -> Result<(), OpenError> {
     if !is_standby {
-        // The fork has been on this machine since the volume was last a writer, so only its fence has to go.
+        // The fork is not a standby: it has been on this machine since the volume was last the primary. So it is enough
+        // to remove the record that it was fenced.
         fork.forks()?.iter().try_for_each(|inner| open_fork(inner, false, options, kind, skipped))?;
         return backup_files::remove_fence(&fork.azs(options)?);
     }

@@ -66,7 +66,8 @@ impl Reader {
         let own = self.inner.view().reads().pages.reader.geometry();
         let line = newest_line(bucket, uses_network)?.filter(|line| line.geometry.log == own.log);
         let line = line.ok_or_else(|| format!("{bucket} has no backup of this volume"))?;
-        // The next backup run would fence the volume by the same rule.
+        // The volume is replaced if another volume was promoted in a later term. The next backup run would fence it by
+        // this rule.
         let is_replaced = line.geometry.volume != own.volume && line.promoted > note.term;
         let cause =
             format!("a standby of {bucket} was promoted, so any commits that this volume still accepts will be lost");

@@ -63,7 +63,8 @@ impl SiteReports {
     /// A condition that keeps the health check from saying OK until the site knows whether it could take over.
     fn condition_of_start(&self) -> Option<Condition> {
         let is_known = self.findings.has_started || self.findings.of_own.is_some() || self.why_blocked().is_some();
-        // The site of a database server gets its tier only after its rehearsal has begun.
+        // A site without a tier is normally not reported as starting. But the site of a database server gets its tier
+        // only after `set_rehearsing` was called.
         if is_known || !self.is_site || self.tier.is_none() && !self.is_rehearsing {
             return None;
         }

@@ -16,13 +16,14 @@ const GRACE: Duration = Duration::from_secs(5);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum RoleEvent {
-    /// A turn begins. `has_writer` means that a member of this process knows a living writer.
+    /// An iteration of the site's thread begins. `has_writer` means that a member in this process knows of a running
+    /// writer.
     Turn {
         has_writer: bool,
     },
     /// Another process has stopped this process from following the bucket.
     Displaced,
-    /// The role on the disks, and whether a process has the volume locked.
+    /// The site's role as read from its disks, and whether a process has the volume locked.
     Read {
         role: SiteRole,
         is_held: bool,
@@ -62,7 +63,8 @@ pub(super) struct RoleState {
     is_following: bool,
     follows_from: Instant,
     asks_from: Instant,
-    /// The lease is checked only once per turn, so that a failing promotion is not retried without a pause.
+    /// Whether the lease was checked in this iteration of the site's thread. It is checked only once, so that a failing
+    /// promotion is not retried without a pause.
     has_watched: bool,
 }
 
@@ -158,8 +160,8 @@ impl RoleState {
         now < self.since + GRACE
     }
 
-    /// The effective tier. After a failed takeover, all other sites come first. On one machine, the process that
-    /// follows comes first.
+    /// The tier with which the site competes for a takeover. After a failed takeover, all other sites go first. Among
+    /// the processes of one machine, the one that follows the bucket goes first.
     pub fn tier(&self, configured: u8) -> u8 {
         if self.failure.is_some() { TIER_MAX + 2 } else { configured + u8::from(!self.is_following) }
     }

@@ -204,7 +204,7 @@ impl Site {
         let begun = clock::now();
         let member = loop {
             match Volume::join_here(self.shared.at.clone(), options) {
-                // The slots cannot be read while they become a standby.
+                // Retry, because the slots cannot be read while the volume is being turned into a standby.
                 Err(e) if self.is_changing(&e, options) && clock::since(begun) < options.stall_max => {
                     clock::sleep(POLL_INTERVAL)
                 }

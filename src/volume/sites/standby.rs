@@ -82,7 +82,7 @@ pub struct StandbyHealth {
     pub level: Option<SystemTime>,
     /// Bytes of older log that have yet to be downloaded.
     pub bytes_left: u64,
-    /// Log that this volume had but the bucket does not. It was discarded.
+    /// The range of log that was discarded because this volume had it but the bucket does not.
     pub dropped: Option<(Lsn, Lsn)>,
     /// The log that named forks have discarded because the bucket does not have it, with their names.
     pub dropped_in_forks: Vec<(String, Lsn, Lsn)>,
@@ -314,7 +314,7 @@ impl Standby {
         let owned = following.owned.take();
         let synchronous = owned.as_ref().filter(|owned| owned.line.lease.is_some());
         if let Some(owned) = synchronous {
-            // Later writers find the bucket through this note.
+            // Record the bucket in the volume's directories, so that later writers find it.
             let note =
                 BackupNote { term: owned.line.term, acknowledged: owned.shipped, ..BackupNote::of(&backup, None) };
             let note = BackupNote { position: owned.line.first().from, shipped: owned.shipped, ..note };
