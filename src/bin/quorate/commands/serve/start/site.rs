@@ -134,7 +134,10 @@ fn join_bucket(
     let mut has_told = false;
     let mut wait = || {
         if !std::mem::replace(&mut has_told, true) {
-            warn(format!("{url} has no database yet: waiting for the primary to ship one"));
+            warn(format!(
+                "{url} has no database yet: waiting for the primary to ship one; if the first site was lost during its first \
+                 upload, start all sites with an empty prefix"
+            ));
         }
         std::thread::sleep(WAITING_POLL);
         !is_stopped()
