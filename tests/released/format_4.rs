@@ -90,6 +90,8 @@ fn earlier_releases_refuse_a_synchronous_volume_until_it_is_switched_off() {
         assert!(old(&["snapshot", "db", "monday"]).err.contains("features 0x80"));
         assert!(old(&["backup", "status", bucket]).err.contains("a later release"));
         stored.ok(&["settings", "db", "backup-sync=off"]);
-        assert_eq!([old(&["backup", "status", bucket]).code, old(&["snapshot", "db", "monday"]).code], [0, 0]);
+        assert_eq!(old(&["snapshot", "db", "monday"]).code, 0);
+        // An earlier release would not close the terms of a bucket that was synchronous once (F13).
+        assert!(old(&["backup", "status", bucket]).err.contains("a later release"));
     }
 }
