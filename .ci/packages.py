@@ -35,6 +35,8 @@ KINDS = ["wheel", "npm", "tarball", "deb"]
 PROCESSORS = {"X86-64": ("x86_64", "x64", "amd64"), "AArch64": ("aarch64", "arm64", "arm64")}
 COMPLETIONS = {"bash": "bash-completion/completions/quorate", "fish": "fish/vendor_completions.d/quorate.fish"}
 UNITS = ["quorate@.service", "quorate@.service.d/hardening.conf", "quorate@.socket"]
+# The unit's reload runs `kill`. All else that `serve` runs as root is in Debian's essential packages.
+UNIT_DEPENDS = "procps"
 DESCRIPTION = """tables, files and SQL databases in six verified copies
  quorate keeps one log in six copies on three disks of one machine, and
  repairs them in the background. SQLite, PostgreSQL and MariaDB run on it
@@ -68,7 +70,7 @@ def platform(headers: str) -> tuple[str, dict[str, list[str]], dict[str, str]]:
     glibc = [int(minor) for minor in re.findall(r"Name: GLIBC_2\.(\d+)", headers.replace("GLIBC_ABI_DT_RELR", "GLIBC_2.36"))]
     fields = {"cpu": [cpu], "libc": ["glibc" if glibc else "musl"]}
     if glibc and all(map(SYSTEM_LIBRARY.fullmatch, re.findall(r"Shared library: \[(.*)\]", headers))):
-        debian = {"Architecture": architecture, "Depends": f"libc6 (>= 2.{max(17, *glibc)}), libgcc-s1"}
+        debian = {"Architecture": architecture, "Depends": f"libc6 (>= 2.{max(17, *glibc)}), libgcc-s1, {UNIT_DEPENDS}"}
         return f"manylinux_2_{max(17, *glibc)}_{processor}", fields, debian
     return f"linux_{processor}", fields, {}
 
@@ -246,7 +248,7 @@ def debian_package(out: Path, crate: dict[str, Any], fields: dict[str, str], con
         "Version": version,
         **fields,
         "Recommends": "ca-certificates, fuse3",
-        "Suggests": "postgresql | mariadb-server, sqlite3",
+        "Suggests": "postgresql | mariadb-server, sqlite3, openssh-client",
         "Installed-Size": sum(len(data) // 1024 + 1 for data in files.values()),
         "Maintainer": maintainer,
         "Section": "database",

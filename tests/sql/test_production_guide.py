@@ -78,7 +78,7 @@ class ProductionGuide(Case):
     def count(self, port: int) -> str:
         return self.shell(f"{PSQL} -p {port} -c 'SELECT count(*) FROM orders'")
 
-    def test_the_package_needs_nothing_beyond_a_minimal_system(self) -> None:
+    def test_the_package_needs_nothing_beyond_its_dependencies(self) -> None:
         script = [
             guide("Packages")[0],
             *guide("Create the volume"),

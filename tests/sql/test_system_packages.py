@@ -60,6 +60,16 @@ class SystemPackages(Case):
         run("dpkg", "--remove", "quorate")
         self.assertEqual([name for name in FILES if Path("/usr", name).exists()], [])
 
+    def test_the_debian_package_depends_on_what_its_unit_runs(self) -> None:
+        (package,) = built().glob("quorate_*.deb")
+        depends = {entry.split()[0] for entry in run("dpkg-deb", "--field", package, "Depends").split(",")}
+        unit = (ROOT / "examples/systemd/quorate@.service").read_text()
+        programs = {line.split("=", 1)[1].split()[0] for line in unit.splitlines() if line.startswith("Exec")}
+        self.assertIn("kill", programs)
+        for program in programs - {"quorate"}:
+            owners = {line.split(":")[0] for line in run("dpkg", "--search", f"*/bin/{program}").splitlines()}
+            self.assertTrue(owners & depends, f"{program} is in {owners}")
+
     def test_lintian_reports_no_error_and_no_warning(self) -> None:
         (package,) = built().glob("quorate_*.deb")
         run("lintian", "--allow-root", "--no-cfg", "--no-override", "--fail-on", "error,warning", package)
