@@ -6,7 +6,6 @@ mod messages;
 mod os;
 mod owners;
 mod rules;
-mod scaffolding;
 mod side_files;
 mod store;
 mod topics;

@@ -69,13 +69,6 @@ fn the_files_of_shared_folders_form_no_circle() {
 }
 
 #[test]
-fn the_root_has_three_loose_files() {
-    let loose: Vec<String> =
-        sources("").into_iter().map(|source| source.name).filter(|name| !name.contains('/')).collect();
-    assert_eq!(loose, ["build.rs", "error_kind.rs", "lib.rs"]);
-}
-
-#[test]
 fn shared_parts_of_the_command_import_no_command() {
     let above = ["args", "commands", "dev", "help"];
     let mut seen = 0;

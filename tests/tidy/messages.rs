@@ -5,9 +5,9 @@ use super::sources;
 /// Files that read the messages of other programs, which give nothing else.
 const OF_OTHER_PROGRAMS: [&str; 8] = [
     "bin/quorate/cluster/driver.rs",
-    "bin/quorate/cluster/login/served.rs",
+    "bin/quorate/cluster/login/server_logins.rs",
     "bin/quorate/cluster/rehearsal/mysql.rs",
-    "bin/quorate/cluster/server/log.rs",
+    "bin/quorate/cluster/server/server_log.rs",
     "bin/quorate/commands/tables/text/json.rs",
     "bin/quorate/main.rs",
     "bucket/cloud/failure.rs",
@@ -16,7 +16,8 @@ const OF_OTHER_PROGRAMS: [&str; 8] = [
 
 /// Whether a line searches a message, or compares one with a text.
 fn decides_by_text(line: &str) -> bool {
-    let messages = ["why", "message", "messages", "cause", "trouble", "ended", "call", "what", "to_string()"];
+    let messages =
+        ["why", "message", "messages", "cause", "trouble", "problem", "ended", "call", "what", "to_string()"];
     let searches = ["starts_with(", "ends_with(", "contains(", "strip_prefix(", "strip_suffix(", "split_once("];
     let is_text = |rest: &str| {
         let is_constant = rest.bytes().take(3).filter(u8::is_ascii_uppercase).count() == 3;

@@ -116,27 +116,22 @@ fn no_file_has_more_than_700_lines_without_its_tests() {
     assert_eq!(names.filter(|name| lines(name) > 700).collect::<Vec<_>>(), [""; 0]);
 }
 
-/// Private types may share a name, because their modules tell them apart.
+/// A search for a name finds one thing. Only the two implementations of `os` and the public names below repeat each other.
 #[test]
-fn no_two_public_types_have_one_name() {
+fn no_two_types_have_one_name() {
+    let public = ["Report"];
     let mut places = BTreeMap::<String, Vec<String>>::new();
-    let all = sources("");
-    let exported: BTreeSet<&str> = all
-        .iter()
-        .flat_map(|source| source.code.split("\npub use ").skip(1))
-        .flat_map(|rest| rest[..rest.find(';').unwrap()].split(|c: char| !c.is_alphanumeric()))
-        .collect();
-    for source in &all {
-        for line in source.code.lines() {
-            let words: Vec<&str> = line.split([' ', '<', '(', ';', ':']).collect();
-            if let ["pub", "struct" | "enum" | "trait" | "type", name, ..] = words[..]
-                && exported.contains(name)
+    for source in sources("").iter().chain(&sources("bin")).filter(|source| !source.name.starts_with("os/posix")) {
+        for line in source.code.lines().filter(|line| !line.starts_with(' ')) {
+            let mut words = line.split([' ', '<', '(', ';', ':']);
+            if words.any(|word| ["struct", "enum", "trait"].contains(&word))
+                && let Some(name) = words.next().filter(|name| name.starts_with(char::is_uppercase))
             {
                 places.entry(name.into()).or_default().push(source.name.clone());
             }
         }
     }
     assert!(places.len() > 100, "only {} types were found", places.len());
-    places.retain(|_, places| places.len() > 1);
+    places.retain(|name, places| places.len() > 1 && !public.contains(&name.as_str()));
     assert!(places.is_empty(), "{places:#?}");
 }

@@ -32,5 +32,5 @@ fn the_command_does_not_write_the_settings_itself() {
 #[test]
 fn the_command_makes_two_conditions_of_its_own() {
     let found = files_with("bin/quorate/commands", &["Condition::new(", "conditions.push("]);
-    assert_eq!(found, ["bin/quorate/commands/info/check.rs", "bin/quorate/commands/ties.rs"]);
+    assert_eq!(found, ["bin/quorate/commands/info/check.rs", "bin/quorate/commands/server_checks.rs"]);
 }
