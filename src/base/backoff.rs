@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
-/// Pauses that begin with `first`, and then double up to `most`.
+/// Pauses that begin with `first`, and then double up to `pause_max`.
 #[derive(Clone, Copy, Debug)]
 pub struct Backoff {
     first: Duration,
-    most: Duration,
+    pause_max: Duration,
     last: Option<Duration>,
 }
 
 impl Backoff {
-    /// The first pause is `first`, even if that is more than `most`.
-    pub const fn new(first: Duration, most: Duration) -> Backoff {
-        Backoff { first, most, last: None }
+    /// The first pause is `first`, even if that is more than `pause_max`.
+    pub const fn new(first: Duration, pause_max: Duration) -> Backoff {
+        Backoff { first, pause_max, last: None }
     }
 
     /// Returns the next pause, and doubles the one after it.
@@ -23,7 +23,7 @@ impl Backoff {
 
     /// The pause that `advance` would return.
     pub fn peek(&self) -> Duration {
-        self.last.map_or(self.first, |last| last.saturating_mul(2).min(self.most))
+        self.last.map_or(self.first, |last| last.saturating_mul(2).min(self.pause_max))
     }
 
     /// The pause that `advance` returned last. It is zero at the start and after a reset.
@@ -35,13 +35,13 @@ impl Backoff {
     pub fn after(&self, count: u32) -> Duration {
         match count {
             0 => self.first,
-            _ => self.first.saturating_mul(2u32.saturating_pow(count)).min(self.most),
+            _ => self.first.saturating_mul(2u32.saturating_pow(count)).min(self.pause_max),
         }
     }
 
     /// Changes the limit, from the next pause on.
-    pub fn set_limit(&mut self, most: Duration) {
-        self.most = most;
+    pub fn set_limit(&mut self, pause_max: Duration) {
+        self.pause_max = pause_max;
     }
 
     /// Begins again with the first pause.
@@ -65,13 +65,13 @@ mod tests {
             (10, 3, [10, 3, 3, 3, 3, 3]),
             (0, 100, [0; 6]),
         ];
-        for (first, most, pauses) in table {
-            let mut backoff = Backoff::new(first * MS, most * MS);
+        for (first, pause_max, pauses) in table {
+            let mut backoff = Backoff::new(first * MS, pause_max * MS);
             for _ in 0..2 {
                 assert_eq!(backoff.last(), Duration::ZERO);
                 for (count, pause) in (0..).zip(pauses) {
                     let seen = [backoff.after(count), backoff.peek(), backoff.advance(), backoff.last()];
-                    assert_eq!(seen, [pause * MS; 4], "pause {count} from {first} to {most}");
+                    assert_eq!(seen, [pause * MS; 4], "pause {count} from {first} to {pause_max}");
                 }
                 backoff.reset();
             }
@@ -81,8 +81,8 @@ mod tests {
     #[test]
     fn a_new_limit_applies_to_the_next_pause() {
         let mut backoff = Backoff::new(10 * MS, Duration::MAX);
-        for (most, pause) in [(100, 10), (100, 20), (100, 40), (15, 15), (15, 15), (100, 30), (100, 60)] {
-            backoff.set_limit(most * MS);
+        for (pause_max, pause) in [(100, 10), (100, 20), (100, 40), (15, 15), (15, 15), (100, 30), (100, 60)] {
+            backoff.set_limit(pause_max * MS);
             assert_eq!(backoff.advance(), pause * MS);
         }
     }

@@ -31,43 +31,43 @@ fn lock<T>(queue: &sync::Mutex<T>) -> sync::MutexGuard<'_, T> {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Wake {
+enum WakeReason {
     Notified,
     /// The woken thread holds the mutex already.
     WithLock,
 }
 
 #[derive(Default, Debug)]
-struct Sleeper {
+struct ParkedThread {
     /// Set under the queue's lock, when the sleeper is taken from the queue.
-    wake: OnceLock<Wake>,
+    wake: OnceLock<WakeReason>,
     woken: Latch,
 }
 
 #[derive(Default, Debug)]
-struct Queue {
-    sleepers: VecDeque<Arc<Sleeper>>,
+struct WaitQueue {
+    sleepers: VecDeque<Arc<ParkedThread>>,
     last_fair_unlock: Option<Instant>,
 }
 
-impl Queue {
-    fn push(&mut self) -> Arc<Sleeper> {
-        let sleeper = Arc::<Sleeper>::default();
+impl WaitQueue {
+    fn push(&mut self) -> Arc<ParkedThread> {
+        let sleeper = Arc::<ParkedThread>::default();
         self.sleepers.push_back(sleeper.clone());
         sleeper
     }
 
     /// The caller opens the sleeper's latch after it has unlocked the queue.
-    fn pop(&mut self, wake: Wake) -> Option<Arc<Sleeper>> {
+    fn pop(&mut self, wake: WakeReason) -> Option<Arc<ParkedThread>> {
         let sleeper = self.sleepers.pop_front()?;
         sleeper.wake.get_or_init(|| wake);
         Some(sleeper)
     }
 }
 
-impl Sleeper {
+impl ParkedThread {
     /// Returns none if the deadline comes first. The sleeper has left the queue in either case.
-    fn sleep(&self, queue: &sync::Mutex<Queue>, deadline: Option<Instant>) -> Option<Wake> {
+    fn sleep(&self, queue: &sync::Mutex<WaitQueue>, deadline: Option<Instant>) -> Option<WakeReason> {
         while self.wake.get().is_none() {
             let left = deadline.map(|deadline| deadline.saturating_duration_since(clock::now()));
             if left == Some(Duration::ZERO) {
@@ -83,11 +83,11 @@ impl Sleeper {
 pub struct RawMutex {
     state: AtomicU32,
     /// Allocated at the first contention, so that the guarded value shares a cache line with `state`.
-    queue: OnceLock<Box<sync::Mutex<Queue>>>,
+    queue: OnceLock<Box<sync::Mutex<WaitQueue>>>,
 }
 
 impl RawMutex {
-    fn queue(&self) -> &sync::Mutex<Queue> {
+    fn queue(&self) -> &sync::Mutex<WaitQueue> {
         self.queue.get_or_init(Box::default)
     }
 
@@ -112,8 +112,8 @@ impl RawMutex {
                     let sleeper = queue.push();
                     drop(queue);
                     match sleeper.sleep(self.queue(), deadline) {
-                        Some(Wake::Notified) => (),
-                        Some(Wake::WithLock) => return true,
+                        Some(WakeReason::Notified) => (),
+                        Some(WakeReason::WithLock) => return true,
                         None => return false,
                     }
                 }
@@ -140,7 +140,7 @@ impl RawMutex {
         }
         // This comes first, because the sleeper may run as soon as it has left the queue.
         self.state.store(state, Ordering::Release);
-        let next = queue.pop(if is_due { Wake::WithLock } else { Wake::Notified });
+        let next = queue.pop(if is_due { WakeReason::WithLock } else { WakeReason::Notified });
         drop(queue);
         if let Some(next) = next {
             next.woken.open();
@@ -205,7 +205,7 @@ unsafe impl lock_api::RawMutexTimed for RawMutex {
 #[derive(Default, Debug)]
 pub struct Condvar {
     may_have_sleepers: AtomicBool,
-    queue: sync::Mutex<Queue>,
+    queue: sync::Mutex<WaitQueue>,
 }
 
 pub struct WaitTimeoutResult(bool);
@@ -237,8 +237,8 @@ impl Condvar {
 
     fn notify(&self, count: usize) {
         let mut queue = lock(&self.queue);
-        let first = queue.pop(Wake::Notified);
-        let others = Vec::from_iter((1..count).map_while(|_| queue.pop(Wake::Notified)));
+        let first = queue.pop(WakeReason::Notified);
+        let others = Vec::from_iter((1..count).map_while(|_| queue.pop(WakeReason::Notified)));
         self.may_have_sleepers.store(!queue.sleepers.is_empty(), Ordering::Relaxed);
         drop(queue);
         first.iter().chain(&others).for_each(|sleeper| sleeper.woken.open());

@@ -4,7 +4,7 @@ use crate::base::clock;
 use crate::bucket::stream::{StreamStore, excerpt};
 use crate::bucket::trouble::trouble;
 use crate::error::RemoteError;
-use crate::os::signals::retry_until_timeout;
+use crate::os::interrupted::retry_until_timeout;
 use rustix::net::sockopt::Timeout;
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::OwnedFd;

@@ -105,7 +105,7 @@ impl std::fmt::Debug for OnEvent {
 const MERGE_AFTER: Duration = Duration::from_secs(10);
 
 /// The most that a log can hold: higher limits mean the same.
-const MOST_BYTES: u64 = format::EXTENTS_MAX * format::EXTENT;
+const VOLUME_BYTES_MAX: u64 = format::EXTENTS_MAX * format::EXTENT;
 
 /// Bytes that one job zeroes ahead of the log.
 const ZERO_CHUNK: u64 = 256 << 10;
@@ -255,7 +255,7 @@ impl Options {
     /// the process's memory limit if that is less. That limit is the lowest limit among the process's cgroup and its
     /// ancestors, or the machine's memory. Each open volume takes its share.
     pub fn cache_bytes(mut self, bytes: u64) -> Options {
-        self.cache_bytes = bytes.min(MOST_BYTES);
+        self.cache_bytes = bytes.min(VOLUME_BYTES_MAX);
         self
     }
 
@@ -299,7 +299,7 @@ impl Options {
 
     /// The number of bytes of log between checkpoints: 64 MiB by default. An open after a crash reads about as much.
     pub fn checkpoint_bytes(mut self, bytes: u64) -> Options {
-        self.checkpoint_bytes = bytes.clamp(format::FRAME, MOST_BYTES);
+        self.checkpoint_bytes = bytes.clamp(format::FRAME, VOLUME_BYTES_MAX);
         self
     }
 
@@ -358,7 +358,7 @@ impl Options {
     /// sixteenth of the process's [memory limit](Options::cache_bytes) if that is less.
     #[doc(alias = "dirty_bytes_max")]
     pub fn overlay_bytes(mut self, bytes: u64) -> Options {
-        self.overlay_bytes = bytes.clamp(1 << 20, MOST_BYTES);
+        self.overlay_bytes = bytes.clamp(1 << 20, VOLUME_BYTES_MAX);
         self
     }
 
@@ -514,12 +514,12 @@ impl Options {
         self
     }
 
-    /// A [standby](crate::Volume::follow) polls its bucket after `time`, and doubles the interval up to `most` while nothing
+    /// A [standby](crate::Volume::follow) polls its bucket after `time`, and doubles the interval up to `max` while nothing
     /// new arrives. Both are 1 s by default, and at least 10 ms.
     #[cfg(feature = "backup")]
-    pub fn poll(mut self, time: Duration, most: Duration) -> Options {
+    pub fn poll(mut self, time: Duration, max: Duration) -> Options {
         let time = time.clamp(Duration::from_millis(10), NEVER);
-        self.poll = (time, most.clamp(time, NEVER));
+        self.poll = (time, max.clamp(time, NEVER));
         self
     }
 
@@ -595,9 +595,9 @@ impl Options {
         if ![0o600, 0o640, 0o644].contains(&self.file_mode) {
             return refuse(format!("file_mode is {:#o}: it must be 0o600, 0o640 or 0o644", self.file_mode));
         }
-        let most = self.max_bytes;
-        if most < 2 * format::EXTENT {
-            return Err(OpenError::Options(format!("max_bytes is {most}: it must be at least 128 MiB (134217728)")));
+        let max = self.max_bytes;
+        if max < 2 * format::EXTENT {
+            return Err(OpenError::Options(format!("max_bytes is {max}: it must be at least 128 MiB (134217728)")));
         }
         Ok(())
     }

@@ -97,9 +97,9 @@ impl Alone {
 pub struct Background(Arc<Writer>, Arc<StepWorkers>);
 
 impl Background {
-    /// Repairs until every slot is complete, for `most` steps at most. Returns whether it came to that.
-    pub fn heal(&self, most: usize) -> bool {
-        (0..most).any(|_| {
+    /// Repairs until every slot is complete, for `steps_max` steps at most. Returns whether it came to that.
+    pub fn heal(&self, steps_max: usize) -> bool {
+        (0..steps_max).any(|_| {
             self.1.step();
             self.0.housekeep();
             self.0.replicator().repair_outcome() == Some(true)

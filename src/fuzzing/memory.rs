@@ -37,10 +37,10 @@ impl SlotDir for MemoryDir {
         Ok(())
     }
 
-    fn read(&self, name: FileName, offset: u64, most: usize) -> io::Result<Vec<u8>> {
+    fn read(&self, name: FileName, offset: u64, len_max: usize) -> io::Result<Vec<u8>> {
         let files = self.0.lock();
         let file = files.get(&name).ok_or(io::ErrorKind::NotFound)?;
-        let n = file.len.saturating_sub(offset).min(most as u64) as usize;
+        let n = file.len.saturating_sub(offset).min(len_max as u64) as usize;
         let there = file.bytes.get(offset as usize..).unwrap_or_default();
         if let Some(bytes) = there.get(..n) {
             return Ok(bytes.to_vec());

@@ -46,21 +46,21 @@ static NAMED_BUG: std::sync::LazyLock<Option<crate::base::bugs::Bug>> = std::syn
 });
 
 /// A directory in memory that is deleted when the value is dropped.
-struct Scratch(PathBuf);
+struct FuzzDirectory(PathBuf);
 
-impl Scratch {
-    fn new() -> Scratch {
+impl FuzzDirectory {
+    fn new() -> FuzzDirectory {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let shm = Path::new("/dev/shm");
         let base = if shm.is_dir() { shm.to_path_buf() } else { std::env::temp_dir() };
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
         let path = base.join(format!("quorate-fuzz-{}-{count}", std::process::id()));
         std::fs::create_dir(&path).unwrap();
-        Scratch(path)
+        FuzzDirectory(path)
     }
 }
 
-impl Drop for Scratch {
+impl Drop for FuzzDirectory {
     fn drop(&mut self) {
         let _ = std::fs::remove_dir_all(&self.0);
     }

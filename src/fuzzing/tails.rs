@@ -1,7 +1,7 @@
 //! The target `tails`: opens a volume whose segments, superblocks and tail files were damaged by arbitrary edits.
 
 use super::memory::{FileImage, Slots};
-use super::{PAGE, Scratch, fix_checksum, options};
+use super::{FuzzDirectory, PAGE, fix_checksum, options};
 use crate::base::clock;
 use crate::engine::disk::Fleet;
 use crate::engine::format::file_name::FileName;
@@ -80,7 +80,7 @@ fn in_memory(image: &SlotImages, forged: bool) {
 }
 
 fn on_files(image: &SlotImages) {
-    let scratch = Scratch::new();
+    let scratch = FuzzDirectory::new();
     image.write(&scratch.0);
     match Volume::open_read_only(&scratch.0, &options()) {
         Ok(reader) => {
@@ -167,7 +167,7 @@ fn commit(volume: &Volume, text: &[u8]) {
 fn images() -> &'static [SlotImages; 3] {
     static IMAGES: OnceLock<[SlotImages; 3]> = OnceLock::new();
     IMAGES.get_or_init(|| {
-        let (first, second) = (Scratch::new(), Scratch::new());
+        let (first, second) = (FuzzDirectory::new(), FuzzDirectory::new());
         // Without idle fillers.
         let options = options().idle_after(Duration::from_secs(3600));
         let volume = Volume::create(&first.0, &options).unwrap();

@@ -219,9 +219,9 @@ impl Facts {
                 format!("cold log is partly converted from {present} to {wanted}, and no process is converting it");
             holds(ConditionKind::ColdStuck, Duration::ZERO, cause);
         }
-        let (bytes, most) = self.log_bytes;
-        if bytes * 100 > most * NEAR_LIMIT_PERCENT {
-            let cause = format!("the log uses {} of at most {} MiB", bytes >> 20, most >> 20);
+        let (bytes, bytes_max) = self.log_bytes;
+        if bytes * 100 > bytes_max * NEAR_LIMIT_PERCENT {
+            let cause = format!("the log uses {} of at most {} MiB", bytes >> 20, bytes_max >> 20);
             holds(ConditionKind::LogNearLimit, Duration::ZERO, cause);
         }
         if self.is_cut_short {

@@ -8,7 +8,7 @@ use crate::health::{BackupHealth, Debt, Health, SlotHealth};
 type Sample = (Option<(&'static str, String)>, f64);
 
 /// Name, help text and samples of a metric. Counters end in `_total`.
-type Family = (&'static str, &'static str, Vec<Sample>);
+type MetricFamily = (&'static str, &'static str, Vec<Sample>);
 
 /// The metrics whose values only the writer knows. A reader beside a writer gives no samples of them, because zeros
 /// would look like a restart of the counters, and would end alerts.
@@ -35,7 +35,7 @@ const OF_THE_WRITER: [&str; 20] = [
     "memory_bytes",
 ];
 
-fn condition_families(conditions: &[Condition]) -> Vec<Family> {
+fn condition_families(conditions: &[Condition]) -> Vec<MetricFamily> {
     let status = match conditions.iter().map(|condition| condition.severity).max() {
         None | Some(Severity::Notice) => 0.0,
         Some(Severity::Warning) => 1.0,
@@ -50,7 +50,7 @@ fn condition_families(conditions: &[Condition]) -> Vec<Family> {
     ]
 }
 
-fn as_text(families: Vec<Family>) -> String {
+fn as_text(families: Vec<MetricFamily>) -> String {
     let mut text = String::new();
     for (name, help, samples) in families {
         let plain = (name, if name.ends_with("_total") { "counter" } else { "gauge" });
@@ -75,7 +75,7 @@ impl Condition {
 }
 
 impl Health {
-    fn families(&self) -> Vec<Family> {
+    fn families(&self) -> Vec<MetricFamily> {
         let is_standby = self.upstream.as_ref().is_some_and(|upstream| upstream.follows);
         let one = |value: u64| vec![(None, value as f64)];
         let slots = |of: &dyn Fn(&SlotHealth) -> u64| {

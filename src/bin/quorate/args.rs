@@ -146,7 +146,7 @@ pub enum CliCommand {
     Torture(torture::TortureArguments),
     TortureNode(torture::node::NodeArguments),
     Bench(bench::BenchArguments),
-    BenchChild(bench::child::BenchChildArguments),
+    BenchChild(bench::second_process::BenchChildArguments),
     #[cfg(feature = "sim")]
     Sim(crate::dev::sim::SimArguments),
     #[cfg(feature = "sim")]
@@ -209,7 +209,7 @@ impl CliCommand {
             CliCommand::Torture(arguments) => torture::run(&ctx, &arguments),
             CliCommand::TortureNode(arguments) => torture::node::run(&ctx, &arguments),
             CliCommand::Bench(arguments) => bench::run(ctx, arguments),
-            CliCommand::BenchChild(arguments) => bench::child::run(&ctx, &arguments),
+            CliCommand::BenchChild(arguments) => bench::second_process::run(&ctx, &arguments),
             #[cfg(feature = "sim")]
             CliCommand::Sim(arguments) => crate::dev::sim::run(&ctx, arguments),
             #[cfg(feature = "sim")]

@@ -6,10 +6,10 @@ pub mod bugs;
 #[cfg(feature = "sim")]
 pub mod explore;
 pub mod random;
-pub mod scratch;
 #[cfg(feature = "sim")]
 pub mod sim;
 mod statistics;
 mod svg;
+pub mod temporary_directories;
 mod tied_child;
 pub mod torture;

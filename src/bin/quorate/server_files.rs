@@ -78,9 +78,9 @@ fn data_options(words: &str) -> Vec<(String, String)> {
 }
 
 /// None for a directory, and for a file that is missing or longer.
-pub fn text(state: &ReadTxn, name: &str, most: u64) -> Option<String> {
+pub fn text(state: &ReadTxn, name: &str, len_max: u64) -> Option<String> {
     let mut bytes = Vec::new();
-    state.file(name).ok().filter(|file| file.len() <= most)?.read_to_end(&mut bytes).ok()?;
+    state.file(name).ok().filter(|file| file.len() <= len_max)?.read_to_end(&mut bytes).ok()?;
     Some(String::from_utf8_lossy(&bytes).into())
 }
 

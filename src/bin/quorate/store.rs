@@ -98,12 +98,12 @@ pub fn has(view: View, name: &str) -> Result<bool, CliError> {
 }
 
 /// A file on a disk. Its errors name its path.
-pub struct Input<'a> {
+pub struct InputFile<'a> {
     pub file: File,
     pub path: &'a Path,
 }
 
-impl Read for Input<'_> {
+impl Read for InputFile<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.file.read(buffer);
         crate::interrupt::halt_if_interrupted();

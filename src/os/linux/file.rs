@@ -115,7 +115,7 @@ fn is_allocated_on_xfs(file: impl AsFd, offset: u64, len: u64) -> bool {
         length: u64,
         flags: u32,
         found: u32,
-        room: u32,
+        extents_max: u32,
         reserved: u32,
     }
     /// The kernel's `struct fiemap_extent`.
@@ -141,9 +141,11 @@ fn is_allocated_on_xfs(file: impl AsFd, offset: u64, len: u64) -> bool {
     }
     let mut at = offset;
     while at < offset + len {
-        let mut map =
-            Map(Request { start: at, length: offset + len - at, room: 1, ..Request::default() }, Extent::default());
-        // SAFETY: the call reads the request, and writes it and as many extents behind it as `room` allows.
+        let mut map = Map(
+            Request { start: at, length: offset + len - at, extents_max: 1, ..Request::default() },
+            Extent::default(),
+        );
+        // SAFETY: the call reads the request, and writes it and as many extents behind it as `extents_max` allows.
         let asked = unsafe { ioctl(&file, Updater::<GET, Map>::new(&mut map)) };
         let Map(request, extent) = map;
         let holds_it = (extent.start..extent.start + extent.length).contains(&at);

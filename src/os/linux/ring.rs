@@ -40,8 +40,8 @@ impl Ring {
     }
 
     /// Sets the number of the kernel's threads for this thread's writes.
-    pub fn set_workers(&self, most: u32) -> io::Result<()> {
-        self.0.submitter().register_iowq_max_workers(&mut [most, 0])
+    pub fn set_workers(&self, workers_max: u32) -> io::Result<()> {
+        self.0.submitter().register_iowq_max_workers(&mut [workers_max, 0])
     }
 
     /// Queues a call. Each write and flush gets a thread of the kernel (`ASYNC`). False if the queue is full.
@@ -79,9 +79,9 @@ impl Ring {
     }
 
     /// Submits the queue, and waits for so many completions. A signal or the end of the time is not an error.
-    pub fn submit_and_wait(&self, completions: usize, most: Option<Duration>) -> io::Result<()> {
-        let most = most.map(Timespec::from);
-        let args = most.as_ref().map_or(SubmitArgs::new(), |most| SubmitArgs::new().timespec(most));
+    pub fn submit_and_wait(&self, completions: usize, timeout: Option<Duration>) -> io::Result<()> {
+        let timeout = timeout.map(Timespec::from);
+        let args = timeout.as_ref().map_or(SubmitArgs::new(), |timeout| SubmitArgs::new().timespec(timeout));
         match self.0.submitter().submit_with_args(completions, &args) {
             Err(e) if !matches!(Errno::from_io_error(&e), Some(Errno::INTR | Errno::TIME)) => Err(e),
             _ => Ok(()),

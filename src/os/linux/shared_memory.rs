@@ -45,11 +45,11 @@ fn futex(word: &AtomicU64) -> *const u32 {
     word.as_ptr().cast::<u32>().wrapping_add(usize::from(cfg!(target_endian = "big")))
 }
 
-/// Sleeps while the word is `seen`, until a wake or for at most `most`. It may return early.
-pub fn sleep_on(word: &AtomicU64, seen: u64, most: Duration) {
-    let most = libc::timespec { tv_sec: most.as_secs().min(60) as _, tv_nsec: most.subsec_nanos() as _ };
+/// Sleeps while the word is `seen`, until a wake or for at most `timeout`. It may return early.
+pub fn sleep_on(word: &AtomicU64, seen: u64, timeout: Duration) {
+    let timeout = libc::timespec { tv_sec: timeout.as_secs().min(60) as _, tv_nsec: timeout.subsec_nanos() as _ };
     // SAFETY: the kernel only reads through both pointers, during the call.
-    unsafe { libc::syscall(libc::SYS_futex, futex(word), libc::FUTEX_WAIT, seen as u32, &raw const most) };
+    unsafe { libc::syscall(libc::SYS_futex, futex(word), libc::FUTEX_WAIT, seen as u32, &raw const timeout) };
 }
 
 /// Wakes the threads of all processes that sleep on the word.

@@ -3,7 +3,7 @@
 //! A thread that reads by io_uring is interrupted when such a read ends, so calls are tried again.
 
 use crate::os::Peer;
-use crate::os::signals::retry_until_timeout;
+use crate::os::interrupted::retry_until_timeout;
 use rustix::io::retry_on_intr;
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
@@ -36,11 +36,11 @@ pub fn accept(socket: &OwnedFd) -> rustix::io::Result<OwnedFd> {
     rustix::net::accept_with(socket, SocketFlags::CLOEXEC)
 }
 
-/// Connects to a socket that [`bind`] has made. This, and each wait for a packet, takes at most `most`.
-pub fn connect(directory: &OwnedFd, _: &Path, name: &str, most: Duration) -> io::Result<OwnedFd> {
+/// Connects to a socket that [`bind`] has made. This, and each wait for a packet, takes at most `timeout`.
+pub fn connect(directory: &OwnedFd, _: &Path, name: &str, timeout: Duration) -> io::Result<OwnedFd> {
     let socket = rustix::net::socket_with(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
-    set_socket_timeout(&socket, Timeout::Send, Some(most))?;
-    set_socket_timeout(&socket, Timeout::Recv, Some(most))?;
+    set_socket_timeout(&socket, Timeout::Send, Some(timeout))?;
+    set_socket_timeout(&socket, Timeout::Recv, Some(timeout))?;
     let address = address(directory, name)?;
     retry_until_timeout(&socket, Timeout::Send, || Ok(rustix::net::connect(&socket, &address)?))?;
     Ok(socket)
@@ -57,13 +57,13 @@ pub fn send(socket: &OwnedFd, parts: &[IoSlice<'_>], file: Option<BorrowedFd<'_>
     Ok(())
 }
 
-/// The next packet and its descriptor. It is empty if the connection was closed, and None if it is longer than `most`.
+/// The next packet and its descriptor. It is empty if the connection was closed, and None if it is longer than `timeout`.
 /// `WouldBlock` if there is none: at once, or if it `waits`, after the socket's time limit.
-pub fn receive(socket: &OwnedFd, most: usize, waits: bool) -> io::Result<Option<(Vec<u8>, Option<OwnedFd>)>> {
+pub fn receive(socket: &OwnedFd, len_max: usize, waits: bool) -> io::Result<Option<(Vec<u8>, Option<OwnedFd>)>> {
     let (_, len) = retry_until_timeout(socket, Timeout::Recv, || {
         Ok(rustix::net::recv(socket, &mut [0u8; 0], waiting(waits) | RecvFlags::PEEK | RecvFlags::TRUNC)?)
     })?;
-    if len > most {
+    if len > len_max {
         return Ok(None);
     }
     let mut packet = vec![0; len];

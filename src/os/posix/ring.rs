@@ -25,7 +25,7 @@ impl Ring {
         match self.0 {}
     }
 
-    pub fn set_workers(&self, _most: u32) -> io::Result<()> {
+    pub fn set_workers(&self, _workers_max: u32) -> io::Result<()> {
         match self.0 {}
     }
 
@@ -37,7 +37,7 @@ impl Ring {
         match self.0 {}
     }
 
-    pub fn submit_and_wait(&self, _completions: usize, _most: Option<Duration>) -> io::Result<()> {
+    pub fn submit_and_wait(&self, _completions: usize, _timeout: Option<Duration>) -> io::Result<()> {
         match self.0 {}
     }
 

@@ -47,10 +47,10 @@ impl AsRef<[AtomicU64]> for SharedMemory {
     }
 }
 
-pub fn sleep_on(word: &AtomicU64, seen: u64, most: Duration) {
-    let end = Instant::now() + most.min(SLEEP_MAX);
+pub fn sleep_on(word: &AtomicU64, seen: u64, timeout: Duration) {
+    let end = Instant::now() + timeout.min(SLEEP_MAX);
     while word.load(Ordering::Relaxed) == seen && Instant::now() < end {
-        std::thread::sleep(POLL.min(most));
+        std::thread::sleep(POLL.min(timeout));
     }
 }
 

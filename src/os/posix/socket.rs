@@ -4,8 +4,8 @@
 //! threads have mixed up in a full socket. Sockets never block, because a Mac's `send` ignores `MSG_DONTWAIT`.
 
 use crate::os::Peer;
+use crate::os::interrupted::retry_until_timeout;
 use crate::os::posix::{system, unique_name};
-use crate::os::signals::retry_until_timeout;
 use rustix::event::{PollFd, PollFlags};
 use rustix::io::{Errno, FdFlags, retry_on_intr};
 use rustix::net::sockopt::{self, Timeout};
@@ -66,10 +66,10 @@ pub fn accept(socket: &OwnedFd) -> rustix::io::Result<OwnedFd> {
     Ok(connection)
 }
 
-pub fn connect(_: &OwnedFd, directory: &Path, name: &str, most: Duration) -> io::Result<OwnedFd> {
+pub fn connect(_: &OwnedFd, directory: &Path, name: &str, timeout: Duration) -> io::Result<OwnedFd> {
     let socket = new_socket()?;
-    sockopt::set_socket_timeout(&socket, Timeout::Send, Some(most))?;
-    sockopt::set_socket_timeout(&socket, Timeout::Recv, Some(most))?;
+    sockopt::set_socket_timeout(&socket, Timeout::Send, Some(timeout))?;
+    sockopt::set_socket_timeout(&socket, Timeout::Recv, Some(timeout))?;
     with_address(directory, name, |address| {
         retry_until_timeout(&socket, Timeout::Send, || Ok(rustix::net::connect(&socket, address)?))
     })?;
@@ -91,7 +91,7 @@ pub fn send(socket: &OwnedFd, parts: &[IoSlice<'_>], file: Option<BorrowedFd<'_>
     finish(socket, PollFlags::OUT, sent, bytes.len(), |at| rustix::net::send(socket, &bytes[at..], NO_SIGNAL))
 }
 
-pub fn receive(socket: &OwnedFd, most: usize, waits: bool) -> io::Result<Option<(Vec<u8>, Option<OwnedFd>)>> {
+pub fn receive(socket: &OwnedFd, len_max: usize, waits: bool) -> io::Result<Option<(Vec<u8>, Option<OwnedFd>)>> {
     if waits {
         let limit = sockopt::socket_timeout(socket, Timeout::Recv)?;
         wait(socket, PollFlags::IN, limit.and_then(|limit| Instant::now().checked_add(limit)))?;
@@ -112,7 +112,7 @@ pub fn receive(socket: &OwnedFd, most: usize, waits: bool) -> io::Result<Option<
     finish(socket, PollFlags::IN, received, HEADER, |at| rustix::io::read(socket, &mut header[at..]))?;
     let number = |at: usize| u32::from_le_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]);
     let len = number(0) as usize;
-    if len > most {
+    if len > len_max {
         hang_up(socket);
         return Ok(None);
     }

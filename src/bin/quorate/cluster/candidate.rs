@@ -6,12 +6,12 @@
 use super::config::ClusterConfig;
 use super::control;
 use super::error::ClusterError;
-use super::login::served::check_rules;
+use super::login::server_logins::check_rules;
 use super::rehearsal::{PlannedStep, Rehearsal};
 use super::server::child::output_unless;
 use super::server::kinds::Engine;
 use super::server::programs::Programs;
-use super::server::{environment, recorded, records};
+use super::server::{environment, marker_files, recorded};
 use crate::context::warn;
 use crate::server_files;
 use crossbeam_channel::{Receiver, Sender};
@@ -185,7 +185,7 @@ impl Candidate {
         let plan = owner.plan_start();
         let mut digest = DefaultHasher::new();
         let (programs, choice) = if self.of_site.is_some() {
-            records::in_state(state, &format!("{}/{}", kind.directory, records::OPTIONS))?.hash(&mut digest);
+            marker_files::in_state(state, &format!("{}/{}", kind.directory, marker_files::OPTIONS))?.hash(&mut digest);
             (recorded::programs_at_standby(kind, state, &plan)?, plan.wanted)
         } else {
             let choice = plan.last_resort();
@@ -193,7 +193,7 @@ impl Candidate {
         };
         (&choice.options, programs.server().metadata().and_then(|file| file.modified()).ok()).hash(&mut digest);
         for name in state.file_names(kind.directory)?.iter().filter(|name| name.ends_with(".conf")) {
-            records::in_state(state, &format!("{}/{name}", kind.directory))?.hash(&mut digest);
+            marker_files::in_state(state, &format!("{}/{name}", kind.directory))?.hash(&mut digest);
         }
         let end = Instant::now() + PROGRAM_TIME_MAX;
         let is_late = &|| Instant::now() >= end;

@@ -7,13 +7,13 @@
 use super::config::ClusterConfig;
 use super::error::ClusterError;
 use super::login::postgres::literal;
-use super::login::served::Logins;
+use super::login::server_logins::Logins;
 use super::runner::RunningServer;
 use super::server::child::output;
 use super::server::kinds::Engine;
 use super::server::launch::Launch;
 use super::server::process::Prepared;
-use super::server::{mariadb_versions, offline, records};
+use super::server::{mariadb_versions, marker_files, offline};
 use crate::context::{note, warn};
 use quorate::ConditionKind;
 use std::path::Path;
@@ -97,7 +97,7 @@ pub fn check_offline(
 ) -> Result<(), ClusterError> {
     const LIBRARIES: &str = r#"getconf GNU_LIBC_VERSION; ldd "$0" | grep -o 'libicuuc[.so0-9]*' | sort -u"#;
     let RunningServer { launch, store, data, .. } = server;
-    let stored = |name| records::stored(store, launch.kind, name);
+    let stored = |name| marker_files::stored(store, launch.kind, name);
     // A recovery that the user has asked for needs the real server.
     if launch.kind.engine != Engine::Postgres || stored("standby.signal")?.or(stored("recovery.signal")?).is_some() {
         return Ok(());
@@ -107,7 +107,7 @@ pub fn check_offline(
     if stored(PENDING)?.is_none() && stored(CHECKED)?.as_deref() == Some(libraries.as_bytes()) {
         return Ok(());
     }
-    let indexes = Indexes::with_session(Session::SingleUser(prepared.clone()), server);
+    let indexes = Indexes::with_session(CollationSession::SingleUser(prepared.clone()), server);
     indexes.rebuild_if_pending(server, is_stopped).unwrap_or_else(warn);
     let outdated = match indexes.databases(is_stopped).and_then(|databases| indexes.outdated_in(&databases)) {
         Err(e) if is_stopped() => return Err(e),
@@ -116,7 +116,7 @@ pub fn check_offline(
     };
     match &outdated {
         Some(what) => warn(what),
-        None => records::replace(&launch.account, &data.join(CHECKED), &libraries).unwrap_or_else(warn),
+        None => marker_files::replace(&launch.account, &data.join(CHECKED), &libraries).unwrap_or_else(warn),
     }
     store
         .volume()
@@ -124,14 +124,14 @@ pub fn check_offline(
     Ok(())
 }
 
-enum Session {
+enum CollationSession {
     Client(Logins),
     SingleUser(Prepared),
 }
 
 /// The indexes of one server.
 pub struct Indexes {
-    session: Session,
+    session: CollationSession,
     launch: Launch,
     /// The beginning of a query that has the tables `uses` and `changed`.
     with: String,
@@ -147,12 +147,13 @@ impl Indexes {
     }
 
     pub fn new(logins: &Logins, server: &RunningServer) -> Indexes {
-        Indexes::with_session(Session::Client(logins.clone()), server)
+        Indexes::with_session(CollationSession::Client(logins.clone()), server)
     }
 
-    fn with_session(session: Session, server: &RunningServer) -> Indexes {
+    fn with_session(session: CollationSession, server: &RunningServer) -> Indexes {
         // A server whose files cannot be read fails all queries, and that is reported.
-        let stored = |name| String::from_utf8(records::stored(&server.store, server.launch.kind, name).ok()??).ok();
+        let stored =
+            |name| String::from_utf8(marker_files::stored(&server.store, server.launch.kind, name).ok()??).ok();
         let is_before_15 = stored("PG_VERSION").unwrap_or_default().trim().parse().is_ok_and(|major: u32| major < 15);
         let of_default = if is_before_15 { "" } else { CHANGED_DEFAULT };
         let with = format!("{USES}, {CHANGED} {of_default})");
@@ -233,7 +234,7 @@ impl Indexes {
     }
 
     fn databases(&self, is_stopped: &dyn Fn() -> bool) -> Result<Vec<String>, ClusterError> {
-        let first = if matches!(self.session, Session::Client(_)) { "postgres" } else { "template1" };
+        let first = if matches!(self.session, CollationSession::Client(_)) { "postgres" } else { "template1" };
         self.list(first, DATABASES, is_stopped)
     }
 
@@ -248,8 +249,8 @@ impl Indexes {
 
     fn run(&self, database: &str, statement: &str, is_stopped: &dyn Fn() -> bool) -> Result<String, ClusterError> {
         match &self.session {
-            Session::Client(logins) => logins.sql_in(&self.launch, database, statement, is_stopped),
-            Session::SingleUser(prepared) => {
+            CollationSession::Client(logins) => logins.sql_in(&self.launch, database, statement, is_stopped),
+            CollationSession::SingleUser(prepared) => {
                 let options = ["--statement_timeout=0".into()];
                 offline::single_user_in(prepared, &options, database, &statement.replace('\n', " "), is_stopped)
             }

@@ -4,7 +4,7 @@ use super::endpoint_control::EndpointStarter;
 use super::history::NoteStore;
 use super::isolation::Isolation;
 use super::login::password::Password;
-use super::login::served::Logins;
+use super::login::server_logins::Logins;
 use super::report::{ClusterStatus, SocketPaths, StatusSource};
 use super::server::account::Account;
 use super::server::kinds::ServerKind;

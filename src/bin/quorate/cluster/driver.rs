@@ -26,14 +26,14 @@
 //! the primary's role.
 
 mod acting;
-mod changes;
+mod planned_steps;
 mod probe;
 mod queries;
 pub(super) mod replicas;
 pub mod reporting;
 mod runtime_files;
 
-pub use changes::{ChangeReply, ChangeStage, ClusterChange, HandOverPause, PendingChange, ResetOrder};
+pub use planned_steps::{ChangeReply, ChangeStage, ClusterChange, HandOverPause, PendingChange, ResetOrder};
 pub use reporting::DriverState;
 
 use super::candidate::REPORT_LIFE;
@@ -42,7 +42,7 @@ use super::control::ControlSocket;
 use super::decisions::{ClusterAction, ClusterEvent, ClusterLoad, ClusterPolicy, ClusterRoutes, Decisions};
 use super::endpoint_control::{ConnectionCounts, EndpointControl, EndpointEvent, Keepalive};
 use super::replica::{ReplicaEvent, ReplicaSource};
-use super::report::{ClusterStatus, ServerState, SiteState};
+use super::report::{ClusterStatus, ServerState, ServingRole};
 use super::role::RoleNews;
 use super::runner::{RunnerEvent, RunnerOrder, RunningServer, ServerRunner};
 use super::systemd;
@@ -76,13 +76,13 @@ pub enum DriverMessage {
     /// After so many connections the server receives no changes from another one.
     ReceivesNothing(u64),
     /// Why another process could not take over.
-    CandidateTrouble(String),
+    CandidateProblem(String),
     /// The server with this process number has not answered a question.
     QueryFailed(u32, String),
     /// Why no login can begin on the running server, or that this is over.
-    LoginTrouble(Option<String>),
+    LoginProblem(Option<String>),
     /// Why clients cannot reach an endpoint's Unix socket, or that this is over.
-    SocketTrouble(Option<String>),
+    SocketProblem(Option<String>),
     /// The runtime file that the server with this process number has lost, if any.
     FilesChecked(u32, Result<Option<String>, ClusterError>),
     Probed(u32, ProbeAnswer),
@@ -146,9 +146,9 @@ pub struct ClusterDriver {
     is_stopping: bool,
     is_primary: bool,
     /// It counts until that time.
-    candidate_trouble: Option<(String, Instant)>,
-    socket_trouble: Option<String>,
-    file_trouble: Option<String>,
+    candidate_problem: Option<(String, Instant)>,
+    socket_problem: Option<String>,
+    file_problem: Option<String>,
     /// When the server's runtime files were last checked. None during a check.
     files_checked: Option<Instant>,
     probe: ServerProbe,
@@ -180,9 +180,9 @@ impl ClusterDriver {
             error: None,
             is_stopping: false,
             is_primary: true,
-            candidate_trouble: None,
-            socket_trouble: None,
-            file_trouble: None,
+            candidate_problem: None,
+            socket_problem: None,
+            file_problem: None,
             files_checked: Some(Instant::now()),
             probe: ServerProbe::default(),
             shared: Arc::new(DriverState::new(status.clone())),
@@ -219,7 +219,7 @@ impl ClusterDriver {
                 self.server_runs();
             }
             let deadline = self.decisions.deadline().and_then(|deadline| self.begun.checked_add(deadline));
-            let deadline = deadline.into_iter().chain(self.candidate_trouble.as_ref().map(|(_, end)| *end)).min();
+            let deadline = deadline.into_iter().chain(self.candidate_problem.as_ref().map(|(_, end)| *end)).min();
             let deadline = deadline.into_iter().chain(self.next_file_check()).chain(self.next_probe()).min();
             // The channel stays open, because the driver has a sender.
             let next = deadline.map_or_else(|| inbox.recv().ok(), |deadline| inbox.recv_deadline(deadline).ok());
@@ -275,13 +275,13 @@ impl ClusterDriver {
             DriverMessage::Stop => return Ok(self.stop()),
             DriverMessage::Reload => self.runner.order(RunnerOrder::Reload),
             DriverMessage::Role(news) => return Ok(self.hear_role(news)),
-            DriverMessage::LoginTrouble(why) => self.status.trouble = why.inspect(|why| warn(why)),
-            DriverMessage::SocketTrouble(why) => self.socket_trouble = why,
+            DriverMessage::LoginProblem(why) => self.status.problem = why.inspect(|why| warn(why)),
+            DriverMessage::SocketProblem(why) => self.socket_problem = why,
             DriverMessage::FilesChecked(pid, missing) => return Ok(self.hear_file_check(pid, missing)),
             DriverMessage::Probed(pid, answer) => self.hear_probe(pid, answer),
             DriverMessage::TokenKeyChanged => self.runner.order(RunnerOrder::ShareSettings),
             DriverMessage::ServerAnswers => {
-                self.status.trouble = None;
+                self.status.problem = None;
                 return Ok(ClusterEvent::ServerAnswers);
             }
             DriverMessage::Keepalive(keepalive) => {
@@ -294,7 +294,7 @@ impl ClusterDriver {
             }
             // It has been stopped meanwhile.
             DriverMessage::QueryFailed(..) => (),
-            DriverMessage::CandidateTrouble(why) => self.candidate_trouble = Some((why, Instant::now() + REPORT_LIFE)),
+            DriverMessage::CandidateProblem(why) => self.candidate_problem = Some((why, Instant::now() + REPORT_LIFE)),
             DriverMessage::ReceivesNothing(admitted) => {
                 self.term.iter_mut().for_each(|term| term.received_nothing_at = Some(admitted))
             }
@@ -344,7 +344,7 @@ impl ClusterDriver {
                 self.config.owner.on_standby(&address);
                 ClusterEvent::Demoted
             }
-            RoleNews::Trouble(why) => {
+            RoleNews::Problem(why) => {
                 systemd::notify(&format!("STATUS={}", why.replace('\n', " ")));
                 warn(why);
                 ClusterEvent::Poll
@@ -356,7 +356,7 @@ impl ClusterDriver {
                         warn("the lease has expired, so the writer endpoint refuses clients until the bucket responds")
                     }
                 }
-                self.status.site.role = if has_lease { SiteState::Primary } else { SiteState::NoLease };
+                self.status.site.role = if has_lease { ServingRole::Primary } else { ServingRole::NoLease };
                 self.route();
                 ClusterEvent::Poll
             }
@@ -389,7 +389,7 @@ impl ClusterDriver {
             RunnerEvent::Ready(server) => {
                 self.status.server_pid = Some(server.pid);
                 self.status.data = Some(server.lasting_path.clone());
-                self.status.trouble = None;
+                self.status.problem = None;
                 if let Err(e) = self.guard_accounts(&server) {
                     warn(e);
                     self.runner.order(RunnerOrder::Kill);
@@ -409,7 +409,7 @@ impl ClusterDriver {
             }
             RunnerEvent::Ended(result) => {
                 self.status.server_pid = None;
-                self.file_trouble = None;
+                self.file_problem = None;
                 self.probe = ServerProbe::default();
                 self.config.endpoints().inspect(|access| access.logins.guard().stop());
                 // It may have a session on that server.
@@ -478,8 +478,8 @@ impl ClusterDriver {
         let Some(access) = self.config.endpoints() else { return Ok(()) };
         let messages = self.messages.clone();
         // The driver is gone only while the process ends.
-        let on_trouble = move |why| _ = messages.send(DriverMessage::LoginTrouble(why));
-        access.logins.guard_accounts(&server.launch, &server.store, &server.data, on_trouble)
+        let on_problem = move |why| _ = messages.send(DriverMessage::LoginProblem(why));
+        access.logins.guard_accounts(&server.launch, &server.store, &server.data, on_problem)
     }
 
     fn begin_change(&mut self, change: ClusterChange, reply: ChangeReply) -> ClusterEvent {
@@ -497,7 +497,7 @@ impl ClusterDriver {
             return ClusterEvent::Poll;
         }
         if let (ChangeStage::Asked(ClusterChange::HandOver(_)), Some(term)) = (&pending.stage, &mut self.term) {
-            if let Some((why, _)) = &self.candidate_trouble {
+            if let Some((why, _)) = &self.candidate_problem {
                 pending.finish(Some(&format!("{why}; fix that, or stop that process")));
                 return ClusterEvent::Poll;
             }

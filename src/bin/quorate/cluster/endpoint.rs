@@ -17,7 +17,7 @@ mod postgres_packets;
 mod refusal;
 mod routes;
 pub mod socket_files;
-mod sockets;
+mod socket_io;
 mod start;
 #[cfg(test)]
 mod tests;

@@ -2,7 +2,7 @@
 
 use super::error::ClusterError;
 use super::isolation::Isolation;
-use super::login::served::Logins;
+use super::login::server_logins::Logins;
 use quorate::Store;
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -118,7 +118,7 @@ pub struct Keepalive {
 impl Keepalive {
     /// From a server's settings, within the kernel's limits. 0 stands for the default, which adds up to two minutes.
     pub fn of([idle, interval, count, user_timeout_ms]: [u32; 4]) -> Keepalive {
-        let or = |value: u32, default: u32, most: u32| if value == 0 { default } else { value.min(most) };
+        let or = |value: u32, default: u32, max: u32| if value == 0 { default } else { value.min(max) };
         let seconds = |value, default| Duration::from_secs(or(value, default, 32767).into());
         Keepalive {
             idle: seconds(idle, 60),

@@ -1,22 +1,22 @@
 //! Finds out at each start what has happened to the server's files, and makes the server act on it.
 
 mod binary_log;
-mod decision;
+mod classify;
 pub mod review;
 mod timeline;
 
-pub use decision::ServerHistory;
+pub use classify::ServerHistory;
 pub use timeline::drop_slots;
 
 use super::error::ClusterError;
-use super::server::copies::{self, FileOrigin};
+use super::server::copy_identity::{self, FileOrigin};
 use super::server::kinds::{Engine, ServerKind};
 use super::server::launch::{Launch, ServerRole};
-use super::server::site::Site;
-use super::server::{options, records};
+use super::server::server_mount::ServerMount;
+use super::server::{marker_files, options};
 use crate::context::warn;
 use crate::server_files;
-use decision::{HistoryFacts, LastStart};
+use classify::{HistoryFacts, LastStart};
 use quorate::{HistoryBreak, Store};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -76,14 +76,14 @@ pub struct FoundHistory {
 impl FoundHistory {
     pub fn read(store: &Store, kind: &ServerKind, notes: HistoryNotes) -> Result<FoundHistory, ClusterError> {
         let health = store.volume().own_health();
-        let last =
-            records::stored(store, kind, RECORD)?.and_then(|text| LastStart::decode(&String::from_utf8_lossy(&text)));
-        let has_run = last.is_some() || !copies::volumes(store, kind)?.is_empty();
+        let last = marker_files::stored(store, kind, RECORD)?
+            .and_then(|text| LastStart::decode(&String::from_utf8_lossy(&text)));
+        let has_run = last.is_some() || !copy_identity::volumes(store, kind)?.is_empty();
         let facts = HistoryFacts {
             volume: health.volume.to_string(),
             last: last.clone(),
             origin: FileOrigin::of(store, kind, ServerRole::Own)?,
-            is_moved_in: !has_run || records::stored(store, kind, "backup_label")?.is_some(),
+            is_moved_in: !has_run || marker_files::stored(store, kind, "backup_label")?.is_some(),
             replaces_origin: notes.replaces_origin,
             breaks: store.volume().history_breaks(),
             rewound_at: store
@@ -93,7 +93,7 @@ impl FoundHistory {
                 .rfind(|checkpoint| checkpoint.rewound.is_some())
                 .map(|checkpoint| checkpoint.from.0),
         };
-        let history = decision::decide(&facts);
+        let history = classify::decide(&facts);
         let last_break = facts.breaks.last().map_or(0, |(number, _)| *number);
         let now = LastStart { volume: facts.volume, last_break, lsn: health.tail.0, is_copy: history.is_copy() };
         let is_own = last.as_ref().is_none_or(|last| !last.is_copy);
@@ -114,9 +114,12 @@ impl FoundHistory {
     pub fn inherited_options(&self, store: &Store, kind: &ServerKind) -> Result<Vec<OsString>, ClusterError> {
         let is_successor = matches!(self.history, ServerHistory::Successor { .. });
         if is_successor && self.was_copy() {
-            Ok(options::merged(&records::origin_options(store, kind)?, &records::remembered_options(store, kind)?))
+            Ok(options::merged(
+                &marker_files::origin_options(store, kind)?,
+                &marker_files::remembered_options(store, kind)?,
+            ))
         } else if !self.notes.has_options && (is_successor || self.notes.replaces_origin) {
-            records::remembered_options(store, kind)
+            marker_files::remembered_options(store, kind)
         } else {
             Ok(Vec::new())
         }
@@ -127,12 +130,12 @@ impl FoundHistory {
         &self,
         launch: &Launch,
         store: &Store,
-        site: &Site,
+        mount: &ServerMount,
         notes: &dyn NoteStore,
         is_stopped: &dyn Fn() -> bool,
     ) -> Result<(), ClusterError> {
         let write = |record: &LastStart| {
-            records::replace(&launch.account, &site.data(launch.kind).join(RECORD), &record.encode())
+            marker_files::replace(&launch.account, &mount.data(launch.kind).join(RECORD), &record.encode())
         };
         if let ServerHistory::Same | ServerHistory::Copy { is_new: false } = self.history {
             let is_recorded = self
@@ -150,17 +153,17 @@ impl FoundHistory {
         }
         let is_successor = matches!(self.history, ServerHistory::Successor { .. });
         if is_successor {
-            copies::take_over(launch, store, site)?;
+            copy_identity::take_over(launch, store, mount)?;
         } else if self.history.is_copy() && !self.was_copy() {
-            let of_origin = records::remembered_options(store, launch.kind)?;
-            records::remember_origin_options(&launch.account, &site.data(launch.kind), &of_origin)?;
+            let of_origin = marker_files::remembered_options(store, launch.kind)?;
+            marker_files::remember_origin_options(&launch.account, &mount.data(launch.kind), &of_origin)?;
         }
         let highest = self.notes.highest_beginning;
         let new = match launch.kind.engine {
             _ if self.history == (ServerHistory::Successor { is_complete: true }) => NewHistory::default(),
-            Engine::Postgres => timeline::begin(launch, (store, site), self, notes, is_stopped)?,
+            Engine::Postgres => timeline::begin(launch, (store, mount), self, notes, is_stopped)?,
             Engine::Mariadb | Engine::Mysql => {
-                binary_log::begin(launch, store, site, highest, self.history.is_copy(), is_stopped)?
+                binary_log::begin(launch, store, mount, highest, self.history.is_copy(), is_stopped)?
             }
         };
         // The peers of a copy's origin are not its own.

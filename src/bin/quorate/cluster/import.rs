@@ -11,14 +11,14 @@ mod stopped_postgres;
 
 use super::collations::PENDING;
 use super::error::ClusterError;
-use super::login::admission::Rules;
 use super::login::hba;
+use super::login::hba_logins::Rules;
 use super::rehearsal::ImportedFiles;
 use super::server::account::Account;
 use super::server::child::{output, output_unless};
 use super::server::kinds::{Engine, MARIADB, MYSQL, POSTGRES, ServerKind};
-use super::server::records::UNFINISHED_IMPORT;
-use super::server::site::Site;
+use super::server::marker_files::UNFINISHED_IMPORT;
+use super::server::server_mount::ServerMount;
 use crate::cluster::server::child::OwnedChild;
 use crate::context::{note, warn};
 use quorate::Store;
@@ -99,7 +99,7 @@ pub type ImportRehearsal<'a> = &'a dyn Fn(ImportedFiles<'_>) -> Result<(), Clust
 
 pub struct DatabaseImport<'a> {
     pub store: &'a Store,
-    pub site: &'a Site,
+    pub mount: &'a ServerMount,
     pub account: &'a Account,
     pub bindir: Option<&'a Path>,
     pub is_stopped: &'a dyn Fn() -> bool,
@@ -176,7 +176,7 @@ impl DatabaseImport<'_> {
             mysql::untie(self)?;
         }
         output(Command::new("rmdir").arg("--ignore-fail-on-non-empty").arg(self.tablespaces()))?;
-        output(Command::new("mv").arg("-T").arg(self.data()).arg(self.site.data(self.kind))).map(drop)
+        output(Command::new("mv").arg("-T").arg(self.data()).arg(self.mount.data(self.kind))).map(drop)
     }
 
     /// Finishes the import on a scratch fork, and starts the server there.
@@ -189,24 +189,24 @@ impl DatabaseImport<'_> {
             note("clients that get in by a `trust`, `peer` or `ident` rule will have to give their passwords");
         }
         let may_be_torn = matches!(source, SourceState::Writing);
-        let finish = &|site: &Site| DatabaseImport { site, ..*self }.finish();
+        let finish = &|mount: &ServerMount| DatabaseImport { mount, ..*self }.finish();
         let source_position = if let SourceState::Replayed(position) = source { Some(position) } else { None };
         rehearse(ImportedFiles { options, finish, source_position, may_be_torn })
     }
 
     fn data(&self) -> PathBuf {
-        self.site.files().join(UNFINISHED_IMPORT)
+        self.mount.files().join(UNFINISHED_IMPORT)
     }
 
     fn tablespaces(&self) -> PathBuf {
-        self.site.lasting_path(TABLESPACES)
+        self.mount.lasting_path(TABLESPACES)
     }
 
     /// Runs a script as the server's account in the new directory, with this input.
     fn in_data(&self, script: &str, input: &str) -> Result<String, ClusterError> {
         let mut shell = self.account.command(Path::new("sh"));
         shell.arg("-ec").arg(format!("umask 077; cd \"$0\"; {script}")).arg(self.data());
-        output_unless(super::login::files::with_input(&mut shell, input.as_bytes())?, self.is_stopped)
+        output_unless(super::login::secret_files::with_input(&mut shell, input.as_bytes())?, self.is_stopped)
     }
 
     /// Turns the settings that name the old place into comments.

@@ -19,19 +19,19 @@ pub fn bind(name: &str) -> io::Result<UnixListener> {
     UnixListener::bind_addr(&SocketAddr::from_abstract_name(name)?)
 }
 
-/// Connecting, and each read and write, wait for at most `most`.
-pub fn connect(name: &str, most: Duration) -> io::Result<UnixStream> {
+/// Connecting, and each read and write, wait for at most `timeout`.
+pub fn connect(name: &str, timeout: Duration) -> io::Result<UnixStream> {
     let socket = rustix::net::socket_with(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
     let stream = UnixStream::from(socket);
-    limit(&stream, most)?;
+    limit(&stream, timeout)?;
     let address = SocketAddrUnix::new_abstract_name(name.as_bytes())?;
     rustix::io::retry_on_intr(|| rustix::net::connect(&stream, &address))?;
     Ok(stream)
 }
 
-pub fn limit(stream: &UnixStream, most: Duration) -> io::Result<()> {
-    stream.set_read_timeout(Some(most))?;
-    stream.set_write_timeout(Some(most))
+pub fn limit(stream: &UnixStream, timeout: Duration) -> io::Result<()> {
+    stream.set_read_timeout(Some(timeout))?;
+    stream.set_write_timeout(Some(timeout))
 }
 
 /// Whether the error of `accept` says nothing about the next call.

@@ -1,10 +1,9 @@
 //! Passwords, host rules and tokens of the database servers.
 
 pub mod accounts;
-pub mod admission;
-pub mod files;
 pub mod guard;
 pub mod hba;
+pub mod hba_logins;
 pub mod host_rules;
 mod issuing;
 mod ldap;
@@ -12,6 +11,7 @@ pub mod mysql;
 pub mod password;
 pub mod postgres;
 mod root_password;
-pub mod served;
+pub mod secret_files;
+pub mod server_logins;
 pub mod setup;
 pub mod signed;

@@ -1,14 +1,14 @@
 //! Tries a planned step on a scratch fork, before production stops for it.
 //!
 //! The fork's server is prepared and started by the code that starts the real one, behind endpoints of its own. It is isolated
-//! like any copy, and [`options`] switches off its archive and its jobs. Then a [`Survey`] lists the accounts that can log in and
+//! like any copy, and [`options`] switches off its archive and its jobs. Then a [`ServerSurvey`] lists the accounts that can log in and
 //! what is broken, and is compared with that of the server before the step. The accounts' passwords are not known, but the fork
 //! is discarded, so each account gets a new one there and really logs in.
 
 mod mysql;
 mod options;
 mod postgres;
-mod survey;
+mod server_survey;
 mod torn_files;
 
 use super::config::{ClientAccess, ClusterConfig, EndpointAccess, ServerChoice, StartPlan};
@@ -17,29 +17,29 @@ use super::error::{ClusterError, at_path};
 use super::history::HistoryNotes;
 use super::isolation::Isolation;
 use super::login::mysql::password_check;
-use super::login::served::Logins;
+use super::login::server_logins::Logins;
 use super::login::setup;
 use super::report::SocketPaths;
 use super::runner::{RunnerTerm, RunningServer};
 use super::server::kinds::Engine;
 use super::server::launch::ServerRole;
-use super::server::log::ServerLog;
 use super::server::offline::{OfflineMysql, single_user};
 use super::server::process::ServerProcess;
 use super::server::programs::Programs;
-use super::server::site::Site;
-use super::server::{copies, recorded, records};
+use super::server::server_log::ServerLog;
+use super::server::server_mount::ServerMount;
+use super::server::{copy_identity, marker_files, recorded};
 use super::upgrade::UpgradeOrder;
 use super::{collations, server};
 use crate::context::quietly;
 use parking_lot::Mutex;
 use quorate::{ForkError, Options, ReadTxn, Store, Volume};
+use server_survey::ServerSurvey;
 use std::ffi::OsString;
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-use survey::Survey;
 
 /// A rehearsal may have to rebuild large indexes.
 pub const TIME_MAX: Duration = Duration::from_secs(12 * 3600);
@@ -82,7 +82,7 @@ impl PlannedStep<'_> {
 pub struct ImportedFiles<'a> {
     pub options: &'a [OsString],
     /// Finishes the import on the fork's mount.
-    pub finish: &'a dyn Fn(&Site) -> Result<(), ClusterError>,
+    pub finish: &'a dyn Fn(&ServerMount) -> Result<(), ClusterError>,
     /// The position of a running PostgreSQL's newest commit, which the fork must have.
     pub source_position: Option<&'a str>,
     /// The files were copied while their server wrote them, so a damaged table is not a fault.
@@ -115,7 +115,7 @@ impl SurveyedServer<'_> {
     }
 
     /// With the port of an endpoint the accounts also log in there. That replaces their passwords.
-    fn survey(&self, endpoint: Option<u16>) -> Result<Survey, ClusterError> {
+    fn survey(&self, endpoint: Option<u16>) -> Result<ServerSurvey, ClusterError> {
         match self.server.launch.kind.engine {
             Engine::Postgres => postgres::survey(self, endpoint),
             Engine::Mariadb | Engine::Mysql => mysql::survey(self, endpoint),
@@ -167,9 +167,9 @@ impl Rehearsal<'_> {
         let endpoints = access_of(&config)?.starter.start(&store, Box::new(drop))?;
         term.endpoints = Some(endpoints.clone());
         if let PlannedStep::Import(files) = &self.step {
-            let site = term.mount(&store)?;
-            (files.finish)(site)?;
-            copies::record_origin(&config.account, &site.data(kind), self.volume)?;
+            let mount = term.mount(&store)?;
+            (files.finish)(mount)?;
+            copy_identity::record_origin(&config.account, &mount.data(kind), self.volume)?;
         }
         if store.read()?.file_names(kind.directory)?.is_empty() {
             return Err(ClusterError::new(format!("that state has no {} database", kind.name)));
@@ -190,7 +190,7 @@ impl Rehearsal<'_> {
             faults.retain(|fault| !self.step.is_failover() && !fault.contains(password_check(kind.engine).0));
             faults.extend(self.faults(&config, &after, &original)?);
             faults.extend(mysql::lost_tables(&after, &former_tables)?);
-            survey::verdict(&faults).map_err(ClusterError::new)
+            server_survey::verdict(&faults).map_err(ClusterError::new)
         });
         logins.guard().stop();
         let aborted = process.abort();
@@ -250,8 +250,8 @@ impl Rehearsal<'_> {
             let programs = if matches!(self.step, PlannedStep::Upgrade(_)) { &former } else { &wanted };
             self.check_standbys(term, store, &ServerChoice { options: wanted.options.clone(), ..programs.clone() })?;
         } else if kind.engine == Engine::Mysql {
-            let site = term.mount(store)?;
-            options::make_persisted_harmless(&options::launch(self.config, store, site, &wanted)?, store, site)?;
+            let mount = term.mount(store)?;
+            options::make_persisted_harmless(&options::launch(self.config, store, mount, &wanted)?, store, mount)?;
         }
         let harmless = |term: &mut RunnerTerm, choice: &ServerChoice| {
             options::harmless(self.config, store, term.mount(store)?, self.volume, choice)
@@ -285,14 +285,14 @@ impl Rehearsal<'_> {
     fn check_standbys(&self, term: &mut RunnerTerm, store: &Store, choice: &ServerChoice) -> Result<(), ClusterError> {
         const HAS_STANDBYS: &str = "SELECT current_setting('synchronous_standby_names') <> '' \
             OR EXISTS (SELECT FROM pg_stat_replication WHERE usename <> 'quorate_admin')";
-        let is_copy = copies::are_from_elsewhere(store, self.config.kind, self.volume)?;
+        let is_copy = copy_identity::are_from_elsewhere(store, self.config.kind, self.volume)?;
         if is_copy || self.step.is_failover() {
             return Ok(());
         }
-        let site = term.mount(store)?;
-        let launch = options::launch(self.config, store, site, choice)?;
-        let names = launch.postgres_setting(site, "synchronous_standby_names")?;
-        if names.is_empty() || ["off", "local"].contains(&&*launch.postgres_setting(site, "synchronous_commit")?) {
+        let mount = term.mount(store)?;
+        let launch = options::launch(self.config, store, mount, choice)?;
+        let names = launch.postgres_setting(mount, "synchronous_standby_names")?;
+        if names.is_empty() || ["off", "local"].contains(&&*launch.postgres_setting(mount, "synchronous_commit")?) {
             return Ok(());
         }
         let logins = &access_of(self.config)?.logins;
@@ -313,7 +313,7 @@ impl Rehearsal<'_> {
         after: &SurveyedServer<'_>,
         original: &ReadTxn,
     ) -> Result<Vec<String>, ClusterError> {
-        let original = |name| records::in_state(original, &format!("{}/{name}", config.kind.directory));
+        let original = |name| marker_files::in_state(original, &format!("{}/{name}", config.kind.directory));
         let mut before = None;
         let mut faults = Vec::new();
         match &self.step {
@@ -344,7 +344,7 @@ impl Rehearsal<'_> {
             let mut found = match present.survey(None) {
                 Ok(found) => found,
                 // A restart is the remedy for a server that does not answer.
-                Err(_) if matches!(self.step, PlannedStep::Restart(_)) => Survey::default(),
+                Err(_) if matches!(self.step, PlannedStep::Restart(_)) => ServerSurvey::default(),
                 Err(e) => return Err(ClusterError::new(format!("the running server does not list its accounts: {e}"))),
             };
             // The set-up of the logins gives the superuser the volume's first password, and here has made one up.

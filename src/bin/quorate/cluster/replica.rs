@@ -5,18 +5,18 @@
 
 mod binary_log;
 mod followed;
+mod hot_standby;
 mod lag;
 mod life;
 mod recipe;
-mod source;
-mod standby;
+mod replication_source;
 mod wal_cursor;
 mod wal_feed;
 
 pub use followed::FollowedVolume;
 pub use life::ReplicaOrigin;
 pub use recipe::ReplicaFailure;
-pub use source::ReplicaSource;
+pub use replication_source::ReplicaSource;
 pub use wal_feed::{WAL_ARGUMENT, run_wal_helper};
 
 use crate::cluster::error::ClusterError;
@@ -37,7 +37,7 @@ use std::time::{Duration, Instant};
 /// The defaults that the writer needs for up to `readers_max` replicas.
 pub fn writer_options(engine: Engine, of_user: &[OsString], readers_max: usize) -> Vec<String> {
     match engine {
-        Engine::Postgres => standby::WRITER_OPTIONS.map(String::from).into(),
+        Engine::Postgres => hot_standby::WRITER_OPTIONS.map(String::from).into(),
         // The binary log costs each commit a second flush.
         Engine::Mariadb if readers_max > 0 => recovery_log::options(of_user),
         // MySQL has one by default.
@@ -48,7 +48,7 @@ pub fn writer_options(engine: Engine, of_user: &[OsString], readers_max: usize) 
 /// Writes those of these defaults into the server's files that a standby on another machine needs, too.
 pub fn record_writer_options(launch: &Launch, data: &std::path::Path) {
     if launch.kind.engine == Engine::Postgres
-        && let Err(e) = life::run_script(launch, data, standby::RECORD_SENDERS)
+        && let Err(e) = life::run_script(launch, data, hot_standby::RECORD_SENDERS)
     {
         warn(format!("an external replica created from a base backup will need max_wal_senders=40: {e}"));
     }

@@ -24,11 +24,11 @@ pub struct ClusterStatus {
     /// The server's directory, once it has run.
     pub data: Option<PathBuf>,
     /// Why the server is down.
-    pub trouble: Option<String>,
+    pub problem: Option<String>,
     /// Why the last replica has failed.
-    pub replica_trouble: Option<String>,
+    pub replica_problem: Option<String>,
     /// Why a second `serve` could not take over.
-    pub fail_over_trouble: Option<String>,
+    pub fail_over_problem: Option<String>,
     /// How often the server has ended unasked, or has not started.
     pub crashes: u64,
     pub wakes: u64,
@@ -42,7 +42,7 @@ pub struct ClusterStatus {
 /// The place of this machine among those that share a bucket.
 #[derive(Clone, Debug, Default)]
 pub struct SiteStatus {
-    pub role: SiteState,
+    pub role: ServingRole,
     /// The address of the primary, if a standby knows it.
     pub primary: Option<String>,
     /// The time since a standby last had all that is in the bucket.
@@ -52,7 +52,7 @@ pub struct SiteStatus {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum SiteState {
+pub enum ServingRole {
     #[default]
     Primary,
     NoLease,
@@ -61,13 +61,13 @@ pub enum SiteState {
     Waiting,
 }
 
-impl SiteState {
+impl ServingRole {
     pub fn name(self) -> &'static str {
         match self {
-            SiteState::Primary => "primary",
-            SiteState::NoLease => "no_lease",
-            SiteState::Standby => "standby",
-            SiteState::Waiting => "waiting",
+            ServingRole::Primary => "primary",
+            ServingRole::NoLease => "no_lease",
+            ServingRole::Standby => "standby",
+            ServingRole::Waiting => "waiting",
         }
     }
 }
@@ -162,13 +162,13 @@ impl ClusterStatus {
     /// Whether the writer endpoint serves a new client, at once or after a start of the server.
     pub fn takes_writes(&self) -> bool {
         let is_down = self.has_failed || matches!(self.server, ServerState::Off | ServerState::Failed);
-        self.site.role == SiteState::Primary && !is_down
+        self.site.role == ServingRole::Primary && !is_down
     }
 
     /// The same for the reader endpoint.
     pub fn takes_reads(&self) -> bool {
         let is_idle = self.server == ServerState::Asleep || self.readers.min == 0 && self.replicas.is_empty();
-        let starts_one = self.site.role == SiteState::Standby && is_idle && self.replica_trouble.is_none();
+        let starts_one = self.site.role == ServingRole::Standby && is_idle && self.replica_problem.is_none();
         let has_one = self.replicas.iter().any(|replica| replica.state == ReplicaState::Serving);
         self.reader.is_some() && (has_one || starts_one || self.takes_writes())
     }
@@ -192,9 +192,9 @@ impl ClusterStatus {
             "server": self.server.name(),
             "server_pid": self.server_pid,
             "data": self.data.as_deref().map(|data| data.to_string_lossy()),
-            "trouble": self.trouble,
-            "replica_trouble": self.replica_trouble,
-            "fail_over_trouble": self.fail_over_trouble,
+            "trouble": self.problem,
+            "replica_trouble": self.replica_problem,
+            "fail_over_trouble": self.fail_over_problem,
             "crashes": self.crashes,
             "wakes": self.wakes,
             "writer": endpoint(self.writer, &self.sockets.writer),

@@ -6,12 +6,12 @@ use super::driver::{ClusterChange, DriverMessage, DriverState, ResetOrder};
 use super::error::ClusterError;
 use super::history::review;
 use super::login::accounts::{AccountSession, StoredToken};
-use super::login::served::Logins;
+use super::login::server_logins::Logins;
 use super::rehearsal::{PlannedStep, Rehearsal};
 use super::report::StatusSource;
 use super::runner::RunningServer;
 use super::server::programs::Programs;
-use super::server::{private, records};
+use super::server::{marker_files, private};
 use super::upgrade::{self, UpgradeOrder};
 use crate::context::warn;
 use crate::server_files;
@@ -144,8 +144,8 @@ impl ClusterAccess {
 
     /// Rehearses the step that `request` asks for. The answer has its `faults`, or why it was `skipped`.
     fn rehearse(&self, request: &Value, is_dry_run: bool, is_gone: &dyn Fn() -> bool) -> Result<Value, ClusterError> {
-        let has_trouble = self.shared.status.lock().trouble.is_some();
-        let is_down = has_trouble && self.shared.server.lock().is_none();
+        let has_problem = self.shared.status.lock().problem.is_some();
+        let is_down = has_problem && self.shared.server.lock().is_none();
         let mut parent = None;
         let step = match request["request"].as_str().unwrap_or_default() {
             "restart" if is_down && !is_dry_run => return Ok(json!({ "skipped": "the server is down anyway" })),
@@ -164,7 +164,7 @@ impl ClusterAccess {
         {
             return Ok(json!({ "skipped": what }));
         }
-        let awake = if has_trouble { None } else { self.awake().ok() };
+        let awake = if has_problem { None } else { self.awake().ok() };
         let present = awake.as_ref().map(|(server, _)| &**server);
         let rehearsal = Rehearsal {
             config: &self.config,
@@ -204,10 +204,10 @@ impl ClusterAccess {
     /// Answers with what a candidate needs for its check. A server that sleeps is not woken for it.
     fn hear_candidate(&self, request: &Value) -> Result<Value, ClusterError> {
         if let Some(why) = request["trouble"].as_str() {
-            self.tell(DriverMessage::CandidateTrouble(why.into()));
+            self.tell(DriverMessage::CandidateProblem(why.into()));
         }
         let Some(server) = self.shared.server.lock().clone() else { return Ok(Value::Null) };
-        let version = records::version(&server.store, server.launch.kind)?;
+        let version = marker_files::version(&server.store, server.launch.kind)?;
         Ok(json!({ "version": version, "data": server.lasting_path.to_str(), "uid": server.launch.account.uid }))
     }
 

@@ -30,7 +30,7 @@ pub enum RoleNews {
     /// Another process writes it, and has this address.
     Standby(String),
     /// Why it cannot follow the writer, or become the writer.
-    Trouble(String),
+    Problem(String),
     /// The writer of a synchronous volume has lost its lease, or has it again.
     Lease(bool),
     /// No process of this site can write the volume now.
@@ -62,7 +62,7 @@ pub fn watch(
         let mut stands_by = false;
         let mut has_written = false;
         let mut last_holder = None;
-        let mut last_trouble = None;
+        let mut last_problem = None;
         while !is_over.load(Ordering::SeqCst) {
             let not_here = match member.wait_writer(if stands_by || has_written { STANDBY_POLL } else { FIRST_POLL }) {
                 Ok(volume) => {
@@ -87,21 +87,21 @@ pub fn watch(
                 return tell(RoleNews::Hopeless(stuck.to_string()));
             }
             let is_overdue = matches!(not_here, NotHere::Vacant { since } if since >= VACANCY_MAX);
-            let has_new_trouble = health.trouble.is_some() && health.trouble != last_trouble;
-            if !has_writer && (has_new_trouble || is_overdue && health.trouble.is_none()) && must_leave(false) {
+            let has_new_problem = health.trouble.is_some() && health.trouble != last_problem;
+            if !has_writer && (has_new_problem || is_overdue && health.trouble.is_none()) && must_leave(false) {
                 return tell(RoleNews::NotPrimary);
             }
             // The holder may be a process that has made the volume a standby.
             if let NotHere::Elsewhere { epoch, address } = &not_here
-                && (last_holder.replace(*epoch) != Some(*epoch) || has_new_trouble)
+                && (last_holder.replace(*epoch) != Some(*epoch) || has_new_problem)
                 && !address.ends_with(super::control::MARK)
                 && must_leave(true)
             {
                 return tell(RoleNews::NotPrimary);
             }
-            if health.trouble != last_trouble {
-                last_trouble = health.trouble.clone();
-                health.trouble.into_iter().map(RoleNews::Trouble).for_each(tell);
+            if health.trouble != last_problem {
+                last_problem = health.trouble.clone();
+                health.trouble.into_iter().map(RoleNews::Problem).for_each(tell);
             }
             if let NotHere::Elsewhere { address, .. } = not_here
                 && !std::mem::replace(&mut stands_by, true)

@@ -2,9 +2,9 @@
 //! rewinds. It is the server's parent, and lasts as long as the driver.
 
 mod preparation;
-mod term;
+mod writer_term;
 
-pub use term::{RunnerTerm, RunningServer};
+pub use writer_term::{RunnerTerm, RunningServer};
 
 use super::collations;
 use super::config::{ClusterConfig, ServerChoice, StartPlan};
@@ -15,7 +15,7 @@ use super::rehearsal::{PlannedStep, Rehearsal};
 use super::report::StatusSource;
 use super::server::kinds::Engine;
 use super::server::launch::ServerRole;
-use super::server::log::ServerLog;
+use super::server::server_log::ServerLog;
 use super::spawn;
 use super::upgrade::UpgradeOrder;
 use crate::cluster::error::ClusterError;
@@ -349,7 +349,7 @@ impl RunnerThread {
         let upgrade = self.upgrade.take();
         self.rehearse_new_programs(is_stopped)?;
         let term = self.term()?;
-        term.reserve_room_for_wal(false);
+        term.reserve_space_for_wal(false);
         term.listen(&driver)?;
         match upgrade {
             Some((order, former)) => term.upgrade(&order, &former, is_stopped)?,
@@ -449,7 +449,7 @@ impl RunnerThread {
             self.choice.options.clone_from(&server.launch.options);
             let server = RunningServer { failed_change: self.end_trial(), ..server };
             if let Some(term) = &mut self.term {
-                term.reserve_room_for_wal(true);
+                term.reserve_space_for_wal(true);
                 term.warn_if_open();
                 term.share_settings();
             }

@@ -1,20 +1,20 @@
 //! One database server: its programs, account, files, options and process.
 
 pub mod account;
-pub mod buffers;
 pub mod child;
 pub mod control_data;
-pub mod copies;
+pub mod copy_identity;
 pub mod environment;
 pub mod kinds;
 pub mod launch;
 pub mod leftovers;
 pub mod links;
-pub mod log;
 pub mod mariadb_versions;
+pub mod marker_files;
+pub mod memory_split;
 pub mod offline;
 pub mod options;
-pub mod outside;
+pub mod outside_files;
 pub mod page_writes;
 pub mod persisted;
 pub mod port;
@@ -22,9 +22,9 @@ pub mod private;
 pub mod process;
 pub mod programs;
 pub mod recorded;
-pub mod records;
 pub mod recovery_log;
 pub mod runtime;
+pub mod server_log;
+pub mod server_mount;
 pub mod session;
 pub mod settings;
-pub mod site;

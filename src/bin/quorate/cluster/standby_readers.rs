@@ -10,7 +10,7 @@ use super::error::ClusterError;
 use super::login::setup::DONE;
 use super::replica::{FollowedVolume, ReplicaEvent};
 use super::report::{ClusterStatus, ServerState};
-use super::server::records;
+use super::server::marker_files;
 use crate::context::{note, warn};
 use crossbeam_channel::Sender;
 use quorate::{Member, ReadTxn};
@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 /// WAL does not carry these files, so the replicas are renewed when one changes.
 const CONFIGURATION: [&str; 6] =
-    ["postgresql.conf", "postgresql.auto.conf", "pg_hba.conf", "pg_ident.conf", records::OPTIONS, DONE];
+    ["postgresql.conf", "postgresql.auto.conf", "pg_hba.conf", "pg_ident.conf", marker_files::OPTIONS, DONE];
 /// They are also renewed after this time. A standby holds no state for a fork, so an old one reads more and more from the bucket.
 const AGE_MAX: Duration = Duration::from_hours(1);
 
@@ -166,5 +166,5 @@ impl StandbyReaders {
 }
 
 fn configuration(state: &ReadTxn) -> Result<Vec<Option<Vec<u8>>>, ClusterError> {
-    CONFIGURATION.iter().map(|file| records::in_state(state, &format!("postgres/{file}"))).collect()
+    CONFIGURATION.iter().map(|file| marker_files::in_state(state, &format!("postgres/{file}"))).collect()
 }

@@ -5,16 +5,16 @@
 
 use super::collations;
 use super::error::ClusterError;
-use super::login::files::{private_directory, write_as};
-use super::login::served::Logins;
+use super::login::secret_files::{private_directory, write_as};
+use super::login::server_logins::Logins;
 use super::runner::RunningServer;
 use super::server::account::Account;
 use super::server::child::{output, output_unless};
 use super::server::kinds::{Engine, POSTGRES};
 use super::server::process::Prepared;
 use super::server::programs::Programs;
-use super::server::site::Site;
-use super::server::{leftovers, offline, records};
+use super::server::server_mount::ServerMount;
+use super::server::{leftovers, marker_files, offline};
 use crate::context::note;
 use crate::server_files;
 use quorate::Store;
@@ -54,13 +54,13 @@ const SWEEP_TABLESPACES: &str = r#"read -r version <postgres/PG_VERSION
 const DETAILS: &str = r#"find "$NEW/pg_upgrade_output.d" -name '*.txt' -exec head -n 20 {} + \
     -o -name '*.log' -exec grep -hE -m 5 'FATAL|ERROR|unrecognized|invalid' {} + || true"#;
 
-fn run_script(mut shell: Command, site: &Site, script: &str) -> Result<String, ClusterError> {
+fn run_script(mut shell: Command, mount: &ServerMount, script: &str) -> Result<String, ClusterError> {
     output(
         shell
             .envs([("NEW", NEW), ("OLD", OLD), ("MARK", MARK)])
             .arg("-ec")
             .arg(format!("cd \"$0\"\n{script}"))
-            .arg(site.files()),
+            .arg(mount.files()),
     )
 }
 
@@ -114,18 +114,18 @@ pub fn is_unsettled(store: &Store) -> Result<bool, ClusterError> {
 }
 
 /// Ends an upgrade that has worked, has failed or was cut short.
-pub fn settle(site: &Site, account: &Account) -> Result<(), ClusterError> {
-    run_script(Command::new("sh"), site, SETTLE)?;
-    run_script(account.command(Path::new("sh")), site, SWEEP_TABLESPACES)?;
-    run_script(Command::new("sh"), site, r#"[ ! -e "$MARK" ] || rm -rf "$NEW" "$OLD" "$MARK"; sync ."#).map(drop)
+pub fn settle(mount: &ServerMount, account: &Account) -> Result<(), ClusterError> {
+    run_script(Command::new("sh"), mount, SETTLE)?;
+    run_script(account.command(Path::new("sh")), mount, SWEEP_TABLESPACES)?;
+    run_script(Command::new("sh"), mount, r#"[ ! -e "$MARK" ] || rm -rf "$NEW" "$OLD" "$MARK"; sync ."#).map(drop)
 }
 
 /// Gives the new files up. Their server must not have become ready. Call [`settle`] next.
-pub fn give_up(site: &Site) -> Result<(), ClusterError> {
-    leftovers::end_servers(site.files())?;
+pub fn give_up(mount: &ServerMount) -> Result<(), ClusterError> {
+    leftovers::end_servers(mount.files())?;
     run_script(
         Command::new("sh"),
-        site,
+        mount,
         r#"[ ! -e "$MARK" ] || [ ! -e "$OLD" ] || [ ! -e postgres ] || mv -T postgres "$NEW""#,
     )
     .map(drop)
@@ -144,7 +144,7 @@ pub struct MajorUpgrade<'a> {
     pub old: &'a RunningServer,
     pub prepared: &'a Prepared,
     pub programs: &'a Programs,
-    pub site: &'a Site,
+    pub mount: &'a ServerMount,
     pub is_stopped: &'a dyn Fn() -> bool,
 }
 
@@ -152,12 +152,12 @@ impl MajorUpgrade<'_> {
     /// Puts the new files in the place of the old ones.
     pub fn run(&self) -> Result<(), ClusterError> {
         let account = &self.old.launch.account;
-        let as_server = |script| run_script(account.command(Path::new("sh")), self.site, script);
+        let as_server = |script| run_script(account.command(Path::new("sh")), self.mount, script);
         note(format!("upgrading to PostgreSQL {}", self.programs.major_version()));
         // The first `mkdir` fails if a user has such a directory.
         let begin =
             format!(r#"mkdir "$OLD" "$NEW"; rmdir "$OLD"; : >"$MARK"; chown {} "$NEW"; sync ."#, account.owner());
-        run_script(Command::new("sh"), self.site, &begin)?;
+        run_script(Command::new("sh"), self.mount, &begin)?;
         let options = self.creation_options()?;
         self.create_files(&options)?;
         as_server(CARRY_OVER)?;
@@ -171,7 +171,7 @@ impl MajorUpgrade<'_> {
         })?;
         // A tablespace in the old directory has new files now.
         as_server(CARRY_OVER)?;
-        run_script(Command::new("sh"), self.site, r#"mv -T postgres "$OLD"; mv -T "$NEW" postgres; sync ."#).map(drop)
+        run_script(Command::new("sh"), self.mount, r#"mv -T postgres "$OLD"; mv -T "$NEW" postgres; sync ."#).map(drop)
     }
 
     /// The first one names the superuser.
@@ -187,18 +187,22 @@ impl MajorUpgrade<'_> {
         let answer = offline::single_user(self.prepared, &[], collations::ASK_VERSIONS, self.is_stopped)?;
         let versions = answer.split('\t').skip_while(|word| !word.ends_with("versions")).nth(1);
         let versions = versions.ok_or_else(|| ClusterError::new("PostgreSQL has not listed its collations"))?;
-        records::replace(&self.old.launch.account, &self.site.files().join(NEW).join(collations::PENDING), versions)
+        marker_files::replace(
+            &self.old.launch.account,
+            &self.mount.files().join(NEW).join(collations::PENDING),
+            versions,
+        )
     }
 
     fn create_files(&self, options: &[String]) -> Result<(), ClusterError> {
         let mut initdb = self.prepared.account().command(&self.programs.path("initdb")?);
-        initdb.args(["--no-sync", "--auth=reject", "--locale=C"]).args(options).arg(self.site.files().join(NEW));
+        initdb.args(["--no-sync", "--auth=reject", "--locale=C"]).args(options).arg(self.mount.files().join(NEW));
         output_unless(&mut initdb, self.is_stopped).map(drop)
     }
 
     fn convert(&self, superuser: Option<&String>) -> Result<(), ClusterError> {
         let launch = &self.old.launch;
-        let private = private_directory(self.site, &launch.account)?;
+        let private = private_directory(self.mount, &launch.account)?;
         let rules = private.join("upgrade_hba.conf");
         write_as(&launch.account, &rules, "277", b"local all all trust\n")?;
         let of_user: Vec<_> = launch.options.iter().map(|word| word.to_string_lossy()).collect();
@@ -208,7 +212,7 @@ impl MajorUpgrade<'_> {
         command.arg("-C").arg(&private).arg(self.programs.path("pg_upgrade")?).arg("--link").args(superuser);
         for (side, programs, data, more) in [
             ("old", &launch.programs, self.old.data.clone(), ""),
-            ("new", self.programs, self.site.files().join(NEW), "--archive_mode=off"),
+            ("new", self.programs, self.mount.files().join(NEW), "--archive_mode=off"),
         ] {
             let [data, rules] = [&data, &rules].map(|path| path.display());
             command.arg(format!("--{side}-bindir")).arg(programs.directory()?);

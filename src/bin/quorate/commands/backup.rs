@@ -1,8 +1,8 @@
 //! The commands on a bucket: `backup`, `restore`, `follow` and `switch`.
 
 mod archive;
+pub mod follow;
 pub mod sites;
-pub mod standby;
 
 pub use archive::{of_url, view};
 
@@ -11,8 +11,8 @@ use crate::commands::protection::Protection;
 use crate::commands::settings::{self, Setting};
 use crate::context::{Context, note, warn};
 use crate::help::examples;
+use crate::input::common_flags::VOLUME;
 use crate::input::parse;
-use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
 use crate::signals;
@@ -36,7 +36,7 @@ pub enum BucketCommand {
         what: BackupCommand,
     },
     Restore(archive::RestoreArguments),
-    Follow(standby::FollowArguments),
+    Follow(follow::FollowArguments),
     /// Start a planned switchover to a standby
     ///
     /// Stops commits and uploads the remaining log, so neither the volume nor the forks in its backup lose a commit. A
@@ -154,7 +154,7 @@ pub fn run(ctx: &Context, command: BucketCommand) -> Result<(), CliError> {
             served.map_err(|e| CliError::new(format!("the stream has failed: {e}")))
         }
         BucketCommand::Restore(arguments) => archive::restore(ctx, &arguments),
-        BucketCommand::Follow(arguments) => standby::follow(ctx, &arguments),
+        BucketCommand::Follow(arguments) => follow::follow(ctx, &arguments),
         BucketCommand::Switch { volume, url, plain, to } => switch(ctx, &volume, url, plain, to.as_deref()),
     }
 }
@@ -205,7 +205,7 @@ fn ship(ctx: &Context, arguments: &ShipArguments) -> Result<(), CliError> {
         protection.check_if(|| Ok(*adopt || *anew), "start a new history in the bucket")?;
         protection.check_if(|| keeps_more(ctx, &bucket, *keep), "prune the backup to a shorter retention period")?;
     }
-    super::ties::check_outside(ctx, volume, None, "a backup")?;
+    super::server_checks::check_outside(ctx, volume, None, "a backup")?;
     let is_stopped = (!once).then(signals::stop_flag).transpose()?;
     warn_before_shipping(ctx, volume, &bucket, *plain)?;
     if !once {
@@ -362,8 +362,8 @@ pub fn line(backup: &BackupHealth) -> String {
     let [lag, rpo] = [backup.lag, backup.rpo].map(render::duration);
     let (bucket, left) = (&backup.bucket, render::bytes(backup.bytes_left));
     let not_deleted = backup.not_deleted.as_ref().map(|why| format!("old objects cannot be deleted: {why}"));
-    let trouble = backup.trouble.clone().or(not_deleted).map(|trouble| format!("; {trouble}")).unwrap_or_default();
-    format!("{bucket} has LSN {}; lag {lag} (objective {rpo}), {left} to ship{trouble}", backup.shipped)
+    let problem = backup.trouble.clone().or(not_deleted).map(|problem| format!("; {problem}")).unwrap_or_default();
+    format!("{bucket} has LSN {}; lag {lag} (objective {rpo}), {left} to ship{problem}", backup.shipped)
 }
 
 pub fn facts(backup: &BackupHealth) -> Value {

@@ -4,7 +4,7 @@
 mod requests;
 
 use crate::help::examples;
-use crate::input::shared::VOLUME;
+use crate::input::common_flags::VOLUME;
 use crate::input::volume_path::VolumePath;
 use std::path::PathBuf;
 

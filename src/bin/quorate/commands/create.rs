@@ -7,7 +7,7 @@ use crate::commands::repair::cold::warn_of_risk;
 use crate::commands::settings::{self, Setting};
 use crate::context::{Context, close, warn};
 use crate::help::examples;
-use crate::input::shared::{VOLUME, WINDOW_BYTES};
+use crate::input::common_flags::{VOLUME, WINDOW_BYTES};
 use crate::input::volume_path::VolumePath;
 use crate::input::{misnamed, parse};
 use crate::output::render;

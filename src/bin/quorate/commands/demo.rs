@@ -8,7 +8,7 @@ use crate::commands::repair::compact;
 use crate::context::AnyWriter;
 use crate::context::{Context, close, warn};
 use crate::dev::random::Xorshift;
-use crate::dev::scratch::ScratchDir;
+use crate::dev::temporary_directories::ScratchDir;
 use crate::help::examples;
 use crate::output::progress::RepairProgress;
 use crate::output::render;
@@ -142,7 +142,7 @@ impl Demo<'_> {
     fn store_file(&self, volume: &Volume) -> Result<(), CliError> {
         let start = Instant::now();
         let file = File::open(self.original).map_err(at_path(self.original))?;
-        let size = store::put(&store::open(volume)?, FILE, store::Input { file, path: self.original })?;
+        let size = store::put(&store::open(volume)?, FILE, store::InputFile { file, path: self.original })?;
         let (name, size, time) = (self.original.display(), render::bytes(size), render::elapsed(start.elapsed()));
         self.step(format!("Stored {name}: {size} in {time}, durable in at least 4 of 6 copies."))?;
         self.compare(volume.view())

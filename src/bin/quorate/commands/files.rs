@@ -5,7 +5,7 @@ pub mod import;
 use crate::cli_error::{CliError, PIPE_CLOSED, at_path, not_printed};
 use crate::context::{Context, warn};
 use crate::help::examples;
-use crate::input::shared::{SOURCE, VOLUME};
+use crate::input::common_flags::{SOURCE, VOLUME};
 use crate::input::volume_path::VolumePath;
 use crate::input::{parse, past_state};
 use crate::output::render;
@@ -293,12 +293,12 @@ fn is_binary_log_open(state: &ReadTxn) -> Result<bool, StoreError> {
     /// The offset of the first event's flags.
     const FLAGS_AT: u64 = 21;
     const IN_USE: u8 = 1;
-    let read = |name: &str, at: u64, most: u64| -> Result<Vec<u8>, StoreError> {
+    let read = |name: &str, at: u64, len_max: u64| -> Result<Vec<u8>, StoreError> {
         let file = match state.file(name) {
             Err(StoreError::NoSuchFile(_)) => return Ok(Vec::new()),
             file => file?,
         };
-        let mut bytes = vec![0; file.len().saturating_sub(at).min(most) as usize];
+        let mut bytes = vec![0; file.len().saturating_sub(at).min(len_max) as usize];
         file.read_at(at, &mut bytes)?;
         Ok(bytes)
     };

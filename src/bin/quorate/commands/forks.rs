@@ -7,8 +7,8 @@ use crate::commands::protection::Protection;
 use crate::commands::{family, settings};
 use crate::context::{Context, note, warn};
 use crate::help::examples;
+use crate::input::common_flags::VOLUME;
 use crate::input::past_state;
-use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
 use clap::builder::{OsStringValueParser, TypedValueParser};
@@ -80,7 +80,7 @@ pub fn fork(ctx: &Context, arguments: &ForkArguments) -> Result<(), CliError> {
         return ctx.print(json!({ "removed": name }), format_args!("removed the fork {name}"));
     }
     let point = at.as_deref().map(|text| past_state::find(&reader, text)).transpose()?.map(|found| found.point);
-    super::ties::check_outside(ctx, path, at.as_deref(), "a fork")?;
+    super::server_checks::check_outside(ctx, path, at.as_deref(), "a fork")?;
     let create = if *no_backup { Reader::create_fork_without_backup } else { Reader::create_fork };
     let fork = create(&reader, name, point, &ctx.options)?;
     if fork.no_backup && !no_backup {

@@ -8,8 +8,8 @@ use crate::commands::backup;
 use crate::commands::protection::Protection;
 use crate::context::Context;
 use crate::help::examples;
+use crate::input::common_flags::{SOURCE, VOLUME, WINDOW_BYTES};
 use crate::input::past_state::Found;
-use crate::input::shared::{SOURCE, VOLUME, WINDOW_BYTES};
 use crate::input::volume_path::VolumePath;
 use crate::input::{parse, past_state};
 use crate::output::render;
@@ -224,9 +224,9 @@ pub struct BacktrackArguments {
 /// `quorate backtrack`: goes back to a restore point, or with `dry_run` only prints where it would go.
 pub fn backtrack(ctx: &Context, arguments: &BacktrackArguments) -> Result<(), CliError> {
     let BacktrackArguments { volume: ref path, ref to, rehearsal } = *arguments;
-    super::ties::check_outside(ctx, path, Some(to), "a rewind")?;
-    super::ties::warn_of_unlogged(ctx, path, to);
-    let peers = super::ties::peers(ctx, path);
+    super::server_checks::check_outside(ctx, path, Some(to), "a rewind")?;
+    super::server_checks::warn_of_unlogged(ctx, path, to);
+    let peers = super::server_checks::peers(ctx, path);
     let rehearse = |found: &Found| super::cluster::rehearse_state(ctx, path, None, Some(found), rehearsal);
     if rehearsal.dry_run {
         if !peers.is_empty() {
@@ -259,7 +259,7 @@ pub fn backtrack(ctx: &Context, arguments: &BacktrackArguments) -> Result<(), Cl
         }
         Ok((outcome(writer.backtrack(found.point)?), found.description, Ok(())))
     })?;
-    super::ties::record_stale(ctx, path, peers);
+    super::server_checks::record_stale(ctx, path, peers);
     outcome.print(ctx, &description).and(server)
 }
 

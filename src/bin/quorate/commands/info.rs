@@ -9,11 +9,11 @@ pub mod space_chart;
 mod summary;
 
 use crate::cli_error::CliError;
-use crate::commands::{family, forks, history, keys, ties};
+use crate::commands::{family, forks, history, keys, server_checks};
 use crate::context::Context;
 use crate::help::examples;
+use crate::input::common_flags::VOLUME;
 use crate::input::misnamed;
-use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
 use quorate::{ConditionKind, Health, OpenError, Reader, Relation, SlotHealth, Volume};
@@ -63,9 +63,9 @@ pub fn run(ctx: &Context, arguments: &InfoArguments) -> Result<(), CliError> {
 /// The library's health, plus the conditions of the databases in the volume and its forks.
 fn health(ctx: &Context, path: &VolumePath, reader: &Reader) -> Health {
     let mut health = reader.health_with_bucket();
-    ties::add_conditions(reader, Relation::Itself, &mut health);
+    server_checks::add_conditions(reader, Relation::Itself, &mut health);
     #[cfg(feature = "mount")]
-    ties::add_lack_of_space(ctx, path, reader, &mut health);
+    server_checks::add_lack_of_space(ctx, path, reader, &mut health);
     // The health already reports forks that cannot be listed or opened, and has waited for those that are locked.
     let is_incomplete = health.conditions.iter().any(|it| it.kind() == Some(ConditionKind::CheckIncomplete));
     for (name, fork) in family::forks(&ctx.options, path).unwrap_or_default() {
@@ -73,7 +73,7 @@ fn health(ctx: &Context, path: &VolumePath, reader: &Reader) -> Health {
             continue;
         }
         if let Ok(reader) = ctx.open_reader(&fork) {
-            ties::add_conditions(&reader, Relation::Fork(name), &mut health);
+            server_checks::add_conditions(&reader, Relation::Fork(name), &mut health);
         }
     }
     health

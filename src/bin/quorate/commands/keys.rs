@@ -10,7 +10,7 @@ use crate::commands::family;
 use crate::commands::protection::Protection;
 use crate::context::Context;
 use crate::help::examples;
-use crate::input::shared::{SOURCE, VOLUME};
+use crate::input::common_flags::{SOURCE, VOLUME};
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
 use quorate::{Health, Keys, LogKind, Lsn, Options, Reader, Sealing};

@@ -6,10 +6,10 @@ pub mod metrics;
 mod top;
 
 use crate::cli_error::CliError;
-use crate::commands::backup::standby;
+use crate::commands::backup::follow;
 use crate::context::Context;
 use crate::help::examples;
-use crate::input::shared::VOLUME;
+use crate::input::common_flags::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
 use clap::Subcommand;
@@ -73,9 +73,9 @@ pub fn run(ctx: &Context, command: ProcessCommand) -> Result<(), CliError> {
             writer.members()?.iter().map(describe).try_for_each(|(facts, text)| ctx.print(facts, text))
         }
         ProcessCommand::HandOver { volume } => hand_over(ctx, &volume, None),
-        ProcessCommand::Promote { ref volume, force, .. } if standby::promote_fork(ctx, volume, force)? => Ok(()),
+        ProcessCommand::Promote { ref volume, force, .. } if follow::promote_fork(ctx, volume, force)? => Ok(()),
         ProcessCommand::Promote { volume, pid, force, end } => match ctx.open_reader(&volume)?.own_health().upstream {
-            Some(upstream) if upstream.follows => standby::promote(ctx, &volume, &upstream.url, end.map(Lsn), force),
+            Some(upstream) if upstream.follows => follow::promote(ctx, &volume, &upstream.url, end.map(Lsn), force),
             _ if end.is_some() => Err(CliError::new("the volume is not a standby: use `quorate follow` to create one")),
             _ if force => fence(ctx, &volume),
             _ => hand_over(ctx, &volume, pid),

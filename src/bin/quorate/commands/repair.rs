@@ -14,7 +14,7 @@ use crate::commands::{family, forks, info, settings};
 use crate::context::AnyWriter;
 use crate::context::{CHANGE_MAX, Context, close, warn};
 use crate::help::examples;
-use crate::input::shared::{DAY, VOLUME};
+use crate::input::common_flags::{DAY, VOLUME};
 use crate::input::volume_path::VolumePath;
 use crate::input::{misnamed, parse};
 use crate::output::progress::{self, RepairProgress, wait_until_repaired};

@@ -7,9 +7,9 @@ mod start;
 
 use crate::commands::server::AccessArguments;
 use crate::help::examples;
+use crate::input::common_flags::{CACHE, VOLUME};
 use crate::input::engine::Engine;
 use crate::input::parse;
-use crate::input::shared::{CACHE, VOLUME};
 use crate::input::volume_path::VolumePath;
 use endpoint_arguments::EndpointArguments;
 use std::ffi::OsString;

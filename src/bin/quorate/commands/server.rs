@@ -5,8 +5,8 @@
 mod start;
 
 use crate::help::examples;
+use crate::input::common_flags::{CACHE, VOLUME};
 use crate::input::parse;
-use crate::input::shared::{CACHE, VOLUME};
 use crate::input::volume_path::VolumePath;
 
 #[derive(clap::Subcommand)]

@@ -1,13 +1,13 @@
 //! The command `settings`, and the settings that live with a volume.
 
 mod commit_mode;
-mod copies;
 #[cfg(feature = "mount")]
 pub mod history_notes;
+pub mod inherited;
 #[cfg(feature = "mount")]
 #[cfg_attr(not(feature = "serve"), allow(dead_code, reason = "only `serve` changes them"))]
 mod server_choice;
-pub mod shared;
+mod storage;
 pub mod values;
 #[cfg(feature = "serve")]
 mod watcher;
@@ -15,9 +15,9 @@ mod words;
 
 #[cfg(feature = "serve")]
 pub use commit_mode::{LEASE, backup_failure};
-pub use copies::{change, health, may_exist, mend, read};
 #[cfg(feature = "mount")]
 pub use server_choice::inherited_user;
+pub use storage::{change, health, may_exist, mend, read};
 pub use values::{Setting, Settings};
 #[cfg(feature = "serve")]
 pub use watcher::{SettingsWatch, watch};
@@ -27,7 +27,7 @@ use crate::commands::backup::sites;
 use crate::commands::protection::Protection;
 use crate::context::{Context, note};
 use crate::help::examples;
-use crate::input::shared::VOLUME;
+use crate::input::common_flags::VOLUME;
 use crate::input::volume_path::VolumePath;
 use serde_json::{Map, Value};
 
@@ -69,7 +69,7 @@ pub fn run(ctx: &Context, arguments: &SettingsArguments) -> Result<(), CliError>
     if changes.iter().any(|(setting, text)| *setting == Setting::Backup && !text.is_empty())
         && !changes.contains(&(Setting::OutsideFiles, "ignore"))
     {
-        super::ties::check_outside(ctx, path, None, "a backup")?;
+        super::server_checks::check_outside(ctx, path, None, "a backup")?;
     }
     let is_standby = sites::followed(&health).is_some();
     let edit = |settings: &mut Settings| {
@@ -95,7 +95,7 @@ pub fn run(ctx: &Context, arguments: &SettingsArguments) -> Result<(), CliError>
         Ok(())
     })?;
     if is_standby && settings.get(Setting::Backup).is_some() {
-        for setting in named.iter().filter(|setting| shared::SHARED.contains(setting)) {
+        for setting in named.iter().filter(|setting| inherited::SHARED.contains(setting)) {
             note(format!("a standby site inherits {} from its primary: change it there", setting.name()));
         }
     }

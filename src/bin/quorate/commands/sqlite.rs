@@ -1,17 +1,17 @@
 //! The command `sqlite`. A build without the feature `sqlite` has only its help and arguments.
 
 #[cfg(feature = "sqlite")]
-pub mod connection;
-#[cfg(feature = "sqlite")]
 mod rows;
 #[cfg(feature = "sqlite")]
 mod sqlite3;
 #[cfg(feature = "sqlite")]
+pub mod sqlite_calls;
+#[cfg(feature = "sqlite")]
 mod statements;
 
 use crate::help::examples;
+use crate::input::common_flags::VOLUME;
 use crate::input::parse;
-use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use std::path::PathBuf;
 

@@ -1,16 +1,16 @@
 //! The commands on tables: `tables`, `put`, `get`, `delete`, `drop`, `scan` and `dump`.
 
 pub mod load;
-pub mod stored;
 pub mod text;
+pub mod text_encoding;
 
 use crate::cli_error::{CliError, not_printed};
 use crate::commands::protection::Protection;
 use crate::context::{Context, warn};
 use crate::help::examples;
+use crate::input::common_flags::{SOURCE, VOLUME};
 use crate::input::misnamed::quoted;
 use crate::input::parse;
-use crate::input::shared::{SOURCE, VOLUME};
 use crate::input::volume_path::VolumePath;
 use crate::output::stdout;
 use crate::store::with_tables;
@@ -19,8 +19,8 @@ use quorate::{HeldEntry, ReadTxn, Table, TableInfo};
 use serde_json::json;
 use std::io::{BufWriter, Write};
 use std::ops::Bound;
-use stored::{HEX, StoredType};
 use text::{Field, to_line, types_line};
+use text_encoding::{HEX, StoredType};
 
 /// Help for `--at` of the commands that read tables.
 const TABLES_AT: &str = "Read a past state: a snapshot name, an LSN, or a time (see `backtrack --help`)";

@@ -3,8 +3,8 @@
 use crate::cli_error::CliError;
 use crate::context::Context;
 use crate::help::examples;
+use crate::input::common_flags::VOLUME;
 use crate::input::parse;
-use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use std::time::Duration;
 

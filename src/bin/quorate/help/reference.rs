@@ -2,7 +2,7 @@
 
 use super::{for_pages, groups, summary, usage, with_subcommands};
 use crate::command_table::features;
-use crate::input::shared::SOURCE;
+use crate::input::common_flags::SOURCE;
 use clap::{Arg, Command};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/manual/commands.md");

@@ -194,12 +194,12 @@ pub fn wait_until_repaired(
     }
 }
 
-/// Waits while slots that fell behind get what they lack, for at most `most`. Shows a bar on a terminal.
-pub fn wait_for_copies(ctx: &Context, volume: &Volume, most: Duration) {
+/// Waits while slots that fell behind get what they lack, for at most `timeout`. Shows a bar on a terminal.
+pub fn wait_for_copies(ctx: &Context, volume: &Volume, timeout: Duration) {
     let start = Instant::now();
     let mut progress: Option<RepairProgress<'_>> = None;
     let (mut last_change, mut last_left) = (start, 0);
-    while start.elapsed() < most && last_change.elapsed() < STUCK_TIMEOUT {
+    while start.elapsed() < timeout && last_change.elapsed() < STUCK_TIMEOUT {
         let health = volume.own_health();
         let comes_back = |away| matches!(away, None | Some(Away::Behind));
         let lacks = |slot: &SlotHealth| comes_back(slot.away) && !slot.gaps.is_empty();

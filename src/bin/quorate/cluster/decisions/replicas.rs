@@ -204,10 +204,10 @@ impl ReplicaPlanner {
         let range = policy.readers;
         let needed = load.on_reader_endpoint.div_ceil(policy.reader_connections).clamp(range.min, range.max);
         self.wanted = if mode == ReplicaMode::StopAll { 0 } else { self.wanted.clamp(needed, range.max) };
-        let (since, most) = self.surplus.map_or((now, needed), |(since, most)| (since, most.max(needed)));
-        self.surplus = (needed < self.wanted).then_some((since, most));
+        let (since, peak) = self.surplus.map_or((now, needed), |(since, peak)| (since, peak.max(needed)));
+        self.surplus = (needed < self.wanted).then_some((since, peak));
         if self.surplus.take_if(|_| now >= since.saturating_add(policy.cool_down)).is_some() {
-            self.wanted = self.wanted.min(most);
+            self.wanted = self.wanted.min(peak);
         }
     }
 

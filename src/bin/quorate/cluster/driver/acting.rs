@@ -1,12 +1,12 @@
 //! Carries out the actions, or orders them of the runner.
 
-use super::changes::{ChangeStage, ClusterChange, stop_for_hand_over};
+use super::planned_steps::{ChangeStage, ClusterChange, stop_for_hand_over};
 use super::{ClusterDriver, WriterTerm};
 use crate::cluster::control::ControlSocket;
 use crate::cluster::decisions::{ClusterAction, ClusterLoad, SILENCE_MAX, SLOW_START};
 use crate::cluster::endpoint_control::RoutedPorts;
 use crate::cluster::error::ClusterError;
-use crate::cluster::report::{ServerState, SiteState};
+use crate::cluster::report::{ServerState, ServingRole};
 use crate::cluster::requests::{self, ClusterAccess};
 use crate::cluster::runner::RunnerOrder;
 use crate::context::{note, warn};
@@ -34,7 +34,7 @@ impl ClusterDriver {
                 let name = self.config.kind.name;
                 let why = format!("{name} has been starting for over {} s: see its log", SLOW_START.as_secs());
                 warn(&why);
-                self.status.trouble = Some(why);
+                self.status.problem = Some(why);
             }
             ClusterAction::ReportSlowStop => {
                 note(format!("{} is still stopping: a second Ctrl-C or SIGTERM kills it", self.config.kind.name));
@@ -47,9 +47,9 @@ impl ClusterDriver {
                     SILENCE_MAX.as_secs()
                 );
                 warn(&why);
-                self.status.trouble = Some(why);
+                self.status.problem = Some(why);
             }
-            ClusterAction::ReportSilence(false) => self.status.trouble = None,
+            ClusterAction::ReportSilence(false) => self.status.problem = None,
             ClusterAction::Rewind => self.rewind(),
             ClusterAction::AskIfReceiving => self.ask_if_receiving(load.admitted),
             ClusterAction::FreeMemory => {
@@ -106,7 +106,7 @@ impl ClusterDriver {
     pub(super) fn route(&self) {
         let server = self.term.as_ref().and_then(|term| term.server.clone()).filter(|_| self.routes.has_writer);
         if let Some(endpoints) = self.endpoints() {
-            endpoints.set_lease(self.status.site.role == SiteState::Primary);
+            endpoints.set_lease(self.status.site.role == ServingRole::Primary);
             endpoints.route(&RoutedPorts {
                 awaits_replica: self.decisions.awaits_replica(),
                 accepts: self.routes.accepts && self.term.as_ref().is_some_and(|term| !term.is_handing_over),
@@ -138,7 +138,7 @@ impl ClusterDriver {
             self.error = Some(failure);
         } else {
             warn(&why);
-            self.status.trouble = Some(why.clone());
+            self.status.problem = Some(why.clone());
         }
         let Some(change) = self.change.take_if(|change| change.awaits_start()) else { return };
         change.finish(Some(&why));

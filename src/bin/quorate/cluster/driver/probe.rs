@@ -4,8 +4,8 @@
 //! nothing. PostgreSQL is also silent while sessions wait for its WAL and none of that is flushed.
 
 use super::{ClusterDriver, DriverMessage};
-use crate::cluster::login::served::SQL_TIME_MAX;
-use crate::cluster::report::{ServerState, SiteState};
+use crate::cluster::login::server_logins::SQL_TIME_MAX;
+use crate::cluster::report::{ServerState, ServingRole};
 use crate::cluster::server::kinds::Engine;
 use crate::context::warn;
 use std::time::{Duration, Instant};
@@ -109,7 +109,7 @@ impl ClusterDriver {
             return;
         }
         // Without a lease commits wait for the bucket, which is not the server's fault.
-        let is_excused = self.status.site.role == SiteState::NoLease && matches!(answer, ProbeAnswer::Waiting(_));
+        let is_excused = self.status.site.role == ServingRole::NoLease && matches!(answer, ProbeAnswer::Waiting(_));
         self.probe.hear(Instant::now(), if is_excused { ProbeAnswer::Working } else { answer });
     }
 }

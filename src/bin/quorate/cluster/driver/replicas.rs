@@ -101,7 +101,7 @@ impl KeptReplicas {
         let is_refusal = failure.as_ref().is_some_and(|failure| failure.is_refusal);
         if let Some(failure) = failure {
             warn(format!("replica {number} has failed: {}", failure.message));
-            status.replica_trouble = Some(failure.message);
+            status.replica_problem = Some(failure.message);
         }
         ClusterEvent::ReplicaEnded { number, is_refusal }
     }

@@ -45,9 +45,9 @@ pub fn first_status(config: &ClusterConfig, policy: &ClusterPolicy) -> ClusterSt
         has_failed: false,
         server_pid: None,
         data: None,
-        trouble: None,
-        replica_trouble: None,
-        fail_over_trouble: None,
+        problem: None,
+        replica_problem: None,
+        fail_over_problem: None,
         crashes: 0,
         wakes: 0,
         writer: unused(writer),
@@ -77,18 +77,18 @@ pub(in crate::cluster) fn enter(
         ReplicaStatus { number, state, pid, lag, connections, own_bytes }
     };
     status.replicas = decisions.replica_states().map(replica).collect();
-    status.replica_trouble.take_if(|_| !decisions.lacks_replicas());
+    status.replica_problem.take_if(|_| !decisions.lacks_replicas());
     if let Some(number) = decisions.overdue_replica() {
         let why = || format!("replica {number} is lagging and has received no new connections for over a minute");
-        status.replica_trouble.get_or_insert_with(why);
+        status.replica_problem.get_or_insert_with(why);
     }
 }
 
 fn conditions(status: &ClusterStatus) -> [(ConditionKind, &Option<String>); 3] {
     [
-        (ConditionKind::ServerDown, &status.trouble),
-        (ConditionKind::ReplicaFailing, &status.replica_trouble),
-        (ConditionKind::FailOverBlocked, &status.fail_over_trouble),
+        (ConditionKind::ServerDown, &status.problem),
+        (ConditionKind::ReplicaFailing, &status.replica_problem),
+        (ConditionKind::FailOverBlocked, &status.fail_over_problem),
     ]
 }
 
@@ -97,24 +97,24 @@ impl ClusterDriver {
         let status = &mut self.status;
         status.is_writer = self.term.is_some();
         enter(status, &self.decisions, &self.replicas, counts, load);
-        self.candidate_trouble.take_if(|(_, end)| std::time::Instant::now() >= *end);
-        status.fail_over_trouble = self.candidate_trouble.as_ref().map(|(why, _)| why.clone());
+        self.candidate_problem.take_if(|(_, end)| std::time::Instant::now() >= *end);
+        status.fail_over_problem = self.candidate_problem.as_ref().map(|(why, _)| why.clone());
         let status = &self.shown_status();
         let before = std::mem::replace(&mut *self.shared.status.lock(), status.clone());
-        let has_new_trouble = conditions(&before) != conditions(status);
-        if has_new_trouble || before.has_failed != status.has_failed {
+        let has_new_problem = conditions(&before) != conditions(status);
+        if has_new_problem || before.has_failed != status.has_failed {
             self.report_conditions(status);
         }
-        if status.is_writer && (has_new_trouble || before.server != status.server) {
-            let why = status.trouble.as_ref().map(|why| format!(": {}", why.replace('\n', " "))).unwrap_or_default();
+        if status.is_writer && (has_new_problem || before.server != status.server) {
+            let why = status.problem.as_ref().map(|why| format!(": {}", why.replace('\n', " "))).unwrap_or_default();
             systemd::notify(&format!("STATUS={} is {}{why}", status.engine, status.server.name()));
         }
     }
 
     /// The status with the most urgent reason why clients may fail.
     pub(super) fn shown_status(&self) -> ClusterStatus {
-        let troubles = [&self.status.trouble, &self.socket_trouble, &self.file_trouble];
-        ClusterStatus { trouble: troubles.into_iter().find_map(Option::clone), ..self.status.clone() }
+        let problems = [&self.status.problem, &self.socket_problem, &self.file_problem];
+        ClusterStatus { problem: problems.into_iter().find_map(Option::clone), ..self.status.clone() }
     }
 
     pub(super) fn report_conditions(&self, status: &ClusterStatus) {

@@ -43,7 +43,7 @@ impl ClusterDriver {
         self.files_checked = None;
         if let Err(e) = self.begin_file_check() {
             self.files_checked = Some(Instant::now());
-            self.set_file_trouble(Some(format!("the server may be unable to restart: {e}")));
+            self.set_file_problem(Some(format!("the server may be unable to restart: {e}")));
         }
     }
 
@@ -65,13 +65,13 @@ impl ClusterDriver {
         }
         let counts = self.endpoints().map(|endpoints| endpoints.counts()).unwrap_or_default();
         match missing {
-            Ok(None) => self.set_file_trouble(None),
+            Ok(None) => self.set_file_problem(None),
             Ok(Some(file)) if self.load(&counts).connections == 0 => {
                 note(format!("{file} was deleted, so the idle server is restarting to recreate it"));
                 self.runner.order(RunnerOrder::ForgetPreparation);
                 return ClusterEvent::Restart;
             }
-            Ok(Some(file)) => self.set_file_trouble(Some(format!(
+            Ok(Some(file)) => self.set_file_problem(Some(format!(
                 "{file} was deleted, so tokens, replicas and new logins may fail; the server will restart once it has no \
                  clients, or when you run `quorate cluster restart`"
             ))),
@@ -80,9 +80,9 @@ impl ClusterDriver {
         ClusterEvent::Poll
     }
 
-    fn set_file_trouble(&mut self, why: Option<String>) {
-        why.iter().filter(|_| why != self.file_trouble).for_each(warn);
-        self.file_trouble = why;
+    fn set_file_problem(&mut self, why: Option<String>) {
+        why.iter().filter(|_| why != self.file_problem).for_each(warn);
+        self.file_problem = why;
     }
 }
 

@@ -31,7 +31,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(5);
 const TRYING_MAX: Duration = Duration::from_millis(500);
 /// Another process of the volume releases a port within this time after a promotion.
 const RELEASE_MAX: Duration = Duration::from_secs(10);
-const TRY_AGAIN: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 #[derive(Clone)]
 pub enum ListenAddress {
@@ -144,7 +144,7 @@ pub fn listen(
             failing_since = Instant::now();
         }
         match bind_or_fetch(volume, address, passed) {
-            Err(_) if failing_since.elapsed() < TRYING_MAX => std::thread::sleep(TRY_AGAIN),
+            Err(_) if failing_since.elapsed() < TRYING_MAX => std::thread::sleep(RETRY_DELAY),
             found => break found,
         }
     };

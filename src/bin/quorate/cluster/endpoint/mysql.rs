@@ -6,7 +6,7 @@
 use super::mysql_packets::{self as packets, Greeting, HEADER_LEN};
 use super::refusal::LoginRefusal;
 use super::routes::Destination;
-use super::sockets::send;
+use super::socket_io::send;
 use super::transport::Transport;
 use super::visit::{ClientVisit, JoinedSession, ReachedServer, ServerAnswer};
 use crate::cluster::server::kinds::Engine;

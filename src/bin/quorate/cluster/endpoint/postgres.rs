@@ -7,7 +7,7 @@
 use super::postgres_packets::{self as packets, FirstAnswer, FirstPacket, SSL_REQUEST, TLS_HANDSHAKE};
 use super::refusal::LoginRefusal;
 use super::routes::{Destination, EndpointKind, REPLICA_PAUSE};
-use super::sockets::{Wire, send};
+use super::socket_io::{Wire, send};
 use super::transport::Transport;
 use super::visit::{ClientVisit, JoinedSession, ReachedServer, ServerAnswer};
 use crate::cluster::login::host_rules::ADMIN;
@@ -209,7 +209,7 @@ async fn cancel(visit: &ClientVisit, packet: &[u8]) {
         let source = (visit.proxy.source)(visit.peer.ip());
         let isolation = visit.proxy.config.isolation.clone();
         deliveries.spawn(timeout(REPLICA_PAUSE, async move {
-            let mut server = super::sockets::connect(&isolation, source, port).await?;
+            let mut server = super::socket_io::connect(&isolation, source, port).await?;
             send(&mut server, &packet).await?;
             // The server closes when it has acted. Until then the client must not send its next query.
             server.read(&mut [0]).await

@@ -10,9 +10,9 @@ use crate::cluster::endpoint_control::{
 };
 use crate::cluster::error::ClusterError;
 use crate::cluster::isolation::Isolation;
-use crate::cluster::login::served::Logins;
+use crate::cluster::login::server_logins::Logins;
 use crate::cluster::server::account::Account;
-use crate::cluster::server::copies::FileOrigin;
+use crate::cluster::server::copy_identity::FileOrigin;
 use crate::cluster::server::launch::ServerRole;
 use parking_lot::Mutex;
 use quorate::Store;

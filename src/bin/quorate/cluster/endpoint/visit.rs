@@ -2,7 +2,7 @@
 
 use super::refusal::LoginRefusal;
 use super::routes::{Destination, EndpointKind, REPLICA_PAUSE, Route, RoutePreference};
-use super::sockets::{self, ClosedBy, Wire};
+use super::socket_io::{self, ClosedBy, Wire};
 use super::transport::Transport;
 use super::{Proxy, keepalive};
 use crate::cluster::server::kinds::Engine;
@@ -55,7 +55,7 @@ impl ClientVisit {
 
     /// Connects from the address that the server's host rules expect for this client.
     pub async fn connect(&self, port: u16) -> io::Result<Transport> {
-        sockets::connect(&self.proxy.config.isolation, (self.proxy.source)(self.peer.ip()), port).await
+        socket_io::connect(&self.proxy.config.isolation, (self.proxy.source)(self.peer.ip()), port).await
     }
 
     /// Waits for a step of the client's login.
@@ -122,7 +122,7 @@ impl ClientVisit {
                 Route::Hold(until) => tokio::select! {
                     _ = changes.changed() => (),
                     () = sleep_until(until.unwrap_or(deadline).min(deadline).into()) => (),
-                    () = sockets::hang_up(client) => return Err(LoginRefusal::Gone),
+                    () = socket_io::hang_up(client) => return Err(LoginRefusal::Gone),
                 },
                 Route::Try(destination) => {
                     let until = if destination.is_replica { Instant::now() + REPLICA_PAUSE } else { deadline };
@@ -164,7 +164,7 @@ impl ClientVisit {
             self.proxy.warn(format!("a client from {} was refused: {refusal}", self.peer.ip()));
         }
         // A client that does not listen cannot be told.
-        let _ = timeout(FAREWELL_TIME, sockets::send_last(client, error)).await;
+        let _ = timeout(FAREWELL_TIME, socket_io::send_last(client, error)).await;
     }
 
     #[allow(unsafe_code, reason = "a second descriptor for each session would count against the limit of open files")]
@@ -176,7 +176,7 @@ impl ClientVisit {
         tokio::select! {
             biased;
             () = self.lease_ended() => (),
-            closer = sockets::relay(&mut *client, server.wire, &server.answer, &may_forward) => if closer == ClosedBy::Server {
+            closer = socket_io::relay(&mut *client, server.wire, &server.answer, &may_forward) => if closer == ClosedBy::Server {
                 self.proxy.state.lock().routes.doubt(server.port);
             },
             watched = keepalive::vanished(socket, self.proxy.keepalive.subscribe()), if !self.is_local() => if let Err(e) = watched {

@@ -7,7 +7,7 @@ use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::Launch;
 use crate::cluster::server::offline::OfflineMysql;
 use crate::cluster::server::options;
-use crate::cluster::server::site::Site;
+use crate::cluster::server::server_mount::ServerMount;
 use crate::context::note;
 use quorate::Store;
 use std::path::Path;
@@ -22,20 +22,20 @@ const PURGE_MAX: Duration = Duration::from_secs(60);
 pub fn begin(
     launch: &Launch,
     store: &Store,
-    site: &Site,
+    mount: &ServerMount,
     highest: u64,
     is_copy: bool,
     is_stopped: &dyn Fn() -> bool,
 ) -> Result<NewHistory, ClusterError> {
     let is_mysql = launch.kind.engine == Engine::Mysql;
-    if !is_mysql && options::value_of(launch.prepare(store, site)?.arguments(), "log-bin").is_none() {
+    if !is_mysql && options::value_of(launch.prepare(store, mount)?.arguments(), "log-bin").is_none() {
         return Ok(NewHistory::default());
     }
     if is_mysql && is_copy {
         // The server then takes a new UUID. With its origin's, both would give the same GTIDs to different transactions.
-        output(launch.account.command(Path::new("rm")).arg("-f").arg(site.data(launch.kind).join("auto.cnf")))?;
+        output(launch.account.command(Path::new("rm")).arg("-f").arg(mount.data(launch.kind).join("auto.cnf")))?;
     }
-    let mut server = OfflineMysql::start(launch, store, site, is_stopped)?;
+    let mut server = OfflineMysql::start(launch, store, mount, is_stopped)?;
     if server.run("SELECT @@log_bin")? == "0" {
         return server.stop().map(|()| NewHistory::default());
     }

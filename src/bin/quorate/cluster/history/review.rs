@@ -4,7 +4,7 @@
 use crate::cluster::collations::Indexes;
 use crate::cluster::config::ClusterConfig;
 use crate::cluster::error::ClusterError;
-use crate::cluster::login::served::Logins;
+use crate::cluster::login::server_logins::Logins;
 use crate::cluster::runner::RunningServer;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::Launch;

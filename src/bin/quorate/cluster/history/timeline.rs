@@ -6,8 +6,8 @@ use crate::cluster::server::account::Account;
 use crate::cluster::server::child::output;
 use crate::cluster::server::control_data::ControlFile;
 use crate::cluster::server::launch::Launch;
-use crate::cluster::server::site::Site;
-use crate::cluster::server::{offline, records};
+use crate::cluster::server::server_mount::ServerMount;
+use crate::cluster::server::{marker_files, offline};
 use crate::context::{note, warn};
 use crate::server_files::{self, peer};
 use quorate::{HistoryBreak, Store};
@@ -32,18 +32,18 @@ const DISABLE: &str = "UPDATE pg_subscription SET subenabled = false WHERE suben
 
 pub fn begin(
     launch: &Launch,
-    (store, site): (&Store, &Site),
+    (store, mount): (&Store, &ServerMount),
     found: &FoundHistory,
     notes: &dyn NoteStore,
     is_stopped: &dyn Fn() -> bool,
 ) -> Result<NewHistory, ClusterError> {
-    let stored = |file| records::stored(store, launch.kind, file);
+    let stored = |file| marker_files::stored(store, launch.kind, file);
     if stored("standby.signal")?.is_some() || stored(SIGNAL)?.is_some_and(|text| text != OWN_SIGNAL.as_bytes()) {
         // It follows the history of another server, and gets a timeline at its promotion.
         return Ok(NewHistory::default());
     }
-    let data = site.data(launch.kind);
-    let prepared = launch.prepare(store, site)?;
+    let data = mount.data(launch.kind);
+    let prepared = launch.prepare(store, mount)?;
     // Peers are noted before they are cut off, so that no kill loses their names.
     let note_stale = |peers: Vec<String>| match peers.is_empty() || found.history.is_copy() {
         true => Ok(()),
@@ -61,7 +61,7 @@ pub fn begin(
         if stored("global/pg_control")?.is_some_and(|control| server_files::is_shut_down(&control)) {
             rename_endings(launch, &data, UNLOGGED, HIDDEN_UNLOGGED)?;
         }
-        records::replace(&launch.account, &data.join(SIGNAL), OWN_SIGNAL)?;
+        marker_files::replace(&launch.account, &data.join(SIGNAL), OWN_SIGNAL)?;
     }
     let answer = offline::single_user(&prepared, &options, ASK, is_stopped)?;
     // This also covers the files that a killed start has hidden.

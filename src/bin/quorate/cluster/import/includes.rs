@@ -2,7 +2,7 @@
 
 use super::DatabaseImport;
 use crate::cluster::error::ClusterError;
-use crate::cluster::login::files::{read_as, write_as};
+use crate::cluster::login::secret_files::{read_as, write_as};
 use crate::cluster::server::child::output;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;

@@ -4,7 +4,7 @@
 use crate::cluster::error::{ClusterError, at_path};
 use crate::cluster::server::child::output;
 use crate::cluster::server::kinds::Engine;
-use crate::cluster::server::outside::NamedPath;
+use crate::cluster::server::outside_files::NamedPath;
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;

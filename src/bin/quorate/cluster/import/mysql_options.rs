@@ -6,7 +6,7 @@ use crate::cluster::server::account::Account;
 use crate::cluster::server::child::output;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::options::{self, ServerOption};
-use crate::cluster::server::outside::named_paths;
+use crate::cluster::server::outside_files::named_paths;
 use crate::cluster::server::programs::Programs;
 use crate::cluster::server::{persisted, private};
 use crate::context::{note, warn};

@@ -3,7 +3,7 @@
 
 use super::{DOWN_MIN, DatabaseImport, OwnedChild, SourceState};
 use crate::cluster::error::{ClusterError, at_path};
-use crate::cluster::login::files::{private_directory, write_as};
+use crate::cluster::login::secret_files::{private_directory, write_as};
 use crate::cluster::server::child::output_unless;
 use crate::cluster::server::kinds::POSTGRES;
 use crate::cluster::server::programs::Programs;
@@ -207,9 +207,9 @@ impl RunningSource<'_> {
             --primary_slot_name= --wal_receiver_create_temp_slot=on --wal_retrieve_retry_interval=2s --recovery_min_apply_delay=0 \
             --restore_command= --archive_cleanup_command= --shared_buffers=128MB --huge_pages=off --log_min_messages=fatal \
             --cluster_name=quorate_import --synchronous_standby_names=";
-        let DatabaseImport { site, account, is_stopped, .. } = *self.import;
+        let DatabaseImport { mount, account, is_stopped, .. } = *self.import;
         let user = self.ask("SELECT session_user")?;
-        let private = private_directory(site, account)?;
+        let private = private_directory(mount, account)?;
         let rules = private.join("pg_hba.conf");
         write_as(account, &rules, "277", b"local all all trust\n")?;
         let mut server = self.program(POSTGRES.server)?;

@@ -165,15 +165,15 @@ impl AccountSession {
             "{with}SELECT (SELECT MAX(is_member) FROM accounts {of_user}) AS is_member, COUNT(DISTINCT hash) AS tokens, \
              MIN(expires) - UNIX_TIMESTAMP() AS seconds FROM live {of_user};"
         ))?;
-        let most = if self.engine == Engine::Mysql { 2 } else { 8 };
+        let tokens_max = if self.engine == Engine::Mysql { 2 } else { 8 };
         match found.text("is_member")? {
             "NULL" => {
                 return Err(ClusterError::new(format!("there is no account {user:?}: create it with CREATE USER")));
             }
             "0" => return Err(no_member(user)),
-            _ if found.number::<u32>("tokens")? >= most => {
+            _ if found.number::<u32>("tokens")? >= tokens_max => {
                 return Err(ClusterError::new(format!(
-                    "{user:?} already has {most} tokens, the maximum for {}: use one of them, or wait {} s",
+                    "{user:?} already has {tokens_max} tokens, the maximum for {}: use one of them, or wait {} s",
                     self.engine.kind().name,
                     found.text("seconds")?
                 )));

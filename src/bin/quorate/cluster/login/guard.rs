@@ -58,12 +58,12 @@ impl GuardState {
 }
 
 impl AccountGuard {
-    /// Call it when the server is ready. `on_trouble` hears why no login can begin, and when that is over.
+    /// Call it when the server is ready. `on_problem` hears why no login can begin, and when that is over.
     pub fn start(
         &self,
         session: AccountSession,
         may_have_tokens: bool,
-        on_trouble: impl Fn(Option<String>) + Send + 'static,
+        on_problem: impl Fn(Option<String>) + Send + 'static,
     ) -> Result<(), ClusterError> {
         let (jobs, inbox) = crossbeam_channel::unbounded();
         let mut state = self.0.lock();
@@ -77,7 +77,7 @@ impl AccountGuard {
             ..GuardState::default()
         };
         let guard = self.clone();
-        crate::cluster::spawn("accounts", move || guard.work(run, session, &inbox, on_trouble)).map(drop)
+        crate::cluster::spawn("accounts", move || guard.work(run, session, &inbox, on_problem)).map(drop)
     }
 
     pub fn stop(&self) {
@@ -145,7 +145,7 @@ impl AccountGuard {
         run: u64,
         mut session: AccountSession,
         inbox: &Receiver<GuardJob>,
-        on_trouble: impl Fn(Option<String>),
+        on_problem: impl Fn(Option<String>),
     ) {
         let mut first = None;
         let mut told = None;
@@ -160,7 +160,7 @@ impl AccountGuard {
             let Some(result) = self.check(run, &mut session) else { return };
             permits.into_iter().for_each(|permit| permit(result.clone()));
             if std::mem::replace(&mut told, result.err()).is_some() != told.is_some() {
-                on_trouble(told.clone());
+                on_problem(told.clone());
             }
             if told.is_some() {
                 std::thread::sleep(RETRY_PAUSE);

@@ -1,14 +1,14 @@
 //! Sets up the logins of MariaDB and MySQL, and writes the file that they run before they take connections.
 
-use super::files::{private_directory, write_as};
 use super::host_rules::ADMIN;
+use super::secret_files::{private_directory, write_as};
 use super::setup::LoginSetup;
 use crate::cluster::error::ClusterError;
 use crate::cluster::server::child::output;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::Launch;
 use crate::cluster::server::offline::OfflineMysql;
-use crate::cluster::server::site::Site;
+use crate::cluster::server::server_mount::ServerMount;
 use crate::context::note;
 use std::path::Path;
 use std::process::Command;
@@ -110,7 +110,7 @@ pub fn client(launch: &Launch, options_file: &Path) -> Result<Command, ClusterEr
 /// Returns the accounts without a password, one on each line. The next start locks them.
 pub fn set_up(setup: &LoginSetup<'_>, launch: &Launch) -> Result<String, ClusterError> {
     let engine = launch.kind.engine;
-    let server = OfflineMysql::start(launch, setup.store, setup.site, setup.is_stopped)?;
+    let server = OfflineMysql::start(launch, setup.store, setup.mount, setup.is_stopped)?;
     let run = |sql: &str| server.run(sql);
 
     // MariaDB's `invalid` stands for no password beside another method.
@@ -159,21 +159,21 @@ pub fn set_up(setup: &LoginSetup<'_>, launch: &Launch) -> Result<String, Cluster
 
 /// A MariaDB that starts deletes the temporary files of all others in /tmp, and the procedure of a start would then fail.
 /// So the server gets a directory of its own there. TMPDIR and the user's option outrank it.
-pub fn use_own_tmpdir(launch: &mut Launch, site: &Site) -> Result<(), ClusterError> {
+pub fn use_own_tmpdir(launch: &mut Launch, mount: &ServerMount) -> Result<(), ClusterError> {
     if !launch.account.has_tmpdir {
-        launch.defaults.push(format!("--tmpdir={}", site.temporary_directory(&launch.account)?.display()));
+        launch.defaults.push(format!("--tmpdir={}", mount.temporary_directory(&launch.account)?.display()));
     }
     Ok(())
 }
 
 /// Writes the file that closes the logins at each start, between `before` and `after`. Returns the option that names it.
-pub fn init_file(launch: &Launch, site: &Site, [before, after]: [&str; 2]) -> Result<String, ClusterError> {
+pub fn init_file(launch: &Launch, mount: &ServerMount, [before, after]: [&str; 2]) -> Result<String, ClusterError> {
     // The load of a dump may have replaced them.
     let objects = objects(launch.kind.engine);
     let text = format!(
         "{SESSION}SET sql_log_bin = 0;\n{objects}SET sql_log_bin = 1;\n{before}CALL mysql.quorate_logins(TRUE);\n{after}"
     );
-    let file = private_directory(site, &launch.account)?.join("init.sql");
+    let file = private_directory(mount, &launch.account)?.join("init.sql");
     write_as(&launch.account, &file, "277", text.as_bytes())?;
     Ok(format!("--init-file={}", file.display()))
 }

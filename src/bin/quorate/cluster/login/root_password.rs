@@ -4,14 +4,14 @@
 //! reaches. So a file has root's last hash, and the next check of the accounts or the next start gives it back. The missing
 //! account of `serve` tells such a load from a change on purpose, so that account must be created only afterward.
 
-use super::files::write_as;
 use super::host_rules::ADMIN;
 use super::mysql::literal;
+use super::secret_files::write_as;
 use crate::cluster::error::ClusterError;
 use crate::cluster::server::account::Account;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::Launch;
-use crate::cluster::server::records;
+use crate::cluster::server::marker_files;
 use quorate::Store;
 use std::path::{Path, PathBuf};
 
@@ -47,7 +47,7 @@ impl RootPassword {
         if launch.kind.engine != Engine::Mariadb {
             return Ok(None);
         }
-        let hash = String::from_utf8_lossy(&records::stored(store, launch.kind, FILE)?.unwrap_or_default()).into();
+        let hash = String::from_utf8_lossy(&marker_files::stored(store, launch.kind, FILE)?.unwrap_or_default()).into();
         Ok(Some(RootPassword { account: launch.account.clone(), file: data.join(FILE), hash }))
     }
 

@@ -6,11 +6,11 @@
 use super::password::Password;
 use super::{mysql, postgres};
 use crate::cluster::error::ClusterError;
-use crate::cluster::server::copies::FileOrigin;
+use crate::cluster::server::copy_identity::FileOrigin;
 use crate::cluster::server::kinds::{Engine, ServerKind};
 use crate::cluster::server::launch::Launch;
-use crate::cluster::server::records;
-use crate::cluster::server::site::Site;
+use crate::cluster::server::marker_files;
+use crate::cluster::server::server_mount::ServerMount;
 use crate::context::{note, warn};
 use quorate::Store;
 use std::path::PathBuf;
@@ -19,14 +19,14 @@ pub const DONE: &str = "quorate.logins";
 
 /// The accounts that the set-up found without a password; of PostgreSQL only the superuser. They follow the first line of [`DONE`].
 pub fn open_accounts(store: &Store, kind: &ServerKind) -> Result<Vec<String>, ClusterError> {
-    let record = records::stored(store, kind, DONE)?.unwrap_or_default();
+    let record = marker_files::stored(store, kind, DONE)?.unwrap_or_default();
     Ok(String::from_utf8_lossy(&record).lines().skip(1).map(String::from).collect())
 }
 
 /// The set-up of the logins on one mount.
 pub struct LoginSetup<'a> {
     pub store: &'a Store,
-    pub site: &'a Site,
+    pub mount: &'a ServerMount,
     /// That of `--password-file`.
     pub given: Option<&'a Password>,
     /// The volume's directories. A password is made in one of them.
@@ -64,11 +64,11 @@ impl LoginSetup<'_> {
             Engine::Mariadb | Engine::Mysql => mysql::set_up(self, launch),
         }
         .map_err(failed)?;
-        records::replace(&launch.account, &self.site.data(launch.kind).join(DONE), &format!("1\n{open}"))
+        marker_files::replace(&launch.account, &self.mount.data(launch.kind).join(DONE), &format!("1\n{open}"))
     }
 
     fn is_done(&self, launch: &Launch) -> Result<bool, ClusterError> {
-        Ok(records::stored(self.store, launch.kind, DONE)?.is_some())
+        Ok(marker_files::stored(self.store, launch.kind, DONE)?.is_some())
     }
 
     /// The password that the superuser gets, if any. It tells the user where that is.
@@ -104,8 +104,8 @@ impl LoginSetup<'_> {
         if launch.kind.engine != Engine::Postgres {
             // Nothing would end the tokens that `serve` has left.
             let end_tokens = "UPDATE mysql.quorate_tokens SET expires = 0;\n";
-            launch.defaults.push(mysql::init_file(launch, self.site, [end_tokens, ""])?);
-            return mysql::use_own_tmpdir(launch, self.site);
+            launch.defaults.push(mysql::init_file(launch, self.mount, [end_tokens, ""])?);
+            return mysql::use_own_tmpdir(launch, self.mount);
         }
         match FileOrigin::of(self.store, launch.kind, launch.role)? {
             FileOrigin::Itself => Ok(()),
@@ -119,7 +119,7 @@ impl LoginSetup<'_> {
         let found = self.is_done(launch).and_then(|is_done| {
             let remedy = if is_done { "change `trust` in pg_hba.conf" } else { "set one with --password-file" };
             let is_open = match kind.engine {
-                Engine::Postgres => postgres::trusts(launch, self.site)?,
+                Engine::Postgres => postgres::trusts(launch, self.mount)?,
                 Engine::Mariadb | Engine::Mysql => !is_done && mysql::root_is_open(launch)?,
             };
             Ok(is_open.then_some(remedy))

@@ -1,12 +1,12 @@
 //! Surveys the accounts and tables of a MariaDB or MySQL.
 
 use super::SurveyedServer;
-use super::survey::{LOGINS_MAX, Survey, SurveyedAccount};
+use super::server_survey::{LOGINS_MAX, ServerSurvey, SurveyedAccount};
 use crate::cluster::error::ClusterError;
-use crate::cluster::login::files::with_input;
 use crate::cluster::login::host_rules::OTHER_SOURCE;
 use crate::cluster::login::mysql::{self, SESSION, literal};
 use crate::cluster::login::password::random_secret;
+use crate::cluster::login::secret_files::with_input;
 use crate::cluster::login::setup;
 use crate::cluster::server::child::output_unless;
 use crate::cluster::server::kinds::Engine;
@@ -35,9 +35,9 @@ pub const TABLES: &str = "SELECT LOWER(CONCAT(table_schema, '.', table_name)) FR
 const OF_PACKAGES: [&str; 2] = ["mysql", "debian-sys-maint"];
 
 /// An account as a JSON object.
-struct Account(Value);
+struct AccountJson(Value);
 
-impl Account {
+impl AccountJson {
     fn text(&self, name: &str) -> &str {
         self.0[name].as_str().unwrap_or_default()
     }
@@ -52,7 +52,7 @@ impl Account {
     }
 
     /// Why the account cannot log in through the endpoints. `all` are the server's accounts.
-    fn refusal(&self, engine: Engine, all: &[Account]) -> Option<String> {
+    fn refusal(&self, engine: Engine, all: &[AccountJson]) -> Option<String> {
         let user = literal(self.text("user"));
         let has_account = |flag| {
             all.iter().any(|other| other.0["user"] == self.0["user"] && other.flag(flag) && !other.flag("is_locked"))
@@ -101,7 +101,7 @@ impl Account {
     }
 }
 
-fn accounts(server: &SurveyedServer<'_>) -> Result<Vec<Account>, ClusterError> {
+fn accounts(server: &SurveyedServer<'_>) -> Result<Vec<AccountJson>, ClusterError> {
     let table = if server.server.launch.kind.engine == Engine::Mysql { OF_MYSQL } else { OF_MARIADB };
     let rows = server.sql(&format!(
         "{SESSION}SELECT JSON_OBJECT('user', User, 'host', Host, 'plugin', plugin, 'secret', IF(has_tokens, '', SHA2(hash, 256)),
@@ -115,7 +115,7 @@ fn accounts(server: &SurveyedServer<'_>) -> Result<Vec<Account>, ClusterError> {
         FROM ({table}) accounts WHERE User NOT LIKE 'quorate\\_%' AND User NOT LIKE 'm%.sys' AND User NOT LIKE 'mysql.%' LIMIT 1000000"
     ))?;
     // The client doubles each backslash.
-    let read = |row: &str| serde_json::from_str(&row.replace(r"\\", r"\")).map(Account);
+    let read = |row: &str| serde_json::from_str(&row.replace(r"\\", r"\")).map(AccountJson);
     let all: Result<_, _> = rows.lines().map(read).collect();
     all.map_err(|e| ClusterError::new(format!("the server's list of accounts cannot be read: {e}")))
 }
@@ -147,21 +147,21 @@ fn unreadable_tables(server: &SurveyedServer<'_>) -> Result<BTreeMap<String, Str
     Ok(failures)
 }
 
-pub fn survey(server: &SurveyedServer<'_>, endpoint: Option<u16>) -> Result<Survey, ClusterError> {
+pub fn survey(server: &SurveyedServer<'_>, endpoint: Option<u16>) -> Result<ServerSurvey, ClusterError> {
     let launch = &server.server.launch;
     let all = accounts(server)?;
     let accounts = all.iter().map(|account| account.surveyed(account.refusal(launch.kind.engine, &all))).collect();
-    let mut survey = Survey { accounts, failures: unreadable_tables(server)? };
+    let mut survey = ServerSurvey { accounts, failures: unreadable_tables(server)? };
     let Some(port) = endpoint else { return Ok(survey) };
     let password = random_secret()?;
     let local = || all.iter().filter(|account| account.flag("is_for_loopback"));
     for user in BTreeSet::from_iter(local().map(|account| account.text("user"))).into_iter().take(LOGINS_MAX) {
         // The server chooses among the user's accounts and the anonymous ones.
         let rivals = || local().filter(|account| [user, ""].contains(&account.text("user")));
-        if user.is_empty() || !rivals().all(Account::can_be_tried) {
+        if user.is_empty() || !rivals().all(AccountJson::can_be_tried) {
             continue;
         }
-        let change = |account: &Account| format!("ALTER USER {} IDENTIFIED BY '{password}';", account.name());
+        let change = |account: &AccountJson| format!("ALTER USER {} IDENTIFIED BY '{password}';", account.name());
         server.sql(&format!("{SESSION}{}", String::from_iter(rivals().map(change))))?;
         let mut client = mysql::client(launch, Path::new("/dev/null"))?;
         client.env("MYSQL_PWD", &password).args([format!("--user={user}"), format!("--port={port}")]);
@@ -175,9 +175,9 @@ pub fn survey(server: &SurveyedServer<'_>, endpoint: Option<u16>) -> Result<Surv
 }
 
 /// The accounts that got into an imported server. Root is given a password if it has none.
-pub fn survey_of_source(server: &SurveyedServer<'_>) -> Result<Survey, ClusterError> {
+pub fn survey_of_source(server: &SurveyedServer<'_>) -> Result<ServerSurvey, ClusterError> {
     let were_open = setup::open_accounts(&server.server.store, server.server.launch.kind)?;
-    let got_in = |account: &&Account| match account.text("user") {
+    let got_in = |account: &&AccountJson| match account.text("user") {
         "" => false,
         user if OF_PACKAGES.contains(&user) => false,
         "root" if account.flag("lacks_password") => false,
@@ -185,7 +185,7 @@ pub fn survey_of_source(server: &SurveyedServer<'_>) -> Result<Survey, ClusterEr
         _ => !account.flag("lacks_password") || account.flag("by_socket"),
     };
     let accounts = accounts(server)?.iter().filter(got_in).map(|account| account.surveyed(None)).collect();
-    Ok(Survey { accounts, ..Survey::default() })
+    Ok(ServerSurvey { accounts, ..ServerSurvey::default() })
 }
 
 /// Whether a failure is that of a table whose engine and types the server knows.

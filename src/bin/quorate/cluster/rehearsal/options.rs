@@ -3,16 +3,16 @@
 
 use crate::cluster::config::{ClusterConfig, ServerChoice};
 use crate::cluster::error::ClusterError;
-use crate::cluster::login::files::write_as;
+use crate::cluster::login::secret_files::write_as;
 use crate::cluster::server::account::Account;
 use crate::cluster::server::child::output;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::{Launch, ServerRole};
 use crate::cluster::server::options::{self, ServerOption};
-use crate::cluster::server::outside::{NamedPath, named_paths};
+use crate::cluster::server::outside_files::{NamedPath, named_paths};
 use crate::cluster::server::programs::Programs;
-use crate::cluster::server::site::Site;
-use crate::cluster::server::{copies, persisted, private, records};
+use crate::cluster::server::server_mount::ServerMount;
+use crate::cluster::server::{copy_identity, marker_files, persisted, private};
 use quorate::Store;
 use std::ffi::OsString;
 use std::path::Path;
@@ -31,12 +31,12 @@ const NOT_PERSISTED: &str = "event-scheduler innodb-buffer-pool-load-at-startup 
 pub fn launch(
     config: &ClusterConfig,
     store: &Store,
-    site: &Site,
+    mount: &ServerMount,
     choice: &ServerChoice,
 ) -> Result<Launch, ClusterError> {
     let programs = Programs::choose(config.kind, choice.bindir.as_deref(), store)?;
     let launch = Launch::new(config.kind, config.account.clone(), programs, 0, ServerRole::Rehearsal);
-    launch.own_files(site)?;
+    launch.own_files(mount)?;
     Ok(Launch { options: choice.options.clone(), ..launch })
 }
 
@@ -44,25 +44,25 @@ pub fn launch(
 pub fn harmless(
     config: &ClusterConfig,
     store: &Store,
-    site: &Site,
+    mount: &ServerMount,
     volume: &str,
     choice: &ServerChoice,
 ) -> Result<ServerChoice, ClusterError> {
     let kind = config.kind;
-    let mut launch = launch(config, store, site, choice)?;
-    if copies::are_from_elsewhere(store, kind, volume)? {
-        launch.options = options::inherited(&records::remembered_options(store, kind)?, &choice.options);
+    let mut launch = launch(config, store, mount, choice)?;
+    if copy_identity::are_from_elsewhere(store, kind, volume)? {
+        launch.options = options::inherited(&marker_files::remembered_options(store, kind)?, &choice.options);
     }
     private::check_options(kind.engine, &launch.options)?;
 
     let mut words = without_outside_writes(&launch.options);
     if kind.engine == Engine::Postgres {
-        if launch.postgres_setting(site, "logging_collector")? == "on" {
-            let path = launch.postgres_setting(site, "log_directory")?.into();
+        if launch.postgres_setting(mount, "logging_collector")? == "on" {
+            let path = launch.postgres_setting(mount, "log_directory")?.into();
             check_writable(&config.account, &NamedPath { option: "log_directory".into(), path })?;
         }
         words.extend(OF_POSTGRES.split(' ').chain(kind.in_copy.iter().copied()).map(OsString::from));
-        if launch.postgres_setting(site, "archive_library").is_ok() {
+        if launch.postgres_setting(mount, "archive_library").is_ok() {
             words.push("--archive_library=".into());
         }
         // Production may hold all huge pages until it stops.
@@ -82,9 +82,9 @@ pub fn harmless(
 }
 
 /// Treats the settings of MySQL's `SET PERSIST` like options, in the fork's file. Call it before any server starts there.
-pub fn make_persisted_harmless(launch: &Launch, store: &Store, site: &Site) -> Result<(), ClusterError> {
-    let Some(bytes) = records::stored(store, launch.kind, persisted::FILE)? else { return Ok(()) };
-    let file = site.data(launch.kind).join(persisted::FILE);
+pub fn make_persisted_harmless(launch: &Launch, store: &Store, mount: &ServerMount) -> Result<(), ClusterError> {
+    let Some(bytes) = marker_files::stored(store, launch.kind, persisted::FILE)? else { return Ok(()) };
+    let file = mount.data(launch.kind).join(persisted::FILE);
     let loads = options::value_of(&launch.options, "persisted-globals-load");
     if loads.is_some_and(|value| ["off", "false", "0"].contains(&&*value.to_lowercase())) {
         return output(launch.account.command(Path::new("rm")).arg("-f").arg(file)).map(drop);

@@ -1,10 +1,10 @@
 //! Surveys the roles, databases and libraries of a PostgreSQL.
 
 use super::SurveyedServer;
-use super::survey::{LOGINS_MAX, Survey, SurveyedAccount};
+use super::server_survey::{LOGINS_MAX, ServerSurvey, SurveyedAccount};
 use crate::cluster::collations::DATABASES;
 use crate::cluster::error::ClusterError;
-use crate::cluster::login::admission::{Role, Rules};
+use crate::cluster::login::hba_logins::{PostgresRole, Rules};
 use crate::cluster::login::password::random_secret;
 use crate::cluster::login::{hba, setup};
 use crate::cluster::server::child::{output, output_unless};
@@ -46,10 +46,10 @@ fn texts(list: &Value) -> Vec<String> {
     list.as_array().into_iter().flatten().map(text).collect()
 }
 
-fn roles(server: &SurveyedServer<'_>) -> Result<Vec<(Role, SurveyedAccount)>, ClusterError> {
+fn roles(server: &SurveyedServer<'_>) -> Result<Vec<(PostgresRole, SurveyedAccount)>, ClusterError> {
     let read = |line| {
         let row = parse(line)?;
-        let role = Role {
+        let role = PostgresRole {
             name: text(&row["name"]),
             groups: texts(&row["groups"]),
             databases: texts(&row["databases"]),
@@ -71,8 +71,8 @@ fn roles(server: &SurveyedServer<'_>) -> Result<Vec<(Role, SurveyedAccount)>, Cl
     server.sql(ROLES)?.lines().map(read).collect()
 }
 
-pub fn survey(server: &SurveyedServer<'_>, endpoint: Option<u16>) -> Result<Survey, ClusterError> {
-    let mut survey = Survey::default();
+pub fn survey(server: &SurveyedServer<'_>, endpoint: Option<u16>) -> Result<ServerSurvey, ClusterError> {
+    let mut survey = ServerSurvey::default();
     let rules = Rules::parse(&server.logins.user_rules());
     let mut logins = Vec::new();
     for (role, mut account) in roles(server)? {
@@ -108,7 +108,10 @@ pub fn survey(server: &SurveyedServer<'_>, endpoint: Option<u16>) -> Result<Surv
 }
 
 /// The roles that got into an imported server under its own `pg_hba.conf`, and the faults of those rules.
-pub fn survey_of_source(server: &SurveyedServer<'_>, rules: &[u8]) -> Result<(Survey, Vec<String>), ClusterError> {
+pub fn survey_of_source(
+    server: &SurveyedServer<'_>,
+    rules: &[u8],
+) -> Result<(ServerSurvey, Vec<String>), ClusterError> {
     let rules = Rules::parse(&hba::from_bytes(rules));
     if rules.need_no_password() && server.sql(CRON_LOGS_IN)? == "t" {
         return Err(ClusterError::new(
@@ -127,7 +130,7 @@ pub fn survey_of_source(server: &SurveyedServer<'_>, rules: &[u8]) -> Result<(Su
     let mut faults = rules.trust_faults(&Vec::from_iter(affected.map(|(role, _)| role)));
     faults.extend(rules.file_faults());
     let accounts = roles.into_iter().map(|(role, account)| (role.name, account)).collect();
-    Ok((Survey { accounts, ..Survey::default() }, faults))
+    Ok((ServerSurvey { accounts, ..ServerSurvey::default() }, faults))
 }
 
 /// Fails unless the server's log reaches this position of its source.

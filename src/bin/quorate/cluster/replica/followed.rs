@@ -2,21 +2,21 @@
 //! the files of its own fork.
 
 use super::ReplicaOrder;
+use super::hot_standby::HotStandby;
 use super::life::{LogSupply, ReplicaOrigin, ReplicaParts};
 use super::recipe::{ReplicaFailure, ReplicaRecipe};
-use super::standby::HotStandby;
 use super::wal_cursor::{WalCursor, parse_position};
 use super::wal_feed::WalFeed;
 use crate::cluster::config::ClusterConfig;
 use crate::cluster::error::ClusterError;
-use crate::cluster::login::served::Logins;
+use crate::cluster::login::server_logins::Logins;
 use crate::cluster::login::setup::DONE;
 use crate::cluster::server::control_data::ControlFile;
 use crate::cluster::server::launch::{Launch, ServerRole};
 use crate::cluster::server::recorded::programs_at_standby;
+use crate::cluster::server::server_mount::ServerMount;
 use crate::cluster::server::session::WaitLimit;
-use crate::cluster::server::site::Site;
-use crate::cluster::server::{options, records};
+use crate::cluster::server::{marker_files, options};
 use quorate::{Member, Options, Placement, ReadTxn, Store, Volume};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -35,12 +35,12 @@ pub struct FollowedVolume {
 impl FollowedVolume {
     fn launch(&self, fork: &Store, port: u16) -> Result<Launch, ClusterError> {
         let kind = self.config.kind;
-        if records::stored(fork, kind, DONE)?.is_none() {
+        if marker_files::stored(fork, kind, DONE)?.is_none() {
             return Err(ClusterError::new("the primary has not set up its server and logins yet"));
         }
         let plan = self.config.owner.plan_start();
         let programs = programs_at_standby(kind, &fork.read()?, &plan)?;
-        let given = options::merged(&records::remembered_options(fork, kind)?, &plan.wanted.options);
+        let given = options::merged(&marker_files::remembered_options(fork, kind)?, &plan.wanted.options);
         Ok(Launch {
             is_private: true,
             isolation: self.config.isolation.clone(),
@@ -63,11 +63,11 @@ impl ReplicaOrigin for FollowedVolume {
     fn set_up(&self, order: ReplicaOrder, _: WaitLimit<'_>) -> Result<ReplicaParts<'_>, ReplicaFailure> {
         let (fork, forked) = self.fork(order)?;
         let mut launch = self.launch(&fork, order.port)?;
-        let site = Site::mount(&fork, &launch.account)?;
-        let data = site.data(launch.kind);
-        self.logins.prepare_at_standby(&mut launch, &site, self.private.clone())?;
+        let mount = ServerMount::mount(&fork, &launch.account)?;
+        let data = mount.data(launch.kind);
+        self.logins.prepare_at_standby(&mut launch, &mount, self.private.clone())?;
         let control = ControlFile::read(&launch, &data)?;
-        let recipe = HotStandby::fed(order, &launch, &site, &control)?;
+        let recipe = HotStandby::fed(order, &launch, &mount, &control)?;
         launch.defaults.extend(recipe.defaults());
         launch.required.extend(recipe.required());
         let size = |name| control.value(name, |text| text.parse().ok().filter(|size| *size > 0));
@@ -78,6 +78,6 @@ impl ReplicaOrigin for FollowedVolume {
             control.value("Latest checkpoint location", parse_position)?,
         );
         let supply = LogSupply::Feed(WalFeed::start(self.member.clone(), &forked, cursor, &launch.account, &data)?);
-        Ok(ReplicaParts { supply, recipe: Box::new(recipe), logins: &self.logins, launch, site, fork })
+        Ok(ReplicaParts { supply, recipe: Box::new(recipe), logins: &self.logins, launch, mount, fork })
     }
 }

@@ -3,15 +3,15 @@
 use super::ReplicaOrder;
 use super::lag::{LagGauge, PERIOD};
 use super::recipe::{ReplicaFailure, ReplicaProgress, ReplicaRecipe};
-use super::source::ReplicaSource;
+use super::replication_source::ReplicaSource;
 use super::wal_feed::WalFeed;
 use crate::cluster::error::ClusterError;
-use crate::cluster::login::served::Logins;
+use crate::cluster::login::server_logins::Logins;
 use crate::cluster::server::child::output;
 use crate::cluster::server::launch::Launch;
 use crate::cluster::server::process::ServerProcess;
+use crate::cluster::server::server_mount::ServerMount;
 use crate::cluster::server::session::{ClientSession, WaitLimit};
-use crate::cluster::server::site::Site;
 use crossbeam_channel::Receiver;
 use parking_lot::Mutex;
 use quorate::Store;
@@ -41,7 +41,7 @@ pub struct ReplicaParts<'a> {
     pub recipe: Box<dyn ReplicaRecipe>,
     pub logins: &'a Logins,
     pub launch: Launch,
-    pub site: Site,
+    pub mount: ServerMount,
     pub fork: Store,
 }
 
@@ -78,12 +78,12 @@ pub fn live(
 ) -> Result<(), ReplicaFailure> {
     let start = WaitLimit { until: Instant::now() + START_MAX, is_stopped: &|| state.is_stopped() };
     // They are dropped in the opposite order.
-    let ReplicaParts { fork, site, launch, logins, recipe, supply } = origin.set_up(order, start)?;
-    let data = site.data(launch.kind);
+    let ReplicaParts { fork, mount, launch, logins, recipe, supply } = origin.set_up(order, start)?;
+    let data = mount.data(launch.kind);
     // The mount is gone when the user reads of a file in it.
     let refusal =
-        |e: ClusterError| ReplicaFailure::refusal(e.message.replace(&format!("{}/", site.files().display()), ""));
-    let prepared = launch.prepare(&fork, &site).map_err(refusal)?;
+        |e: ClusterError| ReplicaFailure::refusal(e.message.replace(&format!("{}/", mount.files().display()), ""));
+    let prepared = launch.prepare(&fork, &mount).map_err(refusal)?;
     run_script(&launch, &data, recipe.script())?;
     let process = prepared.start()?;
     state.pid.store(process.pid(), Ordering::Relaxed);
@@ -135,12 +135,12 @@ impl RunningReplica<'_> {
         self.session = Some(session);
         loop {
             let end = Instant::now() + PERIOD;
-            let trouble = self.measure(end)?;
+            let problem = self.measure(end)?;
             if self.state.lag.lock().at(end).is_some() {
                 return Ok(());
             }
             if limit.is_reached() {
-                return Err(too_late(trouble.as_deref().unwrap_or("it is not catching up; see its log above")).into());
+                return Err(too_late(problem.as_deref().unwrap_or("it is not catching up; see its log above")).into());
             }
             self.pause_until(end)?;
         }
@@ -179,7 +179,7 @@ impl RunningReplica<'_> {
         self.check_process()?;
         state.own_bytes.store(self.fork.volume().own_health().space.allocated, Ordering::Relaxed);
         let taken = Instant::now();
-        let mut trouble = None;
+        let mut problem = None;
         let sample = match &self.supply {
             LogSupply::Writer(source) => source.position(&*self.recipe, limit).map(|position| (taken, position)),
             LogSupply::Feed(feed) => Ok(feed.sample()?),
@@ -187,7 +187,7 @@ impl RunningReplica<'_> {
         match sample {
             Ok((taken, position)) => state.lag.lock().sample(taken, position),
             Err(failure) if failure.is_refusal => return Err(failure),
-            Err(failure) => trouble = Some(failure.message),
+            Err(failure) => problem = Some(failure.message),
         }
         let mut pause = FIRST_PAUSE;
         loop {
@@ -198,7 +198,7 @@ impl RunningReplica<'_> {
                 Err(e) => return self.check_process().map(|()| Some(e.message)),
             }
             if !state.lag.lock().is_waiting() || Instant::now() + pause > end || state.is_stopped() {
-                return Ok(trouble);
+                return Ok(problem);
             }
             self.pause_until(Instant::now() + pause)?;
             pause += pause / 2;

@@ -3,7 +3,7 @@
 use super::ReplicaOrder;
 use super::lag::LogPosition;
 use crate::cluster::error::ClusterError;
-use crate::cluster::login::served::Logins;
+use crate::cluster::login::server_logins::Logins;
 use crate::cluster::server::launch::Launch;
 use crate::cluster::server::session::{ClientSession, WaitLimit};
 use crate::context::warn;

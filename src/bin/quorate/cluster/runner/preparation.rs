@@ -10,8 +10,8 @@ use crate::cluster::server::child::output;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::{Launch, ServerRole};
 use crate::cluster::server::port::ReservedPort;
-use crate::cluster::server::site::Site;
-use crate::cluster::server::{copies, mariadb_versions, options, outside, private, records};
+use crate::cluster::server::server_mount::ServerMount;
+use crate::cluster::server::{copy_identity, mariadb_versions, marker_files, options, outside_files, private};
 use crate::context::{note, warn};
 use quorate::Store;
 use std::process::Command;
@@ -34,15 +34,15 @@ pub type HeldPort = Box<dyn Send>;
 pub struct Preparation<'a> {
     pub config: &'a ClusterConfig,
     pub store: &'a Store,
-    pub site: &'a Site,
+    pub mount: &'a ServerMount,
     /// The slow steps fail soon after it holds.
     pub is_stopped: &'a dyn Fn() -> bool,
 }
 
 impl Preparation<'_> {
     pub fn run(&self, launch: &mut Launch) -> Result<Option<HeldPort>, ClusterError> {
-        let Preparation { config, store, site, is_stopped } = *self;
-        let is_new = launch.create_files(site, config.locale.as_deref(), is_stopped)?;
+        let Preparation { config, store, mount, is_stopped } = *self;
+        let is_new = launch.create_files(mount, config.locale.as_deref(), is_stopped)?;
         if is_new && config.kind.engine == Engine::Postgres && store.volume().page_size() > 8 << 10 {
             note(
                 "the volume's pages are larger than PostgreSQL's: a large database is faster on a volume that is created with `--page-size 8KiB`",
@@ -56,8 +56,8 @@ impl Preparation<'_> {
         }
         // The mode is part of the data, so it would lock out the servers of all sites.
         let repair = "-maxdepth 0 ! -perm -u=rwx -exec chmod u+rwx {} +";
-        output(Command::new("find").arg(site.data(config.kind)).args(repair.split(' ')))?;
-        launch.own_files(site)?;
+        output(Command::new("find").arg(mount.data(config.kind)).args(repair.split(' ')))?;
+        launch.own_files(mount)?;
         mariadb_versions::outdated(launch, store)?;
         let find = || FoundHistory::read(store, config.kind, config.notes.read()?);
         let found = (config.role == ServerRole::Own).then(find).transpose()?;
@@ -66,7 +66,7 @@ impl Preparation<'_> {
             add_options_of_origin(launch, &found.inherited_options(store, config.kind)?);
         }
         if config.role == ServerRole::Own && history != (ServerHistory::Copy { is_new: true }) {
-            keep_options_with_data(launch, &records::remembered_options(store, config.kind)?);
+            keep_options_with_data(launch, &marker_files::remembered_options(store, config.kind)?);
         }
         if config.kind.engine == Engine::Mysql && !limits_binary_log(launch, store)? {
             note(
@@ -82,20 +82,20 @@ impl Preparation<'_> {
         }
         let is_new_fork = store.volume().is_fork() && found.as_ref().is_some_and(FoundHistory::is_first_start);
         if let Some(found) = found {
-            found.apply(launch, store, site, &*config.notes, is_stopped)?;
+            found.apply(launch, store, mount, &*config.notes, is_stopped)?;
         }
         match &config.access {
             ClientAccess::Direct { password, .. } => {
-                LoginSetup { store, site, given: password.as_ref(), directories: &[], is_stopped }
+                LoginSetup { store, mount, given: password.as_ref(), directories: &[], is_stopped }
                     .run_if_asked(launch)?;
             }
             ClientAccess::Endpoints(access) => {
                 if is_new_fork {
                     let directories = access.logins.directories();
-                    LoginSetup { store, site, given: None, directories, is_stopped }.keep_made_password(launch)?;
+                    LoginSetup { store, mount, given: None, directories, is_stopped }.keep_made_password(launch)?;
                 }
-                access.logins.prepare(launch, store, site, is_stopped)?;
-                replica::record_writer_options(launch, &site.data(config.kind));
+                access.logins.prepare(launch, store, mount, is_stopped)?;
+                replica::record_writer_options(launch, &mount.data(config.kind));
             }
         }
         Ok(port)
@@ -112,7 +112,7 @@ impl Preparation<'_> {
         }
         // A clone or a restored volume may be meant to take the place of its original. A fork runs beside it.
         let may_replace = self.config.role == ServerRole::Own && !self.store.volume().is_fork();
-        let remedy = if may_replace { format!(". {}", copies::remedy(self.store)) } else { String::new() };
+        let remedy = if may_replace { format!(". {}", copy_identity::remedy(self.store)) } else { String::new() };
         let exemption = match private::address_option(&launch.options) {
             _ if self.config.allows_network => Some("allow-network is on".into()),
             Some(name) if self.config.endpoints().is_none() => Some(format!("it has the option {name}")),
@@ -160,7 +160,7 @@ impl Preparation<'_> {
         // In the machine's network the port is that of the copy's origin.
         let port = match history.is_copy() && !is_isolated {
             true => ReservedPort::any(isolation)?,
-            false => ReservedPort::lasting(launch, self.store, self.site)?,
+            false => ReservedPort::lasting(launch, self.store, self.mount)?,
         };
         launch.port = port.number;
         Ok(Some(Box::new(port)))
@@ -175,7 +175,7 @@ fn add_cluster_options(launch: &mut Launch, access: &EndpointAccess, store: &Sto
     launch.defaults.extend(replica::writer_options(launch.kind.engine, &launch.options, readers_max));
     if launch.kind.engine == Engine::Postgres {
         let is_recent =
-            records::version(store, launch.kind)?.unwrap_or_default().parse().is_ok_and(|major: u32| major >= 14);
+            marker_files::version(store, launch.kind)?.unwrap_or_default().parse().is_ok_and(|major: u32| major >= 14);
         launch.defaults.extend(POSTGRES_DEFAULTS.into_iter().chain(is_recent.then_some(NO_FILE_SYNCS)).map(Into::into));
         launch.required.push(NO_OWN_RESTART.into());
     }
@@ -184,7 +184,7 @@ fn add_cluster_options(launch: &mut Launch, access: &EndpointAccess, store: &Sto
 
 /// Whether the user has disabled MySQL's binary log or chosen its retention, with an option or with `SET PERSIST`.
 fn limits_binary_log(launch: &Launch, store: &Store) -> Result<bool, ClusterError> {
-    let persisted = records::stored(store, launch.kind, "mysqld-auto.cnf")?.unwrap_or_default();
+    let persisted = marker_files::stored(store, launch.kind, "mysqld-auto.cnf")?.unwrap_or_default();
     let given = launch.options.iter().map(|word| word.to_string_lossy());
     let mut texts = given.chain([String::from_utf8_lossy(&persisted)]).map(|text| text.replace('_', "-"));
     Ok(texts.any(|text| ["expire-logs-", "skip-log-bin", "disable-log-bin"].iter().any(|name| text.contains(name))))
@@ -192,7 +192,7 @@ fn limits_binary_log(launch: &Launch, store: &Store) -> Result<bool, ClusterErro
 
 /// Without these options neither the condition `files_outside` nor a copy would know that the data exists.
 fn keep_options_with_data(launch: &mut Launch, remembered: &[std::ffi::OsString]) {
-    for option in outside::dropped_with_data(remembered, &launch.options) {
+    for option in outside_files::dropped_with_data(remembered, &launch.options) {
         let (name, value) = (option.name, option.value);
         warn(format!(
             "keeping the option {name} because {value} still contains data; if that data belongs to another server, \

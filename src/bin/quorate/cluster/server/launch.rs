@@ -2,13 +2,13 @@
 
 use super::account::Account;
 use super::child::{output, output_unless};
-use super::copies::{self, FileOrigin};
+use super::copy_identity::{self, FileOrigin};
 use super::kinds::{self, Engine, ServerKind};
 use super::process::Prepared;
 use super::programs::Programs;
+use super::server_mount::ServerMount;
 use super::settings::{DefaultsFile, warn_of_overruled};
-use super::site::Site;
-use super::{buffers, environment, leftovers, links, options, page_writes, private, records, recovery_log};
+use super::{environment, leftovers, links, marker_files, memory_split, options, page_writes, private, recovery_log};
 use crate::cluster::error::ClusterError;
 use crate::cluster::isolation::Isolation;
 use crate::context::{note, warn};
@@ -69,18 +69,18 @@ impl Launch {
     }
 
     /// Gives the server's files to its account, if another one has the directory or a file directly in it.
-    pub fn own_files(&self, site: &Site) -> Result<(), ClusterError> {
+    pub fn own_files(&self, mount: &ServerMount) -> Result<(), ClusterError> {
         let uid = self.account.uid.to_string();
         let tests = ["-maxdepth", "1", "!", "-uid", &uid, "-print", "-quit"];
-        if !output(Command::new("find").arg(site.data(self.kind)).args(tests))?.is_empty() {
-            output(Command::new("chown").arg("-hR").arg(self.account.owner()).arg(site.data(self.kind)))?;
+        if !output(Command::new("find").arg(mount.data(self.kind)).args(tests))?.is_empty() {
+            output(Command::new("chown").arg("-hR").arg(self.account.owner()).arg(mount.data(self.kind)))?;
         }
         Ok(())
     }
 
     /// The value that the user's options and PostgreSQL's files give to a setting.
-    pub fn postgres_setting(&self, site: &Site, name: &str) -> Result<String, ClusterError> {
-        let data = site.data(self.kind);
+    pub fn postgres_setting(&self, mount: &ServerMount, name: &str) -> Result<String, ClusterError> {
+        let data = mount.data(self.kind);
         let mut ask = self.account.command(self.programs.server());
         ask.arg("-D").arg(&data).arg(format!("--data_directory={}", data.display()));
         output(ask.args(&self.options).args(["-C", name]))
@@ -101,11 +101,11 @@ impl Launch {
     /// leaves nothing half. It fails soon after `is_stopped` holds.
     pub fn create_files(
         &self,
-        site: &Site,
+        mount: &ServerMount,
         locale: Option<&str>,
         is_stopped: &dyn Fn() -> bool,
     ) -> Result<bool, ClusterError> {
-        if output(Command::new("stat").arg(site.data(self.kind))).is_ok() {
+        if output(Command::new("stat").arg(mount.data(self.kind))).is_ok() {
             return Ok(false);
         }
         let kind = self.kind;
@@ -116,12 +116,12 @@ impl Launch {
                 kind.name
             )));
         }
-        if output(Command::new("stat").arg(site.files().join(records::UNFINISHED_IMPORT))).is_ok() {
+        if output(Command::new("stat").arg(mount.files().join(marker_files::UNFINISHED_IMPORT))).is_ok() {
             return Err(ClusterError::new(
                 "an import into this volume was interrupted: run `quorate cluster import` again, or use a new volume",
             ));
         }
-        let data = site.data(kind);
+        let data = mount.data(kind);
         let new = data.with_extension("unfinished");
         note(format!("creating the files for {}", kind.name));
         output(Command::new("rm").arg("-rf").arg(&new))?;
@@ -147,10 +147,10 @@ impl Launch {
 
     /// Does all that must be done once before the server starts on this mount. Fails if the files are a copy, and the
     /// server would write where that of the origin does.
-    pub fn prepare(&self, store: &Store, site: &Site) -> Result<Prepared, ClusterError> {
+    pub fn prepare(&self, store: &Store, mount: &ServerMount) -> Result<Prepared, ClusterError> {
         let kind = self.kind;
-        let data = site.data(kind);
-        self.own_files(site)?;
+        let data = mount.data(kind);
+        self.own_files(mount)?;
         let origin = FileOrigin::of(store, kind, self.role)?;
         // The log of a copy may create a tablespace again, by its origin's path. Only isolation makes that path its own. A replica
         // starts from a checkpoint after that.
@@ -158,10 +158,10 @@ impl Launch {
         let takes_links = origin == FileOrigin::Itself
             || self.isolation.network().is_some()
             || is_replica && kind.engine == Engine::Postgres;
-        let mut volumes = if takes_links { copies::volumes(store, kind)? } else { Vec::new() };
+        let mut volumes = if takes_links { copy_identity::volumes(store, kind)? } else { Vec::new() };
         volumes.push(store.volume().own_health().volume.to_string());
-        links::follow_mount(self, site, &volumes)?;
-        let remembered = records::remembered_options(store, kind)?;
+        links::follow_mount(self, mount, &volumes)?;
+        let remembered = marker_files::remembered_options(store, kind)?;
         let of_user = match origin {
             FileOrigin::Itself => self.options.clone(),
             _ if self.role == ServerRole::Rehearsal => self.options.clone(),
@@ -171,12 +171,12 @@ impl Launch {
             private::check_options(kind.engine, &of_user)?;
         }
         let place: Vec<String> =
-            kinds::arguments(kind.options, &site.lasting_path(kind.directory), self.port).collect();
+            kinds::arguments(kind.options, &mount.lasting_path(kind.directory), self.port).collect();
         let mut defaults: Vec<String> = kinds::arguments(kind.defaults, &data, self.port).collect();
-        page_writes::protect_archive(&Launch { options: of_user.clone(), ..self.clone() }, site, &mut defaults);
+        page_writes::protect_archive(&Launch { options: of_user.clone(), ..self.clone() }, mount, &mut defaults);
         defaults.extend(recovery_log::needed(store, kind, &of_user)?);
         defaults.extend(self.defaults.iter().cloned());
-        let file = self.defaults_file(site, &place, &of_user, &mut defaults)?;
+        let file = self.defaults_file(mount, &place, &of_user, &mut defaults)?;
         let last: Vec<String> = self.required.iter().cloned().chain(file.as_ref().map(DefaultsFile::option)).collect();
 
         // If the settings cannot be read, the server says why when it starts.
@@ -186,12 +186,12 @@ impl Launch {
         };
         let setting = |name: &str| (kind.engine == Engine::Postgres).then(|| ask(&place, name)).flatten();
         if let Some(block_size) = setting("block_size").and_then(|size| size.parse().ok())
-            && !site.cache_postgres(block_size)
+            && !mount.cache_postgres(block_size)
             && self.role == ServerRole::Own
         {
             note("the kernel will not cache tables: that requires Linux 6.18.3 or later, or a recent 6.6 or 6.12");
         }
-        copies::keep_apart(self, store, site, origin, &of_user, setting)?;
+        copy_identity::keep_apart(self, store, mount, origin, &of_user, setting)?;
         if self.role == ServerRole::Own && kind.engine == Engine::Postgres {
             environment::warn_of_withheld(&self.account.variables, || {
                 setting("archive_mode").is_some_and(|mode| mode != "off")
@@ -202,7 +202,7 @@ impl Launch {
         }
         if self.role == ServerRole::Own
             && kind.engine != Engine::Postgres
-            && records::stored(store, kind, "my.cnf")?.is_some()
+            && marker_files::stored(store, kind, "my.cnf")?.is_some()
         {
             warn(format!("{}/my.cnf is not read: pass its options after `--`", kind.directory));
         }
@@ -210,7 +210,7 @@ impl Launch {
         let chosen: Vec<OsString> =
             self.defaults.iter().chain(&last).map(OsString::from).chain(of_user.clone()).collect();
         let mut arguments: Vec<OsString> = place.iter().chain(&defaults).map(OsString::from).collect();
-        arguments.extend(buffers::options(kind, &chosen, setting).into_iter().map(OsString::from));
+        arguments.extend(memory_split::options(kind, &chosen, setting).into_iter().map(OsString::from));
         arguments.extend(origin.options_before(kind).map(OsString::from));
         arguments.extend((self.role == ServerRole::ReadOnly).then(|| kind.read_only.into()));
         arguments.extend(of_user.iter().cloned());
@@ -224,23 +224,23 @@ impl Launch {
             && store.volume().own_health().sealing.is_some()
             && options::value_of(&of_user, "tmpdir").is_none();
         if hides_sorts {
-            arguments.push(format!("--tmpdir={}", self.tmpdir_in_mount(site)?.display()).into());
+            arguments.push(format!("--tmpdir={}", self.tmpdir_in_mount(mount)?.display()).into());
         }
         let tmpdir = (self.role != ServerRole::Own && kind.sweeps_tmpdir && !hides_sorts)
-            .then(|| self.own_tmpdir(store, site, &of_user))
+            .then(|| self.own_tmpdir(store, mount, &of_user))
             .transpose()?;
         arguments.extend(tmpdir.iter().map(|own| format!("--tmpdir={}", own.0.display()).into()));
         arguments.extend(last.iter().map(OsString::from));
 
         let to_remember = (self.role == ServerRole::Own).then(|| self.to_remember(&of_user, &remembered));
         let to_remember = to_remember.filter(|new| *new != remembered);
-        Prepared::new(self.clone(), store, site, arguments, to_remember, (file, tmpdir))
+        Prepared::new(self.clone(), store, mount, arguments, to_remember, (file, tmpdir))
     }
 
     /// Moves the defaults of PostgreSQL into a file. `place` stands there, too, so that a stored value shows.
     fn defaults_file(
         &self,
-        site: &Site,
+        mount: &ServerMount,
         place: &[String],
         of_user: &[OsString],
         defaults: &mut Vec<String>,
@@ -250,12 +250,12 @@ impl Launch {
         }
         // The server starts in the root directory.
         let named = options::value_of(of_user, "config-file").map(|file| Path::new("/").join(file));
-        let own = named.unwrap_or_else(|| site.data(self.kind).join("postgresql.conf"));
+        let own = named.unwrap_or_else(|| mount.data(self.kind).join("postgresql.conf"));
         let lines = Vec::from_iter([&place[2..], &std::mem::take(defaults)].concat().into_iter().map(OsString::from));
         // A reload would report a line that an option overrules as a change that needs a restart.
         let given = Vec::from_iter(of_user.iter().cloned().chain(self.required.iter().map(OsString::from)));
         let lines = options::left_out(&lines, &given);
-        DefaultsFile::write(site.beside("defaults.conf"), &lines, &own).map(Some)
+        DefaultsFile::write(mount.beside("defaults.conf"), &lines, &own).map(Some)
     }
 
     /// The options that a server on a copy may need. It tells which of the earlier ones are missing.
@@ -273,18 +273,23 @@ impl Launch {
     }
 
     /// A directory whose files the mount encrypts, and does not store.
-    fn tmpdir_in_mount(&self, site: &Site) -> Result<PathBuf, ClusterError> {
-        let path = site.files().join(quorate::mount::TEMPORARY_DIRECTORY);
+    fn tmpdir_in_mount(&self, mount: &ServerMount) -> Result<PathBuf, ClusterError> {
+        let path = mount.files().join(quorate::mount::TEMPORARY_DIRECTORY);
         output(Command::new("install").args(["-d", "-m700", "-o", &self.account.uid.to_string()]).arg(&path))?;
         Ok(path)
     }
 
     /// A new directory in the one that the user has named for temporary files. Otherwise it lies in that of the mount,
     /// which is removed after a kill, too.
-    fn own_tmpdir(&self, store: &Store, site: &Site, of_user: &[OsString]) -> Result<TemporaryFiles, ClusterError> {
+    fn own_tmpdir(
+        &self,
+        store: &Store,
+        mount: &ServerMount,
+        of_user: &[OsString],
+    ) -> Result<TemporaryFiles, ClusterError> {
         let named = options::value_of(of_user, "tmpdir").and_then(|list| list.split(':').next().map(PathBuf::from));
         let parent =
-            named.filter(|named| named.is_absolute()).map_or_else(|| site.temporary_directory(&self.account), Ok)?;
+            named.filter(|named| named.is_absolute()).map_or_else(|| mount.temporary_directory(&self.account), Ok)?;
         let own = parent.join(format!("quorate-tmp-{}", store.volume().own_health().volume));
         output(self.account.command(Path::new("mkdir")).args(["-m", "700"]).arg(&own))?;
         Ok(TemporaryFiles(own))

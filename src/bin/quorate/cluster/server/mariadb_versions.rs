@@ -4,8 +4,8 @@
 use super::child::output_unless;
 use super::kinds::Engine;
 use super::launch::Launch;
+use super::marker_files;
 use super::programs::series_of;
-use super::records;
 use crate::cluster::error::ClusterError;
 use quorate::Store;
 use std::process::Command;
@@ -20,7 +20,7 @@ pub fn outdated(launch: &Launch, store: &Store) -> Result<Option<String>, Cluste
     }
     let mut of_files = None;
     for name in RECORDS {
-        let text = records::stored(store, launch.kind, name)?.unwrap_or_default();
+        let text = marker_files::stored(store, launch.kind, name)?.unwrap_or_default();
         of_files = of_files.max(series_of(&String::from_utf8_lossy(&text)));
     }
     let Some((files, server)) = of_files.zip(launch.programs.series()) else { return Ok(None) };

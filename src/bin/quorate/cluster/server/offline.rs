@@ -2,12 +2,12 @@
 
 use super::child::output_unless;
 use super::launch::Launch;
-use super::log::ServerLog;
 use super::process::{Prepared, ServerProcess};
-use super::site::Site;
+use super::server_log::ServerLog;
+use super::server_mount::ServerMount;
 use crate::cluster::error::ClusterError;
-use crate::cluster::login::files::{private_directory, with_input};
 use crate::cluster::login::mysql::{SESSION, client, use_own_tmpdir};
+use crate::cluster::login::secret_files::{private_directory, with_input};
 use quorate::Store;
 use std::path::Path;
 use std::process::ExitStatus;
@@ -59,16 +59,16 @@ impl<'a> OfflineMysql<'a> {
     pub fn start(
         launch: &Launch,
         store: &Store,
-        site: &Site,
+        mount: &ServerMount,
         is_stopped: &'a dyn Fn() -> bool,
     ) -> Result<OfflineMysql<'a>, ClusterError> {
-        let socket = format!("--socket={}", private_directory(site, &launch.account)?.join("setup.sock").display());
+        let socket = format!("--socket={}", private_directory(mount, &launch.account)?.join("setup.sock").display());
         let mut launch = launch.clone();
-        use_own_tmpdir(&mut launch, site)?;
+        use_own_tmpdir(&mut launch, mount)?;
         let closed = ["--skip-networking", "--skip-grant-tables", "--init-file=/dev/null", &socket];
         launch.required.extend(closed.iter().chain(launch.kind.in_copy).map(|&option| option.into()));
         let (log, stderr) = ServerLog::new()?;
-        let process = launch.prepare(store, site)?.start_with(stderr.into())?;
+        let process = launch.prepare(store, mount)?.start_with(stderr.into())?;
         let mut server = OfflineMysql { launch, process, log, socket, is_stopped };
         while !server.process.is_ready() {
             server.pause()?.map_or(Ok(()), |status| Err(server.ended(status)))?;

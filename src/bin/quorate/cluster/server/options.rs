@@ -1,6 +1,6 @@
 //! Reads the options of a server, and decides which of them a copy takes over.
 
-use super::outside::named_paths;
+use super::outside_files::named_paths;
 use std::ffi::{OsStr, OsString};
 
 /// Beginnings of the options that a copy does not take over: addresses, peers, commands, and the sizes of large buffers.

@@ -4,7 +4,7 @@
 use super::child::output;
 use super::kinds::Engine;
 use super::launch::{Launch, ServerRole};
-use super::site::Site;
+use super::server_mount::ServerMount;
 use super::{leftovers, options};
 use crate::cluster::error::ClusterError;
 use crate::context::note;
@@ -19,11 +19,11 @@ const ALTERED: &str = "postgresql.auto.conf";
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Restores PostgreSQL's own default, which is on, if the server archives its WAL.
-pub fn protect_archive(launch: &Launch, site: &Site, defaults: &mut Vec<String>) {
+pub fn protect_archive(launch: &Launch, mount: &ServerMount, defaults: &mut Vec<String>) {
     // If the settings cannot be read, the server reports why when it starts.
     if launch.kind.engine == Engine::Postgres
         && launch.role == ServerRole::Own
-        && launch.postgres_setting(site, "archive_mode").is_ok_and(|mode| mode != "off")
+        && launch.postgres_setting(mount, "archive_mode").is_ok_and(|mode| mode != "off")
     {
         defaults.retain(|option| !option.contains(SETTING));
     }

@@ -1,8 +1,8 @@
 //! The private ports of servers on 127.0.0.1.
 
 use super::launch::Launch;
-use super::records::{self, PORT};
-use super::site::Site;
+use super::marker_files::{self, PORT};
+use super::server_mount::ServerMount;
 use crate::cluster::error::ClusterError;
 use crate::cluster::isolation::Isolation;
 use crate::context::warn;
@@ -28,10 +28,10 @@ impl ReservedPort {
     }
 
     /// The port that the writer's server has for life. Its jobs and foreign servers may have stored it.
-    pub fn lasting(launch: &Launch, store: &Store, site: &Site) -> Result<ReservedPort, ClusterError> {
+    pub fn lasting(launch: &Launch, store: &Store, mount: &ServerMount) -> Result<ReservedPort, ClusterError> {
         let Launch { isolation, kind, account, .. } = launch;
-        let stored =
-            records::stored(store, kind, PORT)?.and_then(|text| String::from_utf8_lossy(&text).trim().parse().ok());
+        let stored = marker_files::stored(store, kind, PORT)?
+            .and_then(|text| String::from_utf8_lossy(&text).trim().parse().ok());
         if let Some(number) = stored {
             // A writer that was replaced may still hold it.
             return reserve(isolation, number, true).or_else(|e| {
@@ -47,7 +47,7 @@ impl ReservedPort {
         let port = numbers
             .find_map(|number| reserve(isolation, number, false).ok())
             .map_or_else(|| ReservedPort::any(isolation), Ok)?;
-        let recorded = records::replace(account, &site.data(kind).join(PORT), &format!("{}\n", port.number));
+        let recorded = marker_files::replace(account, &mount.data(kind).join(PORT), &format!("{}\n", port.number));
         recorded.unwrap_or_else(|e| warn(format!("the server will use a different port at its next start: {e}")));
         Ok(port)
     }

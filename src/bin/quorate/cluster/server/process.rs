@@ -4,9 +4,9 @@ use super::account::Account;
 use super::child::output;
 use super::launch::{Launch, TemporaryFiles};
 use super::leftovers::{self, end_servers};
+use super::server_mount::{self, ServerMount};
 use super::settings::DefaultsFile;
-use super::site::{self, Site};
-use super::{copies, options, records};
+use super::{copy_identity, marker_files, options};
 use crate::cluster::error::{ClusterError, at_path};
 use crate::cluster::isolation::confinement::{Confinement, VisibleFiles};
 use crate::context::warn;
@@ -42,16 +42,17 @@ impl Prepared {
     pub(super) fn new(
         launch: Launch,
         store: &Store,
-        site: &Site,
+        mount: &ServerMount,
         arguments: Vec<OsString>,
         to_remember: Option<Vec<OsString>>,
         (defaults, tmpdir): (Option<DefaultsFile>, Option<TemporaryFiles>),
     ) -> Result<Prepared, ClusterError> {
         let ping = launch.kind.ping.map(|program| launch.programs.path(program)).transpose()?;
         let to_remember = Mutex::new(to_remember);
-        let data = site.data(launch.kind);
-        let earlier_homes = copies::volumes(store, launch.kind)?.iter().map(|volume| site::home_of(volume)).collect();
-        let visible = VisibleFiles { arguments: arguments.clone(), home: site.home().into(), earlier_homes };
+        let data = mount.data(launch.kind);
+        let earlier_homes =
+            copy_identity::volumes(store, launch.kind)?.iter().map(|volume| server_mount::home_of(volume)).collect();
+        let visible = VisibleFiles { arguments: arguments.clone(), home: mount.home().into(), earlier_homes };
         let store = store.clone();
         Ok(Prepared(Arc::new(ServerStart {
             launch,
@@ -114,7 +115,7 @@ impl Prepared {
     }
 
     fn lock_file(&self) -> Result<Option<Vec<u8>>, ClusterError> {
-        records::stored(&self.0.store, self.0.launch.kind, "postmaster.pid")
+        marker_files::stored(&self.0.store, self.0.launch.kind, "postmaster.pid")
     }
 }
 
@@ -143,7 +144,7 @@ impl ServerProcess {
             self.was_ready = true;
             let ServerStart { launch, data, to_remember, .. } = &*self.prepared.0;
             if let Some(options) = to_remember.lock().take() {
-                let remembered = records::remember_options(&launch.account, data, &options);
+                let remembered = marker_files::remember_options(&launch.account, data, &options);
                 remembered.unwrap_or_else(|e| warn(format!("cannot save the server's options: {}", e.message)));
             }
         }
@@ -199,7 +200,7 @@ impl ServerProcess {
     /// log. They get the rest after the next start. Returns whether it has ended the server, whose files are clean then.
     pub fn hurry(&mut self) -> Result<bool, ClusterError> {
         let ServerStart { store, launch, data, .. } = &*self.prepared.0;
-        let Some(control) = records::stored(store, launch.kind, "global/pg_control")? else { return Ok(false) };
+        let Some(control) = marker_files::stored(store, launch.kind, "global/pg_control")? else { return Ok(false) };
         leftovers::end_wal_senders(data);
         let is_clean = is_shut_down(&control);
         if is_clean {

@@ -2,14 +2,14 @@
 
 use super::child::output;
 use super::kinds::{Engine, ServerKind};
-use super::records;
+use super::marker_files;
 use crate::cluster::error::{ClusterError, at_path};
 use quorate::{ReadTxn, Store};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Where an installation keeps programs, seen from the directory of its server.
-const BESIDE: [&str; 5] = [".", "../bin", "../sbin", "../libexec", "../scripts"];
+const PROGRAM_DIRECTORIES: [&str; 5] = [".", "../bin", "../sbin", "../libexec", "../scripts"];
 
 /// An installation.
 #[derive(Clone)]
@@ -33,7 +33,7 @@ impl Programs {
         bindir: Option<&Path>,
         state: &ReadTxn,
     ) -> Result<Programs, ClusterError> {
-        let version = records::in_state(state, &format!("{}/PG_VERSION", kind.directory))?;
+        let version = marker_files::in_state(state, &format!("{}/PG_VERSION", kind.directory))?;
         Programs::for_version(kind, bindir, version.as_deref().map(String::from_utf8_lossy).as_deref().map(str::trim))
     }
 
@@ -112,7 +112,7 @@ impl Programs {
 }
 
 fn find_beside(directory: &Path, program: &str) -> Option<PathBuf> {
-    let directories = BESIDE.iter().filter_map(|other| directory.join(other).canonicalize().ok());
+    let directories = PROGRAM_DIRECTORIES.iter().filter_map(|other| directory.join(other).canonicalize().ok());
     directories.map(|at| at.join(program)).find(|file| file.is_file())
 }
 

@@ -6,7 +6,7 @@
 use super::kinds::{Engine, ServerKind};
 use super::launch::Launch;
 use super::programs::Programs;
-use super::{options, records};
+use super::{marker_files, options};
 use crate::cluster::config::{ServerChoice, StartPlan};
 use crate::cluster::error::ClusterError;
 use quorate::ReadTxn;
@@ -34,7 +34,7 @@ pub struct ServerRecord {
 impl ServerRecord {
     /// None if no server of this kind has run on the state, or only under an earlier release.
     pub fn read(state: &ReadTxn, kind: &ServerKind) -> Result<Option<ServerRecord>, ClusterError> {
-        let Some(bytes) = records::in_state(state, FILE)? else { return Ok(None) };
+        let Some(bytes) = marker_files::in_state(state, FILE)? else { return Ok(None) };
         let damaged = |e| ClusterError::new(format!("the volume's file {FILE} cannot be read: {e}; remove it"));
         let record: Value = serde_json::from_slice(&bytes).map_err(damaged)?;
         let text = |name: &str| record[name].as_str();

@@ -4,8 +4,8 @@
 //! without the log cannot tell which prepared transactions were acknowledged. So files that have it keep it.
 
 use super::kinds::{Engine, ServerKind};
+use super::marker_files::stored;
 use super::options::value_of;
-use super::records::stored;
 use crate::cluster::error::ClusterError;
 use quorate::Store;
 use std::ffi::OsString;

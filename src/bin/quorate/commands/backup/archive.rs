@@ -5,7 +5,7 @@ use crate::cli_error::CliError;
 use crate::commands::family;
 use crate::commands::info::print_labelled;
 use crate::commands::repair::cold::finish_coding;
-use crate::commands::ties;
+use crate::commands::server_checks;
 use crate::context::AnyWriter;
 use crate::context::{Context, close, note, warn};
 use crate::help::examples;
@@ -293,7 +293,7 @@ pub fn status(ctx: &Context, named: &Named) -> Result<(), CliError> {
         named.record(ctx, &failed, record_verify);
         return failed;
     }
-    if let Some(outside) = reader.as_ref().and_then(|reader| ties::outside(reader.view())) {
+    if let Some(outside) = reader.as_ref().and_then(|reader| server_checks::outside(reader.view())) {
         warn(format!("{outside}, so the backup is missing part of the database"));
     }
     let status = archive.status()?;
@@ -360,7 +360,7 @@ fn check_objects(ctx: &Context, named: &Named, all: bool) -> Result<(), CliError
     drop(reader);
     let checked = archive.verify(all)?;
     let (left_out, lacks) = named.unchecked_forks(ctx, &archive)?;
-    archive.view(None).into_iter().try_for_each(|state| ties::check_backup(ctx, &named.target, state))?;
+    archive.view(None).into_iter().try_for_each(|state| server_checks::check_backup(ctx, &named.target, state))?;
     let seen = ctx.audit.as_ref().map(|_| archive.status()).transpose()?.and_then(|status| status.audit);
     let lines = ctx.audit.as_ref().map(|audit| audit.verify(seen)).transpose().map_err(CliError::new)?;
     let trail =
@@ -469,7 +469,7 @@ fn compare_pages(
         }
     };
     // The drill reports a state that cannot be read.
-    archive.view(None).into_iter().try_for_each(|state| ties::check_backup(ctx, path, state))?;
+    archive.view(None).into_iter().try_for_each(|state| server_checks::check_backup(ctx, path, state))?;
     let Drilled { pages, no_proof, .. } = archive.drill_report(own.as_ref())?;
     if let Some(refusal) = &no_proof {
         note(format!("the drill passed, but `backup status` will not show it: {refusal}"));

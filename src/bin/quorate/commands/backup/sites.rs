@@ -102,15 +102,15 @@ pub fn successor(bucket: &Bucket, health: &Health, named: Option<&str>) -> Resul
             None => sites.records.iter().filter(|record| record.volume != health.volume).collect(),
         };
         match choose(&candidates, named.is_some()) {
-            Choice::Site(record) => return Ok(Some(record.clone())),
-            Choice::ByHand => return Ok(None),
-            Choice::Starting(record) if begun.elapsed() < STARTING_MAX => {
+            SuccessorChoice::Site(record) => return Ok(Some(record.clone())),
+            SuccessorChoice::ByHand => return Ok(None),
+            SuccessorChoice::Starting(record) if begun.elapsed() < STARTING_MAX => {
                 if !std::mem::replace(&mut has_told, true) {
                     note(format!("waiting until {} is ready", record.name));
                 }
                 std::thread::sleep(POLL_INTERVAL);
             }
-            Choice::Starting(_) | Choice::None => {
+            SuccessorChoice::Starting(_) | SuccessorChoice::None => {
                 let why = |it: &&SiteRecord| format!("{}: {}", it.name, it.why_not_ready().unwrap_or_default());
                 return Err(CliError::new(format!(
                     "the switchover has not started, because no site could take over ({})",
@@ -122,7 +122,7 @@ pub fn successor(bucket: &Bucket, health: &Health, named: Option<&str>) -> Resul
 }
 
 #[derive(PartialEq, Debug)]
-enum Choice<'a> {
+enum SuccessorChoice<'a> {
     Site(&'a SiteRecord),
     /// This site would be the best one, and may soon be ready.
     Starting(&'a SiteRecord),
@@ -130,16 +130,18 @@ enum Choice<'a> {
     None,
 }
 
-fn choose<'a>(candidates: &[&'a SiteRecord], is_named: bool) -> Choice<'a> {
+fn choose<'a>(candidates: &[&'a SiteRecord], is_named: bool) -> SuccessorChoice<'a> {
     let running = || candidates.iter().copied().filter(|record| record.is_running_standby());
     let automatic = running().filter(|record| record.tier.is_some());
     match automatic.min_by_key(|record| (record.tier, record.is_starting)) {
-        Some(best) if best.is_starting => Choice::Starting(best),
-        Some(best) => Choice::Site(best),
-        None if is_named => Choice::None,
+        Some(best) if best.is_starting => SuccessorChoice::Starting(best),
+        Some(best) => SuccessorChoice::Site(best),
+        None if is_named => SuccessorChoice::None,
         // A standby that has only caught up once, or is of an earlier release, has no record.
-        None if running().next().is_some() || candidates.iter().all(|record| record.tier.is_none()) => Choice::ByHand,
-        None => Choice::None,
+        None if running().next().is_some() || candidates.iter().all(|record| record.tier.is_none()) => {
+            SuccessorChoice::ByHand
+        }
+        None => SuccessorChoice::None,
     }
 }
 
@@ -182,14 +184,14 @@ mod tests {
         let silent = &site(Some(0), false, true);
         let manual = &site(None, false, false);
         let table: [(&[_], _, _); 8] = [
-            (&[], false, Choice::ByHand),
-            (&[silent, starting, ready, manual], false, Choice::Site(ready)),
-            (&[ready, preferred], false, Choice::Starting(preferred)),
-            (&[silent], false, Choice::None),
-            (&[silent, manual], false, Choice::ByHand),
-            (&[manual], false, Choice::ByHand),
-            (&[manual], true, Choice::None),
-            (&[starting], true, Choice::Starting(starting)),
+            (&[], false, SuccessorChoice::ByHand),
+            (&[silent, starting, ready, manual], false, SuccessorChoice::Site(ready)),
+            (&[ready, preferred], false, SuccessorChoice::Starting(preferred)),
+            (&[silent], false, SuccessorChoice::None),
+            (&[silent, manual], false, SuccessorChoice::ByHand),
+            (&[manual], false, SuccessorChoice::ByHand),
+            (&[manual], true, SuccessorChoice::None),
+            (&[starting], true, SuccessorChoice::Starting(starting)),
         ];
         for (candidates, is_named, choice) in table {
             assert_eq!(choose(candidates, is_named), choice, "{candidates:?}");

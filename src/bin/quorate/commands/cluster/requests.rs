@@ -178,8 +178,8 @@ fn lines(status: &Value) -> Vec<String> {
     }
     rows.extend(sites["error"].as_str().map(|why| ("sites".into(), format!("unknown: {why}"))));
     rows.extend((sites["paused"] == true).then(|| ("failover".into(), "paused".into())));
-    let troubles =
+    let problems =
         ["trouble", "replica_trouble", "fail_over_trouble"].into_iter().filter_map(|name| status[name].as_str());
-    rows.extend(troubles.map(|why| ("problem".into(), why.into())));
+    rows.extend(problems.map(|why| ("problem".into(), why.into())));
     rows.iter().map(|(label, text): &(String, String)| format!("{label:11} {text}")).collect()
 }

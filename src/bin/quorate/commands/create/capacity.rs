@@ -35,11 +35,11 @@ pub fn measure(health: &Health) -> Option<u64> {
 /// The slot with the least room decides, because the volume is to stay whole.
 fn data_bytes(azs: &[AzSpace], cold: Cold, log_bytes_max: u64) -> u64 {
     let slots_on = |device: u64| 2 * azs.iter().filter(|az| az.device == device).count() as u64;
-    let room = azs.iter().map(|az| az.free / slots_on(az.device)).min().unwrap_or(0);
-    let coded = room.saturating_sub(SPARE_WITH_FRAGMENTS).saturating_mul(Cold::Off.cost() / cold.cost());
+    let space = azs.iter().map(|az| az.free / slots_on(az.device)).min().unwrap_or(0);
+    let coded = space.saturating_sub(SPARE_WITH_FRAGMENTS).saturating_mul(Cold::Off.cost() / cold.cost());
     // The reserve for fragments grows with the log, by half of it.
-    let small = room.saturating_sub(SPARE) / 3 * 2;
-    let log = if cold == Cold::Off { room.saturating_sub(SPARE) } else { coded.max(small) };
+    let small = space.saturating_sub(SPARE) / 3 * 2;
+    let log = if cold == Cold::Off { space.saturating_sub(SPARE) } else { coded.max(small) };
     // The log grows to 1.35 times the pages, and these are about a tenth larger than their data.
     log.min(log_bytes_max) / 3 * 2
 }

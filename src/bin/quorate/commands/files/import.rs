@@ -5,8 +5,8 @@ use crate::commands::protection::Protection;
 use crate::commands::repair::cold::finish_coding;
 use crate::context::{Context, warn};
 use crate::help::examples;
+use crate::input::common_flags::VOLUME;
 use crate::input::parse;
-use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
 use crate::store;
@@ -136,7 +136,7 @@ fn store_all(ctx: &Context, volume: &Volume, inputs: Vec<ImportedFile<'_>>) -> R
     for ImportedFile { open: already, path, name } in inputs {
         let file = already.map_or_else(|| open(path), Ok)?;
         let bar = progress_bar(file.metadata().map_or(0, |metadata| metadata.len()), &name);
-        let size = store::put(&store, &name, bar.wrap_read(store::Input { file, path })).inspect_err(|_| {
+        let size = store::put(&store, &name, bar.wrap_read(store::InputFile { file, path })).inspect_err(|_| {
             // If this fails too, the next command that writes frees the pages.
             let _ = store.wait_freed();
         })?;

@@ -2,7 +2,7 @@
 
 use super::{check_not_elsewhere, check_protection, facts};
 use crate::cli_error::CliError;
-use crate::commands::{cluster, ties};
+use crate::commands::{cluster, server_checks};
 use crate::context::Context;
 use crate::input::past_state;
 use crate::input::volume_path::VolumePath;
@@ -20,7 +20,7 @@ pub fn run(
     check_protection(ctx, parent, &own, "reset")?;
     check_not_elsewhere(ctx, &reader, name)?;
     let found = at.map(|text| past_state::find(&reader, text)).transpose()?;
-    ties::check_outside(ctx, parent, at, "a fork")?;
+    server_checks::check_outside(ctx, parent, at, "a fork")?;
     cluster::rehearse_state(ctx, &own, Some(parent), found.as_ref(), rehearsal)?;
     if rehearsal.dry_run {
         if reader.forks().iter().all(|fork| fork.name.as_deref() != Some(name)) {
@@ -41,6 +41,6 @@ pub fn run(
         }
         reset => reset?,
     };
-    ties::record_stale(ctx, &own, peers);
+    server_checks::record_stale(ctx, &own, peers);
     ctx.print(facts(&fork), format_args!("reset the fork {name} to the state at LSN {}", fork.lsn)).and(server)
 }

@@ -8,8 +8,8 @@ use crate::cli_error::CliError;
 use crate::commands::repair::cold::finish_coding;
 use crate::context::{Context, close, note};
 use crate::help::examples;
+use crate::input::common_flags::{PARENT, VOLUME};
 use crate::input::past_state;
-use crate::input::shared::{PARENT, VOLUME};
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
 use quorate::{HistoryError, Lsn, Member, ReadError, Reader, Via, View, Volume};
@@ -38,7 +38,7 @@ pub struct CloneArguments {
 
 pub fn run(ctx: &Context, arguments: &CloneArguments) -> Result<(), CliError> {
     let CloneArguments { volume: origin, target, at } = arguments;
-    crate::commands::ties::check_outside(ctx, origin, at.as_deref(), "a clone")?;
+    crate::commands::server_checks::check_outside(ctx, origin, at.as_deref(), "a clone")?;
     let lsn = Volume::in_new_directory(&target.0, || make_clone(ctx, origin, target, at.as_deref()))?.0;
     let health = Volume::open_read_only(target.0.clone(), &ctx.options)?.own_health();
     let id = health.volume.to_string();

@@ -6,7 +6,7 @@ use crate::commands::family;
 use crate::commands::repair::cold::finish_coding;
 use crate::context::{Context, note, warn};
 use crate::help::examples;
-use crate::input::shared::VOLUME;
+use crate::input::common_flags::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::output::progress::Spinner;
 use crate::output::render;

@@ -3,7 +3,7 @@
 use crate::cli_error::{CliError, at_path};
 use crate::context::{Context, warn};
 use crate::help::examples;
-use crate::input::shared::VOLUME;
+use crate::input::common_flags::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::input::{misnamed, parse};
 use crate::signals::{guard_group, stop_signals, tie};
@@ -78,9 +78,9 @@ fn take_turns(ctx: &Context, arguments: &RunArguments, member: &Member, signals:
                 _ if signals.pending().next().is_some() => return Ok(()),
                 Ok(volume) => break volume,
                 Err(_) => {
-                    let trouble = member.health().trouble;
-                    trouble.iter().filter(|_| trouble != told).for_each(warn);
-                    told = trouble;
+                    let problem = member.health().trouble;
+                    problem.iter().filter(|_| problem != told).for_each(warn);
+                    told = problem;
                 }
             }
         };

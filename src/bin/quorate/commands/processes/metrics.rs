@@ -5,8 +5,8 @@ mod exposition;
 mod hour;
 pub mod html;
 pub mod http;
-pub mod page;
 mod sampler;
+pub mod status_page;
 
 #[cfg(feature = "serve")]
 pub use hour::Gauges;
@@ -16,7 +16,7 @@ pub use sampler::Sampler;
 use crate::cli_error::CliError;
 use crate::context::{Context, warn};
 use crate::help::examples;
-use crate::input::shared::VOLUME;
+use crate::input::common_flags::VOLUME;
 use crate::input::volume_path::VolumePath;
 use quorate::{AskError, Condition, ConditionKind, Fork, Health, Reader, Relation, RunningWriter};
 use serde_json::{Map, Value, json};
@@ -60,7 +60,7 @@ pub struct Reading {
 }
 
 /// The commits between two readings. The times are the upper limits of buckets, in seconds.
-pub struct Commits {
+pub struct CommitReadings {
     pub per_second: f64,
     times: [Option<f64>; 3],
 }
@@ -144,7 +144,7 @@ impl<'a> Meter<'a> {
             health.debt = quorate::ReadTxn::of(reader.view()).and_then(|txn| txn.debt()).ok();
         }
         #[cfg(feature = "mount")]
-        crate::commands::ties::add_lack_of_space(self.ctx, self.path, &reader, &mut health);
+        crate::commands::server_checks::add_lack_of_space(self.ctx, self.path, &reader, &mut health);
         self.forks = reader.forks();
         self.of_relatives = health.conditions.iter().filter(|it| it.relation != Relation::Itself).cloned().collect();
         self.writer = reader.running_writer();
@@ -181,7 +181,7 @@ impl Reading {
         (self.get(name) - old).max(0.0) / (self.at - before.at).as_secs_f64()
     }
 
-    pub fn commits(&self, before: &Reading) -> Commits {
+    pub fn commits(&self, before: &Reading) -> CommitReadings {
         let timed = self.rate(before, "commit_seconds_count");
         let quantile = |share: f64| {
             let mut buckets = self.samples().filter(|(name, _)| name.starts_with("commit_seconds_bucket"));
@@ -193,18 +193,18 @@ impl Reading {
                 .parse()
                 .ok()
         };
-        Commits { per_second: self.rate(before, "commits_total"), times: [0.5, 0.99, 1.0].map(quantile) }
+        CommitReadings { per_second: self.rate(before, "commits_total"), times: [0.5, 0.99, 1.0].map(quantile) }
     }
 }
 
-impl Commits {
+impl CommitReadings {
     pub fn facts(&self) -> Value {
         let [p50, p99, longest] = self.times;
         json!({ "per_second": self.per_second, "p50_below": p50, "p99_below": p99, "longest_below": longest })
     }
 }
 
-impl std::fmt::Display for Commits {
+impl std::fmt::Display for CommitReadings {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{:.0} commits per second", self.per_second)?;
         let mut times = ["p50", "p99", "longest"].into_iter().zip(self.times.into_iter().flatten());
@@ -238,7 +238,9 @@ pub fn run(ctx: &Context, arguments: &MetricsArguments) -> Result<(), CliError> 
     ctx.print(json!({ "listening": address.to_string() }), format_args!("serving http://{address}/metrics"))?;
     http::serve(&listener, None, |resource| match resource {
         Resource::Metrics => Some(meter.read_anew().text),
-        Resource::StatusPage => Some(page::render(path, &meter.read_anew(), sampler.charts(), html::Html::default())),
+        Resource::StatusPage => {
+            Some(status_page::render(path, &meter.read_anew(), sampler.charts(), html::Html::default()))
+        }
         // Only `serve` has endpoints.
         Resource::Primary | Resource::Replica => None,
     });

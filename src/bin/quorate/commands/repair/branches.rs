@@ -3,7 +3,7 @@
 use crate::cli_error::CliError;
 use crate::context::Context;
 use crate::help::examples;
-use crate::input::shared::VOLUME;
+use crate::input::common_flags::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::input::{branch_name, misnamed};
 use crate::output::render;

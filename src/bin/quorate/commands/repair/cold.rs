@@ -5,8 +5,8 @@ use crate::commands::family;
 use crate::context::AnyWriter;
 use crate::context::{Context, note, warn};
 use crate::help::examples;
+use crate::input::common_flags::{DAY, VOLUME};
 use crate::input::parse;
-use crate::input::shared::{DAY, VOLUME};
 use crate::input::volume_path::VolumePath;
 use crate::output::progress::Spinner;
 use crate::output::render;
@@ -111,13 +111,13 @@ pub fn finish_coding(ctx: &Context, volume: &Volume) {
 }
 
 /// Waits until the log has its form.
-fn wait(ctx: &Context, writer: &AnyWriter, most: Duration) -> Result<Health, CliError> {
+fn wait(ctx: &Context, writer: &AnyWriter, timeout: Duration) -> Result<Health, CliError> {
     let mut health = writer.health()?;
     let begun = Instant::now();
     let mut progress = Spinner::new(ctx, "cold");
     loop {
         let is_done;
-        (is_done, health) = writer.wait_cold(REPORT_INTERVAL.min(most.saturating_sub(begun.elapsed())), health)?;
+        (is_done, health) = writer.wait_cold(REPORT_INTERVAL.min(timeout.saturating_sub(begun.elapsed())), health)?;
         let stage = if health.cold.present == health.cold.wanted { "" } else { " to convert back to full copies" };
         let repair = match health.repair.bytes_left {
             0 => String::new(),
@@ -127,7 +127,7 @@ fn wait(ctx: &Context, writer: &AnyWriter, most: Duration) -> Result<Health, Cli
         if is_done {
             progress.finish();
             return Ok(health);
-        } else if begun.elapsed() >= most {
+        } else if begun.elapsed() >= timeout {
             progress.finish();
             return Err(CliError::new(format!(
                 "stopped waiting with {left}: run this again, unless a running writer is continuing the work"

@@ -6,7 +6,7 @@ use crate::commands::info::check::mkdir_hint;
 use crate::commands::{family, forks};
 use crate::context::{Context, warn};
 use crate::help::examples;
-use crate::input::shared::VOLUME;
+use crate::input::common_flags::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
 use quorate::{ConditionKind, Difference, DifferenceKind, Gap, Health, Limit, ReadError, ReadTxn, Reader};

@@ -1,16 +1,16 @@
 //! The beginning and the end of `serve`. All that can be wrong with the command line is found before the process joins the
 //! volume, so a standby that has started can take over.
 
-mod owner;
+mod cluster_owner;
+mod not_primary;
 pub mod plan;
 mod reset;
 mod secrets;
 mod served;
 mod services;
-mod site;
 mod site_list;
+mod site_role;
 mod sockets;
-mod standby;
 mod status;
 pub mod unserved;
 
@@ -22,7 +22,7 @@ use crate::cluster::driver::{ChangeStage, ClusterDriver, DriverEnd, DriverMessag
 use crate::cluster::endpoint::{BoundEndpoints, EndpointConfig};
 use crate::cluster::error::ClusterError;
 use crate::cluster::login::password::Password;
-use crate::cluster::login::served::Logins;
+use crate::cluster::login::server_logins::Logins;
 use crate::cluster::report::SocketPaths;
 use crate::cluster::server::account::Account;
 use crate::cluster::server::launch::ServerRole;
@@ -34,14 +34,14 @@ use crate::commands::settings::{self, Setting, Settings};
 use crate::context::{Context, note, warn};
 use crate::input::misnamed;
 use crate::signals::stop_signals;
+use cluster_owner::{KnownSettings, ServeOwner};
 use crossbeam_channel::{Receiver, Sender};
-use owner::{KnownSettings, ServeOwner};
+use not_primary::StandbySite;
 use quorate::backup::Site;
 use quorate::{ConditionKind, Event, Member, MemberInfo, Volume};
 use served::ServeProgress;
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT};
 use sockets::{EndpointPlace, ProcessSockets};
-use standby::StandbySite;
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -70,11 +70,11 @@ fn start(
     let mut flags = Settings::default();
     plan::enter_flags(arguments, &mut flags)?;
     let is_stopped = || progress.is_stopped.load(Ordering::SeqCst);
-    let site = site::create(&ctx, arguments, &is_stopped)?;
+    let site = site_role::create(&ctx, arguments, &is_stopped)?;
     if is_stopped() {
         return Ok(());
     }
-    let is_standby = site.is_some() || settings::health(&ctx, path).is_ok_and(|it| site::followed(&it).is_some());
+    let is_standby = site.is_some() || settings::health(&ctx, path).is_ok_and(|it| site_role::followed(&it).is_some());
     let stored = settings::read(&ctx, path)?;
     let mut chosen = stored.clone();
     plan::enter_flags(arguments, &mut chosen)?;
@@ -153,13 +153,13 @@ impl ServeProcess {
     fn join_at_once(&self) -> Result<Option<Member>, CliError> {
         let ServeOwner { ctx, path, settings, .. } = &self.owner;
         let health = settings::health(ctx, path)?;
-        let mut must_ask = site::depends_on_bucket(&health);
+        let mut must_ask = site_role::depends_on_bucket(&health);
         let may_be_replaced =
             !must_ask && health.holder.is_none() && settings.lock().chosen.get(Setting::Backup).is_some();
-        if let Some(url) = site::bucket_of(&health).filter(|_| may_be_replaced) {
-            site::ask_if_replaced(ctx, path, url, health)?;
+        if let Some(url) = site_role::bucket_of(&health).filter(|_| may_be_replaced) {
+            site_role::ask_if_replaced(ctx, path, url, health)?;
             // A volume cannot be read while it becomes a standby.
-            must_ask = settings::health(ctx, path).map_or(true, |health| site::depends_on_bucket(&health));
+            must_ask = settings::health(ctx, path).map_or(true, |health| site_role::depends_on_bucket(&health));
         }
         if must_ask {
             return self.ports.check_free(&self.volume).map(|()| None);
@@ -171,7 +171,7 @@ impl ServeProcess {
     /// Does the same once this site is the primary. None if the process is stopped first.
     fn stand_by(&self, site: Option<Site>) -> Result<Option<Member>, CliError> {
         if !self.ports.passed.is_empty() {
-            if let Some(why) = site::why_not_primary(&settings::health(&self.owner.ctx, &self.owner.path)?) {
+            if let Some(why) = site_role::why_not_primary(&settings::health(&self.owner.ctx, &self.owner.path)?) {
                 return Err(CliError::usage(format!("stop the socket unit while this site is not the primary: {why}")));
             }
             return self.ports.open(&self.volume).and_then(|()| self.join()).map(Some);
@@ -213,9 +213,9 @@ impl ServeProcess {
             let owner = self.owner.clone();
             let can_close = self.ports.passed.is_empty();
             let must_leave = move |is_held: bool| match settings::health(&owner.ctx, &owner.path) {
-                Ok(health) if can_close && !is_held => site::depends_on_bucket(&health),
+                Ok(health) if can_close && !is_held => site_role::depends_on_bucket(&health),
                 // The member reports a volume that cannot be read.
-                health => health.is_ok_and(|health| site::why_not_primary(&health).is_some()),
+                health => health.is_ok_and(|health| site_role::why_not_primary(&health).is_some()),
             };
             let _role = role::watch(member.clone(), messages.clone(), must_leave)?;
             let driver = ClusterDriver::new(self.config.clone(), self.owner.policy(), messages.clone())?;
@@ -231,7 +231,7 @@ impl ServeProcess {
         }
         // This process is still the writer, so no fail-over candidate starts the server meanwhile.
         if let Ok(DriverEnd::Switch(successor, reply)) = &result {
-            let end = site::switch(ctx, path, successor.as_deref()).inspect_err(|e| warn(&e.message));
+            let end = site_role::switch(ctx, path, successor.as_deref()).inspect_err(|e| warn(&e.message));
             // The command may have given up.
             let _ = reply.send(end.map(|end| end.0.into()).map_err(|e| ClusterError::new(e.message)));
         }
@@ -275,7 +275,7 @@ fn configure(
     if running.is_none()
         && !reader.is_fork()
         && reader.own_health().history.window.is_none()
-        && site::why_not_primary(&reader.own_health()).is_none()
+        && site_role::why_not_primary(&reader.own_health()).is_none()
     {
         note(
             "the history window is off, so undoing a mistake requires a snapshot or backup: enable it with `quorate window`",

@@ -13,7 +13,7 @@ use crate::cluster::server::child::output;
 use crate::cluster::server::kinds::{MARIADB, POSTGRES, ServerKind};
 use crate::cluster::server::launch::ServerRole;
 use crate::cluster::server::programs::Programs;
-use crate::cluster::server::{buffers, options, records, site};
+use crate::cluster::server::{marker_files, memory_split, options, server_mount};
 use crate::commands::settings::history_notes::NotesInSettings;
 use crate::commands::settings::{self, Setting, Settings};
 use crate::context::{self, Context, note, warn};
@@ -75,7 +75,7 @@ fn configure(ctx: &Context, kind: &'static ServerKind, arguments: &ServerArgumen
     let password = arguments.access.password_file.as_deref().map(Password::read).transpose()?;
     let port = arguments.port.unwrap_or(kind.port);
     // The server of a killed command may still have the port.
-    site::sweep();
+    server_mount::sweep();
     if let Err(e) = std::net::TcpListener::bind(("127.0.0.1", port)) {
         return Err(CliError::new(format!("port {port}: {e}; choose another one with --port")));
     }
@@ -119,7 +119,8 @@ fn settings_of_serve(ctx: &Context, kind: &ServerKind, arguments: &ServerArgumen
 }
 
 fn open(mut ctx: Context, arguments: &ServerArguments, config: &ClusterConfig) -> Result<Volume, CliError> {
-    let cache = buffers::cache(arguments.cache, Some(config.kind.engine), &config.owner.plan_start().wanted.options);
+    let cache =
+        memory_split::cache(arguments.cache, Some(config.kind.engine), &config.owner.plan_start().wanted.options);
     if config.role != ServerRole::Own {
         return ctx.scratch_fork(&arguments.volume, arguments.at.as_deref(), cache);
     }
@@ -166,7 +167,9 @@ struct SingleServer {
 impl SingleServer {
     /// An import turns `served` on. If `serve` has never run these files, this server ends the outage in its place.
     fn end_outage_of_import(&self, data: &Path) -> Result<(), CliError> {
-        if self.expects_serve && output(Command::new("test").args(["!", "-e"]).arg(data.join(records::PORT))).is_ok() {
+        if self.expects_serve
+            && output(Command::new("test").args(["!", "-e"]).arg(data.join(marker_files::PORT))).is_ok()
+        {
             settings::change(&self.ctx, &self.volume, |settings| settings.enter(Setting::Served, ""))?;
         }
         Ok(())

@@ -120,14 +120,14 @@ impl Settings {
     pub fn set(&mut self, setting: Setting, text: &str) -> Result<(), CliError> {
         let (name, check, _) = setting.row();
         let value = check(text).map_err(|why| CliError::usage(format!("{name}: {why}")))?;
-        let most = if matches!(setting, Setting::ServerOptions | Setting::StalePeers) {
+        let max = if matches!(setting, Setting::ServerOptions | Setting::StalePeers) {
             LIST_BYTES_MAX
         } else {
             VALUE_BYTES_MAX
         };
-        if value.len() > most || value.contains(char::is_control) {
+        if value.len() > max || value.contains(char::is_control) {
             return Err(CliError::usage(format!(
-                "{name}: a value is limited to {most} bytes and must not contain control characters"
+                "{name}: a value is limited to {max} bytes and must not contain control characters"
             )));
         }
         self.0.insert(name.into(), value);
@@ -215,9 +215,9 @@ impl Settings {
 
 /// A number of replicas, or a range of them with both ends.
 pub fn readers(text: &str) -> Result<RangeInclusive<usize>, String> {
-    let (least, most) = text.split_once("..").unwrap_or((text, text));
-    match (least.parse(), most.parse()) {
-        (Ok(least), Ok(most)) if least <= most && most <= READERS_MAX => Ok(least..=most),
+    let (min, max) = text.split_once("..").unwrap_or((text, text));
+    match (min.parse(), max.parse()) {
+        (Ok(min), Ok(max)) if min <= max && max <= READERS_MAX => Ok(min..=max),
         _ => Err(format!("{text}: expected a number from 0 to {READERS_MAX}, or a range such as 1..5")),
     }
 }

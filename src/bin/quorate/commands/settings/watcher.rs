@@ -1,6 +1,6 @@
 //! Tells a running process of changed settings, and gives the settings to new slots meanwhile.
 
-use super::copies::is_uneven;
+use super::storage::is_uneven;
 use super::{Settings, mend, read};
 use crate::cli_error::CliError;
 use crate::context::{Context, warn};
@@ -44,28 +44,28 @@ pub fn watch(
     let path = path.clone();
     let follow = move || {
         let events = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC).ok();
-        let mut trouble = None;
+        let mut problem = None;
         let mut backoff = Backoff::new(MEND_MIN, QUIET_MAX);
         loop {
             // The watches come first, so that no change is missed.
             let events = events.as_ref().filter(|events| add_watches(events, &path));
             mend(&ctx, &path);
             let settings = read(&ctx, &path).map_err(|e| e.message);
-            let last_trouble = std::mem::replace(&mut trouble, settings.clone().err());
+            let last_problem = std::mem::replace(&mut problem, settings.clone().err());
             match settings {
                 Ok(settings) if settings != known => {
                     known = settings.clone();
                     on_change(settings);
                 }
-                Err(why) if trouble != last_trouble => warn(why),
+                Err(why) if problem != last_problem => warn(why),
                 _ => (),
             }
-            let most = if events.is_some() && trouble.is_none() { QUIET_MAX } else { BLIND_MAX };
+            let timeout = if events.is_some() && problem.is_none() { QUIET_MAX } else { BLIND_MAX };
             let pause = if is_uneven(&path) {
-                most.min(backoff.advance())
+                timeout.min(backoff.advance())
             } else {
                 backoff.reset();
-                most
+                timeout
             };
             if !wait(events, &stopped, pause) {
                 return;
@@ -88,8 +88,8 @@ fn add_watches(events: &OwnedFd, path: &VolumePath) -> bool {
 }
 
 /// Waits until the settings may have changed. Returns false if the watch is to end.
-fn wait(events: Option<&OwnedFd>, stopped: &PipeReader, most: Duration) -> bool {
-    let mut deadline = Instant::now() + most;
+fn wait(events: Option<&OwnedFd>, stopped: &PipeReader, timeout: Duration) -> bool {
+    let mut deadline = Instant::now() + timeout;
     while let Some(left) = deadline.checked_duration_since(Instant::now()) {
         let mut waited = vec![PollFd::new(stopped, PollFlags::IN)];
         waited.extend(events.map(|events| PollFd::new(events, PollFlags::IN)));

@@ -1,7 +1,7 @@
 //! Prints the rows of statements. SQLite returns the rows of `RETURNING` before it commits, so those are held back until
 //! the commit has succeeded.
 
-use super::connection::{Connection, RowValue, Step};
+use super::sqlite_calls::{RowValue, SqliteConnection, StatementStep};
 use crate::cli_error::CliError;
 use crate::context::Context;
 use quorate::sqlite::TemporaryFile;
@@ -25,11 +25,11 @@ impl RowPrinter<'_> {
     }
 
     /// Runs statements, and prints each row as a line. After an error the held rows are never printed.
-    pub fn execute(&mut self, db: &Connection, sql: &[u8]) -> Result<(), CliError> {
+    pub fn execute(&mut self, db: &SqliteConnection, sql: &[u8]) -> Result<(), CliError> {
         let result = db.execute_in_steps(sql, |step| match step {
-            Step::Row { values, writes } => self.add(&line_of(values, self.ctx.json), writes),
-            Step::Done if db.is_in_transaction() && !self.is_typed => Ok(()),
-            Step::Done => self.print_held(),
+            StatementStep::Row { values, writes } => self.add(&line_of(values, self.ctx.json), writes),
+            StatementStep::Done if db.is_in_transaction() && !self.is_typed => Ok(()),
+            StatementStep::Done => self.print_held(),
         });
         result.inspect_err(|_| self.held = None)
     }

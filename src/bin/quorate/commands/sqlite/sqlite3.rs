@@ -3,7 +3,7 @@
 //! That shell prints the rows of a statement before its commit, so it is not the one that the command starts with.
 
 use super::SqliteArguments;
-use super::connection;
+use super::sqlite_calls;
 use crate::cli_error::{CliError, at_path};
 use crate::context::{Context, note};
 use std::ffi::OsStr;
@@ -32,7 +32,7 @@ impl Sqlite3 {
     pub fn replace_process(&self, ctx: &Context, arguments: &SqliteArguments, dot_command: &[u8]) -> CliError {
         note("continuing in sqlite3, with a new connection; it prints the rows of RETURNING before their commit");
         let load: String = self.extension.as_os_str().as_bytes().iter().map(|byte| format!("\\{byte:03o}")).collect();
-        let uri = connection::uri(arguments.database.as_bytes());
+        let uri = sqlite_calls::uri(arguments.database.as_bytes());
         let open = format!(".open {uri}?vfs=quorate&pack={}&stagger={}", ctx.packs, ctx.staggers);
         let mut shell = Command::new(&self.program);
         shell.envs(ctx.key_files.first().map(|key| (crate::commands::keys::VARIABLE, key)));

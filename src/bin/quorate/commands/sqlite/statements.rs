@@ -1,8 +1,8 @@
 //! Runs SQL on a database in the volume, and copies databases in and out.
 
 use super::SqliteArguments;
-use super::connection::{self, Connection};
 use super::rows::RowPrinter;
+use super::sqlite_calls::{self, SqliteConnection};
 use super::sqlite3::Sqlite3;
 use crate::cli_error::{CliError, PIPE_CLOSED, at_path};
 use crate::commands::files;
@@ -29,7 +29,7 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
         // Each state of the volume has a whole database.
         return files::export_file(ctx, volume, database, file, None);
     }
-    let source = import.as_deref().map(Connection::read_file).transpose()?;
+    let source = import.as_deref().map(SqliteConnection::read_file).transpose()?;
     let is_typed = sql.is_none() && import.is_none() && io::stdin().is_terminal();
     let is_standby = || ctx.open_reader(volume).is_ok_and(|r| r.own_health().upstream.is_some_and(|from| from.follows));
     // The extension in another process closes the volume on request.
@@ -55,7 +55,7 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
             .unsettled()
             .inspect(|unsettled| crate::input::unsettled::tell(unsettled, !is_settled && !unsettled.is_synchronous));
         let vfs = quorate::sqlite::register_member(&member).map_err(CliError::new)?;
-        let db = Connection::open(database, &format!("{vfs}&settled={is_settled}"))?;
+        let db = SqliteConnection::open(database, &format!("{vfs}&settled={is_settled}"))?;
         return match sql {
             Some(sql) => RowPrinter::new(ctx, false).execute(&db, sql.as_bytes()),
             None => read_statements(ctx, &db, is_typed, None).map(drop),
@@ -70,7 +70,7 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
         }
         let before = names_like_paths(store);
         let vfs = quorate::sqlite::register(store).map_err(CliError::new)?;
-        let db = Connection::open(database, vfs)?;
+        let db = SqliteConnection::open(database, vfs)?;
         match (source, sql) {
             (Some(source), _) => {
                 db.copy_from(&source)?;
@@ -147,7 +147,7 @@ fn may_change_connection(sql: &[u8]) -> bool {
 /// `sqlite3` must take over, if there is one.
 fn read_statements(
     ctx: &Context,
-    db: &Connection,
+    db: &SqliteConnection,
     is_typed: bool,
     sqlite3: Option<&Sqlite3>,
 ) -> Result<Option<Vec<u8>>, CliError> {
@@ -181,7 +181,7 @@ fn read_statements(
                 "only .tables, .schema and .quit are supported: for other dot commands, use sqlite3 with the \
                      extension",
             )),
-            sql if is_over || sql.is_empty() || sql.ends_with(b";") && connection::is_complete(sql) => {
+            sql if is_over || sql.is_empty() || sql.ends_with(b";") && sqlite_calls::is_complete(sql) => {
                 has_own_state |= sqlite3.is_some() && may_change_connection(sql);
                 printer.execute(db, sql)
             }

@@ -8,8 +8,8 @@ use crate::commands::tables::text::{TextEntries, TextEntry};
 use crate::commands::tables::{AnyTable, TEXT};
 use crate::context::{Context, note, warn};
 use crate::help::examples;
+use crate::input::common_flags::VOLUME;
 use crate::input::parse;
-use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::store::with_tables;
 use encoding_rs::Encoding;
@@ -58,7 +58,7 @@ pub fn run(ctx: &Context, arguments: &LoadArguments) -> Result<(), CliError> {
     let LoadArguments { volume: ref path, ref table, ref file, encoding } = *arguments;
     let name = file.display().to_string();
     // Standard input and pipes can be read once.
-    let again = || {
+    let reopen = || {
         let is_file = file != Path::new(STDIO) && file.metadata().is_ok_and(|metadata| metadata.is_file());
         is_file.then(|| TextEntries::new(&name, import::open(file).ok()?, encoding).ok()).flatten()
     };
@@ -92,7 +92,7 @@ pub fn run(ctx: &Context, arguments: &LoadArguments) -> Result<(), CliError> {
         drop(before);
         let count = match outcome {
             LoadOutcome::All(count) => count,
-            LoadOutcome::Repeated(key) => return Err(explain_repeated(&any, &key, &name, again())),
+            LoadOutcome::Repeated(key) => return Err(explain_repeated(&any, &key, &name, reopen())),
         };
         if entries.is_windows_1252() {
             warn(format!(
@@ -114,13 +114,13 @@ pub fn run(ctx: &Context, arguments: &LoadArguments) -> Result<(), CliError> {
 }
 
 /// Gives the space of the sorted runs and of the table's old tree back to the file systems, if it is a fifth of the log.
-fn give_back(store: &Store, most: Duration) {
+fn give_back(store: &Store, timeout: Duration) {
     // The end of the command tells of an error.
     let is_freed = store.wait_freed().is_ok();
     let health = store.volume().own_health();
     let is_much = store.bytes_freed() >= GIVEN_BACK_MIN.max(health.space.allocated / 5);
     // A history window keeps that log anyway.
-    if is_freed && is_much && health.history.window.is_none() && !store.volume().compact(most) {
+    if is_freed && is_much && health.history.window.is_none() && !store.volume().compact(timeout) {
         note("some temporary space used by the load has not been freed yet: run `quorate compact` to free it");
     }
 }
@@ -133,10 +133,10 @@ enum LoadOutcome {
 }
 
 /// The key and the value that the table stores for an entry. A key has `most` bytes at most.
-fn stored(any: &AnyTable, most: usize, entry: TextEntry) -> Result<(Vec<u8>, Vec<u8>), String> {
+fn stored(any: &AnyTable, key_len_max: usize, entry: TextEntry) -> Result<(Vec<u8>, Vec<u8>), String> {
     let key = any.key.store(entry.key)?;
-    if key.len() > most {
-        return Err(StoreError::KeyTooLong { len: key.len(), most }.to_string());
+    if key.len() > key_len_max {
+        return Err(StoreError::KeyTooLong { len: key.len(), most: key_len_max }.to_string());
     }
     Ok((key, any.value.store(entry.value)?))
 }
@@ -173,9 +173,9 @@ fn write(
 }
 
 /// Finds the lines of a key that several entries have, if the text can be read again.
-fn explain_repeated(any: &AnyTable, key: &[u8], name: &str, again: Option<TextEntries<File>>) -> CliError {
+fn explain_repeated(any: &AnyTable, key: &[u8], name: &str, reopen: Option<TextEntries<File>>) -> CliError {
     let mut first = None;
-    for TextEntry { line, key: other, .. } in again.into_iter().flatten().map_while(Result::ok) {
+    for TextEntry { line, key: other, .. } in reopen.into_iter().flatten().map_while(Result::ok) {
         if any.key.store(other).is_ok_and(|other| other == key) {
             if let Some(first) = first {
                 return CliError::new(format!(

@@ -8,14 +8,14 @@
 
 use crate::cli_error::CliError;
 use crate::context::{Context, close};
-use crate::dev::bench::churn_samples::{self, ChurnSample, Flatness, SAMPLES_MIN, Sampler};
+use crate::dev::bench::churn_samples::{self, ChurnSample, ChurnSampler, Flatness, SAMPLES_MIN};
 use crate::dev::bench::pages;
 use crate::dev::bench::timings::{Timings, join};
 use crate::dev::random::Xorshift;
-use crate::dev::scratch::ScratchVolume;
+use crate::dev::temporary_directories::ScratchVolume;
 use crate::help::examples;
+use crate::input::common_flags::PARENT;
 use crate::input::parse;
-use crate::input::shared::PARENT;
 use crate::input::volume_path::VolumePath;
 use parking_lot::Mutex;
 use quorate::{Commit, Options, PageId, Volume};
@@ -156,7 +156,7 @@ fn churn(ctx: &Context, volume: &Volume, plan: &ChurnPlan) -> Result<(ChurnPages
             };
             write_random_pages(volume, &mut pages, &user_bytes, is_complete)
         });
-        let mut sampler = Sampler::start(start, &volume.health());
+        let mut sampler = ChurnSampler::start(start, &volume.health());
         let mut samples = Vec::new();
         let mut printed = Ok(());
         while printed.is_ok() && !writer.is_finished() && !reader.is_finished() {

@@ -68,7 +68,7 @@ impl ChurnSample {
 }
 
 /// Takes samples, and remembers the counters of the last one.
-pub struct Sampler {
+pub struct ChurnSampler {
     start: Instant,
     last: Instant,
     tail: u64,
@@ -80,9 +80,9 @@ fn bytes_written(health: &Health) -> u64 {
     health.slots.iter().map(|slot| slot.bytes_written).sum()
 }
 
-impl Sampler {
-    pub fn start(start: Instant, health: &Health) -> Sampler {
-        Sampler { start, last: Instant::now(), tail: health.tail.0, user: 0, written: bytes_written(health) }
+impl ChurnSampler {
+    pub fn start(start: Instant, health: &Health) -> ChurnSampler {
+        ChurnSampler { start, last: Instant::now(), tail: health.tail.0, user: 0, written: bytes_written(health) }
     }
 
     /// A sample waits for a write, too, because its ratios are relative to the bytes written.

@@ -19,12 +19,12 @@ use crate::cli_error::{CliError, at_path};
 use crate::context::{Context, close};
 use crate::dev::bench::pages::PatchTarget;
 use crate::dev::bench::timings::{Timings, run_threads};
-use crate::dev::bench::{child, volume::commit_patches};
+use crate::dev::bench::{second_process, volume::commit_patches};
 use crate::dev::random::Xorshift;
-use crate::dev::scratch::{ScratchVolume, remove_tree};
 use crate::dev::statistics::median;
+use crate::dev::temporary_directories::{ScratchVolume, remove_tree};
 use crate::help::examples;
-use crate::input::shared::PARENT;
+use crate::input::common_flags::PARENT;
 use crate::input::volume_path::VolumePath;
 use memmap2::MmapMut;
 use quorate::{PageId, Volume};
@@ -177,7 +177,7 @@ pub fn run(ctx: &Context, arguments: HealArguments) -> Result<(), CliError> {
 fn run_plan(ctx: &Context, parents: &VolumePath, plan: &RepairPlan) -> Result<(), CliError> {
     let scratch = ScratchVolume::create(parents, "bench")?;
     close(Volume::create(scratch.path.0.clone(), &ctx.options)?);
-    child::fill(ctx, &scratch.path, plan.mib)?;
+    second_process::fill(ctx, &scratch.path, plan.mib)?;
     let buffer = |len, advice| {
         let buffer = MmapMut::map_anon(len).map_err(|e| CliError::new(format!("no memory for the benchmark: {e}")))?;
         // The advice fails on kernels without huge pages. The buffer can be used all the same.

@@ -1,7 +1,6 @@
 //! The command `bench`: measures what a volume does, and in the same run what its disks allow (the floor).
 
 mod checkpoint;
-pub mod child;
 mod churn;
 mod churn_samples;
 mod commit_steps;
@@ -10,14 +9,15 @@ mod heal;
 mod pages;
 mod plot;
 mod scale;
+pub mod second_process;
 mod timings;
 mod volume;
 
 use crate::cli_error::CliError;
 use crate::context::Context;
-use crate::dev::scratch::ScratchVolume;
+use crate::dev::temporary_directories::ScratchVolume;
 use crate::help::examples;
-use crate::input::shared::VOLUME;
+use crate::input::common_flags::VOLUME;
 use crate::input::volume_path::VolumePath;
 use std::time::Duration;
 

@@ -6,11 +6,11 @@
 
 use crate::cli_error::CliError;
 use crate::context::Context;
-use crate::dev::bench::child;
 use crate::dev::bench::commit_steps::CommitSteps;
 use crate::dev::bench::floor::Floor;
 use crate::dev::bench::floor::reads::FloorReads;
 use crate::dev::bench::pages::{self, PATCH, PatchTarget};
+use crate::dev::bench::second_process;
 use crate::dev::bench::timings::{Timings, process_cpu_time, run_threads};
 use crate::dev::random::Xorshift;
 use crate::input::volume_path::VolumePath;
@@ -430,7 +430,7 @@ fn reopen_after_kill(
         if kill >= KILLS_MIN && bench_start.elapsed() > time {
             break;
         }
-        child::kill_while_committing(ctx, path)?;
+        second_process::kill_while_committing(ctx, path)?;
         let start = Instant::now();
         ctx.with_writer(path, |volume| {
             timings.record(start);

@@ -3,12 +3,12 @@
 //! `sessions` has the clients, `steps` the faults and operations that only a cluster has, and `checks` its part of the laws.
 
 mod checks;
+mod kept_options;
 pub mod moving;
 #[cfg(feature = "serve")]
 mod peers;
 mod sessions;
 mod steps;
-mod ties;
 
 use super::directories::TestDirectories;
 use super::plan::{BackupPlace, name_of};
@@ -165,7 +165,7 @@ impl TortureRound<'_> {
         self.bring_up();
         self.persist("the first start of the cluster", |round| {
             round.check_first_start()?;
-            let more = if cluster.engine == Engine::Postgres { ties::OBJECTS } else { "" };
+            let more = if cluster.engine == Engine::Postgres { kept_options::OBJECTS } else { "" };
             round.query(cluster, cluster.writer_port, &[sessions::TABLES, more].concat())
         })?;
         let log = self.processes.launch.log("clients")?;

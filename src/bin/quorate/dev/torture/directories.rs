@@ -2,7 +2,7 @@
 
 use crate::cli_error::{CliError, at_path};
 use crate::dev::random::Xorshift;
-use crate::dev::scratch::remove_tree;
+use crate::dev::temporary_directories::remove_tree;
 use crate::input::volume_path::VolumePath;
 use quorate::Placement;
 use rustix::io::Errno;

@@ -2,11 +2,11 @@
 //!
 //! One is open, and written during all faults and operations. Its fork is closed during them, and written between episodes.
 
-use super::audit::{commit_ballast, read_lists};
 use super::clients::{NodeLine, Switchboard};
 use super::lists::Lists;
 use super::plan::Jolt;
 use super::processes::RunningProcess;
+use super::read_lists::{commit_ballast, read_lists};
 use super::round::TortureRound;
 use super::wire::{CallKind, NodeCall};
 use super::{Breach, Halt, RPO};

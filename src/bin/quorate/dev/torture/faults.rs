@@ -1,16 +1,16 @@
 //! Begins and ends the faults of a round.
 
+use super::chart::LaneKind;
 use super::directories::{self, AwayDirectory};
 use super::family::{self, FORKS};
 use super::lists::ListSet;
 use super::plan::{InjectedFault, name_of};
 use super::processes::{Downtime, Duty};
 use super::round::TortureRound;
-use super::timeline::LaneKind;
 use super::wire::{CallKind, NodeCall};
 use super::{Breach, Halt};
 use crate::cli_error::at_path;
-use crate::dev::scratch::remove_tree;
+use crate::dev::temporary_directories::remove_tree;
 use rustix::process::Signal;
 use std::path::PathBuf;
 use std::time::Duration;

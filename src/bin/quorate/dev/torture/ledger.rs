@@ -1,6 +1,6 @@
 //! The ledger: every call of the clients with its answer, since the last read of all lists.
 
-use super::history::{self, CallEnding, LedgerEntries, LedgerEntry};
+use super::linearizability::{self, CallEnding, LedgerEntries, LedgerEntry};
 use super::lists::{LISTS, ListEnd, ListSet, Lists};
 use super::wire::{CallKind, NodeAnswer, NodeCall};
 use std::time::{Duration, Instant};
@@ -129,7 +129,7 @@ impl CallLedger {
 
     /// Checks all calls against the lists that they have led to. No call may be under way.
     pub fn check(&self, last: &Lists) -> Result<(), String> {
-        history::check(&self.first, last, &self.calls)
+        linearizability::check(&self.first, last, &self.calls)
     }
 
     /// Forgets all calls, and goes on from these lists.

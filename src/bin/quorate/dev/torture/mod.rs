@@ -5,15 +5,15 @@
 //! and `history` check the first law, and `settle` the other two. With `--cluster` the processes and the clients are those
 //! of `cluster`. `family` keeps named forks beside the volume.
 
-mod audit;
+mod chart;
 mod clients;
 mod cluster;
 mod directories;
 mod family;
 mod faults;
 mod headway;
-mod history;
 mod ledger;
+mod linearizability;
 mod lists;
 mod mount_client;
 mod mount_list;
@@ -21,23 +21,24 @@ pub mod node;
 mod operations;
 mod plan;
 mod processes;
+mod read_lists;
 mod round;
 mod settle;
 mod short_runs;
 mod sql_writers;
 mod stock;
-mod timeline;
 mod wire;
 
 use crate::cli_error::{CliError, at_path};
 use crate::context::Context;
-use crate::dev::scratch::remove_tree;
+use crate::dev::temporary_directories::remove_tree;
 use crate::help::examples;
 use crate::input::engine::Engine;
 use crate::input::parse;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
 use crate::signals;
+use chart::{LaneKind, TimeLine};
 use clap::ValueEnum;
 use clients::Switchboard;
 use directories::TestDirectories;
@@ -49,7 +50,6 @@ use serde_json::{Map, Value, json};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use timeline::{LaneKind, TimeLine};
 
 /// The recovery point objective of the backups.
 const RPO: Duration = Duration::from_secs(2);
@@ -197,9 +197,9 @@ pub fn run(ctx: &Context, arguments: &TortureArguments) -> Result<(), CliError> 
 /// The choices of this run, and the things that it cannot try, each with its reason.
 fn repertoire(arguments: &TortureArguments) -> Result<(Repertoire, Vec<String>), CliError> {
     let cluster = arguments.cluster;
-    let most = RoundFeatures::most(cluster);
-    let faults = choose(arguments.faults.as_deref(), |fault| fault.fits(&most), cluster)?;
-    let mut operations = choose(arguments.operations.as_deref(), |operation| operation.fits(&most), cluster)?;
+    let widest = RoundFeatures::widest(cluster);
+    let faults = choose(arguments.faults.as_deref(), |fault| fault.fits(&widest), cluster)?;
+    let mut operations = choose(arguments.operations.as_deref(), |operation| operation.fits(&widest), cluster)?;
     cluster.map(cluster::prepare).transpose()?;
     let mut untried = Vec::new();
     let can_mount = match cluster {

@@ -6,7 +6,7 @@ mod mount;
 mod sql;
 #[cfg(feature = "sqlite")]
 mod sql_writer;
-mod watcher;
+mod table_copy;
 
 use super::lists::{self, ListEnd, ListSet};
 use super::short_runs::ShortRun;
@@ -138,7 +138,7 @@ pub fn run(ctx: &Context, arguments: &NodeArguments) -> Result<(), CliError> {
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
         if let Some(file) = &arguments.copy {
-            scope.spawn(|| watcher::run(&node.store, file, &stop).or_else(|why| node.watch_fault.set(why)));
+            scope.spawn(|| table_copy::run(&node.store, file, &stop).or_else(|why| node.watch_fault.set(why)));
         }
         if let NodeStore::Joined(member, _) = &node.store {
             scope.spawn(|| log_site(member, &stop));
@@ -158,8 +158,8 @@ pub fn run(ctx: &Context, arguments: &NodeArguments) -> Result<(), CliError> {
 fn log_site(member: &StoreMember, stop: &AtomicBool) {
     let mut last = String::new();
     while let Some(site) = member.member().site().filter(|_| !stop.load(Ordering::Relaxed)) {
-        let trouble = member.member().health().trouble.or(site.trouble);
-        let now = format!("site: {:?}, primary {:?}, trouble {trouble:?}", site.role, site.primary);
+        let problem = member.member().health().trouble.or(site.trouble);
+        let now = format!("site: {:?}, primary {:?}, trouble {problem:?}", site.role, site.primary);
         if now != last {
             note(&now);
         }

@@ -1,14 +1,14 @@
 //! The operations of an operator. Each runs the real commands, and holds what they claim against the ledger.
 
+use super::chart::LaneKind;
 use super::directories::AwayDirectory;
 use super::lists::{ENDS, ListEnd};
 use super::plan::{BackupPlace, InjectedFault, Operation, name_of};
 use super::processes::{Downtime, Duty};
 use super::round::{CommandOutput, TortureRound};
-use super::timeline::LaneKind;
 use super::{Breach, Halt};
 use crate::cli_error::CliError;
-use crate::dev::scratch::remove_tree;
+use crate::dev::temporary_directories::remove_tree;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
 use quorate::Cold;

@@ -190,7 +190,7 @@ impl Operation {
 
 impl RoundFeatures {
     /// The features that every fault and operation of this kind of run fits.
-    pub fn most(cluster: Option<Engine>) -> RoundFeatures {
+    pub fn widest(cluster: Option<Engine>) -> RoundFeatures {
         let all = RoundFeatures {
             encrypted: true,
             packed: true,
@@ -382,9 +382,9 @@ mod tests {
     }
 
     fn pairs_that_fit(cluster: Option<Engine>) -> usize {
-        let most = RoundFeatures::most(cluster);
-        let faults = InjectedFault::value_variants().iter().filter(|fault| fault.fits(&most));
-        faults.count() * Operation::value_variants().iter().filter(|operation| operation.fits(&most)).count()
+        let widest = RoundFeatures::widest(cluster);
+        let faults = InjectedFault::value_variants().iter().filter(|fault| fault.fits(&widest));
+        faults.count() * Operation::value_variants().iter().filter(|operation| operation.fits(&widest)).count()
     }
 
     #[test]

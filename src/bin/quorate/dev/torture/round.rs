@@ -1,5 +1,6 @@
 //! One round of the torture test: a new volume, its processes and clients, and the episodes of a plan.
 
+use super::chart::TimeLine;
 use super::clients::{ClientThreads, Switchboard};
 use super::cluster::TortureCluster;
 use super::directories::TestDirectories;
@@ -10,7 +11,6 @@ use super::mount_client::{MOUNT_POINT, MountThread};
 use super::operations::PastMark;
 use super::plan::{BackupPlace, Episode, Jolt, RoundFeatures};
 use super::processes::{Downtime, Duty, NodeLaunch, Processes};
-use super::timeline::TimeLine;
 use super::{Breach, Halt, node};
 use crate::cli_error::{CliError, at_path};
 use crate::context::Context;
@@ -220,7 +220,9 @@ impl<'t> TortureRound<'t> {
         if self.features().shipping != BackupPlace::Off {
             self.insist(&["backup".into(), "verify".into(), self.url()])?;
         }
-        for duty in self.processes.duties.iter().map(|duty| duty.name()).chain([super::audit::AUDITOR]).chain(FORKS) {
+        for duty in
+            self.processes.duties.iter().map(|duty| duty.name()).chain([super::read_lists::AUDITOR]).chain(FORKS)
+        {
             let log = std::fs::read_to_string(self.directories.file(&format!("{duty}.log"))).unwrap_or_default();
             if log.contains("panicked at") {
                 return Err(Breach::Heals.of(format!("a thread of {duty} has panicked")));

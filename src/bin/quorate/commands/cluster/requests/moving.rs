@@ -7,11 +7,11 @@ use crate::cluster::error::ClusterError;
 use crate::cluster::import::{DatabaseImport, ImportSource, SourceFacts};
 use crate::cluster::rehearsal::{ImportedFiles, PlannedStep, Rehearsal};
 use crate::cluster::server::options::merged;
-use crate::cluster::server::site::Site;
+use crate::cluster::server::server_mount::ServerMount;
 use crate::commands::cluster::{ImportDatabaseArguments, RehearsalArguments, print_unchanged};
 use crate::commands::serve::config_without_serve;
+use crate::commands::server_checks;
 use crate::commands::settings::{self, Setting};
-use crate::commands::ties;
 use crate::context::{self, Context, warn};
 use crate::input::volume_path::VolumePath;
 use quorate::Store;
@@ -31,7 +31,7 @@ pub fn import(ctx: &Context, arguments: &ImportDatabaseArguments) -> Result<(), 
     let is_stopped = &crate::signals::stop_flag()?;
     let writer = ctx.open_writer(volume)?;
     let store = Store::over(writer.clone())?;
-    let site = Site::mount(&store, account)?;
+    let mount = ServerMount::mount(&store, account)?;
     let store_settings = &|facts: SourceFacts| {
         let changed = settings::change(ctx, volume, |settings| {
             let options = merged(&facts.options, &settings.server_choice().options);
@@ -55,7 +55,7 @@ pub fn import(ctx: &Context, arguments: &ImportDatabaseArguments) -> Result<(), 
     };
     let import = DatabaseImport {
         store: &store,
-        site: &site,
+        mount: &mount,
         account,
         bindir: bindir.as_deref(),
         is_stopped,
@@ -65,7 +65,7 @@ pub fn import(ctx: &Context, arguments: &ImportDatabaseArguments) -> Result<(), 
         is_dry_run: flags.dry_run,
         ignores_outside_files: planned.ignores_outside_files(),
     };
-    let imported = import.run(&source).and(site.unmount());
+    let imported = import.run(&source).and(mount.unmount());
     drop(store);
     context::close(writer);
     imported?;
@@ -96,7 +96,7 @@ pub fn upgrade(
     if flags.dry_run {
         return print_unchanged(ctx);
     }
-    let peers = ties::peers(ctx, volume);
+    let peers = server_checks::peers(ctx, volume);
     // It is stored first. After a kill the next writer tries these programs and then the former ones, and one of them fits.
     settings::change(ctx, volume, |settings| {
         settings.unset(Setting::Bindir);
@@ -104,8 +104,8 @@ pub fn upgrade(
     })?;
     let answer = ask(ctx, volume, request("upgrade"))?;
     answer["warnings"].as_array().into_iter().flatten().filter_map(serde_json::Value::as_str).for_each(warn);
-    let present = ties::peers(ctx, volume);
-    ties::record_stale(ctx, volume, peers.into_iter().filter(|peer| !present.contains(peer)).collect());
+    let present = server_checks::peers(ctx, volume);
+    server_checks::record_stale(ctx, volume, peers.into_iter().filter(|peer| !present.contains(peer)).collect());
     let snapshot = answer["snapshot"].as_str().unwrap_or_default();
     let text = format!(
         "PostgreSQL {version} is running. The snapshot {snapshot} holds the state before the upgrade; delete it when \

@@ -5,7 +5,7 @@ use crate::cluster::config::ServerChoice;
 use crate::cluster::decisions::ClusterPolicy;
 use crate::cluster::endpoint::EndpointOptions;
 use crate::cluster::report::ReaderRange;
-use crate::cluster::server::{buffers, options};
+use crate::cluster::server::{memory_split, options};
 use crate::commands::serve::ServeArguments;
 use crate::commands::serve::endpoint_arguments::EndpointArguments;
 use crate::commands::settings::{Setting, Settings};
@@ -100,7 +100,7 @@ pub fn engine(settings: &Settings, view: &View) -> Result<Engine, CliError> {
 pub fn check_new_database(settings: &Settings, reader: &Reader) -> Result<(), CliError> {
     let Some(url) = settings.get(Setting::Backup) else { return Ok(()) };
     let has_database = FILES.iter().any(|(_, file)| crate::store::has(reader.view(), file).unwrap_or(false));
-    if has_database || reader.is_fork() || super::site::bucket_of(&reader.own_health()).is_some() {
+    if has_database || reader.is_fork() || super::site_role::bucket_of(&reader.own_health()).is_some() {
         return Ok(());
     }
     Ok(reader.check_may_start_empty(&Backup::to(crate::commands::backup::bucket(url)?))?)
@@ -160,7 +160,7 @@ pub fn size(settings: &Settings, setting: Setting) -> Option<u64> {
 }
 
 pub fn cache(settings: &Settings) -> u64 {
-    buffers::cache(size(settings, Setting::Cache), settings.engine(), &settings.server_choice().options)
+    memory_split::cache(size(settings, Setting::Cache), settings.engine(), &settings.server_choice().options)
 }
 
 /// None if the site never promotes itself.

@@ -8,7 +8,7 @@ use crate::cli_error::CliError;
 use crate::cluster::driver::DriverMessage;
 use crate::cluster::endpoint::authority::{AUTHORITY_FILE, are_keys_of};
 use crate::cluster::login::signed;
-use crate::cluster::server::records;
+use crate::cluster::server::marker_files;
 use crate::commands::backup;
 use crate::commands::settings::Setting;
 use crate::context::{note, warn};
@@ -53,7 +53,7 @@ impl SecretSender {
             while dropped.recv_timeout(SHARE_PERIOD).is_err_and(|e| e.is_timeout()) {
                 let error = self.share(&url, &mut table).err().map(|e| e.message);
                 // Without sites nobody misses the keys, and the backup reports the bucket's errors.
-                let has_sites = table.as_ref().is_some_and(|table: &KnownTable| !table.sites.records.is_empty());
+                let has_sites = table.as_ref().is_some_and(|table: &CachedSites| !table.sites.records.is_empty());
                 if let Some(error) = error.as_ref().filter(|_| has_sites && last_error.is_none()) {
                     warn(format!("cannot check that other sites have the keys for TLS and tokens: {error}"));
                 }
@@ -67,19 +67,19 @@ impl SecretSender {
         Ok(handle)
     }
 
-    fn share(&self, url: &str, table: &mut Option<KnownTable>) -> Result<(), CliError> {
+    fn share(&self, url: &str, table: &mut Option<CachedSites>) -> Result<(), CliError> {
         if Sites::seal(&self.volume.view(), "").is_none() {
             return Ok(());
         }
         let table = match table {
             Some(table) => table,
-            None => table.insert(KnownTable { bucket: backup::bucket(url)?, sites: Sites::default(), listed: None }),
+            None => table.insert(CachedSites { bucket: backup::bucket(url)?, sites: Sites::default(), listed: None }),
         };
         table.read()?;
         if table.sites.records.is_empty() {
             return Ok(());
         }
-        let authority = records::in_state(&ReadTxn::of(self.volume.view())?, AUTHORITY_FILE)?.unwrap_or_default();
+        let authority = marker_files::in_state(&ReadTxn::of(self.volume.view())?, AUTHORITY_FILE)?.unwrap_or_default();
         let tls = copies(&self.directories, TLS_KEYS).into_iter().flatten().find(|text| are_keys_of(text, &authority));
         // A new key replaces one that was deleted to revoke its tokens, here and at the other sites.
         let token = self.signs_tokens.then(|| signed::key_or_new(&self.directories)).transpose()?;
@@ -89,13 +89,13 @@ impl SecretSender {
     }
 }
 
-struct KnownTable {
+struct CachedSites {
     bucket: Bucket,
     sites: Sites,
     listed: Option<Instant>,
 }
 
-impl KnownTable {
+impl CachedSites {
     fn read(&mut self) -> Result<(), CliError> {
         if self.listed.is_some_and(|listed| listed.elapsed() < LIST_AFTER) {
             return Ok(self.sites.update(&self.bucket)?);
@@ -134,7 +134,7 @@ impl SecretReceiver {
         let settings = server_files::shared_settings(state)?.unwrap_or_default();
         let value = |name: &str| settings.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
         let certificate = value(Setting::TlsCert.name()).filter(|path| !path.is_empty());
-        let authority = records::in_state(state, AUTHORITY_FILE)?;
+        let authority = marker_files::in_state(state, AUTHORITY_FILE)?;
         let mut status = SecretStatus::default();
         let mut missing = Vec::new();
         let mut differences = Vec::new();

@@ -1,15 +1,15 @@
 //! The backup and the metrics that the volume's settings name. They run in the process that is the writer, and the metrics also at
 //! a standby site.
 
-use super::owner::ServeOwner;
+use super::cluster_owner::ServeOwner;
 use super::secrets::SecretSender;
 use super::{served, status};
 use crate::cli_error::CliError;
 use crate::cluster::report::StatusSource;
 use crate::commands::backup;
-use crate::commands::processes::metrics::{self, Meter, Resource, Sampler, http, page};
+use crate::commands::processes::metrics::{self, Meter, Resource, Sampler, http, status_page};
+use crate::commands::server_checks;
 use crate::commands::settings::{self, Setting, Settings, SettingsWatch};
-use crate::commands::ties;
 use crate::context::{Context, note, warn};
 use crate::input::engine::Engine;
 use crate::input::volume_path::VolumePath;
@@ -119,7 +119,12 @@ impl RunningServices {
                 Resource::Metrics => Some(meter.read_anew().text + &status::metrics(&source())),
                 Resource::StatusPage => {
                     let sections = [status::sections(&source()), status::sites(owner.read_sites())];
-                    Some(page::render(&path, &meter.read_anew(), sampler.charts(), sections.into_iter().collect()))
+                    Some(status_page::render(
+                        &path,
+                        &meter.read_anew(),
+                        sampler.charts(),
+                        sections.into_iter().collect(),
+                    ))
                 }
                 // The status follows the lease with a delay.
                 Resource::Primary if written.as_ref().is_some_and(Volume::has_lost_lease) => None,
@@ -206,7 +211,7 @@ fn ship(
     let bucket = backup::bucket(url)?;
     // One that has begun goes on, because a stop would cost the rest of the database its backup, too.
     if ctx.open_reader(path)?.own_health().backup.is_none_or(|own| own.bucket != bucket.name()) {
-        ties::check_outside(ctx, path, None, "a backup")?;
+        server_checks::check_outside(ctx, path, None, "a backup")?;
     }
     backup::warn_before_shipping(ctx, path, &bucket, settings.is_on(Setting::BackupPlain))?;
     let options = backup::telling_of(ctx, false, Some(path.clone()));
@@ -216,9 +221,9 @@ fn ship(
 }
 
 /// Waits for the stop for at most this time.
-fn is_stopped(stopped: &PipeReader, most: Duration) -> bool {
+fn is_stopped(stopped: &PipeReader, timeout: Duration) -> bool {
     let mut waited = [PollFd::new(stopped, PollFlags::IN)];
-    poll(&mut waited, Timespec::try_from(most).ok().as_ref()).is_ok_and(|ready| ready > 0)
+    poll(&mut waited, Timespec::try_from(timeout).ok().as_ref()).is_ok_and(|ready| ready > 0)
 }
 
 /// A thread that runs one service, again after each failure, until this is dropped.

@@ -139,7 +139,7 @@ impl ProcessSockets {
                 failure.iter().filter(|_| failure != last).for_each(warn);
                 // A failure is repeated, because each role has a new driver. The channel is gone only while the process ends.
                 if failure.is_some() || last.is_some() {
-                    let _ = driver.send(DriverMessage::SocketTrouble(failure.clone()));
+                    let _ = driver.send(DriverMessage::SocketProblem(failure.clone()));
                 }
                 last = failure;
             }

@@ -1,7 +1,7 @@
 //! The cluster's part of the metrics and of the status page.
 
 use super::site_list;
-use crate::cluster::report::{ClusterStatus, EndpointStatus, ReplicaState, ReplicaStatus, ServerState, SiteState};
+use crate::cluster::report::{ClusterStatus, EndpointStatus, ReplicaState, ReplicaStatus, ServerState, ServingRole};
 use crate::commands::processes::metrics::Gauges;
 use crate::commands::processes::metrics::html::{
     Html, Tone, badge, element, message, pairs, remark, section, table, text,
@@ -27,10 +27,10 @@ pub fn metrics(status: &ClusterStatus) -> String {
         .map(|state| (format!("{{state=\"{}\"}}", state.name()), f64::from(state == status.server)));
     let connections = endpoints(status).map(|(name, e)| (format!("{{endpoint=\"{name}\"}}"), e.connections as f64));
     let serving = status.replicas.iter().filter(|replica| replica.state == ReplicaState::Serving).count();
-    let roles = [SiteState::Primary, SiteState::NoLease, SiteState::Standby, SiteState::Waiting]
+    let roles = [ServingRole::Primary, ServingRole::NoLease, ServingRole::Standby, ServingRole::Waiting]
         .map(|role| (format!("{{role=\"{}\"}}", role.name()), f64::from(role == status.site.role)));
     // An alert must also fire for a site that has never caught up.
-    let unknown = (status.site.role == SiteState::Standby).then_some(f64::INFINITY);
+    let unknown = (status.site.role == ServingRole::Standby).then_some(f64::INFINITY);
     let site_lag = status.site.lag.map(|lag| lag.as_secs_f64()).or(unknown).map(one).unwrap_or_default();
     let families = [
         ("site_role", "1 for the role of this site", roles.to_vec()),
@@ -68,16 +68,16 @@ pub fn add_lags(status: &ClusterStatus, gauges: &mut Gauges) {
 /// The sections of the status page.
 pub fn sections(status: &ClusterStatus) -> Html {
     let tone = match status.server {
-        ServerState::Running if status.trouble.is_none() => Tone::Good,
+        ServerState::Running if status.problem.is_none() => Tone::Good,
         ServerState::Running | ServerState::Failed => Tone::Critical,
         _ => Tone::Plain,
     };
     let counts = [render::count(status.crashes, "failure"), render::count(status.wakes, "wake-up")];
     let mut facts = vec![(status.engine, badge(tone, status.server.name())), ("Since start", text(counts.join(", ")))];
     facts.extend(
-        (status.site.role != SiteState::Primary).then(|| ("Site", text(status.site.role.name().replace('_', " ")))),
+        (status.site.role != ServingRole::Primary).then(|| ("Site", text(status.site.role.name().replace('_', " ")))),
     );
-    facts.extend(status.trouble.iter().map(|trouble| ("Cause", message(trouble))));
+    facts.extend(status.problem.iter().map(|problem| ("Cause", message(problem))));
     let row =
         |(name, e): (&str, EndpointStatus)| [text(name), element("code", "", [text(e.address)]), text(e.connections)];
     let endpoints = table(["Endpoint", "Address", "Connections"], endpoints(status).map(row));
@@ -120,9 +120,9 @@ fn replicas(status: &ClusterStatus) -> Html {
         true => remark("No replicas are running."),
         false => table(["Replica", "State", "Lag", "Connections", "Space used"], status.replicas.iter().map(row)),
     };
-    let trouble = status.replica_trouble.iter().map(|trouble| remark(&format!("Last failure: {trouble}")));
+    let problem = status.replica_problem.iter().map(|problem| remark(&format!("Last failure: {problem}")));
     section(
         "Replicas",
-        [all, remark(&format!("The `readers` setting is {}.", status.readers))].into_iter().chain(trouble),
+        [all, remark(&format!("The `readers` setting is {}.", status.readers))].into_iter().chain(problem),
     )
 }

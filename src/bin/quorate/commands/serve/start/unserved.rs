@@ -4,7 +4,7 @@ use super::plan;
 use crate::cli_error::CliError;
 use crate::cluster::config::{ClientAccess, ClusterConfig, EndpointAccess, StartPlan};
 use crate::cluster::endpoint::{BoundEndpoints, EndpointConfig};
-use crate::cluster::login::served::Logins;
+use crate::cluster::login::server_logins::Logins;
 use crate::cluster::server::account::Account;
 use crate::cluster::server::launch::ServerRole;
 use crate::commands::settings::history_notes::NotesInSettings;

@@ -8,7 +8,7 @@ use std::io;
 
 /// The progress in bytes of payload.
 #[derive(Default)]
-struct Progress {
+struct PayloadProgress {
     submitted: u64,
     durable: u64,
     has_leader: bool,
@@ -17,7 +17,7 @@ struct Progress {
 
 /// Lets several threads share an empty [`FloorLog`], which it owns or borrows.
 pub struct GroupCommit<L> {
-    progress: Mutex<Progress>,
+    progress: Mutex<PayloadProgress>,
     changed: Condvar,
     /// The leader holds it while it writes.
     pub log: Mutex<L>,

@@ -3,9 +3,9 @@
 use super::TortureCluster;
 use super::sessions::{self, READ_ALL, READ_END};
 use crate::cli_error::{CliError, at_path};
-use crate::dev::torture::audit::AUDITOR;
 use crate::dev::torture::lists::{ListEnd, Lists};
 use crate::dev::torture::plan::BackupPlace;
+use crate::dev::torture::read_lists::AUDITOR;
 use crate::dev::torture::round::{TortureAttempt, TortureRound};
 use crate::dev::torture::settle::Recuperation;
 use crate::dev::torture::wire::{CallKind, NodeAnswer, NodeCall};

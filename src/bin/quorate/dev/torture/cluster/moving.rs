@@ -1,7 +1,7 @@
 //! The operations that move a cluster's database: into a new volume, and to a new major version.
 
 use crate::cli_error::{CliError, at_path};
-use crate::dev::scratch::remove_tree;
+use crate::dev::temporary_directories::remove_tree;
 use crate::dev::tied_child::TiedChild;
 use crate::dev::torture::Halt;
 use crate::dev::torture::plan::name_of;

@@ -2,7 +2,7 @@
 
 use super::NodeStore;
 use crate::cli_error::CliError;
-use crate::commands::sqlite::connection::Connection;
+use crate::commands::sqlite::sqlite_calls::SqliteConnection;
 use crate::dev::torture::lists::{ListEnd, SQL_LIST};
 use crate::dev::torture::wire::{NodeAnswer, NodeCall};
 use quorate::Store;
@@ -14,7 +14,7 @@ const CREATE: &str = "CREATE TABLE IF NOT EXISTS list(place INTEGER PRIMARY KEY,
 
 thread_local! {
     /// Each thread has a connection of its own. It is dropped after an error, which also ends its transaction.
-    static CONNECTION: RefCell<Option<Connection>> = const { RefCell::new(None) };
+    static CONNECTION: RefCell<Option<SqliteConnection>> = const { RefCell::new(None) };
 }
 
 pub struct SqlList {
@@ -22,11 +22,11 @@ pub struct SqlList {
 }
 
 pub fn create(store: &Store) -> Result<(), CliError> {
-    let db = Connection::open(DATABASE, quorate::sqlite::register(store).map_err(CliError::new)?)?;
+    let db = SqliteConnection::open(DATABASE, quorate::sqlite::register(store).map_err(CliError::new)?)?;
     rows(&db, CREATE).map(drop)
 }
 
-fn rows(db: &Connection, sql: &str) -> Result<Vec<Vec<Value>>, CliError> {
+fn rows(db: &SqliteConnection, sql: &str) -> Result<Vec<Vec<Value>>, CliError> {
     let mut rows = Vec::new();
     db.execute(sql.as_bytes(), |row| {
         rows.push(row.into_iter().map(|cell| cell.value).collect());
@@ -35,14 +35,14 @@ fn rows(db: &Connection, sql: &str) -> Result<Vec<Vec<Value>>, CliError> {
     Ok(rows)
 }
 
-fn end(db: &Connection) -> Result<ListEnd, CliError> {
+fn end(db: &SqliteConnection) -> Result<ListEnd, CliError> {
     let last = rows(db, "SELECT place, id FROM list ORDER BY place DESC LIMIT 1")?;
     let number = |column: usize| last.first().and_then(|row| row[column].as_u64()).unwrap_or(0);
     Ok(ListEnd { len: number(0) as usize, id: number(1) })
 }
 
 /// Whether the list begins with the one that has this end.
-pub fn has(db: &Connection, end: ListEnd) -> Result<bool, CliError> {
+pub fn has(db: &SqliteConnection, end: ListEnd) -> Result<bool, CliError> {
     let found = rows(db, &format!("SELECT 1 FROM list WHERE place = {} AND id = {}", end.len, end.id))?;
     Ok(end.len == 0 || !found.is_empty())
 }
@@ -66,7 +66,7 @@ fn failure_of_commit(error: CliError) -> NodeAnswer {
 }
 
 /// Reads the list's end, and appends to it if the call says so. One entry in eight takes several pages.
-pub fn work(db: &Connection, id: u64, call: NodeCall) -> Result<NodeAnswer, CliError> {
+pub fn work(db: &SqliteConnection, id: u64, call: NodeCall) -> Result<NodeAnswer, CliError> {
     let done = |end| NodeAnswer::Done { seen: vec![(SQL_LIST, end)], lsn: 0 };
     if call.appends.is_empty() {
         return Ok(done(end(db)?));
@@ -87,9 +87,9 @@ impl SqlList {
         Ok(SqlList { vfs: vfs.map_err(CliError::new)? })
     }
 
-    fn with(&self, work: impl FnOnce(&Connection) -> Result<NodeAnswer, CliError>) -> NodeAnswer {
+    fn with(&self, work: impl FnOnce(&SqliteConnection) -> Result<NodeAnswer, CliError>) -> NodeAnswer {
         // A member's read may be old, but must show nothing that the next writer discards.
-        let open = || Connection::open(DATABASE, &format!("{}&settled=1", self.vfs));
+        let open = || SqliteConnection::open(DATABASE, &format!("{}&settled=1", self.vfs));
         let db = match CONNECTION.take().map_or_else(open, Ok) {
             Ok(db) => db,
             Err(e) => return failure(e),

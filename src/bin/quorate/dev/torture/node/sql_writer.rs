@@ -2,7 +2,7 @@
 
 use super::sql::{self, DATABASE};
 use crate::cli_error::CliError;
-use crate::commands::sqlite::connection::Connection;
+use crate::commands::sqlite::sqlite_calls::SqliteConnection;
 use crate::context::{Context, note};
 use crate::dev::torture::lists::ListSet;
 use crate::dev::torture::wire::{CallKind, NodeAnswer, NodeCall};
@@ -19,7 +19,7 @@ pub fn run(ctx: &Context, volume: &VolumePath, options: &Options) -> Result<(), 
     let paths: Vec<&[u8]> = volume.0.paths().iter().map(|path| path.as_os_str().as_bytes()).collect();
     let escaped: String = paths.join(&b',').iter().map(|byte| format!("%{byte:02x}")).collect();
     let parameters = format!("{vfs}&linger=0&volume={escaped}");
-    let mut kept: Option<Connection> = None;
+    let mut kept: Option<SqliteConnection> = None;
     for (count, line) in std::io::stdin().lines().enumerate() {
         let line = line.map_err(CliError::new)?;
         let (id, call) = NodeCall::parse(&line).ok_or_else(|| CliError::usage("only `torture` starts a node"))?;
@@ -46,10 +46,15 @@ pub fn run(ctx: &Context, volume: &VolumePath, options: &Options) -> Result<(), 
     Ok(())
 }
 
-fn work(kept: &mut Option<Connection>, parameters: &str, id: u64, call: NodeCall) -> Result<NodeAnswer, CliError> {
+fn work(
+    kept: &mut Option<SqliteConnection>,
+    parameters: &str,
+    id: u64,
+    call: NodeCall,
+) -> Result<NodeAnswer, CliError> {
     let db = match kept.take() {
         Some(db) => db,
-        None => Connection::open(DATABASE, parameters)?,
+        None => SqliteConnection::open(DATABASE, parameters)?,
     };
     db.execute(b"PRAGMA busy_timeout = 200", |_| Ok(()))?;
     let answer = sql::work(kept.insert(db), id, call)?;
@@ -57,7 +62,7 @@ fn work(kept: &mut Option<Connection>, parameters: &str, id: u64, call: NodeCall
     if let NodeAnswer::Done { seen, .. } = &answer
         && let [(_, end)] = seen[..]
         && call.appends.is_empty()
-        && !sql::has(&Connection::open(DATABASE, &format!("{parameters}&settled=1"))?, end)?
+        && !sql::has(&SqliteConnection::open(DATABASE, &format!("{parameters}&settled=1"))?, end)?
     {
         return Ok(NodeAnswer::Refused("the last entry is not settled".into()));
     }

@@ -1,20 +1,20 @@
 //! The time in which a site is not the primary. It follows the bucket, and its writer port is closed. A closed port sends every
 //! driver and load balancer on to the next host, whatever its protocol and its rules for TLS.
 
-use super::owner::ServeOwner;
+use super::cluster_owner::ServeOwner;
 use super::secrets::SecretReceiver;
 use super::services::Services;
-use super::{ServeProcess, plan, site};
+use super::{ServeProcess, plan, site_role};
 use crate::cli_error::CliError;
 use crate::cluster::candidate::{Readiness, StandbyCheck};
 use crate::cluster::config::ClusterOwner;
 use crate::cluster::control::{ControlSocket, NO_EPOCH};
 use crate::cluster::driver::{DriverMessage, reporting};
-use crate::cluster::report::{ClusterStatus, SiteState, SiteStatus, StatusSource};
+use crate::cluster::report::{ClusterStatus, ServingRole, SiteStatus, StatusSource};
 use crate::cluster::server::recorded::programs_at_standby;
 use crate::cluster::standby_readers::StandbyReaders;
 use crate::cluster::{requests, systemd};
-use crate::commands::settings::{self, Setting, Settings, SettingsWatch, shared};
+use crate::commands::settings::{self, Setting, Settings, SettingsWatch, inherited};
 use crate::context::{note, warn};
 use crate::input::engine::Engine;
 use parking_lot::Mutex;
@@ -83,7 +83,7 @@ impl<'a> StandbySite<'a> {
                         site.report(&[(ConditionKind::FailOverBlocked, Some(&e.message))]);
                     }
                     self.status = waiting(self.process);
-                    self.status.trouble = Some(e.message);
+                    self.status.problem = Some(e.message);
                     let end = Instant::now() + PERIOD;
                     while Instant::now() < end && self.next_message().is_some() {}
                 }
@@ -95,20 +95,21 @@ impl<'a> StandbySite<'a> {
     fn attempt(&mut self, kept: &mut Option<Site>) -> Result<Option<Member>, CliError> {
         let owner = &self.process.owner;
         let health = settings::health(&owner.ctx, &owner.path)?;
-        let Some(why) = site::why_not_primary(&health) else {
+        let Some(why) = site_role::why_not_primary(&health) else {
             *kept = None;
             return self.wait_for_writer();
         };
-        let url = self.process.from.clone().or_else(|| site::bucket_of(&health)).ok_or_else(|| CliError::new(&why))?;
+        let url =
+            self.process.from.clone().or_else(|| site_role::bucket_of(&health)).ok_or_else(|| CliError::new(&why))?;
         let site = match kept {
             Some(site) => site,
-            None => kept.insert(site::start(&owner.ctx, &owner.path, &url)?),
+            None => kept.insert(site_role::start(&owner.ctx, &owner.path, &url)?),
         };
         site.set_rehearsing(true);
-        let rescue = site::rescue_advice(&health, owner.kind, &owner.path).unwrap_or_default();
+        let rescue = site_role::rescue_advice(&health, owner.kind, &owner.path).unwrap_or_default();
         while site.health().role == SiteRole::Replaced {
-            let trouble = site.health().trouble.unwrap_or_else(|| why.clone());
-            self.status.trouble = Some(trouble + &rescue);
+            let problem = site.health().trouble.unwrap_or_else(|| why.clone());
+            self.status.problem = Some(problem + &rescue);
             if self.next_message().is_none() {
                 return Ok(None);
             }
@@ -131,10 +132,10 @@ impl<'a> StandbySite<'a> {
         let member = self.process.join()?;
         let mut checked = Instant::now();
         while !matches!(member.writer(), Ok(_) | Err(NotHere::Elsewhere { .. })) {
-            self.status.trouble = member.health().trouble;
+            self.status.problem = member.health().trouble;
             let is_replaced = is_due(&mut checked, PERIOD)
-                && self.status.trouble.is_some()
-                && site::why_not_primary(&settings::health(&owner.ctx, &owner.path)?).is_some();
+                && self.status.problem.is_some()
+                && site_role::why_not_primary(&settings::health(&owner.ctx, &owner.path)?).is_some();
             if is_replaced || self.next_message().is_none() {
                 member.leave().unwrap_or_else(warn);
                 return Ok(None);
@@ -152,15 +153,15 @@ impl<'a> StandbySite<'a> {
         secrets.check(&member);
         // The endpoint has not read its certificate yet.
         secrets.has_new_authority = false;
-        let mut trouble = self.review(&member, url, &mut readers).err();
+        let mut problem = self.review(&member, url, &mut readers).err();
         let mut unfit = self.check_programs(&member).err();
         let ServeProcess { config, ports, volume, .. } = self.process;
         let start_check = StandbyCheck::start(config.clone(), member.clone(), volume.clone())?;
         let mut port_error = ports.hold_closed(volume).err().map(|error| (error, Instant::now()));
-        let mut socket_trouble = None;
+        let mut socket_problem = None;
         let mut reviewed = Instant::now();
         let mut checked = Instant::now();
-        self.status.site.role = SiteState::Standby;
+        self.status.site.role = ServingRole::Standby;
         self.publish();
         owner.on_following(url);
         while let Some(message) = self.next_message() {
@@ -174,7 +175,7 @@ impl<'a> StandbySite<'a> {
                 return Err(CliError::new(stuck));
             }
             if is_due(&mut reviewed, PERIOD) {
-                trouble = self.review(&member, url, &mut readers).err();
+                problem = self.review(&member, url, &mut readers).err();
                 secrets.check(&member);
                 let since = port_error.map_or_else(Instant::now, |(_, since)| since);
                 port_error = ports.hold_closed(volume).err().map(|error| (error, since));
@@ -196,11 +197,11 @@ impl<'a> StandbySite<'a> {
             let standby = health.standby.unwrap_or_default();
             let lag = standby.level.map(|level| level.elapsed().unwrap_or_default());
             let primary = health.primary.map(|address| address.trim_end_matches(super::MARK).into());
-            let own = trouble.as_ref().map(|e| &e.message).or(blocked.as_ref()).or(secrets.difference()).cloned();
-            self.status.site = SiteStatus { role: SiteState::Standby, primary, lag, last_commit: standby.committed };
-            self.status.trouble = health.trouble.or(standby.trouble).or(own);
-            if let DriverMessage::SocketTrouble(why) = &message {
-                socket_trouble.clone_from(why);
+            let own = problem.as_ref().map(|e| &e.message).or(blocked.as_ref()).or(secrets.difference()).cloned();
+            self.status.site = SiteStatus { role: ServingRole::Standby, primary, lag, last_commit: standby.committed };
+            self.status.problem = health.trouble.or(standby.trouble).or(own);
+            if let DriverMessage::SocketProblem(why) = &message {
+                socket_problem.clone_from(why);
             }
             if let Some(readers) = &mut readers {
                 if std::mem::take(&mut secrets.has_new_authority) {
@@ -208,11 +209,11 @@ impl<'a> StandbySite<'a> {
                 }
                 readers.step(message, &mut self.status);
             }
-            let of_readers = trouble.as_ref().map(|e| &e.message).or(self.status.replica_trouble.as_ref());
+            let of_readers = problem.as_ref().map(|e| &e.message).or(self.status.replica_problem.as_ref());
             site.report(&[
                 (ConditionKind::FailOverBlocked, blocked.as_ref()),
                 (ConditionKind::SecretsDiffer, secrets.difference()),
-                (ConditionKind::ReplicaFailing, of_readers.or(socket_trouble.as_ref())),
+                (ConditionKind::ReplicaFailing, of_readers.or(socket_problem.as_ref())),
             ]);
         }
         Ok(())
@@ -251,11 +252,11 @@ impl<'a> StandbySite<'a> {
         let own = known.lock().stored.clone();
         let is_due = match &self.adopted {
             Some((old, _)) if *old != text => true,
-            Some((_, old)) => *old != own && site::followed(&settings::health(ctx, path)?).is_some(),
+            Some((_, old)) => *old != own && site_role::followed(&settings::health(ctx, path)?).is_some(),
             None => true,
         };
         if is_due {
-            shared::adopt(ctx, path, state, url)?;
+            inherited::adopt(ctx, path, state, url)?;
             self.adopted = Some((text, own));
         }
         Ok(())
@@ -276,12 +277,12 @@ impl<'a> StandbySite<'a> {
 
     fn publish(&self) {
         let before = std::mem::replace(&mut *self.shown.lock(), self.status.clone());
-        let ClusterStatus { trouble, site, .. } = &self.status;
-        if before.trouble != *trouble || before.site.role != site.role {
-            let why = trouble.as_ref().map(|why| format!(": {}", why.replace('\n', " "))).unwrap_or_default();
+        let ClusterStatus { problem, site, .. } = &self.status;
+        if before.problem != *problem || before.site.role != site.role {
+            let why = problem.as_ref().map(|why| format!(": {}", why.replace('\n', " "))).unwrap_or_default();
             systemd::notify(&format!("STATUS={}{why}", site.role.name()));
             systemd::notify("READY=1");
-            trouble.iter().for_each(warn);
+            problem.iter().for_each(warn);
         }
     }
 
@@ -339,7 +340,7 @@ impl SecretWatch<'_> {
 }
 
 fn waiting(process: &ServeProcess) -> ClusterStatus {
-    let site = SiteStatus { role: SiteState::Waiting, ..SiteStatus::default() };
+    let site = SiteStatus { role: ServingRole::Waiting, ..SiteStatus::default() };
     ClusterStatus { site, reader: None, ..reporting::first_status(&process.config, &process.owner.policy()) }
 }
 

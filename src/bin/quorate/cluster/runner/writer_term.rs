@@ -8,17 +8,17 @@ use crate::cluster::config::{ClusterConfig, ServerChoice, StartPlan};
 use crate::cluster::driver::DriverMessage;
 use crate::cluster::endpoint_control::EndpointControl;
 use crate::cluster::error::ClusterError;
-use crate::cluster::login::files::with_input;
+use crate::cluster::login::secret_files::with_input;
 use crate::cluster::login::setup::LoginSetup;
 use crate::cluster::server::child::output;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::{Launch, ServerRole};
 use crate::cluster::server::leftovers::fuse_mounts;
+use crate::cluster::server::marker_files;
 use crate::cluster::server::process::Prepared;
 use crate::cluster::server::programs::Programs;
 use crate::cluster::server::recorded::{self, ServerRecord};
-use crate::cluster::server::records;
-use crate::cluster::server::site::Site;
+use crate::cluster::server::server_mount::ServerMount;
 use crate::cluster::upgrade::{self, MajorUpgrade, UpgradeOrder};
 use crate::context::warn;
 use crate::server_files::SHARED_SETTINGS;
@@ -51,7 +51,7 @@ impl RunningServer {
 /// The fields are dropped in this order.
 pub struct RunnerTerm {
     prepared: Option<(Prepared, RunningServer)>,
-    site: Option<Site>,
+    mount: Option<ServerMount>,
     pub endpoints: Option<Arc<dyn EndpointControl>>,
     port: Option<HeldPort>,
     store: Option<Store>,
@@ -68,7 +68,7 @@ impl RunnerTerm {
         }
         RunnerTerm {
             prepared: None,
-            site: None,
+            mount: None,
             endpoints: None,
             port: None,
             store: None,
@@ -119,20 +119,20 @@ impl RunnerTerm {
         launch.options = choice.options.clone();
         launch.isolation = config.isolation.clone();
         launch.required.extend(self.endpoints.iter().flat_map(|endpoints| endpoints.server_options()));
-        let site = self.mount(&store)?;
-        let port = Preparation { config: &config, store: &store, site, is_stopped }.run(&mut launch)?;
-        let prepared = launch.prepare(&store, site)?;
-        let data = site.data(config.kind);
+        let mount = self.mount(&store)?;
+        let port = Preparation { config: &config, store: &store, mount, is_stopped }.run(&mut launch)?;
+        let prepared = launch.prepare(&store, mount)?;
+        let data = mount.data(config.kind);
         let server = RunningServer {
             launch,
             store,
             data,
-            lasting_path: site.lasting_path(config.kind.directory),
+            lasting_path: mount.lasting_path(config.kind.directory),
             pid: 0,
             failed_change: None,
         };
         if config.role == ServerRole::Own {
-            site.watch_space();
+            mount.watch_space();
         }
         if config.role == ServerRole::Own && config.endpoints().is_none() {
             collations::check_offline(&prepared, &server, is_stopped)?;
@@ -157,7 +157,7 @@ impl RunnerTerm {
             old: &old,
             prepared: &prepared,
             programs: &order.programs,
-            site: self.mount(&old.store)?,
+            mount: self.mount(&old.store)?,
             is_stopped,
         }
         .run()
@@ -165,15 +165,15 @@ impl RunnerTerm {
 
     /// From now on the files of an upgrade count. What cannot be removed now is at the next preparation.
     pub fn end_upgrade(&mut self) {
-        if let (Some(_), Some(site)) = (self.upgrade.take(), &self.site) {
-            upgrade::settle(site, &self.config.account).unwrap_or_else(warn);
+        if let (Some(_), Some(mount)) = (self.upgrade.take(), &self.mount) {
+            upgrade::settle(mount, &self.config.account).unwrap_or_else(warn);
         }
     }
 
     /// Returns whether there was an upgrade. The next preparation brings the old files back.
     pub fn give_upgrade_up(&mut self) -> bool {
-        let (Some(snapshot), Some(site)) = (self.upgrade.take(), &self.site) else { return false };
-        upgrade::give_up(site).and_then(|()| Ok(self.volume.delete_snapshot(&snapshot)?)).unwrap_or_else(warn);
+        let (Some(snapshot), Some(mount)) = (self.upgrade.take(), &self.mount) else { return false };
+        upgrade::give_up(mount).and_then(|()| Ok(self.volume.delete_snapshot(&snapshot)?)).unwrap_or_else(warn);
         true
     }
 
@@ -198,40 +198,41 @@ impl RunnerTerm {
     }
 
     /// Mounts the store, unless it is mounted. Somebody may have ended the last mount by force.
-    pub fn mount(&mut self, store: &Store) -> Result<&Site, ClusterError> {
+    pub fn mount(&mut self, store: &Store) -> Result<&ServerMount, ClusterError> {
         let mounts = fuse_mounts()?;
         // The kernel never answers this from its cache.
-        let answers = |site: &Site| output(Command::new("stat").arg("-f").arg(site.files())).is_ok();
-        if !self.site.as_ref().is_none_or(|site| mounts.iter().any(|mount| mount.at == site.files()) && answers(site)) {
+        let answers = |mount: &ServerMount| output(Command::new("stat").arg("-f").arg(mount.files())).is_ok();
+        let is_listed = |mount: &ServerMount| mounts.iter().any(|listed| listed.at == mount.files());
+        if !self.mount.as_ref().is_none_or(|mount| is_listed(mount) && answers(mount)) {
             self.unmount().unwrap_or_else(warn);
         }
-        let site = match self.site.take() {
-            Some(site) => site,
+        let mount = match self.mount.take() {
+            Some(mount) => mount,
             None => {
                 // A new mount ends all others. So this process must not have been replaced while it was paused.
                 self.volume.sync().wait()?;
-                Site::mount(store, &self.config.account)?
+                ServerMount::mount(store, &self.config.account)?
             }
         };
-        Ok(self.site.insert(site))
+        Ok(self.mount.insert(mount))
     }
 
     /// Only call it while no server runs.
     fn unmount(&mut self) -> Result<(), ClusterError> {
         self.prepared = None;
-        let Some(site) = self.site.take() else { return Ok(()) };
-        site.unmount()
+        let Some(mount) = self.mount.take() else { return Ok(()) };
+        mount.unmount()
     }
 
     /// Without endpoints the server recovers unnoticed, so it gets no reserve.
-    pub fn reserve_room_for_wal(&self, is_on: bool) {
-        self.site.iter().for_each(|site| site.reserve_room_for_wal(is_on && self.config.endpoints().is_some()));
+    pub fn reserve_space_for_wal(&self, is_on: bool) {
+        self.mount.iter().for_each(|mount| mount.reserve_space_for_wal(is_on && self.config.endpoints().is_some()));
     }
 
     /// The mount's free bytes, if they are known and may be too few for the files that a server creates at startup.
     pub fn low_space(&self) -> Option<u64> {
         const START_BYTES: u64 = 32 << 20;
-        let answer = output(Command::new("stat").args(["-f", "-c", "%a %S"]).arg(self.site.as_ref()?.files())).ok()?;
+        let answer = output(Command::new("stat").args(["-f", "-c", "%a %S"]).arg(self.mount.as_ref()?.files())).ok()?;
         let free: Option<u64> = answer.split(' ').map(|factor| factor.parse::<u64>().ok()).product();
         free.filter(|free| *free < START_BYTES)
     }
@@ -246,20 +247,20 @@ impl RunnerTerm {
 
     /// Writes a file that the server must not change, unless it has this text.
     fn write_beside_server(&self, name: &str, text: &str) -> Result<(), ClusterError> {
-        let (Some(site), Some(store)) = (&self.site, &self.store) else { return Ok(()) };
-        if records::in_state(&store.read()?, name)?.as_deref() == Some(text.as_bytes()) {
+        let (Some(mount), Some(store)) = (&self.mount, &self.store) else { return Ok(()) };
+        if marker_files::in_state(&store.read()?, name)?.as_deref() == Some(text.as_bytes()) {
             return Ok(());
         }
         let mut shell = Command::new("sh");
         // The server's account could have put a link there.
         let script = r#"umask 077 && rm -f "$0.new" && dd of="$0.new" conv=excl status=none && mv -fT "$0.new" "$0""#;
         shell.args(["-c", script]);
-        output(with_input(shell.arg(site.files().join(name)), text.as_bytes())?).map(drop)
+        output(with_input(shell.arg(mount.files().join(name)), text.as_bytes())?).map(drop)
     }
 
     pub fn reload_logins(&self) {
-        if let (Some((_, server)), Some(site), Some(access)) = (&self.prepared, &self.site, self.config.endpoints()) {
-            access.logins.reload(&server.launch, site).unwrap_or_else(warn);
+        if let (Some((_, server)), Some(mount), Some(access)) = (&self.prepared, &self.mount, self.config.endpoints()) {
+            access.logins.reload(&server.launch, mount).unwrap_or_else(warn);
         }
     }
 
@@ -281,8 +282,8 @@ impl RunnerTerm {
 
     /// Only a server without endpoints can have an open login.
     pub fn warn_if_open(&self) {
-        if let (Some((_, server)), Some(site), None) = (&self.prepared, &self.site, self.config.endpoints()) {
-            LoginSetup { store: &server.store, site, given: None, directories: &[], is_stopped: &|| false }
+        if let (Some((_, server)), Some(mount), None) = (&self.prepared, &self.mount, self.config.endpoints()) {
+            LoginSetup { store: &server.store, mount, given: None, directories: &[], is_stopped: &|| false }
                 .warn_if_open(&server.launch);
         }
     }

@@ -6,8 +6,8 @@ use crate::commands::protection::Protection;
 use crate::commands::{family, settings};
 use crate::context::{Context, close, note, warn};
 use crate::help::examples;
+use crate::input::common_flags::VOLUME;
 use crate::input::parse;
-use crate::input::shared::VOLUME;
 use crate::input::volume_path::VolumePath;
 use crate::output::copies;
 use crate::signals;
@@ -86,8 +86,8 @@ pub fn follow(ctx: &Context, arguments: &FollowArguments) -> Result<(), CliError
             ));
         }
         match &health.trouble {
-            Some(trouble) if *once || health.stopped => return Err(CliError::new(trouble)),
-            Some(trouble) if health.trouble != told.trouble => warn(trouble),
+            Some(problem) if *once || health.stopped => return Err(CliError::new(problem)),
+            Some(problem) if health.trouble != told.trouble => warn(problem),
             None if told.trouble.is_some() => note("following again"),
             _ => (),
         }
@@ -181,7 +181,8 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     let plain = if volume.own_health().sealing.is_none() && !stays_here { " --plain" } else { "" };
     let is_synchronous = volume.own_health().synchronous.is_some();
     // A volume of bare pages has no files.
-    let adopted = ReadTxn::of(volume.view()).map_or(Ok(false), |state| settings::shared::adopt(ctx, path, &state, url));
+    let adopted =
+        ReadTxn::of(volume.view()).map_or(Ok(false), |state| settings::inherited::adopt(ctx, path, &state, url));
     let is_served = adopted.inspect_err(|e| warn(format!("check the settings: {}", e.message))).unwrap_or(false);
     close(volume);
     let forks = forks_without_files(&options, path);

@@ -4,12 +4,12 @@
 //! MySQL know it by a secret that lasts as long as this process.
 
 use super::accounts::{AccountSession, StoredToken};
-use super::files::{make_private, private_directory, read_as, with_input, write_as};
 use super::guard::AccountGuard;
 use super::host_rules::{ADMIN, OTHER_SOURCE, Sources};
 use super::issuing::TokenOrder;
 use super::password::{Password, random_secret};
 use super::root_password::RootPassword;
+use super::secret_files::{make_private, private_directory, read_as, with_input, write_as};
 use super::setup::LoginSetup;
 use super::{hba, ldap, mysql, postgres, signed};
 use crate::cluster::error::ClusterError;
@@ -17,8 +17,8 @@ use crate::cluster::server::account::Account;
 use crate::cluster::server::child::{output, output_unless};
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::{Launch, ServerRole};
-use crate::cluster::server::site::Site;
-use crate::cluster::server::{options, records};
+use crate::cluster::server::server_mount::ServerMount;
+use crate::cluster::server::{marker_files, options};
 use crate::context::warn;
 use jiff::Timestamp;
 use parking_lot::Mutex;
@@ -88,44 +88,49 @@ impl Logins {
         &self,
         launch: &mut Launch,
         store: &Store,
-        site: &Site,
+        mount: &ServerMount,
         is_stopped: &dyn Fn() -> bool,
     ) -> Result<(), ClusterError> {
         let SharedLogins { engine, given, directories, secret, .. } = &*self.0;
-        launch.own_files(site)?;
-        LoginSetup { store, site, given: given.as_ref(), directories, is_stopped }.run(launch)?;
-        let private = private_directory(site, &launch.account)?;
+        launch.own_files(mount)?;
+        LoginSetup { store, mount, given: given.as_ref(), directories, is_stopped }.run(launch)?;
+        let private = private_directory(mount, &launch.account)?;
         *self.0.private.lock() = Some(private.clone());
         if *engine == Engine::Postgres {
             self.listen_for_tokens(launch)?;
-            self.write_rules(launch, site)?;
+            self.write_rules(launch, mount)?;
             self.equip(launch);
             return Ok(());
         }
         if !self.0.carried.lock().is_empty() {
-            records::replace(&launch.account, &site.data(launch.kind).join(HAS_TOKENS), "")?;
+            marker_files::replace(&launch.account, &mount.data(launch.kind).join(HAS_TOKENS), "")?;
         }
         let options = format!("[client]\nuser={ADMIN}\npassword={secret}\n");
         write_as(&launch.account, &private.join("client.cnf"), "277", options.as_bytes())?;
         let mut before = mysql::refuse_empty_passwords(launch);
         before.extend(
-            RootPassword::read(launch, store, &site.data(launch.kind))?.and_then(|root| root.restore_if_lost()),
+            RootPassword::read(launch, store, &mount.data(launch.kind))?.and_then(|root| root.restore_if_lost()),
         );
-        let init_file = mysql::init_file(launch, site, [&before, &mysql::create_admin(*engine, secret)])?;
+        let init_file = mysql::init_file(launch, mount, [&before, &mysql::create_admin(*engine, secret)])?;
         launch.required.push(init_file);
         launch.defaults.push(SCHEDULER.into());
-        mysql::use_own_tmpdir(launch, site)
+        mysql::use_own_tmpdir(launch, mount)
     }
 
     /// Does the same for a replica of PostgreSQL at a standby site. `private` must outlast all replicas, which share it.
-    pub fn prepare_at_standby(&self, launch: &mut Launch, site: &Site, private: PathBuf) -> Result<(), ClusterError> {
+    pub fn prepare_at_standby(
+        &self,
+        launch: &mut Launch,
+        mount: &ServerMount,
+        private: PathBuf,
+    ) -> Result<(), ClusterError> {
         /// A replica that was told to stop may still be here when the next one comes.
         static TURN: Mutex<()> = Mutex::new(());
         let _turn = TURN.lock();
-        launch.own_files(site)?;
+        launch.own_files(mount)?;
         *self.0.private.lock() = Some(make_private(private, &launch.account)?);
         self.listen_for_tokens(launch)?;
-        self.write_rules(launch, site)?;
+        self.write_rules(launch, mount)?;
         self.equip(launch);
         Ok(())
     }
@@ -158,7 +163,7 @@ impl Logins {
     }
 
     /// Reads the user's rules again. The servers take them at their next reload or start. After an error the old ones stay.
-    pub fn reload(&self, launch: &Launch, site: &Site) -> Result<(), ClusterError> {
+    pub fn reload(&self, launch: &Launch, mount: &ServerMount) -> Result<(), ClusterError> {
         if self.0.engine != Engine::Postgres {
             return Ok(());
         }
@@ -169,7 +174,7 @@ impl Logins {
                 file.display()
             ));
         }
-        self.write_rules(launch, site)
+        self.write_rules(launch, mount)
     }
 
     /// The address from which an endpoint connects for this client.
@@ -235,13 +240,13 @@ impl Logins {
         self.0.user_rules.lock().clone()
     }
 
-    /// Call it when the writer's server is ready. `on_trouble` hears why no login can begin, and when that is over.
+    /// Call it when the writer's server is ready. `on_problem` hears why no login can begin, and when that is over.
     pub fn guard_accounts(
         &self,
         launch: &Launch,
         store: &Store,
         data: &Path,
-        on_trouble: impl Fn(Option<String>) + Send + 'static,
+        on_problem: impl Fn(Option<String>) + Send + 'static,
     ) -> Result<(), ClusterError> {
         if self.0.engine == Engine::Postgres {
             return Ok(());
@@ -249,7 +254,7 @@ impl Logins {
         let carried = std::mem::take(&mut *self.0.carried.lock());
         let root = RootPassword::read(launch, store, data)?;
         let session = AccountSession::new(self.0.engine, self.client(launch, data)?, carried, root);
-        self.0.guard.start(session, records::stored(store, launch.kind, HAS_TOKENS)?.is_some(), on_trouble)
+        self.0.guard.start(session, marker_files::stored(store, launch.kind, HAS_TOKENS)?.is_some(), on_problem)
     }
 
     /// Has the next server accept these tokens, for those of their users who log in by token there.
@@ -336,13 +341,13 @@ impl Logins {
         Ok(())
     }
 
-    fn write_rules(&self, launch: &Launch, site: &Site) -> Result<(), ClusterError> {
+    fn write_rules(&self, launch: &Launch, mount: &ServerMount) -> Result<(), ClusterError> {
         let account = &launch.account;
         let private = self.private()?;
-        let file = postgres::rules_file(launch, site, "hba_file")?;
+        let file = postgres::rules_file(launch, mount, "hba_file")?;
         let text = hba::from_bytes(&read_as(account, &file)?);
         let mut sources = self.0.sources.lock().clone();
-        let shown = postgres::shown(&file, site);
+        let shown = postgres::shown(&file, mount);
         let rules = sources.translate(&text, self.0.token_port.get().copied());
         let rules = rules.map_err(|why| ClusterError::new(format!("{shown}, {why}")))?;
         for warning in &rules.warnings {
@@ -350,7 +355,7 @@ impl Logins {
         }
 
         // The server starts without this file, too.
-        let mut maps = read_as(account, &postgres::rules_file(launch, site, "ident_file")?).unwrap_or_default();
+        let mut maps = read_as(account, &postgres::rules_file(launch, mount, "ident_file")?).unwrap_or_default();
         let name = account.name()?;
         maps.extend(format!("\n\nquorate \"{name}\" {ADMIN}\n").bytes());
         write_as(account, &private.join("pg_ident.conf"), "277", &maps)?;

@@ -11,8 +11,8 @@ use super::recipe::{ReplicaFailure, ReplicaProgress, ReplicaRecipe};
 use crate::cluster::error::ClusterError;
 use crate::cluster::server::control_data::ControlFile;
 use crate::cluster::server::launch::Launch;
+use crate::cluster::server::server_mount::ServerMount;
 use crate::cluster::server::session::{ClientSession, ResultRow, WaitLimit};
-use crate::cluster::server::site::Site;
 use quorate::Store;
 
 /// There are senders for 30 replicas, with those that drain, and the usual 10. No slot keeps log, so none can fill the volume or
@@ -64,11 +64,11 @@ impl HotStandby {
         HotStandby { order, conninfo: Some(conninfo), of_writer: Vec::new() }
     }
 
-    /// One at a standby site, for the fork that is mounted at `site`.
+    /// One at a standby site, for the fork that is mounted at `mount`.
     pub fn fed(
         order: ReplicaOrder,
         launch: &Launch,
-        site: &Site,
+        mount: &ServerMount,
         control: &ControlFile,
     ) -> Result<HotStandby, ReplicaFailure> {
         if !control.can_have_peers() {
@@ -81,8 +81,8 @@ impl HotStandby {
             let value = control.number(&format!("{} setting", name.replace("transaction", "xact")))?;
             standby.of_writer.push(format!("--{name}={value}"));
         }
-        let blocks: u64 = launch.postgres_setting(site, "shared_buffers")?.parse().unwrap_or(0);
-        let level = launch.postgres_setting(site, "default_transaction_isolation")?;
+        let blocks: u64 = launch.postgres_setting(mount, "shared_buffers")?.parse().unwrap_or(0);
+        let level = launch.postgres_setting(mount, "default_transaction_isolation")?;
         standby.adapt(blocks * control.number("Database block size")?, &level);
         Ok(standby)
     }

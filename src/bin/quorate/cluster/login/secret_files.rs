@@ -3,7 +3,7 @@
 use crate::cluster::error::{ClusterError, at_path};
 use crate::cluster::server::account::Account;
 use crate::cluster::server::child::output;
-use crate::cluster::server::site::Site;
+use crate::cluster::server::server_mount::ServerMount;
 use rustix::fs::{MemfdFlags, memfd_create};
 use std::fs::{self, File};
 use std::io::{self, Seek, Write};
@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// A directory beside the mount that only the server's account can enter. It goes with the mount.
-pub fn private_directory(site: &Site, account: &Account) -> Result<PathBuf, ClusterError> {
-    make_private(site.beside("logins"), account)
+pub fn private_directory(mount: &ServerMount, account: &Account) -> Result<PathBuf, ClusterError> {
+    make_private(mount.beside("logins"), account)
 }
 
 /// The same in another place.

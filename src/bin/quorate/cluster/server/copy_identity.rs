@@ -3,9 +3,9 @@
 use super::account::Account;
 use super::kinds::ServerKind;
 use super::launch::{Launch, ServerRole};
-use super::outside::{PathRecord, check_files, dropped_with_data, named_paths, stored_paths};
-use super::records::{self, COPY, stored};
-use super::site::Site;
+use super::marker_files::{self, COPY, stored};
+use super::outside_files::{PathRecord, check_files, dropped_with_data, named_paths, stored_paths};
+use super::server_mount::ServerMount;
 use crate::cluster::error::ClusterError;
 use quorate::Store;
 use std::ffi::OsString;
@@ -72,15 +72,15 @@ pub fn are_from_elsewhere(store: &Store, kind: &ServerKind, volume: &str) -> Res
 
 /// Records that files on which no server has run come from this volume. Their links lead into its mount.
 pub fn record_origin(account: &Account, data: &Path, volume: &str) -> Result<(), ClusterError> {
-    records::replace(account, &data.join(PathRecord::FILE), &PathRecord(String::new()).with(volume, &[]))
+    marker_files::replace(account, &data.join(PathRecord::FILE), &PathRecord(String::new()).with(volume, &[]))
 }
 
 /// Makes the files this volume's own. The earlier volumes keep no path to themselves.
-pub fn take_over(launch: &Launch, store: &Store, site: &Site) -> Result<(), ClusterError> {
-    let data = site.data(launch.kind);
+pub fn take_over(launch: &Launch, store: &Store, mount: &ServerMount) -> Result<(), ClusterError> {
+    let data = mount.data(launch.kind);
     let earlier = PathRecord(volumes(store, launch.kind)?.iter().map(|volume| format!("{volume} \n")).collect());
     let volume = store.volume().own_health().volume.to_string();
-    records::replace(&launch.account, &data.join(PathRecord::FILE), &earlier.with(&volume, &[]))?;
+    marker_files::replace(&launch.account, &data.join(PathRecord::FILE), &earlier.with(&volume, &[]))?;
     super::child::output(std::process::Command::new("rm").arg("-f").arg(data.join(COPY))).map(drop)
 }
 
@@ -97,13 +97,13 @@ pub fn remedy(store: &Store) -> String {
 pub fn keep_apart(
     launch: &Launch,
     store: &Store,
-    site: &Site,
+    mount: &ServerMount,
     origin: FileOrigin,
     options: &[OsString],
     setting: impl Fn(&str) -> Option<String>,
 ) -> Result<(), ClusterError> {
     let Launch { kind, account, .. } = launch;
-    let data = site.data(kind);
+    let data = mount.data(kind);
     let record = path_record(store, kind)?;
     let volume = store.volume().own_health().volume.to_string();
     let is_temporary = origin == FileOrigin::Temporary;
@@ -113,8 +113,8 @@ pub fn keep_apart(
     let keeps_logs = options.iter().any(|word| ["bin", "relay"].iter().any(|log| word.to_string_lossy().contains(log)));
     let mut checked = record.check_options(&volume, &named, is_temporary);
     if is_temporary || origin == FileOrigin::NewCopy || record.is_new_copy(&volume) {
-        checked = checked.and_then(|()| check_files(site.files(), &data, keeps_logs));
-        if let Some(option) = dropped_with_data(&records::remembered_options(store, kind)?, options).first() {
+        checked = checked.and_then(|()| check_files(mount.files(), &data, keeps_logs));
+        if let Some(option) = dropped_with_data(&marker_files::remembered_options(store, kind)?, options).first() {
             checked = Err(ClusterError::new(format!(
                 "the original server has data outside the volume, in its {} {}, which a copy or replica must not \
                  share; keep all tables and logs in the volume",
@@ -127,8 +127,8 @@ pub fn keep_apart(
     }
     checked.map_err(|e| ClusterError::new(format!("{e}. {}", remedy(store))))?;
     if origin == FileOrigin::NewCopy {
-        records::replace(account, &data.join(COPY), &volume)?;
+        marker_files::replace(account, &data.join(COPY), &volume)?;
     }
     let new = record.with(&volume, &named);
-    if new == record.0 { Ok(()) } else { records::replace(account, &data.join(PathRecord::FILE), &new) }
+    if new == record.0 { Ok(()) } else { marker_files::replace(account, &data.join(PathRecord::FILE), &new) }
 }

@@ -7,7 +7,7 @@ use super::host_rules::AddressRange;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 #[derive(Clone, Default)]
-pub struct Role {
+pub struct PostgresRole {
     pub name: String,
     /// The role itself, and all of which it is a member.
     pub groups: Vec<String>,
@@ -18,14 +18,14 @@ pub struct Role {
     pub has_md5_password: bool,
 }
 
-impl Role {
+impl PostgresRole {
     /// A member of this group logs in with tokens.
     fn has_tokens(&self) -> bool {
         self.groups.iter().any(|group| group == "quorate_token")
     }
 }
 
-struct Rule {
+struct HbaRule {
     line: HbaLine,
     kind: String,
     method: String,
@@ -47,9 +47,9 @@ fn field_matches(field: &str, name: Option<&str>, keyword: impl Fn(&str) -> Opti
     found
 }
 
-impl Rule {
+impl HbaRule {
     /// No database stands for physical replication.
-    fn matches(&self, role: &Role, database: Option<&str>) -> Option<bool> {
+    fn matches(&self, role: &PostgresRole, database: Option<&str>) -> Option<bool> {
         let fields = self.line.fields();
         let is_member = |group: &str| role.groups.iter().any(|own| own == group.trim_matches('"'));
         let of_database = field_matches(fields[1], database, |entry| match entry {
@@ -71,7 +71,7 @@ impl Rule {
     }
 
     /// Whether this rule takes all connections that a later one would.
-    fn hides(&self, later: &Rule) -> bool {
+    fn hides(&self, later: &HbaRule) -> bool {
         (self.kind == later.kind || self.kind == "host" && later.kind != "local") && self.reaches(later.range)
     }
 
@@ -79,7 +79,7 @@ impl Rule {
         ["trust", "ident", SCRAM, "md5", "password"].contains(&&*self.method)
     }
 
-    fn refusal_at_endpoints(&self, role: &Role) -> Option<String> {
+    fn refusal_at_endpoints(&self, role: &PostgresRole) -> Option<String> {
         let rule = format!("line {} of pg_hba.conf", self.line.number);
         let loopback = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()].map(AddressRange::of);
         if self.kind == "local" {
@@ -100,11 +100,11 @@ impl Rule {
     }
 }
 
-pub struct Rules(Vec<Rule>);
+pub struct Rules(Vec<HbaRule>);
 
 impl Rules {
     pub fn parse(file: &str) -> Rules {
-        let rule = |line: HbaLine| Rule {
+        let rule = |line: HbaLine| HbaRule {
             kind: line.word(0),
             method: line.word(line.method_index()),
             range: AddressRange::parse(&line.word(3), &line.word(4)),
@@ -119,10 +119,10 @@ impl Rules {
     }
 
     /// The rules that decide some connection of this role, and do not reject it.
-    fn for_role<'a>(&'a self, role: &'a Role) -> impl Iterator<Item = &'a Rule> {
+    fn for_role<'a>(&'a self, role: &'a PostgresRole) -> impl Iterator<Item = &'a HbaRule> {
         let databases = role.databases.iter().map(|name| Some(name.as_str())).chain(role.replicates.then_some(None));
         databases.flat_map(move |database| {
-            let mut earlier: Vec<&Rule> = Vec::new();
+            let mut earlier: Vec<&HbaRule> = Vec::new();
             self.0.iter().filter(move |rule| {
                 let matches = rule.matches(role, database);
                 let decides = matches != Some(false) && !earlier.iter().any(|earlier| earlier.hides(rule));
@@ -133,7 +133,7 @@ impl Rules {
     }
 
     /// Whether the role can log in to a server that has these rules as they are.
-    pub fn admits_directly(&self, role: &Role, is_os_user: impl FnOnce() -> bool) -> bool {
+    pub fn admits_directly(&self, role: &PostgresRole, is_os_user: impl FnOnce() -> bool) -> bool {
         let is_os_user = std::cell::LazyCell::new(is_os_user);
         self.for_role(role).any(|rule| match &*rule.method {
             "peer" | "ident" => *is_os_user || rule.line.fields().iter().any(|field| field.starts_with("map=")),
@@ -144,10 +144,10 @@ impl Rules {
     }
 
     /// A sentence for each `trust` rule that lets one of these roles in. Its clients may not know their passwords.
-    pub fn trust_faults(&self, roles: &[&Role]) -> Vec<String> {
-        let fault = |rule: &Rule| {
+    pub fn trust_faults(&self, roles: &[&PostgresRole]) -> Vec<String> {
+        let fault = |rule: &HbaRule| {
             let number = rule.line.number;
-            let is_trusted = |role: &&&Role| self.for_role(role).any(|own| own.line.number == number);
+            let is_trusted = |role: &&&PostgresRole| self.for_role(role).any(|own| own.line.number == number);
             let trusted = Vec::from_iter(roles.iter().filter(is_trusted));
             let method = if trusted.iter().any(|role| role.has_md5_password) { "md5" } else { SCRAM };
             let names = Vec::from_iter(trusted.iter().map(|role| role.name.as_str())).join(", ");
@@ -166,7 +166,7 @@ impl Rules {
     /// A sentence for each file from which a rule for the endpoints takes names. No server starts once that file is gone.
     pub fn file_faults(&self) -> Vec<String> {
         let mut faults = Vec::new();
-        for Rule { line, .. } in self.0.iter().filter(|rule| rule.kind != "local") {
+        for HbaRule { line, .. } in self.0.iter().filter(|rule| rule.kind != "local") {
             let names = line.fields().into_iter().skip(1).take(2).flat_map(|list| list.split(',')).map(str::trim);
             faults.extend(names.filter_map(|name| name.strip_prefix('@')).map(|file| {
                 format!("line {} of pg_hba.conf reads {file}, which is not imported: list its names there", line.number)
@@ -176,7 +176,7 @@ impl Rules {
     }
 
     /// Why the role cannot log in through the endpoints from anywhere. It follows the role's name in a sentence.
-    pub fn refusal_at_endpoints(&self, role: &Role) -> Option<String> {
+    pub fn refusal_at_endpoints(&self, role: &PostgresRole) -> Option<String> {
         let mut found = None;
         for rule in self.for_role(role) {
             let refusal = rule.refusal_at_endpoints(role)?;
@@ -188,10 +188,10 @@ impl Rules {
     }
 
     /// A database to which the role certainly can log in from 127.0.0.1, with nothing but its password.
-    pub fn database_for_password<'a>(&self, role: &'a Role) -> Option<&'a str> {
+    pub fn database_for_password<'a>(&self, role: &'a PostgresRole) -> Option<&'a str> {
         let localhost = Some(AddressRange::of(Ipv4Addr::LOCALHOST.into()));
         let applies =
-            |rule: &&Rule| ["host", "hostssl", "hostnogssenc"].contains(&&*rule.kind) && rule.reaches(localhost);
+            |rule: &&HbaRule| ["host", "hostssl", "hostnogssenc"].contains(&&*rule.kind) && rule.reaches(localhost);
         role.databases.iter().map(String::as_str).filter(|_| !role.has_tokens()).find(|database| {
             let first = self.0.iter().filter(applies).find(|rule| rule.matches(role, Some(database)) != Some(false));
             first.is_some_and(|rule| {
@@ -211,10 +211,11 @@ mod tests {
     #[test]
     fn the_first_rule_for_a_connection_decides() {
         let groups = vec!["app".into(), "staff".into()];
-        let none = &Role { name: "app".into(), groups, databases: vec!["shop".into()], ..Role::default() };
-        let scram = &Role { has_password: true, ..none.clone() };
-        let md5 = &Role { has_md5_password: true, ..scram.clone() };
-        let replica = &Role { replicates: true, ..scram.clone() };
+        let none =
+            &PostgresRole { name: "app".into(), groups, databases: vec!["shop".into()], ..PostgresRole::default() };
+        let scram = &PostgresRole { has_password: true, ..none.clone() };
+        let md5 = &PostgresRole { has_md5_password: true, ..scram.clone() };
+        let replica = &PostgresRole { replicates: true, ..scram.clone() };
         // The file, the role, whether it gets in directly, why not through the endpoints, and whether it can be tried.
         for (file, role, directly, refusal, is_tried) in [
             ("host all all all md5", scram, true, "", true),

@@ -23,7 +23,7 @@ const TEMPORARY: &str = "temporary";
 const TRIES_MAX: usize = 10;
 
 /// A mounted store. Dropping it unmounts, and removes its directories.
-pub struct Site {
+pub struct ServerMount {
     mount: Mount,
     place: MountPlace,
     /// The directory for temporary files with its lock, once it is needed.
@@ -39,9 +39,9 @@ struct MountPlace {
     lock: File,
 }
 
-impl Site {
+impl ServerMount {
     /// Ends what earlier writers have left, and mounts the store.
-    pub fn mount(store: &Store, account: &Account) -> Result<Site, ClusterError> {
+    pub fn mount(store: &Store, account: &Account) -> Result<ServerMount, ClusterError> {
         sweep();
         end_mounts_of(store)?;
         let place = MountPlace::take(own_home(store)?)?;
@@ -55,7 +55,7 @@ impl Site {
         let for_sorts = std::env::var_os("TMPDIR").map_or_else(|| "/var/tmp".into(), PathBuf::from);
         mount.keep_temporary_files_apart(&for_sorts).map_err(at_path(&for_sorts))?;
         runtime::admit(&place.lock, account).map_err(at_path(&place.home))?;
-        Ok(Site { mount, place, temporary: Mutex::default() })
+        Ok(ServerMount { mount, place, temporary: Mutex::default() })
     }
 
     /// The mount point.
@@ -101,8 +101,8 @@ impl Site {
         self.mount.cache_postgres(block_size)
     }
 
-    /// See [`Mount::reserve_room_for_wal`].
-    pub fn reserve_room_for_wal(&self, is_on: bool) {
+    /// See [`Mount::reserve_space_for_wal`].
+    pub fn reserve_space_for_wal(&self, is_on: bool) {
         self.mount.reserve_room_for_wal(is_on);
     }
 

@@ -94,11 +94,11 @@ impl PendingChange {
         matches!(self.stage, ChangeStage::Asked(ClusterChange::Reset(_) | ClusterChange::Switch(_)))
     }
 
-    /// Answers the command. `trouble` tells why the server does not run. A rewind or reset that has happened still succeeds.
-    pub fn finish(self, trouble: Option<&str>) {
-        let answer = match (self.stage, trouble) {
-            (ChangeStage::Rewound(undo), _) => Ok(json!({ "undo": undo.0, "trouble": trouble })),
-            (ChangeStage::Reset(result), _) => result.map(|()| json!({ "trouble": trouble })),
+    /// Answers the command. `problem` tells why the server does not run. A rewind or reset that has happened still succeeds.
+    pub fn finish(self, problem: Option<&str>) {
+        let answer = match (self.stage, problem) {
+            (ChangeStage::Rewound(undo), _) => Ok(json!({ "undo": undo.0, "trouble": problem })),
+            (ChangeStage::Reset(result), _) => result.map(|()| json!({ "trouble": problem })),
             (_, Some(why)) => Err(ClusterError::new(why)),
             (_, None) => Ok(Value::Null),
         };

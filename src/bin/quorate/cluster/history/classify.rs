@@ -1,6 +1,6 @@
 //! Decides what has happened to a server's files since its last start. It does no I/O.
 
-use crate::cluster::server::copies::FileOrigin;
+use crate::cluster::server::copy_identity::FileOrigin;
 use quorate::HistoryBreak;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -138,13 +138,13 @@ fn backup(reading: &Reading, health: &Health) -> Html {
         matches!(condition.kind(), Some(BackupLate | BackupFailing | BackupStopped | DrillFailed | VerifyFailed))
             || matches!(condition.kind(), Some(VolumeFenced | SwitchUnfinished | BucketAway))
     };
-    let trouble = reading.conditions.iter().find(is_of_backup).map(|condition| badge(Tone::Warning, &condition.name));
+    let problem = reading.conditions.iter().find(is_of_backup).map(|condition| badge(Tone::Warning, &condition.name));
     let Some(backup) = &health.backup else {
-        return section("Backup", trouble.into_iter().chain([remark("The volume has no backup.")]));
+        return section("Backup", problem.into_iter().chain([remark("The volume has no backup.")]));
     };
     let [lag, rpo] = [backup.lag, backup.rpo].map(render::duration);
     let facts = [
-        ("State", trouble.unwrap_or_else(|| badge(Tone::Good, "on time"))),
+        ("State", problem.unwrap_or_else(|| badge(Tone::Good, "on time"))),
         ("Bucket", element("code", "", [text(&backup.bucket)])),
         ("Lag", text(format_args!("{lag} (objective: {rpo}), {} left to upload", render::bytes(backup.bytes_left)))),
         ("Restore test", backup.proved.map_or_else(|| text("none yet"), time)),

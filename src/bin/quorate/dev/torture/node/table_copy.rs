@@ -107,8 +107,8 @@ impl WatchedCopy {
     }
 
     /// Applies a batch, if one comes in time. The table is too small for partial ones.
-    fn apply(&mut self, most: Duration) -> Result<(), CopyFault> {
-        for change in self.watch.wait_for(most)?.into_iter().flatten() {
+    fn apply(&mut self, timeout: Duration) -> Result<(), CopyFault> {
+        for change in self.watch.wait_for(timeout)?.into_iter().flatten() {
             let key = change.key.value();
             let old = match &change.new {
                 Some(new) => self.values.insert(key, checksum(new)),

@@ -2,17 +2,17 @@
 
 use super::ReplicaOrder;
 use super::binary_log::BinaryLogReader;
+use super::hot_standby::HotStandby;
 use super::lag::LogPosition;
 use super::life::{LogSupply, ReplicaOrigin, ReplicaParts};
 use super::recipe::{ReplicaFailure, ReplicaRecipe};
-use super::standby::HotStandby;
 use crate::cluster::error::ClusterError;
-use crate::cluster::login::served::Logins;
+use crate::cluster::login::server_logins::Logins;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::{Launch, ServerRole};
-use crate::cluster::server::outside::{PathRecord, named_paths};
+use crate::cluster::server::outside_files::{PathRecord, named_paths};
+use crate::cluster::server::server_mount::ServerMount;
 use crate::cluster::server::session::{ClientSession, WaitLimit};
-use crate::cluster::server::site::Site;
 use parking_lot::Mutex;
 use quorate::{Options, Store};
 use std::path::PathBuf;
@@ -114,7 +114,7 @@ impl ReplicaOrigin for ReplicaSource {
         let mut recipe = self.recipe(order)?;
         let fork = self.fork(&mut *recipe, order, limit)?;
         let launch = self.launch(&*recipe, order);
-        let site = Site::mount(&fork, &launch.account)?;
-        Ok(ReplicaParts { supply: LogSupply::Writer(self), recipe, logins: &self.logins, launch, site, fork })
+        let mount = ServerMount::mount(&fork, &launch.account)?;
+        Ok(ReplicaParts { supply: LogSupply::Writer(self), recipe, logins: &self.logins, launch, mount, fork })
     }
 }

@@ -5,7 +5,7 @@ use crate::cluster::server::kinds::{Engine, ServerKind};
 use crate::commands::backup;
 pub use crate::commands::backup::sites::{bucket_of, followed};
 use crate::commands::serve::ServeArguments;
-use crate::commands::settings::{self, Setting, Settings, shared};
+use crate::commands::settings::{self, Setting, Settings, inherited};
 use crate::context::{Context, note, warn};
 use crate::input::volume_path::VolumePath;
 use quorate::backup::{Archive, Backup, BackupError, Site, Sites};
@@ -159,7 +159,7 @@ fn join_bucket(
     };
     loop {
         let view = ctx.open_reader(path)?.view();
-        let has_settings = shared::adopt(ctx, path, &ReadTxn::of(view.clone())?, url)?;
+        let has_settings = inherited::adopt(ctx, path, &ReadTxn::of(view.clone())?, url)?;
         let has_engine = super::plan::engine(&Settings::default(), &view).is_ok();
         if has_settings || has_engine || arguments.engine.is_some() || !wait() {
             return Ok(Some(site));

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::ptr::{null, null_mut};
 
 /// An open database.
-pub struct Connection {
+pub struct SqliteConnection {
     db: *mut ffi::sqlite3,
     name: String,
 }
@@ -23,7 +23,7 @@ pub struct RowValue {
 }
 
 /// The progress of a statement.
-pub enum Step {
+pub enum StatementStep {
     /// `writes`: the statement may change the database, and has not committed yet.
     Row { values: Vec<RowValue>, writes: bool },
     /// The statement has succeeded, and has committed unless a transaction is open.
@@ -55,26 +55,26 @@ unsafe fn owned(text: *const c_char) -> String {
     if text.is_null() { String::new() } else { unsafe { CStr::from_ptr(text) }.to_string_lossy().into_owned() }
 }
 
-impl Connection {
+impl SqliteConnection {
     /// Opens a database of a VFS, and makes it if there is none.
-    pub fn open(name: &str, vfs: &str) -> Result<Connection, CliError> {
+    pub fn open(name: &str, vfs: &str) -> Result<SqliteConnection, CliError> {
         if name == ":memory:" {
             return Err(CliError::usage("SQLite does not store a database named :memory:; choose another name"));
         }
-        Connection::of(name.as_bytes(), &format!("vfs={vfs}"))
+        SqliteConnection::of(name.as_bytes(), &format!("vfs={vfs}"))
     }
 
     /// Opens an ordinary database, and begins to read one state of it.
-    pub fn read_file(path: &Path) -> Result<Connection, CliError> {
+    pub fn read_file(path: &Path) -> Result<SqliteConnection, CliError> {
         let path = path.canonicalize().map_err(at_path(path))?;
-        let db = Connection::of(path.as_os_str().as_bytes(), "mode=rw")?;
+        let db = SqliteConnection::of(path.as_os_str().as_bytes(), "mode=rw")?;
         db.execute(b"PRAGMA busy_timeout = 10000; BEGIN; SELECT count(*) FROM sqlite_schema", |_| Ok(()))?;
         Ok(db)
     }
 
-    fn of(name: &[u8], parameter: &str) -> Result<Connection, CliError> {
+    fn of(name: &[u8], parameter: &str) -> Result<SqliteConnection, CliError> {
         let uri = c_text(format!("{}?{parameter}", uri(name)).as_bytes())?;
-        let mut opened = Connection { db: null_mut(), name: String::from_utf8_lossy(name).into_owned() };
+        let mut opened = SqliteConnection { db: null_mut(), name: String::from_utf8_lossy(name).into_owned() };
         let flags = ffi::SQLITE_OPEN_URI | ffi::SQLITE_OPEN_READWRITE | ffi::SQLITE_OPEN_CREATE;
         // SAFETY: the URI ends with a zero. The handle is closed by `drop`, also after an error.
         let code = unsafe { ffi::sqlite3_open_v2(uri.as_ptr(), &raw mut opened.db, flags, null()) };
@@ -102,14 +102,17 @@ impl Connection {
         sql: &[u8],
         mut each: impl FnMut(Vec<RowValue>) -> Result<(), CliError>,
     ) -> Result<(), CliError> {
-        self.execute_in_steps(sql, |step| if let Step::Row { values, .. } = step { each(values) } else { Ok(()) })
+        self.execute_in_steps(
+            sql,
+            |step| if let StatementStep::Row { values, .. } = step { each(values) } else { Ok(()) },
+        )
     }
 
     /// Runs statements, and passes their steps to `each`. A statement that writes is rolled back if `each` fails for a row.
     pub fn execute_in_steps(
         &self,
         sql: &[u8],
-        mut each: impl FnMut(Step) -> Result<(), CliError>,
+        mut each: impl FnMut(StatementStep) -> Result<(), CliError>,
     ) -> Result<(), CliError> {
         let sql = c_text(sql)?;
         let mut rest = sql.as_ptr();
@@ -122,12 +125,12 @@ impl Connection {
                     let code = ffi::sqlite3_step(statement.0);
                     if code != ffi::SQLITE_ROW {
                         self.check(code)?;
-                        each(Step::Done)?;
+                        each(StatementStep::Done)?;
                         break;
                     }
                     let values = (0..ffi::sqlite3_column_count(statement.0)).map(|i| statement.cell(i)).collect();
                     let writes = ffi::sqlite3_stmt_readonly(statement.0) == 0;
-                    let taken = each(Step::Row { values, writes });
+                    let taken = each(StatementStep::Row { values, writes });
                     if taken.is_err() && writes {
                         // SQLite commits a statement that is merely abandoned.
                         ffi::sqlite3_interrupt(self.db);
@@ -141,7 +144,7 @@ impl Connection {
     }
 
     /// Replaces the database by a copy of another one, in one transaction.
-    pub fn copy_from(&self, source: &Connection) -> Result<(), CliError> {
+    pub fn copy_from(&self, source: &SqliteConnection) -> Result<(), CliError> {
         // SAFETY: both handles are open, and the backup ends here.
         unsafe {
             let backup = ffi::sqlite3_backup_init(self.db, c"main".as_ptr(), source.db, c"main".as_ptr());
@@ -188,7 +191,7 @@ impl Drop for Statement {
     }
 }
 
-impl Drop for Connection {
+impl Drop for SqliteConnection {
     fn drop(&mut self) {
         // SAFETY: the handle is open or null, has no statements, and is not used again.
         unsafe { ffi::sqlite3_close(self.db) };

@@ -20,13 +20,13 @@ pub struct SurveyedAccount {
 }
 
 #[derive(Default)]
-pub struct Survey {
+pub struct ServerSurvey {
     pub accounts: BTreeMap<String, SurveyedAccount>,
     /// The subject and the rest of a sentence, for each library, database or login that has failed.
     pub failures: BTreeMap<String, String>,
 }
 
-impl Survey {
+impl ServerSurvey {
     pub fn is_flawless(&self) -> bool {
         self.failures.is_empty() && self.accounts.values().all(|account| account.refusal.is_none())
     }
@@ -36,12 +36,12 @@ impl Survey {
     }
 
     /// Keeps the accounts that `other` has with the same password.
-    pub fn keep_accounts_of(&mut self, other: &Survey) {
+    pub fn keep_accounts_of(&mut self, other: &ServerSurvey) {
         self.accounts.retain(|name, own| other.accounts.get(name).is_some_and(|account| account.secret == own.secret));
     }
 
     /// A sentence for each thing that does not work here, unless it did not work before either.
-    pub fn faults_since(&self, before: &Survey) -> Vec<String> {
+    pub fn faults_since(&self, before: &ServerSurvey) -> Vec<String> {
         let mut faults = Vec::new();
         for (name, old) in before.accounts.iter().filter(|(_, account)| account.refusal.is_none()) {
             let why = match self.accounts.get(name) {
@@ -77,14 +77,14 @@ pub fn verdict(faults: &[String]) -> Result<(), String> {
 mod tests {
     use super::*;
 
-    fn survey(account: Option<(&str, Option<&str>)>) -> Survey {
+    fn survey(account: Option<(&str, Option<&str>)>) -> ServerSurvey {
         let entry = |(secret, refusal): (&str, Option<&str>)| {
             (
                 "a".into(),
                 SurveyedAccount { secret: secret.into(), refusal: refusal.map(Into::into), ..Default::default() },
             )
         };
-        Survey { accounts: account.map(entry).into_iter().collect(), ..Survey::default() }
+        ServerSurvey { accounts: account.map(entry).into_iter().collect(), ..ServerSurvey::default() }
     }
 
     #[test]
@@ -101,8 +101,9 @@ mod tests {
         ] {
             assert_eq!(survey(after).faults_since(&survey(before)).concat(), fault);
         }
-        let broken = Survey { failures: [("a library".into(), "is missing".into())].into(), ..Survey::default() };
-        assert_eq!(broken.faults_since(&Survey::default()), ["a library is missing"]);
+        let broken =
+            ServerSurvey { failures: [("a library".into(), "is missing".into())].into(), ..ServerSurvey::default() };
+        assert_eq!(broken.faults_since(&ServerSurvey::default()), ["a library is missing"]);
         assert!(broken.faults_since(&broken).is_empty());
     }
 

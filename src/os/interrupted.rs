@@ -21,7 +21,7 @@ pub fn retry_until_timeout<T>(
             Err(e) if e.kind() != io::ErrorKind::Interrupted => return Err(e),
             Err(_) if is_last => return Err(rustix::io::Errno::AGAIN.into()),
             // One more call follows, because the answer may have arrived while this process was suspended.
-            Err(_) => is_last = socket_timeout(&socket, timeout)?.is_some_and(|most| begun.elapsed() >= most),
+            Err(_) => is_last = socket_timeout(&socket, timeout)?.is_some_and(|limit| begun.elapsed() >= limit),
             done => return done,
         }
     }
