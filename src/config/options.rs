@@ -409,7 +409,7 @@ impl Options {
     }
 
     /// Makes a [member](crate::Volume::join) a failover candidate, which becomes the writer when there is none. Tier 0 tries
-    /// first, and each tier up to 15 waits 20 ms longer. By default a member only follows.
+    /// first, and each tier up to 15 waits 20 ms longer, or a second longer between sites. By default a member only follows.
     pub fn heir(mut self, tier: u8) -> Options {
         self.tier = Some(tier);
         self
