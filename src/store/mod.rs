@@ -25,7 +25,7 @@ pub(crate) mod locks;
 pub(crate) mod buffer;
 
 // The catalog, which lists tables, files, journals and unused pages.
-pub(crate) mod catalogue;
+pub(crate) mod catalog;
 
 // B+ trees and block maps.
 pub(crate) mod tree;

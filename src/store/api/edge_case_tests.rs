@@ -296,8 +296,8 @@ fn a_block_that_begins_like_a_page_of_a_tree_is_no_page_of_one() {
     let (_dir, store) = store();
     let blobs = Table::<u64, &[u8]>::new("blobs");
     store.insert(blobs, 1, &[1][..]).unwrap();
-    let catalogue = store.inner.catalogue().unwrap();
-    let entry = catalogue.table(&Edit::new(store.volume(), store.volume().begin()), "blobs").unwrap().unwrap();
+    let catalog = store.inner.catalog().unwrap();
+    let entry = catalog.table(&Edit::new(store.volume(), store.volume().begin()), "blobs").unwrap().unwrap();
     // A branch above itself, without a key.
     let mut page = vec![0; 16 << 10];
     let root = {

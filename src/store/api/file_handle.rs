@@ -4,9 +4,9 @@ use crate::store::api::Store;
 use crate::store::api::file::{ReadFile, SHORT, sought};
 use crate::store::api::write::WriteTxn;
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::catalogue::Catalogue;
-use crate::store::catalogue::attributes::ATTRIBUTES;
-use crate::store::catalogue::files::{CONTENTS, NAMES, change, contents_of};
+use crate::store::catalog::Catalog;
+use crate::store::catalog::attributes::ATTRIBUTES;
+use crate::store::catalog::files::{CONTENTS, NAMES, change, contents_of};
 use crate::store::error::StoreError;
 use crate::store::locks::turns::{TableScope, TurnKind};
 use crate::store::tree::Stored;
@@ -82,9 +82,9 @@ impl Store {
             return self.update(|txn| txn.file(path)?.replace(&begin[..]));
         }
         let inner = &self.inner;
-        let catalogue = inner.catalogue()?;
+        let catalog = inner.catalog()?;
         inner.freeing.free_before_growing();
-        let mut staged = inner.stager.begin(catalogue, || inner.volume.begin())?;
+        let mut staged = inner.stager.begin(catalog, || inner.volume.begin())?;
         let contents = staged.contents(begin.as_slice().chain(from))?;
         // Reserve the file tables, because a conflict would mean writing the contents again.
         let tables = TableScope::of([NAMES.name(), CONTENTS.name(), ATTRIBUTES.name()]);
@@ -99,8 +99,8 @@ impl File {
     /// Opens the file's contents in the newest state.
     fn newest(&self) -> Result<ReadFile, StoreError> {
         let state = TxnSnapshot::new(self.store.volume().newest());
-        let catalogue = Catalogue::find(&state)?.ok_or(StoreError::FileIsGone)?;
-        let (_, Blocks { len, root }) = contents_of(&catalogue, &state, self.number)?;
+        let catalog = Catalog::find(&state)?.ok_or(StoreError::FileIsGone)?;
+        let (_, Blocks { len, root }) = contents_of(&catalog, &state, self.number)?;
         Ok(ReadFile::of_value(&state, Stored::Overflow { len, root }))
     }
 
@@ -133,10 +133,10 @@ impl File {
         with: impl Fn(&mut Edit, &mut Blocks) -> Result<Vec<Detached>, StoreError>,
     ) -> Result<Commit, StoreError> {
         let inner = &self.store.inner;
-        let catalogue = inner.catalogue()?;
-        let apply = |edit: &mut Edit| change(&catalogue, edit, self.number, &with);
+        let catalog = inner.catalog()?;
+        let apply = |edit: &mut Edit| change(&catalog, edit, self.number, &with);
         Ok(inner.committer.sent(inner.committer.change_files(
-            (catalogue, &inner.volume.begin()),
+            (catalog, &inner.volume.begin()),
             &BTreeMap::new(),
             apply,
         )?))

@@ -1,8 +1,8 @@
 //! The numbers of files and directories. Two names with one number are one file, so a new number must be unused.
 
 use crate::store::api::read::ReadTxn;
-use crate::store::catalogue::attributes::{ATTRIBUTES, Attributes};
-use crate::store::catalogue::files::{CONTENTS, NAMES, TOP};
+use crate::store::catalog::attributes::{ATTRIBUTES, Attributes};
+use crate::store::catalog::files::{CONTENTS, NAMES, TOP};
 use crate::store::error::StoreError;
 use std::sync::atomic::{AtomicU64, Ordering};
 use uuid::Uuid;

@@ -35,7 +35,7 @@ use crate::store::api::write::WriteTxn;
 use crate::store::background::merger::MergeDepth;
 use crate::store::buffer::registry::BufferRegistry;
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::catalogue::{Catalogue, check_name};
+use crate::store::catalog::{Catalog, check_name};
 use crate::store::commit::retries::Retries;
 use crate::store::error::StoreError;
 use crate::store::locks::turns::{TableScope, TurnKind};
@@ -108,15 +108,15 @@ impl Store {
     pub fn over(volume: Volume) -> Result<Store, StoreError> {
         let store = Store::unopened(volume);
         let inner = &store.inner;
-        let catalogue = inner.catalogue()?;
+        let catalog = inner.catalog()?;
         // A store with a damaged catalog still opens.
-        if inner.volume.may_pack() && matches!(catalogue.packs(&TxnSnapshot::new(inner.volume.newest())), Ok(true)) {
+        if inner.volume.may_pack() && matches!(catalog.packs(&TxnSnapshot::new(inner.volume.newest())), Ok(true)) {
             inner.volume.pack_by_default();
         }
         // Create the buffer registry, which the volume's health report asks for the debt.
         BufferRegistry::of(&inner.volume.newest());
         // The first commit takes on the work that an earlier process has left.
-        if let Ok([oldest, ..]) = catalogue.journals(&TxnSnapshot::new(inner.volume.newest())).as_deref() {
+        if let Ok([oldest, ..]) = catalog.journals(&TxnSnapshot::new(inner.volume.newest())).as_deref() {
             inner.volume.expect_frees_from(Some(oldest.made_at));
         }
         Ok(store)
@@ -127,7 +127,7 @@ impl Store {
     /// # Errors
     /// The volume cannot be read.
     pub fn existing(volume: Volume) -> Result<Option<Store>, StoreError> {
-        match Catalogue::find(&Edit::new(&volume, volume.begin())) {
+        match Catalog::find(&Edit::new(&volume, volume.begin())) {
             Ok(Some(_)) => Store::over(volume).map(Some),
             Ok(None) | Err(StoreError::NoStore) => Ok(None),
             Err(e) => Err(e),
@@ -401,7 +401,7 @@ impl Store {
     /// read is left unchanged.
     #[doc(hidden)]
     pub fn count_tables(&self) -> Result<(), StoreError> {
-        self.inner.recounter.count_all(self.inner.catalogue()?)
+        self.inner.recounter.count_all(self.inner.catalog()?)
     }
 
     /// The bytes of the pages that were freed since the store was opened, for `quorate load`.

@@ -14,7 +14,7 @@ use crate::store::background::merge::MergeWorker;
 use crate::store::background::merger::Merger;
 use crate::store::background::recount::Recounter;
 use crate::store::background::shrink::Shrinker;
-use crate::store::catalogue::{Catalogue, old_files};
+use crate::store::catalog::{Catalog, old_files};
 use crate::store::commit::Committer;
 use crate::store::error::StoreError;
 use crate::store::locks::Locks;
@@ -115,14 +115,14 @@ impl OpenStore {
     }
 
     /// Returns the catalog of the newest state. Creates it if the volume is blank or has only files in the old format.
-    pub fn catalogue(&self) -> Result<Catalogue, StoreError> {
-        let find = || Catalogue::find(&Edit::new(&self.volume, self.volume.begin()));
-        if let Some(catalogue) = find()? {
-            return Ok(catalogue);
+    pub fn catalog(&self) -> Result<Catalog, StoreError> {
+        let find = || Catalog::find(&Edit::new(&self.volume, self.volume.begin()));
+        if let Some(catalog) = find()? {
+            return Ok(catalog);
         }
         let _trees = self.locks.lock_trees()?;
-        if let Some(catalogue) = find()? {
-            return Ok(catalogue);
+        if let Some(catalog) = find()? {
+            return Ok(catalog);
         }
         let mut edit = Edit::new(&self.volume, self.volume.begin());
         if old_files::root(&edit)?.is_some() {
@@ -137,14 +137,14 @@ impl OpenStore {
             // Another program has pages here, and does not use page 0.
             return Err(StoreError::NoStore);
         }
-        let catalogue = Catalogue::make(&mut edit)?;
-        catalogue.take_first_page(&mut edit)?;
+        let catalog = Catalog::make(&mut edit)?;
+        catalog.take_first_page(&mut edit)?;
         if self.volume.may_pack() {
-            catalogue.set_packs(&mut edit)?;
+            catalog.set_packs(&mut edit)?;
         }
         // No need to wait: any commit that depends on the new catalog comes later in the log.
         drop(edit.finish().commit().map_err(of_commit)?);
-        Ok(catalogue)
+        Ok(catalog)
     }
 }
 

@@ -7,7 +7,7 @@ use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::lost::readable_layer;
 use crate::store::buffer::snapshot::{TxnSnapshot, fetch};
 use crate::store::buffer::stored::StoredTable;
-use crate::store::catalogue::{check_name, is_users};
+use crate::store::catalog::{check_name, is_users};
 use crate::store::collections::ranges::{ALL_KEYS, ByteRange, RangeEnd};
 use crate::store::collections::small_bytes::SmallBytes;
 use crate::store::error::{StoreError, check_types};
@@ -92,11 +92,11 @@ impl ReadTxn {
     /// Whether any pages are waiting to be freed, and the number of the oldest unmerged journal, for `quorate compact`.
     #[doc(hidden)]
     pub fn unfreed_pages(&self) -> Result<(bool, Option<u64>), StoreError> {
-        let Some(catalogue) = self.snapshot.catalogue()? else { return Ok((false, None)) };
-        let oldest = catalogue.journals(&self.snapshot)?.first().map(|journal| journal.number);
+        let Some(catalog) = self.snapshot.catalog()? else { return Ok((false, None)) };
+        let oldest = catalog.journals(&self.snapshot)?.first().map(|journal| journal.number);
         // A sorted run counts as the journal that it came from.
-        let oldest = catalogue.all_runs(&self.snapshot)?.iter().map(|run| run.id.journal).chain(oldest).min();
-        Ok((!catalogue.detached(&self.snapshot, 1)?.is_empty(), oldest))
+        let oldest = catalog.all_runs(&self.snapshot)?.iter().map(|run| run.id.journal).chain(oldest).min();
+        Ok((!catalog.detached(&self.snapshot, 1)?.is_empty(), oldest))
     }
 
     pub(in crate::store) fn snapshot(&self) -> &TxnSnapshot {
@@ -108,8 +108,8 @@ impl ReadTxn {
     /// # Errors
     /// The catalog cannot be read.
     pub fn tables(&self) -> Result<Vec<TableInfo>, StoreError> {
-        let Some(catalogue) = self.snapshot.catalogue()? else { return Ok(Vec::new()) };
-        let all = catalogue.tables(&self.snapshot)?.into_iter();
+        let Some(catalog) = self.snapshot.catalog()? else { return Ok(Vec::new()) };
+        let all = catalog.tables(&self.snapshot)?.into_iter();
         Ok(TableInfo::all(all.map(|(name, entry)| (name, entry.types))))
     }
 
@@ -124,12 +124,12 @@ impl ReadTxn {
     /// The catalog cannot be read.
     pub fn tables_left(&self, mut lost: impl FnMut(StoreError)) -> Result<ReadTxn, StoreError> {
         let pages = self.snapshot();
-        let Some(catalogue) = pages.catalogue()? else { return Ok(ReadTxn { snapshot: pages.clone() }) };
+        let Some(catalog) = pages.catalog()? else { return Ok(ReadTxn { snapshot: pages.clone() }) };
         match pages.layers() {
             Err(e) if e.is_damage() => (),
             whole => return whole.map(|_| ReadTxn { snapshot: pages.clone() }),
         }
-        let layers = catalogue.journals(pages)?.into_iter().map(|journal| readable_layer(pages, journal, &mut lost));
+        let layers = catalog.journals(pages)?.into_iter().map(|journal| readable_layer(pages, journal, &mut lost));
         let layers = BufferLayers(layers.collect::<Result<_, _>>()?);
         Ok(ReadTxn { snapshot: TxnSnapshot::with_layers(pages.view.clone(), layers) })
     }

@@ -7,8 +7,8 @@ use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::runs;
 use crate::store::buffer::snapshot::{TxnSnapshot, fetch};
 use crate::store::buffer::stored::StoredTable;
-use crate::store::catalogue::TableEntry;
-use crate::store::catalogue::runs::SortedRun;
+use crate::store::catalog::TableEntry;
+use crate::store::catalog::runs::SortedRun;
 use crate::store::collections::ranges;
 use crate::store::error::StoreError;
 use crate::store::tree::diff::{self, Diff, KeySpan};
@@ -147,9 +147,9 @@ impl Comparison {
     /// Finds the tables that may have changed. `None` if that would take more than `most` page reads, or if the states
     /// do not share a catalog.
     pub fn changed_tables(&mut self, most: usize) -> Result<Option<ChangedTables>, StoreError> {
-        let Some(catalogue) = self.new.catalogue()? else { return Ok(None) };
+        let Some(catalog) = self.new.catalog()? else { return Ok(None) };
         let pages = self.pages()?;
-        if pages.len() > most || self.old.catalogue()? != Some(catalogue) {
+        if pages.len() > most || self.old.catalog()? != Some(catalog) {
             return Ok(None);
         }
         let old = self.old.layers()?.unwrap_or_default();
@@ -157,7 +157,7 @@ impl Comparison {
         let mut numbers = BTreeSet::new();
         numbers.extend(old.tables_beyond(&new).chain(new.tables_beyond(&old)));
         // Compare the lists of sorted runs, because a run may have lost keys before it was freed.
-        let old_runs = self.old.catalogue_of_runs()?.map_or(Ok(Vec::new()), |old| old.all_runs(&self.old))?;
+        let old_runs = self.old.catalog_of_runs()?.map_or(Ok(Vec::new()), |old| old.all_runs(&self.old))?;
         for runs in old_runs.chunk_by(|a, b| a.table == b.table) {
             if *self.new.runs(runs[0].table)? != *runs {
                 numbers.insert(runs[0].table);
@@ -170,7 +170,7 @@ impl Comparison {
                 bytes => numbers.extend(Node::open(&bytes?).ok().map(|node| node.place().table)),
             }
         }
-        Ok(Some((numbers, catalogue.changed_names(&self.old, &self.new, pages)?)))
+        Ok(Some((numbers, catalog.changed_names(&self.old, &self.new, pages)?)))
     }
 
     /// The entries in which the trees or the sorted runs differ, without the buffered ones.

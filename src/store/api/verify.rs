@@ -4,8 +4,8 @@ use crate::base::lsn::PageId;
 use crate::store::api::file_numbers;
 use crate::store::api::read::ReadTxn;
 use crate::store::background::reached::Reached;
-use crate::store::catalogue::count::check_count;
-use crate::store::catalogue::{Catalogue, old_files};
+use crate::store::catalog::count::check_count;
+use crate::store::catalog::{Catalog, old_files};
 use crate::store::error::StoreError;
 
 impl ReadTxn {
@@ -21,12 +21,12 @@ impl ReadTxn {
         // The pages in use that are not yet known to exist. The walk does not read the data of files and long values.
         let mut missing = Reached::default();
         reached.mark(PageId::ROOT)?;
-        if let Some(catalogue) = Catalogue::find(pages)? {
-            reached.mark_used(pages, catalogue, |table, entries| {
-                check_count(pages, catalogue, table.number, table.tree(), entries)
+        if let Some(catalog) = Catalog::find(pages)? {
+            reached.mark_used(pages, catalog, |table, entries| {
+                check_count(pages, catalog, table.number, table.tree(), entries)
             })?;
             missing = reached.clone();
-            catalogue.unused(pages)?.into_iter().try_for_each(|part| reached.mark_part(pages, part))?;
+            catalog.unused(pages)?.into_iter().try_for_each(|part| reached.mark_part(pages, part))?;
             file_numbers::check(self)?;
         } else {
             let (directories, parts) = old_files::all_pages(pages)?;

@@ -16,7 +16,7 @@ use crate::store::api::Store;
 use crate::store::api::read::{ReadTable, ReadTxn, TableInfo};
 use crate::store::buffer::snapshot::{SeenPages, TxnSnapshot};
 use crate::store::buffer::stored::StoredTable;
-use crate::store::catalogue::{Catalogue, Part, TableEntry, check_name, is_users};
+use crate::store::catalog::{Catalog, Part, TableEntry, check_name, is_users};
 use crate::store::commit::conflicts::OpenTxn;
 use crate::store::commit::direct::check_versions;
 use crate::store::commit::write_set::{Now, OpenedTable, WriteSet, reads_of};
@@ -66,7 +66,7 @@ pub struct WriteTxn {
     /// commits wait until this is dropped.
     turn: Option<HeldTurn>,
     seen: SeenPages,
-    catalogue: Catalogue,
+    catalog: Catalog,
     mtr: Mtr,
     tables: Mutex<BTreeMap<String, OpenedTable>>,
     /// The catalog's list of tables, if the transaction has read it.
@@ -107,7 +107,7 @@ impl Drop for Poison<'_> {
 impl WriteTxn {
     pub(in crate::store) fn begin(store: &Store, turn: Option<HeldTurn>) -> Result<WriteTxn, StoreError> {
         let inner = &store.inner;
-        let catalogue = inner.catalogue()?;
+        let catalog = inner.catalog()?;
         // Register for conflicts and begin the MTR before taking the view, so a commit or rewind in between is noticed.
         let open = inner.committer.conflicts.begin();
         let mtr = inner.volume.begin();
@@ -117,7 +117,7 @@ impl WriteTxn {
             open,
             turn,
             seen: SeenPages::default(),
-            catalogue,
+            catalog,
             mtr,
             tables: Mutex::default(),
             listed: Mutex::default(),
@@ -264,7 +264,7 @@ impl WriteTxn {
     /// # Errors
     /// The catalog cannot be read, or a table is open.
     pub fn tables(&self) -> Result<Vec<TableInfo>, StoreError> {
-        let before = self.catalogue.tables(&self.snapshot())?;
+        let before = self.catalog.tables(&self.snapshot())?;
         // Remember the list, so that a table created by another transaction causes a conflict.
         *self.listed.lock() = Some(before.clone());
         let mut all: BTreeMap<String, [String; 2]> =
@@ -313,7 +313,7 @@ impl WriteTxn {
             open: self.open,
             began: self.snapshot.into_inner().view.lsn(),
             mtr: self.mtr,
-            catalogue: self.catalogue,
+            catalog: self.catalog,
             seen: std::mem::take(&mut *self.seen.lock()),
             tables: self.tables.into_inner(),
             listed: self.listed.into_inner(),
@@ -330,7 +330,7 @@ impl WriteTxn {
         let inner = &self.store.inner;
         let _trees = inner.locks.lock_trees()?;
         let mut edit = Edit::new(&inner.volume, self.mtr.again());
-        let number = self.catalogue.new_number(&mut edit).map_err(|e| unless_rewound(e, &self.mtr))?;
+        let number = self.catalog.new_number(&mut edit).map_err(|e| unless_rewound(e, &self.mtr))?;
         drop(edit.finish().commit().map_err(of_commit)?);
         Ok(number)
     }
@@ -376,7 +376,7 @@ impl WriteTxn {
     pub(super) fn begin_staging(&self) -> Result<StagedPages, StoreError> {
         let inner = &self.store.inner;
         self.refusal_guard.get_or_init(|| inner.stager.guard());
-        inner.stager.begin_with_space(self.catalogue, &self.mtr)
+        inner.stager.begin_with_space(self.catalog, &self.mtr)
     }
 
     /// Marks the transaction as one that lets a later commit free pages, so that a full volume should accept it.

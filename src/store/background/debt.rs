@@ -10,8 +10,8 @@ use crate::store::background::free::Freeing;
 use crate::store::background::merger::Merger;
 use crate::store::buffer::pace::SPACE_AFTER_SHRINKING;
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::catalogue::debt::estimate_pages;
-use crate::store::catalogue::{Catalogue, Part};
+use crate::store::catalog::debt::estimate_pages;
+use crate::store::catalog::{Catalog, Part};
 use crate::store::error::StoreError;
 use crate::store::locks::Locks;
 use crate::volume::Volume;
@@ -81,15 +81,15 @@ impl DebtPayer {
 
     fn pay(&self, turnover: PageTurnover) -> Result<(), StoreError> {
         let pages = TxnSnapshot::new(self.volume.newest());
-        let Some(catalogue) = pages.catalogue()? else { return Ok(()) };
+        let Some(catalog) = pages.catalog()? else { return Ok(()) };
         let in_use = self.freeing.staged();
-        let mut parts = catalogue.unused(&pages)?;
+        let mut parts = catalog.unused(&pages)?;
         parts.retain(|part| !matches!(part, Part::Listed(list) if in_use.contains(list)));
         if !parts.is_empty() {
             self.freeing.free_soon();
         }
-        let journals = catalogue.journals(&pages)?.len();
-        if journals > 0 || pages.catalogue_of_runs()?.is_some() {
+        let journals = catalog.journals(&pages)?.len();
+        if journals > 0 || pages.catalog_of_runs()?.is_some() {
             // An earlier process may have left journals or runs, or a rewind may have brought them back.
             let mut state = self.locks.lock_newest();
             if !state.has_merger {
@@ -102,7 +102,7 @@ impl DebtPayer {
             // Estimating the unfreed pages takes reads, so skip that if this commit need not free any pages.
             unfreed: if turnover.pages_owed() > 0 { estimate_pages(&pages, parts)? } else { 0 },
             journals,
-            has_excess_runs: has_excess_runs(&pages, catalogue)?,
+            has_excess_runs: has_excess_runs(&pages, catalog)?,
         };
         // The view would keep a full volume from freeing space.
         drop(pages);
@@ -120,9 +120,9 @@ impl DebtPayer {
     }
 }
 
-fn has_excess_runs(pages: &TxnSnapshot, catalogue: Catalogue) -> Result<bool, StoreError> {
-    for runs in catalogue.all_runs(pages)?.chunk_by(|a, b| a.table == b.table) {
-        let entries = catalogue.tree_entry(pages, runs[0].table)?.and_then(|entry| entry.entries());
+fn has_excess_runs(pages: &TxnSnapshot, catalog: Catalog) -> Result<bool, StoreError> {
+    for runs in catalog.all_runs(pages)?.chunk_by(|a, b| a.table == b.table) {
+        let entries = catalog.tree_entry(pages, runs[0].table)?.and_then(|entry| entry.entries());
         if debt_rules::runs_exceed_bound(runs, entries.unwrap_or(0)) {
             return Ok(true);
         }

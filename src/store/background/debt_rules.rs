@@ -3,7 +3,7 @@
 //! Within the bound, the background threads do all the work. Beyond it, commits free twice as many pages as they
 //! allocate, so debt cannot make a store grow even if those threads never run.
 
-use crate::store::catalogue::runs::SortedRun;
+use crate::store::catalog::runs::SortedRun;
 
 /// The bytes of unfreed pages that any store may have, and the bytes that any table may have in sorted runs.
 const ALLOWANCE: u64 = 8 << 20;
@@ -97,7 +97,7 @@ pub(super) fn runs_exceed_bound(runs: &[SortedRun], tree_entries: u64) -> bool {
 mod tests {
     use super::*;
     use crate::base::lsn::PageId;
-    use crate::store::catalogue::runs::SortedRunId;
+    use crate::store::catalog::runs::SortedRunId;
     use crate::store::tree::Tree;
 
     #[test]

@@ -12,7 +12,7 @@ use crate::store::background::lifetime::Lifetime;
 use crate::store::background::removal_reserve::RemovalReserve;
 use crate::store::background::unreached::{self, FreeParts, LostParts};
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::catalogue::{Catalogue, Part};
+use crate::store::catalog::{Catalog, Part};
 use crate::store::error::StoreError;
 use crate::store::locks::Locks;
 use crate::store::tree::check;
@@ -83,21 +83,21 @@ impl FreeStep {
     }
 
     /// Frees the pages, and replaces the parts' catalog entries with entries for what remains.
-    fn free(self, catalogue: &Catalogue, edit: &mut Edit) -> Result<(), StoreError> {
-        self.entries.iter().try_for_each(|entry| catalogue.forget(edit, entry))?;
+    fn free(self, catalog: &Catalog, edit: &mut Edit) -> Result<(), StoreError> {
+        self.entries.iter().try_for_each(|entry| catalog.forget(edit, entry))?;
         for ((table, series), entries) in self.counted {
-            unreached::uncount(catalogue, edit, table, series, entries)?;
+            unreached::uncount(catalog, edit, table, series, entries)?;
         }
         let left = self.left;
         seeded_bug!(HalfFreed: left = Vec::new());
-        left.into_iter().try_for_each(|part| catalogue.detach(edit, part))?;
+        left.into_iter().try_for_each(|part| catalog.detach(edit, part))?;
         self.freed.into_iter().try_for_each(|page| edit.free(page))
     }
 }
 
 /// Frees some pages of the most recently removed data as part of `edit`, so that a full volume accepts the commit.
-pub(crate) fn free_at_once(catalogue: &Catalogue, edit: &mut Edit) -> Result<(), StoreError> {
-    FreeStep::of(edit, catalogue.detached(edit, STEP)?)?.free(catalogue, edit)
+pub(crate) fn free_at_once(catalog: &Catalog, edit: &mut Edit) -> Result<(), StoreError> {
+    FreeStep::of(edit, catalog.detached(edit, STEP)?)?.free(catalog, edit)
 }
 
 /// Whether the error means that a page has no good copy, and not merely that disks are unavailable.
@@ -109,7 +109,7 @@ fn is_lost(error: &StoreError) -> bool {
 struct Ready {
     /// An MTR begun before the state was read, so that it detects any later rewind.
     mtr: Mtr,
-    catalogue: Catalogue,
+    catalog: Catalog,
     step: FreeStep,
     /// The LSN of the state in which the parts were found.
     at: Lsn,
@@ -211,18 +211,18 @@ impl Freeing {
     /// Finds the next parts to free: abandoned staged pages, or else the most recently detached parts.
     fn find_parts(&self) -> Result<Option<FreeParts>, StoreError> {
         let before = TxnSnapshot::new(self.volume.newest());
-        let Some(catalogue) = Catalogue::find(&before)? else { return Ok(None) };
+        let Some(catalog) = Catalog::find(&before)? else { return Ok(None) };
         // Read the catalog's sets of staged pages both before and after reading which sets are in use. A set that
         // appears only in the second read is new, not abandoned.
-        let (before, in_use) = (catalogue.staged_lists(&before)?, self.staged.lock().clone());
+        let (before, in_use) = (catalog.staged_lists(&before)?, self.staged.lock().clone());
         let snapshot = TxnSnapshot::new(self.volume.newest());
-        let Some(catalogue) = Catalogue::find(&snapshot)? else { return Ok(None) };
-        let mut staged = catalogue.staged_lists(&snapshot)?.into_iter();
+        let Some(catalog) = Catalog::find(&snapshot)? else { return Ok(None) };
+        let mut staged = catalog.staged_lists(&snapshot)?.into_iter();
         let parts = match staged.find(|list| before.contains(list) && !in_use.contains(list)) {
-            Some(list) => vec![(Catalogue::staged_key(list), Part::Listed(list))],
-            None => catalogue.detached(&snapshot, STEP)?,
+            Some(list) => vec![(Catalog::staged_key(list), Part::Listed(list))],
+            None => catalog.detached(&snapshot, STEP)?,
         };
-        Ok((!parts.is_empty()).then_some(FreeParts { catalogue, parts, snapshot }))
+        Ok((!parts.is_empty()).then_some(FreeParts { catalog, parts, snapshot }))
     }
 
     /// Frees some pages of unused parts. Returns whether there were any.
@@ -252,12 +252,12 @@ impl Freeing {
     /// Prepares the next step. Unused pages never change, so they are read without the tree lock.
     fn next_step(&self) -> Result<Option<Ready>, StoreError> {
         let mtr = self.volume.begin();
-        let Some(FreeParts { catalogue, parts, snapshot }) = self.find_parts()? else { return Ok(None) };
+        let Some(FreeParts { catalog, parts, snapshot }) = self.find_parts()? else { return Ok(None) };
         let step = FreeStep::of(&snapshot, parts)?;
-        Ok(Some(Ready { mtr, catalogue, step, at: snapshot.view.lsn() }))
+        Ok(Some(Ready { mtr, catalog, step, at: snapshot.view.lsn() }))
     }
 
-    fn free(&self, Ready { mtr, catalogue, step, at }: Ready, pace: Pace) -> Result<(), StoreError> {
+    fn free(&self, Ready { mtr, catalog, step, at }: Ready, pace: Pace) -> Result<(), StoreError> {
         let trees = self.locks.lock_trees()?;
         // A commit on a full volume may have freed the same parts, and their page ids may have been reused.
         let are_gone = self.at_once.load(Ordering::SeqCst) > at.0;
@@ -267,7 +267,7 @@ impl Freeing {
         }
         let mut edit = Edit::new(&self.volume, mtr);
         let pages = step.freed.len() as u64;
-        step.free(&catalogue, &mut edit)?;
+        step.free(&catalog, &mut edit)?;
         let commit = edit.finish().append().map_err(of_commit)?;
         drop(trees);
         if pace != Pace::FullSpeed {
@@ -395,7 +395,7 @@ pub(crate) mod tests {
         {
             let _trees = inner.locks.lock_trees().unwrap();
             let mut edit = Edit::new(&inner.volume, inner.volume.begin());
-            free_at_once(&ready.catalogue, &mut edit).unwrap();
+            free_at_once(&ready.catalog, &mut edit).unwrap();
             let commit = edit.finish().commit().unwrap();
             inner.freeing.has_freed_at_once(commit.lsn());
         }

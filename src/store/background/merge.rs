@@ -22,8 +22,8 @@ use crate::store::buffer::registry::BufferRegistry;
 use crate::store::buffer::runs;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::buffer::sorted::{KeyRun, SortedKey, head_of};
-use crate::store::catalogue::runs::SortedRunId;
-use crate::store::catalogue::{Catalogue, is_users};
+use crate::store::catalog::runs::SortedRunId;
+use crate::store::catalog::{Catalog, is_users};
 use crate::store::error::StoreError;
 use crate::store::locks::Locks;
 use crate::store::locks::journals::Journals;
@@ -63,7 +63,7 @@ const STEP_RUN_BYTES: usize = 1 << 20;
 pub(crate) struct JournalMerge {
     /// The template for each step's MTR, so that steps fail after a rewind.
     mtr: Mtr,
-    catalogue: Catalogue,
+    catalog: Catalog,
     layer: BufferLayer,
     /// The LSN at which the journal was created.
     pub made_at: Lsn,
@@ -120,7 +120,7 @@ impl JournalMerge {
             return Ok(());
         }
         self.run_step_keys = None;
-        let counted = self.catalogue.tree_entry(pages, table)?.filter(|entry| entry.entries().is_some());
+        let counted = self.catalog.tree_entry(pages, table)?.filter(|entry| entry.entries().is_some());
         let Some(entry) = counted else { return Ok(()) };
         let keys = self.of_table();
         let sample = keys.iter().step_by(keys.len() / SAMPLED_ENTRIES + 1);
@@ -142,7 +142,7 @@ impl JournalMerge {
         let Some(least) = self.rules.leaves_for_run(share, &own_runs).filter(|_| is_within_bound) else {
             return Ok(());
         };
-        let runs = self.catalogue.all_runs(pages)?;
+        let runs = self.catalog.all_runs(pages)?;
         let unmerged = runs.iter().map(|run| run.bytes).fold(self.layer.size().bytes.into(), u64::saturating_add);
         // Like a journal, a run needs spare space, because its merge takes space before it frees any.
         if (needs_reserve || volume.has_space_for(4 * unmerged.min(1 << 56)))
@@ -169,7 +169,7 @@ impl JournalMerge {
     /// Plans a step within one table that changes at most `most` leaves. Returns the number of keys, and the leaves.
     fn plan(&self, pages: &TxnSnapshot, most: usize) -> Result<(usize, Vec<PageId>), StoreError> {
         let of_table = self.of_table();
-        let Some(entry) = self.catalogue.tree_entry(pages, of_table[0].table())? else {
+        let Some(entry) = self.catalog.tree_entry(pages, of_table[0].table())? else {
             return Ok((of_table.len(), Vec::new()));
         };
         let usual = pace::run_step_bytes(self.layer.buffer.journal.limits);
@@ -219,13 +219,13 @@ impl JournalMerge {
         let keys = &self.keys[self.done..][..count];
         let table = keys[0].table();
         // A table without a tree entry in the catalog was removed.
-        let Some(entry) = self.catalogue.tree_entry(edit, table)? else { return Ok(count) };
+        let Some(entry) = self.catalog.tree_entry(edit, table)? else { return Ok(count) };
         let journal = self.layer.buffer.journal;
         let step_bytes = match self.run_step_keys {
             Some(_) => pace::run_step_bytes(journal.limits),
             None => STEP_BYTES.min(journal.limits.bytes as usize / 8).max(1),
         };
-        let runs = self.catalogue.runs(edit, table)?;
+        let runs = self.catalog.runs(edit, table)?;
         let mut for_run: Vec<KeyChange<'_>> = Vec::new();
         let mut bytes = 0;
         let mut places = Vec::new();
@@ -256,10 +256,10 @@ impl JournalMerge {
         while done < changes.len() && effects.logged < step_bytes {
             done += entry.tree.change_leaf(edit, &changes[done..], &mut effects)?;
         }
-        self.catalogue.note_effects(edit, table, entry, &effects)?;
+        self.catalog.note_effects(edit, table, entry, &effects)?;
         let taken = for_run.partition_point(|(key, _)| changes.get(done).is_none_or(|(left, _)| key < left));
         let id = SortedRunId { journal: journal.number, level: 0 };
-        runs::append(&self.catalogue, edit, (table, id), &for_run[..taken])?;
+        runs::append(&self.catalog, edit, (table, id), &for_run[..taken])?;
         Ok(places.get(done).copied().unwrap_or(end))
     }
 
@@ -286,7 +286,7 @@ impl JournalMerge {
         let mut kept = Vec::new();
         for keys in self.keys[self.done..].chunk_by(|a, b| a.table() == b.table()) {
             // A table without a tree entry in the catalog was removed.
-            let table = self.catalogue.tree_entry(pages, keys[0].table())?;
+            let table = self.catalog.tree_entry(pages, keys[0].table())?;
             kept.extend(table.map(|table| keys.iter().map(move |key| (table.tree, key))));
         }
         for (tree, key) in kept.into_iter().flatten() {
@@ -404,12 +404,12 @@ impl MergeWorker {
         let pages = TxnSnapshot::new(self.volume.newest());
         let none = BufferLayers::default();
         let entries = || layers.entries_beyond(&none, true);
-        let catalogue = pages.catalogue()?.filter(|_| entries().all(|entry| entry.kind != JournalKind::Remove));
-        let Some(catalogue) = catalogue else { return Ok(false) };
+        let catalog = pages.catalog()?.filter(|_| entries().all(|entry| entry.kind != JournalKind::Remove));
+        let Some(catalog) = catalog else { return Ok(false) };
         let mut leaves = BTreeSet::new();
         for entry in entries().step_by(entries().count() / (4 * MANY_LEAVES) + 1) {
             // A table without a tree entry in the catalog was removed.
-            let Some(table) = catalogue.tree_entry(&pages, entry.table)? else { return Ok(false) };
+            let Some(table) = catalog.tree_entry(&pages, entry.table)? else { return Ok(false) };
             leaves.insert(table.tree.path_to(&pages, entry.key)?.leaf);
         }
         Ok(leaves.len() >= MANY_LEAVES)
@@ -417,7 +417,7 @@ impl MergeWorker {
 
     /// Frees space after a step found the volume full. Fails with the error `full` if nothing helps.
     fn free_space_for(&self, merge: &mut JournalMerge, steps: u64, full: StoreError) -> Result<(), StoreError> {
-        let detached = self.detach_replaced_values((merge.catalogue, &merge.mtr), &mut merge.checked);
+        let detached = self.detach_replaced_values((merge.catalog, &merge.mtr), &mut merge.checked);
         if self.freeing.has_freed_space(steps) || self.shrinker.gain_space()? {
             return Ok(());
         }
@@ -432,18 +432,18 @@ impl MergeWorker {
     /// full volume cannot wait for key order.
     fn detach_replaced_values(
         &self,
-        (catalogue, mtr): (Catalogue, &Mtr),
+        (catalog, mtr): (Catalog, &Mtr),
         checked: &mut BufferLayers,
     ) -> Result<(), StoreError> {
         let layers = self.locks.lock_commits(mtr)?.journals(&self.volume)?.layers();
         let mut pages = TxnSnapshot::new(self.volume.newest());
         for entry in layers.entries_beyond(checked, false).filter(|entry| entry.kind != JournalKind::Hide) {
-            let Some(table) = catalogue.tree_entry(&pages, entry.table)? else { continue };
+            let Some(table) = catalog.tree_entry(&pages, entry.table)? else { continue };
             match table.tree.get(&pages, entry.key) {
                 Ok(Some(Stored::Overflow { .. })) => {
                     // Drop the view, because it would keep the replaced values from being reclaimed.
                     drop(pages);
-                    self.detach_replaced((catalogue, mtr), entry)?;
+                    self.detach_replaced((catalog, mtr), entry)?;
                     pages = TxnSnapshot::new(self.volume.newest());
                 }
                 // Skip a damaged leaf. The merge in key order reports it when it reaches that leaf.
@@ -459,21 +459,21 @@ impl MergeWorker {
     /// journal.
     fn detach_replaced(
         &self,
-        (catalogue, mtr): (Catalogue, &Mtr),
+        (catalog, mtr): (Catalog, &Mtr),
         JournalEntry { table, key, .. }: JournalEntry<'_>,
     ) -> Result<(), StoreError> {
         // Hold the tree lock, so that no commit writes a newer value to the tree before this older entry is applied.
         let _trees = self.locks.lock_trees()?;
         let layers = self.locks.lock_commits(mtr)?.journals(&self.volume)?.layers();
         let mut edit = Edit::new(&self.volume, mtr.again());
-        let Some((newest, entry)) = layers.find(table, key).zip(catalogue.tree_entry(&edit, table)?) else {
+        let Some((newest, entry)) = layers.find(table, key).zip(catalog.tree_entry(&edit, table)?) else {
             return Ok(());
         };
         let mut effects = TreeEffects::default();
         entry.tree.change_leaf(&mut edit, &[(key, newest.written())], &mut effects)?;
-        effects.overflow.iter().try_for_each(|(len, root)| catalogue.detach_overflow(&mut edit, *len, *root))?;
+        effects.overflow.iter().try_for_each(|(len, root)| catalog.detach_overflow(&mut edit, *len, *root))?;
         if edit.must_free {
-            catalogue.set_tree_entry(&mut edit, table, entry.grown(effects.growth))?;
+            catalog.set_tree_entry(&mut edit, table, entry.grown(effects.growth))?;
             edit.mtr().detaches();
             drop(edit.finish().commit().map_err(of_commit)?);
             self.freeing.free_soon();
@@ -487,16 +487,16 @@ impl MergeWorker {
         let _trees = self.locks.lock_trees()?;
         let mut state = self.locks.lock_commits(edit.mtr())?;
         // Another call may have read the journals meanwhile.
-        let Some(catalogue) = state.catalogue(&self.volume)?.filter(|_| state.journals.is_none()) else {
+        let Some(catalog) = state.catalog(&self.volume)?.filter(|_| state.journals.is_none()) else {
             return Ok(());
         };
-        if catalogue.tables(&edit)?.iter().any(|(name, _)| is_users(name)) {
+        if catalog.tables(&edit)?.iter().any(|(name, _)| is_users(name)) {
             return Err(reason);
         }
         let mut broken = Vec::new();
-        for journal in catalogue.journals(&edit)? {
+        for journal in catalog.journals(&edit)? {
             broken.extend(ListedPages::of(&edit, &journal)?.broken);
-            catalogue.remove_journal(&mut edit, &journal)?;
+            catalog.remove_journal(&mut edit, &journal)?;
         }
         let mut mtr = edit.finish();
         for (list, _) in broken {
@@ -524,7 +524,7 @@ impl MergeWorker {
         let mut state = self.locks.lock_newest();
         let mtr = self.volume.begin();
         state.follow(mtr.timeline());
-        let Some(catalogue) = state.catalogue(&self.volume)? else { return Ok(None) };
+        let Some(catalog) = state.catalog(&self.volume)? else { return Ok(None) };
         let journals = state.journals(&self.volume)?;
         if journals.closed.is_empty() && journals.open.as_ref().is_some_and(|open| open.buffer.journal.made_at < before)
         {
@@ -539,7 +539,7 @@ impl MergeWorker {
         let keys = layer.buffer.one_run(layer.end);
         Ok(Some(JournalMerge {
             mtr,
-            catalogue,
+            catalog,
             has_reserve: layer.inserts_to_reserve_for() > 0,
             needs_reserve: false,
             layer,
@@ -606,8 +606,8 @@ impl MergeWorker {
         }
         let done = merge.apply(&mut edit, &layers, count)?;
         let table = merge.keys[merge.done].table();
-        if merge.catalogue.tree_entry(&edit, table)?.is_some_and(|entry| entry.entries().is_none()) {
-            self.recounter.count_soon(merge.catalogue, table);
+        if merge.catalog.tree_entry(&edit, table)?.is_some_and(|entry| entry.entries().is_none()) {
+            self.recounter.count_soon(merge.catalog, table);
         }
         let must_free = edit.must_free;
         let filtered = self.worth_filters(&edit).filter(|_| merge.run_step_keys.is_none());
@@ -658,11 +658,11 @@ impl MergeWorker {
         if left.is_empty() {
             merge.damage = None;
         } else {
-            journals.ensure_capacity(&self.volume, (merge.catalogue, &merge.mtr), left.size(), true)?;
+            journals.ensure_capacity(&self.volume, (merge.catalog, &merge.mtr), left.size(), true)?;
         }
         let mut edit = Edit::new(&self.volume, merge.mtr.again());
-        journals.has_runs = Catalogue::has_runs(&edit)?;
-        merge.catalogue.remove_journal(&mut edit, &merge.layer.buffer.journal)?;
+        journals.has_runs = Catalog::has_runs(&edit)?;
+        merge.catalog.remove_journal(&mut edit, &merge.layer.buffer.journal)?;
         edit.mtr().detaches();
         let commit = journals.append(edit.finish(), self.volume.page_size(), &left).map_err(of_commit)?;
         journals.remove_oldest();

@@ -4,7 +4,7 @@ use crate::base::lsn::PageId;
 use crate::store::buffer::registry::check_journal;
 use crate::store::buffer::runs;
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::catalogue::{Catalogue, Part, TableEntry};
+use crate::store::catalog::{Catalog, Part, TableEntry};
 use crate::store::error::StoreError;
 use crate::store::tree::Tree;
 use crate::store::tree::check::below;
@@ -58,22 +58,22 @@ impl Reached {
     pub fn mark_used(
         &mut self,
         pages: &TxnSnapshot,
-        catalogue: Catalogue,
+        catalog: Catalog,
         mut each: impl FnMut(&TableEntry, u64) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        self.check_tree(pages, catalogue.tree(), Catalogue::NUMBER)?;
-        for (_, table) in catalogue.tables(pages)? {
+        self.check_tree(pages, catalog.tree(), Catalog::NUMBER)?;
+        for (_, table) in catalog.tables(pages)? {
             let entries = self.check_tree(pages, table.tree(), table.number)?;
             each(&table, entries)?;
         }
-        for run in catalogue.all_runs(pages)? {
-            if pages.catalogue_of_runs()?.is_none() || catalogue.tree_entry(pages, run.table)?.is_none() {
+        for run in catalog.all_runs(pages)? {
+            if pages.catalog_of_runs()?.is_none() || catalog.tree_entry(pages, run.table)?.is_none() {
                 return Err(StoreError::Damaged { page: run.tree.root, what: "no table refers to its sorted run" });
             }
             run.all_trees().try_for_each(|tree| self.check_tree(pages, tree, run.table).map(drop))?;
             runs::check(pages, &run)?;
         }
-        for journal in catalogue.journals(pages)? {
+        for journal in catalog.journals(pages)? {
             check_journal(pages, &journal).map_err(StoreError::of_journal)?;
             self.mark_part(pages, Part::Listed(journal.list))?;
         }

@@ -7,8 +7,8 @@ use crate::base::locks::Mutex;
 use crate::engine::disk::limits::start_thread;
 use crate::store::background::lifetime::Lifetime;
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::catalogue::count::true_count;
-use crate::store::catalogue::{Catalogue, TreeEntry, is_users};
+use crate::store::catalog::count::true_count;
+use crate::store::catalog::{Catalog, TreeEntry, is_users};
 use crate::store::error::StoreError;
 use crate::store::locks::Locks;
 use crate::store::tree::edit::{Edit, of_commit};
@@ -41,23 +41,23 @@ impl Recounter {
     }
 
     /// Counts all tables that have no count, unless earlier releases can still read the store.
-    pub fn count_all(&self, catalogue: Catalogue) -> Result<(), StoreError> {
+    pub fn count_all(&self, catalog: Catalog) -> Result<(), StoreError> {
         let pages = TxnSnapshot::new(self.volume.newest());
-        let tables = if Catalogue::has_counts(&pages)? { catalogue.tables(&pages)? } else { Vec::new() };
+        let tables = if Catalog::has_counts(&pages)? { catalog.tables(&pages)? } else { Vec::new() };
         drop(pages);
         for (name, table) in tables.into_iter().filter(|(name, _)| is_users(name)) {
-            self.change_count(catalogue, self.volume.begin(), |edit| {
-                let is_same = catalogue.table(edit, &name)?.is_some_and(|now| now == table);
-                let has_none = is_same && catalogue.tree_entry(edit, table.number)?.is_none();
+            self.change_count(catalog, self.volume.begin(), |edit| {
+                let is_same = catalog.table(edit, &name)?.is_some_and(|now| now == table);
+                let has_none = is_same && catalog.tree_entry(edit, table.number)?.is_none();
                 Ok(has_none.then(|| (table.number, TreeEntry::uncounted(table.tree()))))
             })?;
-            self.count_table(catalogue, table.number)?;
+            self.count_table(catalog, table.number)?;
         }
         Ok(())
     }
 
     /// Counts a table in the background, unless another one is being counted.
-    pub fn count_soon(self: &Arc<Self>, catalogue: Catalogue, table: u32) {
+    pub fn count_soon(self: &Arc<Self>, catalog: Catalog, table: u32) {
         let mut last = self.ended.lock();
         let is_running = last.as_ref().is_some_and(|ended| ended.try_recv() == Err(TryRecvError::Empty));
         if is_running || self.volume.is_driven() || !self.begun.lock().insert(table) {
@@ -69,7 +69,7 @@ impl Recounter {
             // Dropped last, when the thread no longer keeps the volume open.
             let _running = running;
             // Ignore errors: without a count, `len` reads the table and encounters the same error.
-            drop(weak.pin().map(|recounter| recounter.count_table(catalogue, table)));
+            drop(weak.pin().map(|recounter| recounter.count_table(catalog, table)));
         };
         if start_thread("quorate-count", 512 << 10, Duration::ZERO, count).is_ok() {
             *last = Some(ended);
@@ -77,32 +77,32 @@ impl Recounter {
     }
 
     /// Reads all leaves of a table that has no count, and commits the count. It gives up when the store is dropped.
-    fn count_table(&self, catalogue: Catalogue, table: u32) -> Result<(), StoreError> {
+    fn count_table(&self, catalog: Catalog, table: u32) -> Result<(), StoreError> {
         let mtr = self.volume.begin();
         let pages = TxnSnapshot::new(self.volume.newest());
-        let Some(then) = catalogue.tree_entry(&pages, table)?.filter(|entry| entry.entries().is_none()) else {
+        let Some(then) = catalog.tree_entry(&pages, table)?.filter(|entry| entry.entries().is_none()) else {
             return Ok(());
         };
-        let Some(count) = true_count(&pages, catalogue, table, then, || self.lifetime.is_over())? else {
+        let Some(count) = true_count(&pages, catalog, table, then, || self.lifetime.is_over())? else {
             return Ok(());
         };
         drop(pages);
-        self.change_count(catalogue, mtr, |edit| {
-            Ok(catalogue.tree_entry(edit, table)?.and_then(|now| now.corrected(then, count)).map(|now| (table, now)))
+        self.change_count(catalog, mtr, |edit| {
+            Ok(catalog.tree_entry(edit, table)?.and_then(|now| now.corrected(then, count)).map(|now| (table, now)))
         })
     }
 
     /// Commits the tree entry that `change` computes from the newest state, if any.
     fn change_count(
         &self,
-        catalogue: Catalogue,
+        catalog: Catalog,
         mtr: Mtr,
         change: impl FnOnce(&Edit) -> Result<Option<(u32, TreeEntry)>, StoreError>,
     ) -> Result<(), StoreError> {
         let trees = self.locks.lock_trees()?;
         let mut edit = Edit::new(&self.volume, mtr);
         let Some((table, entry)) = change(&edit)? else { return Ok(()) };
-        catalogue.set_tree_entry(&mut edit, table, entry)?;
+        catalog.set_tree_entry(&mut edit, table, entry)?;
         let commit = edit.finish().commit().map_err(of_commit)?;
         drop(trees);
         Ok(commit.wait()?)

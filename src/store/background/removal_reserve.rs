@@ -68,15 +68,15 @@ impl RemovalReserve {
 }
 
 fn bytes_in_runs(pages: &TxnSnapshot) -> Result<u64, StoreError> {
-    let Some(catalogue) = pages.catalogue_of_runs()? else { return Ok(0) };
-    Ok(catalogue.all_runs(pages)?.iter().map(|run| run.bytes).fold(0, u64::saturating_add))
+    let Some(catalog) = pages.catalog_of_runs()? else { return Ok(0) };
+    Ok(catalog.all_runs(pages)?.iter().map(|run| run.bytes).fold(0, u64::saturating_add))
 }
 
 /// The approximate bytes of a journal that removes every key of the trees and the sorted runs.
 fn bytes_to_remove_all(pages: &TxnSnapshot) -> Result<u64, StoreError> {
-    let Some(catalogue) = pages.catalogue()? else { return Ok(0) };
-    let in_trees = catalogue.tree_entries(pages)?.into_iter().map(|entry| (entry.tree, entry.entries().unwrap_or(0)));
-    let in_runs = catalogue.all_runs(pages)?.into_iter().map(|run| (run.tree, run.entries));
+    let Some(catalog) = pages.catalog()? else { return Ok(0) };
+    let in_trees = catalog.tree_entries(pages)?.into_iter().map(|entry| (entry.tree, entry.entries().unwrap_or(0)));
+    let in_runs = catalog.all_runs(pages)?.into_iter().map(|run| (run.tree, run.entries));
     let mut trees: Vec<_> = in_trees.chain(in_runs).filter(|(_, entries)| *entries >= ENTRIES_LEAST).collect();
     trees.sort_by_key(|(_, entries)| Reverse(*entries));
     let mut key_len = 0;

@@ -7,8 +7,8 @@ use crate::base::locks::Mutex;
 use crate::store::background::free::Freeing;
 use crate::store::buffer::runs;
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::catalogue::Catalogue;
-use crate::store::catalogue::runs::SortedRun;
+use crate::store::catalog::Catalog;
+use crate::store::catalog::runs::SortedRun;
 use crate::store::collections::ranges::key_after;
 use crate::store::error::StoreError;
 use crate::store::locks::Locks;
@@ -56,17 +56,17 @@ impl ReplacedValues {
         let mut search = self.search.lock();
         let mtr = self.volume.begin();
         let pages = TxnSnapshot::new(self.volume.newest());
-        let Some(catalogue) = pages.catalogue_of_runs()? else { return Ok(false) };
-        let runs = catalogue.all_runs(&pages)?;
+        let Some(catalog) = pages.catalog_of_runs()? else { return Ok(false) };
+        let runs = catalog.all_runs(&pages)?;
         if search.timeline != mtr.timeline() || search.next.is_none() && search.runs != runs {
             *search = RunSearch { timeline: mtr.timeline(), runs: runs.clone(), next: Some(TableKey::default()) };
         }
         let Some(from) = &search.next else { return Ok(false) };
-        let (found, next) = find(&pages, catalogue, &runs, from)?;
+        let (found, next) = find(&pages, catalog, &runs, from)?;
         // The view would keep the values from being reclaimed.
         drop(pages);
         for (done, key) in found.iter().enumerate() {
-            match self.detach(catalogue, &mtr, key) {
+            match self.detach(catalog, &mtr, key) {
                 // Freeing the values detached so far may make space for the others.
                 Err(e) if e.is_full() => return Ok(done > 0),
                 detached => detached?,
@@ -78,12 +78,12 @@ impl ReplacedValues {
 
     /// Applies the runs' entry for a key to the tree, if the tree has a long value for the key. The entry stays in its
     /// run.
-    fn detach(&self, catalogue: Catalogue, mtr: &Mtr, (table, key): &TableKey) -> Result<(), StoreError> {
+    fn detach(&self, catalog: Catalog, mtr: &Mtr, (table, key): &TableKey) -> Result<(), StoreError> {
         // The tree lock keeps commits from deleting keys from the runs meanwhile.
         let _trees = self.locks.lock_trees()?;
         let mut edit = Edit::new(&self.volume, mtr.again());
-        let newest = runs::get(&edit, &catalogue.runs(&edit, *table)?, key)?;
-        let Some((newest, entry)) = newest.zip(catalogue.tree_entry(&edit, *table)?) else { return Ok(()) };
+        let newest = runs::get(&edit, &catalog.runs(&edit, *table)?, key)?;
+        let Some((newest, entry)) = newest.zip(catalog.tree_entry(&edit, *table)?) else { return Ok(()) };
         let value = match &newest {
             Some(Stored::Inline(value)) => Some(&value[..]),
             None => None,
@@ -92,7 +92,7 @@ impl ReplacedValues {
         };
         let mut effects = TreeEffects::default();
         entry.tree.change_leaf(&mut edit, &[(key, value)], &mut effects)?;
-        catalogue.note_effects(&mut edit, *table, entry, &effects)?;
+        catalog.note_effects(&mut edit, *table, entry, &effects)?;
         if edit.must_free {
             edit.mtr().detaches();
             // No need to wait: the step that frees the value comes later in the log.
@@ -107,7 +107,7 @@ impl ReplacedValues {
 /// read are passed over: the merge reports them.
 fn find(
     pages: &TxnSnapshot,
-    catalogue: Catalogue,
+    catalog: Catalog,
     runs: &[SortedRun],
     from: &TableKey,
 ) -> Result<(Vec<TableKey>, Option<TableKey>), StoreError> {
@@ -115,7 +115,7 @@ fn find(
     let mut looked_up = 0;
     for runs in runs.chunk_by(|a, b| a.table == b.table).filter(|runs| runs[0].table >= from.0) {
         let table = runs[0].table;
-        let Some(entry) = catalogue.tree_entry(pages, table)? else { continue };
+        let Some(entry) = catalog.tree_entry(pages, table)? else { continue };
         let first = if table == from.0 { from.1.clone() } else { Vec::new() };
         let mut entries = runs::union(None, runs, &(first, None));
         while let Some((key, _)) = unless_damaged(entries.next_change(pages))? {

@@ -14,8 +14,8 @@ use crate::store::buffer::pace;
 use crate::store::buffer::registry::BufferRegistry;
 use crate::store::buffer::runs::{self, LONG_VALUE};
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::catalogue::Catalogue;
-use crate::store::catalogue::runs::SortedRun;
+use crate::store::catalog::Catalog;
+use crate::store::catalog::runs::SortedRun;
 use crate::store::collections::ranges::{RangeEnd, key_after};
 use crate::store::error::StoreError;
 use crate::store::locks::Locks;
@@ -36,7 +36,7 @@ const STEP_LEAF_BYTES: usize = 256 << 10;
 
 /// A merge of sorted runs, in progress.
 struct RunMerge {
-    catalogue: Catalogue,
+    catalog: Catalog,
     table: u32,
     plan: RunPlan,
     /// All keys below this key have been copied.
@@ -50,7 +50,7 @@ struct RunMerge {
 impl RunMerge {
     /// The source runs that still exist. There are none if the table was removed or loaded.
     fn sources(&self, pages: &impl ReadPages) -> Result<Vec<SortedRun>, StoreError> {
-        let mut runs = self.catalogue.runs(pages, self.table)?;
+        let mut runs = self.catalog.runs(pages, self.table)?;
         runs.retain(|run| self.plan.sources.contains(&run.id));
         Ok(runs)
     }
@@ -62,7 +62,7 @@ impl RunMerge {
     /// Prefetches up to `bytes` of the next leaves that will receive entries. Returns the lowest key after those
     /// leaves.
     fn read_ahead(&self, pages: &TxnSnapshot, bytes: usize) -> Result<Option<Vec<u8>>, StoreError> {
-        let table = self.catalogue.tree_entry(pages, self.table)?.filter(|_| self.plan.target.is_none());
+        let table = self.catalog.tree_entry(pages, self.table)?.filter(|_| self.plan.target.is_none());
         let Some(table) = table else { return Ok(None) };
         let mut entries = self.entries(pages, None)?;
         let mut leaves = Vec::new();
@@ -82,7 +82,7 @@ impl RunMerge {
 
     /// Writes a prefix of `entries` to the merge's target, and returns its length.
     fn write(&self, edit: &mut Edit, entries: &[UnionChange]) -> Result<usize, StoreError> {
-        let root = self.catalogue.tree().root;
+        let root = self.catalog.tree().root;
         let changes = entries.iter().map(|(key, value)| match value {
             Some(Stored::Inline(value)) => Ok((&key[..], Some(&value[..]))),
             None => Ok((&key[..], None)),
@@ -93,16 +93,16 @@ impl RunMerge {
             return Err(OUT_OF_ORDER.at(root));
         }
         if let Some(id) = self.plan.target {
-            return runs::append(&self.catalogue, edit, (self.table, id), &changes).map(|()| changes.len());
+            return runs::append(&self.catalog, edit, (self.table, id), &changes).map(|()| changes.len());
         }
-        let Some(table) = self.catalogue.tree_entry(edit, self.table)? else { return Ok(changes.len()) };
+        let Some(table) = self.catalog.tree_entry(edit, self.table)? else { return Ok(changes.len()) };
         let mut effects = TreeEffects::default();
         let mut done = 0;
         // A commit may have spread these keys over many more leaves since `read_ahead`.
         while done < changes.len() && edit.changed_bytes() < 4 * STEP_LEAF_BYTES {
             done += table.tree.change_leaf(edit, &changes[done..], &mut effects)?;
         }
-        self.catalogue.note_effects(edit, self.table, table, &effects).map(|()| done)
+        self.catalog.note_effects(edit, self.table, table, &effects).map(|()| done)
     }
 }
 
@@ -178,9 +178,9 @@ impl RunMerger {
     fn plan(&mut self, mtr: &Mtr, before: Lsn) -> Result<(), StoreError> {
         let schedule = &mut self.schedule;
         let mut state = self.locks.lock_commits(mtr)?;
-        let Some(catalogue) = state.catalogue(&self.volume)? else { return Ok(()) };
+        let Some(catalog) = state.catalog(&self.volume)? else { return Ok(()) };
         let journals = state.journals(&self.volume)?;
-        journals.has_runs = journals.has_runs && Catalogue::has_runs(&TxnSnapshot::new(self.volume.newest()))?;
+        journals.has_runs = journals.has_runs && Catalog::has_runs(&TxnSnapshot::new(self.volume.newest()))?;
         if !journals.has_runs {
             schedule.merges.clear();
             return Ok(());
@@ -194,7 +194,7 @@ impl RunMerger {
         }
         let pages = TxnSnapshot::new(self.volume.newest());
         self.freeing.reserve.resize_for_runs(&pages);
-        let mut all = catalogue.all_runs(&pages)?;
+        let mut all = catalog.all_runs(&pages)?;
         // Skip a sorted run whose source journal still exists, because the run may get more entries.
         all.retain(|run| oldest.is_none_or(|oldest| run.id.journal < oldest));
         let registry = BufferRegistry::of(&pages.view);
@@ -205,7 +205,7 @@ impl RunMerger {
                 runs,
                 busy: plans().map(|plan| plan.target.unwrap_or(*plan.sources.end())).max(),
                 is_tree_busy: !is_awaited && plans().any(|plan| plan.target.is_none()),
-                tree_entries: catalogue.tree_entry(&pages, table)?.and_then(|entry| entry.entries()).unwrap_or(0),
+                tree_entries: catalog.tree_entry(&pages, table)?.and_then(|entry| entry.entries()).unwrap_or(0),
                 waste: registry.run_waste.of(table),
                 oldest_journal: oldest.filter(|_| !is_awaited),
             });
@@ -217,7 +217,7 @@ impl RunMerger {
             if plan.target.is_none() {
                 schedule.merges.retain(|merge| merge.table != table);
             }
-            schedule.merges.push(RunMerge { catalogue, table, plan, from: Vec::new(), steps: 0.0, is_awaited });
+            schedule.merges.push(RunMerge { catalog, table, plan, from: Vec::new(), steps: 0.0, is_awaited });
         }
         schedule.planned_at = oldest;
         schedule.awaited_below = schedule.awaited_below.max(before);
@@ -319,14 +319,9 @@ impl RunMerger {
         let mut edit = Edit::new(&self.volume, mtr.again());
         let sources = merge.sources(&edit)?;
         if is_end {
-            merge.catalogue.remove_runs(&mut edit, &sources)?;
+            merge.catalog.remove_runs(&mut edit, &sources)?;
         } else {
-            runs::remove_range(
-                &merge.catalogue,
-                &mut edit,
-                &sources,
-                (Bound::Unbounded, Bound::Excluded(&merge.from)),
-            )?;
+            runs::remove_range(&merge.catalog, &mut edit, &sources, (Bound::Unbounded, Bound::Excluded(&merge.from)))?;
         }
         let commit = self.append(edit)?;
         drop(trees);

@@ -3,7 +3,7 @@
 //! An entry is written once per level of runs, and the tree is rewritten only when it can grow by a fixed share. So n
 //! inserts cost O(n log n).
 
-use crate::store::catalogue::runs::{RUN_LEVEL_MAX, SortedRun, SortedRunId};
+use crate::store::catalog::runs::{RUN_LEVEL_MAX, SortedRun, SortedRunId};
 use std::ops::RangeInclusive;
 
 /// No journal adds a run to a table that already has this many.

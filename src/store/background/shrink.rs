@@ -17,7 +17,7 @@ use crate::store::buffer::journal::JournalKind;
 use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::runs;
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::catalogue::{Catalogue, TreeEntry, is_users};
+use crate::store::catalog::{Catalog, TreeEntry, is_users};
 use crate::store::error::StoreError;
 use crate::store::locks::Locks;
 use crate::store::tree::Tree;
@@ -88,17 +88,17 @@ impl ShrunkLeaf {
     /// Computes the shrunk form of `page`. Returns None unless it is a live leaf of a user table.
     fn of(
         pages: &impl ReadPages,
-        catalogue: Catalogue,
+        catalog: Catalog,
         layers: &BufferLayers,
         page: PageId,
     ) -> Result<Option<ShrunkLeaf>, StoreError> {
         let bytes = pages.read(page)?;
         let Some(node) = Node::open(&bytes).ok().filter(Node::is_leaf) else { return Ok(None) };
         let table = node.place().table;
-        let Some((first, entry)) = node.entry(0).ok().zip(catalogue.tree_entry(pages, table)?) else { return Ok(None) };
+        let Some((first, entry)) = node.entry(0).ok().zip(catalog.tree_entry(pages, table)?) else { return Ok(None) };
         // A block of a file may look like a leaf, and so does a leaf that is staged or detached.
         let mut owner = None;
-        for tree in trees_of(pages, catalogue, table, entry)? {
+        for tree in trees_of(pages, catalog, table, entry)? {
             if owner.is_none() && tree.path_to(pages, &first.key())?.leaf == page {
                 owner = Some(tree);
             }
@@ -107,7 +107,7 @@ impl ShrunkLeaf {
         let mut leaf =
             ShrunkLeaf { table, entry, tree, image: None, removed: Vec::new(), effects: TreeEffects::default() };
         let mut kept = Vec::new();
-        let own_runs = catalogue.runs(pages, table)?;
+        let own_runs = catalog.runs(pages, table)?;
         let has_removals = own_runs.iter().any(|run| run.removed.is_some());
         for cell in node.entries(0..node.len()).map_err(|damage| damage.at(page))? {
             let key = cell.key();
@@ -128,7 +128,7 @@ impl ShrunkLeaf {
         Ok(Some(leaf))
     }
 
-    fn write(self, edit: &mut Edit, catalogue: Catalogue, page: PageId) -> Result<(), StoreError> {
+    fn write(self, edit: &mut Edit, catalog: Catalog, page: PageId) -> Result<(), StoreError> {
         if let Some(image) = self.image {
             edit.replace(page, image);
         } else {
@@ -137,7 +137,7 @@ impl ShrunkLeaf {
         }
         // The entries of a run are not counted, and have no long values.
         if self.tree == self.entry.tree {
-            catalogue.note_effects(edit, self.table, self.entry, &self.effects)
+            catalog.note_effects(edit, self.table, self.entry, &self.effects)
         } else {
             Ok(())
         }
@@ -145,13 +145,8 @@ impl ShrunkLeaf {
 }
 
 /// The tree of a table, and those of its sorted runs.
-fn trees_of(
-    pages: &impl ReadPages,
-    catalogue: Catalogue,
-    table: u32,
-    entry: TreeEntry,
-) -> Result<Vec<Tree>, StoreError> {
-    Ok([entry.tree].into_iter().chain(catalogue.runs(pages, table)?.iter().map(|run| run.tree)).collect())
+fn trees_of(pages: &impl ReadPages, catalog: Catalog, table: u32, entry: TreeEntry) -> Result<Vec<Tree>, StoreError> {
+    Ok([entry.tree].into_iter().chain(catalog.runs(pages, table)?.iter().map(|run| run.tree)).collect())
 }
 
 /// One pass of leaf shrinking over the ranges of log that can be freed.
@@ -277,8 +272,8 @@ impl Shrinker {
 
     fn has_users_tables(&self) -> Result<bool, StoreError> {
         let pages = TxnSnapshot::new(self.volume.newest());
-        let Some(catalogue) = pages.catalogue()? else { return Ok(false) };
-        Ok(catalogue.tables(&pages)?.iter().any(|(name, _)| is_users(name)))
+        let Some(catalog) = pages.catalog()? else { return Ok(false) };
+        Ok(catalog.tables(&pages)?.iter().any(|(name, _)| is_users(name)))
     }
 
     /// The ranges of log that a new pass tries to free. Those with sampled removed keys come first. Otherwise older
@@ -294,12 +289,12 @@ impl Shrinker {
     fn images_of_removed(&self) -> Result<BTreeSet<Lsn>, StoreError> {
         let pages = TxnSnapshot::new(self.volume.newest());
         let mut images = BTreeSet::new();
-        let Some((catalogue, layers)) = pages.catalogue()?.zip(pages.layers()?) else { return Ok(images) };
+        let Some((catalog, layers)) = pages.catalog()?.zip(pages.layers()?) else { return Ok(images) };
         let none = BufferLayers::default();
         let removed = || layers.entries_beyond(&none, true).filter(|entry| entry.kind == JournalKind::Remove);
         for entry in removed().step_by(removed().count() / SAMPLED_KEYS + 1) {
-            let Some(table) = catalogue.tree_entry(&pages, entry.table)? else { continue };
-            for tree in trees_of(&pages, catalogue, entry.table, table)? {
+            let Some(table) = catalog.tree_entry(&pages, entry.table)? else { continue };
+            for tree in trees_of(&pages, catalog, entry.table, table)? {
                 if unless_damaged(tree.get(&pages, entry.key))?.is_some() {
                     images.extend(self.volume.cleaner().image_of(tree.path_to(&pages, entry.key)?.leaf));
                 }
@@ -343,14 +338,14 @@ impl Shrinker {
     fn rewrite(&self, unit: &UnitContents, is_worth: fn(UnitCost, u64) -> bool) -> Result<Option<u64>, StoreError> {
         let mtr = self.volume.begin();
         let pages = TxnSnapshot::new(self.volume.newest());
-        let Some(catalogue) = pages.catalogue()? else { return Ok(None) };
+        let Some(catalog) = pages.catalog()? else { return Ok(None) };
         let layers = pages.layers()?.unwrap_or_default();
         let mut cost = UnitCost { others: unit.delta_bytes, ..UnitCost::default() };
         let mut leaves = Vec::new();
         let mut shorter = 0;
         for &page in unit.images.iter().filter(|page| pages.view.state().head(**page).is_some()) {
             let before = self.volume.shortest_image(&pages.read(page)?);
-            let Some(leaf) = ShrunkLeaf::of(&pages, catalogue, &layers, page)? else {
+            let Some(leaf) = ShrunkLeaf::of(&pages, catalog, &layers, page)? else {
                 cost.others += before;
                 continue;
             };
@@ -374,7 +369,7 @@ impl Shrinker {
             });
             let count = sums.take_while(|sum| *sum <= MTR_BYTES).count();
             let batch = rest.split_off(..count).unwrap_or_default().iter().map(|(page, _)| *page);
-            match self.write_leaves((catalogue, &mtr), batch, cost.others.min(MTR_BYTES) as u32) {
+            match self.write_leaves((catalog, &mtr), batch, cost.others.min(MTR_BYTES) as u32) {
                 Err(e) if e.is_full() => return Ok(None),
                 written => written?,
             }
@@ -385,7 +380,7 @@ impl Shrinker {
 
     fn write_leaves(
         &self,
-        (catalogue, mtr): (Catalogue, &Mtr),
+        (catalog, mtr): (Catalog, &Mtr),
         leaves: impl Iterator<Item = PageId>,
         for_cleaner: u32,
     ) -> Result<(), StoreError> {
@@ -396,8 +391,8 @@ impl Shrinker {
         edit.mtr().uses_reserve(ReserveUse::Rewrite { for_cleaner });
         for page in leaves {
             // Check the page again, because it may have been freed meanwhile.
-            if let Some(leaf) = unless_damaged(ShrunkLeaf::of(&edit, catalogue, &layers, page))? {
-                leaf.write(&mut edit, catalogue, page)?;
+            if let Some(leaf) = unless_damaged(ShrunkLeaf::of(&edit, catalog, &layers, page))? {
+                leaf.write(&mut edit, catalog, page)?;
             }
         }
         let must_free = edit.must_free;

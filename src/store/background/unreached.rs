@@ -5,8 +5,8 @@ use crate::base::locks::Mutex;
 use crate::base::lsn::PageId;
 use crate::store::background::reached::Reached;
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::catalogue::page_list::IDS_AT;
-use crate::store::catalogue::{Catalogue, Part};
+use crate::store::catalog::page_list::IDS_AT;
+use crate::store::catalog::{Catalog, Part};
 use crate::store::error::StoreError;
 use crate::store::locks::Locks;
 use crate::store::tree::edit::{Edit, of_commit};
@@ -21,7 +21,7 @@ const LISTED_MAX: usize = 64 << 10;
 
 /// Parts that can be freed.
 pub(super) struct FreeParts {
-    pub catalogue: Catalogue,
+    pub catalog: Catalog,
     /// The parts, each with its catalog key.
     pub parts: Vec<(Vec<u8>, Part)>,
     /// The state in which the detached parts were looked up.
@@ -52,7 +52,7 @@ impl LostParts {
     /// read, and `at_once` is the end of the last commit that freed detached pages itself.
     pub(super) fn replace(
         &self,
-        FreeParts { catalogue, parts, snapshot }: FreeParts,
+        FreeParts { catalog, parts, snapshot }: FreeParts,
         loss: StoreError,
         begun: &Mtr,
         at_once: &AtomicU64,
@@ -62,7 +62,7 @@ impl LostParts {
             return Err(loss);
         }
         let found =
-            Unreached::find(&snapshot, catalogue, &parts).inspect_err(|_| *self.searched_in_vain.lock() = lost)?;
+            Unreached::find(&snapshot, catalog, &parts).inspect_err(|_| *self.searched_in_vain.lock() = lost)?;
         if found.pages.is_empty() {
             return Err(loss);
         }
@@ -75,9 +75,9 @@ impl LostParts {
                 if at_once.load(Ordering::SeqCst) > snapshot.view.lsn().0 {
                     return Ok(());
                 }
-                found.forget_parts(&catalogue, &mut edit)?;
+                found.forget_parts(&catalog, &mut edit)?;
             }
-            detach_listed(&catalogue, &mut edit, pages)?;
+            detach_listed(&catalog, &mut edit, pages)?;
             let commit = edit.finish().commit().map_err(of_commit)?;
             drop(trees);
             commit.wait()?;
@@ -99,22 +99,21 @@ struct Unreached {
 impl Unreached {
     /// Finds the unused pages by reading all trees. Fails if a page in use cannot be read, because the pages below it
     /// are then unknown. `lost` are the parts that could not be freed.
-    fn find(state: &TxnSnapshot, catalogue: Catalogue, lost: &[(Vec<u8>, Part)]) -> Result<Unreached, StoreError> {
+    fn find(state: &TxnSnapshot, catalog: Catalog, lost: &[(Vec<u8>, Part)]) -> Result<Unreached, StoreError> {
         let mut reached = Reached::default();
         let mut counted = Vec::new();
         reached.mark(PageId::ROOT)?;
-        reached.mark_used(state, catalogue, |table, entries| {
-            if let Some(entry) = catalogue.tree_entry(state, table.number)?
+        reached.mark_used(state, catalog, |table, entries| {
+            if let Some(entry) = catalog.tree_entry(state, table.number)?
                 && let Some(count) = entry.entries().filter(|count| *count > entries)
             {
                 counted.push((table.number, entry.series, count - entries));
             }
             Ok(())
         })?;
-        let mut entries: Vec<Vec<u8>> =
-            catalogue.detached(state, usize::MAX)?.into_iter().map(|(key, _)| key).collect();
-        for list in catalogue.staged_lists(state)? {
-            let key = Catalogue::staged_key(list);
+        let mut entries: Vec<Vec<u8>> = catalog.detached(state, usize::MAX)?.into_iter().map(|(key, _)| key).collect();
+        for list in catalog.staged_lists(state)? {
+            let key = Catalog::staged_key(list);
             match lost.iter().any(|(own, _)| *own == key) {
                 true => entries.push(key),
                 false => reached.mark_part(state, Part::Listed(list))?,
@@ -130,34 +129,34 @@ impl Unreached {
 
     /// Removes the catalog entries of the detached parts. This must precede freeing any of their pages: if a disk
     /// brought the lost page back, the pages would be freed twice.
-    fn forget_parts(&self, catalogue: &Catalogue, edit: &mut Edit) -> Result<(), StoreError> {
-        self.entries.iter().try_for_each(|entry| catalogue.forget(edit, entry))?;
-        self.counted.iter().try_for_each(|(table, series, entries)| uncount(catalogue, edit, *table, *series, *entries))
+    fn forget_parts(&self, catalog: &Catalog, edit: &mut Edit) -> Result<(), StoreError> {
+        self.entries.iter().try_for_each(|entry| catalog.forget(edit, entry))?;
+        self.counted.iter().try_for_each(|(table, series, entries)| uncount(catalog, edit, *table, *series, *entries))
     }
 }
 
 /// Subtracts the entries of removed ranges from a table's entry count, unless the count has been reset since the
 /// removal, which changes its `series`.
 pub(super) fn uncount(
-    catalogue: &Catalogue,
+    catalog: &Catalog,
     edit: &mut Edit,
     table: u32,
     series: u32,
     entries: u64,
 ) -> Result<(), StoreError> {
-    match catalogue.tree_entry(edit, table)?.filter(|entry| entry.series == series) {
-        Some(entry) => catalogue.set_tree_entry(edit, table, entry.grown(-(entries as i64))),
+    match catalog.tree_entry(edit, table)?.filter(|entry| entry.series == series) {
+        Some(entry) => catalog.set_tree_entry(edit, table, entry.grown(-(entries as i64))),
         None => Ok(()),
     }
 }
 
 /// Writes the ids of `pages` into new pages, and adds these lists to the catalog for freeing in the background.
-fn detach_listed(catalogue: &Catalogue, edit: &mut Edit, pages: &[PageId]) -> Result<(), StoreError> {
+fn detach_listed(catalog: &Catalog, edit: &mut Edit, pages: &[PageId]) -> Result<(), StoreError> {
     for named in pages.chunks((edit.page_size() - IDS_AT) / size_of::<u64>()) {
         let list = edit.alloc()?;
         let ids: Vec<u8> = named.iter().flat_map(|page| page.0.to_le_bytes()).collect();
         edit.edit(list)?[IDS_AT..][..ids.len()].copy_from_slice(&ids);
-        catalogue.detach(edit, Part::Listed(list))?;
+        catalog.detach(edit, Part::Listed(list))?;
     }
     Ok(())
 }

@@ -6,7 +6,7 @@
 
 use crate::base::lsn::{Lsn, PageId};
 use crate::store::buffer::layers::BufferLayers;
-use crate::store::catalogue::journals::Journal;
+use crate::store::catalog::journals::Journal;
 use crate::store::collections::bloom::{BYTES_A_KEY, BloomKey};
 use crate::store::tree::node::Node;
 use crate::volume::view::View;

@@ -7,7 +7,7 @@ use crate::base::locks::{Mutex, MutexGuard, RwLock};
 use crate::store::buffer::journal::{JournalEntry, JournalKind};
 use crate::store::buffer::memory::{AtomicWords, ByteArena};
 use crate::store::buffer::sorted::SortedKeys;
-use crate::store::catalogue::journals::Journal;
+use crate::store::catalog::journals::Journal;
 use crate::store::error::StoreError;
 use std::hash::BuildHasher;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};

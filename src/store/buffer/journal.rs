@@ -5,14 +5,14 @@
 //! entry:   kind u8 | table u32 | length of the key u16 | of the value u16 | key | value
 //! ```
 //!
-//! All numbers are little-endian. [List pages](crate::store::catalogue::page_list) name the pages in order.
+//! All numbers are little-endian. [List pages](crate::store::catalog::page_list) name the pages in order.
 
 use crate::base::lsn::PageId;
 use crate::engine::writer::append::content::ReserveUse;
 use crate::engine::writer::append::fold::DEPTH_MAX;
 use crate::error::{Undecodable, WriteError};
-use crate::store::catalogue::journals::{Journal, JournalSize};
-use crate::store::catalogue::page_list::IDS_AT;
+use crate::store::catalog::journals::{Journal, JournalSize};
+use crate::store::catalog::page_list::IDS_AT;
 use crate::store::error::StoreError;
 use crate::store::tree::node::{self, Damage};
 use crate::store::tree::pages::ReadPages;

@@ -4,7 +4,7 @@ use crate::base::bugs::seeded_bug;
 use crate::store::buffer::index::{BufferedVersion, FIRST_PLACE, WriteBuffer};
 use crate::store::buffer::journal::{JournalEntry, JournalKind};
 use crate::store::buffer::sorted::SortedKey;
-use crate::store::catalogue::journals::{Journal, JournalSize};
+use crate::store::catalog::journals::{Journal, JournalSize};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 

@@ -1,7 +1,7 @@
 //! Pure rules for the size of journals, for when a commit waits, and for when a merge starts.
 
 use crate::store::buffer::index::OVERHEAD;
-use crate::store::catalogue::journals::JournalSize;
+use crate::store::catalog::journals::JournalSize;
 use std::time::Duration;
 
 /// A journal is closed once the log has grown by this many bytes since its creation, or by twice the journal's size

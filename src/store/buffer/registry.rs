@@ -13,7 +13,7 @@ use crate::store::buffer::layers::{BufferLayer, BufferLayers};
 use crate::store::buffer::run_filters::RunFilters;
 use crate::store::buffer::runs::RunWaste;
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::catalogue::journals::Journal;
+use crate::store::catalog::journals::Journal;
 use crate::store::error::StoreError;
 use crate::store::tree::node::Damage;
 use crate::store::tree::pages::ReadPages;

@@ -7,7 +7,7 @@ use crate::base::locks::RwLock;
 use crate::base::lsn::{Lsn, PageId};
 use crate::store::buffer::runs;
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::catalogue::runs::SortedRun;
+use crate::store::catalog::runs::SortedRun;
 use crate::store::collections::bloom::{BYTES_A_KEY, BloomKey};
 use crate::store::collections::ranges::first_word;
 use crate::store::error::StoreError;

@@ -5,8 +5,8 @@
 //! - A change that goes directly to the table's tree deletes its key from all runs.
 //! - A run is written once, in key order. Afterwards it only loses entries, so its filters stay valid.
 
-use crate::store::catalogue::runs::{SortedRun, SortedRunId};
-use crate::store::catalogue::{Catalogue, Part};
+use crate::store::catalog::runs::{SortedRun, SortedRunId};
+use crate::store::catalog::{Catalog, Part};
 use crate::store::collections::bloom::{BYTES_A_KEY, BloomKey};
 use crate::store::collections::ranges::ByteRange;
 use crate::store::error::StoreError;
@@ -77,14 +77,14 @@ pub(crate) fn remove(pages: &mut impl PagesMut, runs: &[SortedRun], key: &[u8]) 
 }
 
 pub(crate) fn remove_range(
-    catalogue: &Catalogue,
+    catalog: &Catalog,
     pages: &mut impl PagesMut,
     runs: &[SortedRun],
     (from, to): (Bound<&[u8]>, Bound<&[u8]>),
 ) -> Result<(), StoreError> {
     for tree in runs.iter().flat_map(SortedRun::key_trees) {
         let detached = tree.detach(pages, from, to)?;
-        detached.pages.into_iter().try_for_each(|root| catalogue.detach(pages, Part::Tree(root)))?;
+        detached.pages.into_iter().try_for_each(|root| catalog.detach(pages, Part::Tree(root)))?;
     }
     Ok(())
 }
@@ -92,13 +92,13 @@ pub(crate) fn remove_range(
 /// Appends changes to a run, creating it if necessary. The keys must ascend, and be above every key that the run ever
 /// had.
 pub(crate) fn append(
-    catalogue: &Catalogue,
+    catalog: &Catalog,
     pages: &mut impl PagesMut,
     (table, id): (u32, SortedRunId),
     changes: &[KeyChange<'_>],
 ) -> Result<(), StoreError> {
     let Some((first, _)) = changes.first() else { return Ok(()) };
-    let mut run = catalogue.run_or_new(pages, table, id)?;
+    let mut run = catalog.run_or_new(pages, table, id)?;
     if run.filters.first_from(pages, first)?.is_some() {
         return Err(node::OUT_OF_ORDER.at(run.filters.root));
     }
@@ -122,7 +122,7 @@ pub(crate) fn append(
     let bytes: usize = changes.iter().map(|(key, value)| key.len() + value.map_or(0, <[u8]>::len)).sum();
     run.entries = run.entries.saturating_add(changes.len() as u64);
     run.bytes = run.bytes.saturating_add(bytes as u64);
-    catalogue.set_run(pages, &run)
+    catalog.set_run(pages, &run)
 }
 
 fn insert_all(pages: &mut impl PagesMut, tree: Tree, inserts: &[KeyChange<'_>]) -> Result<(), StoreError> {

@@ -9,8 +9,8 @@ use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::registry::BufferRegistry;
 use crate::store::buffer::run_filters::{self, FilterVersion};
 use crate::store::buffer::runs;
-use crate::store::catalogue::runs::SortedRun;
-use crate::store::catalogue::{Catalogue, TableEntry};
+use crate::store::catalog::runs::SortedRun;
+use crate::store::catalog::{Catalog, TableEntry};
 use crate::store::error::StoreError;
 use crate::store::tree::Stored;
 use crate::store::tree::blocks::Blocks;
@@ -46,7 +46,7 @@ pub(crate) struct ViewState {
     /// If set, reads fail: see [`StagedPagesView::is_rewound`].
     is_rewound: bool,
     /// The catalog, and whether any table has a sorted run.
-    catalogue: OnceLock<Option<(Catalogue, bool)>>,
+    catalog: OnceLock<Option<(Catalog, bool)>>,
     /// A cache of the sorted runs of the first few tables that were read in this state.
     runs: OnceLock<Box<[OnceLock<KeptRuns>; TABLES_MAX]>>,
     tables: [OnceLock<(Box<str>, TableEntry)>; TABLES_MAX],
@@ -92,7 +92,7 @@ impl TxnSnapshot {
         let state = ViewState {
             view,
             is_rewound,
-            catalogue: OnceLock::new(),
+            catalog: OnceLock::new(),
             runs: OnceLock::new(),
             tables: Default::default(),
             lens: Default::default(),
@@ -107,7 +107,7 @@ impl TxnSnapshot {
     /// A state whose tables will be read. Fails if the volume holds another program's pages.
     pub fn of_tables(view: View) -> Result<TxnSnapshot, StoreError> {
         let pages = TxnSnapshot::new(view);
-        pages.catalogue()?;
+        pages.catalog()?;
         BufferRegistry::of(&pages.view).hold_newest(&pages.holder);
         Ok(pages)
     }
@@ -125,32 +125,32 @@ impl TxnSnapshot {
     }
 
     /// The state's catalog. None if nothing was ever stored.
-    pub fn catalogue(&self) -> Result<Option<Catalogue>, StoreError> {
-        Ok(once(&self.catalogue, || Catalogue::find_with_runs(self))?.map(|(catalogue, _)| catalogue))
+    pub fn catalog(&self) -> Result<Option<Catalog>, StoreError> {
+        Ok(once(&self.catalog, || Catalog::find_with_runs(self))?.map(|(catalog, _)| catalog))
     }
 
     pub fn debt(&self) -> Result<Debt, StoreError> {
-        self.catalogue()?.map_or(Ok(Debt::default()), |catalogue| catalogue.debt(self))
+        self.catalog()?.map_or(Ok(Debt::default()), |catalog| catalog.debt(self))
     }
 
     /// The catalog, if any table has a sorted run.
     #[inline]
-    pub fn catalogue_of_runs(&self) -> Result<Option<Catalogue>, StoreError> {
-        let found = once(&self.catalogue, || Catalogue::find_with_runs(self))?;
-        Ok(found.and_then(|(catalogue, has_runs)| has_runs.then_some(catalogue)))
+    pub fn catalog_of_runs(&self) -> Result<Option<Catalog>, StoreError> {
+        let found = once(&self.catalog, || Catalog::find_with_runs(self))?;
+        Ok(found.and_then(|(catalog, has_runs)| has_runs.then_some(catalog)))
     }
 
     /// The sorted runs of a table, oldest first.
     #[inline]
     pub fn runs(&self, table: u32) -> Result<Cow<'_, [SortedRun]>, StoreError> {
-        self.catalogue_of_runs()?.map_or(Ok(Cow::Borrowed(&[])), |catalogue| self.find_runs(catalogue, table))
+        self.catalog_of_runs()?.map_or(Ok(Cow::Borrowed(&[])), |catalog| self.find_runs(catalog, table))
     }
 
-    fn find_runs(&self, catalogue: Catalogue, table: u32) -> Result<Cow<'_, [SortedRun]>, StoreError> {
+    fn find_runs(&self, catalog: Catalog, table: u32) -> Result<Cow<'_, [SortedRun]>, StoreError> {
         if let Some(kept) = self.kept_runs(table) {
             return Ok(Cow::Borrowed(&kept.runs));
         }
-        let runs = catalogue.runs(self, table)?;
+        let runs = catalog.runs(self, table)?;
         let free = self.runs.get_or_init(Box::default).iter().find(|place| place.get().is_none());
         free.inspect(|place| _ = place.set(KeptRuns { table, runs: runs.clone(), filters: OnceLock::new() }));
         Ok(Cow::Owned(runs))
@@ -185,8 +185,8 @@ impl TxnSnapshot {
             self.view.state().check()?;
             return Ok(Some(Cow::Borrowed(entry)));
         }
-        let Some(catalogue) = self.catalogue()? else { return Ok(None) };
-        let Some(entry) = catalogue.table(self, name)? else { return Ok(None) };
+        let Some(catalog) = self.catalog()? else { return Ok(None) };
+        let Some(entry) = catalog.table(self, name)? else { return Ok(None) };
         let free = self.tables.iter().find(|place| place.get().is_none());
         // Another thread may have filled this cache position first.
         free.inspect(|place| _ = place.set((name.into(), entry.clone())));
@@ -219,7 +219,7 @@ impl TxnSnapshot {
         if let Some(layers) = self.holder.get().and_then(|holder| holder.layers()) {
             return Ok(Some(layers));
         }
-        let journals = self.catalogue()?.map_or(Ok(Vec::new()), |catalogue| catalogue.journals(self))?;
+        let journals = self.catalog()?.map_or(Ok(Vec::new()), |catalog| catalog.journals(self))?;
         let layers =
             BufferRegistry::of(&self.view).layers(self, journals, &self.holder).map_err(StoreError::of_journal)?;
         self.layers.get_or_init(|| layers.as_ref().map(Arc::downgrade));

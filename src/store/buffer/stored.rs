@@ -6,8 +6,8 @@ use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::registry::BufferRegistry;
 use crate::store::buffer::runs::{self, RunWaste};
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::catalogue::runs::SortedRun;
-use crate::store::catalogue::{TableEntry, is_users};
+use crate::store::catalog::runs::SortedRun;
+use crate::store::catalog::{TableEntry, is_users};
 use crate::store::collections::ranges::{self, ByteRange, RangeEnd};
 use crate::store::collections::small_bytes::SmallBytes;
 use crate::store::error::StoreError;
@@ -65,7 +65,7 @@ impl StoredTable {
     #[inline]
     pub fn get_unbuffered(&self, pages: &TxnSnapshot, key: &[u8]) -> Result<Option<Stored>, StoreError> {
         if self.is_buffered
-            && pages.catalogue_of_runs()?.is_some()
+            && pages.catalog_of_runs()?.is_some()
             && let Some(value) = pages.get_from_runs(self.number, key)?
         {
             return Ok(value);

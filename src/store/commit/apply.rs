@@ -2,7 +2,7 @@
 
 use crate::base::lsn::PageId;
 use crate::store::buffer::runs;
-use crate::store::catalogue::{Catalogue, Part, TableEntry, TreeEntry};
+use crate::store::catalog::{Catalog, Part, TableEntry, TreeEntry};
 use crate::store::collections::ranges::ALL_KEYS;
 use crate::store::error::StoreError;
 use crate::store::transaction::changes::TableChanges;
@@ -31,7 +31,7 @@ fn insert(pages: &mut Edit, tree: Tree, key: &[u8], value: &Stored) -> Result<Op
 
 /// Applies all changes of a table to its tree. `is_counted` is false for the store's own tables.
 pub(crate) fn apply(
-    catalogue: &Catalogue,
+    catalog: &Catalog,
     pages: &mut Edit,
     table: &TableEntry,
     is_counted: bool,
@@ -39,10 +39,10 @@ pub(crate) fn apply(
 ) -> Result<(), StoreError> {
     let tree = table.tree();
     if !is_counted {
-        return change(catalogue, pages, tree, changes, Part::Tree).map(drop);
+        return change(catalog, pages, tree, changes, Part::Tree).map(drop);
     }
-    remove_from_runs(catalogue, pages, table.number, changes)?;
-    let before = catalogue.tree_entry(pages, table.number)?;
+    remove_from_runs(catalog, pages, table.number, changes)?;
+    let before = catalog.tree_entry(pages, table.number)?;
     let mut entry = before.unwrap_or(TreeEntry::uncounted(tree));
     if let Some(entries) = changes.loaded {
         entry = entry.recounted(tree, entries);
@@ -50,28 +50,23 @@ pub(crate) fn apply(
         entry = counted_if_small(pages, entry)?;
     }
     let series = entry.series;
-    entry = entry.grown(change(catalogue, pages, tree, changes, |root| Part::Range { series, root })?);
+    entry = entry.grown(change(catalog, pages, tree, changes, |root| Part::Range { series, root })?);
     if !changes.removed().is_empty() {
         entry = counted_if_small(pages, entry)?;
     }
-    if before == Some(entry) { Ok(()) } else { catalogue.set_tree_entry(pages, table.number, entry) }
+    if before == Some(entry) { Ok(()) } else { catalog.set_tree_entry(pages, table.number, entry) }
 }
 
 /// Takes the changed keys out of a table's sorted runs, which would hide the tree's values.
-fn remove_from_runs(
-    catalogue: &Catalogue,
-    pages: &mut Edit,
-    table: u32,
-    changes: &TableChanges,
-) -> Result<(), StoreError> {
-    let runs = catalogue.runs(pages, table)?;
+fn remove_from_runs(catalog: &Catalog, pages: &mut Edit, table: u32, changes: &TableChanges) -> Result<(), StoreError> {
+    let runs = catalog.runs(pages, table)?;
     let is_cleared = || changes.removed().iter().any(|(from, to)| from.is_empty() && to.is_none());
     if runs.is_empty() || changes.loaded.is_some() || is_cleared() {
-        return catalogue.remove_runs(pages, &runs);
+        return catalog.remove_runs(pages, &runs);
     }
     for (from, to) in changes.removed().iter() {
         let to = to.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-        runs::remove_range(catalogue, pages, &runs, (Bound::Included(from), to))?;
+        runs::remove_range(catalog, pages, &runs, (Bound::Included(from), to))?;
     }
     let mut long_bytes = 0;
     for (key, value) in changes.written(&ALL_KEYS) {
@@ -85,7 +80,7 @@ fn remove_from_runs(
         };
     }
     match runs.last() {
-        Some(newest) if long_bytes > 0 => catalogue.set_run(pages, &newest.charged(long_bytes)),
+        Some(newest) if long_bytes > 0 => catalog.set_run(pages, &newest.charged(long_bytes)),
         _ => Ok(()),
     }
 }
@@ -100,7 +95,7 @@ fn counted_if_small(pages: &impl ReadPages, entry: TreeEntry) -> Result<TreeEntr
 /// Applies the changes, and returns the tree's net gain in entries. The result ignores the entries in subtrees of
 /// removed ranges, which are detached as `part`.
 fn change(
-    catalogue: &Catalogue,
+    catalog: &Catalog,
     pages: &mut Edit,
     tree: Tree,
     changes: &TableChanges,
@@ -111,8 +106,8 @@ fn change(
         let to = to.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         let detached = tree.detach(pages, Bound::Included(from), to)?;
         growth -= detached.entries as i64;
-        detached.pages.into_iter().try_for_each(|root| catalogue.detach(pages, part(root)))?;
-        detached.overflow.into_iter().try_for_each(|(len, root)| catalogue.detach_overflow(pages, len, root))?;
+        detached.pages.into_iter().try_for_each(|root| catalog.detach(pages, part(root)))?;
+        detached.overflow.into_iter().try_for_each(|(len, root)| catalog.detach_overflow(pages, len, root))?;
     }
     for (key, value) in changes.written(&ALL_KEYS) {
         let old = match value {
@@ -121,7 +116,7 @@ fn change(
         };
         growth += i64::from(value.is_some()) - i64::from(old.is_some());
         if let Some(Stored::Overflow { len, root }) = old {
-            catalogue.detach_overflow(pages, len, root)?;
+            catalog.detach_overflow(pages, len, root)?;
         }
     }
     Ok(growth)

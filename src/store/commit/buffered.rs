@@ -5,7 +5,7 @@ use crate::base::locks::MutexGuard;
 use crate::base::lsn::{Lsn, PageId};
 use crate::store::buffer::journal::{JournalBatch, JournalEntry, JournalKind};
 use crate::store::buffer::pace;
-use crate::store::catalogue::journals::JournalSize;
+use crate::store::catalog::journals::JournalSize;
 use crate::store::collections::written_keys::WrittenKeys;
 use crate::store::commit::conflicts::OpenTxn;
 use crate::store::commit::write_set::WriteSet;
@@ -162,12 +162,12 @@ impl Committer {
     fn open_journal(&self, mtr: &Mtr, batch: &JournalBatch) -> Result<(), StoreError> {
         let _trees = self.locks.lock_trees()?;
         let mut state = self.locks.lock_commits(mtr)?;
-        let catalogue = state.catalogue(&self.volume)?.ok_or(StoreError::Conflict)?;
+        let catalog = state.catalog(&self.volume)?.ok_or(StoreError::Conflict)?;
         let journals = state.journals(&self.volume)?;
         // Another commit may have opened a journal first.
         let opened = match journals.open {
             Some(_) => Ok(()),
-            None => journals.ensure_capacity(&self.volume, (catalogue, mtr), batch.size(), false),
+            None => journals.ensure_capacity(&self.volume, (catalog, mtr), batch.size(), false),
         };
         self.merger.merge_soon(&mut state);
         opened

@@ -6,8 +6,8 @@ use crate::error::WriteError;
 use crate::store::background::free::free_at_once;
 use crate::store::buffer::journal::JournalBatch;
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::catalogue::files::CONTENTS;
-use crate::store::catalogue::{Catalogue, is_users};
+use crate::store::catalog::files::CONTENTS;
+use crate::store::catalog::{Catalog, is_users};
 use crate::store::collections::ranges::ALL_KEYS;
 use crate::store::collections::written_keys::WrittenKeys;
 use crate::store::commit::write_set::WriteSet;
@@ -47,7 +47,7 @@ impl Committer {
     /// wait, or after 20 ms.
     pub fn change_files(
         &self,
-        base: (Catalogue, &Mtr),
+        base: (Catalog, &Mtr),
         seen: &BTreeMap<PageId, Lsn>,
         mut change: impl FnMut(&mut Edit) -> Result<(), StoreError>,
     ) -> Result<Commit, StoreError> {
@@ -107,7 +107,7 @@ impl Committer {
             locked.take_if(|_| appended.is_err() && long.is_some());
             appended
         };
-        let base = (set.catalogue, &set.mtr);
+        let base = (set.catalog, &set.mtr);
         let (commit, mut written) = self.commit_direct(base, &set.seen, |edit| set.apply(edit, &mut made), append)?;
         let Some(mut state) = locked else { unreachable!("the append has kept the lock") };
         drop(long);
@@ -149,9 +149,9 @@ impl Committer {
             && journals.closed.len() <= 1
             && self.volume.write_buffer_bytes() > 0
             && journals.has_space_for_merge(&self.volume, hiding.size())
-            && Catalogue::has_counts(&TxnSnapshot::new(self.volume.newest()))?;
+            && Catalog::has_counts(&TxnSnapshot::new(self.volume.newest()))?;
         if !hiding.is_empty() || is_for_others {
-            journals.ensure_capacity(&self.volume, (set.catalogue, &set.mtr), hiding.size(), true)?;
+            journals.ensure_capacity(&self.volume, (set.catalog, &set.mtr), hiding.size(), true)?;
             self.merger.merge_soon(state);
         }
         Ok(Some(hiding))
@@ -174,7 +174,7 @@ impl Committer {
     /// Also returns the keys of the file entries that changed.
     fn commit_direct(
         &self,
-        (catalogue, mtr): (Catalogue, &Mtr),
+        (catalog, mtr): (Catalog, &Mtr),
         seen: &BTreeMap<PageId, Lsn>,
         mut apply: impl FnMut(&mut Edit) -> Result<ChangedTrees, StoreError>,
         mut append: impl FnMut(Mtr) -> Result<Commit, WriteError>,
@@ -206,14 +206,14 @@ impl Committer {
             Err(WriteError::OutOfSpace { .. } | WriteError::VolumeFull { .. }) if must_free => {
                 let mut edit = Edit::new(&self.volume, mtr.again());
                 apply(&mut edit)?;
-                free_at_once(&catalogue, &mut edit)?;
+                free_at_once(&catalog, &mut edit)?;
                 let (commit, written) = finish(edit).map_err(of_commit)?;
                 self.freeing.has_freed_at_once(commit.lsn());
                 return Ok((commit, written));
             }
             result => return result.map_err(of_commit),
         }
-        let mut staged = self.stager.begin_locked(catalogue, mtr.again())?;
+        let mut staged = self.stager.begin_locked(catalog, mtr.again())?;
         let mut edit = Edit::staging(&self.volume, mtr.again());
         let trees = apply(&mut edit)?;
         let (new, old) = edit.new_and_changed();
@@ -224,7 +224,7 @@ impl Committer {
         }
         for (number, tree) in trees {
             let Some(changed) = changed.remove(&number) else { continue };
-            for run in catalogue.runs(&edit, number)? {
+            for run in catalog.runs(&edit, number)? {
                 run.tree.relocate(&mut edit, &changed, new.clone())?;
             }
             tree.relocate(&mut edit, &changed, new.clone())?;

@@ -227,7 +227,7 @@ impl Committer {
         }
         let newest = || TxnSnapshot::new(self.volume.newest());
         if let Some(listed) = &set.listed {
-            let now = set.catalogue.tables(&newest())?;
+            let now = set.catalog.tables(&newest())?;
             if !now
                 .iter()
                 .map(|(name, entry)| (name, &entry.types))

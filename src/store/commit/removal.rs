@@ -7,7 +7,7 @@ use crate::store::buffer::journal::{JournalBatch, JournalEntry};
 use crate::store::buffer::pace::COMMIT_MAX;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::buffer::stored::StoredTable;
-use crate::store::catalogue::TreeEntry;
+use crate::store::catalog::TreeEntry;
 use crate::store::collections::written_keys::WrittenKeys;
 use crate::store::commit::direct::check_versions;
 use crate::store::commit::write_set::WriteSet;
@@ -44,7 +44,7 @@ impl Committer {
         mtr.uses_reserve(ReserveUse::Removal);
         name_trees(&self.volume, &mut state, set, &mtr)?;
         let journals = state.journals(&self.volume)?;
-        let commit = journals.append_removal(&self.volume, (set.catalogue, &mtr), &batch)?.ok_or(full)?;
+        let commit = journals.append_removal(&self.volume, (set.catalog, &mtr), &batch)?.ok_or(full)?;
         self.merger.merge_soon(&mut state);
         self.conflicts.record(commit.lsn(), Some(&set.open), || {
             let mut written = WrittenKeys::default();
@@ -91,8 +91,8 @@ fn key_by_key(volume: &Volume, set: &WriteSet) -> Result<Option<JournalBatch>, S
 fn name_trees(volume: &Volume, state: &mut CommitState, set: &WriteSet, mtr: &Mtr) -> Result<(), StoreError> {
     for (name, table, _) in set.changed_tables() {
         let mut edit = Edit::new(volume, mtr.again());
-        if !state.can_be_buffered(name) && set.catalogue.tree_entry(&edit, table.number)?.is_none() {
-            set.catalogue.set_tree_entry(&mut edit, table.number, TreeEntry::uncounted(table.tree()))?;
+        if !state.can_be_buffered(name) && set.catalog.tree_entry(&edit, table.number)?.is_none() {
+            set.catalog.set_tree_entry(&mut edit, table.number, TreeEntry::uncounted(table.tree()))?;
             // No need to wait: the removal comes later in the log.
             drop(edit.finish().append().map_err(of_commit)?);
             state.forget_table(name);

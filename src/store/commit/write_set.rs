@@ -8,9 +8,9 @@ use crate::store::buffer::journal::{JournalBatch, JournalEntry, JournalKind};
 use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::buffer::stored::{StoredTable, value_of};
-use crate::store::catalogue::files::{self, CONTENTS};
-use crate::store::catalogue::journals::JournalSize;
-use crate::store::catalogue::{Catalogue, Part, TableEntry, is_users};
+use crate::store::catalog::files::{self, CONTENTS};
+use crate::store::catalog::journals::JournalSize;
+use crate::store::catalog::{Catalog, Part, TableEntry, is_users};
 use crate::store::collections::ranges::{ALL_KEYS, ByteRange, RangeEnd};
 use crate::store::collections::written_keys::WrittenKeys;
 use crate::store::commit::apply;
@@ -125,7 +125,7 @@ pub(crate) struct WriteSet {
     pub began: Lsn,
     /// An MTR that detects any rewind since the transaction began.
     pub mtr: Mtr,
-    pub catalogue: Catalogue,
+    pub catalog: Catalog,
     /// The versions of the file pages that the transaction read.
     pub seen: BTreeMap<PageId, Lsn>,
     pub tables: BTreeMap<String, OpenedTable>,
@@ -332,7 +332,7 @@ impl WriteSet {
     /// Applies all changes to the newest trees. Each table must have been [rebased](OpenedTable::rebase) on the newest
     /// state. `made` gets the numbers of new tables.
     pub fn apply(&self, edit: &mut Edit, made: &mut BTreeMap<String, u32>) -> Result<ChangedTrees, StoreError> {
-        let catalogue = &self.catalogue;
+        let catalog = &self.catalog;
         self.detach_old_tables(edit)?;
         let mut trees = ChangedTrees::new();
         for (name, table) in self.tables.iter().filter(|(_, table)| !table.is_unchanged()) {
@@ -340,18 +340,18 @@ impl WriteSet {
                 Now::Missing => continue,
                 Now::Open => return Err(StoreError::TableIsOpen(name.clone())),
                 Now::Changed(None, types, changes) => {
-                    let entry = catalogue.make_table(edit, name, types.clone())?;
+                    let entry = catalog.make_table(edit, name, types.clone())?;
                     made.insert(name.clone(), entry.number);
                     (entry, changes)
                 }
                 Now::Changed(Some(entry), _, changes) => {
                     if table.before.as_ref() != Some(entry) {
-                        catalogue.set_table(edit, name, entry)?;
+                        catalog.set_table(edit, name, entry)?;
                     }
                     (entry.clone(), changes)
                 }
             };
-            apply::apply(catalogue, edit, &entry, is_users(name), changes)?;
+            apply::apply(catalog, edit, &entry, is_users(name), changes)?;
             trees.insert(entry.number, entry.tree());
         }
         if self.frees_space {
@@ -359,7 +359,7 @@ impl WriteSet {
         }
         for (number, changes) in &self.files {
             let Some(changes) = changes.as_ref().filter(|changes| !changes.is_unchanged()) else { continue };
-            files::change(catalogue, edit, *number, |edit, blocks| changes.apply(edit, blocks))?;
+            files::change(catalog, edit, *number, |edit, blocks| changes.apply(edit, blocks))?;
         }
         self.staged.iter().try_for_each(|staged| staged.end(edit))?;
         Ok(trees)
@@ -368,23 +368,23 @@ impl WriteSet {
     /// Deletes the names of removed tables and detaches their trees. A merge drops the buffered entries of a table
     /// without a tree.
     fn detach_old_tables(&self, edit: &mut Edit) -> Result<(), StoreError> {
-        let catalogue = &self.catalogue;
+        let catalog = &self.catalog;
         let kept = || self.tables.values().filter_map(OpenedTable::stored).map(|(entry, _)| entry);
         let roots: BTreeSet<PageId> = kept().map(|entry| entry.root).collect();
         let numbers: BTreeSet<u32> = kept().map(|entry| entry.number).collect();
         for (name, table) in &self.tables {
             let Some(before) = &table.before else { continue };
             if table.stored().is_none_or(|(entry, _)| entry.root != before.root) {
-                catalogue.remove_table(edit, name)?;
+                catalog.remove_table(edit, name)?;
             }
             if !numbers.contains(&before.number) {
-                catalogue.remove_tree_entry(edit, before.number)?;
+                catalog.remove_tree_entry(edit, before.number)?;
             }
             if !roots.contains(&before.root) && !self.unused.contains(&Part::TreeAlone(before.root)) {
-                catalogue.detach(edit, Part::Tree(before.root))?;
+                catalog.detach(edit, Part::Tree(before.root))?;
             }
         }
-        self.unused.iter().try_for_each(|part| catalogue.detach(edit, *part))
+        self.unused.iter().try_for_each(|part| catalog.detach(edit, *part))
     }
 }
 

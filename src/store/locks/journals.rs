@@ -11,8 +11,8 @@ use crate::store::buffer::layers::{BufferLayer, BufferLayers};
 use crate::store::buffer::pace;
 use crate::store::buffer::registry::{BufferRegistry, read_layer};
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::catalogue::Catalogue;
-use crate::store::catalogue::journals::{Journal, JournalSize};
+use crate::store::catalog::Catalog;
+use crate::store::catalog::journals::{Journal, JournalSize};
 use crate::store::error::StoreError;
 use crate::store::tree::edit::{Edit, of_commit};
 use crate::volume::Volume;
@@ -86,7 +86,7 @@ impl Journals {
             merged: 0.0,
             backlog: 0.0,
             is_stuck: false,
-            has_runs: newest.catalogue_of_runs()?.is_some(),
+            has_runs: newest.catalog_of_runs()?.is_some(),
             has_space_until: Lsn::NONE,
         })
     }
@@ -257,7 +257,7 @@ impl Journals {
     pub fn ensure_capacity(
         &mut self,
         volume: &Volume,
-        base: (Catalogue, &Mtr),
+        base: (Catalog, &Mtr),
         size: JournalSize,
         is_urgent: bool,
     ) -> Result<(), StoreError> {
@@ -278,14 +278,14 @@ impl Journals {
     fn make(
         &self,
         volume: &Volume,
-        (catalogue, mtr): (Catalogue, &Mtr),
+        (catalog, mtr): (Catalog, &Mtr),
         size: JournalSize,
         memory: u64,
     ) -> Result<(Mtr, OpenJournal), StoreError> {
         let usual = pace::limits(memory);
         let limits = if size.fits(usual) { usual } else { usual.plus(size) };
         let mut edit = Edit::new(volume, mtr.again());
-        let journal = catalogue.make_journal(&mut edit, volume.appended(), limits)?;
+        let journal = catalog.make_journal(&mut edit, volume.appended(), limits)?;
         let buffer = self.registry.buffer(journal)?;
         Ok((edit.finish(), OpenJournal { buffer, end: JournalEnd::new(journal.list), opened_at: clock::now() }))
     }
@@ -301,7 +301,7 @@ impl Journals {
     pub fn append_removal(
         &mut self,
         volume: &Volume,
-        base: (Catalogue, &Mtr),
+        base: (Catalog, &Mtr),
         batch: &JournalBatch,
     ) -> Result<Option<Commit>, StoreError> {
         // Never reopen the oldest journal, because its merge may be in progress.
@@ -332,7 +332,7 @@ impl Journals {
     fn reopen_last(
         &mut self,
         volume: &Volume,
-        (catalogue, mtr): (Catalogue, &Mtr),
+        (catalog, mtr): (Catalog, &Mtr),
         last: Journal,
     ) -> Result<(), StoreError> {
         let journal = Journal { made_at: volume.appended(), ..last };
@@ -341,7 +341,7 @@ impl Journals {
         let end = JournalEnd::find(&pages, &journal, layer.size())?;
         drop(pages);
         let mut edit = Edit::new(volume, mtr.again());
-        catalogue.set_journal(&mut edit, &journal)?;
+        catalog.set_journal(&mut edit, &journal)?;
         let renamed = edit.finish().append().map_err(of_commit)?;
         self.closed.pop();
         self.set_open(volume, OpenJournal { buffer: layer.buffer, end, opened_at: clock::now() }, renamed.lsn());

@@ -1,8 +1,8 @@
 //! What commits cache about the newest state, such as its catalog entries and journals. The commit lock guards it.
 
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::catalogue::journals::JournalSize;
-use crate::store::catalogue::{Catalogue, TableEntry};
+use crate::store::catalog::journals::JournalSize;
+use crate::store::catalog::{Catalog, TableEntry};
 use crate::store::error::StoreError;
 use crate::store::locks::journals::Journals;
 use crate::store::locks::turns::TableScope;
@@ -34,7 +34,7 @@ pub(crate) struct CommitState {
     pub long_commit: Weak<LongCommit>,
     /// The number of rewinds when the cached data was read.
     timeline: u64,
-    catalogue: Option<Catalogue>,
+    catalog: Option<Catalog>,
     tables: HashMap<String, KnownTable, foldhash::fast::RandomState>,
     /// The journals. None until a commit to a user table, or the merge, needs them.
     pub journals: Option<Journals>,
@@ -55,20 +55,20 @@ impl CommitState {
         self.long_commit.upgrade().is_some_and(|long| long.tables.overlaps(&tables()))
     }
 
-    pub fn catalogue(&mut self, volume: &Volume) -> Result<Option<Catalogue>, StoreError> {
-        if self.catalogue.is_none() {
-            self.catalogue = TxnSnapshot::new(volume.newest()).catalogue()?;
+    pub fn catalog(&mut self, volume: &Volume) -> Result<Option<Catalog>, StoreError> {
+        if self.catalog.is_none() {
+            self.catalog = TxnSnapshot::new(volume.newest()).catalog()?;
         }
-        Ok(self.catalogue)
+        Ok(self.catalog)
     }
 
     pub fn table(&mut self, volume: &Volume, name: &str) -> Result<Option<&KnownTable>, StoreError> {
         if !self.tables.contains_key(name) {
-            let Some(catalogue) = self.catalogue(volume)? else { return Ok(None) };
+            let Some(catalog) = self.catalog(volume)? else { return Ok(None) };
             // Read from a view, because a merge may change the catalog meanwhile.
             let pages = TxnSnapshot::new(volume.newest());
-            let Some(entry) = catalogue.table(&pages, name)? else { return Ok(None) };
-            let can_be_buffered = catalogue.tree_entry(&pages, entry.number)?.is_some();
+            let Some(entry) = catalog.table(&pages, name)? else { return Ok(None) };
+            let can_be_buffered = catalog.tree_entry(&pages, entry.number)?.is_some();
             if self.tables.len() == TABLES_MAX {
                 self.tables.clear();
             }

@@ -1,14 +1,14 @@
 //! The names and attributes of files and directories, one at a time, as the calls of a file system need them.
 
-pub(crate) use crate::store::catalogue::attributes::Attributes;
-pub(crate) use crate::store::catalogue::files::TOP;
+pub(crate) use crate::store::catalog::attributes::Attributes;
+pub(crate) use crate::store::catalog::files::TOP;
 
 use crate::base::lsn::Lsn;
 use crate::store::api::range::Range;
 use crate::store::api::read::{ReadTable, ReadTxn};
 use crate::store::api::write::WriteTxn;
-use crate::store::catalogue::attributes::{ATTRIBUTES, AttributeFields};
-use crate::store::catalogue::files::{CONTENTS, NAMES, blocks_of};
+use crate::store::catalog::attributes::{ATTRIBUTES, AttributeFields};
+use crate::store::catalog::files::{CONTENTS, NAMES, blocks_of};
 use crate::store::error::StoreError;
 use crate::store::types::{Table, own_key};
 use crate::volume::view::View;

@@ -12,7 +12,7 @@ pub(crate) mod weak;
 
 use crate::store::api::Store;
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::catalogue::{Catalogue, files};
+use crate::store::catalog::{Catalog, files};
 use crate::store::error::StoreError;
 use crate::store::tree::blocks::{Blocks, Detached, LEN_MAX};
 use crate::store::tree::edit::Edit;
@@ -27,7 +27,7 @@ use std::ops::Range;
 /// The files of a store. Commits through this handle fail after a rewind.
 pub(crate) struct RawFiles {
     store: Store,
-    catalogue: Catalogue,
+    catalog: Catalog,
     /// An MTR that detects any rewind since the files were opened.
     opened: Mtr,
 }
@@ -81,14 +81,14 @@ impl FileChange<'_> {
 impl RawFiles {
     pub fn open(store: Store) -> Result<RawFiles, StoreError> {
         let opened = store.volume().begin();
-        let catalogue = store.inner.catalogue()?;
-        Ok(RawFiles { store, catalogue, opened })
+        let catalog = store.inner.catalog()?;
+        Ok(RawFiles { store, catalog, opened })
     }
 
     /// A file in the state of a view.
     pub fn file(&self, view: View, number: u64) -> Result<RawFile, StoreError> {
         let state = TxnSnapshot::new(view);
-        let (_, blocks) = files::contents_of(&self.catalogue, &state, number)?;
+        let (_, blocks) = files::contents_of(&self.catalog, &state, number)?;
         Ok(RawFile { state, blocks })
     }
 
@@ -112,9 +112,9 @@ impl RawFiles {
         changes: &[(u64, FileChange<'_>)],
         skips_removed: bool,
     ) -> Result<Commit, StoreError> {
-        self.store.inner.committer.change_files((self.catalogue, mtr), &BTreeMap::new(), |edit| {
+        self.store.inner.committer.change_files((self.catalog, mtr), &BTreeMap::new(), |edit| {
             for of_file in changes.chunk_by(|a, b| a.0 == b.0) {
-                let changed = files::change(&self.catalogue, edit, of_file[0].0, |edit, map| {
+                let changed = files::change(&self.catalog, edit, of_file[0].0, |edit, map| {
                     let mut detached = Vec::new();
                     for (_, change) in of_file {
                         detached.extend(change.apply(edit, map)?);

@@ -6,7 +6,7 @@ use crate::base::lsn::{Lsn, PageId};
 use crate::store::api::Store;
 use crate::store::api::file::ReadFile;
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::catalogue::files;
+use crate::store::catalog::files;
 use crate::store::error::StoreError;
 use crate::store::raw::{BlockMap, RawFile, RawFiles};
 use crate::store::transaction::file_changes::FileChanges;
@@ -112,8 +112,8 @@ impl VersionedFile {
 
     /// Another handle of the file. It fails after any rewind since this handle was opened.
     pub fn again(&self) -> VersionedFile {
-        let RawFiles { store, catalogue, opened } = &self.files;
-        let files = RawFiles { store: store.clone(), catalogue: *catalogue, opened: opened.again() };
+        let RawFiles { store, catalog, opened } = &self.files;
+        let files = RawFiles { store: store.clone(), catalog: *catalog, opened: opened.again() };
         VersionedFile { files, ..*self }
     }
 
@@ -171,12 +171,12 @@ impl FileTxn {
     pub fn write_at(&mut self, file: &VersionedFile, offset: u64, bytes: &[u8]) -> Result<(), StoreError> {
         let memory = self.changes.memory(self.base.state.page_size());
         if memory >= crate::base::memory::share(MEMORY_MAX as u64, 16) as isize {
-            let RawFiles { store, catalogue, opened } = &file.files;
+            let RawFiles { store, catalog, opened } = &file.files;
             if self.refusal_guard.is_none() {
                 store.inner.stager.reclaim_if_short(|| self.renew_view(file));
                 self.refusal_guard = Some(store.inner.stager.guard());
             }
-            self.changes.spill(|| store.inner.stager.begin_with_space(*catalogue, opened))?;
+            self.changes.spill(|| store.inner.stager.begin_with_space(*catalog, opened))?;
         }
         self.changes.write_at(&self.base.state, offset, bytes, |_| Ok(()))
     }
@@ -219,13 +219,13 @@ pub(crate) fn commit(
         }
         changed.push((file.number, base, changes));
     }
-    let RawFiles { store, catalogue, opened } = &first.files;
+    let RawFiles { store, catalog, opened } = &first.files;
     let committer = &store.inner.committer;
     let mut after = Vec::new();
-    let commit = committer.change_files((*catalogue, opened), &seen, |edit| {
+    let commit = committer.change_files((*catalog, opened), &seen, |edit| {
         after.clear();
         for (number, base, changes) in &changed {
-            files::change(catalogue, edit, *number, |edit, blocks| {
+            files::change(catalog, edit, *number, |edit, blocks| {
                 if blocks != base {
                     return Err(StoreError::Conflict);
                 }

@@ -7,7 +7,7 @@ use crate::store::buffer::registry::BufferRegistry;
 use crate::store::buffer::runs;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::buffer::stored::StoredTable;
-use crate::store::catalogue::count::without_unfreed;
+use crate::store::catalog::count::without_unfreed;
 use crate::store::collections::ranges::{self, ALL_KEYS, ByteRange, RangeEnd};
 use crate::store::collections::small_bytes::SmallBytes;
 use crate::store::error::StoreError;
@@ -26,13 +26,13 @@ const WAITING_KEYS: usize = 2048;
 /// Counts the entries of a table's tree. While a removed range is being freed, this reads the range or the tree,
 /// whichever is smaller.
 fn of_tree(pages: &TxnSnapshot, table: StoredTable) -> Result<u64, StoreError> {
-    let Some(catalogue) = pages.catalogue()? else { return Ok(0) };
-    let entry = catalogue.tree_entry(pages, table.number)?;
+    let Some(catalog) = pages.catalog()? else { return Ok(0) };
+    let entry = catalog.tree_entry(pages, table.number)?;
     let Some((entries, series)) = entry.and_then(|entry| Some((entry.entries()?, entry.series))) else {
         return of_leaves(pages, table.tree, &ALL_KEYS);
     };
     // A lost page in a removed range must not fail the count, so fall back to reading the table's leaves.
-    let counted = without_unfreed(pages, catalogue, table.number, table.tree, series, entries);
+    let counted = without_unfreed(pages, catalog, table.number, table.tree, series, entries);
     counted.or_else(|e| if e.is_damage() { of_leaves(pages, table.tree, &ALL_KEYS) } else { Err(e) })
 }
 

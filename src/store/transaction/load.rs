@@ -5,7 +5,7 @@
 //! the entries that the table has, into the tree that the commit puts in the table's place.
 
 use crate::base::lsn::PageId;
-use crate::store::catalogue::Part;
+use crate::store::catalog::Part;
 use crate::store::error::StoreError;
 use crate::store::transaction::scratch::{BLOCK, RunReader, RunWriter, Scratch, SpilledRun};
 use crate::store::transaction::staged::{PART, StagedPages};

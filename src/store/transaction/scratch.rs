@@ -7,7 +7,7 @@ use crate::base::lsn::PageId;
 use crate::base::secret::Secret;
 use crate::engine::disk::scratch_file::ScratchFile;
 use crate::engine::seal::cipher::{self, Nonce, Tag};
-use crate::store::catalogue::Part;
+use crate::store::catalog::Part;
 use crate::store::error::StoreError;
 use crate::store::transaction::staged::StagedPages;
 use crate::store::tree::blocks::Blocks;
@@ -254,7 +254,7 @@ mod tests {
     fn a_run_goes_on_in_staged_pages_when_the_file_fails() {
         let (_dir, store) = store(&Options::default());
         let inner = &store.inner;
-        let mut staged = inner.stager.begin(inner.catalogue().unwrap(), || inner.volume.begin()).unwrap();
+        let mut staged = inner.stager.begin(inner.catalog().unwrap(), || inner.volume.begin()).unwrap();
         let mut scratch = Scratch::new(store.volume()).unwrap();
         let mut writer = RunWriter::new(&scratch);
         let value = |n: u8| vec![n; usize::from(n) * 1001];

@@ -11,8 +11,8 @@ use crate::store::background::free::Freeing;
 use crate::store::background::lifetime::{Lifetime, Pinned};
 use crate::store::background::merger::{MergeDepth, Merger};
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::catalogue::page_list::IDS_AT;
-use crate::store::catalogue::{Catalogue, Part};
+use crate::store::catalog::page_list::IDS_AT;
+use crate::store::catalog::{Catalog, Part};
 use crate::store::error::StoreError;
 use crate::store::locks::Locks;
 use crate::store::tree::blocks::Blocks;
@@ -120,25 +120,25 @@ impl Stager {
     }
 
     /// Like [`begin`](Self::begin), and gains space if the volume is full.
-    pub fn begin_with_space(self: &Arc<Self>, catalogue: Catalogue, like: &Mtr) -> Result<StagedPages, StoreError> {
+    pub fn begin_with_space(self: &Arc<Self>, catalog: Catalog, like: &Mtr) -> Result<StagedPages, StoreError> {
         self.freeing.free_before_growing();
-        self.merger.retry_while_full(|| self.begin(catalogue, || like.again()))
+        self.merger.retry_while_full(|| self.begin(catalog, || like.again()))
     }
 
     /// Starts a set of staged pages. The caller holds no lock, and `mtr` is called under the tree lock.
-    pub fn begin(self: &Arc<Self>, catalogue: Catalogue, mtr: impl FnOnce() -> Mtr) -> Result<StagedPages, StoreError> {
+    pub fn begin(self: &Arc<Self>, catalog: Catalog, mtr: impl FnOnce() -> Mtr) -> Result<StagedPages, StoreError> {
         let _trees = self.locks.lock_trees()?;
-        self.begin_locked(catalogue, mtr())
+        self.begin_locked(catalog, mtr())
     }
 
     /// Like `begin`, for a caller that holds the tree lock.
-    pub fn begin_locked(self: &Arc<Self>, catalogue: Catalogue, mtr: Mtr) -> Result<StagedPages, StoreError> {
+    pub fn begin_locked(self: &Arc<Self>, catalog: Catalog, mtr: Mtr) -> Result<StagedPages, StoreError> {
         let mut edit = Edit::new(&self.volume, mtr.again());
         let first = edit.alloc()?;
         // Protect the pages before the freeing thread can see their catalog entry.
         self.freeing.keep_staged(first);
-        let staged = StagedPages { stager: self.lifetime.pin(self), catalogue, mtr, first, last: first, used: IDS_AT };
-        catalogue.begin_staging(&mut edit, first).map_err(|e| unless_rewound(e, &staged.mtr))?;
+        let staged = StagedPages { stager: self.lifetime.pin(self), catalog, mtr, first, last: first, used: IDS_AT };
+        catalog.begin_staging(&mut edit, first).map_err(|e| unless_rewound(e, &staged.mtr))?;
         self.append(edit.finish())?;
         Ok(staged)
     }
@@ -169,7 +169,7 @@ impl Drop for RefusalGuard {
 /// New pages that are written ahead of a commit. They are freed after the drop, unless the commit has taken them over.
 pub(crate) struct StagedPages {
     stager: Pinned<Stager>,
-    catalogue: Catalogue,
+    catalog: Catalog,
     /// The template for staging MTRs, so that they detect any rewind since staging began.
     mtr: Mtr,
     first: PageId,
@@ -255,11 +255,11 @@ impl StagedPages {
     /// Hands the staged pages over to the structures that refer to them, as part of `commit`. The pages that list their
     /// ids are freed.
     pub fn end(&self, commit: &mut impl PagesMut) -> Result<(), StoreError> {
-        if !self.catalogue.end_staging(commit, self.first)? {
+        if !self.catalog.end_staging(commit, self.first)? {
             // The pages were abandoned, and their ids may have been reused.
             return Err(StoreError::Conflict);
         }
-        self.catalogue.detach(commit, Part::List(self.first))
+        self.catalog.detach(commit, Part::List(self.first))
     }
 }
 

@@ -3,7 +3,7 @@
 //! redb returns a table's entries only to a caller that names its types, so each table needs its own call.
 
 use crate::store::api::write::WriteTxn;
-use crate::store::catalogue::check_name;
+use crate::store::catalog::check_name;
 use crate::store::error::StoreError;
 use crate::store::types::{EncodeError, Key, Table, Value, encode_pair, key_bytes, value_bytes};
 use redb::{MultimapTableDefinition, MultimapTableHandle, ReadTransaction, TableDefinition, TableHandle};

@@ -6,7 +6,7 @@ use crate::store::api::range::{Range, RangeKeys};
 use crate::store::api::read::{Held, HeldEntry, ReadTable};
 use crate::store::background::merger::MergeDepth;
 use crate::store::buffer::stored::StoredTable;
-use crate::store::catalogue::{Part, TableEntry};
+use crate::store::catalog::{Part, TableEntry};
 use crate::store::collections::ranges::{ALL_KEYS, ByteRange, RangeEnd, key_after, key_range};
 use crate::store::commit::write_set::Now;
 use crate::store::error::StoreError;

@@ -1,6 +1,6 @@
 //! The catalog's entries for journals.
 
-use super::{Catalogue, JOURNAL, JOURNALS, Part};
+use super::{Catalog, JOURNAL, JOURNALS, Part};
 use crate::base::lsn::{Lsn, PageId};
 use crate::store::error::StoreError;
 use crate::store::tree::node::Damage;
@@ -47,7 +47,7 @@ fn key(journal: &Journal) -> Vec<u8> {
     own_key::<(u8, u64)>(&(JOURNAL, journal.number))
 }
 
-impl Catalogue {
+impl Catalog {
     /// All journals, oldest first.
     pub fn journals(&self, pages: &impl ReadPages) -> Result<Vec<Journal>, StoreError> {
         let mut found = self.entries(JOURNAL);

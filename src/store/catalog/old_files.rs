@@ -13,8 +13,8 @@
 mod tests;
 
 use crate::base::lsn::PageId;
-use crate::store::catalogue::files::{CONTENTS, NAMES, TOP};
-use crate::store::catalogue::{Catalogue, Part, TableEntry};
+use crate::store::catalog::files::{CONTENTS, NAMES, TOP};
+use crate::store::catalog::{Catalog, Part, TableEntry};
 use crate::store::error::StoreError;
 use crate::store::tree::Stored;
 use crate::store::tree::blocks::{Blocks, read_blocks};
@@ -328,13 +328,13 @@ fn name(edit: &mut Edit, names: &TableEntry, path: &str, last: &mut u64) -> Resu
 
 /// Moves all files into tables of a new store, or none. An MTR has about `batch` bytes of changed pages. The caller
 /// holds the tree lock.
-pub(crate) fn move_over(volume: &Volume, batch: usize) -> Result<Catalogue, StoreError> {
+pub(crate) fn move_over(volume: &Volume, batch: usize) -> Result<Catalog, StoreError> {
     [PENDING_AT, GARBAGE_AT].into_iter().try_for_each(|chain| free_chain(volume, chain))?;
     let mut ahead = PendingPages { volume, edit: Edit::new(volume, volume.begin()), batch };
     let files = list(&ahead.edit, &mut Err)?;
-    let catalogue = Catalogue::make(&mut ahead.edit)?;
-    let names = catalogue.make_table(&mut ahead.edit, NAMES.name(), NAMES.types())?;
-    let contents = catalogue.make_table(&mut ahead.edit, CONTENTS.name(), CONTENTS.types())?;
+    let catalog = Catalog::make(&mut ahead.edit)?;
+    let names = catalog.make_table(&mut ahead.edit, NAMES.name(), NAMES.types())?;
+    let contents = catalog.make_table(&mut ahead.edit, CONTENTS.name(), CONTENTS.types())?;
     let mut last = TOP;
     for (path, file) in files {
         let Blocks { len, root } = ahead.map(file)?;
@@ -346,8 +346,8 @@ pub(crate) fn move_over(volume: &Volume, batch: usize) -> Result<Catalogue, Stor
     let mut edit = ahead.edit;
     let (root, copy) = (edit.read(PageId::ROOT)?, edit.alloc()?);
     edit.edit(copy)?.copy_from_slice(&root);
-    catalogue.detach(&mut edit, Part::Old(OldPart::Root, copy))?;
-    catalogue.take_first_page(&mut edit)?;
+    catalog.detach(&mut edit, Part::Old(OldPart::Root, copy))?;
+    catalog.take_first_page(&mut edit)?;
     drop(edit.finish().commit().map_err(of_commit)?);
-    Ok(catalogue)
+    Ok(catalog)
 }

@@ -1,7 +1,7 @@
 //! Estimates the work that commits have left for later. The catalog lists all of it, so it can be estimated for any
 //! state.
 
-use super::{Catalogue, Part};
+use super::{Catalog, Part};
 use crate::health::Debt;
 use crate::store::error::StoreError;
 use crate::store::tree::pages::ReadPages;
@@ -11,7 +11,7 @@ const SAMPLED_PARTS: usize = 32;
 /// An estimate stops after this many parts, because damaged pages may form a cycle.
 const READ_MAX: usize = 2048;
 
-impl Catalogue {
+impl Catalog {
     /// The debt of a state. Staged pages count as unfreed, because the state does not tell whether their commit will come.
     pub fn debt(&self, pages: &impl ReadPages) -> Result<Debt, StoreError> {
         let page_size = pages.page_size() as u64;

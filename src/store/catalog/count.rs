@@ -1,7 +1,7 @@
 //! Compares the catalog's count of a table with the entries in its leaves.
 
 use crate::base::lsn::PageId;
-use crate::store::catalogue::{Catalogue, Part, TreeEntry};
+use crate::store::catalog::{Catalog, Part, TreeEntry};
 use crate::store::error::StoreError;
 use crate::store::tree::pages::ReadPages;
 use crate::store::tree::{Tree, check};
@@ -24,9 +24,9 @@ impl LeafWalk {
 }
 
 /// The parts of removed ranges that a table's count still includes.
-fn unfreed(pages: &impl ReadPages, catalogue: Catalogue, table: u32, series: u32) -> Result<LeafWalk, StoreError> {
+fn unfreed(pages: &impl ReadPages, catalog: Catalog, table: u32, series: u32) -> Result<LeafWalk, StoreError> {
     let mut left = Vec::new();
-    for part in catalogue.unused(pages)? {
+    for part in catalog.unused(pages)? {
         if let Part::Range { series: own, root } = part
             && own == series
             && check::below(root, &pages.read(root)?)?.table == table
@@ -40,13 +40,13 @@ fn unfreed(pages: &impl ReadPages, catalogue: Catalogue, table: u32, series: u32
 /// Fails unless the catalog's count for a table matches its tree.
 pub(crate) fn check_count(
     pages: &impl ReadPages,
-    catalogue: Catalogue,
+    catalog: Catalog,
     table: u32,
     tree: Tree,
     entries: u64,
 ) -> Result<(), StoreError> {
-    let Some(entry) = catalogue.tree_entry(pages, table)? else { return Ok(()) };
-    let mut walk = unfreed(pages, catalogue, table, entry.series)?;
+    let Some(entry) = catalog.tree_entry(pages, table)? else { return Ok(()) };
+    let mut walk = unfreed(pages, catalog, table, entry.series)?;
     while walk.step(pages)?.is_none() {}
     match entry.tree == tree && entry.entries().is_none_or(|count| count == entries + walk.entries) {
         true => Ok(()),
@@ -59,12 +59,12 @@ pub(crate) fn check_count(
 /// The count that a table's entry should have. None if `is_over` has become true before all leaves were read.
 pub(crate) fn true_count(
     pages: &impl ReadPages,
-    catalogue: Catalogue,
+    catalog: Catalog,
     table: u32,
     entry: TreeEntry,
     is_over: impl Fn() -> bool,
 ) -> Result<Option<u64>, StoreError> {
-    let mut walk = unfreed(pages, catalogue, table, entry.series)?;
+    let mut walk = unfreed(pages, catalog, table, entry.series)?;
     walk.left.push(entry.tree.root);
     while !is_over() {
         if let Some(entries) = walk.step(pages)? {
@@ -78,13 +78,13 @@ pub(crate) fn true_count(
 /// smaller.
 pub(crate) fn without_unfreed(
     pages: &impl ReadPages,
-    catalogue: Catalogue,
+    catalog: Catalog,
     table: u32,
     tree: Tree,
     series: u32,
     entries: u64,
 ) -> Result<u64, StoreError> {
-    let mut removed = unfreed(pages, catalogue, table, series)?;
+    let mut removed = unfreed(pages, catalog, table, series)?;
     let mut left = LeafWalk { left: vec![tree.root], entries: 0 };
     loop {
         if let Some(removed) = removed.step(pages)? {

@@ -1,6 +1,6 @@
 //! The catalog's entries for the sorted runs of tables.
 
-use super::{BUFFERED_MARK, Catalogue, Part, REMOVALS_MARK, ROOT_AT, RUN, RUNS_MARK, marks_runs};
+use super::{BUFFERED_MARK, Catalog, Part, REMOVALS_MARK, ROOT_AT, RUN, RUNS_MARK, marks_runs};
 use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
 use crate::store::tree::Tree;
@@ -67,7 +67,7 @@ fn key(table: u32, id: SortedRunId) -> Vec<u8> {
     own_key::<RunKey>(&(RUN, table, id.journal, id.level))
 }
 
-impl Catalogue {
+impl Catalog {
     /// Whether any table has a run.
     pub fn has_runs(pages: &impl ReadPages) -> Result<bool, StoreError> {
         Ok(pages.first_page()?.is_some_and(|first| marks_runs(&first)))
@@ -75,7 +75,7 @@ impl Catalogue {
 
     /// The runs of a table, oldest first.
     pub fn runs(&self, pages: &impl ReadPages, table: u32) -> Result<Vec<SortedRun>, StoreError> {
-        if !Catalogue::has_runs(pages)? {
+        if !Catalog::has_runs(pages)? {
             return Ok(Vec::new());
         }
         self.decode_runs(pages, self.with_prefix(own_prefix::<(u8, u32)>(&(RUN, table))))

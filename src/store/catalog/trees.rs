@@ -1,7 +1,7 @@
 //! The catalog's *tree entries*, which map the number of a user table to its tree and entry count. A merge finds trees
 //! through them.
 
-use super::{BUFFERED_MARK, Catalogue, ROOT_AT, TREE, marks_runs};
+use super::{BUFFERED_MARK, Catalog, ROOT_AT, TREE, marks_runs};
 use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
 use crate::store::tree::Tree;
@@ -59,7 +59,7 @@ fn key(table: u32) -> Vec<u8> {
     own_key::<(u8, u32)>(&(TREE, table))
 }
 
-impl Catalogue {
+impl Catalog {
     pub fn tree_entry(&self, pages: &impl ReadPages, table: u32) -> Result<Option<TreeEntry>, StoreError> {
         self.get(pages, &key(table))?.map(|bytes| TreeEntry::decode(&bytes)).transpose()
     }
@@ -83,7 +83,7 @@ impl Catalogue {
     /// Writes a tree entry. After the first one, earlier releases refuse the store: they would miss the journals, and
     /// leave the counts wrong.
     pub fn set_tree_entry(&self, pages: &mut impl PagesMut, table: u32, entry: TreeEntry) -> Result<(), StoreError> {
-        if !Catalogue::has_counts(pages)? {
+        if !Catalog::has_counts(pages)? {
             pages.edit(PageId::ROOT)?[..ROOT_AT].copy_from_slice(BUFFERED_MARK);
         }
         let fields = (entry.tree.root.0, entry.series, entry.count);

@@ -17,7 +17,7 @@ pub(crate) use trees::TreeEntry;
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::PageId;
 use crate::error::{Undecodable, WriteError};
-use crate::store::catalogue::old_files::OldPart;
+use crate::store::catalog::old_files::OldPart;
 use crate::store::error::StoreError;
 use crate::store::tree::blocks::{Blocks, Detached};
 use crate::store::tree::diff::{Diff, KeySpan};
@@ -76,7 +76,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), StoreError> {
 
 /// A handle to a store's catalog.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Catalogue {
+pub(crate) struct Catalog {
     tree: Tree,
 }
 
@@ -194,7 +194,7 @@ fn table_key(name: &str) -> Vec<u8> {
     own_key::<(u8, &str)>(&(TABLE, name))
 }
 
-impl Catalogue {
+impl Catalog {
     /// The table number of the catalog's own tree.
     pub const NUMBER: u32 = 0;
 
@@ -203,28 +203,28 @@ impl Catalogue {
     }
 
     /// The catalog of a state. None if the volume is empty, or has only files in the layout that predates tables.
-    pub fn find(pages: &impl ReadPages) -> Result<Option<Catalogue>, StoreError> {
-        Ok(Catalogue::find_with_runs(pages)?.map(|(catalogue, _)| catalogue))
+    pub fn find(pages: &impl ReadPages) -> Result<Option<Catalog>, StoreError> {
+        Ok(Catalog::find_with_runs(pages)?.map(|(catalog, _)| catalog))
     }
 
     /// Like `find`, and also returns whether any table has a sorted run.
-    pub fn find_with_runs(pages: &impl ReadPages) -> Result<Option<(Catalogue, bool)>, StoreError> {
+    pub fn find_with_runs(pages: &impl ReadPages) -> Result<Option<(Catalog, bool)>, StoreError> {
         let Some(first) = pages.first_page()? else { return Ok(None) };
         let has_runs = marks_runs(&first);
         let root = first[ROOT_AT..].first_chunk().map(|root| PageId(u64::from_le_bytes(*root)));
         let is_ours = (has_runs || first.starts_with(MARK) || first.starts_with(BUFFERED_MARK))
             && is_zero(&first[FIRST_PAGE_USED..]);
         match root {
-            Some(root) if is_ours => Ok(Some((Catalogue { tree: Tree { root } }, has_runs))),
+            Some(root) if is_ours => Ok(Some((Catalog { tree: Tree { root } }, has_runs))),
             _ if is_zero(&first) || old_files::root(pages)?.is_some() => Ok(None),
             _ => Err(StoreError::NoStore),
         }
     }
 
     /// Creates an empty catalog. Page 0 does not refer to it yet.
-    pub fn make(pages: &mut impl PagesMut) -> Result<Catalogue, StoreError> {
+    pub fn make(pages: &mut impl PagesMut) -> Result<Catalog, StoreError> {
         let root = pages.alloc()?;
-        Ok(Catalogue { tree: Tree::format(pages, root, Catalogue::NUMBER)? })
+        Ok(Catalog { tree: Tree::format(pages, root, Catalog::NUMBER)? })
     }
 
     /// Overwrites page 0, so that it refers only to the catalog.
@@ -398,13 +398,13 @@ impl Catalogue {
 
     /// Records a new set of staged pages. `list` is the first page of the set's list of page ids.
     pub fn begin_staging(&self, pages: &mut impl PagesMut, list: PageId) -> Result<(), StoreError> {
-        self.put(pages, &Catalogue::staged_key(list), &[])
+        self.put(pages, &Catalog::staged_key(list), &[])
     }
 
     /// Removes the catalog entry of the staged pages whose list of page ids starts at `list`. Returns whether it
     /// existed.
     pub fn end_staging(&self, pages: &mut impl PagesMut, list: PageId) -> Result<bool, StoreError> {
-        Ok(self.tree.remove(pages, &Catalogue::staged_key(list))?.is_some())
+        Ok(self.tree.remove(pages, &Catalog::staged_key(list))?.is_some())
     }
 
     /// All sets of staged pages, including those left by a process that died. Each is identified by the first page of
@@ -456,7 +456,7 @@ mod tests {
 
     #[test]
     fn an_entry_that_an_open_would_refuse_does_not_decode() {
-        let catalogue = Catalogue { tree: Tree { root: PageId(1) } };
+        let catalog = Catalog { tree: Tree { root: PageId(1) } };
         let journal = |entries| own_value::<(u64, u64, u32, u32)>(&(8, 2, entries, 100));
         let part = |kind| own_value::<(u8, u32, u64)>(&(kind, 0, 2));
         for (kind, value, decodes) in [
@@ -467,7 +467,7 @@ mod tests {
             (TREE, vec![1], false),
             (200, vec![], false),
         ] {
-            assert_eq!(catalogue.decodes(&own_key::<(u8, u64)>(&(kind, 1)), &value), decodes, "{kind} {value:?}");
+            assert_eq!(catalog.decodes(&own_key::<(u8, u64)>(&(kind, 1)), &value), decodes, "{kind} {value:?}");
         }
     }
 }

@@ -4,7 +4,7 @@
 //! to its contents, which are stored as a value. A path consists of names separated by slashes, and a name can be any
 //! text, so every string is a valid path and is returned unchanged.
 
-use crate::store::catalogue::{Catalogue, Part, TableEntry};
+use crate::store::catalog::{Catalog, Part, TableEntry};
 use crate::store::error::StoreError;
 use crate::store::tree::Stored;
 use crate::store::tree::blocks::{Blocks, Detached};
@@ -26,26 +26,26 @@ pub(crate) fn blocks_of(stored: Stored) -> Blocks {
 
 /// Returns the catalog entry of the table of file contents, and the block map of the file `number`.
 pub(crate) fn contents_of(
-    catalogue: &Catalogue,
+    catalog: &Catalog,
     pages: &impl ReadPages,
     number: u64,
 ) -> Result<(TableEntry, Blocks), StoreError> {
-    let table = catalogue.table(pages, CONTENTS.name())?.ok_or(StoreError::FileIsGone)?;
+    let table = catalog.table(pages, CONTENTS.name())?.ok_or(StoreError::FileIsGone)?;
     let stored = table.tree().get(pages, &own_key::<u64>(&number))?.ok_or(StoreError::FileIsGone)?;
     Ok((table, blocks_of(stored)))
 }
 
 /// Changes the contents of a file in the newest state.
 pub(crate) fn change(
-    catalogue: &Catalogue,
+    catalog: &Catalog,
     edit: &mut Edit,
     number: u64,
     change: impl FnOnce(&mut Edit, &mut Blocks) -> Result<Vec<Detached>, StoreError>,
 ) -> Result<(), StoreError> {
-    let (table, mut blocks) = contents_of(catalogue, edit, number)?;
+    let (table, mut blocks) = contents_of(catalog, edit, number)?;
     let before = blocks;
     for part in change(edit, &mut blocks)? {
-        catalogue.detach(edit, Part::Blocks { level: part.level, root: part.root })?;
+        catalog.detach(edit, Part::Blocks { level: part.level, root: part.root })?;
     }
     if blocks != before {
         let key = own_key::<u64>(&number);
