@@ -50,7 +50,10 @@ impl<K: Key, V: Countable> WriteTable<'_, K, V> {
         let addition = Addition { amount: amount.into(), add_to: V::add_to };
         let sum = addition.sum(&self.name, &self.pages, self.get_unnoted(&key)?);
         // An overflow error reveals something about the value, so it counts as a read of the key.
-        let sum = sum.inspect_err(|_| self.note_read(&key))?;
+        if sum.is_err() {
+            self.note_read(&key);
+        }
+        let sum = sum?;
         let changes = self.changes_mut();
         let is_blind = changes.loaded.is_none() && changes.depends_on_stored(&key);
         let earlier = changes.added.get(&key).map_or(0, |earlier| earlier.amount);

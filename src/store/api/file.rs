@@ -64,7 +64,8 @@ fn list(
     names: impl Fn(u64) -> Result<Vec<(String, u64)>, StoreError>,
     len: impl Fn(u64) -> Result<Option<u64>, StoreError>,
 ) -> Result<Vec<FileInfo>, StoreError> {
-    let (mut all, mut directories) = (Vec::new(), vec![(TOP, String::new())]);
+    let mut all = Vec::new();
+    let mut directories = vec![(TOP, String::new())];
     let mut listed = BTreeSet::new();
     while let Some((directory, above)) = directories.pop() {
         let entries = names(directory)?;
@@ -92,19 +93,21 @@ fn list_tables(names: &Names, contents: &Contents) -> Result<Vec<FileInfo>, Stor
     list(below, |number| Ok(contents.get_stored(&own_key::<u64>(&number))?.map(|stored| blocks_of(stored).len)))
 }
 
+/// The entries of a file table, except those in unreadable pages, whose errors are passed to `lost`.
+fn readable_entries<K, V>(table: &ReadTable<K, V>, lost: OnLoss<'_>) -> Result<Vec<rescue::OwnedEntry>, StoreError> {
+    let Some(stored) = table.stored else { return Ok(Vec::new()) };
+    rescue::readable_entries(&table.pages, stored.tree, lost)
+}
+
 /// Like `list_tables`, but skips entries in unreadable pages, and passes their errors to `lost`.
 fn list_left(names: &Names, contents: &Contents, lost: OnLoss<'_>) -> Result<Vec<FileInfo>, StoreError> {
     let mut below = BTreeMap::<u64, Vec<(String, u64)>>::new();
-    for (key, number) in
-        names.stored.map_or(Ok(Vec::new()), |table| rescue::readable_entries(&names.pages, table.tree, lost))?
-    {
+    for (key, number) in readable_entries(names, lost)? {
         let (directory, name) = decode_key::<(u64, String)>(&key)?;
         below.entry(directory).or_default().push((name, decode_value::<u64>(&fetch(&names.pages, number)?)?));
     }
     let mut lens = BTreeMap::new();
-    for (key, stored) in
-        contents.stored.map_or(Ok(Vec::new()), |table| rescue::readable_entries(&contents.pages, table.tree, lost))?
-    {
+    for (key, stored) in readable_entries(contents, lost)? {
         lens.insert(decode_key::<u64>(&key)?, blocks_of(stored).len);
     }
     list(|directory| Ok(below.get(&directory).cloned().unwrap_or_default()), |number| Ok(lens.get(&number).copied()))
@@ -157,7 +160,8 @@ impl ReadTxn {
         if let Some((_, contents)) = self.file_tables()? {
             return contents.stats(time);
         }
-        let (page_size, files) = (self.snapshot().page_size(), self.old_files(&mut Err)?);
+        let page_size = self.snapshot().page_size();
+        let files = self.old_files(&mut Err)?;
         let overflow_pages = files.iter().map(|file| pages_of(page_size, file.len)).sum();
         let bytes = overflow_pages * page_size as u64;
         Ok(TableStats { entries: files.len() as u64, overflow_pages, bytes, is_complete: true, ..Default::default() })
@@ -400,7 +404,9 @@ impl WriteTxn {
         if self.remove_link(number)? {
             names.remove((directory, name))?;
             drop((names, contents));
-            path.rsplit_once('/').map_or(Ok(()), |(above, _)| self.remove_names(above))?;
+            if let Some((above, _)) = path.rsplit_once('/') {
+                self.remove_names(above)?;
+            }
             return Ok(true);
         }
         let changes = self.files.lock().remove(&number).flatten();
@@ -416,7 +422,8 @@ impl WriteTxn {
 
     /// Removes the last component of a path if it has no contents or children, and then each parent that became empty.
     fn remove_names(&self, mut path: &str) -> Result<(), StoreError> {
-        let (mut names, contents) = (self.names()?, self.contents()?);
+        let mut names = self.names()?;
+        let contents = self.contents()?;
         loop {
             let (Some(directory), name) = find_directory(&names, path)? else { return Ok(()) };
             let Some(number) = names.get((directory, name))?.map(|number| number.value()) else { return Ok(()) };
@@ -469,7 +476,10 @@ impl WriteTxn {
         names.insert((above, last), number)?;
         names.remove((directory, name))?;
         drop(names);
-        from.rsplit_once('/').map_or(Ok(()), |(above, _)| self.remove_names(above))
+        if let Some((above, _)) = from.rsplit_once('/') {
+            self.remove_names(above)?;
+        }
+        Ok(())
     }
 
     /// All files as the transaction sees them, sorted by path.
@@ -478,7 +488,8 @@ impl WriteTxn {
     /// The files cannot be read.
     pub fn files(&self) -> Result<Vec<FileInfo>, StoreError> {
         let _alone = self.naming.lock();
-        let (names, contents) = (self.names()?, self.contents()?);
+        let names = self.names()?;
+        let contents = self.contents()?;
         let mut all = list_tables(&names, &contents)?;
         let changed = self.files.lock();
         for file in &mut all {

@@ -117,9 +117,15 @@ impl StoreMember {
     /// # Errors
     /// [`StoreError::NotHere`] once the timeout `most` has passed.
     pub fn wait_writer(&self, most: Duration) -> Result<Store, StoreError> {
-        // Only try the store's lock on an error, because in a forked child process it may be held forever.
-        let volume =
-            self.member().wait_writer(most).inspect_err(|_| drop(self.0.store.try_lock().map(|mut s| s.take())))?;
+        let volume = match self.member().wait_writer(most) {
+            Ok(volume) => volume,
+            Err(e) => {
+                // Do not wait for the lock, because in a forked child process it may be held forever.
+                let stale = self.0.store.try_lock().and_then(|mut store| store.take());
+                drop(stale);
+                return Err(e.into());
+            }
+        };
         let mut kept = self.0.store.lock();
         match kept.as_ref().filter(|store| std::ptr::eq(store.volume().structure(), volume.structure())) {
             Some(store) => Ok(store.clone()),

@@ -56,19 +56,20 @@ impl OpenStore {
         // Two stores with separate locks would corrupt the tables. An earlier store may still be freeing pages.
         let mut structure = volume.structure().lock();
         let open = structure.as_ref().and_then(Weak::upgrade).and_then(|open| open.downcast().ok());
-        open.unwrap_or_else(|| {
-            let new = Arc::<OpenStore>::new_cyclic(|own| OpenStore::new(volume.clone(), own.clone()));
-            *structure = Some(Arc::<OpenStore>::downgrade(&new));
-            // `compact` and `close` finish merging journals and freeing pages. In a simulated volume, commits trigger
-            // that work instead.
-            if !volume.is_driven() {
-                let merger = new.lifetime.unpinned(&new.merger);
-                volume.free_unused_with(move |begun, purpose| {
-                    merger.pin().is_some_and(|merger| merger.merge_or_free(begun, purpose))
-                });
-            }
-            new
-        })
+        if let Some(open) = open {
+            return open;
+        }
+        let new = Arc::<OpenStore>::new_cyclic(|own| OpenStore::new(volume.clone(), own.clone()));
+        *structure = Some(Arc::<OpenStore>::downgrade(&new));
+        // `compact` and `close` finish merging journals and freeing pages. In a simulated volume, commits trigger
+        // that work instead.
+        if !volume.is_driven() {
+            let merger = new.lifetime.unpinned(&new.merger);
+            volume.free_unused_with(move |begun, purpose| {
+                merger.pin().is_some_and(|merger| merger.merge_or_free(begun, purpose))
+            });
+        }
+        new
     }
 
     fn new(volume: Volume, own: Weak<OpenStore>) -> OpenStore {
@@ -128,12 +129,12 @@ impl OpenStore {
         if old_files::root(&edit)?.is_some() {
             return old_files::move_over(&self.volume, BATCH);
         }
-        let mut other = None;
+        let mut has_other_pages = false;
         self.volume.newest().state().each_page(|page| {
-            other = other.or((page != PageId::ROOT).then_some(page));
+            has_other_pages |= page != PageId::ROOT;
             Ok(())
         })?;
-        if other.is_some() {
+        if has_other_pages {
             // Another program has pages here, and does not use page 0.
             return Err(StoreError::NoStore);
         }
@@ -162,7 +163,11 @@ impl Drop for Handles {
         let Some(store) = self.0.upgrade().filter(|store| store.volume.is_here()) else { return };
         let deadline = clock::now() + END_MAX;
         // A thread that misses the deadline closes the volume itself when it ends.
-        let wait = |ended: Option<Receiver<()>>| _ = ended.map(|ended| ended.recv_deadline(deadline));
+        let wait = |ended: Option<Receiver<()>>| {
+            if let Some(ended) = ended {
+                let _ = ended.recv_deadline(deadline);
+            }
+        };
         wait(store.merger.end());
         wait(store.freeing.take_ended());
         wait(store.recounter.take_ended());

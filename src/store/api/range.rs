@@ -141,7 +141,9 @@ impl<'t, K: Key, V: Value> Range<'t, K, V> {
     /// The table cannot be read, or an entry does not match its types.
     pub fn visit(self, mut each: impl FnMut(K::SelfType<'_>, V::SelfType<'_>) -> bool) -> Result<(), StoreError> {
         let EntryCursor { mut entries, refused } = self.cursor;
-        refused.map_or(Ok(()), |e| Err(*e))?;
+        if let Some(e) = refused {
+            return Err(*e);
+        }
         let pages = &*self.pages;
         let changes = self.changes.as_deref();
         let mut each = |key: &[u8], value: &[u8]| Ok(each(decode::<K>(key, true)?, decode::<V>(value, false)?));

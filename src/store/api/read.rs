@@ -127,7 +127,8 @@ impl ReadTxn {
         let Some(catalog) = pages.catalog()? else { return Ok(ReadTxn { snapshot: pages.clone() }) };
         match pages.layers() {
             Err(e) if e.is_damage() => (),
-            whole => return whole.map(|_| ReadTxn { snapshot: pages.clone() }),
+            Err(e) => return Err(e),
+            Ok(_) => return Ok(ReadTxn { snapshot: pages.clone() }),
         }
         let layers = catalog.journals(pages)?.into_iter().map(|journal| readable_layer(pages, journal, &mut lost));
         let layers = BufferLayers(layers.collect::<Result<_, _>>()?);
@@ -291,7 +292,11 @@ impl<K: Key, V: Value> ReadTable<K, V> {
 
     /// Adds the whole table to the transaction's read set.
     pub(super) fn note_all_read(&self) {
-        self.changes.iter().flat_map(|changes| &changes.reads).for_each(|reads| reads.note_all());
+        if let Some(changes) = &self.changes
+            && let Some(reads) = &changes.reads
+        {
+            reads.note_all();
+        }
     }
 
     pub(super) fn get_unnoted(&self, key: &[u8]) -> Result<Option<Stored>, StoreError> {

@@ -161,7 +161,9 @@ impl<R: Send + 'static> RunFuture<R> {
             outcome.result = Some(result);
             let waker = outcome.waker.take();
             drop(outcome);
-            waker.into_iter().for_each(Waker::wake);
+            if let Some(waker) = waker {
+                waker.wake();
+            }
         };
         // The waker, and the drop of a result that nobody awaits, are the user's code. Their panics must not end the thread.
         let job: PoolJob = Box::new(move || drop(catch_unwind(AssertUnwindSafe(job))));
@@ -205,7 +207,9 @@ impl<R> Drop for RunFuture<R> {
             RunStage::Submitted(number) => self.pool.withdraw(number),
             RunStage::Done => None,
         };
-        if let Some(job) = job.filter(|_| (self.has_last_handle)()) {
+        if let Some(job) = job
+            && (self.has_last_handle)()
+        {
             // Drop the job on the pool, because closing the store writes to the disks. Without a thread, it is dropped
             // here.
             drop(self.pool.submit(Box::new(move || drop(catch_unwind(AssertUnwindSafe(|| drop(job)))))));

@@ -157,7 +157,10 @@ impl Comparison {
         let mut numbers = BTreeSet::new();
         numbers.extend(old.tables_beyond(&new).chain(new.tables_beyond(&old)));
         // Compare the lists of sorted runs, because a run may have lost keys before it was freed.
-        let old_runs = self.old.catalog_of_runs()?.map_or(Ok(Vec::new()), |old| old.all_runs(&self.old))?;
+        let old_runs = match self.old.catalog_of_runs()? {
+            Some(catalog) => catalog.all_runs(&self.old)?,
+            None => Vec::new(),
+        };
         for runs in old_runs.chunk_by(|a, b| a.table == b.table) {
             if *self.new.runs(runs[0].table)? != *runs {
                 numbers.insert(runs[0].table);
@@ -223,7 +226,10 @@ struct TableState {
 
 impl TableState {
     fn new(pages: &TxnSnapshot, table: Option<StoredTable>) -> Result<TableState, StoreError> {
-        let runs = table.map_or(Ok(Vec::new()), |table| table.runs(pages).map(Cow::into_owned))?;
+        let runs = match table {
+            Some(table) => table.runs(pages)?.into_owned(),
+            None => Vec::new(),
+        };
         Ok(TableState { pages: pages.clone(), table, runs, layers: pages.layers()?.unwrap_or_default() })
     }
 
@@ -233,8 +239,10 @@ impl TableState {
         if let Some(value) = table.buffered(&self.pages, key)? {
             return Ok(value);
         }
-        let known = runs::get(&self.pages, &self.runs, key)?.or(in_tree);
-        known.map_or_else(|| table.tree.get(&self.pages, key), Ok)
+        match runs::get(&self.pages, &self.runs, key)?.or(in_tree) {
+            Some(value) => Ok(value),
+            None => table.tree.get(&self.pages, key),
+        }
     }
 }
 
@@ -297,8 +305,10 @@ impl StateEntries {
 
     /// Returns the peeked entry, and peeks the next one.
     fn take(&mut self, pages: &impl ReadPages) -> Result<Option<OwnedEntry>, StoreError> {
-        let next = self.entries.as_mut().map_or(Ok(None), |entries| entries.next(pages))?;
-        let next = next.map(|(key, value)| (key.to_vec(), value));
+        let next = match &mut self.entries {
+            Some(entries) => entries.next(pages)?.map(|(key, value)| (key.to_vec(), value)),
+            None => None,
+        };
         Ok(std::mem::replace(&mut self.first, next))
     }
 }
@@ -345,7 +355,8 @@ impl How {
             How::Diff(diff) => return diff.next(before, after),
             How::Walk(both) => &mut **both,
         };
-        let (a, b) = (old.first.as_ref().map(|e| &e.0), new.first.as_ref().map(|e| &e.0));
+        let a = old.first.as_ref().map(|e| &e.0);
+        let b = new.first.as_ref().map(|e| &e.0);
         let has_old = b.is_none() || a.is_some() && a <= b;
         let has_new = a.is_none() || b.is_some() && b <= a;
         let old = if has_old { old.take(before)? } else { None };
@@ -363,7 +374,9 @@ impl ChangedEntries {
         let keys = self.trees.iter().enumerate().filter_map(|(at, (_, next))| Some((&next.as_ref()?.key, at)));
         let Some((_, at)) = keys.min() else { return Ok(None) };
         let Some(diff::ChangedKey { key, old, new }) = self.trees[at].1.take() else { return Ok(None) };
-        self.trees.iter_mut().for_each(|(_, next)| drop(next.take_if(|change| change.key == key)));
+        for (_, next) in &mut self.trees {
+            next.take_if(|change| change.key == key);
+        }
         Ok(Some(TreeChange { key, in_tree: [old, new].map(|value| (at == 0).then_some(value)) }))
     }
 

@@ -282,10 +282,13 @@ impl<K: Key, V: StreamValue> ValueWriter<'_, '_, K, V> {
 
 /// The bytes without an incomplete character at their end, if they are text.
 fn whole_characters<V: StreamValue>(bytes: &[u8]) -> &[u8] {
-    match V::IS_TEXT.then(|| std::str::from_utf8(bytes)) {
-        Some(Err(e)) if e.error_len().is_none() => &bytes[..e.valid_up_to()],
-        _ => bytes,
+    if V::IS_TEXT
+        && let Err(e) = std::str::from_utf8(bytes)
+        && e.error_len().is_none()
+    {
+        return &bytes[..e.valid_up_to()];
     }
+    bytes
 }
 
 impl<K: Key, V: StreamValue> Write for ValueWriter<'_, '_, K, V> {

@@ -26,16 +26,24 @@ impl ReadTxn {
                 check_count(pages, catalog, table.number, table.tree(), entries)
             })?;
             missing = reached.clone();
-            catalog.unused(pages)?.into_iter().try_for_each(|part| reached.mark_part(pages, part))?;
+            for part in catalog.unused(pages)? {
+                reached.mark_part(pages, part)?;
+            }
             file_numbers::check(self)?;
         } else {
             let (directories, parts) = old_files::all_pages(pages)?;
-            directories.into_iter().try_for_each(|page| reached.mark(page))?;
-            parts.into_iter().try_for_each(|part| reached.mark_part(pages, part))?;
+            for page in directories {
+                reached.mark(page)?;
+            }
+            for part in parts {
+                reached.mark_part(pages, part)?;
+            }
         }
         let mut lost = None;
         pages.view.state().each_page(|page| {
-            lost = lost.or_else(|| (!reached.has(page)).then_some(page));
+            if lost.is_none() && !reached.has(page) {
+                lost = Some(page);
+            }
             missing.unmark(page);
             Ok(())
         })?;

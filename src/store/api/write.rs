@@ -232,8 +232,11 @@ impl WriteTxn {
         let removed = self.with(name, |now| Ok(std::mem::replace(now, Now::Missing)))?;
         let Now::Changed(entry, _, changes) = removed else { return Ok(false) };
         // A tree that this transaction has loaded is not in the catalog, so list it for freeing.
-        let loaded = entry.filter(|_| changes.loaded.is_some());
-        self.unused.lock().extend(loaded.map(|entry| Part::Tree(entry.root)));
+        if let Some(entry) = entry
+            && changes.loaded.is_some()
+        {
+            self.unused.lock().push(Part::Tree(entry.root));
+        }
         self.take_memory(-(changes.bytes() as isize))?;
         Ok(true)
     }
@@ -243,7 +246,8 @@ impl WriteTxn {
     /// # Errors
     /// [`StoreError::NoSuchTable`], [`StoreError::TableExists`], or [`StoreError::TableIsOpen`].
     pub fn rename_table(&self, from: &str, to: &str) -> Result<(), StoreError> {
-        [from, to].into_iter().try_for_each(check_name)?;
+        check_name(from)?;
+        check_name(to)?;
         self.with(to, |now| match now {
             Now::Missing => Ok(()),
             _ if from == to => Ok(()),
@@ -295,11 +299,13 @@ impl WriteTxn {
         let is_poisoned = self.is_poisoned.load(Ordering::Relaxed);
         let store = self.store.clone();
         let (mut set, turn) = self.into_write_set();
-        let commit = match set.is_empty() {
-            _ if is_poisoned => Err(StoreError::Poisoned),
+        let commit = if is_poisoned {
+            Err(StoreError::Poisoned)
+        } else if set.is_empty() {
             // A read-only transaction writes nothing. Its ticket resolves once the state that it read is durable.
-            true => Ok(store.inner.volume.commit_nothing()),
-            false => store.inner.committer.commit(&mut set, turn),
+            Ok(store.inner.volume.commit_nothing())
+        } else {
+            store.inner.committer.commit(&mut set, turn)
         };
         (commit, set)
     }
@@ -347,7 +353,8 @@ impl WriteTxn {
         let checked =
             if has_conflict { Err(StoreError::Conflict) } else { check_versions(&self.mtr, &self.seen.lock()) };
         self.has_met_conflict.fetch_or(matches!(checked, Err(StoreError::Conflict)), Ordering::Relaxed);
-        checked.map(|()| newest)
+        checked?;
+        Ok(newest)
     }
 
     /// Moves the transaction to the newest state, so that its old view pins no freed log. This happens only if no other
@@ -359,7 +366,11 @@ impl WriteTxn {
         let state = inner.locks.lock_commits(&self.mtr).ok()?;
         let is_same = self.open.follows_last_commit();
         drop(state);
-        is_same.then_some(newest).inspect(|newest| *self.snapshot.lock() = newest.clone())
+        if !is_same {
+            return None;
+        }
+        *self.snapshot.lock() = newest.clone();
+        Some(newest)
     }
 
     /// Whether a call has returned a conflict. The caller may have wrapped it in an error of its own.

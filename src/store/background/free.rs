@@ -79,19 +79,29 @@ impl FreeStep {
             }
         }
         step.left.splice(..0, lost);
-        damage.filter(|_| step.freed.is_empty()).map_or(Ok(step), Err)
+        match damage {
+            Some(e) if step.freed.is_empty() => Err(e),
+            _ => Ok(step),
+        }
     }
 
     /// Frees the pages, and replaces the parts' catalog entries with entries for what remains.
     fn free(self, catalog: &Catalog, edit: &mut Edit) -> Result<(), StoreError> {
-        self.entries.iter().try_for_each(|entry| catalog.forget(edit, entry))?;
+        for entry in &self.entries {
+            catalog.forget(edit, entry)?;
+        }
         for ((table, series), entries) in self.counted {
             unreached::uncount(catalog, edit, table, series, entries)?;
         }
         let left = self.left;
         seeded_bug!(HalfFreed: left = Vec::new());
-        left.into_iter().try_for_each(|part| catalog.detach(edit, part))?;
-        self.freed.into_iter().try_for_each(|page| edit.free(page))
+        for part in left {
+            catalog.detach(edit, part)?;
+        }
+        for page in self.freed {
+            edit.free(page)?;
+        }
+        Ok(())
     }
 }
 
@@ -205,7 +215,11 @@ impl Freeing {
     /// Frees detached pages for a commit that found the volume full. Returns whether this call or another thread has
     /// freed any since the step counter was `steps`.
     pub fn has_freed_space(&self, steps: u64) -> bool {
-        (0..FREED).take_while(|_| matches!(self.free_some(), Ok(true))).count() > 0 || self.steps() != steps
+        let mut freed_steps = 0;
+        while freed_steps < FREED && matches!(self.free_some(), Ok(true)) {
+            freed_steps += 1;
+        }
+        freed_steps > 0 || self.steps() != steps
     }
 
     /// Finds the next parts to free: abandoned staged pages, or else the most recently detached parts.
@@ -214,11 +228,12 @@ impl Freeing {
         let Some(catalog) = Catalog::find(&before)? else { return Ok(None) };
         // Read the catalog's sets of staged pages both before and after reading which sets are in use. A set that
         // appears only in the second read is new, not abandoned.
-        let (before, in_use) = (catalog.staged_lists(&before)?, self.staged.lock().clone());
+        let listed_before = catalog.staged_lists(&before)?;
+        let in_use = self.staged.lock().clone();
         let snapshot = TxnSnapshot::new(self.volume.newest());
         let Some(catalog) = Catalog::find(&snapshot)? else { return Ok(None) };
         let mut staged = catalog.staged_lists(&snapshot)?.into_iter();
-        let parts = match staged.find(|list| before.contains(list) && !in_use.contains(list)) {
+        let parts = match staged.find(|list| listed_before.contains(list) && !in_use.contains(list)) {
             Some(list) => vec![(Catalog::staged_key(list), Part::Listed(list))],
             None => catalog.detached(&snapshot, STEP)?,
         };
@@ -237,9 +252,11 @@ impl Freeing {
         let freed = match self.next_step() {
             Ok(None) => return Ok(false),
             Ok(Some(ready)) => self.free(ready, pace),
-            Err(e) if is_lost(&e) => self
-                .find_parts()
-                .and_then(|parts| parts.map_or(Ok(()), |parts| self.lost.replace(parts, e, &mtr, &self.at_once))),
+            Err(e) if is_lost(&e) => match self.find_parts() {
+                Ok(Some(parts)) => self.lost.replace(parts, e, &mtr, &self.at_once),
+                Ok(None) => Ok(()),
+                Err(e) => Err(e),
+            },
             Err(e) => Err(e),
         };
         match freed {

@@ -40,11 +40,12 @@ impl Lifetime {
     pub fn handles<H: Any + Send + Sync>(&self, new: impl FnOnce() -> H) -> Arc<H> {
         let mut handles = self.handles.lock();
         let shared = handles.as_ref().and_then(Weak::upgrade).and_then(|shared| shared.downcast().ok());
-        shared.unwrap_or_else(|| {
-            let shared = Arc::new(new());
-            *handles = Some(Arc::<H>::downgrade(&shared));
-            shared
-        })
+        if let Some(shared) = shared {
+            return shared;
+        }
+        let shared = Arc::new(new());
+        *handles = Some(Arc::<H>::downgrade(&shared));
+        shared
     }
 
     /// Whether the last handle is gone, so that the threads must end.

@@ -115,7 +115,8 @@ impl JournalMerge {
     fn choose_target(&mut self, volume: &Volume, pages: &TxnSnapshot) -> Result<(), StoreError> {
         let table = self.keys[self.done].table();
         let needs_reserve = self.has_reserve && !volume.has_space_for(SPACE_FOR_STEP);
-        let has_become_full = !std::mem::replace(&mut self.needs_reserve, needs_reserve) && needs_reserve;
+        let has_become_full = needs_reserve && !self.needs_reserve;
+        self.needs_reserve = needs_reserve;
         if self.table.replace(table) == Some(table) && (!has_become_full || self.run_step_keys.is_some()) {
             return Ok(());
         }
@@ -139,9 +140,10 @@ impl JournalMerge {
         };
         let own_runs = pages.runs(table)?;
         let is_within_bound = needs_reserve || !runs_exceed_bound(&own_runs, entry.entries().unwrap_or(0));
-        let Some(least) = self.rules.leaves_for_run(share, &own_runs).filter(|_| is_within_bound) else {
+        if !is_within_bound {
             return Ok(());
-        };
+        }
+        let Some(least) = self.rules.leaves_for_run(share, &own_runs) else { return Ok(()) };
         let runs = self.catalog.all_runs(pages)?;
         let unmerged = runs.iter().map(|run| run.bytes).fold(self.layer.size().bytes.into(), u64::saturating_add);
         // Like a journal, a run needs spare space, because its merge takes space before it frees any.
@@ -376,13 +378,18 @@ impl MergeWorker {
                 // Keep the buffer until the journal's removal is durable, or readers of durable states would have to
                 // reread it.
                 last.wait()?;
-                self.locks.lock_newest().journals.iter().for_each(|journals| journals.release_merged(&self.volume));
+                if let Some(journals) = &self.locks.lock_newest().journals {
+                    journals.release_merged(&self.volume);
+                }
                 Ok(MergeStep::Ended(ended.and_then(|merge| merge.damage)))
             }
             Ok(None) => Ok(MergeStep::Moved),
             // After a rewind, the next step starts a new merge.
             Err(_) if merge.mtr.check_timeline().is_err() => Ok(MergeStep::Moved),
-            Err(e) if e.is_full() => self.free_space_for(merge, steps, e).map(|()| MergeStep::Moved),
+            Err(e) if e.is_full() => {
+                self.free_space_for(merge, steps, e)?;
+                Ok(MergeStep::Moved)
+            }
             Err(e) => Err(e),
         }
     }
@@ -404,8 +411,10 @@ impl MergeWorker {
         let pages = TxnSnapshot::new(self.volume.newest());
         let none = BufferLayers::default();
         let entries = || layers.entries_beyond(&none, true);
-        let catalog = pages.catalog()?.filter(|_| entries().all(|entry| entry.kind != JournalKind::Remove));
-        let Some(catalog) = catalog else { return Ok(false) };
+        let Some(catalog) = pages.catalog()? else { return Ok(false) };
+        if entries().any(|entry| entry.kind == JournalKind::Remove) {
+            return Ok(false);
+        }
         let mut leaves = BTreeSet::new();
         for entry in entries().step_by(entries().count() / (4 * MANY_LEAVES) + 1) {
             // A table without a tree entry in the catalog was removed.
@@ -471,7 +480,9 @@ impl MergeWorker {
         };
         let mut effects = TreeEffects::default();
         entry.tree.change_leaf(&mut edit, &[(key, newest.written())], &mut effects)?;
-        effects.overflow.iter().try_for_each(|(len, root)| catalog.detach_overflow(&mut edit, *len, *root))?;
+        for (len, root) in &effects.overflow {
+            catalog.detach_overflow(&mut edit, *len, *root)?;
+        }
         if edit.must_free {
             catalog.set_tree_entry(&mut edit, table, entry.grown(effects.growth))?;
             edit.mtr().detaches();
@@ -486,10 +497,11 @@ impl MergeWorker {
         let mut edit = Edit::new(&self.volume, self.volume.begin());
         let _trees = self.locks.lock_trees()?;
         let mut state = self.locks.lock_commits(edit.mtr())?;
+        let Some(catalog) = state.catalog(&self.volume)? else { return Ok(()) };
         // Another call may have read the journals meanwhile.
-        let Some(catalog) = state.catalog(&self.volume)?.filter(|_| state.journals.is_none()) else {
+        if state.journals.is_some() {
             return Ok(());
-        };
+        }
         if catalog.tables(&edit)?.iter().any(|(name, _)| is_users(name)) {
             return Err(reason);
         }
@@ -610,7 +622,7 @@ impl MergeWorker {
             self.recounter.count_soon(merge.catalog, table);
         }
         let must_free = edit.must_free;
-        let filtered = self.worth_filters(&edit).filter(|_| merge.run_step_keys.is_none());
+        let filtered = if merge.run_step_keys.is_none() { self.worth_filters(&edit) } else { None };
         let after = self.volume.appended();
         let mut mtr = edit.finish();
         if must_free {
@@ -623,7 +635,8 @@ impl MergeWorker {
         let filtered = filtered.map(|pages| (pages, self.volume.newest()));
         drop(trees);
         let keys = &merge.keys[merge.done..][..done];
-        if let Some((pages, view)) = filtered.filter(|_| merge.mtr.check_timeline().is_ok())
+        if let Some((pages, view)) = filtered
+            && merge.mtr.check_timeline().is_ok()
             && let Some((first, last)) = keys.first().zip(keys.last())
         {
             let buffer = &merge.layer.buffer;
@@ -641,7 +654,10 @@ impl MergeWorker {
     /// The pages of a step that should get Bloom filters. None unless the keys are scattered and the volume exceeds its
     /// cache.
     fn worth_filters(&self, edit: &Edit) -> Option<Vec<PageId>> {
-        let (new, mut changed) = self.volume.outgrows_cache().then(|| edit.new_and_changed())?;
+        if !self.volume.outgrows_cache() {
+            return None;
+        }
+        let (new, mut changed) = edit.new_and_changed();
         let is_scattered = changed.len() > new.len();
         changed.extend(new);
         is_scattered.then_some(changed)
@@ -654,7 +670,9 @@ impl MergeWorker {
         let journals = state.journals(&self.volume)?;
         let layers = journals.layers();
         let mut left = JournalBatch::default();
-        merge.left.iter().filter_map(|key| merge.entry(&layers, key)).for_each(|entry| left.push(entry));
+        for entry in merge.left.iter().filter_map(|key| merge.entry(&layers, key)) {
+            left.push(entry);
+        }
         if left.is_empty() {
             merge.damage = None;
         } else {

@@ -64,7 +64,11 @@ impl MergeWork {
         let step = if is_newer { Ok(MergeStep::Idle) } else { merger.worker.step(journal, before, runs.rules, pace) };
         *is_stuck = step.is_err();
         let step = step?;
-        runs.owe(journal.as_ref().filter(|_| with_runs).map_or(0, |merge| merge.done.saturating_sub(done)));
+        let merged_keys = match journal {
+            Some(merge) if with_runs => merge.done.saturating_sub(done),
+            _ => 0,
+        };
+        runs.owe(merged_keys);
         let goes_on = matches!(step, MergeStep::Idle) && (with_runs || depth == MergeDepth::IntoTrees);
         Ok(if goes_on && runs.step(before)? { MergeStep::Moved } else { step })
     }
@@ -170,7 +174,9 @@ impl Merger {
         let step = work.step(self, before, depth, pace);
         let mut state = self.locks.lock_newest();
         if !matches!(step, Ok(MergeStep::Idle)) {
-            state.journals.iter_mut().for_each(|journals| journals.is_stuck = work.is_stuck);
+            if let Some(journals) = &mut state.journals {
+                journals.is_stuck = work.is_stuck;
+            }
             self.moved.notify_all();
         }
         drop(self.report_merge(&state, |trouble| match &step {
@@ -196,16 +202,20 @@ impl Merger {
     ) -> MutexGuard<'_, MergeTrouble> {
         let mut trouble = self.trouble.lock();
         let has_held = trouble.holds();
-        let journals = state.journals.as_ref().filter(|_| has_held).map(|journals| JournalsLeft {
-            oldest: journals.layers().0.first().map(|layer| journals.made_at(&layer.buffer.journal)),
-            has_work: !journals.closed.is_empty() || journals.has_runs,
-        });
+        let journals = match &state.journals {
+            Some(journals) if has_held => Some(JournalsLeft {
+                oldest: journals.layers().0.first().map(|layer| journals.made_at(&layer.buffer.journal)),
+                has_work: !journals.closed.is_empty() || journals.has_runs,
+            }),
+            _ => None,
+        };
         trouble.follow(self.volume.begin().timeline(), journals);
         change(&mut trouble);
         if has_held || trouble.holds() {
             // Clear `MergeStuck` if the writer has stopped, because a stopped writer reports a condition of its own.
             let is_watched = self.volume.takes_writes() && !self.lifetime.is_over();
-            self.volume.report(ConditionKind::MergeStuck, trouble.cause().filter(|_| is_watched));
+            let cause = if is_watched { trouble.cause() } else { None };
+            self.volume.report(ConditionKind::MergeStuck, cause);
         }
         trouble
     }
@@ -213,21 +223,22 @@ impl Merger {
     /// Gains space for a commit that has found the volume full: by freeing, by a merge that is not stuck, or by shrinking leaves.
     pub fn has_freed_space_or_merged(&self, steps: u64) -> bool {
         self.freeing.reserve.resize_if_due();
-        self.freeing.has_freed_space(steps) || {
-            let has_removed_keys = self.has_removed_keys.swap(false, Ordering::SeqCst);
-            let is_stuck = !has_removed_keys && self.trouble.lock().is_unchanged(self.removals());
-            let before = self.volume.appended();
-            // Runs are merged only until pages are freed. An error is reported as the `MergeStuck` condition.
-            let mut goes_on = !is_stuck && self.merge_all(MergeDepth::OutOfJournals).is_ok();
-            while goes_on && self.freeing.steps() == steps {
-                let step = self.step_and_report(Pace::FullSpeed, before, MergeDepth::IntoTrees);
-                goes_on = matches!(step, Ok(MergeStep::Moved | MergeStep::Ended(_)));
-            }
-            // After an error the volume is still full, which the commit reports.
-            self.freeing.has_freed_space(steps)
-                || matches!(self.worker.shrinker.gain_space(), Ok(true))
-                || self.freeing.steps() != steps
+        if self.freeing.has_freed_space(steps) {
+            return true;
         }
+        let has_removed_keys = self.has_removed_keys.swap(false, Ordering::SeqCst);
+        let is_stuck = !has_removed_keys && self.trouble.lock().is_unchanged(self.removals());
+        let before = self.volume.appended();
+        // Runs are merged only until pages are freed. An error is reported as the `MergeStuck` condition.
+        let mut goes_on = !is_stuck && self.merge_all(MergeDepth::OutOfJournals).is_ok();
+        while goes_on && self.freeing.steps() == steps {
+            let step = self.step_and_report(Pace::FullSpeed, before, MergeDepth::IntoTrees);
+            goes_on = matches!(step, Ok(MergeStep::Moved | MergeStep::Ended(_)));
+        }
+        // After an error the volume is still full, which the commit reports.
+        self.freeing.has_freed_space(steps)
+            || matches!(self.worker.shrinker.gain_space(), Ok(true))
+            || self.freeing.steps() != steps
     }
 
     /// Makes up to `steps` merge steps for a commit, and stops once at most `journals_left` journals remain. The caller
@@ -270,9 +281,9 @@ impl Merger {
     pub fn merge_or_free(&self, before: Lsn, purpose: FreeingFor) -> bool {
         let is_close = purpose == FreeingFor::Close;
         let is_left = is_close && *self.is_left.get_or_init(|| self.worker.is_worth_leaving());
-        if is_close {
+        if is_close && self.locks.check_here().is_ok() {
             // Save the progress of the merges of sorted runs. If that fails, the next writer only repeats a few steps.
-            drop(self.locks.check_here().and_then(|()| self.work.lock().runs.save_progress()));
+            drop(self.work.lock().runs.save_progress());
         }
         let depth = if is_close { MergeDepth::OutOfJournals } else { MergeDepth::IntoTrees };
         let has_moved = !is_left
@@ -444,7 +455,9 @@ impl MergerThread {
 impl Drop for MergerThread {
     /// Clears `has_merger` after a panic, so that commits do the merging or start another thread.
     fn drop(&mut self) {
-        if let Some(merger) = self.merger.pin().filter(|_| !self.has_ended) {
+        if let Some(merger) = self.merger.pin()
+            && !self.has_ended
+        {
             merger.locks.lock_newest().has_merger = false;
         }
     }

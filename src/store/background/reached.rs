@@ -33,7 +33,9 @@ impl Reached {
     }
 
     pub fn unmark(&mut self, page: PageId) {
-        self.0.entry(page.0 / 64).and_modify(|word| *word &= !(1 << (page.0 % 64)));
+        if let Some(word) = self.0.get_mut(&(page.0 / 64)) {
+            *word &= !(1 << (page.0 % 64));
+        }
     }
 
     pub fn lowest(&self) -> Option<PageId> {
@@ -46,7 +48,9 @@ impl Reached {
         let mut parts = vec![part];
         while let Some(part) = parts.pop() {
             let (named, below) = part.take_apart(pages)?;
-            named.into_iter().try_for_each(|page| self.mark(page))?;
+            for page in named {
+                self.mark(page)?;
+            }
             parts.extend(below);
         }
         Ok(())
@@ -70,7 +74,9 @@ impl Reached {
             if pages.catalog_of_runs()?.is_none() || catalog.tree_entry(pages, run.table)?.is_none() {
                 return Err(StoreError::Damaged { page: run.tree.root, what: "no table refers to its sorted run" });
             }
-            run.all_trees().try_for_each(|tree| self.check_tree(pages, tree, run.table).map(drop))?;
+            for tree in run.all_trees() {
+                self.check_tree(pages, tree, run.table)?;
+            }
             runs::check(pages, &run)?;
         }
         for journal in catalog.journals(pages)? {
@@ -88,17 +94,31 @@ impl Reached {
         let mut result = Ok(());
         let mut entries = 0;
         tree.check(pages, &mut |page, bytes| {
-            if result.is_err() {
-                return;
+            if result.is_ok() {
+                result = self.mark_tree_page(pages, page, bytes, &mut entries);
             }
-            result = self.mark(page).and_then(|()| below(page, bytes)).and_then(|below| {
-                entries += below.entries;
-                let mut overflow =
-                    below.overflow.into_iter().filter_map(|(len, root)| Part::overflow(pages.page_size(), len, root));
-                overflow.try_for_each(|part| self.mark_part(pages, part))
-            });
         })?;
-        result.map(|()| entries)
+        result?;
+        Ok(entries)
+    }
+
+    /// Marks a page of a tree and the pages of its overflow values. Adds the page's number of entries to `entries`.
+    fn mark_tree_page(
+        &mut self,
+        pages: &impl ReadPages,
+        page: PageId,
+        bytes: &[u8],
+        entries: &mut u64,
+    ) -> Result<(), StoreError> {
+        self.mark(page)?;
+        let below = below(page, bytes)?;
+        *entries += below.entries;
+        for (len, root) in below.overflow {
+            if let Some(part) = Part::overflow(pages.page_size(), len, root) {
+                self.mark_part(pages, part)?;
+            }
+        }
+        Ok(())
     }
 }
 

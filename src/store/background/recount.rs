@@ -69,7 +69,9 @@ impl Recounter {
             // Dropped last, when the thread no longer keeps the volume open.
             let _running = running;
             // Ignore errors: without a count, `len` reads the table and encounters the same error.
-            drop(weak.pin().map(|recounter| recounter.count_table(catalog, table)));
+            if let Some(recounter) = weak.pin() {
+                drop(recounter.count_table(catalog, table));
+            }
         };
         if start_thread("quorate-count", 512 << 10, Duration::ZERO, count).is_ok() {
             *last = Some(ended);

@@ -133,5 +133,8 @@ fn find(
 
 /// Turns a damage error into None, so that the page is skipped. Its readers and the merge report the damage.
 pub(super) fn unless_damaged<T>(result: Result<Option<T>, StoreError>) -> Result<Option<T>, StoreError> {
-    result.or_else(|e| if e.is_damage() { Ok(None) } else { Err(e) })
+    match result {
+        Err(e) if e.is_damage() => Ok(None),
+        result => result,
+    }
 }

@@ -62,8 +62,10 @@ impl RunMerge {
     /// Prefetches up to `bytes` of the next leaves that will receive entries. Returns the lowest key after those
     /// leaves.
     fn read_ahead(&self, pages: &TxnSnapshot, bytes: usize) -> Result<Option<Vec<u8>>, StoreError> {
-        let table = self.catalog.tree_entry(pages, self.table)?.filter(|_| self.plan.target.is_none());
-        let Some(table) = table else { return Ok(None) };
+        let Some(table) = self.catalog.tree_entry(pages, self.table)? else { return Ok(None) };
+        if self.plan.target.is_some() {
+            return Ok(None);
+        }
         let mut entries = self.entries(pages, None)?;
         let mut leaves = Vec::new();
         let mut end = None;
@@ -93,7 +95,8 @@ impl RunMerge {
             return Err(OUT_OF_ORDER.at(root));
         }
         if let Some(id) = self.plan.target {
-            return runs::append(&self.catalog, edit, (self.table, id), &changes).map(|()| changes.len());
+            runs::append(&self.catalog, edit, (self.table, id), &changes)?;
+            return Ok(changes.len());
         }
         let Some(table) = self.catalog.tree_entry(edit, self.table)? else { return Ok(changes.len()) };
         let mut effects = TreeEffects::default();
@@ -102,7 +105,8 @@ impl RunMerge {
         while done < changes.len() && edit.changed_bytes() < 4 * STEP_LEAF_BYTES {
             done += table.tree.change_leaf(edit, &changes[done..], &mut effects)?;
         }
-        self.catalog.note_effects(edit, self.table, table, &effects).map(|()| done)
+        self.catalog.note_effects(edit, self.table, table, &effects)?;
+        Ok(done)
     }
 }
 
@@ -166,7 +170,10 @@ impl RunMerger {
         if self.schedule.timeline != mtr.timeline() {
             self.schedule = RunSchedule { timeline: mtr.timeline(), ..RunSchedule::default() };
         }
-        let step = self.plan(&mtr, before).and_then(|()| self.step_of_next(&mtr, before));
+        let step = match self.plan(&mtr, before) {
+            Ok(()) => self.step_of_next(&mtr, before),
+            Err(e) => Err(e),
+        };
         if !matches!(step, Ok(true)) {
             self.schedule.owed = 0;
         }
@@ -207,7 +214,7 @@ impl RunMerger {
                 is_tree_busy: !is_awaited && plans().any(|plan| plan.target.is_none()),
                 tree_entries: catalog.tree_entry(&pages, table)?.and_then(|entry| entry.entries()).unwrap_or(0),
                 waste: registry.run_waste.of(table),
-                oldest_journal: oldest.filter(|_| !is_awaited),
+                oldest_journal: if is_awaited { None } else { oldest },
             });
             let Some(plan) = plan else { continue };
             if let Some(same) = schedule.merges.iter_mut().find(|merge| merge.table == table && merge.plan == plan) {
@@ -247,9 +254,12 @@ impl RunMerger {
     pub fn save_progress(&mut self) -> Result<(), StoreError> {
         let mtr = self.volume.begin();
         let schedule = std::mem::take(&mut self.schedule);
-        let mut begun =
-            schedule.merges.into_iter().filter(|merge| merge.steps > 0.0 && schedule.timeline == mtr.timeline());
-        begun.try_for_each(|mut merge| self.trim(&mut merge, &mtr, false))
+        for mut merge in schedule.merges {
+            if merge.steps > 0.0 && schedule.timeline == mtr.timeline() {
+                self.trim(&mut merge, &mtr, false)?;
+            }
+        }
+        Ok(())
     }
 
     /// Makes one step of `merge`, and returns whether more remain.
@@ -295,11 +305,12 @@ impl RunMerger {
         let done = merge.write(&mut edit, &entries)?;
         let Some(next) = entries[..done].last().map(|(key, _)| key_after(key)).or(end) else {
             drop((edit, trees));
-            return self.trim(merge, mtr, true).map(|()| false);
+            self.trim(merge, mtr, true)?;
+            return Ok(false);
         };
         let (new, mut changed) = edit.new_and_changed();
         let commit = self.append(edit)?;
-        let view = merge.plan.target.is_none().then(|| self.volume.newest());
+        let view = if merge.plan.target.is_none() { Some(self.volume.newest()) } else { None };
         drop(trees);
         if let Some(view) = view {
             changed.extend(new);

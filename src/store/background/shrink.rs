@@ -322,7 +322,9 @@ impl Shrinker {
             let Some(others) = unless_damaged(self.rewrite(&unit, UnitCost::is_worth))? else { continue };
             // Stop if this range of log was not freed: rewriting a second one would use up the remaining space.
             if !cleaner.free_unit(&unit, others) {
-                pass.in_vain_at.take_if(|_| cleaner.holder().is_some());
+                if pass.in_vain_at.is_some() && cleaner.holder().is_some() {
+                    pass.in_vain_at = None;
+                }
                 break;
             }
             *pass = ShrinkPass { left, ..ShrinkPass::default() };

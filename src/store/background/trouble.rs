@@ -45,7 +45,9 @@ impl MergeTrouble {
             *self = MergeTrouble { timeline, ..MergeTrouble::default() };
         }
         let Some(JournalsLeft { oldest, has_work }) = journals else { return };
-        self.failed.take_if(|_| !has_work);
+        if !has_work {
+            self.failed = None;
+        }
         self.left.take_if(|(_, below)| oldest.is_none_or(|oldest| oldest >= *below));
     }
 
@@ -60,10 +62,11 @@ impl MergeTrouble {
 
     /// The cause to report for the `MergeStuck` condition.
     pub fn cause(&self) -> Option<String> {
-        let failed = self.failed.as_ref().map(|reason| format!("the write buffer cannot be merged: {reason}"));
-        failed.or_else(|| {
-            self.left.as_ref().map(|(reason, _)| format!("some entries remain in the write buffer: {reason}"))
-        })
+        match (&self.failed, &self.left) {
+            (Some(reason), _) => Some(format!("the write buffer cannot be merged: {reason}")),
+            (None, Some((reason, _))) => Some(format!("some entries remain in the write buffer: {reason}")),
+            (None, None) => None,
+        }
     }
 }
 

@@ -61,8 +61,13 @@ impl LostParts {
         if lost.iter().all(|part| self.searched_in_vain.lock().contains(part)) {
             return Err(loss);
         }
-        let found =
-            Unreached::find(&snapshot, catalog, &parts).inspect_err(|_| *self.searched_in_vain.lock() = lost)?;
+        let found = match Unreached::find(&snapshot, catalog, &parts) {
+            Ok(found) => found,
+            Err(e) => {
+                *self.searched_in_vain.lock() = lost;
+                return Err(e);
+            }
+        };
         if found.pages.is_empty() {
             return Err(loss);
         }
@@ -114,14 +119,17 @@ impl Unreached {
         let mut entries: Vec<Vec<u8>> = catalog.detached(state, usize::MAX)?.into_iter().map(|(key, _)| key).collect();
         for list in catalog.staged_lists(state)? {
             let key = Catalog::staged_key(list);
-            match lost.iter().any(|(own, _)| *own == key) {
-                true => entries.push(key),
-                false => reached.mark_part(state, Part::Listed(list))?,
+            if lost.iter().any(|(lost_key, _)| *lost_key == key) {
+                entries.push(key);
+            } else {
+                reached.mark_part(state, Part::Listed(list))?;
             }
         }
         let mut pages = Vec::new();
         state.view.state().each_page(|page| {
-            pages.extend(Some(page).filter(|page| !reached.has(*page)));
+            if !reached.has(page) {
+                pages.push(page);
+            }
             Ok(())
         })?;
         Ok(Unreached { pages, entries, counted })
@@ -130,8 +138,13 @@ impl Unreached {
     /// Removes the catalog entries of the detached parts. This must precede freeing any of their pages: if a disk
     /// brought the lost page back, the pages would be freed twice.
     fn forget_parts(&self, catalog: &Catalog, edit: &mut Edit) -> Result<(), StoreError> {
-        self.entries.iter().try_for_each(|entry| catalog.forget(edit, entry))?;
-        self.counted.iter().try_for_each(|(table, series, entries)| uncount(catalog, edit, *table, *series, *entries))
+        for entry in &self.entries {
+            catalog.forget(edit, entry)?;
+        }
+        for (table, series, entries) in &self.counted {
+            uncount(catalog, edit, *table, *series, *entries)?;
+        }
+        Ok(())
     }
 }
 

@@ -81,19 +81,18 @@ impl BufferCursor {
                 let left = 0..keys.partition_point(|key| key.table() <= table);
                 let mut part = RunPart { layer: number, keys, left, passed: 0 };
                 part.cut(layers, RangeEnd::Front, table, from);
-                to.iter().for_each(|to| part.cut(layers, RangeEnd::Back, table, to));
+                if let Some(to) = to {
+                    part.cut(layers, RangeEnd::Back, table, to);
+                }
                 if !part.left.is_empty() {
                     parts.push(part);
                 }
             }
         }
-        (!parts.is_empty()).then(|| BufferCursor {
-            layers: layers.clone(),
-            table,
-            parts,
-            peeked: [None; 2],
-            skipped: 0,
-        })
+        if parts.is_empty() {
+            return None;
+        }
+        Some(BufferCursor { layers: layers.clone(), table, parts, peeked: [None; 2], skipped: 0 })
     }
 
     /// Returns the next entry at one end, without consuming it: see [`pass`](Self::pass).
@@ -131,7 +130,9 @@ impl BufferCursor {
 
     /// Calls `each` with the entries in order, as long as it returns true.
     pub fn visit<E>(&mut self, mut each: impl FnMut(JournalEntry<'_>) -> Result<bool, E>) -> Result<(), E> {
-        while self.peek(RangeEnd::Front).map_or(Ok(false), &mut each)? {
+        while let Some(entry) = self.peek(RangeEnd::Front)
+            && each(entry)?
+        {
             self.pass(RangeEnd::Front);
         }
         Ok(())
@@ -139,7 +140,9 @@ impl BufferCursor {
 
     /// Drops the keys below `key` (at the front), or those from `key` on (at the back).
     pub fn cut(&mut self, end: RangeEnd, key: &[u8]) {
-        self.parts.iter_mut().for_each(|part| part.cut(&self.layers, end, self.table, key));
+        for part in &mut self.parts {
+            part.cut(&self.layers, end, self.table, key);
+        }
         self.peeked = self.peeked.map(|at| at.filter(|at| !end.cuts_off(key, self.entry(*at).key)));
     }
 
@@ -151,11 +154,12 @@ impl BufferCursor {
     /// Takes the next key from the key runs, and finds its newest version in this state.
     fn find(&mut self, end: RangeEnd) -> Option<PeekedVersion> {
         let layers = &self.layers.0;
-        let order =
-            |(a, one): (usize, SortedKey), (b, other): (usize, SortedKey)| match (a, one.first) == (b, other.first) {
-                true => Ordering::Equal,
-                false => one.order(&layers[a].buffer, other.head, || other.bytes(&layers[b].buffer)),
-            };
+        let order = |(a, one): (usize, SortedKey), (b, other): (usize, SortedKey)| {
+            if (a, one.first) == (b, other.first) {
+                return Ordering::Equal;
+            }
+            one.order(&layers[a].buffer, other.head, || other.bytes(&layers[b].buffer))
+        };
         let keys = self.parts.iter().filter_map(|part| Some((part.layer, part.key(end)?)));
         let next = keys.min_by(|a, b| end.order(order(*a, *b)))?;
         let mut newest = None;

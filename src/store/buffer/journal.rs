@@ -120,7 +120,9 @@ impl JournalBatch {
             value: U16::new(entry.value.len() as u16),
         };
         self.bytes.reserve(entry.len());
-        [header.as_bytes(), entry.key, entry.value].iter().for_each(|part| self.bytes.extend_from_slice(part));
+        self.bytes.extend_from_slice(header.as_bytes());
+        self.bytes.extend_from_slice(entry.key);
+        self.bytes.extend_from_slice(entry.value);
         self.count += 1;
     }
 
@@ -140,7 +142,8 @@ impl JournalBatch {
     fn decoded(&self, page_size: usize) -> Result<&[u8], Undecodable> {
         let read = self.iter().take_while(|(entry, _)| entry.fits(page_size));
         let found = read.fold((0, 0), |(count, len), (entry, _)| (count + 1, len + entry.len()));
-        Undecodable::unless(found == (self.count, self.bytes.len()), "an entry of a journal").map(|()| &self.bytes[..])
+        Undecodable::unless(found == (self.count, self.bytes.len()), "an entry of a journal")?;
+        Ok(&self.bytes)
     }
 }
 
@@ -198,7 +201,8 @@ impl JournalEnd {
             self.deltas = 1;
             new_ids.extend(self.page.0.to_le_bytes());
         }
-        self.list(mtr, page_size, &new_ids).map(|()| self)
+        self.list(mtr, page_size, &new_ids)?;
+        Ok(self)
     }
 
     /// Takes as many whole entries as fit into `free_space`.

@@ -51,7 +51,8 @@ impl BufferLayer {
             sampled += entry.len() as u64;
             inserted += if entry.kind == JournalKind::Insert { entry.len() as u64 } else { 0 };
         }
-        Some(bytes * inserted / sampled).filter(|bytes| *bytes >= RESERVED_FROM).unwrap_or(0)
+        let insert_bytes = bytes * inserted / sampled;
+        if insert_bytes >= RESERVED_FROM { insert_bytes } else { 0 }
     }
 
     /// The newest entry of the key in index cell `cell`.
@@ -93,9 +94,9 @@ impl BufferLayers {
     pub fn prefetch_oldest(&self, keys: &[SortedKey]) {
         let Some((oldest, newer)) = self.0.split_first() else { return };
         oldest.buffer.prefetch_cells(keys.iter().map(|key| key.cell));
-        newer
-            .iter()
-            .for_each(|layer| layer.buffer.prefetch(keys.iter().filter_map(|key| oldest.entry_in_cell(key.cell))));
+        for layer in newer {
+            layer.buffer.prefetch(keys.iter().filter_map(|key| oldest.entry_in_cell(key.cell)));
+        }
     }
 
     /// The oldest journal's entry for a key, unless a newer journal has the key or a later write to the tree has
@@ -127,7 +128,9 @@ impl BufferLayers {
 
     /// Records reader work that a merge would have saved, in skipped entries.
     pub fn note_waste(&self, entries: u64) {
-        self.0.last().inspect(|newest| _ = newest.buffer.wasted.fetch_add(entries, Ordering::Relaxed));
+        if let Some(newest) = self.0.last() {
+            newest.buffer.wasted.fetch_add(entries, Ordering::Relaxed);
+        }
     }
 
     /// The single-key entries that `other` lacks, or all single-key entries if `all` is set.

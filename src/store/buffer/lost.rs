@@ -63,19 +63,22 @@ pub(crate) fn readable_layer(
         let added = pages.read(id).and_then(|bytes| {
             let page = JournalPage::open(&bytes).map_err(|damage| damage.at(id))?;
             let fits = page.entries().all(|(entry, bytes)| filler.push(entry, bytes));
-            match fits && expected.is_none_or(|before| before == page.before) {
-                true => Ok(page.before.saturating_add(page.count)),
-                false => Err(Damage("it does not follow the page before it in its journal").at(id)),
+            if !fits || expected.is_some_and(|before| before != page.before) {
+                return Err(Damage("it does not follow the page before it in its journal").at(id));
             }
+            Ok(page.before.saturating_add(page.count))
         });
         expected = added.as_ref().ok().copied();
         match added {
             Err(e) if e.is_damage() => lost(e),
-            added => drop(added?),
+            Err(e) => return Err(e),
+            Ok(_) => (),
         }
     }
     drop(filler);
-    listed.broken.into_iter().for_each(|(_, e)| lost(e));
+    if let Some((_, e)) = listed.broken {
+        lost(e);
+    }
     let count = buffer.len();
     Ok(BufferLayer::new(buffer, count))
 }

@@ -178,10 +178,12 @@ fn add(
 ) -> Result<(), StoreError> {
     let known = buffer.len().checked_sub(page.before).ok_or(Damage("entries of its journal are missing").at(id))?;
     buffer.prefetch(page.entries().skip(known as usize).map(|(entry, _)| entry));
-    match page.entries().skip(known as usize).all(|(entry, bytes)| filler.push(entry, bytes)) {
-        true => Ok(()),
-        false => Err(Damage("its journal is longer than the catalog says").at(id)),
+    for (entry, bytes) in page.entries().skip(known as usize) {
+        if !filler.push(entry, bytes) {
+            return Err(Damage("its journal is longer than the catalog says").at(id));
+        }
     }
+    Ok(())
 }
 
 /// Reads every page of a journal, bypassing its buffer, and checks that the pages are consecutive.

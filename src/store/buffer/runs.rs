@@ -70,7 +70,9 @@ pub(crate) fn union(tree: Option<Tree>, runs: &[SortedRun], keys: &ByteRange) ->
 pub(crate) fn remove(pages: &mut impl PagesMut, runs: &[SortedRun], key: &[u8]) -> Result<(), StoreError> {
     for run in runs {
         if may_have(pages, run, key)? {
-            run.key_trees().try_for_each(|tree| tree.remove(pages, key).map(drop))?;
+            for tree in run.key_trees() {
+                tree.remove(pages, key)?;
+            }
         }
     }
     Ok(())
@@ -84,7 +86,9 @@ pub(crate) fn remove_range(
 ) -> Result<(), StoreError> {
     for tree in runs.iter().flat_map(SortedRun::key_trees) {
         let detached = tree.detach(pages, from, to)?;
-        detached.pages.into_iter().try_for_each(|root| catalog.detach(pages, Part::Tree(root)))?;
+        for root in detached.pages {
+            catalog.detach(pages, Part::Tree(root))?;
+        }
     }
     Ok(())
 }
@@ -107,16 +111,23 @@ pub(crate) fn append(
     if !removals.is_empty() {
         let removed = match run.removed {
             Some(removed) => removed,
-            None => pages.alloc().and_then(|root| Tree::format(pages, root, table))?,
+            None => {
+                let root = pages.alloc()?;
+                Tree::format(pages, root, table)?
+            }
         };
         run.removed = Some(removed);
-        removals.iter_mut().for_each(|(_, value)| *value = Some(&[]));
+        for (_, value) in &mut removals {
+            *value = Some(&[]);
+        }
         insert_all(pages, removed, &removals)?;
     }
     for some in changes.chunks(FILTER_KEYS) {
         let (last, _) = some[some.len() - 1];
         let mut filter = vec![0; node::inline_max(pages.page_size(), last.len()).min(some.len() * BYTES_A_KEY)];
-        some.iter().for_each(|(key, _)| BloomKey::of(key).add_to(&mut filter));
+        for (key, _) in some {
+            BloomKey::of(key).add_to(&mut filter);
+        }
         run.filters.insert(pages, last, CellValue::Inline(&filter))?;
     }
     let bytes: usize = changes.iter().map(|(key, value)| key.len() + value.map_or(0, <[u8]>::len)).sum();

@@ -130,7 +130,8 @@ impl TxnSnapshot {
     }
 
     pub fn debt(&self) -> Result<Debt, StoreError> {
-        self.catalog()?.map_or(Ok(Debt::default()), |catalog| catalog.debt(self))
+        let Some(catalog) = self.catalog()? else { return Ok(Debt::default()) };
+        catalog.debt(self)
     }
 
     /// The catalog, if any table has a sorted run.
@@ -143,7 +144,8 @@ impl TxnSnapshot {
     /// The sorted runs of a table, oldest first.
     #[inline]
     pub fn runs(&self, table: u32) -> Result<Cow<'_, [SortedRun]>, StoreError> {
-        self.catalog_of_runs()?.map_or(Ok(Cow::Borrowed(&[])), |catalog| self.find_runs(catalog, table))
+        let Some(catalog) = self.catalog_of_runs()? else { return Ok(Cow::Borrowed(&[])) };
+        self.find_runs(catalog, table)
     }
 
     fn find_runs(&self, catalog: Catalog, table: u32) -> Result<Cow<'_, [SortedRun]>, StoreError> {
@@ -151,8 +153,9 @@ impl TxnSnapshot {
             return Ok(Cow::Borrowed(&kept.runs));
         }
         let runs = catalog.runs(self, table)?;
-        let free = self.runs.get_or_init(Box::default).iter().find(|place| place.get().is_none());
-        free.inspect(|place| _ = place.set(KeptRuns { table, runs: runs.clone(), filters: OnceLock::new() }));
+        if let Some(cell) = self.runs.get_or_init(Box::default).iter().find(|cell| cell.get().is_none()) {
+            let _ = cell.set(KeptRuns { table, runs: runs.clone(), filters: OnceLock::new() });
+        }
         Ok(Cow::Owned(runs))
     }
 
@@ -187,19 +190,23 @@ impl TxnSnapshot {
         }
         let Some(catalog) = self.catalog()? else { return Ok(None) };
         let Some(entry) = catalog.table(self, name)? else { return Ok(None) };
-        let free = self.tables.iter().find(|place| place.get().is_none());
-        // Another thread may have filled this cache position first.
-        free.inspect(|place| _ = place.set((name.into(), entry.clone())));
+        if let Some(cell) = self.tables.iter().find(|cell| cell.get().is_none()) {
+            // Another thread may have filled this cache position first.
+            let _ = cell.set((name.into(), entry.clone()));
+        }
         Ok(Some(Cow::Owned(entry)))
     }
 
     /// The length of a table, from the cache or else from `count`.
     pub fn len_of(&self, table: u32, count: impl FnOnce() -> Result<u64, StoreError>) -> Result<u64, StoreError> {
         if let Some((_, len)) = self.lens.iter().map_while(OnceLock::get).find(|(known, _)| *known == table) {
-            return Ok(self.view.state().check().map(|()| *len)?);
+            self.view.state().check()?;
+            return Ok(*len);
         }
         let len = count()?;
-        self.lens.iter().find(|place| place.get().is_none()).inspect(|place| _ = place.set((table, len)));
+        if let Some(cell) = self.lens.iter().find(|cell| cell.get().is_none()) {
+            let _ = cell.set((table, len));
+        }
         Ok(len)
     }
 
@@ -219,7 +226,10 @@ impl TxnSnapshot {
         if let Some(layers) = self.holder.get().and_then(|holder| holder.layers()) {
             return Ok(Some(layers));
         }
-        let journals = self.catalog()?.map_or(Ok(Vec::new()), |catalog| catalog.journals(self))?;
+        let journals = match self.catalog()? {
+            Some(catalog) => catalog.journals(self)?,
+            None => Vec::new(),
+        };
         let layers =
             BufferRegistry::of(&self.view).layers(self, journals, &self.holder).map_err(StoreError::of_journal)?;
         self.layers.get_or_init(|| layers.as_ref().map(Arc::downgrade));

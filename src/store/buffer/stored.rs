@@ -58,7 +58,10 @@ impl StoredTable {
     }
 
     pub fn get(&self, pages: &TxnSnapshot, key: &[u8]) -> Result<Option<Stored>, StoreError> {
-        self.buffered(pages, key)?.map_or_else(|| self.get_unbuffered(pages, key), Ok)
+        match self.buffered(pages, key)? {
+            Some(value) => Ok(value),
+            None => self.get_unbuffered(pages, key),
+        }
     }
 
     /// A key's value in the sorted runs or the tree, ignoring the write buffer.
@@ -158,7 +161,9 @@ impl<V> Peeked<V> {
     }
 
     pub fn cut(&mut self, end: RangeEnd, key: &[u8]) {
-        self.0.iter_mut().for_each(|peeked| drop(peeked.take_if(|entry| end.cuts_off(key, &entry.0))));
+        for peeked in &mut self.0 {
+            peeked.take_if(|entry| end.cuts_off(key, &entry.0));
+        }
     }
 }
 
@@ -211,7 +216,9 @@ impl TableCursor {
     /// Drops the entries below `key` (at the front) or from `key` on (at the back), without reading them.
     pub fn cut(&mut self, end: RangeEnd, key: &[u8]) -> Result<(), StoreError> {
         self.peeked.cut(end, key);
-        self.buffered.iter_mut().for_each(|buffered| buffered.cut(end, key));
+        if let Some(buffered) = &mut self.buffered {
+            buffered.cut(end, key);
+        }
         let Some(tree) = &mut self.tree else { return Ok(()) };
         tree.cut(end, key)
     }
@@ -233,8 +240,11 @@ impl TableCursor {
         let mut goes_on = true;
         let mut skipped = 0;
         let mut either = |key: &[u8], value: Option<CellValue<'_>>| {
-            skipped += u64::from(value.is_none());
-            value.map_or(Ok(true), |value| each(key, value))
+            let Some(value) = value else {
+                skipped += 1;
+                return Ok(true);
+            };
+            each(key, value)
         };
         tree.visit(pages, |key, value| {
             while let Some(entry) = buffered.peek(RangeEnd::Front).filter(|entry| entry.key <= key) {

@@ -48,12 +48,12 @@ pub(crate) fn check_count(
     let Some(entry) = catalog.tree_entry(pages, table)? else { return Ok(()) };
     let mut walk = unfreed(pages, catalog, table, entry.series)?;
     while walk.step(pages)?.is_none() {}
-    match entry.tree == tree && entry.entries().is_none_or(|count| count == entries + walk.entries) {
-        true => Ok(()),
-        false => {
-            Err(StoreError::Damaged { page: tree.root, what: "the catalog has a different entry count for its table" })
-        }
+    let is_correct = entry.tree == tree && entry.entries().is_none_or(|count| count == entries + walk.entries);
+    if !is_correct {
+        let what = "the catalog has a different entry count for its table";
+        return Err(StoreError::Damaged { page: tree.root, what });
     }
+    Ok(())
 }
 
 /// The count that a table's entry should have. None if `is_over` has become true before all leaves were read.

@@ -76,7 +76,8 @@ impl Catalog {
         limits: JournalSize,
     ) -> Result<Journal, StoreError> {
         let journal = Journal { number: self.count(pages, JOURNALS)?, made_at, list: pages.alloc()?, limits };
-        self.set_journal(pages, &journal).map(|()| journal)
+        self.set_journal(pages, &journal)?;
+        Ok(journal)
     }
 
     pub fn set_journal(&self, pages: &mut impl PagesMut, journal: &Journal) -> Result<(), StoreError> {

@@ -292,7 +292,8 @@ impl Catalog {
             None => 0,
         };
         let next = last.checked_add(1).ok_or(Damage("a counter has run out of numbers").at(self.tree.root))?;
-        self.put(pages, &key, &own_value::<u64>(&next)).map(|()| next)
+        self.put(pages, &key, &own_value::<u64>(&next))?;
+        Ok(next)
     }
 
     /// The entries of one kind, in order of their keys.
@@ -311,7 +312,8 @@ impl Catalog {
 
     /// All tables, in order of their names.
     pub fn tables(&self, pages: &impl ReadPages) -> Result<Vec<(String, TableEntry)>, StoreError> {
-        let (mut entries, mut all) = (self.entries(TABLE), Vec::new());
+        let mut entries = self.entries(TABLE);
+        let mut all = Vec::new();
         while let Some((key, value)) = entries.next(pages)? {
             let (_, name) = decode_key::<(u8, String)>(&key)?;
             all.push((name, TableEntry::decode(&self.inline(value)?)?));
@@ -376,12 +378,14 @@ impl Catalog {
 
     /// Records that the pages of a removed or replaced overflow value must be freed.
     pub fn detach_overflow(&self, pages: &mut impl PagesMut, len: u64, root: PageId) -> Result<(), StoreError> {
-        Part::overflow(pages.page_size(), len, root).map_or(Ok(()), |part| self.detach(pages, part))
+        let Some(part) = Part::overflow(pages.page_size(), len, root) else { return Ok(()) };
+        self.detach(pages, part)
     }
 
     /// Returns up to `most` of the most recently detached parts, with their catalog keys.
     pub fn detached(&self, pages: &impl ReadPages, most: usize) -> Result<Vec<(Vec<u8>, Part)>, StoreError> {
-        let (mut entries, mut all) = (self.entries(LIMBO), Vec::new());
+        let mut entries = self.entries(LIMBO);
+        let mut all = Vec::new();
         while all.len() < most
             && let Some((key, value)) = entries.next_back(pages)?
         {
@@ -410,7 +414,8 @@ impl Catalog {
     /// All sets of staged pages, including those left by a process that died. Each is identified by the first page of
     /// its list of page ids.
     pub fn staged_lists(&self, pages: &impl ReadPages) -> Result<Vec<PageId>, StoreError> {
-        let (mut entries, mut all) = (self.entries(STAGED), Vec::new());
+        let mut entries = self.entries(STAGED);
+        let mut all = Vec::new();
         while let Some((key, _)) = entries.next(pages)? {
             all.push(PageId(decode_key::<(u8, u64)>(&key)?.1));
         }

@@ -115,7 +115,8 @@ fn directory(pages: &impl ReadPages, page: PageId) -> Result<Directory, StoreErr
     while let [low, high, body @ ..] = rest {
         let end = 24 + usize::from(u16::from_le_bytes([*low, *high]));
         let name = body.get(24..end).and_then(|name| std::str::from_utf8(name).ok()).ok_or_else(damaged)?;
-        let (top, newest) = (PageId(number(body, 8)), PageId(number(body, 16)));
+        let top = PageId(number(body, 8));
+        let newest = PageId(number(body, 16));
         entries.push((name.into(), OldFile { len: number(body, 0), top, newest }));
         rest = &body[end..];
     }
@@ -154,7 +155,8 @@ pub(crate) fn list(pages: &impl ReadPages, lost: OnLoss<'_>) -> Result<BTreeMap<
 
 /// For an unmigrated state, returns the directory pages, and parts that cover all other pages except page 0.
 pub(crate) fn all_pages(pages: &impl ReadPages) -> Result<(Vec<PageId>, Vec<Part>), StoreError> {
-    let (mut directories, mut chains) = (Vec::new(), Vec::new());
+    let mut directories = Vec::new();
+    let mut chains = Vec::new();
     if let Some(root) = root(pages)? {
         chains.extend([PENDING_AT, GARBAGE_AT].into_iter().filter_map(|chain| page_at(&root, chain)));
     }
@@ -182,7 +184,9 @@ pub(crate) fn find(pages: &impl ReadPages, name: &str) -> Result<Option<OldFile>
 impl OldFile {
     /// The content pages from `block` to the end of the index page that lists it.
     fn blocks(self, pages: &impl ReadPages, block: u64) -> Result<Vec<PageId>, StoreError> {
-        let (mut page, mut above, fanout) = (self.top, LEVEL_MAX + 1, fanout(pages.page_size()));
+        let mut page = self.top;
+        let mut above = LEVEL_MAX + 1;
+        let fanout = fanout(pages.page_size());
         loop {
             let index = read(pages, page, INDEX)?;
             let level = number(&index, LEVEL_AT) as u32;
@@ -256,7 +260,9 @@ fn free_chain(volume: &Volume, chain: usize) -> Result<(), StoreError> {
         let Some(first) = page_at(&edit.read(PageId::ROOT)?, chain) else { return Ok(()) };
         let next = page_at(&read(&edit, first, INDEX)?, NEXT_AT).unwrap_or(PageId::ROOT);
         let (freed, _) = OldPart::Contents.take_apart(&edit, first)?;
-        freed.into_iter().try_for_each(|page| edit.free(page))?;
+        for page in freed {
+            edit.free(page)?;
+        }
         set_number(edit.edit(PageId::ROOT)?, chain, next.0);
         drop(edit.finish().commit().map_err(of_commit)?);
     }
@@ -273,7 +279,8 @@ struct PendingPages<'v> {
 impl PendingPages<'_> {
     /// Commits what was changed. The new pages belong to the root's `pending` chain from then on.
     fn write(&mut self) -> Result<(), StoreError> {
-        let (edit, volume) = (&mut self.edit, self.volume);
+        let edit = &mut self.edit;
+        let volume = self.volume;
         let new: Vec<PageId> = edit.new_and_changed().0.into_iter().collect();
         for named in new.chunks(fanout(edit.page_size()) as usize) {
             let before = number(&edit.read(PageId::ROOT)?, PENDING_AT);
@@ -281,7 +288,9 @@ impl PendingPages<'_> {
             let index = edit.edit(page)?;
             index[..8].copy_from_slice(INDEX);
             set_number(index, NEXT_AT, before);
-            named.iter().enumerate().for_each(|(i, named)| set_number(index, ITEMS_AT + 8 * i, named.0));
+            for (i, named) in named.iter().enumerate() {
+                set_number(index, ITEMS_AT + 8 * i, named.0);
+            }
             set_number(edit.edit(PageId::ROOT)?, PENDING_AT, page.0);
         }
         let edit = std::mem::replace(edit, Edit::new(volume, volume.begin()));
@@ -297,7 +306,8 @@ impl PendingPages<'_> {
 
     /// A block map that leads to the pages of a file.
     fn map(&mut self, file: OldFile) -> Result<Blocks, StoreError> {
-        let (mut map, mut block) = (Blocks::EMPTY, 0);
+        let mut map = Blocks::EMPTY;
+        let mut block = 0;
         map.grow(&mut self.edit, file.len)?;
         while block < file.len.div_ceil(self.edit.page_size() as u64) {
             let pages = file.blocks(&self.edit, block)?;
@@ -329,7 +339,9 @@ fn name(edit: &mut Edit, names: &TableEntry, path: &str, last: &mut u64) -> Resu
 /// Moves all files into tables of a new store, or none. An MTR has about `batch` bytes of changed pages. The caller
 /// holds the tree lock.
 pub(crate) fn move_over(volume: &Volume, batch: usize) -> Result<Catalog, StoreError> {
-    [PENDING_AT, GARBAGE_AT].into_iter().try_for_each(|chain| free_chain(volume, chain))?;
+    for chain in [PENDING_AT, GARBAGE_AT] {
+        free_chain(volume, chain)?;
+    }
     let mut ahead = PendingPages { volume, edit: Edit::new(volume, volume.begin()), batch };
     let files = list(&ahead.edit, &mut Err)?;
     let catalog = Catalog::make(&mut ahead.edit)?;
@@ -344,7 +356,8 @@ pub(crate) fn move_over(volume: &Volume, batch: usize) -> Result<Catalog, StoreE
     }
     ahead.write()?;
     let mut edit = ahead.edit;
-    let (root, copy) = (edit.read(PageId::ROOT)?, edit.alloc()?);
+    let root = edit.read(PageId::ROOT)?;
+    let copy = edit.alloc()?;
     edit.edit(copy)?.copy_from_slice(&root);
     catalog.detach(&mut edit, Part::Old(OldPart::Root, copy))?;
     catalog.take_first_page(&mut edit)?;

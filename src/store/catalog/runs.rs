@@ -112,7 +112,10 @@ impl Catalog {
         if let Some(value) = self.get(pages, &key)? {
             return self.decode_run(&key, &value);
         }
-        let mut new_tree = || pages.alloc().and_then(|root| Tree::format(pages, root, table));
+        let mut new_tree = || {
+            let root = pages.alloc()?;
+            Tree::format(pages, root, table)
+        };
         Ok(SortedRun { table, id, tree: new_tree()?, removed: None, filters: new_tree()?, entries: 0, bytes: 0 })
     }
 
@@ -134,7 +137,9 @@ impl Catalog {
     pub fn remove_runs(&self, pages: &mut impl PagesMut, runs: &[SortedRun]) -> Result<(), StoreError> {
         for run in runs {
             self.tree.remove(pages, &key(run.table, run.id))?;
-            run.all_trees().try_for_each(|tree| self.detach(pages, Part::Tree(tree.root)))?;
+            for tree in run.all_trees() {
+                self.detach(pages, Part::Tree(tree.root))?;
+            }
         }
         if !runs.is_empty() && self.entries(RUN).next(pages)?.is_none() {
             pages.edit(PageId::ROOT)?[..ROOT_AT].copy_from_slice(BUFFERED_MARK);

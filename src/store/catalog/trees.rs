@@ -98,7 +98,9 @@ impl Catalog {
         entry: TreeEntry,
         effects: &TreeEffects,
     ) -> Result<(), StoreError> {
-        effects.overflow.iter().try_for_each(|(len, root)| self.detach_overflow(pages, *len, *root))?;
+        for (len, root) in &effects.overflow {
+            self.detach_overflow(pages, *len, *root)?;
+        }
         if effects.growth == 0 { Ok(()) } else { self.set_tree_entry(pages, table, entry.grown(effects.growth)) }
     }
 

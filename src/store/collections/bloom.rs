@@ -32,7 +32,9 @@ impl BloomKey {
 
     /// Sets the key's bits in a filter, which must have at least one byte.
     pub fn add_to(self, filter: &mut [u8]) {
-        self.probes(filter.len()).for_each(|(byte, bit)| filter[byte] |= bit);
+        for (byte, bit) in self.probes(filter.len()) {
+            filter[byte] |= bit;
+        }
     }
 
     pub fn may_be_in(self, filter: &[u8]) -> bool {

@@ -112,7 +112,9 @@ pub(crate) struct RangeIndex {
 impl RangeIndex {
     /// Adds a range. Its number must be unique, and below `u64::MAX`.
     pub fn insert(&mut self, (from, to): ByteRange, number: u64) {
-        self.filter.take_if(|filter| !filter.covers(&from, to.as_deref()));
+        if self.filter.as_mut().is_some_and(|filter| !filter.covers(&from, to.as_deref())) {
+            self.filter = None;
+        }
         self.len += 1;
         let to = to.map_or(End::Open, |to| End::Key(to.into()));
         let (low, high) = split(self.root.take(), (&from, number));
@@ -146,7 +148,10 @@ impl RangeIndex {
 
     fn search(&self, key: &[u8]) -> Option<u64> {
         let reaches = |link: &Link| link.as_ref().is_some_and(|node| node.reach.is_above(key));
-        let mut node = self.root.as_ref().filter(|_| reaches(&self.root))?;
+        if !reaches(&self.root) {
+            return None;
+        }
+        let mut node = self.root.as_ref()?;
         loop {
             node = if key < &node.from[..] || reaches(&node.left) {
                 node.left.as_ref()?

@@ -150,7 +150,9 @@ impl RangeSet {
     pub fn insert(&mut self, range: &ByteRange) {
         if !is_empty(range) {
             let (old, (from, to)) = self.joined(range);
-            old.iter().for_each(|(from, _)| self.0.remove(from));
+            for (from, _) in &old {
+                self.0.remove(from);
+            }
             self.0.insert(from, to);
         }
     }
@@ -160,7 +162,11 @@ impl RangeSet {
         let Some((from, to)) = self.around(key).map(|(from, to)| (from.clone(), to.clone())) else { return };
         self.0.remove(&from);
         let parts = [(from, Some(key.to_vec())), (key_after(key), to)];
-        parts.into_iter().filter(|part| !is_empty(part)).for_each(|(from, to)| self.0.insert(from, to));
+        for part in parts {
+            if !is_empty(&part) {
+                self.0.insert(part.0, part.1);
+            }
+        }
     }
 }
 

@@ -110,7 +110,11 @@ impl<V: Clone> MapNode<V> {
     /// Removes a key. The node may be empty afterwards.
     fn remove(&mut self, key: &[u8]) {
         match self {
-            MapNode::Leaf(entries) => drop(search(entries, key).map(|at| entries.remove(at))),
+            MapNode::Leaf(entries) => {
+                if let Ok(at) = search(entries, key) {
+                    entries.remove(at);
+                }
+            }
             MapNode::Branch(children) => {
                 let at = child_at(children, |first| first <= key);
                 let child = Arc::make_mut(&mut children[at].1);

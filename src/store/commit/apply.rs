@@ -106,8 +106,12 @@ fn change(
         let to = to.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         let detached = tree.detach(pages, Bound::Included(from), to)?;
         growth -= detached.entries as i64;
-        detached.pages.into_iter().try_for_each(|root| catalog.detach(pages, part(root)))?;
-        detached.overflow.into_iter().try_for_each(|(len, root)| catalog.detach_overflow(pages, len, root))?;
+        for root in detached.pages {
+            catalog.detach(pages, part(root))?;
+        }
+        for (len, root) in detached.overflow {
+            catalog.detach_overflow(pages, len, root)?;
+        }
     }
     for (key, value) in changes.written(&ALL_KEYS) {
         let old = match value {

@@ -84,9 +84,14 @@ impl Committer {
         if !set.changed_tables().all(|(name, ..)| state.can_be_buffered(name)) {
             return Ok(CommitStep::NeedsTrees);
         }
-        let summed = set.has_sums().then(|| set.as_entries(self.volume.page_size(), self.commit_max()));
-        let Some(batch) = summed.as_ref().map_or(Some(batch), Option::as_ref) else {
-            return Ok(CommitStep::NeedsTrees);
+        // The check has recomputed the sums, so the entries must be encoded again.
+        let summed;
+        let batch = if set.has_sums() {
+            summed = set.as_entries(self.volume.page_size(), self.commit_max());
+            let Some(summed) = &summed else { return Ok(CommitStep::NeedsTrees) };
+            summed
+        } else {
+            batch
         };
         self.append_entries(state, JournalCommit { batch, mtr: &set.mtr, seen: &set.seen, txn: Some(&set.open) })
     }
@@ -124,16 +129,23 @@ impl Committer {
             Admission::Append => {
                 let mut mtr = mtr.again();
                 mtr.never_folds();
-                seen.iter().for_each(|(page, lsn)| mtr.expect_version(*page, *lsn));
-                journals.append(mtr, self.volume.page_size(), batch).map_err(of_commit).map(|commit| {
-                    self.conflicts.record(commit.lsn(), txn, || {
-                        let mut written = WrittenKeys::default();
-                        seeded_bug!(BufferedWriteUnseen: return written);
-                        batch.iter().for_each(|(entry, _)| written.add_key(entry.table, entry.key));
-                        written
-                    });
-                    CommitStep::Done(commit)
-                })
+                for (page, lsn) in seen {
+                    mtr.expect_version(*page, *lsn);
+                }
+                match journals.append(mtr, self.volume.page_size(), batch) {
+                    Ok(commit) => {
+                        self.conflicts.record(commit.lsn(), txn, || {
+                            let mut written = WrittenKeys::default();
+                            seeded_bug!(BufferedWriteUnseen: return written);
+                            for (entry, _) in batch.iter() {
+                                written.add_key(entry.table, entry.key);
+                            }
+                            written
+                        });
+                        Ok(CommitStep::Done(commit))
+                    }
+                    Err(e) => Err(of_commit(e)),
+                }
             }
             Admission::Open if needed.is_some() => {
                 self.locks.wait_for_long_commit(state);

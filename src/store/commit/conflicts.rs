@@ -64,7 +64,9 @@ impl Conflicts {
             && let Some((end, old)) = history.commits.pop_front()
         {
             history.memory -= old.memory();
-            old.tables().for_each(|table| history.forgotten.note(table, end));
+            for table in old.tables() {
+                history.forgotten.note(table, end);
+            }
         }
     }
 

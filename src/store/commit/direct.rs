@@ -37,7 +37,9 @@ pub(crate) type ChangedTrees = BTreeMap<u32, Tree>;
 /// Fails if a page in `seen` has changed, or the volume was rewound.
 pub(crate) fn check_versions(mtr: &Mtr, seen: &BTreeMap<PageId, Lsn>) -> Result<(), StoreError> {
     let mut mtr = mtr.again();
-    seen.iter().for_each(|(page, lsn)| mtr.expect_version(*page, *lsn));
+    for (page, lsn) in seen {
+        mtr.expect_version(*page, *lsn);
+    }
     mtr.commit().map(drop).map_err(of_commit)
 }
 
@@ -92,7 +94,10 @@ impl Committer {
         let tables = || set.used_tables().with(set.written_tables());
         let long = (set.len() > READ_AHEAD).then(|| Arc::new(LongCommit { tables: tables(), hiding: hiding.size() }));
         state.long_commit = long.as_ref().map_or(Weak::new(), Arc::downgrade);
-        let mut locked = Some(state).filter(|_| long.is_none());
+        let mut locked = Some(state);
+        if long.is_some() {
+            locked = None;
+        }
         let mut made = BTreeMap::new();
         let append = |mut mtr: Mtr| {
             if set.is_removal() {
@@ -100,11 +105,17 @@ impl Committer {
                 mtr.uses_reserve(ReserveUse::IfFreeingMuch);
             }
             let state = locked.get_or_insert_with(|| self.locks.lock_newest());
-            let appended = mtr.check_timeline().and_then(|()| match &mut state.journals {
-                Some(journals) => journals.append(mtr, self.volume.page_size(), &hiding),
-                None => mtr.append(),
-            });
-            locked.take_if(|_| appended.is_err() && long.is_some());
+            let appended = match (mtr.check_timeline(), &mut state.journals) {
+                (Err(e), _) => {
+                    drop(mtr);
+                    Err(e)
+                }
+                (Ok(()), Some(journals)) => journals.append(mtr, self.volume.page_size(), &hiding),
+                (Ok(()), None) => mtr.append(),
+            };
+            if appended.is_err() && long.is_some() {
+                locked = None;
+            }
             appended
         };
         let base = (set.catalog, &set.mtr);
@@ -164,7 +175,9 @@ impl Committer {
         let keys = set
             .changed_tables()
             .flat_map(|(_, entry, changes)| changes.written(&ALL_KEYS).map(move |(key, _)| (entry, key)));
-        keys.take(READ_AHEAD).for_each(|(entry, key)| drop(entry.tree().get(&newest, key)));
+        for (entry, key) in keys.take(READ_AHEAD) {
+            drop(entry.tree().get(&newest, key));
+        }
     }
 
     /// Commits the changes that `apply` makes, if the pages in `seen` still have these versions. `apply` is called
@@ -186,7 +199,9 @@ impl Committer {
             if must_free {
                 mtr.detaches();
             }
-            seen.iter().for_each(|(page, lsn)| mtr.expect_version(*page, *lsn));
+            for (page, lsn) in seen {
+                mtr.expect_version(*page, *lsn);
+            }
             let commit = append(mtr)?;
             if must_free {
                 self.freeing.free_soon();
@@ -219,8 +234,9 @@ impl Committer {
         let (new, old) = edit.new_and_changed();
         let mut changed = BTreeMap::<u32, Vec<PageId>>::new();
         for page in old {
-            let number = Node::open(&edit.read(page)?).map(|node| node.place().table);
-            number.into_iter().for_each(|number| changed.entry(number).or_default().push(page));
+            if let Ok(node) = Node::open(&edit.read(page)?) {
+                changed.entry(node.place().table).or_default().push(page);
+            }
         }
         for (number, tree) in trees {
             let Some(changed) = changed.remove(&number) else { continue };

@@ -136,7 +136,9 @@ impl Committer {
     /// Commits a transaction. `turn` is the reservation of tables with which it began, if any.
     pub fn commit(&self, set: &mut WriteSet, mut turn: Option<HeldTurn>) -> Result<Commit, StoreError> {
         // No more user code runs, so prolonging the reservation of the tables cannot cause a deadlock.
-        turn.iter().for_each(|turn| turn.prolong(MERGES_MAX.1));
+        if let Some(turn) = &turn {
+            turn.prolong(MERGES_MAX.1);
+        }
         let mut entries = set.as_entries(self.volume.page_size(), self.commit_max());
         let mut merges = 0;
         let mut reserved = None;
@@ -152,7 +154,7 @@ impl Committer {
                 // Merge here, so that the removal can fall back on the reserve if the merge finds the volume full. The
                 // merge may need the very space that the removal frees.
                 Ok(CommitStep::NeedsMerge) if merges == 0 && set.is_removal() => {
-                    self.merger.merge_all(MergeDepth::OutOfJournals).and(step)
+                    self.merger.merge_all(MergeDepth::OutOfJournals).map(|()| CommitStep::NeedsMerge)
                 }
                 step => step,
             };

@@ -37,7 +37,10 @@ impl Retries {
             None => self.longest = self.longest.max(took),
         }
         let used = if self.conflicts < CONFLICTS_FOR_ALL { used } else { TableScope::All };
-        let used = self.used.take().into_iter().fold(used, TableScope::with);
+        let used = match self.used.take() {
+            Some(earlier) => used.with(earlier),
+            None => used,
+        };
         if self.conflicts >= CONFLICTS || self.longest >= SLOW {
             self.reservation = Some((used.clone(), RESERVED_MIN.max(4 * self.longest) * (1 << self.expired)));
         }

@@ -92,8 +92,10 @@ impl OpenedTable {
     /// `is_fixed` is set.
     fn loaded_keys(&self) -> Option<(u32, &ByteRange)> {
         let (entry, changes) = self.stored()?;
-        let keys = changes.loaded_keys.as_ref().filter(|_| !self.is_fixed)?;
-        Some((entry.number, keys))
+        if self.is_fixed {
+            return None;
+        }
+        Some((entry.number, changes.loaded_keys.as_ref()?))
     }
 
     /// Updates the table's catalog entry to that of the newest state, or returns false if that is a conflict. Another
@@ -240,7 +242,13 @@ impl WriteSet {
                     Some(Stored::Inline(value)) => JournalEntry::change(table.number, key, Some(value)),
                     Some(_) => return None,
                 };
-                entry.fits(page_size).then(|| batch.push(entry)).filter(|()| fits(&batch))?;
+                if !entry.fits(page_size) {
+                    return None;
+                }
+                batch.push(entry);
+                if !fits(&batch) {
+                    return None;
+                }
             }
         }
         Some(batch)
@@ -256,12 +264,11 @@ impl WriteSet {
         for (name, table) in &mut self.tables {
             let Now::Changed(Some(entry), _, changes) = &mut table.now else { continue };
             changes.add_again(|key, addition| {
-                let buffered = layers.find(entry.number, key).map(value_of);
-                addition.sum(
-                    name,
-                    pages,
-                    buffered.map_or_else(|| StoredTable::of(name, entry).get_unbuffered(pages, key), Ok)?,
-                )
+                let old = match layers.find(entry.number, key) {
+                    Some(buffered) => value_of(buffered),
+                    None => StoredTable::of(name, entry).get_unbuffered(pages, key)?,
+                };
+                addition.sum(name, pages, old)
             })?;
         }
         Ok(())
@@ -285,7 +292,9 @@ impl WriteSet {
                 changes.written(&ALL_KEYS).map(|(key, _)| key).filter(|key| changes.removed().around(key).is_none());
             for key in keys.filter(|key| layers.find(table, key).is_some()) {
                 batch.push(JournalEntry { kind: JournalKind::Hide, table, key, value: &[] });
-                (batch.size().bytes <= most).then_some(())?;
+                if batch.size().bytes > most {
+                    return None;
+                }
             }
         }
         (batch.size().bytes <= most).then_some(batch)
@@ -320,12 +329,18 @@ impl WriteSet {
             if let Some((number, keys)) = table.loaded_keys() {
                 written.add_range(number, keys.clone());
             } else if table.changes_its_entry() {
-                table.before.iter().chain(entry).for_each(|entry| written.add_range(entry.number, ALL_KEYS));
+                for entry in table.before.iter().chain(entry) {
+                    written.add_range(entry.number, ALL_KEYS);
+                }
             }
             let Now::Changed(_, _, changes) = &table.now else { continue };
             let Some(number) = entry.map(|entry| entry.number).or_else(|| made.get(name).copied()) else { continue };
-            changes.removed().iter().for_each(|(from, to)| written.add_range(number, (from.clone(), to.clone())));
-            changes.written(&ALL_KEYS).for_each(|(key, _)| written.add_key(number, key));
+            for (from, to) in changes.removed().iter() {
+                written.add_range(number, (from.clone(), to.clone()));
+            }
+            for (key, _) in changes.written(&ALL_KEYS) {
+                written.add_key(number, key);
+            }
         }
     }
 
@@ -361,7 +376,9 @@ impl WriteSet {
             let Some(changes) = changes.as_ref().filter(|changes| !changes.is_unchanged()) else { continue };
             files::change(catalog, edit, *number, |edit, blocks| changes.apply(edit, blocks))?;
         }
-        self.staged.iter().try_for_each(|staged| staged.end(edit))?;
+        for staged in &self.staged {
+            staged.end(edit)?;
+        }
         Ok(trees)
     }
 
@@ -384,7 +401,10 @@ impl WriteSet {
                 catalog.detach(edit, Part::Tree(before.root))?;
             }
         }
-        self.unused.iter().try_for_each(|part| catalog.detach(edit, *part))
+        for part in &self.unused {
+            catalog.detach(edit, *part)?;
+        }
+        Ok(())
     }
 }
 
@@ -399,7 +419,9 @@ fn hide_range(batch: &mut JournalBatch, layers: &Arc<BufferLayers>, table: u32, 
     match keys.first().zip(take(RangeEnd::Back)) {
         Some((key, last)) => batch.push(JournalEntry { kind: JournalKind::HideRange, table, key, value: &last }),
         None => {
-            keys.iter().for_each(|key| batch.push(JournalEntry { kind: JournalKind::Hide, table, key, value: &[] }))
+            for key in &keys {
+                batch.push(JournalEntry { kind: JournalKind::Hide, table, key, value: &[] });
+            }
         }
     }
 }

@@ -114,17 +114,21 @@ impl Journals {
 
     /// Closes the open journal, which leaves it to the merge.
     pub fn close(&mut self) {
-        self.closed.extend(self.open.take().map(|open| BufferLayer::new(open.buffer, open.end.size.entries)));
+        if let Some(open) = self.open.take() {
+            self.closed.push(BufferLayer::new(open.buffer, open.end.size.entries));
+        }
     }
 
     /// Closes the open journal if it slows down readers or the next open of the store too much, and no other journal
     /// waits to be merged. Returns whether it did.
     pub fn close_if_due(&mut self, volume: &Volume) -> bool {
-        let is_due = self.open.as_ref().filter(|_| self.closed.is_empty()).is_some_and(|open| {
-            let Journal { made_at, limits, .. } = open.buffer.journal;
-            let log = volume.appended().0.saturating_sub(made_at.0);
-            pace::should_end(open.end.size, limits, log, open.buffer.wasted.load(Ordering::Relaxed))
-        });
+        let Some(open) = &self.open else { return false };
+        if !self.closed.is_empty() {
+            return false;
+        }
+        let Journal { made_at, limits, .. } = open.buffer.journal;
+        let log = volume.appended().0.saturating_sub(made_at.0);
+        let is_due = pace::should_end(open.end.size, limits, log, open.buffer.wasted.load(Ordering::Relaxed));
         if is_due {
             self.close();
         }
@@ -200,8 +204,9 @@ impl Journals {
         let has_space = volume.has_space_for(4 * (buffered + SPACE_CHECKED_FOR));
         self.has_space_until = if has_space { now + SPACE_CHECKED_FOR } else { Lsn::NONE };
         if has_space {
-            let coming = Some(u64::from(more.bytes)).filter(|bytes| *bytes >= SPACE_CHECKED_FOR);
-            volume.reserve_for_merges(self.layers().inserts_to_reserve_for() + coming.unwrap_or(0));
+            let more_bytes = u64::from(more.bytes);
+            let incoming = if more_bytes >= SPACE_CHECKED_FOR { more_bytes } else { 0 };
+            volume.reserve_for_merges(self.layers().inserts_to_reserve_for() + incoming);
         }
         has_space
     }
@@ -350,11 +355,13 @@ impl Journals {
 
     /// Appends an MTR with entries for which the open journal has space.
     pub fn append(&mut self, mtr: Mtr, page_size: usize, batch: &JournalBatch) -> Result<Commit, WriteError> {
-        let Some(open) = self.open.as_mut().filter(|_| !batch.is_empty()) else {
-            assert!(batch.is_empty(), "a journal was opened for the entries");
-            return mtr.append();
-        };
-        open.append(mtr, page_size, batch)
+        if let Some(open) = &mut self.open
+            && !batch.is_empty()
+        {
+            return open.append(mtr, page_size, batch);
+        }
+        assert!(batch.is_empty(), "a journal was opened for the entries");
+        mtr.append()
     }
 }
 

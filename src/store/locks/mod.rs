@@ -35,7 +35,8 @@ impl Locks {
     }
 
     pub fn lock_trees(&self) -> Result<MutexGuard<'_, ()>, StoreError> {
-        self.check_here().map(|()| self.trees.lock())
+        self.check_here()?;
+        Ok(self.trees.lock())
     }
 
     /// Takes the commit lock. Fails if the volume was rewound since the MTR began.

@@ -180,8 +180,12 @@ impl HeldTurn {
         let queue = &mut self.turns.queue.lock().0;
         // Read the time under the lock, because another turn may begin as soon as this one expires.
         let now = clock::now();
-        let until = queue.iter_mut().find(|turn| turn.id == self.id).and_then(|turn| turn.until.as_mut());
-        until.filter(|until| now < **until).into_iter().for_each(|until| *until = (now + time).max(*until));
+        if let Some(turn) = queue.iter_mut().find(|turn| turn.id == self.id)
+            && let Some(until) = &mut turn.until
+            && now < *until
+        {
+            *until = (now + time).max(*until);
+        }
     }
 
     /// Whether this turn blocks other commits from all of `tables`.

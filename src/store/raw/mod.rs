@@ -65,13 +65,17 @@ impl FileChange<'_> {
                 map.write_with(edit, *offset, bytes, Edit::overwrite)?;
                 let size = edit.page_size() as u64;
                 for entered in offset.div_ceil(size).max(1)..(offset + bytes.len() as u64).div_ceil(size) {
-                    map.page(edit, entered - 1)?.inspect(|page| edit.leave_redo_page(*page));
+                    if let Some(page) = map.page(edit, entered - 1)? {
+                        edit.leave_redo_page(page);
+                    }
                 }
             }
             FileChange::SetLen(len) => return map.set_len(edit, *len),
             FileChange::Allocate { len, blocks } => {
                 map.grow(edit, *len)?;
-                blocks.clone().try_for_each(|block| map.block_to_write(edit, block).map(drop))?;
+                for block in blocks.clone() {
+                    map.block_to_write(edit, block)?;
+                }
             }
         }
         Ok(Vec::new())
@@ -213,14 +217,19 @@ impl RawFile {
         for batch in wanted.chunks_mut(crate::store::tree::blocks::BATCH as usize) {
             let pages: Vec<_> = batch.iter().map(|(page, _)| *page).collect();
             let read = self.state.view.state().read_for_overwrite(&pages)?;
-            batch.iter_mut().zip(read).for_each(|((_, part), bytes)| part.copy_from_slice(&bytes));
+            for ((_, part), bytes) in batch.iter_mut().zip(read) {
+                part.copy_from_slice(&bytes);
+            }
         }
         Ok(())
     }
 
     /// Brings a block into the cache.
     pub fn load(&self, block: u64) -> Result<(), StoreError> {
-        self.existing(&(block..block + 1)).try_for_each(|block| self.blocks.block(&self.state, block).map(drop))
+        if !self.existing(&(block..block + 1)).is_empty() {
+            self.blocks.block(&self.state, block)?;
+        }
+        Ok(())
     }
 
     /// Counts the `blocks` that have a page. Only the block map is read.

@@ -212,7 +212,9 @@ pub(crate) fn commit(
     let mut changed = Vec::new();
     // Drop the views here. They would keep a full volume from freeing space for the commit.
     for (FileTxn { base: RawFile { state, blocks: base }, changes, refusal_guard }, file) in parts {
-        refusal_guard.into_iter().for_each(RefusalGuard::dismiss);
+        if let Some(guard) = refusal_guard {
+            guard.dismiss();
+        }
         file.files.opened.check_timeline()?;
         if let Some(header) = base.page(&state, 0)? {
             seen.insert(header, state.view.read(header)?.lsn());

@@ -32,8 +32,10 @@ fn of_tree(pages: &TxnSnapshot, table: StoredTable) -> Result<u64, StoreError> {
         return of_leaves(pages, table.tree, &ALL_KEYS);
     };
     // A lost page in a removed range must not fail the count, so fall back to reading the table's leaves.
-    let counted = without_unfreed(pages, catalog, table.number, table.tree, series, entries);
-    counted.or_else(|e| if e.is_damage() { of_leaves(pages, table.tree, &ALL_KEYS) } else { Err(e) })
+    match without_unfreed(pages, catalog, table.number, table.tree, series, entries) {
+        Err(e) if e.is_damage() => of_leaves(pages, table.tree, &ALL_KEYS),
+        counted => counted,
+    }
 }
 
 fn of_leaves(pages: &TxnSnapshot, tree: Tree, keys: &ByteRange) -> Result<u64, StoreError> {
@@ -78,7 +80,10 @@ pub(crate) fn buffered_growth(
             None => None,
         };
         growth += i64::from(is_insert);
-        growth -= is_in_tree.map_or_else(|| unknown.add(pages, path.leaf, key), |is_in_tree| Ok(is_in_tree.into()))?;
+        growth -= match is_in_tree {
+            Some(is_in_tree) => i64::from(is_in_tree),
+            None => unknown.add(pages, path.leaf, key)?,
+        };
         Ok::<_, StoreError>(())
     };
     let mut next_of_runs = of_runs.next_change(pages)?;
@@ -107,7 +112,10 @@ pub(crate) fn buffered_growth(
         }
     };
     table.note_waste(pages, read_of_runs * LOOKUP_COST);
-    is_in_time.then(|| Ok(growth - unknown.look_up(pages)?)).transpose()
+    if !is_in_time {
+        return Ok(None);
+    }
+    Ok(Some(growth - unknown.look_up(pages)?))
 }
 
 /// Keys that wait until their leaves are read together.
@@ -167,7 +175,10 @@ pub(crate) fn len(
     changes: Option<&TableChanges>,
 ) -> Result<u64, StoreError> {
     let loaded = changes.and_then(|changes| changes.loaded);
-    let stored = |keys: &ByteRange| table.map_or(Ok(0), |table| of_stored(pages, table, keys, loaded));
+    let stored = |keys: &ByteRange| match table {
+        Some(table) => of_stored(pages, table, keys, loaded),
+        None => Ok(0),
+    };
     let Some(changes) = changes else { return stored(&ALL_KEYS) };
     if let Some(len) = changes.known_len() {
         return Ok(len);
@@ -188,12 +199,15 @@ fn written_growth(
     changes: &TableChanges,
     keys: &ByteRange,
 ) -> Result<i64, StoreError> {
-    let growth = changes.written(keys).map(|(key, value)| {
-        let table = table.filter(|_| changes.removed().around(key).is_none());
-        let was_there = table.map_or(Ok(None), |table| table.get(pages, key))?.is_some();
-        Ok(i64::from(value.is_some()) - i64::from(was_there))
-    });
-    growth.sum()
+    let mut growth = 0;
+    for (key, value) in changes.written(keys) {
+        let was_there = match table {
+            Some(table) if changes.removed().around(key).is_none() => table.get(pages, key)?.is_some(),
+            _ => false,
+        };
+        growth += i64::from(value.is_some()) - i64::from(was_there);
+    }
+    Ok(growth)
 }
 
 /// Counts the entries in a range, including a transaction's changes. Reads the leaves that the transaction has not

@@ -70,11 +70,16 @@ impl FileChanges {
         let size = pages.page_size() as u64;
         if let Some(written) = self.written.get(&(at / size)) {
             out.copy_from_slice(&written[(at % size) as usize..][..out.len()]);
-        } else if !self.spill.as_ref().map_or(Ok(false), |spill| spill.read_part(at, out))? {
-            let (kept, cut) = out.split_at_mut(self.kept.saturating_sub(at).min(out.len() as u64) as usize);
-            self.base.read_at(pages, at, kept)?;
-            cut.fill(0);
+            return Ok(());
         }
+        if let Some(spill) = &self.spill
+            && spill.read_part(at, out)?
+        {
+            return Ok(());
+        }
+        let (kept, cut) = out.split_at_mut(self.kept.saturating_sub(at).min(out.len() as u64) as usize);
+        self.base.read_at(pages, at, kept)?;
+        cut.fill(0);
         Ok(())
     }
 
@@ -130,7 +135,8 @@ impl FileChanges {
             return Ok(());
         }
         let size = pages.page_size() as u64;
-        let (first, last) = (offset / size, (end - 1) / size);
+        let first = offset / size;
+        let last = (end - 1) / size;
         // Read partly overwritten blocks first, since reading can fail. Only the first and last block can be partial.
         let mut old = BTreeMap::new();
         for block in [first, last] {
@@ -167,7 +173,9 @@ impl FileChanges {
         {
             last[within..].fill(0);
         }
-        self.spill.iter_mut().for_each(|spill| spill.cut(len));
+        if let Some(spill) = &mut self.spill {
+            spill.cut(len);
+        }
         self.kept = self.kept.min(len);
         self.len = len;
         Ok(())

@@ -153,7 +153,9 @@ impl<'d> Load<'d> {
             none => none.insert(Scratch::new(&self.volume)?),
         };
         let mut run = RunWriter::new(scratch);
-        self.batch.iter().try_for_each(|(key, value)| run.push(scratch, self.staged, key, value))?;
+        for (key, value) in self.batch.iter() {
+            run.push(scratch, self.staged, key, value)?;
+        }
         self.runs.push(run.finish(scratch, self.staged)?);
         self.batch.clear();
         Ok(())
@@ -171,7 +173,9 @@ impl<'d> Load<'d> {
             self.extend_tree()?;
         }
         let ordered = self.ordered.take().map(|builder| self.finish_tree(builder)).transpose()?;
-        if let Some((tree, entries)) = ordered.filter(|_| needs_no_merge) {
+        if let Some((tree, entries)) = ordered
+            && needs_no_merge
+        {
             return Ok(Loaded { tree, entries, unused: self.unused, repeated: self.repeated });
         }
         // Limit how many sorted batches are merged at once, so that their read buffers take as much memory as one
@@ -282,17 +286,22 @@ impl<'p, P: ReadPages> Source<'p, P> {
 
     /// Copies the next entry to `head`. Returns false at the end.
     fn read(&mut self, head: &mut Head, scratch: Option<&mut Scratch>) -> Result<bool, StoreError> {
-        let entry = match (self, scratch) {
+        match (self, scratch) {
             (Source::Tree(entries, pages), _) => {
-                entries.next(*pages)?.map(|(key, value)| head.set(&key, value.as_value()))
+                let Some((key, value)) = entries.next(*pages)? else { return Ok(false) };
+                head.set(&key, value.as_value());
             }
             (Source::Run(reader, pages), Some(scratch)) => {
-                reader.next(scratch, *pages)?.map(|(key, value)| head.set(key, value))
+                let Some((key, value)) = reader.next(scratch, *pages)? else { return Ok(false) };
+                head.set(key, value);
             }
             (Source::Run(..), None) => unreachable!("runs are made with a scratch file"),
-            (Source::Batch(entries), _) => entries.next().map(|(key, value)| head.set(key, value)),
-        };
-        Ok(entry.is_some())
+            (Source::Batch(entries), _) => {
+                let Some((key, value)) = entries.next() else { return Ok(false) };
+                head.set(key, value);
+            }
+        }
+        Ok(true)
     }
 }
 

@@ -42,7 +42,8 @@ impl StoredEntries {
         self.peeked.take_or(end, || {
             let Some((key, value)) = self.cursor.next_key(end, pages)? else { return Ok(None) };
             let Some((from, to)) = changes.removed().around(&key) else { return Ok(Some((key, value))) };
-            match if end == RangeEnd::Front { to.as_ref() } else { Some(from) } {
+            let edge = if end == RangeEnd::Front { to.as_ref() } else { Some(from) };
+            match edge {
                 Some(edge) => self.cursor.cut(end, edge)?,
                 None => self.cursor = TableCursor::default(),
             }
@@ -75,7 +76,10 @@ impl Merged {
         changes: Option<&TableChanges>,
         keys: ByteRange,
     ) -> Result<Merged, StoreError> {
-        let cursor = table.map_or(Ok(TableCursor::default()), |table| table.cursor(pages, &keys))?;
+        let cursor = match table {
+            Some(table) => table.cursor(pages, &keys)?,
+            None => TableCursor::default(),
+        };
         let span = changes.map(|changes| TableReads::span(changes.reads.as_deref(), keys));
         Ok(Merged { stored: StoredEntries { cursor, ..Default::default() }, span, before: ranges::ALL_KEYS })
     }

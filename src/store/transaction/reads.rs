@@ -107,7 +107,9 @@ impl TableReads {
     /// `reads`.
     pub fn span(reads: Option<&TableReads>, all: ByteRange) -> SharedSpan {
         let span = Arc::new(Mutex::new(CursorSpan { left: Some(all.clone()), all }));
-        reads.inspect(|reads| reads.add(&span));
+        if let Some(reads) = reads {
+            reads.add(&span);
+        }
         span
     }
 
@@ -132,7 +134,9 @@ impl TableReads {
     pub fn settled(&self) -> MutexGuard<'_, KeysRead> {
         let mut read = self.keys.lock();
         let KeysRead { cursors, ranges, .. } = &mut *read;
-        cursors.iter().flat_map(|span| span.lock().read()).for_each(|range| ranges.insert(&range));
+        for range in cursors.iter().flat_map(|span| span.lock().read()) {
+            ranges.insert(&range);
+        }
         read
     }
 }

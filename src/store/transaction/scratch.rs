@@ -51,7 +51,10 @@ impl Scratch {
 
     /// Appends a block, padded to its full length. Returns false if the file cannot take it.
     fn append(&mut self, bytes: &[u8]) -> bool {
-        let Some(file) = self.file.as_ref().filter(|_| !self.has_failed) else { return false };
+        let Some(file) = &self.file else { return false };
+        if self.has_failed {
+            return false;
+        }
         let mut stored = Vec::with_capacity(STORED_BLOCK);
         stored.extend_from_slice(bytes);
         stored.resize(BLOCK, 0);

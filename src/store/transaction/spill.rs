@@ -37,7 +37,8 @@ impl Spill {
     pub fn write(&mut self, written: BTreeMap<u64, Vec<u8>>, len: u64) -> Result<(), StoreError> {
         let whole = self.layers.pop_if(|layer| layer.kept == layer.blocks.len);
         let mut blocks = whole.map_or(Blocks::EMPTY, |layer| layer.blocks);
-        let (size, mut written) = (self.staged.page_size() as u64, written.into_iter());
+        let size = self.staged.page_size() as u64;
+        let mut written = written.into_iter();
         while written.len() > 0 {
             self.staged.make(|edit| {
                 while edit.changed_bytes() < PART
@@ -54,7 +55,8 @@ impl Spill {
 
     /// Reads part of one block. Returns false if the block was not spilled.
     pub fn read_part(&self, at: u64, out: &mut [u8]) -> Result<bool, StoreError> {
-        let (pages, size) = (self.staged.pages(), self.staged.page_size() as u64);
+        let pages = self.staged.pages();
+        let size = self.staged.page_size() as u64;
         for layer in self.layers.iter().rev().filter(|layer| at / size * size < layer.kept) {
             if let Some(block) = layer.blocks.block(&pages, at / size)? {
                 let (kept, cut) = out.split_at_mut(layer.kept.saturating_sub(at).min(out.len() as u64) as usize);
@@ -68,7 +70,9 @@ impl Spill {
 
     /// Records that the file was truncated to `len` bytes.
     pub fn cut(&mut self, len: u64) {
-        self.layers.iter_mut().for_each(|layer| layer.kept = layer.kept.min(len));
+        for layer in &mut self.layers {
+            layer.kept = layer.kept.min(len);
+        }
     }
 
     /// Puts the blocks into the file. Returns the parts of maps that are not in use afterwards.

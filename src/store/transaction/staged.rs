@@ -192,7 +192,9 @@ impl StagedPages {
     pub fn write(&mut self, commit: &mut Edit) -> Result<(), StoreError> {
         for batch in commit.take_new().chunks((BATCH / commit.page_size()).max(1)) {
             let mut edit = Edit::new(&self.stager.volume, commit.mtr().again());
-            batch.iter().try_for_each(|(page, _)| self.name(&mut edit, *page))?;
+            for (page, _) in batch {
+                self.name(&mut edit, *page)?;
+            }
             let mut mtr = edit.finish();
             for (page, image) in batch {
                 commit.mtr().move_allocated(*page, &mut mtr);
@@ -210,7 +212,9 @@ impl StagedPages {
         let mut edit = Edit::new(&self.stager.volume, self.mtr.again());
         let made = make(&mut edit).map_err(|e| unless_rewound(e, &self.mtr))?;
         let (new, _) = edit.new_and_changed();
-        new.into_iter().try_for_each(|page| self.name(&mut edit, page)).map_err(|e| unless_rewound(e, &self.mtr))?;
+        for page in new {
+            self.name(&mut edit, page).map_err(|e| unless_rewound(e, &self.mtr))?;
+        }
         self.stager.append(edit.finish())?;
         self.stager.payer.pay_if_due();
         Ok(made)
@@ -218,7 +222,8 @@ impl StagedPages {
 
     /// Writes contents of any length, in bounded memory.
     pub fn contents(&mut self, mut from: impl Read) -> Result<Blocks, StoreError> {
-        let (mut contents, mut part) = (Blocks::EMPTY, Vec::with_capacity(PART));
+        let mut contents = Blocks::EMPTY;
+        let mut part = Vec::with_capacity(PART);
         loop {
             part.clear();
             let read = from.by_ref().take(PART as u64).read_to_end(&mut part);

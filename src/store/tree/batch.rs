@@ -43,7 +43,8 @@ impl EntryBatch {
             CellValue::Inline(bytes) => (bytes, bytes.len() as u64, None),
             CellValue::Overflow { len, root } => (&[][..], len, Some(root)),
         };
-        let (head, at) = (u64::from_be_bytes(head), self.bytes.len());
+        let head = u64::from_be_bytes(head);
+        let at = self.bytes.len();
         self.spans.push(EntrySpan { head, at, key_len: key.len(), value_len, root });
         self.bytes.extend_from_slice(key);
         self.bytes.extend_from_slice(inline);

@@ -105,17 +105,19 @@ impl Blocks {
     /// The page of a block. None is a hole.
     pub fn page(self, pages: &impl ReadPages, block: u64) -> Result<Option<PageId>, StoreError> {
         let size = pages.page_size();
-        let (mut id, mut level) = (self.root, levels(size, self.len));
+        let mut id = self.root;
+        let mut level = levels(size, self.len);
         while id != HOLE && level > 0 {
             level -= 1;
             id = id_at(&pages.read(id)?, block / blocks_below(size, level) % fanout(size));
         }
-        Ok(Some(id).filter(|id| *id != HOLE))
+        Ok((id != HOLE).then_some(id))
     }
 
     /// Reads from `offset` on, and returns the number of bytes read.
     pub fn read_at(self, pages: &impl ReadPages, offset: u64, out: &mut [u8]) -> Result<usize, StoreError> {
-        let (size, end) = (pages.page_size() as u64, offset.saturating_add(out.len() as u64).min(self.len));
+        let size = pages.page_size() as u64;
+        let end = offset.saturating_add(out.len() as u64).min(self.len);
         read_blocks(pages.page_size(), self.len, offset, out, |block| {
             if (block - offset / size).is_multiple_of(BATCH) {
                 self.prefetch(pages, block..end.div_ceil(size).min(block + BATCH))?;
@@ -140,14 +142,17 @@ impl Blocks {
 
     /// Reads all bytes. A single block is not copied.
     pub fn read_whole(self, pages: &impl ReadPages) -> Result<Bytes, StoreError> {
-        let (size, mut bytes) = (pages.page_size() as u64, Vec::new());
+        let size = pages.page_size() as u64;
+        let mut bytes = Vec::new();
         if self.len <= size && self.root != HOLE {
             let mut block = pages.read(self.root)?;
             block.truncate(self.len as usize);
             return Ok(block);
         }
-        let len = usize::try_from(self.len).ok().filter(|len| bytes.try_reserve_exact(*len).is_ok());
-        let len = len.ok_or(StoreError::NoMemory { len: self.len })?;
+        let len = match usize::try_from(self.len) {
+            Ok(len) if bytes.try_reserve_exact(len).is_ok() => len,
+            _ => return Err(StoreError::NoMemory { len: self.len }),
+        };
         while bytes.len() < len {
             let part = (len - bytes.len()).min(size as usize);
             match self.page(pages, bytes.len() as u64 / size)? {
@@ -222,7 +227,9 @@ impl Blocks {
             let from = block % fanout(size);
             let (now, later) = blocks.split_at(blocks.len().min((fanout(size) - from) as usize));
             let map = pages.edit(map)?;
-            (from..).zip(now).for_each(|(i, page)| set_id(map, i, *page));
+            for (i, page) in (from..).zip(now) {
+                set_id(map, i, *page);
+            }
             (block, blocks) = (block + now.len() as u64, later);
         }
         Ok(())
@@ -240,7 +247,8 @@ impl Blocks {
         if self.root == HOLE {
             self.root = pages.alloc()?;
         }
-        let (mut id, mut parent) = (self.root, None);
+        let mut id = self.root;
+        let mut parent = None;
         for level in (lowest..levels(size, self.len)).rev() {
             let i = block / blocks_below(size, level) % fanout(size);
             let mut below = id_at(&pages.read(id)?, i);
@@ -260,7 +268,8 @@ impl Blocks {
         if !pages.must_move(id) {
             return Ok(id);
         }
-        let (old, new) = (pages.read(id)?, pages.alloc()?);
+        let old = pages.read(id)?;
+        let new = pages.alloc()?;
         pages.edit(new)?.copy_from_slice(&old);
         pages.free(id)?;
         match parent {
@@ -299,7 +308,8 @@ impl Blocks {
             return Ok(detached);
         }
         // On each level, split the map page that spans the new end: the front stays, and the rest is detached.
-        let (mut id, last) = (self.root, (len - 1) / size as u64);
+        let mut id = self.root;
+        let last = (len - 1) / size as u64;
         for level in (1..=old).rev() {
             if id == HOLE {
                 break;
@@ -343,7 +353,9 @@ fn swap(pages: &mut impl PagesMut, level: u32, [mine, other]: [PageId; 2]) -> Re
     let mut maps = [pages.read(mine)?.to_vec(), pages.read(other)?.to_vec()];
     for i in 0..fanout(pages.page_size()) {
         let below = swap(pages, level - 1, maps.each_ref().map(|map| id_at(map, i)))?;
-        maps.iter_mut().zip(below).for_each(|(map, id)| set_id(map, i, id));
+        for (map, id) in maps.iter_mut().zip(below) {
+            set_id(map, i, id);
+        }
     }
     let mut ids = [mine, other];
     for (id, map) in ids.iter_mut().zip(maps) {

@@ -94,10 +94,8 @@ fn check(
     }
     if node.is_leaf() {
         let size = pages.page_size();
-        return match keys.iter().zip(&entries).all(|(key, entry)| node::fits(size, key, entry.value)) {
-            true => Ok(()),
-            false => wrong("an entry is too long"),
-        };
+        let all_fit = keys.iter().zip(&entries).all(|(key, entry)| node::fits(size, key, entry.value));
+        return if all_fit { Ok(()) } else { wrong("an entry is too long") };
     }
     for index in 0..=node.len() {
         let child = node.child(index).map_err(damaged)?;

@@ -115,7 +115,8 @@ impl Diff {
                 Ordering::Equal if old.level > 0 => self.descend(&mut old, &mut new, &mut from)?,
                 Ordering::Equal => {
                     let end = old.end.iter().chain(&new.end).chain(&self.to).min().map(|end| &end[..]);
-                    let (old_bytes, new_bytes) = (old.pages.read(old.page)?, new.pages.read(new.page)?);
+                    let old_bytes = old.pages.read(old.page)?;
+                    let new_bytes = new.pages.read(new.page)?;
                     let old = entries(&old_bytes, &from, end).map_err(|damage| damage.at(old.page))?;
                     let new = entries(&new_bytes, &from, end).map_err(|damage| damage.at(new.page))?;
                     self.found.extend(changes((&old, &old_bytes), (&new, &new_bytes), &self.changed));
@@ -137,8 +138,10 @@ impl Diff {
         new: &mut Subtree<'_, impl ReadPages>,
         from: &mut Vec<u8>,
     ) -> Result<(), StoreError> {
-        let (old_bytes, new_bytes) = (old.pages.read(old.page)?, new.pages.read(new.page)?);
-        let (old_node, new_node) = (old.open(&old_bytes)?, new.open(&new_bytes)?);
+        let old_bytes = old.pages.read(old.page)?;
+        let new_bytes = new.pages.read(new.page)?;
+        let old_node = old.open(&old_bytes)?;
+        let new_node = new.open(&new_bytes)?;
         let damaged = |damage: Damage| damage.at(new.page);
         let mut old_child = old_node.before(from, true).map_err(damaged)?;
         let mut new_child = new_node.before(from, true).map_err(damaged)?;
@@ -286,7 +289,8 @@ fn entries<'a>(leaf: &'a [u8], from: &[u8], to: Option<&[u8]>) -> Result<Vec<Ent
 /// The differences between two lists of entries. Each comes with its page. An overflow value whose first page has changed
 /// differs, too, because ids of pages are used again.
 fn changes(old: (&[Entry<'_>], &Bytes), new: (&[Entry<'_>], &Bytes), changed: &BTreeSet<PageId>) -> Vec<ChangedKey> {
-    let (mut old_entries, mut new_entries) = (old.0.iter().peekable(), new.0.iter().peekable());
+    let mut old_entries = old.0.iter().peekable();
+    let mut new_entries = new.0.iter().peekable();
     let mut changes = Vec::new();
     loop {
         let order = match (old_entries.peek(), new_entries.peek()) {

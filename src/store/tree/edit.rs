@@ -97,7 +97,8 @@ impl Edit {
 
     /// The pages that are new, and those that existed before and are changed.
     pub fn new_and_changed(&self) -> (BTreeSet<PageId>, Vec<PageId>) {
-        let (mut new, mut old) = (BTreeSet::new(), Vec::new());
+        let mut new = BTreeSet::new();
+        let mut old = Vec::new();
         for (page, changed) in &self.changed {
             match changed {
                 Changed::New(_) => drop(new.insert(*page)),

@@ -150,7 +150,9 @@ fn change_in_place(page: &mut [u8], changes: &[KeyChange<'_>], effects: &mut Tre
         let mut is_written = false;
         if found.is_ok() {
             effects.lose(node.entry(index)?.value);
-            is_written = value.map_or(Ok(false), |value| node::replace(page, index, CellValue::Inline(value)))?;
+            if let Some(value) = value {
+                is_written = node::replace(page, index, CellValue::Inline(value))?;
+            }
             if !is_written {
                 node::remove(page, index..index + 1)?;
             }
@@ -176,7 +178,9 @@ fn with_changes<'a>(
     for (key, value) in changes {
         let found = node.find(key)?;
         let (Ok(index) | Err(index)) = found;
-        (taken..index).try_for_each(|index| node.entry(index).map(|entry| entries.push(entry)))?;
+        for unchanged in taken..index {
+            entries.push(node.entry(unchanged)?);
+        }
         taken = index + usize::from(found.is_ok());
         if found.is_ok() {
             effects.lose(node.entry(index)?.value);

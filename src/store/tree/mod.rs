@@ -146,7 +146,8 @@ impl Tree {
         pages: &impl ReadPages,
         mut child_of: impl FnMut(Node<'_>) -> Result<usize, Damage>,
     ) -> Result<(PageId, Bytes), StoreError> {
-        let (mut page, mut above) = (self.root, None);
+        let mut page = self.root;
+        let mut above = None;
         loop {
             let kept = pages.kept_branch(page);
             let read = if kept.is_none() { pages.read(page)? } else { Bytes::new() };
@@ -167,7 +168,9 @@ impl Tree {
 
     /// The steps to the leaf that covers the key, and the leaf.
     fn descend(&self, pages: &impl ReadPages, key: &[u8]) -> Result<(Vec<Descent>, PageId), StoreError> {
-        let (mut page, mut above, mut path) = (self.root, None, Vec::with_capacity(8));
+        let mut page = self.root;
+        let mut above = None;
+        let mut path = Vec::with_capacity(8);
         loop {
             let bytes = pages.read(page)?;
             let node = open(&bytes, page, above)?;
@@ -269,12 +272,14 @@ impl Tree {
         while let Some(step) = path.pop() {
             let bytes = pages.read(page)?;
             let node = open(&bytes, page, None)?;
-            let without = match node.is_blank() {
-                true => Some(step.child),
-                false if node.used() > pages.page_size() / 4 => None,
-                false => merge(pages, step, page, node)?,
+            let emptied_child = if node.is_blank() {
+                Some(step.child)
+            } else if node.used() > pages.page_size() / 4 {
+                None
+            } else {
+                merge(pages, step, page, node)?
             };
-            if let Some(child) = without {
+            if let Some(child) = emptied_child {
                 pages.free(page)?;
                 let branch = pages.edit(step.branch)?;
                 node::remove_children(branch, child..child + 1).map_err(|damage| damage.at(step.branch))?;
@@ -318,7 +323,8 @@ fn split(
     let damaged = |damage: Damage| damage.at(page);
     let old = pages.read(page)?;
     let node = open(&old, page, None)?;
-    let (len, place) = (node.len(), node.place());
+    let len = node.len();
+    let place = node.place();
     if len < 2 {
         return Err(Damage("it is full, but has fewer than two entries").at(page));
     }

@@ -209,7 +209,8 @@ impl<'a> Node<'a> {
         }
         let (slots, behind) = <[CellSlot]>::ref_from_prefix_with_elems(behind, header.entries.get().into())
             .map_err(|_| Damage("it has more entries than fit"))?;
-        let (prefix, cells) = (usize::from(header.prefix.get()), usize::from(header.cells.get()));
+        let prefix = usize::from(header.prefix.get());
+        let cells = usize::from(header.cells.get());
         if cells > behind.len() || prefix + usize::from(header.holes.get()) > cells {
             return Err(OVERLAP);
         }
@@ -450,11 +451,13 @@ pub(crate) fn insert(page: &mut [u8], index: usize, key: &[u8], value: CellValue
 pub(crate) fn replace(page: &mut [u8], index: usize, value: CellValue<'_>) -> Result<bool, Damage> {
     let node = Node::open(page)?;
     let entry = node.entry(index)?;
-    let (old, new) = (entry.value.size(), value.size());
+    let old = entry.value.size();
+    let new = value.size();
     if new > old {
         return Ok(false);
     }
-    let (at, key_len) = (usize::from(node.slots[index].cell.get()), entry.rest.len());
+    let at = usize::from(node.slots[index].cell.get());
+    let key_len = entry.rest.len();
     let (cell, bytes) = page[at..].split_at_mut(CELL);
     let mut lengths = Cell { key: U16::new(key_len as u16), value: U16::ZERO };
     value.write(&mut lengths, &mut bytes[key_len..]);
@@ -466,7 +469,8 @@ pub(crate) fn replace(page: &mut [u8], index: usize, value: CellValue<'_>) -> Re
 /// Removes entries. Their cells become holes.
 pub(crate) fn remove(page: &mut [u8], range: Range<usize>) -> Result<(), Damage> {
     let node = Node::open(page)?;
-    let (len, place) = (node.len(), node.place());
+    let len = node.len();
+    let place = node.place();
     if range.is_empty() {
         return Ok(());
     }

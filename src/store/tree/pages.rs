@@ -57,7 +57,8 @@ pub(crate) trait PagesMut: ReadPages {
 
     /// Changes the bytes of a page from `at` on.
     fn write(&mut self, page: PageId, at: usize, bytes: &[u8]) -> Result<(), StoreError> {
-        self.edit(page).map(|page| page[at..][..bytes.len()].copy_from_slice(bytes))
+        self.edit(page)?[at..][..bytes.len()].copy_from_slice(bytes);
+        Ok(())
     }
 
     /// Whether writing a block of a file or value must allocate a new page for it, so that the block can be staged

@@ -17,7 +17,8 @@ pub(crate) fn readable_entries(
     tree: Tree,
     lost: OnLoss<'_>,
 ) -> Result<Vec<OwnedEntry>, StoreError> {
-    let (mut all, mut left) = (Vec::new(), vec![tree.root]);
+    let mut all = Vec::new();
+    let mut left = vec![tree.root];
     while let Some(page) = left.pop() {
         match below(pages, page, &mut all) {
             Ok(children) => left.extend(children.into_iter().rev()),

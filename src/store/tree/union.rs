@@ -168,10 +168,13 @@ impl TreeUnion {
             TreeUnion::One(entries) => seek(entries, key),
             TreeUnion::Many(trees) => {
                 trees.empty_queue();
-                trees.parts.iter_mut().try_for_each(|part| {
-                    part.peeked.iter_mut().for_each(|peeked| drop(peeked.take_if(|own| end.cuts_off(key, &own.0))));
-                    seek(&mut part.entries, key)
-                })
+                for part in &mut trees.parts {
+                    for peeked in &mut part.peeked {
+                        peeked.take_if(|entry| end.cuts_off(key, &entry.0));
+                    }
+                    seek(&mut part.entries, key)?;
+                }
+                Ok(())
             }
         }
     }

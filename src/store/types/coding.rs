@@ -107,7 +107,8 @@ impl Encoder<'_> {
     /// Writes a list. In a value, the number of items comes first. In a key, a 1 precedes each item and a 0 follows the
     /// last, so that a list sorts before longer lists that start with it.
     pub(super) fn list<T>(mut self, items: impl ExactSizeIterator<Item = T>, mut write: impl FnMut(T, Encoder<'_>)) {
-        let (is_key, len) = (self.bytes.is_key, items.len());
+        let is_key = self.bytes.is_key;
+        let len = items.len();
         if !is_key {
             write_length(&mut self.bytes.bytes, len);
         }
@@ -189,14 +190,16 @@ impl<'a> Decoder<'_, 'a> {
             return Ok(part);
         }
         let end = bytes.iter().position(|&byte| byte == 0).ok_or(ENDS_EARLY)?;
-        let (part, rest) = (&bytes[..end], &bytes[end + 1..]);
+        let part = &bytes[..end];
+        let rest = &bytes[end + 1..];
         *bytes = rest;
         if !part.contains(&1) {
             return Ok(part);
         }
         *had_originals = true;
         // Each 1 begins a pair that stands for one byte. The second byte of a pair may be a 1 as well.
-        let (mut len, mut at) = (0, 0);
+        let mut len = 0;
+        let mut at = 0;
         while at < part.len() {
             at += if part[at] == 1 { 2 } else { 1 };
             len += 1;
@@ -261,7 +264,10 @@ fn length(bytes: &mut &[u8]) -> Result<usize, DecodeError> {
 #[inline]
 pub(super) fn write(is_key: bool, last: bool, write: impl FnOnce(Encoder<'_>)) -> Result<Vec<u8>, EncodeError> {
     let (bytes, error) = write_all(is_key, last, write);
-    error.map_or(Ok(bytes), Err)
+    match error {
+        Some(e) => Err(e),
+        None => Ok(bytes),
+    }
 }
 
 #[inline]

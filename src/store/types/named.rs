@@ -43,7 +43,9 @@ macro_rules! single {
             decode: |from| <$type>::decode(from).map($to_json),
             encode: |text, to| {
                 let value: Option<$type> = $from_text(text);
-                value.map(|value| <$type>::encode(&value, to)).is_some()
+                let Some(value) = value else { return false };
+                <$type>::encode(&value, to);
+                true
             },
         }
     };
@@ -137,7 +139,8 @@ impl NamedType {
     pub fn from_json(&self, json: &str, is_key: bool) -> Result<Vec<u8>, String> {
         let mut result = Ok(());
         let bytes = write(is_key, true, |to| result = self.0.encode(json.trim_ascii(), to));
-        result.and(bytes.map_err(|e| e.to_string()))
+        result?;
+        bytes.map_err(|e| e.to_string())
     }
 }
 
@@ -156,7 +159,9 @@ fn parse(name: &str) -> Option<(TypeNode, &str)> {
         }
         return Some((TypeNode::Tuple(parts), &rest[1..]));
     }
-    if let Some(rest) = name.strip_prefix('[').filter(|_| !name.starts_with("[u8]")) {
+    if let Some(rest) = name.strip_prefix('[')
+        && !name.starts_with("[u8]")
+    {
         let (item, rest) = parse(rest)?;
         if let Some(behind) = rest.strip_prefix(']') {
             return Some((TypeNode::List(item.into()), behind));
@@ -220,7 +225,10 @@ impl TypeNode {
             if parts.len() == len { Ok(parts) } else { Err(format!("{json} should have {len} elements")) }
         };
         match self {
-            TypeNode::Single(single) => plain().filter(|text| (single.encode)(text, to)).map(drop).ok_or_else(other),
+            TypeNode::Single(single) => {
+                let text = plain().ok_or_else(other)?;
+                if (single.encode)(&text, to) { Ok(()) } else { Err(other()) }
+            }
             TypeNode::Json => {
                 let json = one_line(json).map_err(|why| format!("{why}; text needs double quotes around it"))?;
                 <&str>::encode(&json.as_str(), to);
@@ -230,25 +238,42 @@ impl TypeNode {
                 bool::encode(&(json != "null"), to.item(false));
                 if json == "null" { Ok(()) } else { some.encode(json, to) }
             }
-            TypeNode::Tuple(types) if types.is_empty() => (json == "null").then_some(()).ok_or_else(other),
+            TypeNode::Tuple(types) if types.is_empty() => {
+                if json == "null" {
+                    Ok(())
+                } else {
+                    Err(other())
+                }
+            }
             TypeNode::Tuple(types) => {
-                let parts = (1..).zip(parts(types.len())?).zip(types);
-                parts.into_iter().try_for_each(|((n, part), node)| node.encode(part.get(), to.item(n == types.len())))
+                for ((n, part), node) in (1..).zip(parts(types.len())?).zip(types) {
+                    node.encode(part.get(), to.item(n == types.len()))?;
+                }
+                Ok(())
             }
             TypeNode::Array(item, len) => {
-                (1..).zip(parts(*len)?).try_for_each(|(n, part)| item.encode(part.get(), to.item(n == *len)))
+                for (n, part) in (1..).zip(parts(*len)?) {
+                    item.encode(part.get(), to.item(n == *len))?;
+                }
+                Ok(())
             }
             TypeNode::List(item) => {
-                let (parts, mut result) = (serde_json::from_str::<Vec<&RawValue>>(json).map_err(|_| other())?, Ok(()));
+                let parts = serde_json::from_str::<Vec<&RawValue>>(json).map_err(|_| other())?;
+                let mut result = Ok(());
                 to.list(parts.into_iter(), |part, to| {
                     let encoded = item.encode(part.get(), to);
-                    result = std::mem::replace(&mut result, Ok(())).and(encoded);
+                    if result.is_ok() {
+                        result = encoded;
+                    }
                 });
                 result
             }
             TypeNode::Bytes(len) => {
                 let bytes = plain().and_then(|digits| from_hex(&digits)).filter(|bytes| bytes.len() == *len);
-                bytes.map(|bytes| bytes.iter().for_each(|byte| u8::encode(byte, to.item(false)))).ok_or_else(other)
+                for byte in &bytes.ok_or_else(other)? {
+                    u8::encode(byte, to.item(false));
+                }
+                Ok(())
             }
         }
     }

@@ -68,7 +68,9 @@ impl<H> WatchGroup<H> {
             table.ranges.remove(&watched.keys.from, number);
             table.watches.remove(&number);
             if table.watches.is_empty() {
-                table.number.and_then(|stored| self.names.remove(&stored));
+                if let Some(stored) = table.number {
+                    self.names.remove(&stored);
+                }
                 self.tables.remove(&watched.table);
             }
         }

@@ -216,7 +216,9 @@ impl WatchHub {
         let seen = self.feed.newest().lsn();
         let mut round = WatchRound::new(&self.feed);
         let dropped = std::mem::take(&mut self.state.lock().dropped);
-        dropped.into_iter().for_each(|number| drop(group.remove(number)));
+        for number in dropped {
+            drop(group.remove(number));
+        }
         self.move_group(&mut group, &mut round);
         let single: Vec<_> = self.state.lock().single.values().cloned().collect();
         let mut any_goes_on = !group.is_empty();
@@ -227,10 +229,14 @@ impl WatchHub {
             }
             let step = || {
                 let mut position = watch.position.lock();
-                watch.advance(&mut position, &mut round).then(|| watch.join(&mut position, &mut group))
+                let goes_on = watch.advance(&mut position, &mut round);
+                if goes_on {
+                    watch.join(&mut position, &mut group);
+                }
+                goes_on
             };
             match panics::caught(step) {
-                Ok(moved) => any_goes_on |= moved.is_some(),
+                Ok(goes_on) => any_goes_on |= goes_on,
                 Err(why) => watch.deliver(|inbox| inbox.fail(StoreError::Other(why.into()))),
             }
         }
@@ -242,7 +248,9 @@ impl WatchHub {
         let Some(old) = self.group_state.lock().clone() else { return };
         let mut concerned = Vec::new();
         let compare = || {
-            round.feed_end().map_or(Ok(()), Err)?;
+            if let Some(e) = round.feed_end() {
+                return Err(e);
+            }
             let new = round.newest()?;
             if new.lsn() > old.lsn() && !group.is_empty() {
                 group.take_concerned(round.comparison(&old, &new), &mut concerned)?;
@@ -256,8 +264,10 @@ impl WatchHub {
             // it.
             group.take_all(&mut concerned);
         }
-        concerned.iter().filter_map(Weak::upgrade).for_each(|watch| watch.leave_group(&mut watch.position.lock()));
-        self.set_group_state(new.filter(|_| !group.is_empty()));
+        for watch in concerned.iter().filter_map(Weak::upgrade) {
+            watch.leave_group(&mut watch.position.lock());
+        }
+        self.set_group_state(if group.is_empty() { None } else { new });
     }
 
     /// The counts of individual steps and of group lookups, once all watches follow the group and it has reached `lsn`.
@@ -286,7 +296,10 @@ impl Subscription {
 
     /// If the watch follows the group, records the group's progress in the inbox and returns the group's state.
     fn note_group_state(&self, inbox: &mut Inbox) -> Option<Arc<ReadTxn>> {
-        let state = inbox.follows_group.then(|| self.hub.group_state.lock().clone())??;
+        if !inbox.follows_group {
+            return None;
+        }
+        let state = self.hub.group_state.lock().clone()?;
         inbox.unread.add(Vec::new(), Some(state.lsn()));
         Some(state)
     }
@@ -346,11 +359,13 @@ impl Subscription {
             let step = position.step(round, free_space);
             let is_level = !was_within_step && !position.is_within_step();
             // If the store has ended, deliver its last changes before the error.
-            let end = round.feed_end().filter(|_| is_level);
+            let end = if is_level { round.feed_end() } else { None };
             self.deliver(|inbox| match step {
                 Ok(step) => {
                     inbox.unread.add(step.changes, step.reached);
-                    end.into_iter().for_each(|e| inbox.fail(e));
+                    if let Some(e) = end {
+                        inbox.fail(e);
+                    }
                 }
                 Err(e) => inbox.fail(end.unwrap_or(e)),
             });
@@ -365,10 +380,12 @@ impl Subscription {
         let mut inbox = self.inbox.lock();
         change(&mut inbox);
         let is_ready = inbox.unread.has_batch() || inbox.error.is_some();
-        let waker = inbox.waker.take_if(|_| is_ready);
+        let waker = if is_ready { inbox.waker.take() } else { None };
         drop(inbox);
-        // The waker is an executor's code. Its panic must not end the thread.
-        drop(catch_unwind(AssertUnwindSafe(|| waker.map(Waker::wake))));
+        if let Some(waker) = waker {
+            // The waker is an executor's code. Its panic must not end the thread.
+            drop(catch_unwind(AssertUnwindSafe(|| waker.wake())));
+        }
     }
 
     /// Unpauses a watch whose error has been returned to its user. Returns whether the watch was unpaused.
@@ -382,7 +399,10 @@ impl Subscription {
         let is_resumed = self.resume();
         let mut inbox = self.inbox();
         let was_full = inbox.unread.free_space() == 0;
-        let taken = inbox.unread.take().map(Ok).or_else(|| inbox.error.take().map(Err));
+        let taken = match inbox.unread.take() {
+            Some(batch) => Some(Ok(batch)),
+            None => inbox.error.take().map(Err),
+        };
         let earlier = std::mem::replace(&mut inbox.waker, taken.is_none().then(|| waker.clone()));
         drop(inbox);
         drop(earlier);

@@ -125,9 +125,11 @@ fn renewed(feed: &Feed, state: &Arc<ReadTxn>) -> Result<Arc<ReadTxn>, StoreError
     if view.state().map().is_ok() {
         return Ok(state.clone());
     }
-    let moved = feed.after_close(view).map(ReadTxn::of);
-    let past = || state_at(feed, &Point::Lsn(state.lsn()));
-    moved.map_or_else(past, |moved| moved.or_else(|_| past())).map(Arc::new)
+    let renewed = match feed.after_close(view).map(ReadTxn::of) {
+        Some(Ok(reopened)) => reopened,
+        Some(Err(_)) | None => state_at(feed, &Point::Lsn(state.lsn()))?,
+    };
+    Ok(Arc::new(renewed))
 }
 
 impl WatchPosition {
@@ -172,7 +174,10 @@ impl WatchPosition {
     }
 
     fn try_step(&mut self, round: &mut WatchRound<'_>, free_space: usize) -> Result<WatchStep, StoreError> {
-        let target = self.rest.as_ref().map_or_else(|| round.newest(), |rest| Ok(rest.target.clone()))?;
+        let target = match &self.rest {
+            Some(rest) => rest.target.clone(),
+            None => round.newest()?,
+        };
         if target.lsn() <= self.base.lsn() {
             // Switch to the new view even if nothing has changed, because a view is revoked at a certain age.
             if target.lsn() == self.base.lsn() {
@@ -184,7 +189,9 @@ impl WatchPosition {
             Some((next, entries)) => (Some(next), entries),
             None => {
                 let mut left = self.watched.clone();
-                self.rest.iter().for_each(|rest| left.keys.from.clone_from(&rest.from));
+                if let Some(rest) = &self.rest {
+                    left.keys.from.clone_from(&rest.from);
+                }
                 let mut entries = round.changes(&self.base, &target, &left)?;
                 (entries.next()?, entries)
             }

@@ -52,7 +52,9 @@ impl Unread {
     /// Copies a change's short values out of their pages, and returns the change's size in memory.
     pub fn detach(change: &mut EncodedChange) -> usize {
         let values = change.old.iter_mut().chain(&mut change.new);
-        values.filter(|value| value.len() <= COPIED_MAX).for_each(|value| *value = Bytes::copy_from_slice(value));
+        for value in values.filter(|value| value.len() <= COPIED_MAX) {
+            *value = Bytes::copy_from_slice(value);
+        }
         size(&change.key, &change.old, &change.new)
     }
 

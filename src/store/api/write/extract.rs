@@ -29,7 +29,10 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         keys: impl KeyRange<K, How>,
         mut keep: impl for<'e> FnMut(K::SelfType<'e>, V::SelfType<'e>) -> bool,
     ) -> Result<(), StoreError> {
-        self.extract_in(keys, |key, value| !keep(key, value)).try_for_each(|entry| entry.map(drop))
+        for removed in self.extract_in(keys, |key, value| !keep(key, value)) {
+            removed?;
+        }
+        Ok(())
     }
 
     /// Returns a double-ended iterator that removes and yields the entries for which `take` is true. Entries that the
@@ -69,7 +72,10 @@ where
             let found = self.cursor.step(end, pages, self.table.changes.as_deref(), |entry| hold::<K, V>(pages, entry));
             let Some((key, value)) = found.transpose()? else { return Ok(None) };
             if (self.take)(key.value(), value.value()) {
-                self.table.set(key.bytes().to_vec(), None).inspect_err(|_| self.cursor.stop())?;
+                if let Err(e) = self.table.set(key.bytes().to_vec(), None) {
+                    self.cursor.stop();
+                    return Err(e);
+                }
                 return Ok(Some((key, value)));
             }
         }

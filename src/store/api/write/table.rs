@@ -99,7 +99,9 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         let txn = self.txn;
         let changes = self.changes_mut();
         changes.set(key, value, |bytes| txn.take_memory(bytes))?;
-        len.inspect(|len| changes.note_len(*len));
+        if let Some(len) = len {
+            changes.note_len(len);
+        }
         Ok(())
     }
 
@@ -266,7 +268,9 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     /// The table cannot be read.
     pub fn pop_first(&mut self) -> Result<Option<HeldEntry<K, V>>, StoreError> {
         let first = self.txn.guard(|| self.first())?;
-        first.iter().try_for_each(|(key, _)| self.set(key.bytes().to_vec(), None))?;
+        if let Some((key, _)) = &first {
+            self.set(key.bytes().to_vec(), None)?;
+        }
         Ok(first)
     }
 
@@ -276,7 +280,9 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     /// The table cannot be read.
     pub fn pop_last(&mut self) -> Result<Option<HeldEntry<K, V>>, StoreError> {
         let last = self.txn.guard(|| self.last())?;
-        last.iter().try_for_each(|(key, _)| self.set(key.bytes().to_vec(), None))?;
+        if let Some((key, _)) = &last {
+            self.set(key.bytes().to_vec(), None)?;
+        }
         Ok(last)
     }
 
@@ -303,16 +309,20 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     }
 
     fn remove_keys(&mut self, range: &ByteRange) -> Result<(), StoreError> {
-        let after = |len: u64| match *range == ALL_KEYS {
-            true => Some(0),
-            false => len.checked_sub(count::within(&self.pages, self.stored, self.changes.as_ref()?, range).ok()?),
+        let after = |len: u64| {
+            if *range == ALL_KEYS {
+                return Some(0);
+            }
+            len.checked_sub(count::within(&self.pages, self.stored, self.changes.as_ref()?, range).ok()?)
         };
         let len = self.known_len().and_then(after);
         let txn = self.txn;
         let changes = self.changes_mut();
         txn.take_memory(changes.range_growth(range))?;
         changes.remove_range(range);
-        len.inspect(|len| changes.note_len(*len));
+        if let Some(len) = len {
+            changes.note_len(len);
+        }
         Ok(())
     }
 
@@ -407,7 +417,10 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
                 return Ok(load.repeated);
             }
         }
-        let old = self.stored.filter(|_| is_unchanged).map(|table| (table.tree, &self.read.pages));
+        let old = match self.stored {
+            Some(table) if is_unchanged => Some((table.tree, &self.read.pages)),
+            _ => None,
+        };
         let Loaded { tree, entries, unused, repeated } = load.finish(old, || self.txn.staged_pages())?;
         if must_be_distinct && repeated.is_some() {
             return Ok(repeated);
@@ -415,14 +428,16 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         let pages = self.txn.newest_unchanged()?;
         *self.txn.loaded.lock() = Some(pages.clone());
         self.txn.keep(staged);
-        let replaced = self.stored.map(|StoredTable { tree, .. }| match is_unchanged {
-            true => Part::TreeAlone(tree.root),
-            false => Part::Tree(tree.root),
-        });
+
         // The commit frees the old tree if the catalog refers to it. Otherwise, or if the tree's long values live on in
         // the new tree, add it to the transaction's unused parts here.
         let is_named = self.entry.as_ref().is_some_and(|entry| self.txn.is_named(entry.root));
-        self.txn.unused.lock().extend(unused.into_iter().chain(replaced.filter(|_| is_unchanged || !is_named)));
+        let replaced = match self.stored {
+            Some(table) if is_unchanged => Some(Part::TreeAlone(table.tree.root)),
+            Some(table) if !is_named => Some(Part::Tree(table.tree.root)),
+            _ => None,
+        };
+        self.txn.unused.lock().extend(unused.into_iter().chain(replaced));
         self.txn.take_memory(-(self.changes_mut().bytes() as isize))?;
         self.entry = Some(TableEntry { number, root: tree.root, types: self.types.clone() });
         let stored = StoredTable { number, tree, is_buffered: false };
