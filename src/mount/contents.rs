@@ -61,14 +61,18 @@ impl FileSystem {
         } else {
             file.read_at(offset, &mut bytes)?;
         }
-        queued.iter().for_each(|write| write.lay_over(offset, &mut bytes));
+        for write in &queued {
+            write.lay_over(offset, &mut bytes);
+        }
         Ok(bytes)
     }
 
     /// Appends one commit behind the queue.
     fn change(&self, number: u64, change: FileChange<'_>) -> Result<(), CallError> {
         let changes = [(number, change)];
-        Ok(self.behind_queue(|| self.raw.append(&changes).map(|commit| self.send_if_due(&commit)))?)
+        let commit = self.behind_queue(|| self.raw.append(&changes))?;
+        self.send_if_due(&commit);
+        Ok(())
     }
 
     /// Begins the write to the disks once enough log waits for it.
@@ -90,14 +94,18 @@ impl FileSystem {
         let count = |map: BlockMap| map.len().div_ceil(volume.page_size() as u64);
         let all = written.end - written.start;
         if self.block_maps.get(number, volume.appended()).is_some_and(|map| count(map) <= written.start) {
-            return Ok(self.check_running().map(|()| all)?);
+            self.check_running()?;
+            return Ok(all);
         }
         let file = self.contents(self.newest()?, number)?;
         let size = volume.page_size() as u64;
         if !self.redo_logs.has(number) {
             // Under the store's lock all writers would wait for the disk.
-            let mut within_blocks = [offset, offset + len as u64].into_iter().filter(|end| !end.is_multiple_of(size));
-            within_blocks.try_for_each(|end| file.load(end / size))?;
+            for end in [offset, offset + len as u64] {
+                if !end.is_multiple_of(size) {
+                    file.load(end / size)?;
+                }
+            }
         }
         Ok(all - file.count_allocated(written)?)
     }
@@ -178,9 +186,10 @@ impl FileSystem {
         self.quota.admit(&self.raw, new)?;
         self.note_write(number, false)?;
         let block_size = self.store.volume().page_size() as u64;
-        wanted.clone().step_by(ALLOCATED_MAX as usize).try_for_each(|from| {
+        for from in wanted.clone().step_by(ALLOCATED_MAX as usize) {
             let to = wanted.end.min(from + ALLOCATED_MAX);
-            self.change(number, FileChange::Allocate { len: (offset + len).min(to * block_size), blocks: from..to })
-        })
+            self.change(number, FileChange::Allocate { len: (offset + len).min(to * block_size), blocks: from..to })?;
+        }
+        Ok(())
     }
 }

@@ -61,8 +61,10 @@ pub(crate) struct Inode {
 
 /// Nanoseconds since 1970.
 pub(super) fn nanos(time: SystemTime) -> i128 {
-    let since = time.duration_since(SystemTime::UNIX_EPOCH);
-    since.map_or_else(|before| -(before.duration().as_nanos() as i128), |after| after.as_nanos() as i128)
+    match time.duration_since(SystemTime::UNIX_EPOCH) {
+        Ok(after) => after.as_nanos() as i128,
+        Err(before) => -(before.duration().as_nanos() as i128),
+    }
 }
 
 impl FileSystem {
@@ -73,7 +75,8 @@ impl FileSystem {
             Some(other) => return Err(MountError::Mounted(other.clone())),
             none => *none = Some(at.into()),
         }
-        let (uid, gid) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
+        let uid = rustix::process::geteuid().as_raw();
+        let gid = rustix::process::getegid().as_raw();
         let plain = Attributes::of(([0, uid, gid, 1, 0], [nanos(store.volume().now()); 3]));
         let files = FileSystem {
             store: store.clone(),
@@ -94,7 +97,9 @@ impl FileSystem {
             txn.make_tables()?;
             txn.orphans()
         })?;
-        orphans.into_iter().try_for_each(|number| files.forget(number))?;
+        for number in orphans {
+            files.forget(number)?;
+        }
         Ok(files)
     }
 
@@ -105,7 +110,8 @@ impl FileSystem {
     /// The state after all calls so far, but for the queued writes.
     pub(super) fn newest(&self) -> Result<View, StoreError> {
         let view = self.store.volume().newest();
-        self.check_running().map(|()| view)
+        self.check_running()?;
+        Ok(view)
     }
 
     /// A volume that has ended falls back to its last durable state. Programs must not take that for what they wrote.
@@ -127,7 +133,11 @@ impl FileSystem {
             })
         };
         let done = self.behind_queue(|| self.store.update(|txn| transaction(txn)));
-        done.map(|(result, _)| result).map_err(|e| refused.map_or(e.into(), CallError::Refused))
+        match (done, refused) {
+            (Ok((result, _)), _) => Ok(result),
+            (Err(_), Some(errno)) => Err(CallError::Refused(errno)),
+            (Err(e), None) => Err(e.into()),
+        }
     }
 
     /// Waits until all calls so far are durable, in all files. Once the volume has ended, it fails for good.

@@ -62,10 +62,11 @@ fn named(directory: INodeNo, name: &OsStr) -> Result<Name<'_>, Errno> {
 }
 
 fn time(nanos: i128) -> SystemTime {
-    let overflow = nanos.unsigned_abs();
-    let (overflow, zero) =
-        (Duration::new((overflow / 1_000_000_000) as u64, (overflow % 1_000_000_000) as u32), SystemTime::UNIX_EPOCH);
-    if nanos < 0 { zero.checked_sub(overflow) } else { zero.checked_add(overflow) }.unwrap_or(zero)
+    let magnitude = nanos.unsigned_abs();
+    let distance = Duration::new((magnitude / 1_000_000_000) as u64, (magnitude % 1_000_000_000) as u32);
+    let epoch = SystemTime::UNIX_EPOCH;
+    let time = if nanos < 0 { epoch.checked_sub(distance) } else { epoch.checked_add(distance) };
+    time.unwrap_or(epoch)
 }
 
 fn attr(Inode { number, len, attributes: a }: Inode) -> FileAttr {
@@ -155,7 +156,9 @@ impl Fuse {
             self.cache.forget(number);
             self.files.stored.redo_logs.forget(number);
             // After an error the next mount removes the file.
-            self.files.forget(number).unwrap_or_else(|e| self.notices.tell(Notice::Failed(e)));
+            if let Err(e) = self.files.forget(number) {
+                self.notices.tell(Notice::Failed(e));
+            }
         }
     }
 
@@ -336,7 +339,8 @@ impl fuser::Filesystem for Fuse {
     }
 
     fn symlink(&self, _: &Request, at: INodeNo, name: &OsStr, target: &Path, by: Owner, reply: ReplyEntry) {
-        let (mode, target) = (libc::S_IFLNK | 0o777, target.as_os_str().as_bytes());
+        let mode = libc::S_IFLNK | 0o777;
+        let target = target.as_os_str().as_bytes();
         self.entry(reply, (at, name), |name| self.files.make(name, [mode, by.uid, by.gid, 0], target));
     }
 
@@ -468,7 +472,11 @@ impl fuser::Filesystem for Fuse {
             return reply.error(Errno::EOPNOTSUPP);
         }
         let file = number(inode);
-        answer!(self, reply, self.check_reserve(file, at, len).and_then(|()| self.files.allocate(file, at, len)));
+        let call = || {
+            self.check_reserve(file, at, len)?;
+            self.files.allocate(file, at, len)
+        };
+        answer!(self, reply, call());
     }
 
     fn flush(&self, request: &Request, inode: INodeNo, handle: FileHandle, _: LockOwner, reply: ReplyEmpty) {

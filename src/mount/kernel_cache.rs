@@ -102,7 +102,9 @@ impl CachedFiles {
         let Some(file) = self.files.get_mut(&number) else { return false };
         let Some(part) = file.part.take_if(|part| has_stopped(part.by)) else { return false };
         file.is_spoiled = true;
-        self.losers.extend((!part.is_refused).then_some((part.by.handle, false)));
+        if !part.is_refused {
+            self.losers.insert(part.by.handle, false);
+        }
         !part.is_refused
     }
 
@@ -205,7 +207,11 @@ impl KernelCache {
                 let written = Written { file: number, offset: offset + pages.len() as u64, bytes: rest.into() };
                 *part = Some(PartOfPage { written: Arc::new(written), by, is_refused: false });
             }
-            Err(_) => part.iter_mut().for_each(|part| part.is_refused = true),
+            Err(_) => {
+                if let Some(part) = part {
+                    part.is_refused = true;
+                }
+            }
         }
         result
     }
@@ -238,7 +244,9 @@ impl KernelCache {
     pub fn release(&self, number: u64, handle: u64) -> bool {
         let mut all = self.0.lock();
         all.drop_part(number, |writer| writer.handle == handle);
-        all.used(number, handle).into_iter().for_each(|file| file.handles = file.handles.saturating_sub(1));
+        if let Some(file) = all.used(number, handle) {
+            file.handles = file.handles.saturating_sub(1);
+        }
         all.losers.remove(&handle) == Some(false)
     }
 }

@@ -23,7 +23,9 @@ impl Drop for EndsWithThread {
     fn drop(&mut self) {
         let mut state = self.0.state.lock();
         state.has_ended = true;
-        state.resting.drain(..).for_each(|thread| thread.unpark());
+        for thread in state.resting.drain(..) {
+            thread.unpark();
+        }
     }
 }
 

@@ -25,14 +25,22 @@ impl FileOverlay {
     }
 
     fn note(&self, name: Name<'_>, stored: &Inode) {
-        if let Some(tree) = self.temporary.get().filter(|_| stored.attributes.is_directory()) {
+        if let Some(tree) = self.temporary.get()
+            && stored.attributes.is_directory()
+        {
             tree.note_directory(stored.number, name.1);
         }
     }
 
     pub fn look_up(&self, name: Name<'_>) -> Result<Inode, CallError> {
-        let temporary = self.temporary.get().and_then(|tree| tree.look_up(name));
-        temporary.map_or_else(|| self.stored.look_up(name).inspect(|found| self.note(name, found)), Ok)
+        if let Some(tree) = self.temporary.get()
+            && let Some(found) = tree.look_up(name)
+        {
+            return Ok(found);
+        }
+        let found = self.stored.look_up(name)?;
+        self.note(name, &found);
+        Ok(found)
     }
 
     pub fn list(&self, from: Name<'_>, mut each: impl FnMut(&str, Inode) -> bool) -> Result<(), CallError> {
@@ -57,7 +65,9 @@ impl FileOverlay {
     pub fn make(&self, name: Name<'_>, fields: [u32; 4], contents: &[u8]) -> Result<Inode, CallError> {
         let [mode, uid, gid, device] = fields;
         let Some(tree) = self.temporary.get().filter(|tree| tree.takes(name, mode)) else {
-            return self.stored.make(name, fields, contents).inspect(|made| self.note(name, made));
+            let made = self.stored.make(name, fields, contents)?;
+            self.note(name, &made);
+            return Ok(made);
         };
         let number = InodeTxn::of(&self.stored.store.write()?).new_number()?;
         tree.make(name, number, Attributes::of(([mode, uid, gid, 1, device], [self.stored.now(); 3])));
@@ -66,9 +76,10 @@ impl FileOverlay {
     }
 
     pub fn link(&self, number: u64, name: Name<'_>) -> Result<Inode, CallError> {
-        self.tree_of(number)
-            .or(self.tree_of(name.0))
-            .map_or_else(|| self.stored.link(number, name), |_| Err(Errno::EXDEV.into()))
+        if self.tree_of(number).or(self.tree_of(name.0)).is_some() {
+            return Err(Errno::EXDEV.into());
+        }
+        self.stored.link(number, name)
     }
 
     /// Whether the file that loses this name is temporary, if there is one. It must have no temporary entries.
@@ -95,7 +106,9 @@ impl FileOverlay {
         match (tree.has(moved.number), replaces_temporary) {
             (true, None | Some(true)) if tree.takes(to, moved.attributes.mode) => tree.rename(from, Some(to)),
             (false, None | Some(false)) if !tree.has(to.0) => {
-                self.stored.rename(from, to).inspect(|()| self.note(to, &moved))
+                self.stored.rename(from, to)?;
+                self.note(to, &moved);
+                Ok(())
             }
             _ => Err(Errno::EXDEV.into()),
         }
@@ -103,12 +116,17 @@ impl FileOverlay {
 
     pub fn forget(&self, number: u64) -> Result<(), StoreError> {
         let is_stored = self.tree_of(number).is_none();
-        self.temporary.get().inspect(|tree| tree.forget(number));
+        if let Some(tree) = self.temporary.get() {
+            tree.forget(number);
+        }
         if is_stored { self.stored.forget(number) } else { Ok(()) }
     }
 
     pub fn stat(&self, number: u64) -> Result<Inode, CallError> {
-        self.tree_of(number).map_or_else(|| self.stored.stat(number), |tree| tree.change(number, |_| ()))
+        match self.tree_of(number) {
+            Some(tree) => tree.change(number, |_| ()),
+            None => self.stored.stat(number),
+        }
     }
 
     pub fn set_attributes(&self, number: u64, change: impl Fn(&mut Attributes)) -> Result<Inode, CallError> {
@@ -119,10 +137,10 @@ impl FileOverlay {
     }
 
     pub fn read(&self, number: u64, offset: u64, len: usize, may_overwrite: bool) -> Result<Vec<u8>, CallError> {
-        self.tree_of(number).map_or_else(
-            || self.stored.read_as(number, offset, len, may_overwrite),
-            |tree| tree.read(number, offset, len),
-        )
+        match self.tree_of(number) {
+            Some(tree) => tree.read(number, offset, len),
+            None => self.stored.read_as(number, offset, len, may_overwrite),
+        }
     }
 
     /// `flags` are those with which the file is open.
@@ -146,7 +164,10 @@ impl FileOverlay {
     }
 
     pub fn set_len(&self, number: u64, len: u64) -> Result<(), CallError> {
-        self.tree_of(number).map_or_else(|| self.stored.set_len(number, len), |tree| tree.set_len(number, len))
+        match self.tree_of(number) {
+            Some(tree) => tree.set_len(number, len),
+            None => self.stored.set_len(number, len),
+        }
     }
 
     /// Zeros are written to a temporary file, so that later writes have their space.
@@ -155,13 +176,17 @@ impl FileOverlay {
         let Some(tree) = self.tree_of(number) else { return self.stored.allocate(number, offset, len) };
         let old = self.stat(number)?.len;
         let end = offset + len;
-        let written = (old..end)
-            .step_by(STEP)
-            .try_for_each(|at| tree.write(number, at, &vec![0; (end - at).min(STEP as u64) as usize]));
-        written.or_else(|e| tree.set_len(number, old).and(Err(e)))
+        for at in (old..end).step_by(STEP) {
+            let zeros = vec![0; (end - at).min(STEP as u64) as usize];
+            if let Err(e) = tree.write(number, at, &zeros) {
+                tree.set_len(number, old)?;
+                return Err(e);
+            }
+        }
+        Ok(())
     }
 
     pub fn close(&self, number: u64) -> Result<(), CallError> {
-        self.tree_of(number).map_or_else(|| self.stored.close(number), |_| Ok(()))
+        if self.tree_of(number).is_some() { Ok(()) } else { self.stored.close(number) }
     }
 }

@@ -212,7 +212,8 @@ impl QueueThread {
         let mut started = QueueThread { files: files.clone(), thread: None };
         let weak = Arc::downgrade(files);
         files.store.volume().commit_first_with(move || {
-            weak.upgrade().map_or(Ok(()), |files| files.commit_queue()).map_err(|e| match e {
+            let Some(files) = weak.upgrade() else { return Ok(()) };
+            files.commit_queue().map_err(|e| match e {
                 StoreError::Write(e) => e,
                 other => WriteError::ReadOnly(other.to_string()),
             })
@@ -246,6 +247,8 @@ impl Drop for QueueThread {
         self.files.queue.state.lock().is_open = false;
         self.files.queue.wakes_thread.notify_one();
         // A panic of the thread is a condition already.
-        drop(self.thread.take().map(JoinHandle::join));
+        if let Some(thread) = self.thread.take() {
+            drop(thread.join());
+        }
     }
 }

@@ -128,9 +128,10 @@ impl Capacity {
     }
 
     fn cause(&self, bytes: u64, free: u64) -> String {
-        let why = match self.lacks_slot {
-            true => "a slot is missing or incomplete, so new data needs full copies: `quorate info` shows which",
-            false => "the rest of the disk space is reserved for the other copies, overwrites and past states",
+        let why = if self.lacks_slot {
+            "a slot is missing or incomplete, so new data needs full copies: `quorate info` shows which"
+        } else {
+            "the rest of the disk space is reserved for the other copies, overwrites and past states"
         };
         format!("the mount has {} of {} MiB free; {why}", free >> 20, bytes >> 20)
     }
@@ -178,7 +179,8 @@ impl SpaceWatch {
 
 impl Quota {
     pub fn new(volume: &Volume) -> Result<Quota, StoreError> {
-        let (state, gained) = (volume.newest(), volume.pages_gained());
+        let state = volume.newest();
+        let gained = volume.pages_gained();
         let watch = Arc::new(SpaceWatch {
             at_open: state.state().own_page_count()? as i64 - gained,
             wanted: Mutex::new(0),
@@ -212,7 +214,8 @@ impl Quota {
         }
         let (wake, woken) = crossbeam_channel::bounded(1);
         let (running, ended) = crossbeam_channel::bounded(0);
-        let (watch, volume) = (self.watch.clone(), volume.clone());
+        let watch = self.watch.clone();
+        let volume = volume.clone();
         let run = move || {
             watch.run(&volume, &woken);
             drop(volume);

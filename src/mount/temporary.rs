@@ -118,7 +118,10 @@ impl TemporaryTree {
     pub fn rename(&self, from: Name<'_>, to: Option<Name<'_>>) -> Result<(), CallError> {
         let mut state = self.state.lock();
         let number = state.names.remove(&owned(from)).ok_or(Errno::ENOENT)?;
-        let nameless = to.map_or(Some(number), |to| state.names.insert(owned(to), number));
+        let nameless = match to {
+            Some(to) => state.names.insert(owned(to), number),
+            None => Some(number),
+        };
         if let Some((inode, _)) = nameless.and_then(|number| state.files.get_mut(&number)) {
             inode.attributes.links = 0;
         }
@@ -159,8 +162,12 @@ impl TemporaryTree {
 
     pub fn write(&self, number: u64, offset: u64, bytes: &[u8]) -> Result<(), CallError> {
         self.with_contents(number, |contents, end| {
-            // The bytes that a failed write has put behind the end must not show when the file grows.
-            contents.write(&self.space, offset, bytes).or_else(|e| contents.truncate(&self.space, end).and(Err(e)))
+            let written = contents.write(&self.space, offset, bytes);
+            if written.is_err() {
+                // The bytes that a failed write has put beyond the end must not show when the file grows.
+                contents.truncate(&self.space, end)?;
+            }
+            written
         })?;
         self.change(number, |inode| inode.len = inode.len.max(offset + bytes.len() as u64)).map(drop)
     }

@@ -102,13 +102,17 @@ impl JoinedDatabase {
             joined.member().check_not_stuck().map_err(StoreError::from)?;
         }
         let newest = if self.level > ffi::SQLITE_LOCK_NONE { None } else { self.newest()?.0 };
-        Ok(self.file.as_ref().or(newest.as_ref()).map(with).transpose()?.unwrap_or_default())
+        match self.file.as_ref().or(newest.as_ref()) {
+            Some(file) => Ok(with(file)?),
+            None => Ok(R::default()),
+        }
     }
 
     /// Leaves a store that this process has written.
     fn leave(&mut self, writing: &mut Option<Database>) {
         if let Some((cached, is_stale)) = writing.take().map(|database| database.cached()) {
-            (self.cached, self.is_marked) = (cached, true);
+            self.cached = cached;
+            self.is_marked = true;
             self.is_cache_stale |= is_stale;
         }
     }
@@ -145,7 +149,10 @@ impl JoinedDatabase {
         self.check_not_rewound(joined.member().rewound_at())?;
         let (version, is_changed) = FileVersion::of_file(file.as_ref(), lsn, self.cached)?;
         self.is_cache_stale |= !self.cached.lsn.is_none() && (is_changed || !self.is_marked && lsn != self.cached.lsn);
-        (self.file, self.cached, self.is_marked, self.opened) = (file, version, marks, self.opened.min(lsn));
+        self.file = file;
+        self.cached = version;
+        self.is_marked = marks;
+        self.opened = self.opened.min(lsn);
         Ok(())
     }
 
@@ -157,7 +164,11 @@ impl JoinedDatabase {
         }
         let begun = clock::now();
         let locked = self.lock_at_writer(writing, true);
-        if locked.as_ref().map_or_else(SqliteError::code, |code| Some(*code)) == Some(ffi::SQLITE_BUSY) {
+        let code = match &locked {
+            Ok(code) => Some(*code),
+            Err(e) => e.code(),
+        };
+        if code == Some(ffi::SQLITE_BUSY) {
             overrun::add(clock::since(begun));
         }
         locked
@@ -189,7 +200,8 @@ impl JoinedDatabase {
         let mut database = self.open_in(store)?.cached_from(cached);
         database.lock(ffi::SQLITE_LOCK_SHARED)?;
         if database.cached().1 || writing.is_none() && !self.is_marked {
-            self.is_cache_stale |= !std::mem::replace(&mut self.is_marked, true);
+            self.is_cache_stale |= !self.is_marked;
+            self.is_marked = true;
             return Ok(ffi::SQLITE_BUSY_SNAPSHOT);
         }
         let code = database.lock(ffi::SQLITE_LOCK_RESERVED)?;
@@ -201,8 +213,13 @@ impl JoinedDatabase {
             SentMessage::Write(offset, bytes) => database.write_at(offset, &bytes).map(|()| true),
             _ => Ok(true),
         };
-        self.changes.as_mut().map(|changes| changes.replay(apply)).transpose()?;
-        (*writing, self.file, self.changes, self.is_behind) = (Some(database), None, None, false);
+        if let Some(changes) = &mut self.changes {
+            changes.replay(apply)?;
+        }
+        *writing = Some(database);
+        self.file = None;
+        self.changes = None;
+        self.is_behind = false;
         Ok(ffi::SQLITE_OK)
     }
 
@@ -219,7 +236,8 @@ impl JoinedDatabase {
         if FileVersion::of_file(file.as_ref(), lsn, self.cached)?.1 {
             return Err(SqliteError::Replaced);
         }
-        (self.file, self.is_behind) = (file, false);
+        self.file = file;
+        self.is_behind = false;
         Ok(())
     }
 
@@ -236,10 +254,13 @@ impl JoinedDatabase {
 
     /// Whether the changes have another change counter than the state. A rollback puts the old one back.
     fn is_counted(&mut self) -> Result<bool, SqliteError> {
-        let (mut old, mut new) = ([0; 4], [0; 4]);
+        let mut old = [0; 4];
+        let mut new = [0; 4];
         let (changes, base) = self.changes()?;
         changes.read_at(base, 24, &mut new)?;
-        base.map(|base| base.read_at(24, &mut old)).transpose()?;
+        if let Some(base) = base {
+            base.read_at(24, &mut old)?;
+        }
         Ok(old != new)
     }
 
@@ -250,15 +271,17 @@ impl JoinedDatabase {
         let sent = self.send_until_decided(writing, may_send, &mut in_doubt);
         self.changes = None;
         self.is_acknowledged = sent.is_ok() && writing.is_none();
-        sent.map_err(|e| {
-            (self.line, self.is_cache_stale) = (None, true);
-            match e {
-                e if in_doubt.is_some() => SqliteError::InDoubt(e.to_string()),
-                // After `SQLITE_BUSY` a program may commit again, and the changes are gone.
-                e if e.code() == Some(ffi::SQLITE_BUSY) => SqliteError::Writer { is_full: false, why: e.to_string() },
-                e => e,
-            }
-        })
+        let Err(e) = sent else { return Ok(()) };
+        self.line = None;
+        self.is_cache_stale = true;
+        if in_doubt.is_some() {
+            return Err(SqliteError::InDoubt(e.to_string()));
+        }
+        // After `SQLITE_BUSY` a program may commit again, and the changes are gone.
+        if e.code() == Some(ffi::SQLITE_BUSY) {
+            return Err(SqliteError::Writer { is_full: false, why: e.to_string() });
+        }
+        Err(e)
     }
 
     /// `in_doubt` gets the epoch of a writer that has begun the commit, as long as its outcome is not known.
@@ -270,10 +293,14 @@ impl JoinedDatabase {
     ) -> Result<(), SqliteError> {
         let mut lost_at = None;
         loop {
-            if let Some((line, changes)) = self.line.as_ref().filter(|_| may_send).zip(self.changes.as_mut()) {
+            if may_send
+                && let Some(line) = &self.line
+                && let Some(changes) = &mut self.changes
+            {
                 match line.commit(changes)? {
                     SendOutcome::Committed(version) => {
-                        (self.cached, self.is_behind) = (version, true);
+                        self.cached = version;
+                        self.is_behind = true;
                         // A statement may go on reading. The commit stands, so an error is left to the next read.
                         drop(self.catch_up());
                         return Ok(());
@@ -292,7 +319,8 @@ impl JoinedDatabase {
                     }
                 }
                 Ok(ffi::SQLITE_BUSY_SNAPSHOT) => {
-                    return in_doubt.map_or(Err(StoreError::Conflict.into()), |epoch| self.find_changes(epoch));
+                    let Some(epoch) = *in_doubt else { return Err(StoreError::Conflict.into()) };
+                    return self.find_changes(epoch);
                 }
                 Err(e) if is_late || e.code() != Some(ffi::SQLITE_BUSY) => return Err(e),
                 _ => clock::sleep(Duration::from_millis(5)),
@@ -309,8 +337,11 @@ impl JoinedDatabase {
         self.member()?.member().reach_acknowledged().map_err(StoreError::from)?;
         let (file, lsn) = self.newest()?;
         let (version, is_changed) = FileVersion::of_file(file.as_ref(), lsn, self.cached)?;
-        let found = self.changes.as_mut().zip(file.as_ref()).map(|(changes, file)| changes.are_in(file));
-        if !is_changed || found.transpose()? != Some(true) {
+        let found = match (&mut self.changes, &file) {
+            (Some(changes), Some(file)) => changes.are_in(file),
+            _ => Ok(false),
+        };
+        if !is_changed || !found? {
             return Err(StoreError::Conflict.into());
         }
         let lsn = file.as_ref().map(FileVersion::header_lsn).transpose()?.flatten().ok_or(StoreError::Conflict)?;
@@ -318,7 +349,8 @@ impl JoinedDatabase {
         if !self.member()?.member().outcome(commit, SEARCH_MAX).map_err(StoreError::from)? {
             return Err(StoreError::Conflict.into());
         }
-        (self.file, self.cached) = (file, version);
+        self.file = file;
+        self.cached = version;
         Ok(())
     }
 
@@ -326,10 +358,14 @@ impl JoinedDatabase {
     fn lower(&mut self, level: c_int) {
         self.level = self.level.min(level);
         if level <= ffi::SQLITE_LOCK_SHARED {
-            (self.line, self.changes, self.is_acknowledged) = (None, None, false);
+            self.line = None;
+            self.changes = None;
+            self.is_acknowledged = false;
             self.is_behind &= level == ffi::SQLITE_LOCK_SHARED;
         }
-        self.file.take_if(|_| level == ffi::SQLITE_LOCK_NONE);
+        if level == ffi::SQLITE_LOCK_NONE {
+            self.file = None;
+        }
         match &mut self.sharing {
             Sharing::Turns(connection) if level == ffi::SQLITE_LOCK_NONE => connection.end_use(),
             Sharing::Turns(connection) if level == ffi::SQLITE_LOCK_SHARED => connection.end_write(),
@@ -379,7 +415,9 @@ impl Access {
 
     /// Leaves out commits that the next writer may discard, if `is_settled`.
     pub fn settled(mut self, is_settled: bool) -> Access {
-        self.joined.iter_mut().for_each(|joined| joined.is_settled = is_settled);
+        if let Some(joined) = &mut self.joined {
+            joined.is_settled = is_settled;
+        }
         self
     }
 
@@ -398,7 +436,8 @@ impl Access {
         }
         let mut own = Access::share(connection.again()?, &joined.path, joined.may_create, joined.is_settled)?;
         if let Some(own) = &mut own.joined {
-            (own.is_cache_stale, own.opened) = (true, joined.opened);
+            own.is_cache_stale = true;
+            own.opened = joined.opened;
         }
         std::mem::forget(std::mem::replace(self, own));
         Ok(())
@@ -415,11 +454,11 @@ impl Access {
     }
 
     fn following(&self) -> Option<&JoinedDatabase> {
-        self.joined.as_ref().filter(|_| self.writing.is_none())
+        if self.writing.is_none() { self.joined.as_ref() } else { None }
     }
 
     fn following_mut(&mut self) -> Option<&mut JoinedDatabase> {
-        self.joined.as_mut().filter(|_| self.writing.is_none())
+        if self.writing.is_none() { self.joined.as_mut() } else { None }
     }
 
     pub fn lock(&mut self, level: c_int) -> Result<c_int, SqliteError> {
@@ -448,8 +487,13 @@ impl Access {
     }
 
     pub fn unlock(&mut self, level: c_int) -> Result<(), SqliteError> {
-        let unlocked = self.writing.as_mut().map_or(Ok(()), |database| database.unlock(level));
-        self.joined.iter_mut().for_each(|joined| joined.lower(level));
+        let unlocked = match &mut self.writing {
+            Some(database) => database.unlock(level),
+            None => Ok(()),
+        };
+        if let Some(joined) = &mut self.joined {
+            joined.lower(level);
+        }
         unlocked
     }
 
@@ -464,7 +508,10 @@ impl Access {
             return Ok(joined.cached.len());
         }
         joined.catch_up()?;
-        joined.changes.as_ref().map_or_else(|| joined.with(|file| Ok(file.len())), |changes| Ok(changes.len))
+        match &joined.changes {
+            Some(changes) => Ok(changes.len),
+            None => joined.with(|file| Ok(file.len())),
+        }
     }
 
     pub fn read_at(&mut self, offset: u64, out: &mut [u8]) -> Result<usize, SqliteError> {
@@ -494,7 +541,9 @@ impl Access {
         if offset == 0 && out.len() == HEADER_BYTES {
             // This is the open, so SQLite has no cache yet.
             self.writing = self.writing.take().map(|database| database.cached_from(FileVersion::NONE));
-            self.joined.iter_mut().for_each(|joined| joined.cached = FileVersion::NONE);
+            if let Some(joined) = &mut self.joined {
+                joined.cached = FileVersion::NONE;
+            }
         }
         read
     }
@@ -517,7 +566,8 @@ impl Access {
             // Only the writer itself can commit several databases at once.
             joined.send(&mut self.writing, super_journal.is_none())?;
         }
-        self.writing.as_mut().map_or(Ok(()), |database| database.sync(super_journal))
+        let Some(database) = &mut self.writing else { return Ok(()) };
+        database.sync(super_journal)
     }
 
     pub fn end_commit(&mut self) -> Result<(), SqliteError> {
@@ -530,7 +580,10 @@ impl Access {
         if let Some(joined) = self.joined.as_mut().filter(|joined| joined.changes.is_some()) {
             joined.send(&mut self.writing, true)?;
         }
-        self.joined.iter_mut().for_each(|joined| joined.is_acknowledged = false);
-        self.writing.as_mut().map_or(Ok(()), Database::end_commit)
+        if let Some(joined) = &mut self.joined {
+            joined.is_acknowledged = false;
+        }
+        let Some(database) = &mut self.writing else { return Ok(()) };
+        database.end_commit()
     }
 }

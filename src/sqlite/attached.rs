@@ -59,10 +59,10 @@ pub(super) fn add(super_journal: &[u8], part: &Arc<Mutex<HeldCommit>>) -> Result
 pub(super) fn delete(name: &[u8]) -> Result<(), SqliteError> {
     let take = |joint: &RefCell<JointCommit>| {
         let is_super_journal = joint.borrow().super_journal == name;
-        is_super_journal.then(|| joint.take().parts)
+        if is_super_journal { joint.take().parts } else { Vec::new() }
     };
     // A thread that is ending may still close a connection, and delete its journal.
-    let parts = JOINT.try_with(take).ok().flatten().unwrap_or_default();
+    let parts = JOINT.try_with(take).unwrap_or_default();
     database::commit_together(&parts.iter().filter_map(Weak::upgrade).collect::<Vec<_>>())
 }
 

@@ -42,7 +42,9 @@ pub(super) struct ParkedLock(Option<Arc<Mutex<WriteLock>>>);
 
 impl Drop for ParkedLock {
     fn drop(&mut self) {
-        self.0.iter().for_each(|lock| lock.lock().is_taken = false);
+        if let Some(lock) = &self.0 {
+            lock.lock().is_taken = false;
+        }
     }
 }
 
@@ -71,7 +73,9 @@ pub(super) fn commit_together(parts: &[Arc<Mutex<HeldCommit>>]) -> Result<(), Sq
         part.write_lock.lock().committed = commit.as_ref().map_or(before, |(commit, _)| commit.lsn());
     }
     let (commit, versions) = commit.map_err(of_store)?;
-    parts.iter_mut().zip(versions).for_each(|(part, version)| part.version = Some(version));
+    for (part, version) in parts.iter_mut().zip(versions) {
+        part.version = Some(version);
+    }
     commit.wait().map_err(|e| of_store(e.into()))
 }
 
@@ -108,7 +112,8 @@ impl Database {
         let new = || Arc::new(Mutex::new(WriteLock { is_taken: false, committed: Lsn::NONE }));
         let write_lock = known.upgrade().unwrap_or_else(new);
         *known = Arc::downgrade(&write_lock);
-        let (level, cached) = (ffi::SQLITE_LOCK_NONE, FileVersion::NONE);
+        let level = ffi::SQLITE_LOCK_NONE;
+        let cached = FileVersion::NONE;
         Ok(Database {
             transaction: None,
             held: None,
@@ -135,7 +140,9 @@ impl Database {
             }
         };
         let result = with(transaction, &self.file);
-        self.transaction.take_if(|_| self.level == ffi::SQLITE_LOCK_NONE);
+        if self.level == ffi::SQLITE_LOCK_NONE {
+            self.transaction = None;
+        }
         result.map_err(of_store)
     }
 
@@ -167,7 +174,8 @@ impl Database {
             self.is_cache_stale |=
                 !self.cached.lsn.is_none() && transaction.is_changed_since(self.cached).map_err(of_store)?;
             self.cached = transaction.version().map_err(of_store)?;
-            (self.transaction, self.level) = (Some(transaction), ffi::SQLITE_LOCK_SHARED);
+            self.transaction = Some(transaction);
+            self.level = ffi::SQLITE_LOCK_SHARED;
         }
         if self.level == ffi::SQLITE_LOCK_SHARED && level > self.level {
             let mut lock = self.write_lock.lock();
@@ -185,10 +193,11 @@ impl Database {
             // If a transaction of several databases leaves this one unchanged, SQLite ignores an error at its end.
             // The bucket is not asked, because that would double the time of each synchronous transaction.
             let confirmed = self.file.store().volume().confirm().only_durable().wait();
-            confirmed.map_err(|e| of_store(e.into())).inspect_err(|_| {
+            if let Err(e) = confirmed {
                 self.release();
                 self.level = before;
-            })?;
+                return Err(of_store(e.into()));
+            }
         }
         Ok(ffi::SQLITE_OK)
     }
@@ -210,7 +219,9 @@ impl Database {
             }
         }
         self.release();
-        (self.level, self.is_aborted, self.is_acknowledged) = (self.level.min(level), false, false);
+        self.level = self.level.min(level);
+        self.is_aborted = false;
+        self.is_acknowledged = false;
         Ok(())
     }
 
@@ -222,8 +233,12 @@ impl Database {
 
     /// Raises a shared lock to the parked one. It fails if the file is not as it was.
     pub fn unpark(&mut self, mut parked: ParkedLock) -> Result<(), SqliteError> {
-        let is_stale = self.is_cache_stale;
-        parked.0.take_if(|lock| !is_stale && Arc::ptr_eq(lock, &self.write_lock)).ok_or(SqliteError::Replaced)?;
+        let is_same_lock = parked.0.as_ref().is_some_and(|lock| Arc::ptr_eq(lock, &self.write_lock));
+        if self.is_cache_stale || !is_same_lock {
+            return Err(SqliteError::Replaced);
+        }
+        // Empty the parked lock, so that dropping it does not release the write lock.
+        parked.0 = None;
         self.level = ffi::SQLITE_LOCK_RESERVED;
         Ok(())
     }
@@ -277,7 +292,8 @@ impl Database {
         self.check_locked()?;
         let written = self.with(|transaction, file| transaction.write_at(file, offset, bytes));
         if written.is_err() {
-            (self.transaction, self.is_aborted) = (None, true);
+            self.transaction = None;
+            self.is_aborted = true;
         }
         written
     }
@@ -295,7 +311,10 @@ impl Database {
     /// SQLite has written all pages, of a commit or of a rollback. If the change counter does not tell which, the changes
     /// wait for [`end_commit`](Database::end_commit), which no rollback calls.
     pub fn sync(&mut self, super_journal: Option<&[u8]>) -> Result<(), SqliteError> {
-        let is_counted = self.transaction.as_ref().map_or(Ok(true), is_counted).map_err(of_store)?;
+        let is_counted = match &self.transaction {
+            Some(transaction) => is_counted(transaction).map_err(of_store)?,
+            None => true,
+        };
         if is_counted || self.is_aborted || super_journal.is_some() { self.commit(super_journal) } else { Ok(()) }
     }
 
@@ -309,7 +328,10 @@ impl Database {
         let Some(mut transaction) = self.transaction.take_if(|transaction| transaction.has_changes()) else {
             return Ok(());
         };
-        cut_to_header(&mut transaction).inspect_err(|_| self.is_aborted = true).map_err(of_store)?;
+        if let Err(e) = cut_to_header(&mut transaction) {
+            self.is_aborted = true;
+            return Err(of_store(e));
+        }
         let write_lock = self.write_lock.clone();
         let held = HeldCommit { transaction: Some(transaction), file: self.file.again(), write_lock, version: None };
         let held = self.held.insert(Arc::new(Mutex::new(held)));
@@ -326,7 +348,9 @@ impl Database {
     pub fn end_commit(&mut self) -> Result<(), SqliteError> {
         if let Err(e) = self.commit(None) {
             // No rollback follows. SQLite drops its cache, and the next transaction begins anew.
-            (self.held, self.is_aborted, self.is_cache_stale) = (None, false, true);
+            self.held = None;
+            self.is_aborted = false;
+            self.is_cache_stale = true;
             return Err(e);
         }
         if std::mem::take(&mut self.is_acknowledged) {

@@ -145,8 +145,11 @@ impl SqliteError {
     pub(super) fn keep(self) {
         // A thread that is ending has nobody left to ask.
         let _ = LAST.try_with(|last| {
-            let cause = last.take().filter(|_| matches!(self, SqliteError::Aborted));
-            last.set(cause.or(Some(self)));
+            let cause = match last.take() {
+                Some(earlier) if matches!(self, SqliteError::Aborted) => earlier,
+                _ => self,
+            };
+            last.set(Some(cause));
         });
     }
 }

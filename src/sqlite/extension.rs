@@ -58,7 +58,8 @@ pub unsafe fn init_extension(api: *const *const c_void) -> c_int {
 /// [`SqliteError::Register`].
 pub fn register_by_uri(options: &Options) -> Result<&'static str, SqliteError> {
     FIXED_OPTIONS.get_or_init(|| options.clone());
-    vfs::register_by_uri(SqliteApi::LINKED).map(|()| "quorate")
+    vfs::register_by_uri(SqliteApi::LINKED)?;
+    Ok("quorate")
 }
 
 /// Closes the volumes that no transaction uses. At an exit that leaves them clean. A child gets no lock and no sleeping thread.

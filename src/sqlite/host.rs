@@ -59,13 +59,15 @@ impl SqliteApi {
 
     /// The result code of `call`. It is `failed` after a panic, or after an error that has no code of its own.
     pub fn answer(&self, failed: c_int, call: impl FnOnce() -> Result<c_int, SqliteError>) -> c_int {
-        let panicked = |why: String| Err(StoreError::Other(why.into()).into());
-        panics::caught(call).unwrap_or_else(panicked).unwrap_or_else(|e| {
-            let code = e.code().unwrap_or(failed);
-            self.tell(code, &printable(&e));
-            e.keep();
-            code
-        })
+        let e = match panics::caught(call) {
+            Ok(Ok(code)) => return code,
+            Ok(Err(e)) => e,
+            Err(panic) => StoreError::Other(panic.into()).into(),
+        };
+        let code = e.code().unwrap_or(failed);
+        self.tell(code, &printable(&e));
+        e.keep();
+        code
     }
 }
 

@@ -80,7 +80,10 @@ impl SentMessage {
         let mut packet = [0; HEADER + BYTES_MAX + 1];
         let mut receive = || os::socket::receive_into(socket, &mut packet, waits);
         // A peer that has closed with unread messages causes one reset. Its own last messages come behind that.
-        let len = receive().or_else(|e| if e.kind() == io::ErrorKind::ConnectionReset { receive() } else { Err(e) })?;
+        let len = match receive() {
+            Err(e) if e.kind() == io::ErrorKind::ConnectionReset => receive()?,
+            received => received?,
+        };
         SentMessage::decode(&packet[..len]).ok_or(io::ErrorKind::InvalidData.into())
     }
 }

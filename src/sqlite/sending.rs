@@ -102,7 +102,8 @@ impl UnsentChanges {
             last[(len % BLOCK) as usize..].fill(0);
             self.put(len / BLOCK, &last)?;
         }
-        (self.kept, self.len) = (self.kept.min(len), len);
+        self.kept = self.kept.min(len);
+        self.len = len;
         Ok(())
     }
 
@@ -154,14 +155,20 @@ impl WriterLine {
     /// Asks for a lock, and returns the writer's answer. None if there is no writer that takes transactions, and answers.
     pub fn lock(member: &Member, lock: &SentMessage) -> Result<Option<(WriterLine, u8)>, SqliteError> {
         // Without that, `receive` could miss that a commit has begun. The processes take turns with the volume then.
-        let Some((epoch, name, azs)) = member.other_writer().filter(|_| SHUTDOWN_KEEPS_PACKETS) else {
+        if !SHUTDOWN_KEEPS_PACKETS {
             return Ok(None);
-        };
+        }
+        let Some((epoch, name, azs)) = member.other_writer() else { return Ok(None) };
         let socket = azs.iter().find_map(|az| control_socket::connect(az, epoch, Duration::from_millis(20)).ok());
-        let asks = |socket: &OwnedFd| send(socket, Kind::Request, &format!("{TRANSACTION}{name}"), None).is_ok();
-        let Some(socket) = socket.filter(asks) else { return Ok(None) };
+        let Some(socket) = socket else { return Ok(None) };
+        if send(&socket, Kind::Request, &format!("{TRANSACTION}{name}"), None).is_err() {
+            return Ok(None);
+        }
         let line = WriterLine { socket, member: member.clone(), epoch };
-        match line.send(lock).then(|| line.receive(LOCK_MAX)).flatten() {
+        if !line.send(lock) {
+            return Ok(None);
+        }
+        match line.receive(LOCK_MAX) {
             Some(SentMessage::Locked(code)) => Ok(Some((line, code))),
             Some(SentMessage::Failed { is_full, why }) => Err(SqliteError::Writer { is_full, why }),
             _ => Ok(None),

@@ -103,7 +103,9 @@ impl SharedStoreState {
 
     /// The store, unless it was taken over or has failed.
     fn writer(&mut self) -> Option<Store> {
-        self.store.take_if(|store| !store.volume().is_still_writer()).inspect(|store| store.volume().retire());
+        if let Some(fenced) = self.store.take_if(|store| !store.volume().is_still_writer()) {
+            fenced.volume().retire();
+        }
         self.store.clone()
     }
 }
@@ -157,7 +159,11 @@ impl SharedStore {
         let mut state = SharedStoreState { lingers, ..SharedStoreState::default() };
         match Volume::open_unless_held(&at, &options).map_err(StoreError::from).and_then(Store::over) {
             Err(e) if is_held_by_another(&e) => state.member = Some(Store::join(at, &options)?),
-            store => state.store = Some(store.inspect(serve_store)?),
+            Err(e) => return Err(e.into()),
+            Ok(store) => {
+                serve_store(&store);
+                state.store = Some(store);
+            }
         }
         // Record locks belong to the process, so two sets of the same files would end each other's turns. Connections
         // that are left on an earlier one go on as those of a process that cannot open the files.
@@ -202,7 +208,8 @@ impl SharedStore {
 
     /// Makes this process the writer. It has the turn.
     fn open_store(&self) -> Result<Store, StoreError> {
-        let (at, begun) = (Placement::new(self.paths.clone()), clock::now());
+        let at = Placement::new(self.paths.clone());
+        let begun = clock::now();
         loop {
             let opened = match ask_to_let_go(&at, &self.options, false) {
                 LetGo::Stays if self.files.are_enough() => Volume::take_over(at.clone(), &self.options),
@@ -215,7 +222,11 @@ impl SharedStore {
                     }
                     clock::sleep(Duration::from_millis(5));
                 }
-                result => return result.inspect(serve_store),
+                Err(e) => return Err(e),
+                Ok(store) => {
+                    serve_store(&store);
+                    return Ok(store);
+                }
             }
         }
     }
@@ -267,7 +278,9 @@ impl SharedConnection {
         state.connections += 1;
         state.idle_since = None;
         state.lingers &= linger != Some(false);
-        state.store.iter().for_each(|store| store.volume().end_at_a_loss(false));
+        if let Some(store) = &state.store {
+            store.volume().end_at_a_loss(false);
+        }
         SharedConnection { shared: shared.clone(), linger, is_user: false, writer: None, wait: None }
     }
 
@@ -285,20 +298,26 @@ impl SharedConnection {
     pub fn use_store(&mut self) -> Option<Store> {
         let mut state = locked(&self.shared.state);
         let store = state.writer()?;
-        state.users += usize::from(!std::mem::replace(&mut self.is_user, true));
+        if !self.is_user {
+            self.is_user = true;
+            state.users += 1;
+        }
         Some(store)
     }
 
     pub fn member(&self) -> Result<StoreMember, SqliteError> {
         let mut state = locked(&self.shared.state);
-        let join = || Store::join(Placement::new(self.shared.paths.clone()), &self.shared.options);
-        let member = state.member.clone().map_or_else(join, Ok)?;
+        let member = match &state.member {
+            Some(member) => member.clone(),
+            None => Store::join(Placement::new(self.shared.paths.clone()), &self.shared.options)?,
+        };
         Ok(state.member.insert(member).clone())
     }
 
     /// Takes the turn for a database. False while another process has it, or another connection writes that database.
     pub fn begin_write(&mut self, path: &str) -> bool {
-        let (shared, thread) = (self.shared.clone(), std::thread::current().id());
+        let shared = self.shared.clone();
+        let thread = std::thread::current().id();
         let mut state = locked(&shared.state);
         if state.writers.iter().any(|(_, other)| other == path) {
             return false;
@@ -307,7 +326,9 @@ impl SharedConnection {
             shared.files.renew();
         }
         let wait = TurnWait::renewed(self.wait);
-        self.wait.take().inspect(|before| shared.files.leave_queue(*before));
+        if let Some(before) = self.wait.take() {
+            shared.files.leave_queue(before);
+        }
         // A transaction that goes on to an attached database must not wait for those that wait for it.
         let has_turn = state.writers.iter().any(|(other, _)| *other == thread)
             || !shared.files.is_behind(wait) && (!state.writers.is_empty() || shared.files.take());
@@ -333,8 +354,14 @@ impl SharedConnection {
     /// Makes this process the writer, unless it is. The connection has the turn.
     pub fn become_writer(&mut self) -> Result<Store, SqliteError> {
         let mut state = locked(&self.shared.state);
-        let store = state.writer().map_or_else(|| self.shared.open_store(), Ok)?;
-        state.users += usize::from(!std::mem::replace(&mut self.is_user, true));
+        let store = match state.writer() {
+            Some(store) => store,
+            None => self.shared.open_store()?,
+        };
+        if !self.is_user {
+            self.is_user = true;
+            state.users += 1;
+        }
         Ok(state.store.insert(store).clone())
     }
 
@@ -366,14 +393,18 @@ impl Drop for SharedConnection {
             return;
         }
         self.end_use();
-        self.wait.inspect(|wait| self.shared.files.leave_queue(*wait));
+        if let Some(wait) = self.wait {
+            self.shared.files.leave_queue(wait);
+        }
         let mut state = locked(&self.shared.state);
         state.connections -= 1;
         match state.connections {
             0 if state.lingers => {
                 state.idle_since = Some(clock::now());
                 // The program may remove the volume now, and then no slot must be made anew.
-                state.store.iter().for_each(|store| store.volume().end_at_a_loss(true));
+                if let Some(store) = &state.store {
+                    store.volume().end_at_a_loss(true);
+                }
                 self.shared.changed.notify_all();
             }
             0 => self.shared.end(state),

@@ -90,7 +90,11 @@ impl TurnWait {
             let next = |last: i64| if (attempt..attempt + LEASE).contains(&last) { last + 1 } else { attempt };
             next(LAST.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(next(last))).unwrap_or(0))
         };
-        TurnWait { arrival: before.filter(goes_on).map_or_else(new, |wait| wait.arrival), attempt }
+        let arrival = match before {
+            Some(wait) if goes_on(&wait) => wait.arrival,
+            _ => new(),
+        };
+        TurnWait { arrival, attempt }
     }
 
     /// A connection without a busy timeout tries once, and must leave no ticket behind.
@@ -117,8 +121,11 @@ impl TurnFiles {
     /// Calls `call` on the AZs that answer in time. It also learns whether the open file is the one in that AZ.
     fn visit<T: Send + 'static>(&self, call: fn(&Path, bool) -> T) -> [Option<T>; 3] {
         let known = locked(&self.held).files.each_ref().map(|file| file.as_ref().map(|(identity, _)| *identity));
-        let free =
-            [0, 1, 2].map(|i| self.azs[i].as_ref().filter(|_| !self.are_visited[i].swap(true, Ordering::SeqCst)));
+        let free = [0, 1, 2].map(|i| {
+            let az = self.azs[i].as_ref()?;
+            let is_busy = self.are_visited[i].swap(true, Ordering::SeqCst);
+            if is_busy { None } else { Some(az) }
+        });
         let azs = self.azs.clone();
         let are_visited = self.are_visited.clone();
         let visit = move |az: &Path| {
@@ -137,12 +144,14 @@ impl TurnFiles {
             return;
         }
         // A file that is open already must not be opened and closed again, because that would end its locks.
-        let answers = self.visit(|az, is_in_place| (!is_in_place).then(|| open_in(az)));
+        let answers = self.visit(|az, is_in_place| if is_in_place { None } else { Some(open_in(az)) });
         let mut held = locked(&self.held);
         held.renewed = clock::now();
         held.were_displaced |= answers.iter().all(|answer| matches!(answer, Some(Some(_))));
         for (file, answer) in held.files.iter_mut().zip(answers) {
-            if let Some(old) = answer.flatten().and_then(|new| std::mem::replace(file, new)) {
+            if let Some(Some(new)) = answer
+                && let Some(old) = std::mem::replace(file, new)
+            {
                 // Closing it may hang with its disk.
                 drop(start_thread("quorate-az", 256 << 10, Duration::ZERO, move || drop(old)));
             }
@@ -152,7 +161,8 @@ impl TurnFiles {
     /// Gives the files up for good. That ends the process's locks on them, so it must come before it opens them again.
     pub fn close(&self) {
         let mut held = locked(&self.held);
-        (held.files, held.is_closed) = (Default::default(), true);
+        held.files = Default::default();
+        held.is_closed = true;
     }
 
     /// Whether every other process has one of these files, too.

@@ -47,7 +47,9 @@ pub(super) fn register_store(host: SqliteApi, store: &Source) -> Result<&'static
         if other.is(store) {
             return Ok(name);
         }
-        free = free.or((!other.is_open()).then_some((name, place)));
+        if free.is_none() && !other.is_open() {
+            free = Some((name, place));
+        }
     }
     let Some((name, place)) = free else { return add(host, Some(WeakSource::of(store))) };
     place.store(Arc::new(WeakSource::of(store)));
@@ -71,7 +73,8 @@ fn add(host: SqliteApi, store: Option<WeakSource>) -> Result<&'static str, Sqlit
     } else {
         format!("quorate-{}\0", registered.len() + 1).leak()
     };
-    let (name, store) = (c_name.trim_end_matches('\0'), store.map(ArcSwap::from_pointee));
+    let name = c_name.trim_end_matches('\0');
+    let store = store.map(ArcSwap::from_pointee);
     let vfs: &Vfs = Box::leak(Box::new(Vfs { name, host, unix: hooked, store }));
     // The functions that stay those of `unix` do not look at their VFS.
     let raw = sqlite3_vfs {

@@ -21,9 +21,10 @@ fn parts(range: Range<u64>) -> impl Iterator<Item = (u64, Range<usize>)> {
 
 impl TemporaryContents {
     fn block(&self, space: &TemporarySpace, block: u64) -> io::Result<[u8; BLOCK]> {
-        self.0
-            .get(&(block / BLOCKS_IN_EXTENT))
-            .map_or(Ok([0; BLOCK]), |extent| space.read(extent, block % BLOCKS_IN_EXTENT))
+        match self.0.get(&(block / BLOCKS_IN_EXTENT)) {
+            Some(extent) => space.read(extent, block % BLOCKS_IN_EXTENT),
+            None => Ok([0; BLOCK]),
+        }
     }
 
     pub fn read(&self, space: &TemporarySpace, range: Range<u64>) -> io::Result<Vec<u8>> {

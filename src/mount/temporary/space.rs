@@ -7,7 +7,7 @@ use rustix::fs::{FallocateFlags, fallocate, fstatvfs};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -47,28 +47,43 @@ pub struct TemporaryExtent {
 impl TemporarySpace {
     pub fn new(directories: Vec<PathBuf>, is_encrypted: bool) -> io::Result<TemporarySpace> {
         let mut key = is_encrypted.then(|| Secret::zeroed(32));
-        key.iter_mut().try_for_each(|key| cipher::draw(key.bytes_mut())).map_err(io::Error::other)?;
+        if let Some(key) = &mut key {
+            cipher::draw(key.bytes_mut()).map_err(io::Error::other)?;
+        }
         let directories = directories.into_iter().map(|path| (path, Mutex::default())).collect();
         Ok(TemporarySpace { directories, key, nonces: AtomicU64::new(0) })
     }
 
     /// Writes the first block of a new extent, in the first directory that takes it. The error is that of the last one.
     pub fn allocate(&self, block: u64, bytes: &[u8; BLOCK]) -> io::Result<TemporaryExtent> {
-        let mut found = Err(io::ErrorKind::StorageFull.into());
+        let mut error = io::ErrorKind::StorageFull.into();
         for (path, open) in &self.directories {
-            found = found.or_else(|_: io::Error| {
-                let mut open = open.lock();
-                let create = || {
-                    tempfile::tempfile_in(path).map(|file| Arc::new(BackingFile { file, extents: Mutex::default() }))
-                };
-                let backing = open.upgrade().map_or_else(create, Ok)?;
-                *open = Arc::downgrade(&backing);
-                drop(open);
-                let mut extent = backing.allocate()?;
-                self.write(&mut extent, block, bytes).map(|()| extent)
-            });
+            match self.allocate_in(path, open, block, bytes) {
+                Ok(extent) => return Ok(extent),
+                Err(e) => error = e,
+            }
         }
-        found
+        Err(error)
+    }
+
+    /// Like `allocate`, in the directory `path`. Creates the directory's file unless `open` still refers to one.
+    fn allocate_in(
+        &self,
+        path: &Path,
+        open: &Mutex<Weak<BackingFile>>,
+        block: u64,
+        bytes: &[u8; BLOCK],
+    ) -> io::Result<TemporaryExtent> {
+        let mut open = open.lock();
+        let backing = match open.upgrade() {
+            Some(backing) => backing,
+            None => Arc::new(BackingFile { file: tempfile::tempfile_in(path)?, extents: Mutex::default() }),
+        };
+        *open = Arc::downgrade(&backing);
+        drop(open);
+        let mut extent = backing.allocate()?;
+        self.write(&mut extent, block, bytes)?;
+        Ok(extent)
     }
 
     pub fn write(&self, extent: &mut TemporaryExtent, block: u64, bytes: &[u8; BLOCK]) -> io::Result<()> {
