@@ -3,7 +3,7 @@
 use crate::base::bugs::seeded_bug;
 use crate::mount::error::CallError;
 use crate::mount::file_system::{FileSystem, WriteTimes};
-use crate::mount::queue::{Written, len_after};
+use crate::mount::write_queue::{PendingWrite, len_after};
 use crate::store::error::StoreError;
 use crate::store::raw::{BlockMap, FileChange, RawFile};
 use crate::volume::commit::Commit;
@@ -119,7 +119,11 @@ impl FileSystem {
         let may_wait = self.queue.is_open() && !bytes.is_empty() && !self.redo_logs.has(number);
         if may_wait && self.quota.take(self.prepare(number, offset, bytes.len())?) {
             self.note_write(number, drops_privileges)?;
-            if self.queue.offer(self.store.volume(), Written { file: number, offset, bytes: bytes.into() }, written) {
+            if self.queue.offer(
+                self.store.volume(),
+                PendingWrite { file: number, offset, bytes: bytes.into() },
+                written,
+            ) {
                 return Ok(());
             }
         }

@@ -5,11 +5,11 @@
 use crate::base::bugs::seeded_bug;
 use crate::base::locks::Mutex;
 use crate::mount::error::{CallError, MountError};
-use crate::mount::looked_up::LookedUp;
-use crate::mount::queue::{WriteQueue, Written, len_after};
+use crate::mount::lookup_cache::LookupCache;
 use crate::mount::quota::Quota;
+use crate::mount::read_ahead::ReadAhead;
 use crate::mount::redo_logs::RedoLogs;
-use crate::mount::sequences::Sequences;
+use crate::mount::write_queue::{PendingWrite, WriteQueue, len_after};
 use crate::store::Store;
 use crate::store::api::write::WriteTxn;
 use crate::store::error::StoreError;
@@ -29,11 +29,11 @@ pub(crate) struct FileSystem {
     pub(super) raw: RawFiles,
     pub(super) quota: Quota,
     pub(super) queue: WriteQueue,
-    pub(super) sequences: Sequences,
+    pub(super) sequences: ReadAhead,
     pub(crate) redo_logs: RedoLogs,
     /// As they are stored: without queued writes, and without the times in `written`.
-    inodes: LookedUp<Inode>,
-    pub(super) block_maps: LookedUp<BlockMap>,
+    inodes: LookupCache<Inode>,
+    pub(super) block_maps: LookupCache<BlockMap>,
     /// The files that were written since they were last closed.
     pub(super) written: Mutex<HashMap<u64, WriteTimes>>,
     /// The address up to which writes to the disks have been started.
@@ -83,10 +83,10 @@ impl FileSystem {
             raw,
             quota,
             queue: WriteQueue::default(),
-            sequences: Sequences::default(),
+            sequences: ReadAhead::default(),
             redo_logs: RedoLogs::default(),
-            inodes: LookedUp::new(),
-            block_maps: LookedUp::new(),
+            inodes: LookupCache::new(),
+            block_maps: LookupCache::new(),
             written: Mutex::default(),
             sent: AtomicU64::new(0),
             plain,
@@ -166,7 +166,12 @@ impl FileSystem {
         Inode { len: inode.len.max(queued_len), ..inode }
     }
 
-    pub(super) fn stat_in(&self, state: &Inodes, queued: &[Arc<Written>], number: u64) -> Result<Inode, StoreError> {
+    pub(super) fn stat_in(
+        &self,
+        state: &Inodes,
+        queued: &[Arc<PendingWrite>],
+        number: u64,
+    ) -> Result<Inode, StoreError> {
         let inode = self.complete(number, state.get(number)?);
         self.inodes.keep(number, state.lsn(), inode);
         Ok(self.after_writes(inode, len_after(queued, number, 0)))

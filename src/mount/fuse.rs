@@ -2,13 +2,13 @@
 
 use crate::base::locks::Mutex;
 use crate::health::panics;
+use crate::mount::busy_poll::BusyPoll;
 use crate::mount::error::{CallError, MountNotices, Notice};
+use crate::mount::file_overlay::FileOverlay;
 use crate::mount::file_system::{Inode, nanos};
 use crate::mount::kernel_cache::{Caller, DIRECT, KernelCache, kernel_is_coherent};
-use crate::mount::linger::Linger;
-use crate::mount::listeners::Listeners;
+use crate::mount::listener_threads::Listeners;
 use crate::mount::names::NAME_MAX;
-use crate::mount::overlay::FileOverlay;
 use crate::mount::positions::{END, FIRST, Positions, Resume};
 use crate::store::error::StoreError;
 use crate::store::raw::inodes::Name;
@@ -35,7 +35,7 @@ const TTL: Duration = Duration::from_secs(1);
 /// The file system as the kernel sees it.
 pub(super) struct Fuse {
     files: Arc<FileOverlay>,
-    linger: Arc<Linger>,
+    linger: Arc<BusyPoll>,
     listeners: Arc<Listeners>,
     cache: Arc<KernelCache>,
     notices: Arc<MountNotices>,
@@ -123,7 +123,7 @@ macro_rules! answer {
 impl Fuse {
     pub fn new(
         files: Arc<FileOverlay>,
-        linger: Arc<Linger>,
+        linger: Arc<BusyPoll>,
         cache: Arc<KernelCache>,
         notices: Arc<MountNotices>,
     ) -> Fuse {

@@ -6,7 +6,7 @@
 
 use crate::base::locks::Mutex;
 use crate::mount::error::CallError;
-use crate::mount::queue::Written;
+use crate::mount::write_queue::PendingWrite;
 use fuser::{Errno, FopenFlags};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -83,7 +83,7 @@ struct CachedFile {
 }
 
 struct PartOfPage {
-    written: Arc<Written>,
+    written: Arc<PendingWrite>,
     by: Caller,
     /// The rest was refused, so the caller knows that the page is not written.
     is_refused: bool,
@@ -204,7 +204,7 @@ impl KernelCache {
         match result {
             Ok(()) if rest.is_empty() => *part = None,
             Ok(()) => {
-                let written = Written { file: number, offset: offset + pages.len() as u64, bytes: rest.into() };
+                let written = PendingWrite { file: number, offset: offset + pages.len() as u64, bytes: rest.into() };
                 *part = Some(PartOfPage { written: Arc::new(written), by, is_refused: false });
             }
             Err(_) => {
@@ -217,7 +217,7 @@ impl KernelCache {
     }
 
     /// The part of a page that waits. The kernel counts it as written, so a read into its cache must have it.
-    pub fn part(&self, number: u64, handle: u64) -> Option<Arc<Written>> {
+    pub fn part(&self, number: u64, handle: u64) -> Option<Arc<PendingWrite>> {
         Some(self.0.lock().used(number, handle)?.part.as_ref()?.written.clone())
     }
 

@@ -13,40 +13,40 @@
 //!
 //! [The manual](crate::manual::mount) describes its guarantees and how it differs from other file systems.
 
+mod busy_poll;
 mod contents;
 mod error;
+mod file_overlay;
 pub(crate) mod file_system;
 mod fuse;
 mod kernel_cache;
-mod linger;
-mod listeners;
-mod looked_up;
+mod listener_threads;
+mod lookup_cache;
 mod names;
-mod overlay;
 mod positions;
-mod queue;
 mod queue_cost;
 mod quota;
+mod read_ahead;
 mod redo_logs;
-mod sequences;
 mod temporary;
 #[cfg(test)]
 mod tests;
+mod write_queue;
 
 use crate::store::Store;
+use busy_poll::BusyPoll;
 use error::MountNotices;
+use file_overlay::FileOverlay;
 use file_system::FileSystem;
 use fuser::{BackgroundSession, Config, MountOption, Session, SessionACL};
 use kernel_cache::{KernelCache, kernel_is_coherent};
-use linger::Linger;
-use overlay::FileOverlay;
-use queue::QueueThread;
 use std::io;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use temporary::{TemporarySpace, TemporaryTree};
+use write_queue::QueueThread;
 
 #[cfg(all(test, feature = "sim"))]
 pub(crate) use error::CallError;
@@ -98,7 +98,7 @@ impl Mount {
         ];
         config.acl = if rustix::process::geteuid().is_root() { SessionACL::All } else { SessionACL::Owner };
         config.n_threads = Some(THREADS);
-        let linger = Arc::new(Linger::default());
+        let linger = Arc::new(BusyPoll::default());
         let cache = Arc::new(KernelCache::default());
         let notices = Arc::new(MountNotices::new(notify));
         let fuse = fuse::Fuse::new(files.clone(), linger.clone(), cache.clone(), notices.clone());

@@ -27,12 +27,12 @@ pub(super) enum Resume {
 /// The positions of all open directories, by their handles.
 #[derive(Default)]
 pub(super) struct Positions {
-    open: HashMap<u64, Listing>,
+    open: HashMap<u64, DirectoryPositions>,
     memory: usize,
 }
 
 #[derive(Default)]
-struct Listing {
+struct DirectoryPositions {
     names: BTreeMap<u64, Arc<str>>,
     positions: HashMap<Arc<str>, u64>,
     /// The last position that was given out.

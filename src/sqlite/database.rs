@@ -8,7 +8,7 @@ use crate::base::lsn::Lsn;
 use crate::error::WriteError;
 use crate::sqlite::attached;
 use crate::sqlite::error::SqliteError;
-use crate::sqlite::process::{locked, volumes};
+use crate::sqlite::process_state::{locked, volumes};
 use crate::store::Store;
 use crate::store::api::read::ReadTxn;
 use crate::store::error::StoreError;

@@ -3,11 +3,11 @@
 
 use crate::config::options::Options;
 use crate::config::placement::Placement;
+use crate::sqlite::database_source::{DatabaseSource, WeakDatabaseSource};
 use crate::sqlite::error::SqliteError;
-use crate::sqlite::host::SqliteApi;
-use crate::sqlite::process::{locked, volumes};
-use crate::sqlite::shared::{self, SharedConnection};
-use crate::sqlite::source::{Source, WeakSource};
+use crate::sqlite::process_state::{locked, volumes};
+use crate::sqlite::shared_store::{self, SharedConnection};
+use crate::sqlite::sqlite_api::SqliteApi;
 use crate::sqlite::{ignored_uris, vfs};
 use crate::store::Store;
 use libsqlite3_sys as ffi;
@@ -65,7 +65,7 @@ pub fn register_by_uri(options: &Options) -> Result<&'static str, SqliteError> {
 /// Closes the volumes that no transaction uses. At an exit that leaves them clean. A child gets no lock and no sleeping thread.
 extern "C" fn close_unused() {
     // A panic must not reach the C library. It is recorded, and the next open recovers.
-    drop(crate::health::panics::caught(shared::close_unused));
+    drop(crate::health::panics::caught(shared_store::close_unused));
 }
 
 /// The choices of a URI and of the environment with which a volume is opened.
@@ -105,16 +105,17 @@ pub(super) fn connect(
 }
 
 /// The member for connections that only read. The last one leaves.
-pub(super) fn join(paths: Vec<PathBuf>, switches: [Option<bool>; 2]) -> Result<Source, SqliteError> {
+pub(super) fn join(paths: Vec<PathBuf>, switches: [Option<bool>; 2]) -> Result<DatabaseSource, SqliteError> {
     let mut stores = locked(&volumes().readers);
     stores.retain(|(_, store)| store.is_open());
     let mut open = stores.iter().filter(|(at, _)| *at == paths).filter_map(|(_, store)| store.upgrade());
     // A new connection joins again if the member is stuck. So it reads the key again.
-    let fits = |store: &Source| matches!(store, Source::Member(joined) if joined.read().is_ok());
+    let fits = |store: &DatabaseSource| matches!(store, DatabaseSource::Member(joined) if joined.read().is_ok());
     if let Some(store) = open.find(fits) {
         return Ok(store);
     }
-    let store = Source::Member(Store::join(Placement::new(paths.clone()), &OpenSettings::of(switches).options())?);
-    stores.push((paths, WeakSource::of(&store)));
+    let store =
+        DatabaseSource::Member(Store::join(Placement::new(paths.clone()), &OpenSettings::of(switches).options())?);
+    stores.push((paths, WeakDatabaseSource::of(&store)));
     Ok(store)
 }

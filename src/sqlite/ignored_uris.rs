@@ -6,7 +6,7 @@
 #![allow(unsafe_code, reason = "SQLite is a C library")]
 
 use crate::base::printable::printable;
-use crate::sqlite::host::SqliteApi;
+use crate::sqlite::sqlite_api::SqliteApi;
 use libsqlite3_sys::{self as ffi, sqlite3_vfs};
 use std::ffi::{CStr, c_char, c_int};
 use std::sync::OnceLock;

@@ -2,19 +2,19 @@
 //! committed in `file_control`, so `sync` has nothing to do.
 #![allow(unsafe_code, reason = "SQLite is a C library")]
 
-use crate::sqlite::access::Access;
 use crate::sqlite::attached;
 use crate::sqlite::database::{hide_wal, says_wal};
+use crate::sqlite::database_access::DatabaseAccess;
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::fork_connections::VolumeChoice;
-use crate::sqlite::host::SqliteApi;
+use crate::sqlite::sqlite_api::SqliteApi;
 use crate::sqlite::temporary::TemporaryFile;
 use libsqlite3_sys::{self as ffi, sqlite3_file};
 use std::ffi::{CStr, c_char, c_int, c_void};
 
 /// A file that SQLite has opened.
 pub(super) enum SqliteFile {
-    Database(Box<Access>),
+    Database(Box<DatabaseAccess>),
     /// It serves to roll back a running transaction. It need not outlive a crash, because commits are atomic.
     Journal(Box<TemporaryFile>),
     /// A file without a name: a sort, a temporary database, or the journal of one or of a statement.
@@ -90,7 +90,7 @@ unsafe fn with(
 unsafe fn with_database(
     file: *mut sqlite3_file,
     failed: c_int,
-    call: impl FnOnce(&mut Access) -> Result<c_int, SqliteError>,
+    call: impl FnOnce(&mut DatabaseAccess) -> Result<c_int, SqliteError>,
 ) -> c_int {
     // SAFETY: the caller vouches for it.
     unsafe {

@@ -20,25 +20,25 @@
 //! [`Options::pack`](crate::Options::pack) and [`Options::stagger`](crate::Options::stagger) suit SQLite. The extension and
 //! the command use both. [The manual](crate::manual::sqlite) explains how transactions, locks and journals work here.
 
-mod access;
 mod attached;
 mod database;
+mod database_access;
+mod database_source;
 mod error;
 mod extension;
 mod fork_connections;
-mod host;
+mod full_names;
 mod ignored_uris;
 mod lingering;
 mod message;
 mod methods;
-mod names;
 mod overrun;
 mod parameters;
-mod process;
+mod process_state;
 mod sending;
 mod serving;
-mod shared;
-mod source;
+mod shared_store;
+mod sqlite_api;
 mod temporary;
 #[cfg(test)]
 mod tests;
@@ -48,7 +48,7 @@ mod vfs;
 
 use crate::store::Store;
 use crate::store::api::member::StoreMember;
-use source::Source;
+use database_source::DatabaseSource;
 
 pub use database::check_no_journal;
 pub use error::{SqliteError, last_error};
@@ -68,7 +68,7 @@ pub use temporary::TemporaryFile;
 /// # Errors
 /// [`SqliteError::Register`].
 pub fn register(store: &Store) -> Result<&'static str, SqliteError> {
-    register_source(&Source::Store(store.clone()))
+    register_source(&DatabaseSource::Store(store.clone()))
 }
 
 /// Registers a VFS for a member. Its connections read on every member and stay valid through failovers. They write while the
@@ -77,10 +77,10 @@ pub fn register(store: &Store) -> Result<&'static str, SqliteError> {
 /// # Errors
 /// [`SqliteError::Register`].
 pub fn register_member(member: &StoreMember) -> Result<&'static str, SqliteError> {
-    register_source(&Source::Member(member.clone()))
+    register_source(&DatabaseSource::Member(member.clone()))
 }
 
-fn register_source(source: &Source) -> Result<&'static str, SqliteError> {
+fn register_source(source: &DatabaseSource) -> Result<&'static str, SqliteError> {
     serving::serve(source);
-    vfs::register_store(host::SqliteApi::LINKED, source)
+    vfs::register_store(sqlite_api::SqliteApi::LINKED, source)
 }

@@ -145,15 +145,15 @@ pub(super) enum SendOutcome {
 }
 
 /// A connection to the writer, for one write lock.
-pub(super) struct WriterLine {
+pub(super) struct WriterConnection {
     socket: OwnedFd,
     member: Member,
     pub epoch: u64,
 }
 
-impl WriterLine {
+impl WriterConnection {
     /// Asks for a lock, and returns the writer's answer. None if there is no writer that takes transactions, and answers.
-    pub fn lock(member: &Member, lock: &SentMessage) -> Result<Option<(WriterLine, u8)>, SqliteError> {
+    pub fn lock(member: &Member, lock: &SentMessage) -> Result<Option<(WriterConnection, u8)>, SqliteError> {
         // Without that, `receive` could miss that a commit has begun. The processes take turns with the volume then.
         if !SHUTDOWN_KEEPS_PACKETS {
             return Ok(None);
@@ -164,7 +164,7 @@ impl WriterLine {
         if send(&socket, Kind::Request, &format!("{TRANSACTION}{name}"), None).is_err() {
             return Ok(None);
         }
-        let line = WriterLine { socket, member: member.clone(), epoch };
+        let line = WriterConnection { socket, member: member.clone(), epoch };
         if !line.send(lock) {
             return Ok(None);
         }
@@ -221,7 +221,7 @@ impl WriterLine {
     }
 }
 
-impl Drop for WriterLine {
+impl Drop for WriterConnection {
     /// Waits until the writer has ended the lock and hung up, so that the next transaction does not meet that lock.
     fn drop(&mut self) {
         if rustix::net::shutdown(&self.socket, Shutdown::Write).is_ok() {

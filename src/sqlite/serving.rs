@@ -9,10 +9,10 @@ use crate::engine::disk::control_socket::ON_TRANSACTION;
 use crate::engine::disk::limits::start_thread;
 use crate::os::socket::peer;
 use crate::sqlite::database::{Database, ParkedLock};
+use crate::sqlite::database_source::{DatabaseSource, WeakDatabaseSource};
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::message::SentMessage;
-use crate::sqlite::process::{locked, volumes};
-use crate::sqlite::source::{Source, WeakSource};
+use crate::sqlite::process_state::{locked, volumes};
 use crate::store::Store;
 use crate::store::raw::transaction::FileVersion;
 use crate::store::raw::weak::WeakStore;
@@ -36,11 +36,11 @@ pub(super) const CHANGED: u8 = u8::MAX;
 
 /// From now on this process commits the transactions that others send for the store, while it writes that. A mount does not
 /// call this: programs on it lock their databases in the kernel, and would not see these transactions' locks.
-pub(super) fn serve(source: &Source) {
+pub(super) fn serve(source: &DatabaseSource) {
     ON_TRANSACTION.get_or_init(|| admit);
     let mut served = locked(&volumes().served);
     served.retain(|other| other.is_open() && !other.is(source));
-    served.push(WeakSource::of(source));
+    served.push(WeakDatabaseSource::of(source));
 }
 
 /// The store whose writer has this name.

@@ -454,9 +454,9 @@ proptest! {
 }
 
 /// A connection of the extension.
-fn share(dir: &tempfile::TempDir, linger: bool) -> access::Access {
+fn share(dir: &tempfile::TempDir, linger: bool) -> database_access::DatabaseAccess {
     let connection = extension::connect(&[dir.path().into()], [None; 2], Some(linger)).unwrap();
-    access::Access::share(connection, "file", true, false).unwrap()
+    database_access::DatabaseAccess::share(connection, "file", true, false).unwrap()
 }
 
 #[test]

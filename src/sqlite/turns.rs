@@ -12,7 +12,7 @@ use crate::engine::disk::owner;
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::slot::placement::each_az;
 use crate::os::record_lock::{RangeLock, lock_in, set_for_process};
-use crate::sqlite::process::locked;
+use crate::sqlite::process_state::locked;
 use rustix::fs::OFlags;
 use std::fs::{File, Metadata};
 use std::ops::Range;

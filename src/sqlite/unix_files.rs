@@ -8,8 +8,8 @@
 use crate::engine::seal::key_store::has_unlocked_volume;
 use crate::os;
 use crate::sqlite::error::SqliteError;
-use crate::sqlite::host::SqliteApi;
 use crate::sqlite::methods::{Handle, SqliteFile};
+use crate::sqlite::sqlite_api::SqliteApi;
 use crate::sqlite::temporary::{TemporaryFile, UnnamedFile};
 use libsqlite3_sys::{self as ffi, sqlite3_file, sqlite3_io_methods, sqlite3_vfs};
 use std::ffi::{OsStr, c_char, c_int};

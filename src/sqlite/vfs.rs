@@ -2,17 +2,17 @@
 //! left to SQLite's own VFS.
 #![allow(unsafe_code, reason = "SQLite is a C library")]
 
-use crate::sqlite::access::Access;
+use crate::sqlite::database_access::DatabaseAccess;
+use crate::sqlite::database_source::{DatabaseSource, WeakDatabaseSource};
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::fork_connections::VolumeChoice;
-use crate::sqlite::host::SqliteApi;
 use crate::sqlite::methods::{Handle, SqliteFile};
 use crate::sqlite::parameters::{UriParameters, switch};
-use crate::sqlite::process::{locked, volumes};
-use crate::sqlite::source::{Source, WeakSource};
+use crate::sqlite::process_state::{locked, volumes};
+use crate::sqlite::sqlite_api::SqliteApi;
 use crate::sqlite::temporary::TemporaryFile;
 use crate::sqlite::unix_files::UnixVfs;
-use crate::sqlite::{attached, extension, names};
+use crate::sqlite::{attached, extension, full_names};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use libsqlite3_sys::{self as ffi, sqlite3_file, sqlite3_vfs};
 use std::ffi::{CStr, c_char, c_int};
@@ -28,7 +28,7 @@ struct Vfs {
     host: SqliteApi,
     unix: &'static UnixVfs,
     /// None in the extension, where URIs name the stores.
-    store: Option<ArcSwap<WeakSource>>,
+    store: Option<ArcSwap<WeakDatabaseSource>>,
 }
 
 /// A forked child goes on with them, so they have no lock of their own.
@@ -39,7 +39,7 @@ fn registered() -> Vec<&'static Vfs> {
 }
 
 /// See [`register`](super::register).
-pub(super) fn register_store(host: SqliteApi, store: &Source) -> Result<&'static str, SqliteError> {
+pub(super) fn register_store(host: SqliteApi, store: &DatabaseSource) -> Result<&'static str, SqliteError> {
     let _alone = locked(&volumes().registering);
     let mut free = None;
     for (name, place) in registered().into_iter().filter_map(|vfs| Some((vfs.name, vfs.store.as_ref()?))) {
@@ -51,8 +51,8 @@ pub(super) fn register_store(host: SqliteApi, store: &Source) -> Result<&'static
             free = Some((name, place));
         }
     }
-    let Some((name, place)) = free else { return add(host, Some(WeakSource::of(store))) };
-    place.store(Arc::new(WeakSource::of(store)));
+    let Some((name, place)) = free else { return add(host, Some(WeakDatabaseSource::of(store))) };
+    place.store(Arc::new(WeakDatabaseSource::of(store)));
     Ok(name)
 }
 
@@ -63,7 +63,7 @@ pub(super) fn register_by_uri(host: SqliteApi) -> Result<(), SqliteError> {
     if registered().iter().any(has_it) { Ok(()) } else { add(host, None).map(drop) }
 }
 
-fn add(host: SqliteApi, store: Option<WeakSource>) -> Result<&'static str, SqliteError> {
+fn add(host: SqliteApi, store: Option<WeakDatabaseSource>) -> Result<&'static str, SqliteError> {
     let mut registered = registered();
     let hooked = UnixVfs::hook(host)?;
     // SAFETY: the result is null or SQLite's own VFS, which is static.
@@ -130,16 +130,16 @@ impl Vfs {
     }
 
     /// The store of a VFS that was registered for one. Fails if the URI names another volume or fork.
-    fn own_store(store: &ArcSwap<WeakSource>, uri: &UriParameters<'_>) -> Result<Source, SqliteError> {
+    fn own_store(store: &ArcSwap<WeakDatabaseSource>, uri: &UriParameters<'_>) -> Result<DatabaseSource, SqliteError> {
         let store = store.load().upgrade().ok_or(SqliteError::StoreClosed)?;
         if uri.volume.or(uri.fork).is_some() {
-            store.check_is_at(names::directories(uri.volume, uri.fork)?)?;
+            store.check_is_at(full_names::directories(uri.volume, uri.fork)?)?;
         }
         Ok(store)
     }
 
-    fn open_database(&self, name: &CStr, uri: &UriParameters<'_>, flags: c_int) -> Result<Access, SqliteError> {
-        let path = names::path_in(name.to_str().map_err(|_| SqliteError::Name)?);
+    fn open_database(&self, name: &CStr, uri: &UriParameters<'_>, flags: c_int) -> Result<DatabaseAccess, SqliteError> {
+        let path = full_names::path_in(name.to_str().map_err(|_| SqliteError::Name)?);
         let may_create = flags & ffi::SQLITE_OPEN_CREATE != 0;
         let is_settled = uri.settled.unwrap_or(false);
         let store = match &self.store {
@@ -147,16 +147,21 @@ impl Vfs {
             None => {
                 let switches = [switch("pack", uri.pack)?, switch("stagger", uri.stagger)?];
                 let linger = switch("linger", uri.linger)?;
-                let paths = names::directories(uri.volume, uri.fork)?;
+                let paths = full_names::directories(uri.volume, uri.fork)?;
                 if flags & ffi::SQLITE_OPEN_READONLY == 0 {
-                    return Access::share(extension::connect(&paths, switches, linger)?, path, may_create, is_settled);
+                    return DatabaseAccess::share(
+                        extension::connect(&paths, switches, linger)?,
+                        path,
+                        may_create,
+                        is_settled,
+                    );
                 }
                 extension::join(paths, switches)?
             }
         };
         match store {
-            Source::Store(store) => Access::open(store, path, may_create),
-            Source::Member(member) => {
+            DatabaseSource::Store(store) => DatabaseAccess::open(store, path, may_create),
+            DatabaseSource::Member(member) => {
                 if let Some(unsettled) = member.member().unsettled() {
                     let how = if is_settled || unsettled.is_synchronous {
                         "left out"
@@ -165,7 +170,7 @@ impl Vfs {
                     };
                     self.host.warn(&format!("{unsettled}; they are {how}"));
                 }
-                Ok(Access::join(member, path, may_create)?.settled(is_settled))
+                Ok(DatabaseAccess::join(member, path, may_create)?.settled(is_settled))
             }
         }
     }
@@ -217,7 +222,7 @@ unsafe extern "C" fn open(
 
 /// The pause of SQLite's busy handler. It counts in full, even if the turn to write has come earlier.
 unsafe extern "C" fn sleep(_: *mut sqlite3_vfs, micros: c_int) -> c_int {
-    crate::sqlite::shared::pause(std::time::Duration::from_micros(micros.max(0) as u64));
+    crate::sqlite::shared_store::pause(std::time::Duration::from_micros(micros.max(0) as u64));
     micros
 }
 
@@ -239,7 +244,7 @@ unsafe extern "C" fn access(_: *mut sqlite3_vfs, name: *const c_char, flags: c_i
     ffi::SQLITE_OK
 }
 
-/// A full name is the path in the store, and tells volumes and states apart: see [`names`].
+/// A full name is the path in the store, and tells volumes and states apart: see [`full_names`].
 unsafe extern "C" fn full_pathname(
     raw: *mut sqlite3_vfs,
     name: *const c_char,
@@ -258,9 +263,9 @@ unsafe extern "C" fn full_pathname(
                 Some(store) if uri.volume.or(uri.fork).is_some() => Vfs::own_store(store, &uri).map(|_| Some(0))?,
                 Some(_) => Some(0),
                 // Without a volume the open fails, and tells why.
-                None => names::directories(uri.volume, uri.fork).ok().map(names::number_of),
+                None => full_names::directories(uri.volume, uri.fork).ok().map(full_names::number_of),
             };
-            let mut full = names::prefix(volume, uri.settled == Some(true), path).into_bytes();
+            let mut full = full_names::prefix(volume, uri.settled == Some(true), path).into_bytes();
             full.extend(path);
             if full.len() > capacity as usize {
                 return Ok(ffi::SQLITE_CANTOPEN);

@@ -306,7 +306,7 @@ fn a_block_that_begins_like_a_page_of_a_tree_is_no_page_of_one() {
         let read = ReadTxn::of(store.volume().newest()).unwrap().file("a").unwrap();
         read.pages().unwrap()[0]
     };
-    let place = node::Place { table: entry.number, level: 1, first: root };
+    let place = node::NodePlace { table: entry.number, level: 1, first: root };
     node::write(&mut page, place, &[], 0).unwrap();
     store.file("a").unwrap().write_at(0, &page).unwrap();
     let large = |txn: &WriteTxn| {

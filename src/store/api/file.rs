@@ -21,8 +21,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, SeekFrom};
 use std::time::Duration;
 
-type Names = ReadTable<(u64, &'static str), u64>;
-type Contents = ReadTable<u64, &'static [u8]>;
+type NamesTable = ReadTable<(u64, &'static str), u64>;
+type ContentsTable = ReadTable<u64, &'static [u8]>;
 
 /// File contents shorter than this are written with the commit, instead of being staged ahead of it.
 pub(super) const SHORT: u64 = 64 << 10;
@@ -39,7 +39,7 @@ pub struct FileInfo {
 
 /// Returns the number of a path's parent directory, and the path's last component. The number is `None` if that
 /// directory does not exist.
-fn find_directory<'p>(names: &Names, path: &'p str) -> Result<(Option<u64>, &'p str), StoreError> {
+fn find_directory<'p>(names: &NamesTable, path: &'p str) -> Result<(Option<u64>, &'p str), StoreError> {
     let (above, name) = path.rsplit_once('/').map_or((None, path), |(above, name)| (Some(above), name));
     let mut number = TOP;
     for name in above.into_iter().flat_map(|above| above.split('/')) {
@@ -52,7 +52,7 @@ fn find_directory<'p>(names: &Names, path: &'p str) -> Result<(Option<u64>, &'p 
 }
 
 /// Looks up the number of the file or directory at a path.
-fn find(names: &Names, path: &str) -> Result<Option<u64>, StoreError> {
+fn find(names: &NamesTable, path: &str) -> Result<Option<u64>, StoreError> {
     let (directory, name) = find_directory(names, path)?;
     let Some(directory) = directory else { return Ok(None) };
     Ok(names.get((directory, name))?.map(|number| number.value()))
@@ -85,7 +85,7 @@ fn list(
     Ok(all)
 }
 
-fn list_tables(names: &Names, contents: &Contents) -> Result<Vec<FileInfo>, StoreError> {
+fn list_tables(names: &NamesTable, contents: &ContentsTable) -> Result<Vec<FileInfo>, StoreError> {
     let below = |directory: u64| {
         let entries = names.prefix((directory,));
         entries.map(|entry| entry.map(|(key, number)| (key.value().1.into(), number.value()))).collect()
@@ -100,7 +100,7 @@ fn readable_entries<K, V>(table: &ReadTable<K, V>, lost: OnLoss<'_>) -> Result<V
 }
 
 /// Like `list_tables`, but skips entries in unreadable pages, and passes their errors to `lost`.
-fn list_left(names: &Names, contents: &Contents, lost: OnLoss<'_>) -> Result<Vec<FileInfo>, StoreError> {
+fn list_left(names: &NamesTable, contents: &ContentsTable, lost: OnLoss<'_>) -> Result<Vec<FileInfo>, StoreError> {
     let mut below = BTreeMap::<u64, Vec<(String, u64)>>::new();
     for (key, number) in readable_entries(names, lost)? {
         let (directory, name) = decode_key::<(u64, String)>(&key)?;
@@ -114,7 +114,7 @@ fn list_left(names: &Names, contents: &Contents, lost: OnLoss<'_>) -> Result<Vec
 }
 
 impl ReadTxn {
-    fn file_tables(&self) -> Result<Option<(Names, Contents)>, StoreError> {
+    fn file_tables(&self) -> Result<Option<(NamesTable, ContentsTable)>, StoreError> {
         match (self.open(NAMES), self.open(CONTENTS)) {
             (Ok(names), Ok(contents)) => Ok(Some((names, contents))),
             // The store has never had a file in these tables.

@@ -7,7 +7,7 @@ use crate::config::placement::Placement;
 use crate::engine::writer::pool::Pool;
 use crate::store::api::read::ReadTxn;
 use crate::store::api::watch::hub::WatchHub;
-use crate::store::api::{Store, run};
+use crate::store::api::{Store, run_future};
 use crate::store::error::StoreError;
 use crate::volume::Volume;
 use crate::volume::member::Member;
@@ -60,7 +60,8 @@ impl Store {
 impl StoreMember {
     pub(super) fn over(member: Member) -> Result<StoreMember, StoreError> {
         let watches = WatchHub::new(member.feed());
-        let joined = StoreMember(Arc::new(JoinedStore { member, store: Mutex::default(), watches, pool: run::pool() }));
+        let joined =
+            StoreMember(Arc::new(JoinedStore { member, store: Mutex::default(), watches, pool: run_future::pool() }));
         joined.read()?;
         joined.member().follow_structure();
         Ok(joined)

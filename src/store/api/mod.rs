@@ -15,12 +15,12 @@ pub(crate) mod range;
 pub(crate) mod read;
 #[cfg(feature = "redb")]
 mod redb;
-pub(crate) mod run;
+pub(crate) mod run_future;
 pub(crate) mod since;
 pub(crate) mod stats;
-pub(crate) mod stream;
 #[cfg(test)]
 mod tests;
+pub(crate) mod value_stream;
 mod verify;
 pub(crate) mod watch;
 pub(crate) mod write;

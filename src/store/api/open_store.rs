@@ -5,7 +5,7 @@ use crate::base::lsn::PageId;
 use crate::engine::writer::pool::Pool;
 use crate::health::condition::ConditionKind;
 use crate::store::api::file_numbers::FileNumbers;
-use crate::store::api::run;
+use crate::store::api::run_future;
 use crate::store::api::watch::hub::WatchHub;
 use crate::store::background::debt::DebtPayer;
 use crate::store::background::free::Freeing;
@@ -13,11 +13,11 @@ use crate::store::background::lifetime::Lifetime;
 use crate::store::background::merge::MergeWorker;
 use crate::store::background::merger::Merger;
 use crate::store::background::recount::Recounter;
-use crate::store::background::shrink::Shrinker;
+use crate::store::background::shrink_leaves::Shrinker;
 use crate::store::catalog::{Catalog, old_files};
-use crate::store::commit::Committer;
+use crate::store::commit::StoreCommitter;
 use crate::store::error::StoreError;
-use crate::store::locks::Locks;
+use crate::store::locks::StoreLocks;
 use crate::store::transaction::staged::{BATCH, Stager};
 use crate::store::tree::edit::{Edit, of_commit};
 use crate::volume::Volume;
@@ -34,12 +34,12 @@ const END_MAX: Duration = Duration::from_secs(1);
 /// The fields are dropped in order. The volume closes when `locks` is dropped, which is the last part that holds it.
 pub(crate) struct OpenStore {
     pub volume: Volume,
-    pub committer: Committer,
+    pub committer: StoreCommitter,
     pub stager: Arc<Stager>,
     pub merger: Arc<Merger>,
     pub recounter: Arc<Recounter>,
     pub freeing: Arc<Freeing>,
-    pub locks: Arc<Locks>,
+    pub locks: Arc<StoreLocks>,
     pub lifetime: Arc<Lifetime>,
     pub(super) numbers: FileNumbers,
     pub(super) watches: Arc<WatchHub>,
@@ -74,7 +74,7 @@ impl OpenStore {
 
     fn new(volume: Volume, own: Weak<OpenStore>) -> OpenStore {
         let lifetime = Arc::new(Lifetime::of(own));
-        let locks = Arc::new(Locks::new(volume.clone()));
+        let locks = Arc::new(StoreLocks::new(volume.clone()));
         let freeing = Arc::new(Freeing::new(volume.clone(), locks.clone(), lifetime.clone()));
         let recounter = Arc::new(Recounter::new(volume.clone(), locks.clone(), lifetime.clone()));
         let shrinker = Arc::new(Shrinker::new(volume.clone(), locks.clone(), freeing.clone()));
@@ -91,7 +91,7 @@ impl OpenStore {
             payer.clone(),
         ));
         OpenStore {
-            committer: Committer::new(
+            committer: StoreCommitter::new(
                 volume.clone(),
                 locks.clone(),
                 freeing.clone(),
@@ -101,7 +101,7 @@ impl OpenStore {
                 payer,
             ),
             watches: WatchHub::new(volume.feed()),
-            pool: run::pool(),
+            pool: run_future::pool(),
             #[cfg(feature = "redb")]
             databases: Default::default(),
             numbers: FileNumbers::new(volume.id()),

@@ -5,7 +5,7 @@ use crate::store::buffer::snapshot::{TxnSnapshot, fetch};
 use crate::store::collections::ranges::{RangeEnd, key_range};
 use crate::store::error::StoreError;
 use crate::store::transaction::changes::TableChanges;
-use crate::store::transaction::merged::Merged;
+use crate::store::transaction::cursor::TxnCursor;
 use crate::store::tree::Stored;
 use crate::store::tree::node::CellValue;
 use crate::store::tree::range::SharedEntry;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 /// An iterator's position in a table. The cursor yields nothing after an error, which would otherwise repeat forever.
 pub(super) struct EntryCursor {
-    entries: Merged,
+    entries: TxnCursor,
     /// The error from creating the cursor, until the iterator has returned it.
     refused: Option<Box<StoreError>>,
 }
@@ -28,14 +28,14 @@ impl EntryCursor {
     pub fn new<K: Key, V: Value>(table: &ReadTable<K, V>, bounds: Result<EncodedBounds, EncodeError>) -> EntryCursor {
         match bounds.map_err(StoreError::from).and_then(|bounds| table.cursor(key_range(bounds))) {
             Ok(entries) => EntryCursor { entries, refused: None },
-            Err(e) => EntryCursor { entries: Merged::default(), refused: Some(e.into()) },
+            Err(e) => EntryCursor { entries: TxnCursor::default(), refused: Some(e.into()) },
         }
     }
 
     /// Ends the iteration.
     #[cold]
     pub fn stop(&mut self) {
-        self.entries = Merged::default();
+        self.entries = TxnCursor::default();
     }
 
     /// Advances one end of the cursor, and returns the result of `read` for the entry there.

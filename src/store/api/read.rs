@@ -3,17 +3,17 @@
 use crate::base::lsn::Lsn;
 use crate::health::Debt;
 use crate::store::api::range::{Range, RangeKeys};
+use crate::store::buffer::damaged_journal::readable_layer;
 use crate::store::buffer::layers::BufferLayers;
-use crate::store::buffer::lost::readable_layer;
 use crate::store::buffer::snapshot::{TxnSnapshot, fetch};
-use crate::store::buffer::stored::StoredTable;
+use crate::store::buffer::stored_table::StoredTable;
 use crate::store::catalog::{check_name, is_users};
 use crate::store::collections::ranges::{ALL_KEYS, ByteRange, RangeEnd};
 use crate::store::collections::small_bytes::SmallBytes;
 use crate::store::error::{StoreError, check_types};
 use crate::store::transaction::changes::TableChanges;
 use crate::store::transaction::count;
-use crate::store::transaction::merged::Merged;
+use crate::store::transaction::cursor::TxnCursor;
 use crate::store::tree::Stored;
 use crate::store::types::{
     Argument, AsValue, DecodeError, Key, KeyBounds, KeyPrefix, KeyRange, Table, Value, decode, key_bytes,
@@ -312,8 +312,8 @@ impl<K: Key, V: Value> ReadTable<K, V> {
         self.get_unnoted(key)
     }
 
-    pub(super) fn cursor(&self, keys: ByteRange) -> Result<Merged, StoreError> {
-        Merged::new(self.stored, &self.pages, self.changes.as_deref(), keys)
+    pub(super) fn cursor(&self, keys: ByteRange) -> Result<TxnCursor, StoreError> {
+        TxnCursor::new(self.stored, &self.pages, self.changes.as_deref(), keys)
     }
 
     /// The value of a key.

@@ -6,7 +6,7 @@ use crate::store::api::read::{Held, ReadTable, ReadTxn};
 use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::runs;
 use crate::store::buffer::snapshot::{TxnSnapshot, fetch};
-use crate::store::buffer::stored::StoredTable;
+use crate::store::buffer::stored_table::StoredTable;
 use crate::store::catalog::TableEntry;
 use crate::store::catalog::runs::SortedRun;
 use crate::store::collections::ranges;
@@ -14,7 +14,7 @@ use crate::store::error::StoreError;
 use crate::store::tree::diff::{self, Diff, KeySpan};
 use crate::store::tree::node::Node;
 use crate::store::tree::pages::ReadPages;
-use crate::store::tree::range::Entries;
+use crate::store::tree::range::TreeCursor;
 use crate::store::tree::rescue::OwnedEntry;
 use crate::store::tree::{Stored, Tree};
 use crate::store::types::{Key, Table, Value};
@@ -194,13 +194,13 @@ impl Comparison {
         Ok(ChangedEntries { buffered: Vec::new(), old, new, trees, of_trees: None })
     }
 
-    fn of_tree(&mut self, old: Option<Tree>, new: Option<Tree>, keys: &KeySpan) -> Result<How, StoreError> {
+    fn of_tree(&mut self, old: Option<Tree>, new: Option<Tree>, keys: &KeySpan) -> Result<TreeComparison, StoreError> {
         Ok(match (old, new) {
             (Some(before), Some(after)) if before == after => {
                 let pages = self.pages()?;
-                How::Diff(Diff::within(after, &self.new, pages, keys)?)
+                TreeComparison::Diff(Diff::within(after, &self.new, pages, keys)?)
             }
-            (before, after) => How::Walk(Box::new([
+            (before, after) => TreeComparison::Walk(Box::new([
                 StateEntries::new(before, &self.old, keys)?,
                 StateEntries::new(after, &self.new, keys)?,
             ])),
@@ -267,7 +267,7 @@ pub(crate) struct ChangedEntries {
     old: TableState,
     new: TableState,
     /// One comparison for the table's tree, then one for each tree of its sorted runs, each with its peeked next key.
-    trees: Vec<(How, Option<diff::ChangedKey>)>,
+    trees: Vec<(TreeComparison, Option<diff::ChangedKey>)>,
     /// The next key whose value differs between the older and the newer state's trees, once it has been found.
     of_trees: Option<TreeChange>,
     /// The remaining [`buffered_keys`], in descending order.
@@ -281,7 +281,7 @@ struct TreeChange {
     in_tree: [Option<Option<Stored>>; 2],
 }
 
-enum How {
+enum TreeComparison {
     /// Both states have the same tree, so only its changed pages are compared.
     Diff(Diff),
     /// The states have different trees, which are both scanned.
@@ -290,14 +290,14 @@ enum How {
 
 /// A scan of one state's tree, with its next entry peeked.
 struct StateEntries {
-    entries: Option<Entries>,
+    entries: Option<TreeCursor>,
     first: Option<OwnedEntry>,
 }
 
 impl StateEntries {
     fn new(tree: Option<Tree>, pages: &impl ReadPages, keys: &KeySpan) -> Result<StateEntries, StoreError> {
         let to = keys.to.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-        let entries = tree.map(|tree| Entries::new(tree, Bound::Included(&keys.from), to));
+        let entries = tree.map(|tree| TreeCursor::new(tree, Bound::Included(&keys.from), to));
         let mut walk = StateEntries { entries, first: None };
         walk.take(pages)?;
         Ok(walk)
@@ -349,11 +349,11 @@ impl ReadTxn {
     }
 }
 
-impl How {
+impl TreeComparison {
     fn next(&mut self, before: &TxnSnapshot, after: &TxnSnapshot) -> Result<Option<diff::ChangedKey>, StoreError> {
         let [old, new] = match self {
-            How::Diff(diff) => return diff.next(before, after),
-            How::Walk(both) => &mut **both,
+            TreeComparison::Diff(diff) => return diff.next(before, after),
+            TreeComparison::Walk(both) => &mut **both,
         };
         let a = old.first.as_ref().map(|e| &e.0);
         let b = new.first.as_ref().map(|e| &e.0);
@@ -368,8 +368,8 @@ impl How {
 
 impl ChangedEntries {
     fn next_of_trees(&mut self) -> Result<Option<TreeChange>, StoreError> {
-        for (how, next) in self.trees.iter_mut().filter(|(_, next)| next.is_none()) {
-            *next = how.next(&self.old.pages, &self.new.pages)?;
+        for (comparison, next) in self.trees.iter_mut().filter(|(_, next)| next.is_none()) {
+            *next = comparison.next(&self.old.pages, &self.new.pages)?;
         }
         let keys = self.trees.iter().enumerate().filter_map(|(at, (_, next))| Some((&next.as_ref()?.key, at)));
         let Some((_, at)) = keys.min() else { return Ok(None) };

@@ -15,11 +15,11 @@ use crate::base::lsn::PageId;
 use crate::store::api::Store;
 use crate::store::api::read::{ReadTable, ReadTxn, TableInfo};
 use crate::store::buffer::snapshot::{SeenPages, TxnSnapshot};
-use crate::store::buffer::stored::StoredTable;
+use crate::store::buffer::stored_table::StoredTable;
 use crate::store::catalog::{Catalog, Part, TableEntry, check_name, is_users};
 use crate::store::commit::conflicts::OpenTxn;
 use crate::store::commit::direct::check_versions;
-use crate::store::commit::write_set::{Now, OpenedTable, WriteSet, reads_of};
+use crate::store::commit::write_set::{CurrentTable, OpenedTable, WriteSet, reads_of};
 use crate::store::error::{StoreError, check_types};
 use crate::store::locks::turns::HeldTurn;
 use crate::store::transaction::changes::TableChanges;
@@ -152,8 +152,10 @@ impl WriteTxn {
         let before = self.snapshot.lock().table(name)?.map(Cow::into_owned);
         let reads = Arc::new(TableReads::new(&self.noted));
         let now = match &before {
-            Some(entry) => Now::Changed(Some(entry.clone()), entry.types.clone(), TableChanges::noting(&reads)),
-            None => Now::Missing,
+            Some(entry) => {
+                CurrentTable::Changed(Some(entry.clone()), entry.types.clone(), TableChanges::noting(&reads))
+            }
+            None => CurrentTable::Missing,
         };
         Ok(OpenedTable { before, now, reads, is_fixed: false })
     }
@@ -169,14 +171,18 @@ impl WriteTxn {
             tables.insert(name.into(), self.look_up(name)?);
         }
         match tables.get_mut(name) {
-            Some(OpenedTable { now: Now::Open, .. }) => Err(StoreError::TableIsOpen(name.into())),
+            Some(OpenedTable { now: CurrentTable::Open, .. }) => Err(StoreError::TableIsOpen(name.into())),
             Some(table) => with(table),
             None => unreachable!("it was just put there"),
         }
     }
 
     /// Calls `with` on the table that a name refers to. The transaction then conflicts with any that rebinds the name.
-    fn with<R>(&self, name: &str, with: impl FnOnce(&mut Now) -> Result<R, StoreError>) -> Result<R, StoreError> {
+    fn with<R>(
+        &self,
+        name: &str,
+        with: impl FnOnce(&mut CurrentTable) -> Result<R, StoreError>,
+    ) -> Result<R, StoreError> {
         self.with_table(name, |table| {
             table.is_fixed = true;
             with(&mut table.now)
@@ -185,7 +191,7 @@ impl WriteTxn {
 
     /// Whether there is a table with this name.
     pub(super) fn has_table(&self, name: &str) -> Result<bool, StoreError> {
-        self.with(name, |now| Ok(!matches!(now, Now::Missing)))
+        self.with(name, |now| Ok(!matches!(now, CurrentTable::Missing)))
     }
 
     /// Opens a table, creating it if it does not exist. A table can have only one open handle at a time.
@@ -204,11 +210,11 @@ impl WriteTxn {
     ) -> Result<WriteTable<'_, K, V>, StoreError> {
         let name = table.name();
         let (entry, types, changes) = self.with_table(name, |opened| {
-            if let Now::Changed(_, types, _) = &opened.now {
+            if let CurrentTable::Changed(_, types, _) = &opened.now {
                 check_types(&table, types)?;
             }
-            Ok(match std::mem::replace(&mut opened.now, Now::Open) {
-                Now::Changed(entry, types, changes) => (entry, types, changes),
+            Ok(match std::mem::replace(&mut opened.now, CurrentTable::Open) {
+                CurrentTable::Changed(entry, types, changes) => (entry, types, changes),
                 _ if opened.is_fixed => (None, table.types(), TableChanges::default()),
                 // Record reads of the new table, because another transaction may create it first.
                 _ => (None, table.types(), TableChanges::noting(&opened.reads)),
@@ -229,8 +235,8 @@ impl WriteTxn {
     /// [`StoreError::TableIsOpen`].
     pub fn remove_table(&self, name: &str) -> Result<bool, StoreError> {
         check_name(name)?;
-        let removed = self.with(name, |now| Ok(std::mem::replace(now, Now::Missing)))?;
-        let Now::Changed(entry, _, changes) = removed else { return Ok(false) };
+        let removed = self.with(name, |now| Ok(std::mem::replace(now, CurrentTable::Missing)))?;
+        let CurrentTable::Changed(entry, _, changes) = removed else { return Ok(false) };
         // A tree that this transaction has loaded is not in the catalog, so list it for freeing.
         if let Some(entry) = entry
             && changes.loaded.is_some()
@@ -249,13 +255,13 @@ impl WriteTxn {
         check_name(from)?;
         check_name(to)?;
         self.with(to, |now| match now {
-            Now::Missing => Ok(()),
+            CurrentTable::Missing => Ok(()),
             _ if from == to => Ok(()),
             _ => Err(StoreError::TableExists(to.into())),
         })?;
         let moved = self.with(from, |now| match now {
-            Now::Missing => Err(StoreError::NoSuchTable(from.into())),
-            now => Ok(std::mem::replace(now, Now::Missing)),
+            CurrentTable::Missing => Err(StoreError::NoSuchTable(from.into())),
+            now => Ok(std::mem::replace(now, CurrentTable::Missing)),
         })?;
         self.with(to, |now| {
             *now = moved;
@@ -275,11 +281,11 @@ impl WriteTxn {
             before.into_iter().map(|(name, entry)| (name, entry.types)).collect();
         for (name, table) in &*self.tables.lock() {
             match &table.now {
-                Now::Missing => drop(all.remove(name)),
-                Now::Open if is_users(name) => return Err(StoreError::TableIsOpen(name.clone())),
+                CurrentTable::Missing => drop(all.remove(name)),
+                CurrentTable::Open if is_users(name) => return Err(StoreError::TableIsOpen(name.clone())),
                 // Another thread has an internal file table open.
-                Now::Open => (),
-                Now::Changed(_, types, _) => drop(all.insert(name.clone(), types.clone())),
+                CurrentTable::Open => (),
+                CurrentTable::Changed(_, types, _) => drop(all.insert(name.clone(), types.clone())),
             }
         }
         Ok(TableInfo::all(all))

@@ -13,7 +13,7 @@ use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalog::debt::estimate_pages;
 use crate::store::catalog::{Catalog, Part};
 use crate::store::error::StoreError;
-use crate::store::locks::Locks;
+use crate::store::locks::StoreLocks;
 use crate::volume::Volume;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -30,7 +30,7 @@ struct PageCounts {
 
 pub(crate) struct DebtPayer {
     volume: Volume,
-    locks: Arc<Locks>,
+    locks: Arc<StoreLocks>,
     freeing: Arc<Freeing>,
     merger: Arc<Merger>,
     /// The number of allocated pages at which the next check is due.
@@ -41,7 +41,7 @@ pub(crate) struct DebtPayer {
 }
 
 impl DebtPayer {
-    pub fn new(volume: Volume, locks: Arc<Locks>, freeing: Arc<Freeing>, merger: Arc<Merger>) -> DebtPayer {
+    pub fn new(volume: Volume, locks: Arc<StoreLocks>, freeing: Arc<Freeing>, merger: Arc<Merger>) -> DebtPayer {
         DebtPayer { volume, locks, freeing, merger, due_at: AtomicU64::default(), checked: Mutex::default() }
     }
 

@@ -14,7 +14,7 @@ use crate::store::background::unreached::{self, FreeParts, LostParts};
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalog::{Catalog, Part};
 use crate::store::error::StoreError;
-use crate::store::locks::Locks;
+use crate::store::locks::StoreLocks;
 use crate::store::tree::check;
 use crate::store::tree::edit::{Edit, of_commit};
 use crate::store::tree::pages::{PagesMut, ReadPages};
@@ -116,7 +116,7 @@ fn is_lost(error: &StoreError) -> bool {
 }
 
 /// A freeing step that is ready to be committed.
-struct Ready {
+struct PreparedStep {
     /// An MTR begun before the state was read, so that it detects any later rewind.
     mtr: Mtr,
     catalog: Catalog,
@@ -128,7 +128,7 @@ struct Ready {
 /// Frees the parts of trees, files and values that commits have detached, and staged pages whose commit never came.
 pub(crate) struct Freeing {
     volume: Volume,
-    locks: Arc<Locks>,
+    locks: Arc<StoreLocks>,
     lifetime: Arc<Lifetime>,
     /// The sets of staged pages that are in use, each identified by the first page of its list of page ids. An id can
     /// appear twice: the owner of a set may outlive its commit, and a later set may get the same first page.
@@ -154,7 +154,7 @@ pub(crate) struct Freeing {
 }
 
 impl Freeing {
-    pub fn new(volume: Volume, locks: Arc<Locks>, lifetime: Arc<Lifetime>) -> Freeing {
+    pub fn new(volume: Volume, locks: Arc<StoreLocks>, lifetime: Arc<Lifetime>) -> Freeing {
         Freeing {
             lost: LostParts::new(volume.clone(), locks.clone()),
             reserve: RemovalReserve::new(volume.clone()),
@@ -251,7 +251,7 @@ impl Freeing {
         let mtr = self.volume.begin();
         let freed = match self.next_step() {
             Ok(None) => return Ok(false),
-            Ok(Some(ready)) => self.free(ready, pace),
+            Ok(Some(prepared)) => self.free(prepared, pace),
             Err(e) if is_lost(&e) => match self.find_parts() {
                 Ok(Some(parts)) => self.lost.replace(parts, e, &mtr, &self.at_once),
                 Ok(None) => Ok(()),
@@ -267,14 +267,14 @@ impl Freeing {
     }
 
     /// Prepares the next step. Unused pages never change, so they are read without the tree lock.
-    fn next_step(&self) -> Result<Option<Ready>, StoreError> {
+    fn next_step(&self) -> Result<Option<PreparedStep>, StoreError> {
         let mtr = self.volume.begin();
         let Some(FreeParts { catalog, parts, snapshot }) = self.find_parts()? else { return Ok(None) };
         let step = FreeStep::of(&snapshot, parts)?;
-        Ok(Some(Ready { mtr, catalog, step, at: snapshot.view.lsn() }))
+        Ok(Some(PreparedStep { mtr, catalog, step, at: snapshot.view.lsn() }))
     }
 
-    fn free(&self, Ready { mtr, catalog, step, at }: Ready, pace: Pace) -> Result<(), StoreError> {
+    fn free(&self, PreparedStep { mtr, catalog, step, at }: PreparedStep, pace: Pace) -> Result<(), StoreError> {
         let trees = self.locks.lock_trees()?;
         // A commit on a full volume may have freed the same parts, and their page ids may have been reused.
         let are_gone = self.at_once.load(Ordering::SeqCst) > at.0;
@@ -407,18 +407,18 @@ pub(crate) mod tests {
         let inner = &store.inner;
         let alone = inner.freeing.turn.lock();
         remove_from_tree(&store);
-        let ready = inner.freeing.next_step().unwrap().unwrap();
+        let prepared = inner.freeing.next_step().unwrap().unwrap();
         // Free the parts the way a commit does on a full volume.
         {
             let _trees = inner.locks.lock_trees().unwrap();
             let mut edit = Edit::new(&inner.volume, inner.volume.begin());
-            free_at_once(&ready.catalog, &mut edit).unwrap();
+            free_at_once(&prepared.catalog, &mut edit).unwrap();
             let commit = edit.finish().commit().unwrap();
             inner.freeing.has_freed_at_once(commit.lsn());
         }
         // The new value reuses the ids of the freed pages.
         store.insert(BLOBS, 2, &[2; 300_000][..]).unwrap().wait().unwrap();
-        inner.freeing.free(ready, Pace::FullSpeed).unwrap();
+        inner.freeing.free(prepared, Pace::FullSpeed).unwrap();
         drop(alone);
         check(&store);
         let read = store.read().unwrap().table(BLOBS).unwrap();
@@ -432,9 +432,9 @@ pub(crate) mod tests {
         let alone = inner.freeing.turn.lock();
         remove_from_tree(&store);
         store.volume().snapshot("removed").unwrap();
-        let ready = inner.freeing.next_step().unwrap().unwrap();
+        let prepared = inner.freeing.next_step().unwrap().unwrap();
         store.volume().backtrack("removed").unwrap();
-        assert!(matches!(inner.freeing.free(ready, Pace::FullSpeed), Err(StoreError::Write(WriteError::Rewound))));
+        assert!(matches!(inner.freeing.free(prepared, Pace::FullSpeed), Err(StoreError::Write(WriteError::Rewound))));
         drop(alone);
         store.wait_freed().unwrap();
         check(&store);

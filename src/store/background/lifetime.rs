@@ -19,14 +19,14 @@ pub(crate) struct Lifetime {
 }
 
 /// A reference to a component that keeps its whole store alive.
-pub(crate) struct Pinned<T> {
+pub(crate) struct PinnedComponent<T> {
     part: Arc<T>,
     /// Dropped last, so that the store drops its components in its own order.
     _store: Option<Arc<Opaque>>,
 }
 
 /// A weak reference to a component of a store.
-pub(crate) struct Unpinned<T> {
+pub(crate) struct WeakComponent<T> {
     part: Weak<T>,
     store: Weak<Opaque>,
 }
@@ -54,24 +54,24 @@ impl Lifetime {
     }
 
     /// Returns a reference that keeps the store alive. The caller must keep it alive during the call.
-    pub fn pin<T>(&self, part: &Arc<T>) -> Pinned<T> {
-        Pinned { part: part.clone(), _store: self.store.upgrade() }
+    pub fn pin<T>(&self, part: &Arc<T>) -> PinnedComponent<T> {
+        PinnedComponent { part: part.clone(), _store: self.store.upgrade() }
     }
 
-    pub fn unpinned<T>(&self, part: &Arc<T>) -> Unpinned<T> {
-        Unpinned { part: Arc::downgrade(part), store: self.store.clone() }
+    pub fn unpinned<T>(&self, part: &Arc<T>) -> WeakComponent<T> {
+        WeakComponent { part: Arc::downgrade(part), store: self.store.clone() }
     }
 }
 
-impl<T> Unpinned<T> {
+impl<T> WeakComponent<T> {
     /// Upgrades the reference. Returns None once the store is gone.
-    pub fn pin(&self) -> Option<Pinned<T>> {
+    pub fn pin(&self) -> Option<PinnedComponent<T>> {
         let store = self.store.upgrade()?;
-        Some(Pinned { part: self.part.upgrade()?, _store: Some(store) })
+        Some(PinnedComponent { part: self.part.upgrade()?, _store: Some(store) })
     }
 }
 
-impl<T> Deref for Pinned<T> {
+impl<T> Deref for PinnedComponent<T> {
     type Target = Arc<T>;
 
     fn deref(&self) -> &Arc<T> {

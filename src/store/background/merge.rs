@@ -12,11 +12,11 @@ use crate::store::background::debt_rules::runs_exceed_bound;
 use crate::store::background::free::Freeing;
 use crate::store::background::recount::Recounter;
 use crate::store::background::run_rules::{JournalShare, RunRules};
-use crate::store::background::shrink::Shrinker;
+use crate::store::background::shrink_leaves::Shrinker;
+use crate::store::buffer::damaged_journal::ListedPages;
 use crate::store::buffer::filters::MergedKeys;
 use crate::store::buffer::journal::{JournalBatch, JournalEntry, JournalKind};
 use crate::store::buffer::layers::{BufferLayer, BufferLayers};
-use crate::store::buffer::lost::ListedPages;
 use crate::store::buffer::pace::{self, SPACE_AFTER_SHRINKING};
 use crate::store::buffer::registry::BufferRegistry;
 use crate::store::buffer::runs;
@@ -25,7 +25,7 @@ use crate::store::buffer::sorted::{KeyRun, SortedKey, head_of};
 use crate::store::catalog::runs::SortedRunId;
 use crate::store::catalog::{Catalog, is_users};
 use crate::store::error::StoreError;
-use crate::store::locks::Locks;
+use crate::store::locks::StoreLocks;
 use crate::store::locks::journals::Journals;
 use crate::store::tree::edit::{Edit, of_commit};
 use crate::store::tree::merge::{KeyChange, TreeEffects};
@@ -326,7 +326,7 @@ fn is_gone(pages: &TxnSnapshot, tree: Tree, JournalEntry { table, key, .. }: Jou
 /// Performs the steps of journal merges, on whichever thread calls it.
 pub(crate) struct MergeWorker {
     volume: Volume,
-    locks: Arc<Locks>,
+    locks: Arc<StoreLocks>,
     freeing: Arc<Freeing>,
     recounter: Arc<Recounter>,
     pub(super) shrinker: Arc<Shrinker>,
@@ -335,7 +335,7 @@ pub(crate) struct MergeWorker {
 impl MergeWorker {
     pub fn new(
         volume: Volume,
-        locks: Arc<Locks>,
+        locks: Arc<StoreLocks>,
         freeing: Arc<Freeing>,
         recounter: Arc<Recounter>,
         shrinker: Arc<Shrinker>,

@@ -10,14 +10,14 @@ use crate::engine::writer::cleaner::FreeingFor;
 use crate::engine::writer::tickets::Parked;
 use crate::health::condition::ConditionKind;
 use crate::store::background::free::Freeing;
-use crate::store::background::lifetime::{Lifetime, Unpinned};
+use crate::store::background::lifetime::{Lifetime, WeakComponent};
 use crate::store::background::merge::{JournalMerge, MergeStep, MergeWorker};
+use crate::store::background::merge_failure::{JournalsLeft, MergeFailure};
 use crate::store::background::run_merge::RunMerger;
 use crate::store::background::run_rules::RunRules;
-use crate::store::background::trouble::{JournalsLeft, MergeTrouble};
 use crate::store::buffer::pace::{AGE_MAX, IDLE};
 use crate::store::error::StoreError;
-use crate::store::locks::Locks;
+use crate::store::locks::StoreLocks;
 use crate::store::locks::state::CommitState;
 use crate::volume::Volume;
 use crossbeam_channel::Receiver;
@@ -77,7 +77,7 @@ impl MergeWork {
 /// Decides when journals are merged, and reports a merge that is stuck.
 pub(crate) struct Merger {
     volume: Volume,
-    locks: Arc<Locks>,
+    locks: Arc<StoreLocks>,
     lifetime: Arc<Lifetime>,
     freeing: Arc<Freeing>,
     worker: MergeWorker,
@@ -91,7 +91,7 @@ pub(crate) struct Merger {
     /// A channel that is disconnected when the merge thread ends.
     ended: Mutex<Option<Receiver<()>>>,
     /// The reason why the merge is stuck, if any. Locked after the commit lock.
-    trouble: Mutex<MergeTrouble>,
+    trouble: Mutex<MergeFailure>,
     /// The number of commits that have removed tables or many buffered entries.
     removals: AtomicU64,
     /// Whether keys were removed from a full volume since a commit last asked for space.
@@ -105,7 +105,7 @@ pub(crate) struct Merger {
 impl Merger {
     pub fn new(
         volume: Volume,
-        locks: Arc<Locks>,
+        locks: Arc<StoreLocks>,
         lifetime: Arc<Lifetime>,
         freeing: Arc<Freeing>,
         worker: MergeWorker,
@@ -198,8 +198,8 @@ impl Merger {
     fn report_merge(
         &self,
         state: &CommitState,
-        change: impl FnOnce(&mut MergeTrouble),
-    ) -> MutexGuard<'_, MergeTrouble> {
+        change: impl FnOnce(&mut MergeFailure),
+    ) -> MutexGuard<'_, MergeFailure> {
         let mut trouble = self.trouble.lock();
         let has_held = trouble.holds();
         let journals = match &state.journals {
@@ -371,7 +371,7 @@ impl Merger {
 
 /// The state that the merge thread keeps between iterations.
 struct MergerThread {
-    merger: Unpinned<Merger>,
+    merger: WeakComponent<Merger>,
     /// The open journal's creation LSN, its number of entries, and when that number was first seen.
     seen: (Lsn, u32, Instant),
     /// The backoff after failures, and the end of the current pause.

@@ -14,7 +14,7 @@
 //!    so does another after every 256 allocated pages. Beyond the bound, it frees two pages for each one allocated
 //!    since the last check, less those already freed, and makes steps of overdue merges. Debt therefore cannot make a
 //!    store grow, even if each process exits right after a commit.
-//! 3. **A commit that finds the volume full** frees, merges and shrinks leaves (`shrink`), and then retries.
+//! 3. **A commit that finds the volume full** frees, merges and shrinks leaves (`shrink_leaves`), and then retries.
 //!
 //! The steps are safe for these reasons:
 //!
@@ -41,11 +41,11 @@ mod run_rules;
 
 mod debt_rules;
 
-mod trouble;
+mod merge_failure;
 
-pub(crate) mod shrink;
+pub(crate) mod shrink_leaves;
 
-mod replaced;
+mod replaced_values;
 
 pub(crate) mod recount;
 

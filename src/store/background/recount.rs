@@ -10,7 +10,7 @@ use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalog::count::true_count;
 use crate::store::catalog::{Catalog, TreeEntry, is_users};
 use crate::store::error::StoreError;
-use crate::store::locks::Locks;
+use crate::store::locks::StoreLocks;
 use crate::store::tree::edit::{Edit, of_commit};
 use crate::volume::Volume;
 use crate::volume::mtr::Mtr;
@@ -22,7 +22,7 @@ use std::time::Duration;
 /// Counts one table at a time.
 pub(crate) struct Recounter {
     volume: Volume,
-    locks: Arc<Locks>,
+    locks: Arc<StoreLocks>,
     lifetime: Arc<Lifetime>,
     /// The numbers of the tables whose count was started. A failed count is retried after the next open.
     begun: Mutex<BTreeSet<u32>>,
@@ -31,7 +31,7 @@ pub(crate) struct Recounter {
 }
 
 impl Recounter {
-    pub fn new(volume: Volume, locks: Arc<Locks>, lifetime: Arc<Lifetime>) -> Recounter {
+    pub fn new(volume: Volume, locks: Arc<StoreLocks>, lifetime: Arc<Lifetime>) -> Recounter {
         Recounter { volume, locks, lifetime, begun: Mutex::default(), ended: Mutex::default() }
     }
 

@@ -7,7 +7,7 @@ use crate::store::buffer::journal::ENTRY_HEADER;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::error::StoreError;
 use crate::store::tree::Tree;
-use crate::store::tree::range::Entries;
+use crate::store::tree::range::TreeCursor;
 use crate::volume::Volume;
 use std::cmp::Reverse;
 use std::ops::Bound;
@@ -91,7 +91,7 @@ fn bytes_to_remove_all(pages: &TxnSnapshot) -> Result<u64, StoreError> {
 }
 
 fn usual_key_len(pages: &TxnSnapshot, tree: Tree) -> Result<usize, StoreError> {
-    let mut entries = Entries::new(tree, Bound::Unbounded, Bound::Unbounded);
+    let mut entries = TreeCursor::new(tree, Bound::Unbounded, Bound::Unbounded);
     let mut lens = Vec::new();
     for _ in 0..SAMPLED_KEYS {
         lens.extend(entries.next(pages)?.map(|(key, _)| key.len()));

@@ -9,7 +9,7 @@ use crate::engine::writer::append::content::ReserveUse;
 use crate::engine::writer::append::pacer::Pace;
 use crate::store::background::free::Freeing;
 use crate::store::background::run_rules::{RunPlan, RunRules, TableRuns};
-use crate::store::background::shrink::Shrinker;
+use crate::store::background::shrink_leaves::Shrinker;
 use crate::store::buffer::pace;
 use crate::store::buffer::registry::BufferRegistry;
 use crate::store::buffer::runs::{self, LONG_VALUE};
@@ -18,7 +18,7 @@ use crate::store::catalog::Catalog;
 use crate::store::catalog::runs::SortedRun;
 use crate::store::collections::ranges::{RangeEnd, key_after};
 use crate::store::error::StoreError;
-use crate::store::locks::Locks;
+use crate::store::locks::StoreLocks;
 use crate::store::tree::Stored;
 use crate::store::tree::edit::{Edit, of_commit};
 use crate::store::tree::merge::{KeyChange, TreeEffects};
@@ -131,7 +131,7 @@ struct RunSchedule {
 /// Performs the steps of run merges, on whichever thread holds the merge step lock.
 pub(super) struct RunMerger {
     volume: Volume,
-    locks: Arc<Locks>,
+    locks: Arc<StoreLocks>,
     freeing: Arc<Freeing>,
     shrinker: Arc<Shrinker>,
     pub rules: RunRules,
@@ -140,7 +140,7 @@ pub(super) struct RunMerger {
 }
 
 impl RunMerger {
-    pub fn new(volume: Volume, locks: Arc<Locks>, freeing: Arc<Freeing>, shrinker: Arc<Shrinker>) -> RunMerger {
+    pub fn new(volume: Volume, locks: Arc<StoreLocks>, freeing: Arc<Freeing>, shrinker: Arc<Shrinker>) -> RunMerger {
         RunMerger {
             volume,
             locks,

@@ -8,7 +8,7 @@ use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalog::page_list::IDS_AT;
 use crate::store::catalog::{Catalog, Part};
 use crate::store::error::StoreError;
-use crate::store::locks::Locks;
+use crate::store::locks::StoreLocks;
 use crate::store::tree::edit::{Edit, of_commit};
 use crate::store::tree::pages::{PagesMut, ReadPages};
 use crate::volume::Volume;
@@ -31,14 +31,14 @@ pub(super) struct FreeParts {
 /// Frees the detached parts that cannot be traversed because a page is lost.
 pub(crate) struct LostParts {
     volume: Volume,
-    locks: Arc<Locks>,
+    locks: Arc<StoreLocks>,
     /// The detached parts for which the search for unused pages failed, because data in use is damaged too. The search
     /// reads all trees, so it is repeated only for other parts, or on request.
     searched_in_vain: Mutex<Vec<Part>>,
 }
 
 impl LostParts {
-    pub fn new(volume: Volume, locks: Arc<Locks>) -> LostParts {
+    pub fn new(volume: Volume, locks: Arc<StoreLocks>) -> LostParts {
         LostParts { volume, locks, searched_in_vain: Mutex::default() }
     }
 

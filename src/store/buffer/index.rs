@@ -4,8 +4,8 @@
 //! An entry's *place* is its byte offset in the arena. A *cell* is one slot of the hash index.
 
 use crate::base::locks::{Mutex, MutexGuard, RwLock};
+use crate::store::buffer::arena::{AtomicWords, ByteArena};
 use crate::store::buffer::journal::{JournalEntry, JournalKind};
-use crate::store::buffer::memory::{AtomicWords, ByteArena};
 use crate::store::buffer::sorted::SortedKeys;
 use crate::store::catalog::journals::Journal;
 use crate::store::error::StoreError;

@@ -36,20 +36,20 @@
 //! - A commit that changes a tree directly *hides* the older buffered entries of its keys, with `Hide` or `HideRange`
 //!   entries in the same MTR. Readers and the merge skip hidden entries, so an old value never overwrites a newer one.
 
+mod arena;
 pub(crate) mod cursor;
+pub(crate) mod damaged_journal;
 pub(crate) mod filters;
 pub(crate) mod holders;
 pub(crate) mod index;
 pub(crate) mod journal;
 pub(crate) mod layers;
-pub(crate) mod lost;
-mod memory;
 pub(crate) mod pace;
 pub(crate) mod registry;
 pub(crate) mod run_filters;
 pub(crate) mod runs;
 pub(crate) mod snapshot;
 pub(crate) mod sorted;
-pub(crate) mod stored;
+pub(crate) mod stored_table;
 #[cfg(test)]
 mod tests;

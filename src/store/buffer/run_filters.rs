@@ -12,7 +12,7 @@ use crate::store::collections::bloom::{BYTES_A_KEY, BloomKey};
 use crate::store::collections::ranges::first_word;
 use crate::store::error::StoreError;
 use crate::store::tree::node::CellValue;
-use crate::store::tree::range::Entries;
+use crate::store::tree::range::TreeCursor;
 use std::collections::HashMap;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -43,7 +43,7 @@ impl FilterCopy {
     /// Copies a run's filters. Returns None if they take more than `most` bytes, or a page cannot be read.
     fn read(pages: &TxnSnapshot, run: &SortedRun, most: u64) -> Option<FilterCopy> {
         let mut copy = FilterCopy::default();
-        let read = Entries::new(run.filters, Bound::Unbounded, Bound::Unbounded).visit(pages, |last, value| {
+        let read = TreeCursor::new(run.filters, Bound::Unbounded, Bound::Unbounded).visit(pages, |last, value| {
             // A filter without bits may have any key.
             copy.push(last, if let CellValue::Inline(bits) = value { bits } else { &[] });
             Ok(copy.memory() <= most)

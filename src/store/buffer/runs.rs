@@ -15,7 +15,7 @@ use crate::store::tree::Tree;
 use crate::store::tree::merge::{KeyChange, TreeEffects};
 use crate::store::tree::node::{self, CellValue, Damage};
 use crate::store::tree::pages::{PagesMut, ReadPages};
-use crate::store::tree::range::Entries;
+use crate::store::tree::range::TreeCursor;
 use crate::store::tree::union::{TreeUnion, UnionTree};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -147,7 +147,7 @@ fn insert_all(pages: &mut impl PagesMut, tree: Tree, inserts: &[KeyChange<'_>]) 
 /// Checks that all values are inline, that the filters have all keys, and that no key is both inserted and removed.
 pub(crate) fn check(pages: &impl ReadPages, run: &SortedRun) -> Result<(), StoreError> {
     for tree in run.key_trees() {
-        Entries::new(tree, Bound::Unbounded, Bound::Unbounded).visit(pages, |key, value| {
+        TreeCursor::new(tree, Bound::Unbounded, Bound::Unbounded).visit(pages, |key, value| {
             if matches!(value, CellValue::Overflow { .. }) {
                 return Err(LONG_VALUE.at(tree.root));
             }

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 const TABLE: Table<u32, &[u8]> = Table::new("table");
 const KEYS: u32 = 600;
 
-type Entries = BTreeMap<u32, Vec<u8>>;
+type TreeCursor = BTreeMap<u32, Vec<u8>>;
 
 fn options() -> Options {
     Options::default().page_size(4096).write_buffer_bytes(128 << 10)
@@ -45,7 +45,7 @@ fn call() -> impl Strategy<Value = TableCall> {
 }
 
 /// Reads a range from the ends that the bits of `ends` choose, with a seek now and then, and visits the rest.
-fn read(table: &ReadTable<u32, &'static [u8]>, model: &Entries, keys: std::ops::Range<u32>, mut ends: u64) {
+fn read(table: &ReadTable<u32, &'static [u8]>, model: &TreeCursor, keys: std::ops::Range<u32>, mut ends: u64) {
     let mut right: VecDeque<_> = model.range(keys.clone()).map(|(key, value)| (*key, value.clone())).collect();
     let mut range = table.range(keys.clone());
     while ends > 1 << 20 {
@@ -70,7 +70,7 @@ fn read(table: &ReadTable<u32, &'static [u8]>, model: &Entries, keys: std::ops::
 
 fn apply(
     table: &mut WriteTable<'_, u32, &'static [u8]>,
-    model: &mut Entries,
+    model: &mut TreeCursor,
     call: &TableCall,
     stamp: u8,
 ) -> Result<(), StoreError> {
@@ -109,7 +109,7 @@ fn apply(
     Ok(())
 }
 
-fn check(txn: &ReadTxn, model: &Entries) {
+fn check(txn: &ReadTxn, model: &TreeCursor) {
     let table = txn.table_or_empty(TABLE).unwrap();
     read(&table, model, 0..u32::MAX, txn.lsn().0.wrapping_mul(0x9E37_79B9_7F4A_7C15));
     assert_eq!(table.len().unwrap(), model.len() as u64);
@@ -118,7 +118,7 @@ fn check(txn: &ReadTxn, model: &Entries) {
     }
 }
 
-fn check_changes((old, before): &(ReadTxn, Entries), (new, after): &(ReadTxn, Entries)) {
+fn check_changes((old, before): &(ReadTxn, TreeCursor), (new, after): &(ReadTxn, TreeCursor)) {
     let found = new.changes(TABLE, old).unwrap().map(Result::unwrap).map(|change| {
         (change.key.value(), [change.old, change.new].map(|value| value.map(|value| value.value().to_vec())))
     });
@@ -139,7 +139,7 @@ proptest! {
         if with_runs {
             store.make_runs_eagerly();
         }
-        let mut states = vec![(store.read().unwrap(), Entries::new())];
+        let mut states = vec![(store.read().unwrap(), TreeCursor::new())];
         for (stamp, (calls, after)) in transactions.into_iter().enumerate() {
             let mut model = states[states.len() - 1].1.clone();
             let txn = store.write().unwrap();
@@ -180,7 +180,7 @@ fn another_process_reads_a_journal_of_many_pages_and_lists() {
     let options = Options::default().page_size(4096);
     let store = store_in(&dir, &options);
     let _held = store.inner.merger.hold();
-    let mut model = Entries::from([(0, vec![0])]);
+    let mut model = TreeCursor::from([(0, vec![0])]);
     for n in 0..17_000_u32 {
         drop(store.insert(TABLE, n % KEYS, &n.to_le_bytes()[..]).unwrap());
         model.insert(n % KEYS, n.to_le_bytes().to_vec());
@@ -210,7 +210,7 @@ fn each_earlier_state_has_its_own_version_of_a_key() {
 fn a_dropped_store_leaves_its_journal_and_a_closed_one_does_not() {
     let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
     let on_disk = || ReadTxn::of(Volume::open_read_only(dir.path(), &options()).unwrap().view()).unwrap();
-    let model = Entries::from([(0, vec![0]), (1, vec![1])]);
+    let model = TreeCursor::from([(0, vec![0]), (1, vec![1])]);
     let store = store_in(&dir, &options());
     store.insert(TABLE, 1, &[1][..]).unwrap().wait().unwrap();
     drop(store);
@@ -248,16 +248,16 @@ fn commit_and_close(store: Store) {
 const SMALL_CACHE: u64 = 256 << 10;
 
 /// A store with each 16th key below 32,000, which merges only when it is asked to.
-fn larger_than_its_cache(dir: &tempfile::TempDir) -> (Store, Entries) {
+fn larger_than_its_cache(dir: &tempfile::TempDir) -> (Store, TreeCursor) {
     let store = Store::create(dir.path(), &options().cache_bytes(SMALL_CACHE).write_buffer_bytes(8 << 20)).unwrap();
     crate::waits::until(|| !std::mem::replace(&mut store.inner.locks.lock_newest().has_merger, true));
-    let model: Entries = (0..2000).map(|n| (16 * n, vec![7; 420])).collect();
+    let model: TreeCursor = (0..2000).map(|n| (16 * n, vec![7; 420])).collect();
     store.load(TABLE, model.iter().map(|(key, value)| (key, &value[..]))).unwrap().wait().unwrap();
     (store, model)
 }
 
 /// Inserts or removes keys.
-fn change(store: &Store, model: &mut Entries, keys: impl Iterator<Item = (u32, bool)>) {
+fn change(store: &Store, model: &mut TreeCursor, keys: impl Iterator<Item = (u32, bool)>) {
     let txn = store.write().unwrap();
     for (key, is_insert) in keys {
         if is_insert {
@@ -277,7 +277,7 @@ fn filters_give_every_state_its_count_also_within_a_merge_and_after_a_rewind() {
     let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
     let (store, mut model) = larger_than_its_cache(&dir);
     let len = |txn: &ReadTxn| txn.table(TABLE).unwrap().len().unwrap() as usize;
-    let mut kept = Entries::new();
+    let mut kept = TreeCursor::new();
     for round in 1..30_u32 {
         let before = (store.read().unwrap(), model.len());
         let keys = (0..150).map(|n| crc32fast::hash(&(round * 1000 + n).to_le_bytes()));
@@ -310,7 +310,7 @@ fn an_idle_store_merges_and_ends_its_thread() {
         !store.read().unwrap().has_unfreed_pages().unwrap() && !store.inner.locks.lock_newest().has_merger
     });
     assert!(!store.inner.merger.merge_some(Lsn::MAX).unwrap());
-    check(&store.read().unwrap(), &Entries::from([(0, vec![1]), (1, vec![1])]));
+    check(&store.read().unwrap(), &TreeCursor::from([(0, vec![1]), (1, vec![1])]));
 }
 
 #[test]

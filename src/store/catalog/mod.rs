@@ -23,7 +23,7 @@ use crate::store::tree::blocks::{Blocks, Detached};
 use crate::store::tree::diff::{Diff, KeySpan};
 use crate::store::tree::node::{self, CellValue, Damage};
 use crate::store::tree::pages::{PagesMut, ReadPages, is_zero};
-use crate::store::tree::range::Entries;
+use crate::store::tree::range::TreeCursor;
 use crate::store::tree::{Stored, Tree, check};
 use crate::store::types::{DecodeError, decode_key, decode_value, own_key, own_prefix, own_value, prefix_end};
 use std::collections::BTreeSet;
@@ -297,13 +297,13 @@ impl Catalog {
     }
 
     /// The entries of one kind, in order of their keys.
-    fn entries(&self, kind: u8) -> Entries {
+    fn entries(&self, kind: u8) -> TreeCursor {
         self.with_prefix(own_prefix::<(u8,)>(&(kind,)))
     }
 
-    fn with_prefix(&self, from: Vec<u8>) -> Entries {
+    fn with_prefix(&self, from: Vec<u8>) -> TreeCursor {
         let to = prefix_end(from.clone());
-        Entries::new(self.tree, Bound::Included(&from), to.as_deref().map_or(Bound::Unbounded, Bound::Excluded))
+        TreeCursor::new(self.tree, Bound::Included(&from), to.as_deref().map_or(Bound::Unbounded, Bound::Excluded))
     }
 
     pub fn table(&self, pages: &impl ReadPages, name: &str) -> Result<Option<TableEntry>, StoreError> {

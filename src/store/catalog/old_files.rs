@@ -105,9 +105,9 @@ fn chain_of(name: &str, page_size: usize) -> usize {
 }
 
 /// A directory page: the next one of its chain, and its entries.
-type Directory = (Option<PageId>, Vec<(String, OldFile)>);
+type DirectoryPage = (Option<PageId>, Vec<(String, OldFile)>);
 
-fn directory(pages: &impl ReadPages, page: PageId) -> Result<Directory, StoreError> {
+fn directory(pages: &impl ReadPages, page: PageId) -> Result<DirectoryPage, StoreError> {
     let bytes = read(pages, page, DIRECTORY)?;
     let damaged = || damaged(page);
     let mut rest = bytes.get(ITEMS_AT..number(&bytes, USED_AT) as usize).ok_or_else(damaged)?;

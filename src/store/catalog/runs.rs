@@ -6,7 +6,7 @@ use crate::store::error::StoreError;
 use crate::store::tree::Tree;
 use crate::store::tree::node::Damage;
 use crate::store::tree::pages::{PagesMut, ReadPages};
-use crate::store::tree::range::Entries;
+use crate::store::tree::range::TreeCursor;
 use crate::store::types::{decode_key, decode_value, own_key, own_prefix, own_value};
 
 /// The highest level of a run.
@@ -86,7 +86,7 @@ impl Catalog {
         self.decode_runs(pages, self.entries(RUN))
     }
 
-    fn decode_runs(&self, pages: &impl ReadPages, mut found: Entries) -> Result<Vec<SortedRun>, StoreError> {
+    fn decode_runs(&self, pages: &impl ReadPages, mut found: TreeCursor) -> Result<Vec<SortedRun>, StoreError> {
         let mut all = Vec::new();
         while let Some((key, value)) = found.next(pages)? {
             all.push(self.decode_run(&key, &self.inline(value)?)?);

@@ -13,16 +13,16 @@ const RANGES_A_SEARCH: usize = 8;
 
 /// The exclusive end of a range.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum End {
+enum UpperBound {
     Key(Arc<[u8]>),
     Open,
 }
 
-impl End {
+impl UpperBound {
     fn key(&self) -> Option<&[u8]> {
         match self {
-            End::Key(end) => Some(end),
-            End::Open => None,
+            UpperBound::Key(end) => Some(end),
+            UpperBound::Open => None,
         }
     }
 
@@ -31,19 +31,19 @@ impl End {
     }
 }
 
-type Link = Option<Box<Node>>;
+type IntervalLink = Option<Box<IntervalNode>>;
 
-struct Node {
+struct IntervalNode {
     from: Vec<u8>,
     number: u64,
-    to: End,
+    to: UpperBound,
     /// The highest range end in this node's subtree.
-    reach: End,
-    left: Link,
-    right: Link,
+    reach: UpperBound,
+    left: IntervalLink,
+    right: IntervalLink,
 }
 
-impl Node {
+impl IntervalNode {
     fn order(&self) -> (&[u8], u64) {
         (&self.from, self.number)
     }
@@ -54,7 +54,7 @@ impl Node {
     }
 
     /// Recomputes the node's `reach` after its children have changed.
-    fn updated(mut self: Box<Node>) -> Link {
+    fn updated(mut self: Box<IntervalNode>) -> IntervalLink {
         let below = self.left.iter().chain(&self.right).map(|child| &child.reach);
         self.reach = below.fold(&self.to, Ord::max).clone();
         Some(self)
@@ -62,7 +62,7 @@ impl Node {
 }
 
 /// Splits a tree into the nodes that sort before `at`, and the rest.
-fn split(link: Link, at: (&[u8], u64)) -> (Link, Link) {
+fn split(link: IntervalLink, at: (&[u8], u64)) -> (IntervalLink, IntervalLink) {
     let Some(mut node) = link else { return (None, None) };
     if node.order() < at {
         let (low, high) = split(node.right.take(), at);
@@ -76,7 +76,7 @@ fn split(link: Link, at: (&[u8], u64)) -> (Link, Link) {
 }
 
 /// Joins two trees. All nodes of `low` must sort before those of `high`.
-fn join(low: Link, high: Link) -> Link {
+fn join(low: IntervalLink, high: IntervalLink) -> IntervalLink {
     match (low, high) {
         (Some(mut low), Some(high)) if low.priority() > high.priority() => {
             low.right = join(low.right.take(), Some(high));
@@ -91,7 +91,7 @@ fn join(low: Link, high: Link) -> Link {
 }
 
 /// Appends a tree's ranges to `ranges`, in order.
-fn list<'n>(link: &'n Link, ranges: &mut Vec<(&'n [u8], Option<&'n [u8]>)>) {
+fn list<'n>(link: &'n IntervalLink, ranges: &mut Vec<(&'n [u8], Option<&'n [u8]>)>) {
     let Some(node) = link else { return };
     list(&node.left, ranges);
     ranges.push((&node.from, node.to.key()));
@@ -101,7 +101,7 @@ fn list<'n>(link: &'n Link, ranges: &mut Vec<(&'n [u8], Option<&'n [u8]>)>) {
 /// An interval tree of key ranges. Each operation takes logarithmic time on average.
 #[derive(Default)]
 pub(crate) struct RangeIndex {
-    root: Link,
+    root: IntervalLink,
     len: usize,
     /// A filter that covers all ranges, and perhaps some that were removed.
     filter: Option<RangeFilter>,
@@ -116,9 +116,9 @@ impl RangeIndex {
             self.filter = None;
         }
         self.len += 1;
-        let to = to.map_or(End::Open, |to| End::Key(to.into()));
+        let to = to.map_or(UpperBound::Open, |to| UpperBound::Key(to.into()));
         let (low, high) = split(self.root.take(), (&from, number));
-        let node = Node { from, number, reach: to.clone(), to, left: None, right: None };
+        let node = IntervalNode { from, number, reach: to.clone(), to, left: None, right: None };
         self.root = join(join(low, Some(Box::new(node))), high);
     }
 
@@ -147,7 +147,7 @@ impl RangeIndex {
     }
 
     fn search(&self, key: &[u8]) -> Option<u64> {
-        let reaches = |link: &Link| link.as_ref().is_some_and(|node| node.reach.is_above(key));
+        let reaches = |link: &IntervalLink| link.as_ref().is_some_and(|node| node.reach.is_above(key));
         if !reaches(&self.root) {
             return None;
         }
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn ranges_that_come_in_order_make_a_low_tree() {
-        fn height(link: &Link) -> usize {
+        fn height(link: &IntervalLink) -> usize {
             link.as_ref().map_or(0, |node| 1 + height(&node.left).max(height(&node.right)))
         }
         let mut index = RangeIndex::default();

@@ -10,7 +10,7 @@ use std::sync::Arc;
 /// A node with this many entries is split. Nodes are never merged, only removed when they are empty.
 const FULL: usize = if cfg!(test) { 4 } else { 32 };
 
-type Pair<V> = (Vec<u8>, V);
+type MapEntry<V> = (Vec<u8>, V);
 
 /// A copy-on-write B+ tree.
 #[derive(Clone, Debug)]
@@ -22,23 +22,23 @@ pub(crate) struct SharedMap<V> {
 /// A node of a `SharedMap`. No node is empty.
 #[derive(Clone, Debug)]
 enum MapNode<V> {
-    Leaf(Vec<Pair<V>>),
+    Leaf(Vec<MapEntry<V>>),
     /// Each child is paired with its lowest possible key. The first child's key is not used.
-    Branch(Vec<Pair<Arc<MapNode<V>>>>),
+    Branch(Vec<MapEntry<Arc<MapNode<V>>>>),
 }
 
 /// The index of the child in which the predicate `low` turns from true to false.
-fn child_at<C>(children: &[Pair<C>], low: impl Fn(&[u8]) -> bool) -> usize {
+fn child_at<C>(children: &[MapEntry<C>], low: impl Fn(&[u8]) -> bool) -> usize {
     children[1..].partition_point(|(first, _)| low(first))
 }
 
-fn search<V>(entries: &[Pair<V>], key: &[u8]) -> Result<usize, usize> {
+fn search<V>(entries: &[MapEntry<V>], key: &[u8]) -> Result<usize, usize> {
     entries.binary_search_by(|(own, _)| own[..].cmp(key))
 }
 
 impl<V> MapNode<V> {
     /// The first entry for which `low` is false, and the entries after it in its leaf.
-    fn above(&self, low: &impl Fn(&[u8]) -> bool) -> Option<&[Pair<V>]> {
+    fn above(&self, low: &impl Fn(&[u8]) -> bool) -> Option<&[MapEntry<V>]> {
         match self {
             MapNode::Leaf(entries) => {
                 Some(&entries[entries.partition_point(|(key, _)| low(key))..]).filter(|rest| !rest.is_empty())
@@ -50,7 +50,7 @@ impl<V> MapNode<V> {
     }
 
     /// The last entry for which `low` is true, and the entries before it in its leaf.
-    fn below(&self, low: &impl Fn(&[u8]) -> bool) -> Option<&[Pair<V>]> {
+    fn below(&self, low: &impl Fn(&[u8]) -> bool) -> Option<&[MapEntry<V>]> {
         match self {
             MapNode::Leaf(entries) => {
                 Some(&entries[..entries.partition_point(|(key, _)| low(key))]).filter(|rest| !rest.is_empty())
@@ -69,7 +69,7 @@ impl<V> MapNode<V> {
     }
 
     /// If the node is full, splits off its upper half and returns that with its first key.
-    fn split(&mut self) -> Option<Pair<Arc<MapNode<V>>>> {
+    fn split(&mut self) -> Option<MapEntry<Arc<MapNode<V>>>> {
         match self {
             _ if self.len() < FULL => None,
             MapNode::Leaf(entries) => {
@@ -84,7 +84,11 @@ impl<V> MapNode<V> {
 
 impl<V: Clone> MapNode<V> {
     /// Inserts an entry, and returns whether its key is new. The node may be full afterwards.
-    fn insert<E>(&mut self, new: Pair<V>, allow: impl FnOnce(&[u8], Option<&V>) -> Result<(), E>) -> Result<bool, E> {
+    fn insert<E>(
+        &mut self,
+        new: MapEntry<V>,
+        allow: impl FnOnce(&[u8], Option<&V>) -> Result<(), E>,
+    ) -> Result<bool, E> {
         match self {
             MapNode::Leaf(entries) => {
                 let place = search(entries, &new.0);
@@ -219,8 +223,8 @@ pub(crate) struct MapEntries<'m, V>(Option<LeafEnds<'m, V>>);
 /// The two ends of an iteration: `front` starts with the first remaining entry, and `back` ends with the last.
 struct LeafEnds<'m, V> {
     root: &'m MapNode<V>,
-    front: &'m [Pair<V>],
-    back: &'m [Pair<V>],
+    front: &'m [MapEntry<V>],
+    back: &'m [MapEntry<V>],
 }
 
 impl<'m, V> Iterator for MapEntries<'m, V> {

@@ -9,7 +9,7 @@ use crate::store::catalog::journals::JournalSize;
 use crate::store::collections::written_keys::WrittenKeys;
 use crate::store::commit::conflicts::OpenTxn;
 use crate::store::commit::write_set::WriteSet;
-use crate::store::commit::{CommitStep, Committer};
+use crate::store::commit::{CommitStep, StoreCommitter};
 use crate::store::error::{StoreError, check_types};
 use crate::store::locks::journals::Admission;
 use crate::store::locks::state::CommitState;
@@ -28,7 +28,7 @@ struct JournalCommit<'c> {
     txn: Option<&'c OpenTxn>,
 }
 
-impl Committer {
+impl StoreCommitter {
     /// Commits one entry directly to a journal. Returns None if that is not possible, and the caller must use a
     /// transaction.
     pub fn commit_entry<K: Key, V: Value>(

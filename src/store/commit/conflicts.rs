@@ -5,7 +5,7 @@ use crate::base::locks::{Mutex, MutexGuard};
 use crate::base::lsn::Lsn;
 use crate::engine::disk::opener::Opener;
 use crate::store::collections::written_keys::WrittenKeys;
-use crate::store::commit::recent::Recent;
+use crate::store::commit::last_changes::LastChanges;
 use crate::store::transaction::reads::KeysRead;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ struct CommitHistory {
     open_count: usize,
     commits: VecDeque<(Lsn, WrittenKeys)>,
     memory: u64,
-    forgotten: Recent,
+    forgotten: LastChanges,
 }
 
 /// Registers an open transaction. Later commits are remembered until it is dropped.

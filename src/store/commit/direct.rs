@@ -11,7 +11,7 @@ use crate::store::catalog::{Catalog, is_users};
 use crate::store::collections::ranges::ALL_KEYS;
 use crate::store::collections::written_keys::WrittenKeys;
 use crate::store::commit::write_set::WriteSet;
-use crate::store::commit::{CommitStep, Committer, HIDING_MAX};
+use crate::store::commit::{CommitStep, HIDING_MAX, StoreCommitter};
 use crate::store::error::StoreError;
 use crate::store::locks::state::{CommitState, LongCommit};
 use crate::store::locks::turns::{HeldTurn, TableScope, TurnKind};
@@ -43,7 +43,7 @@ pub(crate) fn check_versions(mtr: &Mtr, seen: &BTreeMap<PageId, Lsn>) -> Result<
     mtr.commit().map(drop).map_err(of_commit)
 }
 
-impl Committer {
+impl StoreCommitter {
     /// Appends the changes that `change` makes to the contents of files, if the pages in `seen` still have these versions.
     /// `change` may be called several times. The write to the disks begins with [`Commit::send`], with a later commit, with a
     /// wait, or after 20 ms.

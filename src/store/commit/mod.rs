@@ -1,7 +1,7 @@
 //! Commits: each is checked for conflicts, and then goes to a journal or directly to the trees.
 //!
 //! Transactions are optimistic. Each reads from a view, records the keys and ranges that it reads, and buffers its
-//! changes. The result is a `WriteSet`, which `Committer::commit` processes in these steps:
+//! changes. The result is a `WriteSet`, which `StoreCommitter::commit` processes in these steps:
 //!
 //! 1. **Lock.** Take the commit lock, after the tree lock for a direct commit. If another transaction has reserved one
 //!    of the tables, queue behind it and start over.
@@ -30,7 +30,7 @@ mod apply;
 mod buffered;
 pub(crate) mod conflicts;
 pub(crate) mod direct;
-mod recent;
+mod last_changes;
 mod removal;
 pub(crate) mod retries;
 pub(crate) mod write_set;
@@ -38,12 +38,12 @@ pub(crate) mod write_set;
 use crate::store::background::debt::DebtPayer;
 use crate::store::background::free::Freeing;
 use crate::store::background::merger::{MergeDepth, Merger};
-use crate::store::background::shrink::Shrinker;
+use crate::store::background::shrink_leaves::Shrinker;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::commit::conflicts::Conflicts;
 use crate::store::commit::write_set::{WriteSet, reads_of};
 use crate::store::error::StoreError;
-use crate::store::locks::Locks;
+use crate::store::locks::StoreLocks;
 use crate::store::locks::state::CommitState;
 use crate::store::locks::turns::{HeldTurn, TurnKind};
 use crate::store::transaction::staged::Stager;
@@ -62,9 +62,9 @@ const MERGES_MAX: (usize, Duration) = (4, Duration::from_secs(60));
 const TRIES_IN_VAIN: usize = 8;
 
 /// Makes the commits of transactions and of files.
-pub(crate) struct Committer {
+pub(crate) struct StoreCommitter {
     volume: Volume,
-    locks: Arc<Locks>,
+    locks: Arc<StoreLocks>,
     freeing: Arc<Freeing>,
     merger: Arc<Merger>,
     shrinker: Arc<Shrinker>,
@@ -92,12 +92,12 @@ enum CommitStep {
 /// Bounds the retries of a commit on a full volume. Otherwise it could retry forever: a failed attempt may leave staged
 /// pages, and freeing them looks like progress.
 #[derive(Default)]
-struct SpaceTries {
+struct SpaceRetries {
     lowest_fill: Option<i64>,
     in_vain: usize,
 }
 
-impl SpaceTries {
+impl SpaceRetries {
     /// Returns whether to retry. `fill` is the current [`Shrinker::fill`].
     fn go_on(&mut self, fill: i64) -> bool {
         if self.lowest_fill.is_none_or(|lowest| fill < lowest) {
@@ -109,17 +109,17 @@ impl SpaceTries {
     }
 }
 
-impl Committer {
+impl StoreCommitter {
     pub fn new(
         volume: Volume,
-        locks: Arc<Locks>,
+        locks: Arc<StoreLocks>,
         freeing: Arc<Freeing>,
         merger: Arc<Merger>,
         shrinker: Arc<Shrinker>,
         stager: Arc<Stager>,
         payer: Arc<DebtPayer>,
-    ) -> Committer {
-        Committer {
+    ) -> StoreCommitter {
+        StoreCommitter {
             volume,
             locks,
             freeing,
@@ -142,7 +142,7 @@ impl Committer {
         let mut entries = set.as_entries(self.volume.page_size(), self.commit_max());
         let mut merges = 0;
         let mut reserved = None;
-        let mut tries = SpaceTries::default();
+        let mut tries = SpaceRetries::default();
         loop {
             let steps = self.freeing.steps();
             let own = reserved.as_ref().or(turn.as_ref());
@@ -198,7 +198,7 @@ impl Committer {
                         return Err(removal::refuse_removal(&self.volume));
                     }
                     self.merger.note_removal();
-                    tries = SpaceTries::default();
+                    tries = SpaceRetries::default();
                 }
                 Err(e) => return Err(unless_rewound(e, &set.mtr)),
             }

@@ -1,17 +1,17 @@
 //! Commits that remove keys from a full volume. They go to a journal, where a key takes the fewest bytes, and get the reserve for
-//! that. The [`Shrinker`](crate::store::background::shrink::Shrinker) gives the space back.
+//! that. The [`Shrinker`](crate::store::background::shrink_leaves::Shrinker) gives the space back.
 
 use crate::engine::writer::append::content::ReserveUse;
 use crate::engine::writer::cleaner::rewrite::LogHolder;
 use crate::store::buffer::journal::{JournalBatch, JournalEntry};
 use crate::store::buffer::pace::COMMIT_MAX;
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::buffer::stored::StoredTable;
+use crate::store::buffer::stored_table::StoredTable;
 use crate::store::catalog::TreeEntry;
 use crate::store::collections::written_keys::WrittenKeys;
 use crate::store::commit::direct::check_versions;
 use crate::store::commit::write_set::WriteSet;
-use crate::store::commit::{CommitStep, Committer};
+use crate::store::commit::{CommitStep, StoreCommitter};
 use crate::store::error::StoreError;
 use crate::store::locks::state::CommitState;
 use crate::store::locks::turns::HeldTurn;
@@ -20,7 +20,7 @@ use crate::volume::Volume;
 use crate::volume::mtr::Mtr;
 use std::collections::BTreeMap;
 
-impl Committer {
+impl StoreCommitter {
     /// Retries a [removal](WriteSet::is_removal) with the reserve, after it was refused with the error `full`. Returns
     /// that error if no journal can hold the removal.
     pub(super) fn try_reserve(

@@ -7,7 +7,7 @@ use crate::store::buffer::cursor::BufferCursor;
 use crate::store::buffer::journal::{JournalBatch, JournalEntry, JournalKind};
 use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::buffer::stored::{StoredTable, value_of};
+use crate::store::buffer::stored_table::{StoredTable, value_of};
 use crate::store::catalog::files::{self, CONTENTS};
 use crate::store::catalog::journals::JournalSize;
 use crate::store::catalog::{Catalog, Part, TableEntry, is_users};
@@ -43,7 +43,7 @@ const LIST_OF_TABLES: &str = "\0";
 pub(crate) struct OpenedTable {
     /// The name's catalog entry when the transaction began.
     pub before: Option<TableEntry>,
-    pub now: Now,
+    pub now: CurrentTable,
     /// The keys that were read from the table that had this name.
     pub reads: Arc<TableReads>,
     /// Whether the transaction removed or renamed the table, or asked whether it exists. If so, the entry must stay
@@ -53,7 +53,7 @@ pub(crate) struct OpenedTable {
 
 /// A table within the transaction.
 #[expect(clippy::large_enum_variant, reason = "nearly all are the large one")]
-pub(crate) enum Now {
+pub(crate) enum CurrentTable {
     Missing,
     /// An open handle holds the table and its changes.
     Open,
@@ -64,15 +64,15 @@ pub(crate) enum Now {
 impl OpenedTable {
     pub fn is_unchanged(&self) -> bool {
         match &self.now {
-            Now::Missing => self.before.is_none(),
-            Now::Changed(entry, _, changes) => changes.is_empty() && entry.is_some() && *entry == self.before,
-            Now::Open => false,
+            CurrentTable::Missing => self.before.is_none(),
+            CurrentTable::Changed(entry, _, changes) => changes.is_empty() && entry.is_some() && *entry == self.before,
+            CurrentTable::Open => false,
         }
     }
 
     /// Whether the commit creates the table.
     fn is_made(&self) -> bool {
-        matches!(self.now, Now::Changed(None, ..))
+        matches!(self.now, CurrentTable::Changed(None, ..))
     }
 
     /// Whether the commit makes the table's name refer to another tree, or to none.
@@ -83,7 +83,7 @@ impl OpenedTable {
     /// The table that currently has the name, with its changes. None if there is none, or the commit creates it.
     fn stored(&self) -> Option<(&TableEntry, &TableChanges)> {
         match &self.now {
-            Now::Changed(Some(entry), _, changes) => Some((entry, changes)),
+            CurrentTable::Changed(Some(entry), _, changes) => Some((entry, changes)),
             _ => None,
         }
     }
@@ -104,7 +104,9 @@ impl OpenedTable {
         if self.before.as_ref() == newest {
             return true;
         }
-        let (Some(newest), Now::Changed(entry, types, changes)) = (newest, &mut self.now) else { return false };
+        let (Some(newest), CurrentTable::Changed(entry, types, changes)) = (newest, &mut self.now) else {
+            return false;
+        };
         let is_same =
             self.before.as_ref().is_none_or(|before| before.number == newest.number) && *types == newest.types;
         if self.is_fixed || changes.loaded.is_some() || !is_same {
@@ -178,7 +180,7 @@ impl WriteSet {
     /// The number of keys and ranges that the commit writes.
     pub fn len(&self) -> usize {
         let lens = self.tables.values().map(|table| match &table.now {
-            Now::Changed(_, _, changes) => changes.len(),
+            CurrentTable::Changed(_, _, changes) => changes.len(),
             _ => 0,
         });
         lens.sum()
@@ -262,7 +264,7 @@ impl WriteSet {
     pub fn add_again(&mut self, pages: &TxnSnapshot, layers: &BufferLayers) -> Result<(), StoreError> {
         seeded_bug!(StaleSum: return Ok(()));
         for (name, table) in &mut self.tables {
-            let Now::Changed(Some(entry), _, changes) = &mut table.now else { continue };
+            let CurrentTable::Changed(Some(entry), _, changes) = &mut table.now else { continue };
             changes.add_again(|key, addition| {
                 let old = match layers.find(entry.number, key) {
                     Some(buffered) => value_of(buffered),
@@ -333,7 +335,7 @@ impl WriteSet {
                     written.add_range(entry.number, ALL_KEYS);
                 }
             }
-            let Now::Changed(_, _, changes) = &table.now else { continue };
+            let CurrentTable::Changed(_, _, changes) = &table.now else { continue };
             let Some(number) = entry.map(|entry| entry.number).or_else(|| made.get(name).copied()) else { continue };
             for (from, to) in changes.removed().iter() {
                 written.add_range(number, (from.clone(), to.clone()));
@@ -352,14 +354,14 @@ impl WriteSet {
         let mut trees = ChangedTrees::new();
         for (name, table) in self.tables.iter().filter(|(_, table)| !table.is_unchanged()) {
             let (entry, changes) = match &table.now {
-                Now::Missing => continue,
-                Now::Open => return Err(StoreError::TableIsOpen(name.clone())),
-                Now::Changed(None, types, changes) => {
+                CurrentTable::Missing => continue,
+                CurrentTable::Open => return Err(StoreError::TableIsOpen(name.clone())),
+                CurrentTable::Changed(None, types, changes) => {
                     let entry = catalog.make_table(edit, name, types.clone())?;
                     made.insert(name.clone(), entry.number);
                     (entry, changes)
                 }
-                Now::Changed(Some(entry), _, changes) => {
+                CurrentTable::Changed(Some(entry), _, changes) => {
                     if table.before.as_ref() != Some(entry) {
                         catalog.set_table(edit, name, entry)?;
                     }

@@ -17,16 +17,16 @@ use crate::volume::Volume;
 use crate::volume::mtr::Mtr;
 use std::sync::Arc;
 
-pub(crate) struct Locks {
+pub(crate) struct StoreLocks {
     volume: Volume,
     trees: Mutex<()>,
     commits: Mutex<CommitState>,
     pub turns: Arc<Turns>,
 }
 
-impl Locks {
-    pub fn new(volume: Volume) -> Locks {
-        Locks { volume, trees: Mutex::default(), commits: Mutex::default(), turns: Arc::default() }
+impl StoreLocks {
+    pub fn new(volume: Volume) -> StoreLocks {
+        StoreLocks { volume, trees: Mutex::default(), commits: Mutex::default(), turns: Arc::default() }
     }
 
     /// Fails in a forked child, where a lock may be held forever.

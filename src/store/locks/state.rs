@@ -13,7 +13,7 @@ use std::sync::Weak;
 /// The maximum number of tables whose catalog entries are cached.
 const TABLES_MAX: usize = 4096;
 
-pub(crate) struct KnownTable {
+pub(crate) struct CachedTable {
     pub entry: TableEntry,
     /// Whether the catalog has a tree entry, by which a merge finds the table. The first commit to a format 2 table
     /// adds it.
@@ -35,7 +35,7 @@ pub(crate) struct CommitState {
     /// The number of rewinds when the cached data was read.
     timeline: u64,
     catalog: Option<Catalog>,
-    tables: HashMap<String, KnownTable, foldhash::fast::RandomState>,
+    tables: HashMap<String, CachedTable, foldhash::fast::RandomState>,
     /// The journals. None until a commit to a user table, or the merge, needs them.
     pub journals: Option<Journals>,
     /// Whether the merge thread is running.
@@ -62,7 +62,7 @@ impl CommitState {
         Ok(self.catalog)
     }
 
-    pub fn table(&mut self, volume: &Volume, name: &str) -> Result<Option<&KnownTable>, StoreError> {
+    pub fn table(&mut self, volume: &Volume, name: &str) -> Result<Option<&CachedTable>, StoreError> {
         if !self.tables.contains_key(name) {
             let Some(catalog) = self.catalog(volume)? else { return Ok(None) };
             // Read from a view, because a merge may change the catalog meanwhile.
@@ -72,7 +72,7 @@ impl CommitState {
             if self.tables.len() == TABLES_MAX {
                 self.tables.clear();
             }
-            self.tables.insert(name.into(), KnownTable { entry, can_be_buffered });
+            self.tables.insert(name.into(), CachedTable { entry, can_be_buffered });
         }
         Ok(self.tables.get(name))
     }

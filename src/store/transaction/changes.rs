@@ -35,12 +35,12 @@ pub(crate) struct TableChanges {
     pub loaded_keys: Option<ByteRange>,
     /// Records the keys that are read from the table. None if no other transaction can change it.
     pub reads: Option<Arc<TableReads>>,
-    learned: Learned,
+    facts: CachedFacts,
 }
 
 /// A cache of facts about the changed table that are expensive to compute.
 #[derive(Default)]
-struct Learned(Mutex<TableFacts>);
+struct CachedFacts(Mutex<TableFacts>);
 
 #[derive(Clone, Default)]
 struct TableFacts {
@@ -49,9 +49,9 @@ struct TableFacts {
     gaps: RangeSet,
 }
 
-impl Clone for Learned {
-    fn clone(&self) -> Learned {
-        Learned(Mutex::new(self.0.lock().clone()))
+impl Clone for CachedFacts {
+    fn clone(&self) -> CachedFacts {
+        CachedFacts(Mutex::new(self.0.lock().clone()))
     }
 }
 
@@ -130,10 +130,10 @@ impl TableChanges {
             let growth = (size(key, None) + len) as isize - old as isize;
             take_memory(growth)?;
             self.bytes = self.bytes.saturating_add_signed(growth);
-            let learned = self.learned.0.get_mut();
-            learned.len = None;
+            let facts = self.facts.0.get_mut();
+            facts.len = None;
             if has_value {
-                learned.gaps.remove(key);
+                facts.gaps.remove(key);
             }
             self.added.remove(key);
             Ok(())
@@ -163,7 +163,7 @@ impl TableChanges {
     pub fn remove_range(&mut self, range: &ByteRange) {
         self.bytes = self.bytes.saturating_add_signed(self.range_growth(range));
         self.removed.insert(range);
-        self.learned.0.get_mut().len = None;
+        self.facts.0.get_mut().len = None;
         let keys: Vec<Vec<u8>> = self.written(range).map(|(key, _)| key.clone()).collect();
         for key in keys {
             self.written.remove(&key);
@@ -183,21 +183,21 @@ impl TableChanges {
 
     /// The cached number of entries after the changes, if it is still valid.
     pub fn known_len(&self) -> Option<u64> {
-        self.learned.0.lock().len
+        self.facts.0.lock().len
     }
 
     pub fn note_len(&self, len: u64) {
-        self.learned.0.lock().len = Some(len);
+        self.facts.0.lock().len = Some(len);
     }
 
     /// Records that a range has no entries after the changes.
     pub fn note_gap(&self, range: &ByteRange) {
-        self.learned.0.lock().gaps.insert(range);
+        self.facts.0.lock().gaps.insert(range);
     }
 
     /// A range known to be empty that covers one end of `range`.
     pub fn gap_at_end_of(&self, end: RangeEnd, range: &ByteRange) -> Option<ByteRange> {
-        self.learned.0.lock().gaps.at_end_of(end, range).map(|(from, to)| (from.clone(), to.clone()))
+        self.facts.0.lock().gaps.at_end_of(end, range).map(|(from, to)| (from.clone(), to.clone()))
     }
 }
 

@@ -6,7 +6,7 @@ use crate::store::buffer::journal::JournalKind;
 use crate::store::buffer::registry::BufferRegistry;
 use crate::store::buffer::runs;
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::buffer::stored::StoredTable;
+use crate::store::buffer::stored_table::StoredTable;
 use crate::store::catalog::count::without_unfreed;
 use crate::store::collections::ranges::{self, ALL_KEYS, ByteRange, RangeEnd};
 use crate::store::collections::small_bytes::SmallBytes;
@@ -15,7 +15,7 @@ use crate::store::transaction::changes::TableChanges;
 use crate::store::tree::Tree;
 use crate::store::tree::merge::{LeafPath, count_in_leaf};
 use crate::store::tree::pages::ReadPages;
-use crate::store::tree::range::Entries;
+use crate::store::tree::range::TreeCursor;
 
 /// A lookup in a tree takes about as long as skipping this many buffered entries.
 const LOOKUP_COST: u64 = 8;
@@ -40,7 +40,7 @@ fn of_tree(pages: &TxnSnapshot, table: StoredTable) -> Result<u64, StoreError> {
 
 fn of_leaves(pages: &TxnSnapshot, tree: Tree, keys: &ByteRange) -> Result<u64, StoreError> {
     let (from, to) = ranges::bounds(keys);
-    Entries::new(tree, from, to).count(pages)
+    TreeCursor::new(tree, from, to).count(pages)
 }
 
 /// The net number of entries that the write buffer and the sorted runs add to the tree in a range. Returns None if

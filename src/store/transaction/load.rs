@@ -7,15 +7,15 @@
 use crate::base::lsn::PageId;
 use crate::store::catalog::Part;
 use crate::store::error::StoreError;
-use crate::store::transaction::scratch::{BLOCK, RunReader, RunWriter, Scratch, SpilledRun};
+use crate::store::transaction::scratch::{BLOCK, LoadScratch, RunReader, RunWriter, SpilledRun};
 use crate::store::transaction::staged::{PART, StagedPages};
 use crate::store::tree::batch::EntryBatch;
 use crate::store::tree::blocks::Blocks;
-use crate::store::tree::build::Builder;
+use crate::store::tree::builder::Builder;
 use crate::store::tree::edit::Edit;
 use crate::store::tree::node::CellValue;
 use crate::store::tree::pages::{PagesMut, ReadPages};
-use crate::store::tree::range::Entries;
+use crate::store::tree::range::TreeCursor;
 use crate::store::tree::{Tree, node};
 use crate::volume::Volume;
 use std::cmp::Reverse;
@@ -44,7 +44,7 @@ pub(crate) struct Load<'d> {
     ordered: Option<Builder>,
     /// The highest key in `ordered`.
     last: Option<Vec<u8>>,
-    scratch: Option<Scratch>,
+    scratch: Option<LoadScratch>,
     /// The later batches, oldest first.
     runs: Vec<SpilledRun>,
     /// Temporary parts and replaced values, which the commit must free.
@@ -150,7 +150,7 @@ impl<'d> Load<'d> {
     fn spill(&mut self) -> Result<(), StoreError> {
         let scratch = match &mut self.scratch {
             Some(scratch) => scratch,
-            none => none.insert(Scratch::new(&self.volume)?),
+            none => none.insert(LoadScratch::new(&self.volume)?),
         };
         let mut run = RunWriter::new(scratch);
         for (key, value) in self.batch.iter() {
@@ -187,12 +187,12 @@ impl<'d> Load<'d> {
         let pages = newest();
         let batch = std::mem::take(&mut self.batch);
         let trees = old.into_iter().chain(ordered.map(|(tree, _)| (tree, &pages)));
-        let mut sources: Vec<_> = trees.map(|(tree, pages)| Source::of_tree(tree, pages)).collect();
+        let mut sources: Vec<_> = trees.map(|(tree, pages)| LoadSource::of_tree(tree, pages)).collect();
         for run in std::mem::take(&mut self.runs) {
             sources.push(self.source_of(run, &pages));
         }
-        sources.push(Source::Batch(Box::new(batch.iter())));
-        let mut merge = Merge::new(sources, old.is_some(), self.staged.page_size(), self.scratch.as_mut())?;
+        sources.push(LoadSource::Batch(Box::new(batch.iter())));
+        let mut merge = LoadMerge::new(sources, old.is_some(), self.staged.page_size(), self.scratch.as_mut())?;
         let mut builder = begin_tree(self.staged, self.table)?;
         while merge.first().is_some() {
             self.staged.make(|edit| {
@@ -216,12 +216,12 @@ impl<'d> Load<'d> {
         Ok((self.staged.make(|edit| builder.finish(edit))?, entries))
     }
 
-    fn source_of<'p, P>(&mut self, run: SpilledRun, pages: &'p P) -> Source<'p, P> {
+    fn source_of<'p, P>(&mut self, run: SpilledRun, pages: &'p P) -> LoadSource<'p, P> {
         self.unused.extend(run.part(self.staged.page_size()));
-        Source::Run(RunReader::new(run), pages)
+        LoadSource::Run(RunReader::new(run), pages)
     }
 
-    fn note_replaced<P>(&mut self, merge: Merge<'_, P>) {
+    fn note_replaced<P>(&mut self, merge: LoadMerge<'_, P>) {
         self.unused.extend(merge.unused);
         self.repeated = self.repeated.take().or(merge.repeated);
     }
@@ -232,7 +232,7 @@ impl<'d> Load<'d> {
         while runs.len() > 0 {
             let sources = runs.by_ref().take(count).map(|run| self.source_of(run, pages)).collect();
             let Some(scratch) = &mut self.scratch else { unreachable!("runs are made with a scratch file") };
-            let mut merge = Merge::new(sources, false, self.staged.page_size(), Some(scratch))?;
+            let mut merge = LoadMerge::new(sources, false, self.staged.page_size(), Some(scratch))?;
             let mut combined = RunWriter::new(scratch);
             while let Some((key, value)) = merge.first() {
                 combined.push(scratch, self.staged, key, value)?;
@@ -273,30 +273,30 @@ fn overflow_of(page_size: usize, value: CellValue<'_>) -> Option<Part> {
 }
 
 /// Entries in order of their keys, each key at most once.
-enum Source<'p, P> {
-    Tree(Entries, &'p P),
+enum LoadSource<'p, P> {
+    Tree(TreeCursor, &'p P),
     Run(RunReader, &'p P),
     Batch(Box<dyn Iterator<Item = (&'p [u8], CellValue<'p>)> + 'p>),
 }
 
-impl<'p, P: ReadPages> Source<'p, P> {
+impl<'p, P: ReadPages> LoadSource<'p, P> {
     fn of_tree(tree: Tree, pages: &'p P) -> Self {
-        Source::Tree(Entries::new(tree, Bound::Unbounded, Bound::Unbounded), pages)
+        LoadSource::Tree(TreeCursor::new(tree, Bound::Unbounded, Bound::Unbounded), pages)
     }
 
     /// Copies the next entry to `head`. Returns false at the end.
-    fn read(&mut self, head: &mut Head, scratch: Option<&mut Scratch>) -> Result<bool, StoreError> {
+    fn read(&mut self, head: &mut SourceHead, scratch: Option<&mut LoadScratch>) -> Result<bool, StoreError> {
         match (self, scratch) {
-            (Source::Tree(entries, pages), _) => {
+            (LoadSource::Tree(entries, pages), _) => {
                 let Some((key, value)) = entries.next(*pages)? else { return Ok(false) };
                 head.set(&key, value.as_value());
             }
-            (Source::Run(reader, pages), Some(scratch)) => {
+            (LoadSource::Run(reader, pages), Some(scratch)) => {
                 let Some((key, value)) = reader.next(scratch, *pages)? else { return Ok(false) };
                 head.set(key, value);
             }
-            (Source::Run(..), None) => unreachable!("runs are made with a scratch file"),
-            (Source::Batch(entries), _) => {
+            (LoadSource::Run(..), None) => unreachable!("runs are made with a scratch file"),
+            (LoadSource::Batch(entries), _) => {
                 let Some((key, value)) = entries.next() else { return Ok(false) };
                 head.set(key, value);
             }
@@ -305,16 +305,16 @@ impl<'p, P: ReadPages> Source<'p, P> {
     }
 }
 
-/// The next entry of a source. The greatest `Head` has the lowest key, and among equal keys the latest source.
+/// The next entry of a source. The greatest `SourceHead` has the lowest key, and among equal keys the latest source.
 #[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Head {
+struct SourceHead {
     key: Reverse<Vec<u8>>,
     source: usize,
     inline: Vec<u8>,
     overflow: Option<(u64, PageId)>,
 }
 
-impl Head {
+impl SourceHead {
     fn set(&mut self, key: &[u8], value: CellValue<'_>) {
         key.clone_into(&mut self.key.0);
         self.overflow = None;
@@ -330,9 +330,9 @@ impl Head {
 }
 
 /// The entries of several sources, in order. Those of later sources replace those of earlier ones.
-struct Merge<'p, P> {
-    sources: Vec<Source<'p, P>>,
-    heads: BinaryHeap<Head>,
+struct LoadMerge<'p, P> {
+    sources: Vec<LoadSource<'p, P>>,
+    heads: BinaryHeap<SourceHead>,
     /// Whether the first source is the existing table, whose keys do not count as repeated.
     has_old: bool,
     page_size: usize,
@@ -343,21 +343,21 @@ struct Merge<'p, P> {
     repeated: Option<Vec<u8>>,
 }
 
-impl<'p, P: ReadPages> Merge<'p, P> {
+impl<'p, P: ReadPages> LoadMerge<'p, P> {
     fn new(
-        mut sources: Vec<Source<'p, P>>,
+        mut sources: Vec<LoadSource<'p, P>>,
         has_old: bool,
         page_size: usize,
-        mut scratch: Option<&mut Scratch>,
+        mut scratch: Option<&mut LoadScratch>,
     ) -> Result<Self, StoreError> {
         let mut heads = BinaryHeap::new();
         for (number, source) in sources.iter_mut().enumerate() {
-            let mut head = Head { source: number, ..Head::default() };
+            let mut head = SourceHead { source: number, ..SourceHead::default() };
             if source.read(&mut head, scratch.as_deref_mut())? {
                 heads.push(head);
             }
         }
-        Ok(Merge { sources, heads, has_old, page_size, passed: Vec::new(), unused: Vec::new(), repeated: None })
+        Ok(LoadMerge { sources, heads, has_old, page_size, passed: Vec::new(), unused: Vec::new(), repeated: None })
     }
 
     fn first(&self) -> Option<(&[u8], CellValue<'_>)> {
@@ -365,7 +365,7 @@ impl<'p, P: ReadPages> Merge<'p, P> {
     }
 
     /// Consumes the entry with the lowest key, and the older entries with that key in other sources.
-    fn advance(&mut self, mut scratch: Option<&mut Scratch>) -> Result<(), StoreError> {
+    fn advance(&mut self, mut scratch: Option<&mut LoadScratch>) -> Result<(), StoreError> {
         let mut is_first = true;
         while let Some(mut head) = self.heads.peek_mut() {
             if std::mem::take(&mut is_first) {

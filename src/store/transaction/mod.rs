@@ -3,9 +3,9 @@
 pub(crate) mod addition;
 pub(crate) mod changes;
 pub(crate) mod count;
+pub(crate) mod cursor;
 pub(crate) mod file_changes;
 pub(crate) mod load;
-pub(crate) mod merged;
 pub(crate) mod reads;
 pub(crate) mod scratch;
 pub(crate) mod spill;

@@ -26,7 +26,7 @@ const STORED_BLOCK: usize = BLOCK + size_of::<Tag>();
 const OVERFLOW: u32 = u32::MAX;
 
 /// The scratch file of one load.
-pub(super) struct Scratch {
+pub(super) struct LoadScratch {
     file: Option<ScratchFile>,
     /// A random key that exists only in memory, if the volume is encrypted.
     key: Option<Secret>,
@@ -36,8 +36,8 @@ pub(super) struct Scratch {
     timeout: Duration,
 }
 
-impl Scratch {
-    pub fn new(volume: &Volume) -> Result<Scratch, StoreError> {
+impl LoadScratch {
+    pub fn new(volume: &Volume) -> Result<LoadScratch, StoreError> {
         let file = match &volume.directories_for_scratch()[..] {
             [first, second, ..] => ScratchFile::new([first, second]).ok(),
             _ => None,
@@ -46,7 +46,7 @@ impl Scratch {
         if let Some(key) = &mut key {
             cipher::draw(key.bytes_mut()).map_err(|e| StoreError::Other(e.into()))?;
         }
-        Ok(Scratch { file, key, blocks: 0, has_failed: false, timeout: volume.options_of_open().stall_max })
+        Ok(LoadScratch { file, key, blocks: 0, has_failed: false, timeout: volume.options_of_open().stall_max })
     }
 
     /// Appends a block, padded to its full length. Returns false if the file cannot take it.
@@ -120,7 +120,7 @@ pub(super) struct RunWriter {
 }
 
 impl RunWriter {
-    pub fn new(scratch: &Scratch) -> RunWriter {
+    pub fn new(scratch: &LoadScratch) -> RunWriter {
         let run = SpilledRun { blocks: scratch.blocks..scratch.blocks, staged: Blocks::EMPTY, entries: 0 };
         RunWriter { run, unwritten: Vec::new() }
     }
@@ -128,7 +128,7 @@ impl RunWriter {
     /// Adds an entry: the lengths of its key and value, the key, and the value.
     pub fn push(
         &mut self,
-        scratch: &mut Scratch,
+        scratch: &mut LoadScratch,
         staged: &mut StagedPages,
         key: &[u8],
         value: CellValue<'_>,
@@ -157,7 +157,7 @@ impl RunWriter {
         Ok(())
     }
 
-    fn write(&mut self, scratch: &mut Scratch, staged: &mut StagedPages, len: usize) -> Result<(), StoreError> {
+    fn write(&mut self, scratch: &mut LoadScratch, staged: &mut StagedPages, len: usize) -> Result<(), StoreError> {
         if scratch.append(&self.unwritten[..len]) {
             self.run.blocks.end += 1;
         } else {
@@ -167,7 +167,7 @@ impl RunWriter {
         Ok(())
     }
 
-    pub fn finish(mut self, scratch: &mut Scratch, staged: &mut StagedPages) -> Result<SpilledRun, StoreError> {
+    pub fn finish(mut self, scratch: &mut LoadScratch, staged: &mut StagedPages) -> Result<SpilledRun, StoreError> {
         if !self.unwritten.is_empty() {
             self.write(scratch, staged, self.unwritten.len())?;
         }
@@ -193,7 +193,7 @@ impl RunReader {
 
     pub fn next(
         &mut self,
-        scratch: &mut Scratch,
+        scratch: &mut LoadScratch,
         pages: &impl ReadPages,
     ) -> Result<Option<(&[u8], CellValue<'_>)>, StoreError> {
         if self.run.entries == 0 {
@@ -211,7 +211,7 @@ impl RunReader {
         Ok(Some((key, CellValue::Overflow { len: number(value), root: PageId(number(&value[8..])) })))
     }
 
-    fn take(&mut self, scratch: &mut Scratch, pages: &impl ReadPages, len: usize) -> Result<&[u8], StoreError> {
+    fn take(&mut self, scratch: &mut LoadScratch, pages: &impl ReadPages, len: usize) -> Result<&[u8], StoreError> {
         while self.buffer.len() - self.taken < len {
             self.buffer.drain(..std::mem::take(&mut self.taken));
             let block = match self.run.blocks.next() {
@@ -258,7 +258,7 @@ mod tests {
         let (_dir, store) = store(&Options::default());
         let inner = &store.inner;
         let mut staged = inner.stager.begin(inner.catalog().unwrap(), || inner.volume.begin()).unwrap();
-        let mut scratch = Scratch::new(store.volume()).unwrap();
+        let mut scratch = LoadScratch::new(store.volume()).unwrap();
         let mut writer = RunWriter::new(&scratch);
         let value = |n: u8| vec![n; usize::from(n) * 1001];
         for n in 0..30 {
@@ -279,10 +279,10 @@ mod tests {
     fn write_and_damage(options: &Options) -> bool {
         use std::os::unix::fs::FileExt;
         let (_dir, store) = store(options);
-        let mut scratch = Scratch::new(store.volume()).unwrap();
+        let mut scratch = LoadScratch::new(store.volume()).unwrap();
         assert!(scratch.append(TEXT));
         let stored = scratch.file.as_mut().unwrap().read(0, TEXT.len(), Duration::MAX, |_| Ok(())).unwrap();
-        let damage = |scratch: &Scratch, copy| {
+        let damage = |scratch: &LoadScratch, copy| {
             scratch.file.as_ref().unwrap().tamper(copy, |file| file.write_all_at(b"damage", 999));
         };
         damage(&scratch, 0);

@@ -8,13 +8,13 @@ use crate::base::locks::Mutex;
 use crate::base::lsn::PageId;
 use crate::store::background::debt::DebtPayer;
 use crate::store::background::free::Freeing;
-use crate::store::background::lifetime::{Lifetime, Pinned};
+use crate::store::background::lifetime::{Lifetime, PinnedComponent};
 use crate::store::background::merger::{MergeDepth, Merger};
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalog::page_list::IDS_AT;
 use crate::store::catalog::{Catalog, Part};
 use crate::store::error::StoreError;
-use crate::store::locks::Locks;
+use crate::store::locks::StoreLocks;
 use crate::store::tree::blocks::Blocks;
 use crate::store::tree::edit::{Edit, of_commit, unless_rewound};
 use crate::store::tree::pages::{PagesMut, ReadPages};
@@ -38,7 +38,7 @@ const LOG_LEAST: u64 = 2 << 20;
 /// Creates `StagedPages`, and gives them access to the store.
 pub(crate) struct Stager {
     volume: Volume,
-    locks: Arc<Locks>,
+    locks: Arc<StoreLocks>,
     lifetime: Arc<Lifetime>,
     freeing: Arc<Freeing>,
     merger: Arc<Merger>,
@@ -52,7 +52,7 @@ pub(crate) struct Stager {
 impl Stager {
     pub fn new(
         volume: Volume,
-        locks: Arc<Locks>,
+        locks: Arc<StoreLocks>,
         lifetime: Arc<Lifetime>,
         freeing: Arc<Freeing>,
         merger: Arc<Merger>,
@@ -147,7 +147,7 @@ impl Stager {
 /// Reclaims space on drop, if a full volume refused staged pages during the guard's life. The pages staged before the
 /// refusal are dead log. The next transaction's view would pin that log, so every retry would be refused too.
 pub(crate) struct RefusalGuard {
-    stager: Pinned<Stager>,
+    stager: PinnedComponent<Stager>,
     refusals: u64,
 }
 
@@ -168,7 +168,7 @@ impl Drop for RefusalGuard {
 
 /// New pages that are written ahead of a commit. They are freed after the drop, unless the commit has taken them over.
 pub(crate) struct StagedPages {
-    stager: Pinned<Stager>,
+    stager: PinnedComponent<Stager>,
     catalog: Catalog,
     /// The template for staging MTRs, so that they detect any rewind since staging began.
     mtr: Mtr,

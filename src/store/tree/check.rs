@@ -2,7 +2,7 @@
 
 use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
-use crate::store::tree::node::{CellValue, Damage, Node, Place};
+use crate::store::tree::node::{CellValue, Damage, Node, NodePlace};
 use crate::store::tree::pages::ReadPages;
 use crate::store::tree::{Stored, Tree, node, open};
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use std::ops::Range;
 
 /// The pages and overflow values directly below a page, or in a detached range.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Below {
+pub(crate) struct PageChildren {
     /// The roots of subtrees.
     pub pages: Vec<PageId>,
     /// The lengths and the roots of overflow values.
@@ -22,15 +22,15 @@ pub(crate) struct Below {
 }
 
 /// The pages and overflow values directly below a page. `page` names it in errors.
-pub(crate) fn below(page: PageId, bytes: &[u8]) -> Result<Below, StoreError> {
+pub(crate) fn below(page: PageId, bytes: &[u8]) -> Result<PageChildren, StoreError> {
     let damaged = |damage: Damage| damage.at(page);
     let node = open(bytes, page, None)?;
     let table = node.place().table;
     if !node.is_leaf() {
         let pages = (0..=node.len()).map(|child| node.child(child)).collect::<Result<_, _>>().map_err(damaged)?;
-        return Ok(Below { pages, table, ..Below::default() });
+        return Ok(PageChildren { pages, table, ..PageChildren::default() });
     }
-    Ok(Below {
+    Ok(PageChildren {
         pages: Vec::new(),
         overflow: overflow(&node, 0..node.len()).map_err(damaged)?,
         entries: node.len() as u64,
@@ -69,7 +69,7 @@ fn check(
     pages: &impl ReadPages,
     page: PageId,
     bytes: Bytes,
-    expected: Place,
+    expected: NodePlace,
     fences: [Option<&[u8]>; 2],
     visit: &mut impl FnMut(PageId, &Bytes),
 ) -> Result<(), StoreError> {
@@ -105,7 +105,7 @@ fn check(
         }
         let from = index.checked_sub(1).map_or(fences[0], |before| Some(&keys[before][..]));
         let to = keys.get(index).map_or(fences[1], |key| Some(&key[..]));
-        let place = Place { level: place.level.saturating_sub(1), ..place };
+        let place = NodePlace { level: place.level.saturating_sub(1), ..place };
         check(pages, child, bytes, place, [from, to], visit)?;
     }
     Ok(())

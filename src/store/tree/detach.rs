@@ -2,10 +2,10 @@
 
 use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
-use crate::store::tree::check::{Below, overflow};
+use crate::store::tree::check::{PageChildren, overflow};
 use crate::store::tree::node::Damage;
 use crate::store::tree::pages::PagesMut;
-use crate::store::tree::range::Cut;
+use crate::store::tree::range::KeyBoundary;
 use crate::store::tree::{Tree, node, open};
 use std::ops::Bound;
 
@@ -13,9 +13,14 @@ impl Tree {
     /// Removes all keys of a range. Only the pages along its two edges are read and changed. Returns the subtrees
     /// between the edges, and the overflow values and number of entries removed from the edge leaves. The caller frees
     /// them page by page, using `below` to find what each page refers to.
-    pub fn detach(&self, pages: &mut impl PagesMut, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Below, StoreError> {
-        let (from, to) = Cut::range(from, to);
-        let mut loose = Below::default();
+    pub fn detach(
+        &self,
+        pages: &mut impl PagesMut,
+        from: Bound<&[u8]>,
+        to: Bound<&[u8]>,
+    ) -> Result<PageChildren, StoreError> {
+        let (from, to) = KeyBoundary::range(from, to);
+        let mut loose = PageChildren::default();
         if to.as_ref().is_some_and(|to| *to <= from) {
             return Ok(loose);
         }
@@ -34,8 +39,8 @@ fn detach(
     pages: &mut impl PagesMut,
     page: PageId,
     above: Option<u8>,
-    [from, to]: [Option<&Cut>; 2],
-    loose: &mut Below,
+    [from, to]: [Option<&KeyBoundary>; 2],
+    loose: &mut PageChildren,
 ) -> Result<bool, StoreError> {
     let damaged = |damage: Damage| damage.at(page);
     let bytes = pages.read(page)?;

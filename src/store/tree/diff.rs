@@ -4,7 +4,7 @@ use crate::base::lsn::PageId;
 use crate::error::ReadError;
 use crate::store::collections::ranges::key_range;
 use crate::store::error::StoreError;
-use crate::store::tree::node::{CellValue, Damage, Entry, Node};
+use crate::store::tree::node::{CellValue, Damage, Node, NodeEntry};
 use crate::store::tree::pages::ReadPages;
 use crate::store::tree::{Stored, Tree, node, open};
 use bytes::Bytes;
@@ -280,7 +280,7 @@ impl<P: ReadPages> Subtree<'_, P> {
 }
 
 /// A leaf's entries from one key to another.
-fn entries<'a>(leaf: &'a [u8], from: &[u8], to: Option<&[u8]>) -> Result<Vec<Entry<'a>>, Damage> {
+fn entries<'a>(leaf: &'a [u8], from: &[u8], to: Option<&[u8]>) -> Result<Vec<NodeEntry<'a>>, Damage> {
     let node = Node::open(leaf)?;
     let to = to.map_or(Ok(node.len()), |to| node.before(to, false))?;
     node.entries(node.before(from, false)?..to)
@@ -288,7 +288,11 @@ fn entries<'a>(leaf: &'a [u8], from: &[u8], to: Option<&[u8]>) -> Result<Vec<Ent
 
 /// The differences between two lists of entries. Each comes with its page. An overflow value whose first page has changed
 /// differs, too, because ids of pages are used again.
-fn changes(old: (&[Entry<'_>], &Bytes), new: (&[Entry<'_>], &Bytes), changed: &BTreeSet<PageId>) -> Vec<ChangedKey> {
+fn changes(
+    old: (&[NodeEntry<'_>], &Bytes),
+    new: (&[NodeEntry<'_>], &Bytes),
+    changed: &BTreeSet<PageId>,
+) -> Vec<ChangedKey> {
     let mut old_entries = old.0.iter().peekable();
     let mut new_entries = new.0.iter().peekable();
     let mut changes = Vec::new();
@@ -302,10 +306,10 @@ fn changes(old: (&[Entry<'_>], &Bytes), new: (&[Entry<'_>], &Bytes), changed: &B
         let before = if order.is_le() { old_entries.next() } else { None };
         let after = if order.is_ge() { new_entries.next() } else { None };
         let is_rewritten =
-            matches!(after, Some(Entry { value: CellValue::Overflow { root, .. }, .. }) if changed.contains(root));
+            matches!(after, Some(NodeEntry { value: CellValue::Overflow { root, .. }, .. }) if changed.contains(root));
         if is_rewritten || before.map(|entry| entry.value) != after.map(|entry| entry.value) {
             changes.push(ChangedKey {
-                key: before.or(after).map(Entry::key).unwrap_or_default(),
+                key: before.or(after).map(NodeEntry::key).unwrap_or_default(),
                 old: before.map(|entry| Stored::of(entry.value, old.1)),
                 new: after.map(|entry| Stored::of(entry.value, new.1)),
             });

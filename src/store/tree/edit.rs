@@ -23,7 +23,7 @@ const MEMORY_MAX: usize = 256 << 20;
 pub(crate) struct Edit {
     volume: Volume,
     mtr: Mtr,
-    changed: BTreeMap<PageId, Changed>,
+    changed: BTreeMap<PageId, PageChange>,
     /// Whether new pages will be staged. If so, a changed block of a file or value is written to a new page.
     is_staging: bool,
     /// Whether the edit has detached a part that must be freed in the background.
@@ -34,7 +34,7 @@ pub(crate) struct Edit {
     is_merge: bool,
 }
 
-enum Changed {
+enum PageChange {
     New(Arc<Vec<u8>>),
     Old {
         before: Page,
@@ -51,9 +51,9 @@ enum Changed {
 }
 
 /// The bytes of a page that is being changed. The page is copied if it is changed while they are in use.
-struct Shared(Arc<Vec<u8>>);
+struct SharedPage(Arc<Vec<u8>>);
 
-impl AsRef<[u8]> for Shared {
+impl AsRef<[u8]> for SharedPage {
     fn as_ref(&self) -> &[u8] {
         &self.0
     }
@@ -87,9 +87,9 @@ impl Edit {
 
     /// Takes the new pages and their contents out of the edit. Changes to existing pages stay.
     pub fn take_new(&mut self) -> Vec<(PageId, Bytes)> {
-        let new = self.changed.extract_if(.., |_, changed| matches!(changed, Changed::New(_)));
+        let new = self.changed.extract_if(.., |_, changed| matches!(changed, PageChange::New(_)));
         let new = new.filter_map(|(page, changed)| match changed {
-            Changed::New(now) => Some((page, Bytes::from_owner(Shared(now)))),
+            PageChange::New(now) => Some((page, Bytes::from_owner(SharedPage(now)))),
             _ => None,
         });
         new.collect()
@@ -101,9 +101,9 @@ impl Edit {
         let mut old = Vec::new();
         for (page, changed) in &self.changed {
             match changed {
-                Changed::New(_) => drop(new.insert(*page)),
-                Changed::Old { .. } | Changed::Unread { .. } => old.push(*page),
-                Changed::Freed => (),
+                PageChange::New(_) => drop(new.insert(*page)),
+                PageChange::Old { .. } | PageChange::Unread { .. } => old.push(*page),
+                PageChange::Freed => (),
             }
         }
         (new, old)
@@ -112,7 +112,7 @@ impl Edit {
     /// Gives a page new contents, which are logged as an image. So none of its earlier records stays live.
     pub fn replace(&mut self, page: PageId, image: Vec<u8>) {
         assert!(self.is_merge, "other edits log a new page as a patch of zeros");
-        self.changed.insert(page, Changed::New(Arc::new(image)));
+        self.changed.insert(page, PageChange::New(Arc::new(image)));
     }
 
     /// Changes a range of a page without reading it: see [`Mtr::overwrite`]. The page is read if the edit has already
@@ -120,8 +120,8 @@ impl Edit {
     #[cfg(any(feature = "mount", feature = "sqlite"))]
     pub fn overwrite(&mut self, page: PageId, at: usize, new: &[u8]) -> Result<(), StoreError> {
         self.check_memory()?;
-        match self.changed.entry(page).or_insert(Changed::Unread { offset: at, bytes: Vec::new(), is_last: false }) {
-            Changed::Unread { offset, bytes, .. } if (*offset..=*offset + bytes.len()).contains(&at) => {
+        match self.changed.entry(page).or_insert(PageChange::Unread { offset: at, bytes: Vec::new(), is_last: false }) {
+            PageChange::Unread { offset, bytes, .. } if (*offset..=*offset + bytes.len()).contains(&at) => {
                 let (over, behind) = new.split_at(new.len().min(*offset + bytes.len() - at));
                 bytes[at - *offset..][..over.len()].copy_from_slice(over);
                 bytes.extend_from_slice(behind);
@@ -134,8 +134,8 @@ impl Edit {
     /// Records that a database's redo log file has moved on from writing this page to the next one.
     #[cfg(any(feature = "mount", feature = "sqlite"))]
     pub fn leave_redo_page(&mut self, page: PageId) {
-        let untouched = Changed::Unread { offset: 0, bytes: Vec::new(), is_last: false };
-        if let Changed::Unread { is_last, .. } = self.changed.entry(page).or_insert(untouched) {
+        let untouched = PageChange::Unread { offset: 0, bytes: Vec::new(), is_last: false };
+        if let PageChange::Unread { is_last, .. } = self.changed.entry(page).or_insert(untouched) {
             *is_last = true;
         }
     }
@@ -143,7 +143,7 @@ impl Edit {
     /// A page's bytes with the range that was overwritten unread, if there is one.
     fn with_unread(&self, page: PageId, before: &[u8]) -> Vec<u8> {
         let mut now = before.to_vec();
-        if let Some(Changed::Unread { offset, bytes, .. }) = self.changed.get(&page) {
+        if let Some(PageChange::Unread { offset, bytes, .. }) = self.changed.get(&page) {
             now[*offset..][..bytes.len()].copy_from_slice(bytes);
         }
         now
@@ -164,11 +164,11 @@ impl Edit {
         let Edit { mut mtr, changed, is_merge, .. } = self;
         for (page, changed) in changed {
             match changed {
-                Changed::New(now) if is_merge => drop(mtr.put(page, Bytes::from_owner(Shared(now)))),
-                Changed::New(now) => log(&mut mtr, page, zeros(now.len()), None, now),
-                Changed::Old { before, now } => log(&mut mtr, page, &before, Some(before.lsn()), now),
-                Changed::Unread { offset, bytes, is_last } => mtr.overwrite(page, offset, bytes, is_last),
-                Changed::Freed => drop(mtr.free(page)),
+                PageChange::New(now) if is_merge => drop(mtr.put(page, Bytes::from_owner(SharedPage(now)))),
+                PageChange::New(now) => log(&mut mtr, page, zeros(now.len()), None, now),
+                PageChange::Old { before, now } => log(&mut mtr, page, &before, Some(before.lsn()), now),
+                PageChange::Unread { offset, bytes, is_last } => mtr.overwrite(page, offset, bytes, is_last),
+                PageChange::Freed => drop(mtr.free(page)),
             }
         }
         mtr
@@ -189,7 +189,7 @@ fn log(mtr: &mut Mtr, page: PageId, old: &[u8], seen: Option<Lsn>, now: Arc<Vec<
         return;
     }
     let bytes: usize = ranges.iter().map(|(from, to)| to - from).sum();
-    let now = Bytes::from_owner(Shared(now));
+    let now = Bytes::from_owner(SharedPage(now));
     if bytes > now.len() / 2 {
         mtr.put(page, now);
         return;
@@ -220,9 +220,9 @@ impl ReadPages for Edit {
 
     fn read(&self, page: PageId) -> Result<Bytes, StoreError> {
         match self.changed.get(&page) {
-            Some(Changed::New(now) | Changed::Old { now, .. }) => Ok(Bytes::from_owner(Shared(now.clone()))),
-            Some(Changed::Freed) => Err(ReadError::NoSuchPage(page).into()),
-            Some(Changed::Unread { .. }) => Ok(self.with_unread(page, &self.volume.read(page)?).into()),
+            Some(PageChange::New(now) | PageChange::Old { now, .. }) => Ok(Bytes::from_owner(SharedPage(now.clone()))),
+            Some(PageChange::Freed) => Err(ReadError::NoSuchPage(page).into()),
+            Some(PageChange::Unread { .. }) => Ok(self.with_unread(page, &self.volume.read(page)?).into()),
             None => Ok(self.volume.read(page)?.into_bytes()),
         }
     }
@@ -232,20 +232,20 @@ impl PagesMut for Edit {
     fn alloc(&mut self) -> Result<PageId, StoreError> {
         self.check_memory()?;
         let page = self.mtr.alloc()?;
-        self.changed.insert(page, Changed::New(Arc::new(vec![0; self.page_size()])));
+        self.changed.insert(page, PageChange::New(Arc::new(vec![0; self.page_size()])));
         Ok(page)
     }
 
     fn edit(&mut self, page: PageId) -> Result<&mut [u8], StoreError> {
-        if matches!(self.changed.get(&page), None | Some(Changed::Unread { .. })) {
+        if matches!(self.changed.get(&page), None | Some(PageChange::Unread { .. })) {
             self.check_memory()?;
             let before = self.volume.read(page)?;
             seeded_bug!(StalePage: before = self.volume.view().read(page).unwrap_or(before));
             let now = Arc::new(self.with_unread(page, &before));
-            self.changed.insert(page, Changed::Old { before, now });
+            self.changed.insert(page, PageChange::Old { before, now });
         }
         match self.changed.get_mut(&page) {
-            Some(Changed::New(now) | Changed::Old { now, .. }) => {
+            Some(PageChange::New(now) | PageChange::Old { now, .. }) => {
                 let now: &mut Vec<u8> = Arc::make_mut(now);
                 Ok(now)
             }
@@ -258,16 +258,16 @@ impl PagesMut for Edit {
     }
 
     fn must_move(&self, page: PageId) -> bool {
-        self.is_staging && !matches!(self.changed.get(&page), Some(Changed::New(_)))
+        self.is_staging && !matches!(self.changed.get(&page), Some(PageChange::New(_)))
     }
 
     fn free(&mut self, page: PageId) -> Result<(), StoreError> {
-        match self.changed.insert(page, Changed::Freed) {
-            Some(Changed::New(_)) => {
+        match self.changed.insert(page, PageChange::Freed) {
+            Some(PageChange::New(_)) => {
                 self.changed.remove(&page);
                 self.mtr.free(page);
             }
-            Some(Changed::Freed) => return Err(ReadError::NoSuchPage(page).into()),
+            Some(PageChange::Freed) => return Err(ReadError::NoSuchPage(page).into()),
             // The page is not read, because its contents do not matter.
             _ => (),
         }

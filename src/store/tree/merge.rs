@@ -3,7 +3,7 @@
 use crate::base::lsn::PageId;
 use crate::store::collections::small_bytes::SmallBytes;
 use crate::store::error::StoreError;
-use crate::store::tree::node::{CellValue, Damage, Entry, Node};
+use crate::store::tree::node::{CellValue, Damage, Node, NodeEntry};
 use crate::store::tree::pages::{PagesMut, ReadPages};
 use crate::store::tree::{Descent, Tree, node, open};
 
@@ -172,7 +172,7 @@ fn with_changes<'a>(
     node: Node<'a>,
     changes: &[KeyChange<'a>],
     effects: &mut TreeEffects,
-) -> Result<Vec<Entry<'a>>, Damage> {
+) -> Result<Vec<NodeEntry<'a>>, Damage> {
     let mut entries = Vec::with_capacity(node.len() + changes.len());
     let mut taken = 0;
     for (key, value) in changes {
@@ -186,7 +186,7 @@ fn with_changes<'a>(
             effects.lose(node.entry(index)?.value);
         }
         if let Some(value) = value {
-            entries.push(Entry { prefix: &[], rest: key, value: CellValue::Inline(value) });
+            entries.push(NodeEntry { prefix: &[], rest: key, value: CellValue::Inline(value) });
             effects.growth += 1;
         }
     }
@@ -195,7 +195,7 @@ fn with_changes<'a>(
 }
 
 /// The number of entries for each leaf. The leaves are `full`, or else about equal and at most nine tenths full.
-fn part_lens(entries: &[Entry<'_>], page_size: usize, full: bool) -> Vec<usize> {
+fn part_lens(entries: &[NodeEntry<'_>], page_size: usize, full: bool) -> Vec<usize> {
     let prefix = entries.first().zip(entries.last()).map_or(0, |(first, last)| first.common(&last.key()));
     let capacity = page_size - node::HEADER - prefix;
     let mut left: usize = entries.iter().map(|entry| entry.size(prefix)).sum();
@@ -204,7 +204,7 @@ fn part_lens(entries: &[Entry<'_>], page_size: usize, full: bool) -> Vec<usize> 
     while !rest.is_empty() {
         let wanted = if full { capacity } else { left / left.div_ceil(capacity / 10 * 9) };
         let mut size = 0;
-        let takes = |entry: &&Entry<'_>| {
+        let takes = |entry: &&NodeEntry<'_>| {
             let fits = size < wanted && size + entry.size(prefix) <= capacity;
             size += if fits { entry.size(prefix) } else { 0 };
             fits
@@ -222,7 +222,7 @@ mod tests {
     use super::*;
     use crate::store::tree::Stored;
     use crate::store::tree::pages::memory::MemoryPages;
-    use crate::store::tree::range::Entries;
+    use crate::store::tree::range::TreeCursor;
     use proptest::prelude::*;
     use std::collections::BTreeMap;
     use std::ops::Bound;
@@ -281,7 +281,7 @@ mod tests {
                 let mut reached = 0;
                 tree.check(&pages, &mut |_, _| reached += 1).unwrap();
                 prop_assert_eq!(reached, pages.pages.len());
-                let mut entries = Entries::new(tree, Bound::Unbounded, Bound::Unbounded);
+                let mut entries = TreeCursor::new(tree, Bound::Unbounded, Bound::Unbounded);
                 let found = std::iter::from_fn(|| entries.next(&pages).unwrap()).map(|(key, value)| (key.to_vec(), value));
                 prop_assert!(found.eq(model.clone()));
             }

@@ -14,7 +14,7 @@
 //!   at either end of the page, so that ordered inserts leave full pages.
 //! - **Remove.** An empty page is freed. A page that is at most a quarter full is merged into a sibling, if the result
 //!   is at most three quarters full.
-//! - **Bulk operations.** `merge` applies sorted changes leaf by leaf, and `build` creates a tree from the leaves up.
+//! - **Bulk operations.** `merge` applies sorted changes leaf by leaf, and `builder` creates a tree from the leaves up.
 //!   `detach` removes a range by reading only its two edges, and returns the subtrees between them for later freeing.
 //!
 //! These invariants hold:
@@ -29,7 +29,7 @@
 
 pub(crate) mod batch;
 pub(crate) mod blocks;
-pub(crate) mod build;
+pub(crate) mod builder;
 pub(crate) mod check;
 mod detach;
 pub(crate) mod diff;
@@ -49,7 +49,7 @@ use crate::base::bugs::seeded_bug;
 use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
 use crate::store::tree::blocks::Blocks;
-use crate::store::tree::node::{CellValue, Damage, Entry, LEVEL_MAX, Node, Place};
+use crate::store::tree::node::{CellValue, Damage, LEVEL_MAX, Node, NodeEntry, NodePlace};
 use crate::store::tree::pages::{PagesMut, ReadPages};
 use crate::store::tree::staged_value::StagedValue;
 use bytes::Bytes;
@@ -127,7 +127,7 @@ fn open(bytes: &[u8], page: PageId, above: Option<u8>) -> Result<Node<'_>, Store
 impl Tree {
     /// Makes an empty tree at a page that exists.
     pub fn format(pages: &mut impl PagesMut, root: PageId, table: u32) -> Result<Tree, StoreError> {
-        let place = Place { table, level: 0, first: PageId(0) };
+        let place = NodePlace { table, level: 0, first: PageId(0) };
         node::write(pages.edit(root)?, place, &[], 0).map_err(|damage| damage.at(root))?;
         Ok(Tree { root })
     }
@@ -262,7 +262,7 @@ impl Tree {
         }
         let child = pages.alloc()?;
         pages.edit(child)?.copy_from_slice(&old);
-        let place = Place { level: place.level + 1, first: child, ..place };
+        let place = NodePlace { level: place.level + 1, first: child, ..place };
         node::write(pages.edit(self.root)?, place, &[], 0).map_err(|damage| damage.at(self.root))?;
         Ok(child)
     }
@@ -294,7 +294,7 @@ impl Tree {
         loop {
             let bytes = pages.read(self.root)?;
             let root = open(&bytes, self.root, None)?;
-            let Place { table, level, first } = root.place();
+            let NodePlace { table, level, first } = root.place();
             if root.is_leaf() || !root.is_empty() {
                 return Ok(());
             }
@@ -350,7 +350,8 @@ fn split(
         node::remove(page, 0..at + up).map_err(damaged)?;
         node::set_first(page, first).map_err(damaged)?;
     } else {
-        node::write(pages.edit(new)?, Place { first, ..place }, &entries[at + up..], prefix_max).map_err(damaged)?;
+        node::write(pages.edit(new)?, NodePlace { first, ..place }, &entries[at + up..], prefix_max)
+            .map_err(damaged)?;
         node::remove(pages.edit(page)?, at..len).map_err(damaged)?;
     }
     let (half, index) = if index <= at { (left, index) } else { (right, index - at - up) };
@@ -361,7 +362,7 @@ fn split(
 }
 
 /// The entry at which the bytes of a page are halved.
-fn middle(entries: &[Entry<'_>]) -> usize {
+fn middle(entries: &[NodeEntry<'_>]) -> usize {
     let all: usize = entries.iter().map(|entry| entry.size(0)).sum();
     let mut before = 0;
     let at = entries.iter().position(|entry| {

@@ -126,13 +126,13 @@ impl CellValue<'_> {
 
 /// An entry. Its key is `prefix`, then `rest`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Entry<'a> {
+pub(crate) struct NodeEntry<'a> {
     pub prefix: &'a [u8],
     pub rest: &'a [u8],
     pub value: CellValue<'a>,
 }
 
-impl Entry<'_> {
+impl NodeEntry<'_> {
     pub fn key(&self) -> Vec<u8> {
         [self.prefix, self.rest].concat()
     }
@@ -147,7 +147,7 @@ impl Entry<'_> {
     }
 
     /// The order of two entries' keys.
-    pub fn order(&self, other: &Entry<'_>) -> Ordering {
+    pub fn order(&self, other: &NodeEntry<'_>) -> Ordering {
         if self.prefix == other.prefix { self.rest.cmp(other.rest) } else { self.key_bytes().cmp(other.key_bytes()) }
     }
 
@@ -157,7 +157,7 @@ impl Entry<'_> {
     }
 }
 
-fn is_ordered(entries: &[Entry<'_>]) -> bool {
+fn is_ordered(entries: &[NodeEntry<'_>]) -> bool {
     entries.is_sorted_by(|one, next| one.order(next).is_lt())
 }
 
@@ -182,7 +182,7 @@ fn head(rest: &[u8]) -> u16 {
 
 /// The header fields that place a page in its tree.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Place {
+pub(crate) struct NodePlace {
     /// The number of the table.
     pub table: u32,
     /// 0 for leaves.
@@ -240,13 +240,13 @@ impl<'a> Node<'a> {
         self.prefix
     }
 
-    pub fn place(&self) -> Place {
+    pub fn place(&self) -> NodePlace {
         let Header { table, level, first, .. } = self.header;
-        Place { table: table.get(), level: *level, first: PageId(first.get()) }
+        NodePlace { table: table.get(), level: *level, first: PageId(first.get()) }
     }
 
     #[inline]
-    pub fn entry(&self, index: usize) -> Result<Entry<'a>, Damage> {
+    pub fn entry(&self, index: usize) -> Result<NodeEntry<'a>, Damage> {
         const OUTSIDE: Damage = Damage("a cell extends outside the page");
         let at = usize::from(self.slots.get(index).ok_or(Damage("an entry is missing"))?.cell.get());
         if at < self.page.len() - usize::from(self.header.cells.get()) {
@@ -260,10 +260,10 @@ impl<'a> Node<'a> {
         } else {
             CellValue::Inline(bytes.get(..cell.value.get().into()).ok_or(OUTSIDE)?)
         };
-        Ok(Entry { prefix: self.prefix, rest, value })
+        Ok(NodeEntry { prefix: self.prefix, rest, value })
     }
 
-    pub fn entries(&self, range: Range<usize>) -> Result<Vec<Entry<'a>>, Damage> {
+    pub fn entries(&self, range: Range<usize>) -> Result<Vec<NodeEntry<'a>>, Damage> {
         range.map(|index| self.entry(index)).collect()
     }
 
@@ -356,7 +356,12 @@ impl<'a> Node<'a> {
 }
 
 /// Writes a page anew. The prefix is what all keys share, but at most `prefix_max` bytes.
-pub(crate) fn write(page: &mut [u8], place: Place, entries: &[Entry<'_>], prefix_max: usize) -> Result<(), Damage> {
+pub(crate) fn write(
+    page: &mut [u8],
+    place: NodePlace,
+    entries: &[NodeEntry<'_>],
+    prefix_max: usize,
+) -> Result<(), Damage> {
     if !is_ordered(entries) {
         return Err(OUT_OF_ORDER);
     }
@@ -436,7 +441,7 @@ pub(crate) fn insert(page: &mut [u8], index: usize, key: &[u8], value: CellValue
     let old = page.to_vec();
     let node = Node::open(&old)?;
     let mut entries = node.entries(0..len)?;
-    entries.insert(index, Entry { prefix: &[], rest: key, value });
+    entries.insert(index, NodeEntry { prefix: &[], rest: key, value });
     let prefix = common(entries[0].key_bytes(), entries[len].key_bytes());
     // A rewritten page must keep a sixteenth free. Otherwise each of the next inserts might rewrite it again.
     let size = HEADER + prefix + entries.iter().map(|entry| entry.size(prefix)).sum::<usize>();
@@ -540,7 +545,7 @@ mod tests {
             assert!(inline.len() >= 16);
             for value in [CellValue::Inline(&inline), CellValue::Overflow { len: u64::MAX, root: PageId(u64::MAX) }] {
                 let mut page = vec![0; size];
-                write(&mut page, Place { table: 0, level: 0, first: PageId(0) }, &[], 0).unwrap();
+                write(&mut page, NodePlace { table: 0, level: 0, first: PageId(0) }, &[], 0).unwrap();
                 for n in 0..4 {
                     assert!(insert(&mut page, n.into(), &key(n), value).unwrap());
                 }
@@ -561,17 +566,17 @@ mod tests {
     #[test]
     fn pages_stay_as_they_are() {
         let mut page = vec![0; 4096];
-        let entry = |rest, value| Entry { prefix: b"k", rest, value };
+        let entry = |rest, value| NodeEntry { prefix: b"k", rest, value };
         let overflow = CellValue::Overflow { len: 0x0102, root: PageId(0x0304) };
         let entries = [entry(b"ab", CellValue::Inline(b"one")), entry(b"cde", overflow)];
-        write(&mut page, Place { table: 5, level: 0, first: PageId(0) }, &entries, usize::MAX).unwrap();
+        write(&mut page, NodePlace { table: 5, level: 0, first: PageId(0) }, &entries, usize::MAX).unwrap();
         let slots = concat!("540002000100210000000000050000000000000000000000", "df0f6261", "e80f6463");
         let cells =
             concat!("02000300", "6162", "6f6e65", "0300ffff", "636465", "02010000000000000403000000000000", "6b");
         assert_eq!(parts(&page), [slots, cells]);
         let child = 9_u64.to_le_bytes();
         let entries = [entry(b"x", CellValue::Inline(&child))];
-        write(&mut page, Place { table: 5, level: 1, first: PageId(8) }, &entries, 0).unwrap();
+        write(&mut page, NodePlace { table: 5, level: 1, first: PageId(8) }, &entries, 0).unwrap();
         let slots = concat!("5401010000000e0000000000050000000800000000000000", "f20f786b");
         assert_eq!(parts(&page), [slots, concat!("02000800", "6b78", "0900000000000000")]);
     }

@@ -13,17 +13,17 @@ use std::ops::Bound;
 /// A position between keys: just before `key`, or just after it. The derived order of the fields is the order of
 /// positions.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub(super) struct Cut {
+pub(super) struct KeyBoundary {
     pub key: Vec<u8>,
     pub after: bool,
 }
 
-impl Cut {
+impl KeyBoundary {
     /// Converts the bounds of a range to positions between keys. None is the end of the tree.
-    pub fn range(from: Bound<&[u8]>, to: Bound<&[u8]>) -> (Cut, Option<Cut>) {
-        let cut = |key: &[u8], after| Cut { key: key.to_vec(), after };
+    pub fn range(from: Bound<&[u8]>, to: Bound<&[u8]>) -> (KeyBoundary, Option<KeyBoundary>) {
+        let cut = |key: &[u8], after| KeyBoundary { key: key.to_vec(), after };
         let from = match from {
-            Bound::Unbounded => Cut::default(),
+            Bound::Unbounded => KeyBoundary::default(),
             Bound::Included(key) => cut(key, false),
             Bound::Excluded(key) => cut(key, true),
         };
@@ -41,11 +41,11 @@ impl Cut {
 /// It keeps one leaf in memory, and finds the next one by the separator between them. The tree may therefore change
 /// meanwhile: changes beyond the current leaf are seen, and no entry is returned twice.
 #[derive(Debug)]
-pub(crate) struct Entries {
+pub(crate) struct TreeCursor {
     tree: Tree,
-    from: Cut,
+    from: KeyBoundary,
     /// The upper bound, or None for the end of the tree.
-    to: Option<Cut>,
+    to: Option<KeyBoundary>,
     leaf: Option<Leaf>,
 }
 
@@ -62,7 +62,7 @@ struct Leaf {
     /// Whether the leaf was loaded for reading forward rather than backward.
     forward: bool,
     /// The boundary to the next leaf in the direction of reading, if there is one.
-    border: Option<Cut>,
+    border: Option<KeyBoundary>,
     /// Whether the cursor came from another leaf, and has returned nothing from this one yet.
     is_next: bool,
 }
@@ -70,10 +70,10 @@ struct Leaf {
 /// A key and its value.
 pub(crate) type SharedEntry = (SmallBytes, Stored);
 
-impl Entries {
-    pub fn new(tree: Tree, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Entries {
-        let (from, to) = Cut::range(from, to);
-        Entries { tree, from, to, leaf: None }
+impl TreeCursor {
+    pub fn new(tree: Tree, from: Bound<&[u8]>, to: Bound<&[u8]>) -> TreeCursor {
+        let (from, to) = KeyBoundary::range(from, to);
+        TreeCursor { tree, from, to, leaf: None }
     }
 
     /// The first entry that is left.
@@ -182,10 +182,10 @@ impl Entries {
     fn move_cut(&mut self) -> Result<(), StoreError> {
         let Some(leaf) = &mut self.leaf else { return Ok(()) };
         if leaf.forward && leaf.from > leaf.cut {
-            self.from = Cut { key: leaf.read(leaf.from - 1)?.0.to_vec(), after: true };
+            self.from = KeyBoundary { key: leaf.read(leaf.from - 1)?.0.to_vec(), after: true };
             leaf.cut = leaf.from;
         } else if !leaf.forward && leaf.to < leaf.cut {
-            self.to = Some(Cut { key: leaf.read(leaf.to)?.0.to_vec(), after: false });
+            self.to = Some(KeyBoundary { key: leaf.read(leaf.to)?.0.to_vec(), after: false });
             leaf.cut = leaf.to;
         }
         Ok(())
@@ -194,7 +194,7 @@ impl Entries {
     /// Leaves out all entries below the key.
     pub fn seek(&mut self, key: &[u8]) -> Result<(), StoreError> {
         self.move_cut()?;
-        let from = Cut { key: key.to_vec(), after: false };
+        let from = KeyBoundary { key: key.to_vec(), after: false };
         if from <= self.from {
             return Ok(());
         }
@@ -215,7 +215,7 @@ impl Entries {
     /// Leaves out all entries from the key on.
     pub fn seek_back(&mut self, key: &[u8]) -> Result<(), StoreError> {
         self.move_cut()?;
-        let to = Cut { key: key.to_vec(), after: false };
+        let to = KeyBoundary { key: key.to_vec(), after: false };
         if self.to.as_ref().is_none_or(|own| to < *own) {
             self.to = Some(to);
             self.leaf = None;
@@ -254,7 +254,7 @@ impl Tree {
         if index < node.len() {
             return Ok(Some(Stored::of(node.entry(index).map_err(|damage| damage.at(page))?.value, &bytes)));
         }
-        Ok(Entries::new(*self, Bound::Included(key), Bound::Unbounded).next(pages)?.map(|(_, value)| value))
+        Ok(TreeCursor::new(*self, Bound::Included(key), Bound::Unbounded).next(pages)?.map(|(_, value)| value))
     }
 
     pub fn last_leaf(&self, pages: &impl ReadPages) -> Result<PageId, StoreError> {
@@ -262,7 +262,13 @@ impl Tree {
     }
 
     /// The first leaf that may have keys after `from`, or the last one that may have keys before `to`.
-    fn leaf(&self, pages: &impl ReadPages, from: &Cut, to: Option<&Cut>, forward: bool) -> Result<Leaf, StoreError> {
+    fn leaf(
+        &self,
+        pages: &impl ReadPages,
+        from: &KeyBoundary,
+        to: Option<&KeyBoundary>,
+        forward: bool,
+    ) -> Result<Leaf, StoreError> {
         let mut border = None;
         let end = |node: &Node<'_>| to.map_or(Ok(node.len()), |to| node.before(&to.key, to.after));
         let (page, bytes) = self.leaf_of(pages, |node| {
@@ -270,7 +276,7 @@ impl Tree {
             // The separator that follows the child in the direction of reading.
             let beside = if forward { Some(child).filter(|at| *at < node.len()) } else { child.checked_sub(1) };
             if let Some(beside) = beside {
-                let separator = Cut { key: node.entry(beside)?.key(), after: false };
+                let separator = KeyBoundary { key: node.entry(beside)?.key(), after: false };
                 let is_further = if forward { separator > *from } else { to.is_none_or(|to| separator < *to) };
                 if !is_further {
                     return Err(OUT_OF_ORDER);

@@ -1,9 +1,9 @@
 //! Trees against a `BTreeMap`, over pages in memory.
 
-use super::build::Builder;
+use super::builder::Builder;
 use super::check::below;
 use super::diff::{ChangedKey, Diff, KeySpan};
-use super::range::Entries;
+use super::range::TreeCursor;
 use super::*;
 use crate::random::Random;
 use crate::store::tree::node::{inline_max, key_max};
@@ -30,12 +30,12 @@ fn compare(pages: &MemoryPages, tree: Tree, model: &Model) {
     let mut seen = BTreeSet::new();
     tree.check(pages, &mut |page, _| assert!(seen.insert(page), "page {page} is seen once")).unwrap();
     assert!(seen.iter().eq(pages.pages.keys()), "the tree has all pages");
-    let mut entries = Entries::new(tree, Bound::Unbounded, Bound::Unbounded);
+    let mut entries = TreeCursor::new(tree, Bound::Unbounded, Bound::Unbounded);
     for (key, value) in model {
         assert_eq!(entries.next(pages).unwrap(), Some((key.clone().into(), value.clone())));
     }
     assert_eq!(entries.next(pages).unwrap(), None);
-    let mut entries = Entries::new(tree, Bound::Unbounded, Bound::Unbounded);
+    let mut entries = TreeCursor::new(tree, Bound::Unbounded, Bound::Unbounded);
     for (key, value) in model.iter().rev() {
         assert_eq!(entries.next_back(pages).unwrap(), Some((key.clone().into(), value.clone())));
     }
@@ -121,10 +121,10 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 fn read(pages: &MemoryPages, tree: Tree, model: &Model, from: Bound<Vec<u8>>, to: Bound<Vec<u8>>, ends: &[u8]) {
-    let mut entries = Entries::new(tree, from.as_ref().map(|k| &k[..]), to.as_ref().map(|k| &k[..]));
+    let mut entries = TreeCursor::new(tree, from.as_ref().map(|k| &k[..]), to.as_ref().map(|k| &k[..]));
     let range = (from, to);
     let mut expected: VecDeque<_> = model.iter().filter(|(key, _)| range.contains(*key)).collect();
-    let all = Entries::new(tree, range.0.as_ref().map(|k| &k[..]), range.1.as_ref().map(|k| &k[..]));
+    let all = TreeCursor::new(tree, range.0.as_ref().map(|k| &k[..]), range.1.as_ref().map(|k| &k[..]));
     assert_eq!(all.count(pages).unwrap(), expected.len() as u64);
     for end in ends {
         let (found, expected) = match end % 2 {
@@ -330,7 +330,7 @@ fn a_range_is_detached_and_changes_are_found_without_reading_the_rest() {
     let loose = tree.detach(&mut counted, Bound::Included(&from), Bound::Excluded(&to)).unwrap();
     assert!(counted.1.get() < 60, "{} reads", counted.1.get());
     assert!(loose.pages.len() < all);
-    let left = Entries::new(tree, Bound::Unbounded, Bound::Unbounded).count(&pages).unwrap();
+    let left = TreeCursor::new(tree, Bound::Unbounded, Bound::Unbounded).count(&pages).unwrap();
     assert_eq!(left, 1_010);
 
     let mut new = old.clone();
@@ -455,14 +455,14 @@ fn use_damaged(pages: &mut MemoryPages, tree: Tree, random: &mut Random) {
     let key = |random: &mut Random| random.below(600).to_be_bytes();
     let _ = tree.check(pages, &mut |page, bytes| drop(below(page, bytes)));
     for forward in [true, false] {
-        let mut entries = Entries::new(tree, Bound::Unbounded, Bound::Unbounded);
+        let mut entries = TreeCursor::new(tree, Bound::Unbounded, Bound::Unbounded);
         let mut count = 0;
         while let Ok(Some(_)) = if forward { entries.next(pages) } else { entries.next_back(pages) } {
             count += 1;
             assert!(count < 1_000_000, "a range ends");
         }
     }
-    let _ = Entries::new(tree, Bound::Unbounded, Bound::Unbounded).count(pages);
+    let _ = TreeCursor::new(tree, Bound::Unbounded, Bound::Unbounded).count(pages);
     let old = pages.clone();
     for _ in 0..20 {
         let _ = tree.get(pages, &key(random));

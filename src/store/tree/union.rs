@@ -7,7 +7,7 @@ use crate::store::tree::Stored;
 use crate::store::tree::Tree;
 use crate::store::tree::node::CellValue;
 use crate::store::tree::pages::ReadPages;
-use crate::store::tree::range::{Entries, SharedEntry};
+use crate::store::tree::range::{SharedEntry, TreeCursor};
 use std::cmp::Ordering;
 use std::sync::Arc;
 use std::sync::atomic::{self, AtomicU64};
@@ -24,7 +24,7 @@ pub(crate) type UnionChange = (SmallBytes, Option<Stored>);
 
 /// A cursor over a range of several trees. Of the trees that have a key, the last one determines its value.
 pub(crate) enum TreeUnion {
-    One(Entries),
+    One(TreeCursor),
     Many(ManyTrees),
 }
 
@@ -42,14 +42,14 @@ pub(crate) struct ManyTrees {
 }
 
 struct UnionPart {
-    entries: Entries,
+    entries: TreeCursor,
     removes: bool,
     /// The entry that was read at either end.
     peeked: [Option<SharedEntry>; 2],
 }
 
 #[inline]
-fn next_of(entries: &mut Entries, end: RangeEnd, pages: &impl ReadPages) -> Result<Option<SharedEntry>, StoreError> {
+fn next_of(entries: &mut TreeCursor, end: RangeEnd, pages: &impl ReadPages) -> Result<Option<SharedEntry>, StoreError> {
     if end == RangeEnd::Front { entries.next(pages) } else { entries.next_back(pages) }
 }
 
@@ -127,10 +127,10 @@ impl TreeUnion {
         let part = |tree| {
             let (UnionTree::Entries(own) | UnionTree::Removals(own)) = tree;
             let removes = matches!(tree, UnionTree::Removals(_));
-            UnionPart { entries: Entries::new(own, from, to), removes, peeked: [None, None] }
+            UnionPart { entries: TreeCursor::new(own, from, to), removes, peeked: [None, None] }
         };
         match (trees.next(), trees.next()) {
-            (Some(UnionTree::Entries(only)), None) => TreeUnion::One(Entries::new(only, from, to)),
+            (Some(UnionTree::Entries(only)), None) => TreeUnion::One(TreeCursor::new(only, from, to)),
             (first, second) => {
                 TreeUnion::Many(ManyTrees::new(first.into_iter().chain(second).chain(trees).map(part).collect()))
             }
@@ -163,7 +163,7 @@ impl TreeUnion {
 
     /// Drops the entries below `key` (at the front) or from `key` on (at the back), without reading them.
     pub fn cut(&mut self, end: RangeEnd, key: &[u8]) -> Result<(), StoreError> {
-        let seek = if end == RangeEnd::Front { Entries::seek } else { Entries::seek_back };
+        let seek = if end == RangeEnd::Front { TreeCursor::seek } else { TreeCursor::seek_back };
         match self {
             TreeUnion::One(entries) => seek(entries, key),
             TreeUnion::Many(trees) => {

@@ -9,7 +9,7 @@
 //! - A reference whose type is inferred, as in `&name.into()` for a `String`. A second form that is a reference would make
 //!   that ambiguous, so [`AsTableType`] and [`KeyPrefix`](super::KeyPrefix) have none where one was accepted alone.
 
-use super::coding::{encode_key_by, encode_value_by};
+use super::encoding::{encode_key_by, encode_value_by};
 use super::{EncodeError, Encoder, Key, Value};
 use std::borrow::Borrow;
 use std::ops::{self, Bound, RangeBounds};

@@ -2,8 +2,8 @@
 
 mod arguments;
 mod basic;
-mod coding;
 mod compound;
+mod encoding;
 #[cfg(feature = "cli")]
 pub mod named;
 #[cfg(feature = "serde")]
@@ -14,9 +14,9 @@ mod tests;
 pub use arguments::{Argument, AsTableType, AsValue, KeyBounds, KeyRange, Updatable};
 pub(crate) use arguments::{EncodedBounds, key_bytes, table_key_bytes, table_value_bytes, value_bytes};
 #[cfg(feature = "redb")]
-pub(crate) use coding::encode_pair;
-pub use coding::{DecodeError, Decoder, EncodeError, Encoder};
-pub(crate) use coding::{
+pub(crate) use encoding::encode_pair;
+pub use encoding::{DecodeError, Decoder, EncodeError, Encoder};
+pub(crate) use encoding::{
     decode, decode_key, decode_value, encode_prefix, encode_value_by, own_key, own_prefix, own_value, prefix_end,
 };
 

@@ -1,7 +1,7 @@
 //! Converts keys and values to and from JSON, given only their type names. This lets the `quorate` command show and
 //! change the tables of any program.
 
-use super::coding::{read, write};
+use super::encoding::{read, write};
 use super::{DecodeError, Decoder, Encoder, JSON, Value};
 use jiff::Timestamp;
 use serde_json::Value as Json;
@@ -20,7 +20,7 @@ pub struct NamedType(TypeNode);
 const ARRAY_MAX: usize = 1 << 20;
 
 enum TypeNode {
-    Single(Single),
+    Scalar(Scalar),
     Json,
     Option(Box<TypeNode>),
     Tuple(Vec<TypeNode>),
@@ -31,15 +31,15 @@ enum TypeNode {
 }
 
 /// The JSON conversions of a scalar type.
-struct Single {
+struct Scalar {
     decode: fn(Decoder<'_, '_>) -> Result<Json, DecodeError>,
     /// Parses a text and encodes the value. Returns false if the text is not a value of the type.
     encode: fn(&str, Encoder<'_>) -> bool,
 }
 
-macro_rules! single {
+macro_rules! scalar {
     ($type:ty, $to_json:expr, $from_text:expr) => {
-        Single {
+        Scalar {
             decode: |from| <$type>::decode(from).map($to_json),
             encode: |text, to| {
                 let value: Option<$type> = $from_text(text);
@@ -50,7 +50,7 @@ macro_rules! single {
         }
     };
     ($type:ty, $to_json:expr) => {
-        single!($type, $to_json, |text: &str| text.parse().ok())
+        scalar!($type, $to_json, |text: &str| text.parse().ok())
     };
 }
 
@@ -60,31 +60,31 @@ fn float<T: std::str::FromStr + Into<f64> + Copy>(text: &str) -> Option<T> {
     text.parse().ok().filter(|number: &T| (*number).into().is_finite() || !text.contains(char::is_numeric))
 }
 
-fn single(name: &str) -> Option<Single> {
+fn scalar(name: &str) -> Option<Scalar> {
     Some(match name {
-        "bool" => single!(bool, Json::from),
-        "u8" => single!(u8, Json::from),
-        "u16" => single!(u16, Json::from),
-        "u32" => single!(u32, Json::from),
-        "u64" => single!(u64, Json::from),
-        "u128" => single!(u128, text),
-        "i8" => single!(i8, Json::from),
-        "i16" => single!(i16, Json::from),
-        "i32" => single!(i32, Json::from),
-        "i64" => single!(i64, Json::from),
-        "i128" => single!(i128, text),
+        "bool" => scalar!(bool, Json::from),
+        "u8" => scalar!(u8, Json::from),
+        "u16" => scalar!(u16, Json::from),
+        "u32" => scalar!(u32, Json::from),
+        "u64" => scalar!(u64, Json::from),
+        "u128" => scalar!(u128, text),
+        "i8" => scalar!(i8, Json::from),
+        "i16" => scalar!(i16, Json::from),
+        "i32" => scalar!(i32, Json::from),
+        "i64" => scalar!(i64, Json::from),
+        "i128" => scalar!(i128, text),
         // JSON has no infinity.
-        "f32" => single!(f32, |number| if number.is_finite() { number.into() } else { text(number) }, float),
-        "f64" => single!(f64, |number| if number.is_finite() { number.into() } else { text(number) }, float),
-        "char" => single!(char, text),
-        "Uuid" => single!(Uuid, text),
-        "SystemTime" => single!(
+        "f32" => scalar!(f32, |number| if number.is_finite() { number.into() } else { text(number) }, float),
+        "f64" => scalar!(f64, |number| if number.is_finite() { number.into() } else { text(number) }, float),
+        "char" => scalar!(char, text),
+        "Uuid" => scalar!(Uuid, text),
+        "SystemTime" => scalar!(
             SystemTime,
             |time| Timestamp::try_from(time).map_or_else(|_| text(format!("{time:?}")), text),
             |text: &str| SystemTime::try_from(text.parse::<Timestamp>().ok()?).ok()
         ),
-        "str" => single!(String, text, |text: &str| Some(text.into())),
-        "[u8]" => single!(Vec<u8>, |bytes| to_hex(&bytes).into(), from_hex),
+        "str" => scalar!(String, text, |text: &str| Some(text.into())),
+        "[u8]" => scalar!(Vec<u8>, |bytes| to_hex(&bytes).into(), from_hex),
         _ => return None,
     })
 }
@@ -116,7 +116,7 @@ impl NamedType {
 
     /// Whether the type is a scalar or bytes, so that its values can be given as text without quotes.
     pub fn is_single(&self) -> bool {
-        matches!(self.0, TypeNode::Single(_) | TypeNode::Bytes(_))
+        matches!(self.0, TypeNode::Scalar(_) | TypeNode::Bytes(_))
     }
 
     /// Whether values are stored as JSON, or have a part that is.
@@ -175,7 +175,7 @@ fn parse(name: &str) -> Option<(TypeNode, &str)> {
     let (name, rest) = name.split_at(end);
     // A program may add its own label to the JSON type's name, after a space.
     let is_json = name.split(' ').next() == Some(JSON);
-    Some((if is_json { TypeNode::Json } else { TypeNode::Single(single(name)?) }, rest))
+    Some((if is_json { TypeNode::Json } else { TypeNode::Scalar(scalar(name)?) }, rest))
 }
 
 /// Validates JSON, and removes its line breaks and tabs. Strings are unaffected, because there these are escaped.
@@ -188,7 +188,7 @@ impl TypeNode {
     fn has_json(&self) -> bool {
         match self {
             TypeNode::Json => true,
-            TypeNode::Single(_) | TypeNode::Bytes(_) => false,
+            TypeNode::Scalar(_) | TypeNode::Bytes(_) => false,
             TypeNode::Option(part) | TypeNode::Array(part, _) | TypeNode::List(part) => part.has_json(),
             TypeNode::Tuple(parts) => parts.iter().any(TypeNode::has_json),
         }
@@ -197,7 +197,7 @@ impl TypeNode {
     /// Decodes a value to JSON text. A parsed JSON value would round the long numbers of stored JSON.
     fn decode(&self, mut from: Decoder<'_, '_>) -> Result<String, DecodeError> {
         let parts: Result<Vec<String>, DecodeError> = match self {
-            TypeNode::Single(single) => return Ok((single.decode)(from)?.to_string()),
+            TypeNode::Scalar(scalar) => return Ok((scalar.decode)(from)?.to_string()),
             TypeNode::Json => return one_line(<&str>::decode(from)?).map_err(DecodeError::new),
             TypeNode::Option(some) => {
                 let is_some = bool::decode(from.item(false))?;
@@ -225,9 +225,9 @@ impl TypeNode {
             if parts.len() == len { Ok(parts) } else { Err(format!("{json} should have {len} elements")) }
         };
         match self {
-            TypeNode::Single(single) => {
+            TypeNode::Scalar(scalar) => {
                 let text = plain().ok_or_else(other)?;
-                if (single.encode)(&text, to) { Ok(()) } else { Err(other()) }
+                if (scalar.encode)(&text, to) { Ok(()) } else { Err(other()) }
             }
             TypeNode::Json => {
                 let json = one_line(json).map_err(|why| format!("{why}; text needs double quotes around it"))?;

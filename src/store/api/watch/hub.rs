@@ -15,9 +15,9 @@ use crate::engine::disk::limits::{PATIENCE, start_thread};
 use crate::engine::writer::tickets::Parked;
 use crate::health::panics;
 use crate::store::api::read::ReadTxn;
-use crate::store::api::watch::group::WatchGroup;
 use crate::store::api::watch::position::{WatchPosition, WatchRound, Watched};
 use crate::store::api::watch::unread::{EncodedBatch, Unread};
+use crate::store::api::watch::watch_group::WatchGroup;
 use crate::store::error::StoreError;
 use crate::volume::feed::Feed;
 use std::collections::BTreeMap;
@@ -34,9 +34,9 @@ const REST_MAX: Duration = Duration::from_millis(20);
 const REST_IF_IDLE: u32 = 16;
 
 /// Lets a thread sleep until a waker wakes it.
-pub(super) struct Sleeper(pub Parked);
+pub(super) struct ThreadWaker(pub Parked);
 
-impl Wake for Sleeper {
+impl Wake for ThreadWaker {
     fn wake(self: Arc<Self>) {
         self.0.unpark();
     }
@@ -46,7 +46,7 @@ impl Wake for Sleeper {
 pub(crate) struct WatchHub {
     pub(super) feed: Feed,
     /// Locked for a whole round, so the methods of a watch never take this lock.
-    group: Mutex<WatchGroup<Weak<Subscription>>>,
+    group: Mutex<WatchGroup<Weak<WatchSubscription>>>,
     /// The state that the group of caught-up watches has reached, unless the group is empty. It advances only after the
     /// watches that the newer state affects have left the group.
     group_state: Mutex<Option<Arc<ReadTxn>>>,
@@ -54,7 +54,7 @@ pub(crate) struct WatchHub {
     /// share this state.
     last_base: Mutex<Weak<ReadTxn>>,
     state: Mutex<HubState>,
-    sleeper: Arc<Sleeper>,
+    sleeper: Arc<ThreadWaker>,
     /// How many times a round has advanced a watch individually.
     #[cfg(test)]
     steps: Mutex<usize>,
@@ -65,7 +65,7 @@ struct HubState {
     /// The number of watches.
     count: usize,
     /// The watches that have their own position.
-    single: BTreeMap<u64, Weak<Subscription>>,
+    single: BTreeMap<u64, Weak<WatchSubscription>>,
     /// The watches that were dropped since the last round, and may still be in the group.
     dropped: Vec<u64>,
     next: u64,
@@ -81,7 +81,7 @@ struct RoundEnd {
 }
 
 /// The part of a watch that its user and the watch thread share. The thread ends with the last subscription.
-pub(super) struct Subscription {
+pub(super) struct WatchSubscription {
     pub hub: Arc<WatchHub>,
     number: u64,
     watched: Watched,
@@ -110,7 +110,7 @@ impl WatchHub {
             group_state: Mutex::default(),
             last_base: Mutex::default(),
             state: Mutex::default(),
-            sleeper: Arc::new(Sleeper(Parked::new())),
+            sleeper: Arc::new(ThreadWaker(Parked::new())),
             #[cfg(test)]
             steps: Mutex::default(),
         })
@@ -135,7 +135,7 @@ impl WatchHub {
         self: &Arc<Self>,
         watched: Watched,
         base: Arc<ReadTxn>,
-    ) -> Result<Arc<Subscription>, StoreError> {
+    ) -> Result<Arc<WatchSubscription>, StoreError> {
         let inbox =
             Inbox { unread: Unread::new(base.lsn()), error: None, is_paused: false, follows_group: false, waker: None };
         let position = Mutex::new(Some(WatchPosition::new(watched.clone(), base)));
@@ -148,7 +148,7 @@ impl WatchHub {
         }
         let number = state.next;
         state.next += 1;
-        let new = Arc::new(Subscription { hub: self.clone(), number, watched, position, inbox: inbox.into() });
+        let new = Arc::new(WatchSubscription { hub: self.clone(), number, watched, position, inbox: inbox.into() });
         state.count += 1;
         state.single.insert(number, Arc::downgrade(&new));
         self.wake();
@@ -244,7 +244,7 @@ impl WatchHub {
     }
 
     /// Advances the group to the round's state. The affected watches stay behind, and get their own positions.
-    fn move_group(&self, group: &mut WatchGroup<Weak<Subscription>>, round: &mut WatchRound<'_>) {
+    fn move_group(&self, group: &mut WatchGroup<Weak<WatchSubscription>>, round: &mut WatchRound<'_>) {
         let Some(old) = self.group_state.lock().clone() else { return };
         let mut concerned = Vec::new();
         let compare = || {
@@ -286,7 +286,7 @@ impl Inbox {
     }
 }
 
-impl Subscription {
+impl WatchSubscription {
     /// Locks the inbox, after updating it with the group's progress.
     fn inbox(&self) -> MutexGuard<'_, Inbox> {
         let mut inbox = self.inbox.lock();
@@ -315,7 +315,7 @@ impl Subscription {
 
     /// Moves the watch into the group of caught-up watches, if the watch has reached the group's state or the group is
     /// empty.
-    fn join(self: &Arc<Self>, position: &mut Option<WatchPosition>, group: &mut WatchGroup<Weak<Subscription>>) {
+    fn join(self: &Arc<Self>, position: &mut Option<WatchPosition>, group: &mut WatchGroup<Weak<WatchSubscription>>) {
         let Some(own) = position.as_ref().and_then(WatchPosition::reached) else { return };
         let state = self.hub.group_state.lock().clone().unwrap_or_else(|| own.clone());
         if state.lsn() != own.lsn() || self.inbox.lock().is_paused {
@@ -422,7 +422,7 @@ impl Subscription {
     }
 }
 
-impl Drop for Subscription {
+impl Drop for WatchSubscription {
     fn drop(&mut self) {
         if self.hub.feed.check_here().is_err() {
             return;

@@ -1,11 +1,11 @@
 //! Watches: waiting for the changes of a table.
 
-mod group;
 pub(crate) mod hub;
 mod position;
 #[cfg(test)]
 mod tests;
 mod unread;
+mod watch_group;
 
 use crate::base::clock;
 use crate::base::lsn::Lsn;
@@ -16,7 +16,7 @@ use crate::store::api::Store;
 use crate::store::api::member::StoreMember;
 use crate::store::api::read::ReadTxn;
 use crate::store::api::since::{Change, EncodedChange, find_table};
-use crate::store::api::watch::hub::{Sleeper, Subscription, WatchHub};
+use crate::store::api::watch::hub::{ThreadWaker, WatchHub, WatchSubscription};
 use crate::store::api::watch::position::{Watched, state_at};
 use crate::store::api::watch::unread::EncodedBatch;
 use crate::store::error::StoreError;
@@ -50,7 +50,7 @@ use std::time::Duration;
 /// ```
 #[doc(alias = "subscribe")]
 pub struct Watch<K, V> {
-    subscription: Arc<Subscription>,
+    subscription: Arc<WatchSubscription>,
     watched: Watched,
     /// A batch that could not be decoded. The next poll retries it, so that no batch is skipped.
     undecoded: Option<EncodedBatch>,
@@ -198,7 +198,7 @@ impl<K: Key, V: Value> Watch<K, V> {
             self.subscription.hub.wake();
         }
         self.subscription.catch_up();
-        let sleeper = Arc::new(Sleeper(Parked::new()));
+        let sleeper = Arc::new(ThreadWaker(Parked::new()));
         let waker = Waker::from(sleeper.clone());
         loop {
             if let Poll::Ready(batch) = self.poll(&waker) {

@@ -5,10 +5,10 @@ use crate::store::api::file::ReadFile;
 use crate::store::api::range::{Range, RangeKeys};
 use crate::store::api::read::{Held, HeldEntry, ReadTable};
 use crate::store::background::merger::MergeDepth;
-use crate::store::buffer::stored::StoredTable;
+use crate::store::buffer::stored_table::StoredTable;
 use crate::store::catalog::{Part, TableEntry};
 use crate::store::collections::ranges::{ALL_KEYS, ByteRange, RangeEnd, key_after, key_range};
-use crate::store::commit::write_set::Now;
+use crate::store::commit::write_set::CurrentTable;
 use crate::store::error::StoreError;
 use crate::store::transaction::changes::TableChanges;
 use crate::store::transaction::count;
@@ -65,7 +65,7 @@ impl<K: Key, V: Value> Drop for WriteTable<'_, K, V> {
     fn drop(&mut self) {
         let changes = self.read.changes.take().map(Arc::unwrap_or_clone).unwrap_or_default();
         if let Some(table) = self.txn.tables.lock().get_mut(&self.name) {
-            table.now = Now::Changed(self.entry.take(), std::mem::take(&mut self.types), changes);
+            table.now = CurrentTable::Changed(self.entry.take(), std::mem::take(&mut self.types), changes);
         }
     }
 }

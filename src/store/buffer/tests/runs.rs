@@ -96,7 +96,7 @@ fn ordered_keys_make_no_run_and_readers_end_those_of_scattered_ones() {
 fn a_commit_that_is_written_ahead_takes_its_keys_out_of_a_run() {
     let store = without_merger(&Options::default().write_buffer_bytes(8 << 20));
     store.make_runs_eagerly();
-    let mut model = Entries::new();
+    let mut model = TreeCursor::new();
     let mut write = |keys: std::ops::Range<u32>, step: usize, len: usize| {
         let value = vec![len as u8; len];
         let keys = keys.step_by(step);

@@ -5,9 +5,9 @@
 
 use crate::engine::disk::opener::Opener;
 use crate::sqlite::database::WriteLocks;
+use crate::sqlite::database_source::WeakDatabaseSource;
 use crate::sqlite::lingering::PastOpens;
-use crate::sqlite::shared::SharedStore;
-use crate::sqlite::source::WeakSource;
+use crate::sqlite::shared_store::SharedStore;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicUsize;
 // Their waiters are in no table of the process, so a fork leaves nothing of them to the child.
@@ -22,10 +22,10 @@ pub(super) struct ProcessVolumes {
     pub open: Mutex<Vec<Arc<SharedStore>>>,
     pub past: Mutex<PastOpens>,
     /// The members of the extension's connections that only read, by their directories.
-    pub readers: Mutex<Vec<(Vec<PathBuf>, WeakSource)>>,
+    pub readers: Mutex<Vec<(Vec<PathBuf>, WeakDatabaseSource)>>,
     pub write_locks: Mutex<WriteLocks>,
     /// The stores and members that take the transactions of other processes.
-    pub served: Mutex<Vec<WeakSource>>,
+    pub served: Mutex<Vec<WeakDatabaseSource>>,
     /// The number of those transactions.
     pub transactions: AtomicUsize,
 }

@@ -146,12 +146,12 @@ fn replaced(plain: &[u8]) -> impl Iterator<Item = u8> {
 
 /// Decodes one value: see [`Value::decode`].
 pub struct Decoder<'d, 'a> {
-    rest: &'d mut Rest<'a>,
+    rest: &'d mut Undecoded<'a>,
     /// Whether this is the last part of the key or value.
     last: bool,
 }
 
-struct Rest<'a> {
+struct Undecoded<'a> {
     is_key: bool,
     bytes: &'a [u8],
     /// Whether the unescaped copy of a text has been taken from the end of the key.
@@ -182,7 +182,7 @@ impl<'a> Decoder<'_, 'a> {
 
     /// Reads a part that has a length prefix (in a value) or a terminating 0 (in a key).
     fn marked(self) -> Result<&'a [u8], DecodeError> {
-        let Rest { is_key, bytes, had_originals } = self.rest;
+        let Undecoded { is_key, bytes, had_originals } = self.rest;
         if !*is_key {
             let len = length(bytes)?;
             let (part, rest) = bytes.split_at_checked(len).ok_or(ENDS_EARLY)?;
@@ -287,7 +287,7 @@ pub(super) fn read<'a, T>(
     is_key: bool,
     read: impl FnOnce(Decoder<'_, 'a>) -> Result<T, DecodeError>,
 ) -> Result<T, DecodeError> {
-    let mut rest = Rest { is_key, bytes, had_originals: false };
+    let mut rest = Undecoded { is_key, bytes, had_originals: false };
     let value = read(Decoder { rest: &mut rest, last: true })?;
     if rest.bytes.is_empty() { Ok(value) } else { Err(DecodeError::new("bytes are left over")) }
 }

@@ -12,7 +12,7 @@ pub(super) struct JournalsLeft {
 }
 
 #[derive(Default)]
-pub(super) struct MergeTrouble {
+pub(super) struct MergeFailure {
     /// The number of rewinds before the error occurred.
     timeline: u64,
     /// The error of the last step.
@@ -24,7 +24,7 @@ pub(super) struct MergeTrouble {
     removals: u64,
 }
 
-impl MergeTrouble {
+impl MergeFailure {
     pub fn has_failed(&mut self, reason: String, removals: u64) {
         self.failed = Some(reason);
         self.removals = removals;
@@ -42,7 +42,7 @@ impl MergeTrouble {
     /// Forgets the errors of journals that are gone, and all errors after a rewind.
     pub fn follow(&mut self, timeline: u64, journals: Option<JournalsLeft>) {
         if self.timeline != timeline {
-            *self = MergeTrouble { timeline, ..MergeTrouble::default() };
+            *self = MergeFailure { timeline, ..MergeFailure::default() };
         }
         let Some(JournalsLeft { oldest, has_work }) = journals else { return };
         if !has_work {
@@ -90,7 +90,7 @@ mod tests {
             (1, None, false, false),
         ];
         for (row, (timeline, journals, failed, left)) in rows.into_iter().enumerate() {
-            let mut trouble = MergeTrouble::default();
+            let mut trouble = MergeFailure::default();
             trouble.has_left("lost".into(), Lsn(50), 0);
             trouble.has_failed("full".into(), 3);
             trouble.follow(timeline, journals);

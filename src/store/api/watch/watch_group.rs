@@ -4,7 +4,7 @@
 use crate::store::api::read::ReadTxn;
 use crate::store::api::since::Comparison;
 use crate::store::api::watch::position::Watched;
-use crate::store::buffer::stored::StoredTable;
+use crate::store::buffer::stored_table::StoredTable;
 use crate::store::collections::range_index::RangeIndex;
 use crate::store::error::StoreError;
 use crate::store::tree::diff::KeySpan;

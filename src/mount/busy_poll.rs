@@ -18,7 +18,7 @@ const RARELY: u32 = 32;
 
 /// Lets threads wait for the next request without going to sleep.
 #[derive(Default)]
-pub(super) struct Linger {
+pub(super) struct BusyPoll {
     /// The kernel's queue of requests. It is known once the file system is mounted.
     pub device: OnceLock<OwnedFd>,
     /// The thread that waits holds the lock.
@@ -37,7 +37,7 @@ impl Misses {
     }
 }
 
-impl Linger {
+impl BusyPoll {
     /// Returns when there is a request, or after [`AWAKE_MAX`]. Returns at once if another thread waits.
     pub fn after_answer(&self) {
         let (Some(device), Some(mut misses)) = (self.device.get(), self.misses.try_lock()) else { return };

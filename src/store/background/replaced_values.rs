@@ -11,7 +11,7 @@ use crate::store::catalog::Catalog;
 use crate::store::catalog::runs::SortedRun;
 use crate::store::collections::ranges::key_after;
 use crate::store::error::StoreError;
-use crate::store::locks::Locks;
+use crate::store::locks::StoreLocks;
 use crate::store::tree::Stored;
 use crate::store::tree::edit::{Edit, of_commit};
 use crate::store::tree::merge::TreeEffects;
@@ -40,14 +40,14 @@ struct RunSearch {
 
 pub(super) struct ReplacedValues {
     volume: Volume,
-    locks: Arc<Locks>,
+    locks: Arc<StoreLocks>,
     freeing: Arc<Freeing>,
     /// Locked for the duration of a call, and before the tree lock.
     search: Mutex<RunSearch>,
 }
 
 impl ReplacedValues {
-    pub fn new(volume: Volume, locks: Arc<Locks>, freeing: Arc<Freeing>) -> ReplacedValues {
+    pub fn new(volume: Volume, locks: Arc<StoreLocks>, freeing: Arc<Freeing>) -> ReplacedValues {
         ReplacedValues { volume, locks, freeing, search: Mutex::default() }
     }
 

@@ -11,13 +11,13 @@ use crate::config::placement::Placement;
 use crate::engine::disk::limits::{PATIENCE, start_thread};
 use crate::engine::disk::opener::Opener;
 use crate::error::OpenError;
+use crate::sqlite::database_source::DatabaseSource;
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::extension::OpenSettings;
 use crate::sqlite::lingering::LINGER;
 use crate::sqlite::overrun;
-use crate::sqlite::process::{locked, volumes};
+use crate::sqlite::process_state::{locked, volumes};
 use crate::sqlite::serving::serve;
-use crate::sqlite::source::Source;
 use crate::sqlite::turns::{TurnFiles, TurnWait};
 use crate::store::Store;
 use crate::store::api::member::StoreMember;
@@ -140,7 +140,7 @@ pub(super) fn pause(most: Duration) {
 }
 
 fn serve_store(store: &Store) {
-    serve(&Source::Store(store.clone()));
+    serve(&DatabaseSource::Store(store.clone()));
 }
 
 fn is_held_by_another(e: &StoreError) -> bool {

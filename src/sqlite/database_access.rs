@@ -9,9 +9,9 @@ use crate::sqlite::database::{Database, check_no_journal, hide_wal, spoil_counte
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::message::SentMessage;
 use crate::sqlite::overrun;
-use crate::sqlite::sending::{SendOutcome, UnsentChanges, WriterLine};
+use crate::sqlite::sending::{SendOutcome, UnsentChanges, WriterConnection};
 use crate::sqlite::serving::CHANGED;
-use crate::sqlite::shared::SharedConnection;
+use crate::sqlite::shared_store::SharedConnection;
 use crate::store::Store;
 use crate::store::api::file::ReadFile;
 use crate::store::api::member::StoreMember;
@@ -25,7 +25,7 @@ const HEADER_BYTES: usize = 100;
 /// A commit that has lost its writer searches this long for another one.
 const SEARCH_MAX: Duration = Duration::from_secs(5);
 
-pub(super) struct Access {
+pub(super) struct DatabaseAccess {
     writing: Option<Database>,
     joined: Option<JoinedDatabase>,
 }
@@ -52,7 +52,7 @@ struct JoinedDatabase {
     is_marked: bool,
     is_cache_stale: bool,
     /// The write lock in another process, and the changes above `file` that will be sent there.
-    line: Option<WriterLine>,
+    line: Option<WriterConnection>,
     changes: Option<UnsentChanges>,
     /// `file` lacks the connection's last commit.
     is_behind: bool,
@@ -182,7 +182,7 @@ impl JoinedDatabase {
         if may_send && writing.is_none() && self.is_marked && connection.may_send() && connection.use_store().is_none()
         {
             let lock = SentMessage::Lock { path: self.path.clone(), version: self.cached, opened: self.opened.0 };
-            match WriterLine::lock(connection.member()?.member(), &lock)? {
+            match WriterConnection::lock(connection.member()?.member(), &lock)? {
                 Some((_, CHANGED)) => return Ok(ffi::SQLITE_BUSY_SNAPSHOT),
                 Some((_, 1..)) => return Ok(ffi::SQLITE_BUSY),
                 Some((line, 0)) => {
@@ -378,19 +378,19 @@ impl JoinedDatabase {
     }
 }
 
-impl Access {
-    pub fn open(store: Store, path: &str, may_create: bool) -> Result<Access, SqliteError> {
-        Ok(Access { writing: Some(Database::open(store, path, may_create)?), joined: None })
+impl DatabaseAccess {
+    pub fn open(store: Store, path: &str, may_create: bool) -> Result<DatabaseAccess, SqliteError> {
+        Ok(DatabaseAccess { writing: Some(Database::open(store, path, may_create)?), joined: None })
     }
 
-    pub fn join(member: StoreMember, path: &str, may_create: bool) -> Result<Access, SqliteError> {
+    pub fn join(member: StoreMember, path: &str, may_create: bool) -> Result<DatabaseAccess, SqliteError> {
         member.member().reach_acknowledged().map_err(StoreError::from)?;
         let state = member.read()?;
         check_no_journal(&state, path)?;
         let mut joined = JoinedDatabase::new(Sharing::Member(member), path, may_create);
         joined.opened = state.lsn();
         joined.newest()?;
-        Ok(Access { writing: None, joined: Some(joined) })
+        Ok(DatabaseAccess { writing: None, joined: Some(joined) })
     }
 
     /// A database that this process writes in turns with others.
@@ -399,7 +399,7 @@ impl Access {
         path: &str,
         may_create: bool,
         is_settled: bool,
-    ) -> Result<Access, SqliteError> {
+    ) -> Result<DatabaseAccess, SqliteError> {
         let mut joined = JoinedDatabase::new(Sharing::Turns(connection), path, may_create);
         joined.is_settled = is_settled;
         let mut writing = None;
@@ -410,11 +410,11 @@ impl Access {
         // SQLite has no cache yet.
         joined.cached = FileVersion::NONE;
         joined.lower(ffi::SQLITE_LOCK_NONE);
-        Ok(Access { writing, joined: Some(joined) })
+        Ok(DatabaseAccess { writing, joined: Some(joined) })
     }
 
     /// Leaves out commits that the next writer may discard, if `is_settled`.
-    pub fn settled(mut self, is_settled: bool) -> Access {
+    pub fn settled(mut self, is_settled: bool) -> DatabaseAccess {
         if let Some(joined) = &mut self.joined {
             joined.is_settled = is_settled;
         }
@@ -434,7 +434,7 @@ impl Access {
         if joined.level > ffi::SQLITE_LOCK_NONE {
             return Err(StoreError::from(crate::error::ReadError::Forked).into());
         }
-        let mut own = Access::share(connection.again()?, &joined.path, joined.may_create, joined.is_settled)?;
+        let mut own = DatabaseAccess::share(connection.again()?, &joined.path, joined.may_create, joined.is_settled)?;
         if let Some(own) = &mut own.joined {
             own.is_cache_stale = true;
             own.opened = joined.opened;

@@ -8,13 +8,13 @@ const TABLES_MAX: usize = 1 << 16;
 
 /// The last change of each table, by its number.
 #[derive(Default)]
-pub(crate) struct Recent {
+pub(crate) struct LastChanges {
     last: BTreeMap<u32, Lsn>,
     /// Changes up to this LSN may have been forgotten.
     forgotten: Lsn,
 }
 
-impl Recent {
+impl LastChanges {
     /// Records that `table` was changed at `at`.
     pub fn note(&mut self, table: u32, at: Lsn) {
         self.last.insert(table, at);
@@ -37,7 +37,7 @@ mod tests {
 
     #[test]
     fn no_change_is_missed_and_memory_is_bounded() {
-        let (mut recent, tables) = (Recent::default(), 3 * TABLES_MAX as u32);
+        let (mut recent, tables) = (LastChanges::default(), 3 * TABLES_MAX as u32);
         recent.note(7, Lsn(100));
         assert!(recent.is_newer(7, Lsn(99)) && !recent.is_newer(7, Lsn(100)) && !recent.is_newer(8, Lsn(0)));
         for table in 0..tables {

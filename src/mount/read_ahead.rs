@@ -13,10 +13,10 @@ const AHEAD_MAX: u64 = 64;
 
 /// The last reads of some files. Each file has one place, and may share it with others.
 #[derive(Default)]
-pub(super) struct Sequences([Mutex<Sequence>; FILES]);
+pub(super) struct ReadAhead([Mutex<SequentialRead>; FILES]);
 
 #[derive(Default)]
-struct Sequence {
+struct SequentialRead {
     file: u64,
     /// The bytes that were read in a row.
     read: Range<u64>,
@@ -24,12 +24,12 @@ struct Sequence {
     ahead: u64,
 }
 
-impl Sequences {
+impl ReadAhead {
     /// Notes a read of some bytes. Returns the blocks to read ahead: at most as many as were read in a row.
     pub fn after(&self, file: u64, read: Range<u64>, block_size: u64) -> Range<u64> {
         let mut last = self.0[file as usize % FILES].lock();
         if (last.file, last.read.end) != (file, read.start) {
-            *last = Sequence { file, read, ahead: 0 };
+            *last = SequentialRead { file, read, ahead: 0 };
             return 0..0;
         }
         last.read.end = read.end;
@@ -49,7 +49,7 @@ mod tests {
 
     #[test]
     fn only_reads_in_a_row_are_read_ahead_and_each_block_once() {
-        let sequences = Sequences::default();
+        let sequences = ReadAhead::default();
         let read = |file, half: u64| sequences.after(file, half * 8..half * 8 + 8, 16);
         let mut ahead = Vec::new();
         for half in 0..2000 {

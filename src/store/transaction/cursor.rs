@@ -1,7 +1,7 @@
 //! The entries of a table as a transaction sees it: those that are stored, with the transaction's changes.
 
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::buffer::stored::{NextEntry, NextKey, Peeked, StoredTable, TableCursor};
+use crate::store::buffer::stored_table::{NextEntry, NextKey, Peeked, StoredTable, TableCursor};
 use crate::store::collections::ranges;
 use crate::store::collections::ranges::{ByteRange, RangeEnd, key_after};
 use crate::store::error::StoreError;
@@ -17,7 +17,7 @@ const GAP_MIN: u64 = 8;
 /// A double-ended cursor over a table with a transaction's changes. Between calls, the transaction may remove entries
 /// that were returned. The default cursor is empty.
 #[derive(Default)]
-pub(crate) struct Merged {
+pub(crate) struct TxnCursor {
     stored: StoredEntries,
     /// The keys that were read, and those that remain. None outside a write transaction.
     span: Option<SharedSpan>,
@@ -67,7 +67,7 @@ fn pass(left: &mut ByteRange, end: RangeEnd, key: &[u8]) {
     }
 }
 
-impl Merged {
+impl TxnCursor {
     /// A cursor over `keys`. `table` is None for a new table. In a write transaction, every call must get its
     /// `changes`.
     pub fn new(
@@ -75,13 +75,13 @@ impl Merged {
         pages: &TxnSnapshot,
         changes: Option<&TableChanges>,
         keys: ByteRange,
-    ) -> Result<Merged, StoreError> {
+    ) -> Result<TxnCursor, StoreError> {
         let cursor = match table {
             Some(table) => table.cursor(pages, &keys)?,
             None => TableCursor::default(),
         };
         let span = changes.map(|changes| TableReads::span(changes.reads.as_deref(), keys));
-        Ok(Merged { stored: StoredEntries { cursor, ..Default::default() }, span, before: ranges::ALL_KEYS })
+        Ok(TxnCursor { stored: StoredEntries { cursor, ..Default::default() }, span, before: ranges::ALL_KEYS })
     }
 
     /// Whether a stored entry was read ahead, and is held back behind a key of the transaction.

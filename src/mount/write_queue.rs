@@ -31,13 +31,13 @@ const WAIT_MAX: Duration = Duration::from_millis(10);
 const TRY_AGAIN: Duration = Duration::from_secs(1);
 
 /// Some bytes of a file.
-pub(super) struct Written {
+pub(super) struct PendingWrite {
     pub file: u64,
     pub offset: u64,
     pub bytes: Vec<u8>,
 }
 
-impl Written {
+impl PendingWrite {
     pub fn end(&self) -> u64 {
         self.offset + self.bytes.len() as u64
     }
@@ -54,22 +54,22 @@ impl Written {
 }
 
 /// The length of a file that has `stored` bytes, after some writes.
-pub(super) fn len_after(writes: &[Arc<Written>], file: u64, stored: u64) -> u64 {
+pub(super) fn len_after(writes: &[Arc<PendingWrite>], file: u64, stored: u64) -> u64 {
     writes.iter().filter(|write| write.file == file).map(|write| write.end()).fold(stored, u64::max)
 }
 
 /// One queue for all files. It takes no write until it is opened.
 #[derive(Default)]
 pub(super) struct WriteQueue {
-    state: Mutex<QueueState>,
+    state: Mutex<WriteQueueState>,
     /// Held while the queue is committed.
     committing: Mutex<()>,
     wakes_thread: Condvar,
 }
 
 #[derive(Default)]
-struct QueueState {
-    writes: Vec<Arc<Written>>,
+struct WriteQueueState {
+    writes: Vec<Arc<PendingWrite>>,
     /// Its `log` is set aside.
     cost: QueueCost,
     /// The blocks of the writes that no commit has taken yet.
@@ -89,7 +89,7 @@ impl WriteQueue {
     }
 
     /// Takes a write to some blocks, if the queue has space for it and its log can be set aside.
-    pub fn offer(&self, volume: &Volume, write: Written, blocks: Range<u64>) -> bool {
+    pub fn offer(&self, volume: &Volume, write: PendingWrite, blocks: Range<u64>) -> bool {
         let mut state = self.state.lock();
         let added = state.touched.cost(write.file, blocks.clone(), write.bytes.len(), volume.page_size() as u64);
         let cost = state.cost + added;
@@ -130,7 +130,7 @@ impl WriteQueue {
         }
         state.is_busy = false;
         let pause = if state.is_stuck { TRY_AGAIN } else { WAIT_MAX };
-        let goes_on = |state: &mut QueueState| state.is_open && (state.is_stuck || state.cost.size() < BATCH);
+        let goes_on = |state: &mut WriteQueueState| state.is_open && (state.is_stuck || state.cost.size() < BATCH);
         self.wakes_thread.wait_while_for(&mut state, goes_on, pause);
         state.is_open
     }
@@ -144,7 +144,7 @@ impl FileSystem {
 
     /// The state after all calls so far: a view, and the writes that follow it. Those to other files than `only` are left
     /// out. The view may have the first of the writes already.
-    pub(super) fn with_queued(&self, only: Option<u64>) -> Result<(View, Vec<Arc<Written>>), StoreError> {
+    pub(super) fn with_queued(&self, only: Option<u64>) -> Result<(View, Vec<Arc<PendingWrite>>), StoreError> {
         let state = self.queue.state.lock();
         let writes = state.writes.iter().filter(|write| only.is_none_or(|file| write.file == file));
         Ok((self.newest()?, writes.cloned().collect()))

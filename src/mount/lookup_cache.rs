@@ -7,11 +7,11 @@ use crate::base::lsn::Lsn;
 const FILES: usize = 16;
 
 /// One result for each of some files. Each file has one place, and may share it with others.
-pub(super) struct LookedUp<T>([Mutex<Option<(u64, Lsn, T)>>; FILES]);
+pub(super) struct LookupCache<T>([Mutex<Option<(u64, Lsn, T)>>; FILES]);
 
-impl<T: Copy> LookedUp<T> {
-    pub fn new() -> LookedUp<T> {
-        LookedUp(std::array::from_fn(|_| Mutex::new(None)))
+impl<T: Copy> LookupCache<T> {
+    pub fn new() -> LookupCache<T> {
+        LookupCache(std::array::from_fn(|_| Mutex::new(None)))
     }
 
     /// The file's result in the state that ends at `state`, if it is kept.

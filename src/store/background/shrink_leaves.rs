@@ -12,14 +12,14 @@ use crate::engine::checkpoint::freed::LogRange;
 use crate::engine::writer::append::content::ReserveUse;
 use crate::engine::writer::cleaner::rewrite::UnitContents;
 use crate::store::background::free::Freeing;
-use crate::store::background::replaced::{ReplacedValues, unless_damaged};
+use crate::store::background::replaced_values::{ReplacedValues, unless_damaged};
 use crate::store::buffer::journal::JournalKind;
 use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::runs;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalog::{Catalog, TreeEntry, is_users};
 use crate::store::error::StoreError;
-use crate::store::locks::Locks;
+use crate::store::locks::StoreLocks;
 use crate::store::tree::Tree;
 use crate::store::tree::edit::{Edit, of_commit};
 use crate::store::tree::merge::{KeyChange, TreeEffects};
@@ -165,7 +165,7 @@ struct ShrinkPass {
 /// Rewrites leaves, for whichever thread finds the volume full.
 pub(crate) struct Shrinker {
     volume: Volume,
-    locks: Arc<Locks>,
+    locks: Arc<StoreLocks>,
     freeing: Arc<Freeing>,
     replaced: ReplacedValues,
     /// Locked for the duration of a step, and before the tree lock.
@@ -177,7 +177,7 @@ pub(crate) struct Shrinker {
 }
 
 impl Shrinker {
-    pub fn new(volume: Volume, locks: Arc<Locks>, freeing: Arc<Freeing>) -> Shrinker {
+    pub fn new(volume: Volume, locks: Arc<StoreLocks>, freeing: Arc<Freeing>) -> Shrinker {
         Shrinker {
             replaced: ReplacedValues::new(volume.clone(), locks.clone(), freeing.clone()),
             volume,

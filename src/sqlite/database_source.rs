@@ -9,31 +9,31 @@ use crate::store::raw::weak::{WeakMember, WeakStore};
 use crate::volume::Volume;
 use std::path::PathBuf;
 
-pub(super) enum Source {
+pub(super) enum DatabaseSource {
     Store(Store),
     Member(StoreMember),
 }
 
 #[derive(Clone)]
-pub(super) enum WeakSource {
+pub(super) enum WeakDatabaseSource {
     Store(WeakStore),
     Member(WeakMember),
 }
 
-impl Source {
+impl DatabaseSource {
     /// The store, if this process writes it.
     pub fn writer(self) -> Option<Store> {
         match self {
-            Source::Store(store) => Some(store),
-            Source::Member(member) => member.writer().ok(),
+            DatabaseSource::Store(store) => Some(store),
+            DatabaseSource::Member(member) => member.writer().ok(),
         }
     }
 
     /// Fails unless these are the directories of this volume.
     pub fn check_is_at(&self, paths: Vec<PathBuf>) -> Result<(), SqliteError> {
         let own = match self {
-            Source::Store(store) => store.volume().view(),
-            Source::Member(joined) => joined.member().last_view(),
+            DatabaseSource::Store(store) => store.volume().view(),
+            DatabaseSource::Member(joined) => joined.member().last_view(),
         };
         let options = Options::default().caretaker(true).allow_volatile(true).allow_remote(true);
         let named = Volume::open_read_only(Placement::new(paths), &options);
@@ -45,34 +45,34 @@ impl Source {
     }
 }
 
-impl WeakSource {
-    pub fn of(source: &Source) -> WeakSource {
+impl WeakDatabaseSource {
+    pub fn of(source: &DatabaseSource) -> WeakDatabaseSource {
         match source {
-            Source::Store(store) => WeakSource::Store(WeakStore::of(store)),
-            Source::Member(member) => WeakSource::Member(WeakMember::of(member)),
+            DatabaseSource::Store(store) => WeakDatabaseSource::Store(WeakStore::of(store)),
+            DatabaseSource::Member(member) => WeakDatabaseSource::Member(WeakMember::of(member)),
         }
     }
 
     pub fn is_open(&self) -> bool {
         match self {
-            WeakSource::Store(store) => store.is_open(),
-            WeakSource::Member(member) => member.is_open(),
+            WeakDatabaseSource::Store(store) => store.is_open(),
+            WeakDatabaseSource::Member(member) => member.is_open(),
         }
     }
 
     /// It takes no handle, so the caller never becomes the one that closes a store.
-    pub fn is(&self, other: &Source) -> bool {
+    pub fn is(&self, other: &DatabaseSource) -> bool {
         match (self, other) {
-            (WeakSource::Store(own), Source::Store(other)) => own.is(other),
-            (WeakSource::Member(own), Source::Member(other)) => own.is(other),
+            (WeakDatabaseSource::Store(own), DatabaseSource::Store(other)) => own.is(other),
+            (WeakDatabaseSource::Member(own), DatabaseSource::Member(other)) => own.is(other),
             _ => false,
         }
     }
 
-    pub fn upgrade(&self) -> Option<Source> {
+    pub fn upgrade(&self) -> Option<DatabaseSource> {
         match self {
-            WeakSource::Store(store) => store.upgrade().map(Source::Store),
-            WeakSource::Member(member) => member.upgrade().map(Source::Member),
+            WeakDatabaseSource::Store(store) => store.upgrade().map(DatabaseSource::Store),
+            WeakDatabaseSource::Member(member) => member.upgrade().map(DatabaseSource::Member),
         }
     }
 }

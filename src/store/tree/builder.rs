@@ -3,7 +3,7 @@
 use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
 use crate::store::tree::batch::EntryBatch;
-use crate::store::tree::node::{CellValue, Entry, Place};
+use crate::store::tree::node::{CellValue, NodeEntry, NodePlace};
 use crate::store::tree::pages::PagesMut;
 use crate::store::tree::{Tree, node};
 
@@ -96,21 +96,21 @@ impl Builder {
 
 impl Level {
     fn push(&mut self, key: &[u8], value: CellValue<'_>) {
-        self.size += Entry { prefix: &[], rest: key, value }.size(0);
+        self.size += NodeEntry { prefix: &[], rest: key, value }.size(0);
         self.entries.push(key, value);
     }
 
     /// Whether the page would be too full with one more entry.
     fn is_full_with(&self, page_size: usize, key: &[u8], value: CellValue<'_>) -> bool {
-        let entry = Entry { prefix: &[], rest: key, value };
+        let entry = NodeEntry { prefix: &[], rest: key, value };
         let Some((first, _)) = self.entries.iter().next() else { return false };
         let prefix = entry.common(first);
         self.size + entry.size(0) - self.entries.len() * prefix > page_size / 10 * 9
     }
 
     fn write(&self, pages: &mut impl PagesMut, page: PageId, table: u32, level: usize) -> Result<(), StoreError> {
-        let place = Place { table, level: level as u8, first: self.first };
-        let entries = self.entries.iter().map(|(key, value)| Entry { prefix: &[], rest: key, value });
+        let place = NodePlace { table, level: level as u8, first: self.first };
+        let entries = self.entries.iter().map(|(key, value)| NodeEntry { prefix: &[], rest: key, value });
         let entries: Vec<_> = entries.collect();
         node::write(pages.edit(page)?, place, &entries, usize::MAX).map_err(|damage| damage.at(page))
     }
