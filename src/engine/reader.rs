@@ -1,52 +1,45 @@
 //! A volume that is open for reading only. It works beside a running writer, on a damaged volume, and with three of the
-//! six slots. This file determines how much of the log is settled, and reports health. Lower modules do the opening and
-//! reading.
+//! six slots. This file determines how much of the log is settled. Lower modules do the opening and reading.
 
 pub(crate) mod acknowledged;
+mod health;
 mod lost;
 pub(crate) mod parent;
 mod usage;
 
 use crate::base::bugs::seeded_bug;
-use crate::base::lsn::{Lsn, PageId, SLOTS, Slot, SlotSet, format};
+use crate::base::lsn::{Lsn, PageId, SLOTS, Slot, SlotSet};
 use crate::base::states::Unsettled;
-use crate::base::time::micros_of;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
-use crate::engine::checkpoint::freed;
 use crate::engine::checkpoint::retention::Retention;
-use crate::engine::disk::file::IoMeter;
-use crate::engine::disk::{Fleet, SlotDir, SlotDirs, file_system};
-use crate::engine::format::record;
+use crate::engine::disk::{Fleet, SlotDir, SlotDirs};
 use crate::engine::format::superblock::Superblock;
 use crate::engine::page::cache::{PageIndex, Pages};
 use crate::engine::page::views::{ReadPoint, Reads};
-use crate::engine::quorum::epochs::{EpochEntry, EpochHistory, extent_count};
+use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::quorum::gaps::Gaps;
 use crate::engine::quorum::{READ_QUORUM, WRITE_QUORUM, log_end};
 use crate::engine::recovery::choose::explain;
 use crate::engine::recovery::complete_tail::flush_what_was_read;
 use crate::engine::recovery::missing::missing;
-use crate::engine::recovery::open::{Recovered, RecoveredState, fence_check, recover};
+use crate::engine::recovery::open::{Recovered, fence_check, recover};
 use crate::engine::recovery::redo::redo_map;
 use crate::engine::recovery::unsettled::LastChanges;
 use crate::engine::recovery::{rescue, verify};
 use crate::engine::seal::keyring::Keyring;
 use crate::engine::slot::access::VolumeAccess;
-use crate::engine::slot::placement::{Azs, az_health, cold_health, device_bytes};
+use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::condition_files;
 use crate::engine::slot::workers::{Workers, start};
 use crate::engine::slot::{fork_backup, locks, possible_gaps, superblock_io};
 use crate::engine::snapshots::find::StateFinder;
-use crate::engine::snapshots::{report, unshipped};
 use crate::error::{HistoryError, OpenError, ReadError, ReplaceError, Unknown};
-use crate::health::condition::{ConditionKind, in_order};
-use crate::health::facts::Facts;
+use crate::health::Gap;
+use crate::health::condition::ConditionKind;
 use crate::health::verification::{LogRecord, Verification};
-use crate::health::{DURABILITY, Gap, Health, RepairHealth, Rescue, SlotHealth, Space, panics};
 use std::io;
 use std::ops::ControlFlow;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -96,9 +89,13 @@ impl Fleet for SlotsInTurn {
         call: impl Fn(Slot, &dyn SlotDir) -> io::Result<T> + Send + Sync + 'static,
     ) -> [Option<io::Result<T>>; SLOTS] {
         Slot::ALL.map(|slot| {
-            let dir = self.0[slot.index()].as_deref();
-            let missing = || Err(io::ErrorKind::NotFound.into());
-            set.contains(slot).then(|| dir.map_or_else(missing, |dir| call(slot, dir)))
+            if !set.contains(slot) {
+                return None;
+            }
+            match self.0[slot.index()].as_deref() {
+                Some(dir) => Some(call(slot, dir)),
+                None => Some(Err(io::ErrorKind::NotFound.into())),
+            }
         })
     }
 
@@ -143,7 +140,8 @@ pub(crate) fn open_with_root_keys(
         claims.map(|c| c.and_then(Result::ok).filter(|c| *c > 0))
     };
     let mut before = highest_claims();
-    let (mut tries, mut is_rescue) = (0, false);
+    let mut tries = 0;
+    let mut is_rescue = false;
     let recovered = loop {
         let recovered = recover(&*workers);
         let claims = highest_claims();
@@ -164,11 +162,12 @@ pub(crate) fn open_with_root_keys(
             Err(e) => return Err(explain(e, &azs, options)),
         }
     };
-    let settled = match is_rescue {
+    let settled = if is_rescue {
         // A rescue flushes nothing, because the disks may be dying. It has too few slots to count copies, so it relies
         // on `vdl_floor`, the highest VDL that was recorded.
-        true => (recovered.log_end.vdl_floor.min(recovered.log_end.end), false),
-        false => acknowledged::awaited(&*workers, &azs, &recovered, settled(&*workers, &recovered)),
+        (recovered.log_end.vdl_floor.min(recovered.log_end.end), false)
+    } else {
+        acknowledged::awaited(&*workers, &azs, &recovered, settled(&*workers, &recovered))
     };
     let missing = missing(&*workers, &recovered, recovered.survey.ours());
     workers.finish_open();
@@ -233,8 +232,8 @@ impl ReadOnlyVolume {
         // This page index serves views at `settled`, and also at `visible` if both states use the same manifest.
         let map = redo_map(&recovered, settled, settled);
         let visible = recovered.log_end.end;
-        let visible_map = (recovered.at(settled).0.lsn != recovered.at(visible).0.lsn)
-            .then(|| Arc::new(redo_map(&recovered, visible, visible)));
+        let has_same_manifest = recovered.at(settled).0.lsn == recovered.at(visible).0.lsn;
+        let visible_map = if has_same_manifest { None } else { Some(Arc::new(redo_map(&recovered, visible, visible))) };
         let reader = recovered.survey.reader(dirs, &recovered.history);
         reader.source.set_read_last(SlotSet::ALL.minus(recovered.survey.ours()));
         let past = recovered.at(settled).0.past();
@@ -274,8 +273,10 @@ impl ReadOnlyVolume {
     /// Records each slot's gaps: the log missing from its files, and the log it may lack if its superblock is out of
     /// date.
     fn note_missing(&mut self, files_lack: [Option<Vec<Gap>>; SLOTS]) {
-        let (r, mark) = (&self.recovered, self.recovered.choice.decision.clean);
-        let (number, unchecked) = (r.choice.decision.number, r.survey.newest_superblock().map(|s| s.unchecked));
+        let r = &self.recovered;
+        let mark = self.recovered.choice.decision.clean;
+        let number = r.choice.decision.number;
+        let unchecked = r.survey.newest_superblock().map(|s| s.unchecked);
         for (slot, lacks) in Slot::ALL.into_iter().zip(files_lack) {
             let mut gaps = Gaps::from(lacks.unwrap_or_default());
             // While a writer is running, the slots' superblocks may differ in version, so compare only their epochs.
@@ -283,7 +284,9 @@ impl ReadOnlyVolume {
                 |own: &Superblock| own.number < number || r.clean && (own.manifest, own.clean) != (r.named.0, mark);
             if let Some(own) = r.survey.files(slot).and_then(|f| f.newest()).filter(|own| is_old(own)) {
                 let lacks = possible_gaps::of_slot(Some(own), slot, &r.history, r.log_end.end, true);
-                lacks.into_iter().for_each(|gap| gaps.add(gap));
+                for gap in lacks {
+                    gaps.add(gap);
+                }
             }
             gaps.remove(unchecked.unwrap_or(Gap::NONE));
             self.missing[slot.index()] = gaps;
@@ -292,7 +295,11 @@ impl ReadOnlyVolume {
             // A running writer may have freed something since the superblocks were read.
             let freed = self.reads.pages.reader.newest_freed();
             let freed = freed.ranges().iter().map(|range| Gap { from: range.from, to: range.to });
-            freed.for_each(|range| self.missing.iter_mut().for_each(|gaps| gaps.remove(range)));
+            for range in freed {
+                for gaps in &mut self.missing {
+                    gaps.remove(range);
+                }
+            }
         }
     }
 
@@ -318,11 +325,17 @@ impl ReadOnlyVolume {
     /// The commits above `settled` that may have been acknowledged.
     pub fn unsettled(&self) -> Option<Unsettled> {
         let last = LastChanges::of(&self.recovered);
-        let has_writer = || {
-            let azs = self.real_slots().filter(|_| self.reads.is_here()).map(|(_, azs)| azs);
-            azs.is_some_and(|azs| locks::holder(&azs.only(self.recovered.survey.ours())).0.is_some())
+        if let Some(unsettled) = last.with_quorum_above(self.settled) {
+            return Some(unsettled);
+        }
+        let unsettled = last.above(self.settled)?;
+        let has_writer = match self.real_slots() {
+            Some((_, azs)) if self.reads.is_here() => {
+                locks::holder(&azs.only(self.recovered.survey.ours())).0.is_some()
+            }
+            _ => false,
         };
-        last.with_quorum_above(self.settled).or_else(|| last.above(self.settled).filter(|_| !has_writer()))
+        if has_writer { None } else { Some(unsettled) }
     }
 
     /// A view of the entire log, including commits that the next writer may drop.
@@ -344,7 +357,8 @@ impl ReadOnlyVolume {
         find: impl FnOnce(&StateFinder<'_>) -> Result<R, HistoryError>,
     ) -> Result<R, HistoryError> {
         self.reads.check_here()?;
-        let (past, history) = (&self.past, &self.recovered.history);
+        let past = &self.past;
+        let history = &self.recovered.history;
         find(&StateFinder { reader: &self.reads.pages.reader, history, past, durable: self.shown })
     }
 
@@ -463,73 +477,12 @@ impl ReadOnlyVolume {
         replacement.carry_out()
     }
 
-    /// Estimates how much of the log is live. A reader takes no samples, so it counts one image for each page of the
-    /// manifest, and all that was written since.
-    fn space(&self) -> Space {
-        let allocated = freed::bytes_in(&self.recovered.kept(), Lsn::NONE, self.recovered.log_end.end);
-        let page = record::encoded_len(self.recovered.survey.geometry.page_size as usize, false);
-        let RecoveredState { manifest, lsn, .. } = self.recovered.newest();
-        let live = match lsn.is_none() || self.recovered.survey.key_store.is_locked() {
-            true => allocated,
-            false => {
-                let since_redo = self.recovered.log_end.end - manifest.redo.min(self.recovered.log_end.end);
-                (manifest.pages * page + since_redo).min(allocated)
-            }
-        };
-        Space { allocated, live, dead: allocated - live, ..Space::default() }
-    }
-
     /// The slots' I/O workers and the AZs. `None` if the disks are simulated.
     fn real_slots(&self) -> Option<(&Workers, &Azs)> {
         match &self.slots {
             ReaderSlots::Real { workers, azs } => Some((workers, &**azs)),
             ReaderSlots::Simulated(_) => None,
         }
-    }
-
-    fn slot_health(&self, slot: Slot) -> SlotHealth {
-        let r = &self.recovered;
-        let fault = r.survey.fault_text(slot);
-        let lacks = r.log_end.tail.iter().find(|(b, _)| r.seen.get(b).is_none_or(|s| !s.whole.contains(slot)));
-        let scl = lacks.map_or(r.log_end.vcl, |(begin, _)| *begin);
-        let real = self.real_slots();
-        let meter = real.map(|(workers, _)| &workers.dir(slot).meter);
-        let count = |of: fn(&IoMeter) -> &AtomicU64| meter.map_or(0, |m| of(m).load(Ordering::Relaxed));
-        SlotHealth {
-            slot,
-            path: real.map_or_else(|| format!("simulated/slot-{slot}").into(), |(_, azs)| azs.slot(slot)),
-            away: None,
-            scl: fault.is_none().then_some(scl),
-            full: fault.is_none() && real.is_some_and(|(_, azs)| file_system::is_full(&azs.slot(slot))),
-            fault,
-            gaps: self.gaps_of(slot),
-            write_calls: count(|m| &m.writes),
-            bytes_written: count(|m| &m.bytes_written),
-            bytes_read: count(|m| &m.bytes_read),
-            punches_refused: count(|m| &m.punches_refused),
-        }
-    }
-
-    /// The gaps of a slot: those found at the open, and those that the newest superblock lists. Gaps in the slot's own
-    /// superblock count too if it has the same epoch, because a slot that has just rejoined gets the new version first.
-    fn gaps_of(&self, slot: Slot) -> Vec<Gap> {
-        let survey = &self.recovered.survey;
-        let newest = survey.newest_superblock();
-        let own = survey.files(slot).and_then(|f| f.newest());
-        let mut gaps = self.missing[slot.index()].clone();
-        let current = newest.iter().chain(&own).filter(|s| newest.is_some_and(|n| n.number == s.number));
-        current.flat_map(|s| &s.gaps).filter(|(s, _)| *s == slot).for_each(|(_, gap)| gaps.add(*gap));
-        gaps.as_slice().to_vec()
-    }
-
-    /// The report of a rescue: the readable slots of this volume, and the LSN up to which commits were acknowledged.
-    fn rescue(&self) -> Rescue {
-        let (survey, log_end) = (&self.recovered.survey, &self.recovered.log_end);
-        // `vdl_floor` may come from the clean mark, which lies after the last commit's padding. So compare it with
-        // `vcl`, and not with `end`.
-        let is_all_here = log_end.vdl_floor <= log_end.vcl;
-        let acknowledged = if is_all_here { log_end.vdl_floor.min(log_end.end) } else { log_end.vdl_floor };
-        Rescue { slots: survey.ours().iter().collect(), acknowledged }
     }
 
     /// The start of the present scrub period in microseconds since 1970; 0 if none has begun.
@@ -541,111 +494,6 @@ impl ReadOnlyVolume {
     pub fn record_finding(&self, kind: ConditionKind, cause: Option<String>) -> Result<(), OpenError> {
         let Some((_, azs)) = self.real_slots() else { return Ok(()) };
         condition_files::set(&azs.only(self.recovered.survey.ours()), kind, cause)
-    }
-
-    /// The volume's health, derived from the superblocks and the end of the log.
-    pub fn health(&self) -> Health {
-        let r = &self.recovered;
-        let geometry = &r.survey.geometry;
-        if !self.reads.is_here() {
-            return Health::in_forked_child(geometry.volume, r.choice.decision.number);
-        }
-        let real = self.real_slots();
-        let slots = Slot::ALL.map(|slot| self.slot_health(slot));
-        let mut health = Health {
-            conditions: Vec::new(),
-            caught_up: None,
-            slots: slots.to_vec(),
-            azs: real.map(|(_, azs)| az_health(azs)).unwrap_or_default(),
-            shared_devices: real.map(|(_, azs)| azs.shared_devices()).unwrap_or_default(),
-            // Check only AZs with this volume's slots. A lock in another volume's AZ is irrelevant, and a hung AZ would
-            // block the call.
-            holder: real.and_then(|(_, azs)| locks::holder(&azs.only(r.survey.ours())).0),
-            volume: geometry.volume,
-            epoch: r.choice.decision.number,
-            vcl: r.log_end.vcl,
-            vdl: r.log_end.end,
-            tail: r.log_end.vcl,
-            manifest: r.named.0,
-            redo: r.named.1,
-            page_size: geometry.page_size,
-            block_size: geometry.block_size,
-            pg_size: geometry.pg_size,
-            io: if real.is_some() { "threads" } else { "simulated" },
-            durability: DURABILITY,
-            memory_bytes: self.reads.memory(),
-            memory_bytes_max: 0,
-            space: self.space(),
-            debt: None,
-            cold: cold_health(real.into_iter().flat_map(|(_, azs)| azs.slots()), self.recovered.survey.cold()),
-            device_bytes: real.map_or(0, |(_, azs)| Slot::ALL.iter().map(|s| device_bytes(&azs.slot(*s))).sum()),
-            log_bytes: extent_count(&r.kept(), r.log_end.vcl) * format::EXTENT,
-            log_bytes_max: format::EXTENTS_MAX * format::EXTENT,
-            space_waits: 0,
-            checkpointing: false,
-            history: report::health(&self.past),
-            views: self.reads.views.lock().count(),
-            bad_copies: self.reads.pages.reader.source.bad_copies.load(Ordering::Relaxed),
-            repair: r.survey.newest_superblock().map(|s| repair_health(s, &slots, &r.kept())).unwrap_or_default(),
-            recovery_bytes: r.bytes_read,
-            sealing: report::sealing(&r.survey.key_store, &r.kept(), &self.past, r.log_end.end),
-            rescue: self.is_rescue.then(|| self.rescue()),
-            limits: real.map_or_else(Vec::new, |(workers, _)| workers.limits().now()),
-            ended: None,
-            members: Vec::new(),
-            commits: Default::default(),
-            backup: real.and_then(|(_, azs)| azs.backup.fence.as_ref().or(azs.backup.note.as_ref())).map(|note| {
-                let (reader, now) = (&self.reads.pages.reader, micros_of(crate::base::time::wall_now()));
-                let lag = unshipped::age(reader, note, self.settled, now);
-                // Report no lag under synchronous commit: the bucket has all settled log, even if the backup note is
-                // behind.
-                let lag = lag.filter(|_| r.survey.lease().is_none() || note.acknowledged.is_none()).unwrap_or_default();
-                unshipped::health(note, lag, &r.kept(), self.settled)
-            }),
-            synchronous: r.survey.primary_lease(),
-            upstream: r.survey.upstream().cloned(),
-        };
-        health.sealing.iter_mut().for_each(|it| report::ignore_log_without_pages(it, &self.reads.pages.reader));
-        let azs = real.map(|(_, azs)| azs.only(r.survey.ours()));
-        let is_fork_of_standby = geometry.is_fork && health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
-        let facts = Facts {
-            // Also check for leftover lock files: a writer that was running at our open may have closed cleanly since.
-            is_unclosed: !r.clean
-                && health.holder.is_none()
-                && azs.as_ref().is_some_and(|azs| locks::is_left(azs, health.epoch)),
-            is_fenced: azs.as_ref().is_some_and(|azs| azs.backup.fence.is_some()),
-            is_switching: azs.iter().flat_map(|azs| &azs.backup.fence).any(|fence| fence.is_switching()),
-            is_bucket_away: azs.iter().flat_map(|azs| &azs.backup.note).any(|note| note.is_away),
-            is_held: health.holder.is_some()
-                || is_fork_of_standby && azs.as_ref().is_some_and(fork_backup::is_parent_held),
-            ..Facts::on_slots(&health)
-        };
-        let has_bucket = health.backup.is_some() || health.upstream.is_some();
-        let damage = azs.iter().flat_map(|azs| condition_files::read_of(azs, condition_files::OF_DAMAGE));
-        let findings = azs.iter().flat_map(|azs| condition_files::read_of(azs, condition_files::OF_VERIFY));
-        let recorded =
-            damage.chain(findings).chain(self.lost_log(&slots)).map(|condition| facts.with_fitting_action(condition));
-        let found = facts.conditions(crate::base::time::wall_now());
-        let found: Vec<_> = found.into_iter().chain(recorded).collect();
-        let kept = azs.filter(|_| has_bucket && !facts.is_fenced).map(|azs| condition_files::read(&azs));
-        health.conditions = in_order(found.into_iter().chain(kept.unwrap_or_default()).chain(panics::first()));
-        health
-    }
-}
-
-/// The progress of repair, as recorded in a superblock.
-fn repair_health(superblock: &Superblock, slots: &[SlotHealth], history: &[EpochEntry]) -> RepairHealth {
-    let in_gaps = slots
-        .iter()
-        .flat_map(|s| &s.gaps)
-        .fold(0, |sum: u64, gap| sum.saturating_add(freed::bytes_in(history, gap.from, gap.to)));
-    let unchecked =
-        freed::bytes_in(history, superblock.unchecked.from, superblock.unchecked.to).saturating_mul(SLOTS as u64);
-    RepairHealth {
-        bytes_left: in_gaps.saturating_add(unchecked),
-        unchecked: superblock.unchecked,
-        scrub_at: superblock.scrub.at,
-        ..RepairHealth::default()
     }
 }
 

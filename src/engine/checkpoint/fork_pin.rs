@@ -44,7 +44,8 @@ impl ForkPin {
     /// Parses a pin's name. Returns `None` if the pin is not a fork's.
     pub fn decode(text: &str) -> Option<ForkPin> {
         let (id, name) = text.strip_prefix(PREFIX)?.split_once(' ')?;
-        Some(ForkPin { id: id.parse().ok()?, name: (!name.is_empty()).then(|| name.into()) })
+        let name = if name.is_empty() { None } else { Some(name.into()) };
+        Some(ForkPin { id: id.parse().ok()?, name })
     }
 }
 
@@ -79,7 +80,9 @@ impl Retention {
             return Err(HistoryError::NotKept { what: format!("LSN {}", pin.lsn), oldest });
         }
         let name_of = |pin: &Pin| ForkPin::decode(&pin.name).and_then(|fork| fork.name);
-        if let Some(name) = name_of(&pin).filter(|name| self.named_forks().any(|(_, other)| other == *name)) {
+        if let Some(name) = name_of(&pin)
+            && self.named_forks().any(|(_, other)| other == name)
+        {
             return Err(HistoryError::Exists(name));
         }
         if self.pins.len() >= PINS_MAX - PINS_LEFT {

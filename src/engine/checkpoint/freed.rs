@@ -98,7 +98,9 @@ impl FreedRanges {
             LogRange { from: from.min(r.from), to: to.max(r.to) }
         });
         let extended: Vec<LogRange> = extended.collect();
-        extended.into_iter().for_each(|range| self.add(range));
+        for range in extended {
+            self.add(range);
+        }
     }
 
     /// The epochs to list in a manifest. If there are more than `most`, the oldest epochs that lie below `redo` and are

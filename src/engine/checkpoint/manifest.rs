@@ -104,7 +104,9 @@ impl Manifest {
     /// another release or a bug.
     pub fn decode(payload: &[u8]) -> Option<Manifest> {
         let (raw, rest) = RawManifest::read_from_prefix(payload).ok()?;
-        let (entries, top, runs) = (raw.entries.get() as usize, raw.top.get() as usize, raw.runs.get() as usize);
+        let entries = raw.entries.get() as usize;
+        let top = raw.top.get() as usize;
+        let runs = raw.runs.get() as usize;
         let numbers = [raw.redo, raw.next_page, raw.pages, raw.rewound];
         let too_many = entries > ENTRIES_MAX || top as u64 > TOP_MAX || runs > RUNS_MAX;
         if too_many || numbers.iter().any(|n| n.get() >= format::NUMBER_LIMIT) {
@@ -141,12 +143,15 @@ impl Manifest {
     /// The retained states, with this checkpoint as the newest base. `lsn` is the address of this manifest.
     pub fn past_at(&self, lsn: Lsn) -> Retention {
         let (lowest_stamp, highest_stamp) = NO_STAMPS;
-        let (redo, rewound) = (self.redo, self.rewound);
+        let redo = self.redo;
+        let rewound = self.rewound;
         let own =
             RestoreBase { lsn, redo, rewound, wall_us: self.wall_us, age_us: self.age_us, lowest_stamp, highest_stamp };
         let mut past = self.past.clone();
         past.add_base(own);
-        past.pins.iter_mut().filter(|p| p.redo == redo).for_each(|p| p.base = lsn);
+        for p in past.pins.iter_mut().filter(|p| p.redo == redo) {
+            p.base = lsn;
+        }
         past
     }
 }

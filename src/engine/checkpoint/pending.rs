@@ -51,7 +51,8 @@ impl PendingChanges {
     /// The pending entry of a page.
     pub fn get(&self, page: PageId) -> Option<PageEntry> {
         let packed = self.leaves.get(&(page.0 / FANOUT))?;
-        let (index, words) = ((page.0 % FANOUT) as usize, &packed[1..]);
+        let index = (page.0 % FANOUT) as usize;
+        let words = &packed[1..];
         let at = words.binary_search_by_key(&index, |word| (word >> DISTANCE_BITS) as usize).ok()?;
         Some(unpack_change(packed, words[at]).1)
     }
@@ -167,7 +168,8 @@ pub fn leaves_to_write(
     } else {
         fullest_leaves(changed.iter().map(|(leaf, (_, count))| (*count, *leaf)).collect(), relocating, most)
     };
-    let (mut next, mut run) = (pending.clone(), Vec::new());
+    let mut next = pending.clone();
+    let mut run = Vec::new();
     for leaf in &leaves {
         next.remove(*leaf);
         changed.remove(leaf);
@@ -192,7 +194,8 @@ pub fn leaves_to_write(
 fn fullest_leaves(mut counts: Vec<(u64, u64)>, relocating: &[u64], most: u64) -> Vec<u64> {
     // All pending changes must fit into the runs that one manifest can list.
     let most = most.min(memory(0, (RUNS_MAX * PART_CHANGES) as u64));
-    let (mut leaves_left, mut changes_left) = (counts.len() as u64, counts.iter().map(|(count, _)| count).sum::<u64>());
+    let mut leaves_left = counts.len() as u64;
+    let mut changes_left = counts.iter().map(|(count, _)| count).sum::<u64>();
     counts.sort_unstable_by(|a, b| b.cmp(a));
     // Relocated leaves come first, because they are written anyway and that frees memory.
     let (relocated, others): (Vec<_>, Vec<_>) =
@@ -203,7 +206,8 @@ fn fullest_leaves(mut counts: Vec<(u64, u64)>, relocating: &[u64], most: u64) ->
         if i >= always && count * LEAF_BYTES_PER_CHANGE < LEAF_BYTES && memory(leaves_left, changes_left) <= most {
             break;
         }
-        (leaves_left, changes_left) = (leaves_left - 1, changes_left - count);
+        leaves_left = leaves_left - 1;
+        changes_left = changes_left - count;
         written.push(leaf);
     }
     written.sort_unstable();
@@ -219,7 +223,8 @@ fn pack_changes(changes: &BTreeMap<usize, PageEntry>) -> Option<PackedChanges> {
     let lowest = changes.values().filter(|e| !e.is_empty()).map(|e| e.raw()).min().unwrap_or(0);
     let word = |(index, entry): (&usize, &PageEntry)| {
         let distance = if entry.is_empty() { FREED_PAGE } else { entry.raw() - lowest };
-        (entry.is_empty() || distance < FREED_PAGE).then_some((*index as u64) << DISTANCE_BITS | distance)
+        let fits = entry.is_empty() || distance < FREED_PAGE;
+        fits.then_some((*index as u64) << DISTANCE_BITS | distance)
     };
     std::iter::once(Some(lowest)).chain(changes.iter().map(word)).collect()
 }
@@ -242,7 +247,8 @@ pub fn parts(run: &[EntryChange]) -> std::slice::Chunks<'_, EntryChange> {
 /// page.
 pub fn encode(changes: &[EntryChange]) -> Vec<u8> {
     let lowest = changes.iter().filter(|c| !c.1.is_empty()).map(|c| c.1.raw()).min().unwrap_or(0);
-    let (mut out, mut before) = (Vec::with_capacity(changes.len() * 7), 0);
+    let mut out = Vec::with_capacity(changes.len() * 7);
+    let mut before = 0;
     put_number(&mut out, changes.len() as u64);
     put_number(&mut out, lowest);
     for (page, entry) in changes {
@@ -255,8 +261,10 @@ pub fn encode(changes: &[EntryChange]) -> Vec<u8> {
 
 /// Decodes the payload of a run's record. None if it is not valid.
 pub fn decode(mut bytes: &[u8]) -> Option<Vec<EntryChange>> {
-    let (count, lowest) = (take_number(&mut bytes)?, take_number(&mut bytes)?);
-    let (mut changes, mut page) = (Vec::new(), 0u64);
+    let count = take_number(&mut bytes)?;
+    let lowest = take_number(&mut bytes)?;
+    let mut changes = Vec::new();
+    let mut page = 0u64;
     for i in 0..count {
         let step = take_number(&mut bytes)?;
         page = page.checked_add(step).filter(|p| *p < PageId::LIMIT && (i == 0 || step > 0))?;

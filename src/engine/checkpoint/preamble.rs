@@ -27,7 +27,8 @@ impl Manifest {
             return (RecordFields { depth: self.cold.number(), ..fields }, self.encode());
         };
         let mut body = self.clone();
-        let (history, freed) = (std::mem::take(&mut body.history), std::mem::take(&mut body.freed));
+        let history = std::mem::take(&mut body.history);
+        let freed = std::mem::take(&mut body.freed);
         let outline =
             Manifest { history, freed, pages: self.cold.number().into(), ..Manifest::first(self.redo) }.encode();
         let len = (12 + keyring.len() + outline.len()).next_multiple_of(8);
@@ -41,7 +42,10 @@ impl Manifest {
     /// Decodes the manifest in a record. Returns only the outline if the record was read without a key.
     pub fn of_record(fields: &RecordFields, payload: &[u8]) -> Option<Manifest> {
         if fields.preamble_len() == 0 {
-            let manifest = Manifest::decode(payload).filter(|_| fields.kind == RecordKind::Manifest)?;
+            let manifest = Manifest::decode(payload)?;
+            if fields.kind != RecordKind::Manifest {
+                return None;
+            }
             return Some(Manifest { cold: Cold::from_number(fields.depth.into()).unwrap_or_default(), ..manifest });
         }
         let [_, outline, body] = split_preamble(fields, payload)?;

@@ -111,11 +111,15 @@ impl Retention {
 
     /// The base of a pin, even if that base has left the history window.
     pub fn base_of(&self, pin: &Pin) -> RestoreBase {
-        let (lowest_stamp, highest_stamp) = (0, u64::MAX);
-        let (lsn, redo, rewound) = (pin.base, pin.redo, Lsn::NONE);
+        let lowest_stamp = 0;
+        let highest_stamp = u64::MAX;
+        let lsn = pin.base;
+        let redo = pin.redo;
+        let rewound = Lsn::NONE;
         // The start time of a checkpoint that has left the history window is unknown, so use the pin's time. That is
         // correct if no commit lies between the checkpoint and the pinned state.
-        let (wall_us, age_us) = (pin.wall_us, pin.age_us);
+        let wall_us = pin.wall_us;
+        let age_us = pin.age_us;
         let own = RestoreBase { lsn, redo, rewound, wall_us, age_us, lowest_stamp, highest_stamp };
         self.bases.iter().find(|b| b.redo == pin.redo).copied().unwrap_or(own)
     }
@@ -145,8 +149,8 @@ impl Retention {
     /// previous checkpoint. `cleaned` are ranges that the new page table does not reference.
     pub fn checkpoint(&mut self, base: RestoreBase, stamps: (u64, u64), cleaned: &[LogRange]) {
         if let Some(last) = self.bases.last_mut() {
-            (last.lowest_stamp, last.highest_stamp) =
-                (last.lowest_stamp.min(stamps.0), last.highest_stamp.max(stamps.1));
+            last.lowest_stamp = last.lowest_stamp.min(stamps.0);
+            last.highest_stamp = last.highest_stamp.max(stamps.1);
         }
         let (lowest_stamp, highest_stamp) = NO_STAMPS;
         self.retained.extend(cleaned.iter().map(|range| RetainedRange { range: *range, since: base.redo }));
@@ -171,13 +175,20 @@ impl Retention {
         let Some(newest) = self.bases.last().copied().filter(|base| !base.lsn.is_none()) else { return 0 };
         // The last writer's wall clock may have been slow, so measure the downtime from the latest checkpoint time that
         // is not in the future.
-        let passed = self.bases.iter().map(|base| base.wall_us).filter(|time| *time <= wall_us).max();
-        let pause = wall_us - passed.filter(|_| newest.wall_us <= wall_us).unwrap_or(wall_us);
+        let latest_us = self.bases.iter().map(|base| base.wall_us).filter(|time| *time <= wall_us).max();
+        let pause = match latest_us {
+            Some(latest_us) if newest.wall_us <= wall_us => wall_us - latest_us,
+            _ => 0,
+        };
         let for_bases = pause.min((self.window.time_us / 2).max(PAUSE_COUNTED.as_micros() as u64));
         let for_pins = pause.min(UNDO_TIME.as_micros() as u64 / 2);
         let step = for_bases.max(for_pins);
-        self.bases.iter_mut().for_each(|base| base.age_us = base.age_us.saturating_add(step - for_bases));
-        self.pins.iter_mut().for_each(|pin| pin.age_us = pin.age_us.saturating_add(step - for_pins));
+        for base in &mut self.bases {
+            base.age_us = base.age_us.saturating_add(step - for_bases);
+        }
+        for pin in &mut self.pins {
+            pin.age_us = pin.age_us.saturating_add(step - for_pins);
+        }
         newest.age_us.saturating_add(step)
     }
 
@@ -197,9 +208,12 @@ impl Retention {
         // Addresses that belong to no epoch hold nothing, so they do not count as retained.
         let mut unnamed = FreedRanges::default();
         for entry in kept {
-            let (begin, end) = (entry.begin.floor(format::FRAME), entry.end.ceil(format::FRAME));
+            let begin = entry.begin.floor(format::FRAME);
+            let end = entry.end.ceil(format::FRAME);
             let within = freed.ranges().iter().map(|r| LogRange { from: r.from.max(begin), to: r.to.min(end) });
-            within.filter(|r| r.from < r.to).for_each(|range| unnamed.add(range));
+            for range in within.filter(|r| r.from < r.to) {
+                unnamed.add(range);
+            }
         }
         self.retained.extend(unnamed.ranges().iter().map(|range| RetainedRange { range: *range, since }));
         // Drop the retained ranges that do not fit into a manifest. They become ordinary log, which the cleaner will
@@ -306,8 +320,8 @@ impl Retention {
                 // Never drop a rewind's checkpoint, because its states cannot be reconstructed from the previous
                 // checkpoint.
                 Some(before) if i < half && i % 2 == 1 && base.rewound.is_none() => {
-                    (before.lowest_stamp, before.highest_stamp) =
-                        (before.lowest_stamp.min(base.lowest_stamp), before.highest_stamp.max(base.highest_stamp));
+                    before.lowest_stamp = before.lowest_stamp.min(base.lowest_stamp);
+                    before.highest_stamp = before.highest_stamp.max(base.highest_stamp);
                 }
                 _ => kept.push(base),
             }

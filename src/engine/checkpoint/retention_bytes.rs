@@ -91,7 +91,9 @@ impl Retention {
     /// Decodes the retained states, and also returns the remaining bytes. Returns `None` if the input is invalid.
     pub fn decode(bytes: &[u8]) -> Option<(Retention, &[u8])> {
         let (raw, rest) = RawRetention::read_from_prefix(bytes).ok()?;
-        let (bases, pins, retained) = (raw.bases.get() as usize, raw.pins.get() as usize, raw.retained.get() as usize);
+        let bases = raw.bases.get() as usize;
+        let pins = raw.pins.get() as usize;
+        let retained = raw.retained.get() as usize;
         if bases > BASES_MAX || pins > PINS_MAX || retained > RETAINED_MAX || raw.cut_short.get() > 1 {
             return None;
         }
@@ -130,7 +132,8 @@ impl Retention {
                 return None;
             }
             let (name, behind) = names.split_at_checked(len)?;
-            (names, names_len) = (behind, names_len + len);
+            names = behind;
+            names_len = names_len + len;
             named_pins.push(Pin {
                 name: String::from_utf8(name.to_vec()).ok()?,
                 lsn: lsn(p.lsn)?,
@@ -145,15 +148,16 @@ impl Retention {
         let whole = |l: Lsn| l.0.is_multiple_of(format::FRAME);
         let entry = |e: &RawRetainedRange| {
             let range = LogRange { from: lsn(e.from)?, to: lsn(e.to)? };
-            (range.from < range.to && whole(range.from) && whole(range.to))
-                .then_some(RetainedRange { range, since: lsn(e.since)? })
+            let since = lsn(e.since)?;
+            let is_valid = range.from < range.to && whole(range.from) && whole(range.to);
+            is_valid.then_some(RetainedRange { range, since })
         };
         let retained: Vec<RetainedRange> = retained.iter().map(entry).collect::<Option<_>>()?;
         let window = Window { time_us: raw.window_us.get(), bytes: raw.window_bytes.get() };
         let cut_short = raw.cut_short.get() == 1;
-        zeros
-            .iter()
-            .all(|z| *z == 0)
-            .then_some((Retention { window, cut_short, bases, pins: named_pins, retained }, rest))
+        if zeros.iter().any(|byte| *byte != 0) {
+            return None;
+        }
+        Some((Retention { window, cut_short, bases, pins: named_pins, retained }, rest))
     }
 }

@@ -198,16 +198,21 @@ impl UpkeepProgress {
     pub fn enter(self, health: &mut Health) {
         let Health { repair: r, space: s, .. } = health;
         let [bytes_left, bytes_done, rate, left, mends, mended_bytes, superblocks, differences, lost] = self.repair;
-        (r.bytes_left, r.bytes_done, r.bytes_per_second) = (bytes_left, bytes_done, rate);
-        (r.mends, r.mended_bytes, r.superblocks_mended) = (mends, mended_bytes, superblocks);
-        (r.differences, r.unmendable) = (differences, lost as usize);
+        r.bytes_left = bytes_left;
+        r.bytes_done = bytes_done;
+        r.bytes_per_second = rate;
+        r.mends = mends;
+        r.mended_bytes = mended_bytes;
+        r.superblocks_mended = superblocks;
+        r.differences = differences;
+        r.unmendable = lost as usize;
         r.left = (left < u64::MAX).then(|| Duration::from_secs(left));
         [s.allocated, s.live, s.dead, s.pinned, s.moved, s.given_back, s.reserve] = self.space;
         let [unavailable, without_holes, device_bytes] = self.disks;
         health.device_bytes = device_bytes;
         for slot in &mut health.slots {
             let is_in = |set: u64| set & 1 << slot.slot.0 != 0;
-            slot.away = is_in(unavailable).then(|| slot.away.unwrap_or(Away::Absent));
+            slot.away = if is_in(unavailable) { Some(slot.away.unwrap_or(Away::Absent)) } else { None };
             slot.punches_refused = is_in(without_holes).into();
         }
         health.ended = self.ended;

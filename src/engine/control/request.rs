@@ -187,7 +187,8 @@ impl Request {
                 vec![numbers(message.iter().copied().map(u64::from))],
             ),
             Self::Reseal { most } => ("reseal", vec![time(most)]),
-            Self::LetGo { only_if_idle } => ("let_go", only_if_idle.then(|| "idle".into()).into_iter().collect()),
+            Self::LetGo { only_if_idle: true } => ("let_go", vec!["idle".into()]),
+            Self::LetGo { only_if_idle: false } => ("let_go", vec![]),
             Self::HandOver { to, most } => ("hand_over", vec![to.map_or(u64::MAX, u64::from).to_string(), time(most)]),
             Self::Drill { time: length, slots } => {
                 ("drill", [time(length)].into_iter().chain(slots.iter().map(|slot| slot.0.to_string())).collect())
@@ -242,7 +243,7 @@ impl Request {
             }
             ["hold_fork", fork, kind, at, data_key] => {
                 let fork = ForkPin::decode(fork)?;
-                let data_key = fork.name.as_ref().map(|_| data_key.parse()).transpose().ok()?;
+                let data_key = if fork.name.is_some() { Some(data_key.parse().ok()?) } else { None };
                 Self::HoldFork { fork, at: decode_state(kind, at)?, data_key }
             }
             ["release_fork", id] => Self::ReleaseFork { id: id.parse().ok()? },

@@ -50,7 +50,10 @@ impl StorageStack {
         if self.devices.is_empty() {
             return Err("the system does not report which disks the file system lies on");
         }
-        self.devices.iter().try_for_each(|device| self.check_device(device))
+        for device in &self.devices {
+            self.check_device(device)?;
+        }
+        Ok(())
     }
 
     fn check_device(&self, device: &BlockDevice) -> Result<(), &'static str> {

@@ -42,7 +42,9 @@ pub fn receive(socket: &OwnedFd, waits: bool) -> io::Result<(Kind, String, Optio
     };
     let number = |at: usize| u32::from_le_bytes([message[at], message[at + 1], message[at + 2], message[at + 3]]);
     let kind = [Kind::Request, Kind::Answer, Kind::Refusal, Kind::Member].into_iter().find(|k| *k as u32 == number(0));
-    let kind = kind.filter(|_| number(4) == LAYOUT).ok_or_else(|| wrong("the message is from a different release"))?;
+    let (Some(kind), LAYOUT) = (kind, number(4)) else {
+        return Err(wrong("the message is from a different release"));
+    };
     let text = std::str::from_utf8(&message[HEADER..]).map_err(|_| wrong("the message is not valid text"))?;
     Ok((kind, text.to_string(), file))
 }
@@ -57,8 +59,11 @@ pub fn send_message(socket: &OwnedFd, message: &MemberMessage) {
 pub fn next_message(socket: &OwnedFd) -> io::Result<Option<MemberMessage>> {
     // A peer that closed with unread messages causes one reset error. The peer's own last messages can be read after
     // it.
-    let again = |e: io::Error| if e.kind() == io::ErrorKind::ConnectionReset { receive(socket, false) } else { Err(e) };
-    match receive(socket, false).or_else(again) {
+    let received = match receive(socket, false) {
+        Err(e) if e.kind() == io::ErrorKind::ConnectionReset => receive(socket, false),
+        other => other,
+    };
+    match received {
         Err(e) if e.kind() == io::ErrorKind::WouldBlock => Ok(None),
         other => MemberMessage::decode(&other?.1).map(Some).ok_or(io::ErrorKind::InvalidData.into()),
     }

@@ -59,7 +59,8 @@ fn name_of(epoch: u64) -> String {
 
 /// Makes the socket of epoch `epoch` in an AZ, and removes those of earlier writers.
 pub fn listen(az: &Path, epoch: u64, file_mode: u32) -> io::Result<Listener> {
-    let (directory, name) = (open_directory(az)?, name_of(epoch));
+    let directory = open_directory(az)?;
+    let name = name_of(epoch);
     for entry in std::fs::read_dir(az)? {
         let other = entry?.file_name();
         let number = other.to_str().and_then(|other| other.strip_prefix("lock-")?.strip_suffix(".door")?.parse().ok());
@@ -128,7 +129,9 @@ impl ControlServer {
     /// Adds a socket to the server, replacing any earlier one in the same AZ.
     pub fn add(&self, socket: Listener) {
         self.new.lock().push(socket);
-        let _ = self.wake.as_ref().map(|mut wake| wake.write_all(b"+"));
+        if let Some(mut wake) = self.wake.as_ref() {
+            let _ = wake.write_all(b"+");
+        }
     }
 }
 
@@ -221,8 +224,14 @@ impl RequestQueue {
             let (queue, waiting) = sync_channel::<(OwnedFd, String)>(WAITING_MAX as usize);
             let answer = self.answer.clone();
             // A process that hangs up early gets no answer.
-            let work = move || waiting.into_iter().for_each(|(to, request)| drop(reply(&*answer, &to, &request)));
-            self.queue = start_thread("quorate-requests", STACK, Duration::ZERO, work).ok().map(|_| queue);
+            let work = move || {
+                for (connection, request) in waiting {
+                    let _ = reply(&*answer, &connection, &request);
+                }
+            };
+            if start_thread("quorate-requests", STACK, Duration::ZERO, work).is_ok() {
+                self.queue = Some(queue);
+            }
         }
         let Some(queue) = &self.queue else { return reply(&*self.answer, &connection, &request) };
         match queue.try_send((connection, request)) {

@@ -40,7 +40,7 @@ pub struct FileDir {
     path: PathBuf,
     /// The block size of direct I/O, in bytes.
     block: usize,
-    /// Files are opened without O_DIRECT, which tmpfs refuses (`allow_volatile`).
+    /// True if files are opened without O_DIRECT, which tmpfs refuses (`allow_volatile`).
     buffered: bool,
     /// True if file data goes through the page cache, whether or not O_DIRECT is set.
     cached: AtomicBool,
@@ -66,7 +66,7 @@ pub struct FileDir {
     pub mode: AtomicU32,
     /// The volume's owner.
     pub owner: OnceLock<Owner>,
-    /// Log writes to the segment that was zeroed last can share a flush.
+    /// True if log writes to the segment that was zeroed last can share a flush with other slots.
     pub shares_flushes: AtomicBool,
     /// True once the directory is closed, after which no file is opened.
     closed: AtomicBool,
@@ -277,7 +277,8 @@ impl SlotDir for FileDir {
     }
 
     fn read_with(&self, name: FileName, offset: u64, len: usize, f: &mut dyn FnMut(&[u8])) -> io::Result<()> {
-        let (begun, mut done) = (clock::now(), Ok(()));
+        let begun = clock::now();
+        let mut done = Ok(());
         self.read_parts(&[FilePart { name, offset, len }], &mut |_, bytes| match bytes {
             Ok(bytes) => {
                 // Measure before calling `f`, whose run time does not depend on the disk.
@@ -357,20 +358,25 @@ impl SlotDir for FileDir {
         let got = rustix::io::pread(&fd, &mut map[..count * frame], offset)?;
         self.meter.bytes_read.fetch_add(got as u64, Ordering::Relaxed);
         let read = Bytes::from_owner(map);
-        let each = |i: usize| match got >= (i + 1) * frame {
-            true => Ok(read.slice(i * frame..(i + 1) * frame)),
+        let frame_at = |i: usize| {
+            if got >= (i + 1) * frame {
+                return Ok(read.slice(i * frame..(i + 1) * frame));
+            }
             // The read was short: the file ends before this frame does, or has a bad sector.
-            false => self.read_owned(name, offset + (i * frame) as u64, frame),
+            self.read_owned(name, offset + (i * frame) as u64, frame)
         };
-        (0..count).map(each).collect()
+        (0..count).map(frame_at).collect()
     }
 
     fn holes(&self, name: FileName, range: Range<u64>, most: usize) -> io::Result<Vec<Range<u64>>> {
         // An open checks all segments for holes, so a file opened for this check is not kept open.
         let open = self.files.lock().get(name);
-        let new = || self.with_descriptor(self.patience(), || self.open_file(name, false)).map(Arc::new);
-        let fd = open.map_or_else(new, Ok)?;
-        let (mut holes, mut at) = (Vec::new(), range.start);
+        let fd = match open {
+            Some(fd) => fd,
+            None => Arc::new(self.with_descriptor(self.patience(), || self.open_file(name, false))?),
+        };
+        let mut holes = Vec::new();
+        let mut at = range.start;
         while holes.len() < most {
             // The space past the end of the file counts as a hole.
             let from = os::file::next_hole(&fd, at)?.unwrap_or(at);

@@ -167,7 +167,10 @@ pub(crate) trait SlotDir: Send + Sync {
 
     /// Writes several ranges in any order. All are durable when the call returns.
     fn write_many(&self, name: FileName, writes: &[(u64, &[u8])]) -> io::Result<()> {
-        writes.iter().try_for_each(|(offset, bytes)| self.write_at(name, *offset, bytes))
+        for (offset, bytes) in writes {
+            self.write_at(name, *offset, bytes)?;
+        }
+        Ok(())
     }
 
     /// Allocates space for a range. Where it was not written it reads as zeros. Creates the file if it is missing.

@@ -44,9 +44,15 @@ fn read(path: &Path) -> Vec<u8> {
 fn in_fstab(text: &[u8]) -> impl Iterator<Item = PathBuf> {
     text.split(|byte| *byte == b'\n').filter_map(|line| {
         let mut fields = line.split(u8::is_ascii_whitespace).filter(|field| !field.is_empty());
-        fields.next().filter(|device| !device.starts_with(b"#"))?;
+        let is_comment = fields.next()?.starts_with(b"#");
+        if is_comment {
+            return None;
+        }
         let path = fields.next().filter(|path| path.starts_with(b"/"))?;
-        (!matches!(fields.next(), Some(b"swap" | b"tmpfs"))).then(|| unescape(path))
+        match fields.next() {
+            Some(b"swap" | b"tmpfs") => None,
+            _ => Some(unescape(path)),
+        }
     })
 }
 
@@ -54,10 +60,17 @@ fn in_fstab(text: &[u8]) -> impl Iterator<Item = PathBuf> {
 fn unescape(mut field: &[u8]) -> PathBuf {
     let mut bytes = Vec::new();
     while let [first, rest @ ..] = field {
-        let digits = rest.get(..3).filter(|_| *first == b'\\').and_then(|digits| str::from_utf8(digits).ok());
-        let escaped = digits.and_then(|digits| u8::from_str_radix(digits, 8).ok());
-        bytes.push(escaped.unwrap_or(*first));
-        field = if escaped.is_some() { &rest[3..] } else { rest };
+        if *first == b'\\'
+            && let Some((digits, after)) = rest.split_at_checked(3)
+            && let Ok(digits) = str::from_utf8(digits)
+            && let Ok(escaped) = u8::from_str_radix(digits, 8)
+        {
+            bytes.push(escaped);
+            field = after;
+        } else {
+            bytes.push(*first);
+            field = rest;
+        }
     }
     OsString::from_vec(bytes).into()
 }

@@ -39,7 +39,10 @@ impl Opener {
     /// Whether this is the process that opened the volume, and no child of it.
     pub fn is_here(self) -> bool {
         seeded_bug!(ForkUnnoticed: return true);
-        self.id == self.page.map_or_else(|| u64::from(std::process::id()), |page| page.load(Ordering::Relaxed))
+        match self.page {
+            Some(page) => self.id == page.load(Ordering::Relaxed),
+            None => self.id == u64::from(std::process::id()),
+        }
     }
 }
 
@@ -47,6 +50,8 @@ fn new_page() -> Option<&'static AtomicU64> {
     // The page is never unmapped, because every volume of this process uses it.
     let page = Box::leak(Box::new(MmapMut::map_anon(size_of::<AtomicU64>()).ok()?));
     MAPPING.store(page, Ordering::Relaxed);
-    os::memory::wipe_in_forked_children(page).then_some(())?;
+    if !os::memory::wipe_in_forked_children(page) {
+        return None;
+    }
     AtomicU64::mut_from_bytes(page).ok().map(|word| &*word)
 }

@@ -71,7 +71,10 @@ impl Owner {
     pub fn of_new_volume(directories: &[impl AsRef<Path>]) -> io::Result<Owner> {
         let found = directories.iter().map(|directory| Owner::at(directory.as_ref()));
         let found = found.collect::<io::Result<Vec<_>>>()?;
-        Ok(Owner::most_common(&found).filter(|_| is_root()).unwrap_or_else(Owner::this_process))
+        match Owner::most_common(&found) {
+            Some(owner) if is_root() => Ok(owner),
+            _ => Ok(Owner::this_process()),
+        }
     }
 
     pub fn this_process() -> Owner {
@@ -249,7 +252,8 @@ pub(crate) fn is_root() -> bool {
 fn is_permitted(change: Result<(), Errno>) -> Result<bool, Errno> {
     match change {
         Err(Errno::PERM | Errno::INVAL | Errno::OPNOTSUPP) => Ok(false),
-        other => other.map(|()| true),
+        Err(e) => Err(e),
+        Ok(()) => Ok(true),
     }
 }
 

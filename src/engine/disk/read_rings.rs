@@ -93,7 +93,9 @@ impl ReadRings {
     ) -> Vec<FileRead> {
         let timed_out = || io::Error::from(io::ErrorKind::TimedOut);
         if self.hangs() {
-            reads.iter().for_each(|read| f(read.part, Err(timed_out())));
+            for read in reads {
+                f(read.part, Err(timed_out()));
+            }
             return Vec::new();
         }
         let len: usize = reads.iter().map(|read| read.len).sum();
@@ -127,11 +129,14 @@ impl ReadRings {
                 stuck.push(ring);
                 self.stuck_count.store(stuck.len(), Ordering::Relaxed);
                 drop(stuck);
-                reads.iter().for_each(|read| f(read.part, Err(timed_out())));
+                for read in reads {
+                    f(read.part, Err(timed_out()));
+                }
                 return Vec::new();
             }
         }
-        let (mut at, mut left) = (0, Vec::new());
+        let mut at = 0;
+        let mut left = Vec::new();
         for (read, result) in reads.iter().zip(results) {
             match usize::try_from(result) {
                 Ok(got) if got == read.len => f(read.part, Ok(&ring.buffer[at..at + got])),
@@ -170,7 +175,11 @@ impl ReadRings {
 impl Drop for ReadRings {
     fn drop(&mut self) {
         // The memory of reads that are still stuck is leaked, because the kernel may write to it at any time.
-        self.stuck.get_mut().drain(..).filter_map(|mut r| (!r.has_ended()).then_some(r)).for_each(std::mem::forget);
+        for mut ring in self.stuck.get_mut().drain(..) {
+            if !ring.has_ended() {
+                std::mem::forget(ring);
+            }
+        }
     }
 }
 

@@ -30,7 +30,9 @@ impl FileCopy {
         start_thread("quorate-scratch", 256 << 10, Duration::ZERO, move || {
             os::standard_streams::reserve();
             let file = os::file::unnamed_in(&directory).and_then(|file| file.ok_or(io::ErrorKind::Unsupported.into()));
-            queue.into_iter().for_each(|call| call(file.as_ref()));
+            for call in queue {
+                call(file.as_ref());
+            }
         })?;
         Ok(FileCopy(calls))
     }
@@ -84,7 +86,10 @@ impl ScratchFile {
                 file.write_all_at(&bytes, offset)
             })
         });
-        answers.iter().try_for_each(|answer| wait(answer, deadline))
+        for answer in &answers {
+            wait(answer, deadline)?;
+        }
+        Ok(())
     }
 
     /// Reads a range from one of the two scratch files, and from the other if that fails or `verify` rejects the bytes.
@@ -100,7 +105,8 @@ impl ScratchFile {
             let deadline = clock::now() + timeout.min(Duration::from_secs(86_400));
             let answer = self.copies[copy].begin(deadline, move |file| {
                 let mut bytes = vec![0; len];
-                file.read_exact_at(&mut bytes, offset).map(|()| bytes)
+                file.read_exact_at(&mut bytes, offset)?;
+                Ok(bytes)
             });
             let mut bytes = wait(&answer, deadline)?;
             verify(&mut bytes)?;

@@ -51,7 +51,8 @@ impl ReadPool {
     /// Uses io_uring if `io_uring` asks for it and the kernel has it.
     pub fn new(io_uring: bool) -> ReadPool {
         let limits = Arc::<ProcessLimits>::default();
-        ReadPool { rings: io_uring.then(|| IdleRings::new(&limits)).flatten().map(Arc::new), limits }
+        let rings = if io_uring { IdleRings::new(&limits).map(Arc::new) } else { None };
+        ReadPool { rings, limits }
     }
 }
 
@@ -68,11 +69,10 @@ impl TimedReads {
     /// Performs all reads in parallel, and passes each part's index and bytes to `f`. Reads that take longer than
     /// [`READ_MAX`] get an error of kind `TimedOut`.
     pub fn read(&self, reads: &[FileRead], f: &mut dyn FnMut(usize, io::Result<&[u8]>)) {
-        let left = self.rings.as_ref().map(|rings| rings.read(reads, READ_MAX, f));
-        match left {
-            Some(left) if left.is_empty() => (),
-            Some(left) => self.read_by_threads(&left, f),
-            None => self.read_by_threads(reads, f),
+        let Some(rings) = &self.rings else { return self.read_by_threads(reads, f) };
+        let left = rings.read(reads, READ_MAX, f);
+        if !left.is_empty() {
+            self.read_by_threads(&left, f);
         }
     }
 
@@ -123,7 +123,9 @@ impl TimedReads {
                 Err(e) => f(part, Err(e)),
             }
         }
-        missing.into_iter().for_each(|part| f(part, Err(io::ErrorKind::TimedOut.into())));
+        for part in missing {
+            f(part, Err(io::ErrorKind::TimedOut.into()));
+        }
     }
 }
 

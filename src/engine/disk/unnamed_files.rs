@@ -53,11 +53,12 @@ impl UnnamedFiles {
 
     /// Opens or creates a segment. There is no race, because a single thread creates all files.
     fn segment_or_new(&self, name: FileName) -> io::Result<Arc<File>> {
-        self.segment(name).or_else(|_| {
-            let file = Arc::new(unnamed_file(&self.directory)?);
-            self.segments.write().insert(name, file.clone());
-            Ok(file)
-        })
+        if let Ok(file) = self.segment(name) {
+            return Ok(file);
+        }
+        let file = Arc::new(unnamed_file(&self.directory)?);
+        self.segments.write().insert(name, file.clone());
+        Ok(file)
     }
 }
 
@@ -82,7 +83,10 @@ impl SlotDir for UnnamedFiles {
         let others = self.others.list()?;
         // The first segment is created in advance, but stays hidden because a slot without a superblock must look
         // blank.
-        let segments: Vec<FileName> = self.segments.read().keys().copied().filter(|_| !others.is_empty()).collect();
+        let mut segments: Vec<FileName> = self.segments.read().keys().copied().collect();
+        if others.is_empty() {
+            segments.clear();
+        }
         Ok([segments, others].concat())
     }
 
@@ -101,9 +105,10 @@ impl SlotDir for UnnamedFiles {
     }
 
     fn write_at(&self, name: FileName, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        match is_segment(name) {
-            true => self.segment_or_new(name)?.write_all_at(bytes, offset),
-            false => self.others.write_at(name, offset, bytes),
+        if is_segment(name) {
+            self.segment_or_new(name)?.write_all_at(bytes, offset)
+        } else {
+            self.others.write_at(name, offset, bytes)
         }
     }
 

@@ -47,9 +47,10 @@ pub struct DirectoryWatch {
     seen: Seen,
 }
 
-/// Whether a claim may have been missed.
+/// Whether the watch can be trusted to have seen every claim.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Doubt {
+    /// No claim was missed.
     No,
     /// A claim may have been missed, so the claims must be read from disk.
     Yes,
@@ -76,7 +77,7 @@ struct Instance {
 struct Seen {
     slots: [SlotWatch; SLOTS],
     epoch: u64,
-    /// Events were lost.
+    /// True if the kernel has dropped events, because its queue overflowed.
     overflowed: bool,
     /// Slots whose directory has disappeared since the last [`DirectoryWatch::take_lost`].
     lost: SlotSet,
@@ -133,7 +134,8 @@ impl DirectoryWatch {
     /// Watches a slot's directory again after it was lost.
     pub fn add(&mut self, slot: Slot) {
         // Without an active watcher there is nothing to do, because the next one watches all slots.
-        if let Some(watch) = self.events.as_ref().and_then(|e| watch_slot(e, &self.plan.directories[slot.index()]).ok())
+        if let Some(events) = &self.events
+            && let Ok(watch) = watch_slot(events, &self.plan.directories[slot.index()])
         {
             self.seen.slots[slot.index()] = watch;
         }
@@ -147,7 +149,8 @@ impl DirectoryWatch {
         }
         if std::mem::take(&mut self.seen.overflowed) {
             // The lost events may include the removal of a watched directory, so start a new watcher.
-            (self.events, self.doubt) = (None, Doubt::Yes);
+            self.events = None;
+            self.doubt = Doubt::Yes;
             self.plan.limits.met(Limit::Inotify);
         }
         if self.events.is_none() {
@@ -191,7 +194,9 @@ impl DirectoryWatch {
             return;
         }
         self.asked_at = Some(clock::now());
-        let (plan, next, is_beginning) = (self.plan.clone(), self.next.clone(), self.is_beginning.clone());
+        let plan = self.plan.clone();
+        let next = self.next.clone();
+        let is_beginning = self.is_beginning.clone();
         let begin = move || {
             *next.lock() = Instance::new(&plan).ok();
             is_beginning.store(false, Ordering::SeqCst);
@@ -204,13 +209,15 @@ impl DirectoryWatch {
     /// Makes `instance` the active watcher.
     fn take(&mut self, instance: Instance) {
         for slot in Slot::ALL {
-            let (old, new) = (self.seen.slots[slot.index()].identity, instance.slots[slot.index()].identity);
+            let old = self.seen.slots[slot.index()].identity;
+            let new = instance.slots[slot.index()].identity;
             if old.is_some() && old != new {
                 self.seen.lost.insert(slot);
             }
         }
         self.seen.slots = instance.slots;
-        (self.events, self.doubt) = (Some(instance.events), Doubt::Yes);
+        self.events = Some(instance.events);
+        self.doubt = Doubt::Yes;
         *self.listener.lock() = instance.listener;
     }
 
@@ -284,7 +291,8 @@ impl Seen {
 
     fn lose_directory(&mut self, slot: Slot) {
         let watches = &mut self.slots[slot.index()];
-        (watches.directory, watches.identity) = (None, None);
+        watches.directory = None;
+        watches.identity = None;
         self.lost.insert(slot);
     }
 }
@@ -292,34 +300,39 @@ impl Seen {
 impl Instance {
     /// Creates a watcher for all slots. Fails if the kernel has no inotify, or is out of instances or watches.
     fn new(plan: &Arc<WatchPlan>) -> io::Result<Instance> {
-        let made = (|| {
-            let events = Arc::new(Watcher::new()?);
-            let mut slots = [SlotWatch::default(); SLOTS];
-            for (slot, directory) in slots.iter_mut().zip(&plan.directories) {
-                *slot = watch_slot(&events, directory)?;
-            }
-            let plan = plan.clone();
-            Ok(Instance { listener: subscribe(events.clone(), move || (plan.wake)()).ok(), events, slots })
-        })();
-        match &made {
+        let instance = Instance::watch_all(plan);
+        match &instance {
             Ok(_) => plan.limits.over(Limit::Inotify),
             Err(_) => plan.limits.met(Limit::Inotify),
         }
-        made
+        instance
+    }
+
+    fn watch_all(plan: &Arc<WatchPlan>) -> io::Result<Instance> {
+        let events = Arc::new(Watcher::new()?);
+        let mut slots = [SlotWatch::default(); SLOTS];
+        for (slot, directory) in slots.iter_mut().zip(&plan.directories) {
+            *slot = watch_slot(&events, directory)?;
+        }
+        let plan = plan.clone();
+        Ok(Instance { listener: subscribe(events.clone(), move || (plan.wake)()).ok(), events, slots })
     }
 }
 
 /// Watches a slot's directory, if it exists. Fails if the kernel is out of watches.
 fn watch_slot(events: &Watcher, directory: &Path) -> io::Result<SlotWatch> {
     // The AZ comes first, so that a directory that is replaced between the two calls is reported.
-    let az = directory.parent().map(|az| events.add(az, Interest::Removals)).transpose()?.flatten();
+    let az = match directory.parent() {
+        Some(az) => events.add(az, Interest::Removals)?,
+        None => None,
+    };
     let watch = events.add(directory, Interest::Names)?;
     let opened = rustix::fs::open(directory, os::file::TO_INSPECT | OFlags::CLOEXEC, Mode::empty()).map(File::from);
     let identity = opened.iter().flat_map(File::metadata).map(|dir| (dir.dev(), dir.ino())).next();
     // A claim that another machine makes on a remote file system is not reported here, so such a slot does not count as
     // watched.
     let is_local = opened.and_then(os::file_system::name).is_ok_and(|kind| !file_system::is_remote(kind));
-    Ok(SlotWatch { directory: watch.filter(|_| is_local), az, identity })
+    Ok(SlotWatch { directory: if is_local { watch } else { None }, az, identity })
 }
 
 #[cfg(test)]

@@ -11,9 +11,15 @@ pub const FILES_CLOSED_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 struct WorkState {
-    /// The thread that does the work, and whether the work has ended.
-    facts: Mutex<(Option<ThreadId>, bool)>,
+    status: Mutex<WorkStatus>,
     changed: Condvar,
+}
+
+#[derive(Default)]
+struct WorkStatus {
+    /// The thread that does the work; `None` until the work begins.
+    thread: Option<ThreadId>,
+    has_ended: bool,
 }
 
 /// The guard that the working thread holds. Dropping it signals that the work has ended, or will never begin.
@@ -26,14 +32,14 @@ pub struct WorkEnd(Arc<WorkState>);
 impl WorkGuard {
     /// Runs `work`, and drops everything that it owns before signaling its end.
     pub fn run(self, work: impl FnOnce()) {
-        self.0.facts.lock().0 = Some(std::thread::current().id());
+        self.0.status.lock().thread = Some(std::thread::current().id());
         work();
     }
 }
 
 impl Drop for WorkGuard {
     fn drop(&mut self) {
-        self.0.facts.lock().1 = true;
+        self.0.status.lock().has_ended = true;
         self.0.changed.notify_all();
     }
 }
@@ -48,10 +54,10 @@ impl WorkEnd {
     /// once if called by the working thread itself.
     pub fn wait(&self, deadline: Instant) -> bool {
         let own = Some(std::thread::current().id());
-        let mut facts = self.0.facts.lock();
+        let mut status = self.0.status.lock();
         let timeout = deadline.saturating_duration_since(clock::now());
-        self.0.changed.wait_while_for(&mut facts, |(thread, has_ended)| !*has_ended && *thread != own, timeout);
-        facts.1
+        self.0.changed.wait_while_for(&mut status, |status| !status.has_ended && status.thread != own, timeout);
+        status.has_ended
     }
 }
 

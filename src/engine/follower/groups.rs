@@ -31,7 +31,8 @@ impl GroupSource {
     /// The group of `epoch` at `at`. The log below `exists` is known to exist; above it, one slot without the group is
     /// taken as the end of the log.
     pub fn find(&mut self, pages: &Pages, at: Lsn, epoch: u64, exists: Lsn) -> Result<Option<ScannedGroup>, ReadError> {
-        let (seed, block) = (self.geometry.seed(), self.geometry.block());
+        let seed = self.geometry.seed();
+        let block = self.geometry.block();
         let verify =
             |bytes: &[u8]| check(&pages.reader.key_store, bytes, at, seed, epoch).map_err(|broken| broken.fault);
         let len_of = |bytes: &[u8]| group::decode_header(bytes, at, seed).ok().map(|header| header.len as usize);

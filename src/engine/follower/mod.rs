@@ -40,9 +40,9 @@ pub(crate) struct Follower {
     pub last_changes: Mutex<LastChanges>,
     /// The last epoch and its end, if the volume was closed when the superblocks were last read.
     closed: Mutex<Option<(u64, Lsn)>>,
-    /// Whether the volume was a standby when the superblocks were last read. The next field records likewise whether it
-    /// used synchronous commit.
+    /// Whether the volume was a standby when the superblocks were last read.
     was_standby: AtomicBool,
+    /// Whether the volume used synchronous commit when the superblocks were last read.
     was_synchronous: AtomicBool,
     options: Options,
 }
@@ -61,7 +61,8 @@ pub(crate) struct Shown {
 impl Follower {
     /// A follower that shows the settled state.
     pub fn new(fleet: &impl VolumeAccess, recovered: &Recovered, options: &Options) -> Result<Follower, FollowError> {
-        let (survey, first) = (&recovered.survey, recovered.history.entries()[0]);
+        let survey = &recovered.survey;
+        let first = recovered.history.entries()[0];
         survey.key_store.check_key().map_err(ReadError::Key)?;
         let dirs = survey.own_dirs(fleet);
         let reader = survey.reader(dirs.clone(), &recovered.history.up_to(Lsn::NONE));
@@ -113,7 +114,8 @@ impl Follower {
         *self.last_changes.lock() = LastChanges::of(recovered);
         replay.skip_to(recovered.named.1);
         replay.advance(self, settled, !is_decided)?;
-        *self.closed.lock() = recovered.clean.then(|| (recovered.history.last().epoch, self.seen()));
+        let closed = if recovered.clean { Some((recovered.history.last().epoch, self.seen())) } else { None };
+        *self.closed.lock() = closed;
         Ok(())
     }
 
@@ -128,14 +130,17 @@ impl Follower {
 
     /// True if the volume's commits wait for its bucket.
     pub fn is_synchronous(&self) -> bool {
-        let board = self.reads.pages.board.load();
-        board.as_ref().map_or_else(|| self.was_synchronous.load(Ordering::SeqCst), |board| board.is_synchronous())
+        match &*self.reads.pages.board.load() {
+            Some(board) => board.is_synchronous(),
+            None => self.was_synchronous.load(Ordering::SeqCst),
+        }
     }
 
     /// Starts following a writer whose decision is final. Returns false if `history` does not reach back to the
     /// follower's last epoch.
     pub fn attach(&self, mut history: EpochHistory, board: Option<Arc<Board>>) -> Result<bool, FollowError> {
-        let (replay, known) = (self.replay.lock(), self.history());
+        let replay = self.replay.lock();
+        let known = self.history();
         if !history.contains_epoch(known.last().epoch) {
             return Ok(false);
         }
@@ -147,7 +152,8 @@ impl Follower {
     }
 
     fn adopt(&self, replay: &Replay, history: EpochHistory) -> Result<(), FollowError> {
-        let (EpochEntry { epoch, begin, .. }, seen) = (self.history().last(), self.seen());
+        let EpochEntry { epoch, begin, .. } = self.history().last();
+        let seen = self.seen();
         let is_kept = history.includes(epoch, replay.acknowledged.max(begin))
             || history.may_have_forgotten(epoch, self.options.epochs_told);
         seeded_bug!(SeenUncompared: is_kept = true);
@@ -175,8 +181,12 @@ impl Follower {
 
     /// Applies the log below the address `acknowledged`. Waits at most `most` if another thread is applying log.
     pub fn reach(&self, acknowledged: Lsn, most: Duration) -> Result<(), FollowError> {
-        let replay = (self.seen() < acknowledged).then(|| self.replay.try_lock_for(most)).flatten();
-        replay.map_or(Ok(()), |mut replay| replay.advance(self, acknowledged, false))
+        if self.seen() < acknowledged
+            && let Some(mut replay) = self.replay.try_lock_for(most)
+        {
+            replay.advance(self, acknowledged, false)?;
+        }
+        Ok(())
     }
 
     /// Reads ahead in the slots' files, and applies everything that later records prove to be acknowledged.
@@ -208,7 +218,8 @@ impl Follower {
     /// The redo points of the oldest and of the newest page table in use.
     pub fn hold(&self) -> (Lsn, Lsn) {
         let shown = self.shown.lock();
-        let (views, newest) = (self.reads.views.lock().oldest(), shown.index.redo);
+        let views = self.reads.views.lock().oldest();
+        let newest = shown.index.redo;
         seeded_bug!(HoldBeforeChange: newest = newest.max(self.replay.lock().known_log().from));
         seeded_bug!(HoldOfNewest: return (newest, newest));
         (views.iter().filter_map(|view| view.map()).map(|index| index.redo).fold(newest, Lsn::min), newest)
@@ -216,7 +227,9 @@ impl Follower {
 
     /// Revokes views that are too old, and the oldest ones while their layers take too much memory.
     pub fn limit_views(&self, now: Duration) {
-        let (views, mut last, mut bytes) = (self.reads.views.lock().oldest(), None, 0);
+        let views = self.reads.views.lock().oldest();
+        let mut last = None;
+        let mut bytes = 0;
         for (view, index) in views.iter().rev().filter_map(|view| Some((view, view.map()?))) {
             if last.replace(index.redo) != Some(index.redo) {
                 bytes += index.current.bytes() + index.root.pending.bytes();
@@ -229,7 +242,8 @@ impl Follower {
 
     /// Whether the commit is in the log.
     pub fn outcome(&self, commit: CommitId) -> Result<bool, ReadError> {
-        let (seen, history) = (self.seen(), self.history());
+        let seen = self.seen();
+        let history = self.history();
         let told = self.options.epochs_told;
         if commit.epoch < history.last().epoch && history.may_have_forgotten(commit.epoch, told) {
             return Err(ReadError::Forgotten(commit.epoch));
@@ -243,7 +257,8 @@ impl Follower {
         find: impl FnOnce(&StateFinder<'_>) -> Result<R, HistoryError>,
     ) -> Result<R, HistoryError> {
         self.reads.check_open()?;
-        let (shown, history) = (self.shown(), self.history());
+        let shown = self.shown();
+        let history = self.history();
         find(&StateFinder {
             reader: &self.reads.pages.reader,
             history: &history,
@@ -256,9 +271,13 @@ impl Follower {
     /// this after its claim, when the shared log tail's VDL can hardly advance any more.
     pub fn witness(&self) -> Option<Witness> {
         let mut replay = self.replay.lock();
-        let (acknowledged, epoch) = (self.board_vdl()?, self.history().last().epoch);
+        let acknowledged = self.board_vdl()?;
+        let epoch = self.history().last().epoch;
         // After an error the opener reads the log itself, and reports what is missing.
-        let read = replay.advance(self, acknowledged, false).ok().map(|()| replay.known_log());
+        let read = match replay.advance(self, acknowledged, false) {
+            Ok(()) => Some(replay.known_log()),
+            Err(_) => None,
+        };
         Some(Witness { epoch, acknowledged: replay.acknowledged, read })
     }
 }

@@ -42,7 +42,7 @@ pub(super) struct Replay {
     state: Shown,
     /// Cached versions that the last changes have replaced, each with its successor.
     replaced: Vec<(Lsn, Lsn)>,
-    /// Log was skipped, so `state` is wrong until the next manifest.
+    /// True if log was skipped, so that `state` is wrong until the next manifest.
     has_skipped: bool,
 }
 
@@ -50,7 +50,8 @@ impl Replay {
     /// Starts a replay from the empty volume.
     pub fn new(source: GroupSource, EpochEntry { epoch, begin, .. }: EpochEntry) -> Replay {
         let first = Manifest::first(begin);
-        let (index, past) = (Arc::new(index_of(&first, &[], begin)), Arc::new(first.past_at(Lsn::NONE)));
+        let index = Arc::new(index_of(&first, &[], begin));
+        let past = Arc::new(first.past_at(Lsn::NONE));
         Replay {
             source,
             next: begin,
@@ -77,15 +78,21 @@ impl Replay {
     pub fn skip_to(&mut self, redo: Lsn) {
         if self.state.index.redo < redo {
             self.changes.clear();
-            (self.next, self.resume, self.from, self.complete) = (redo, redo, redo, redo);
-            (self.epoch, self.applied, self.has_skipped) = (0, 0, true);
+            self.next = redo;
+            self.resume = redo;
+            self.from = redo;
+            self.complete = redo;
+            self.epoch = 0;
+            self.applied = 0;
+            self.has_skipped = true;
         }
     }
 
     /// Replays the log, and advances the visible state to `acknowledged`. With `reads_ahead`, also reads the later
     /// groups that a slot already has.
     pub fn advance(&mut self, follower: &Follower, acknowledged: Lsn, reads_ahead: bool) -> Result<(), FollowError> {
-        let (pages, history) = (&follower.reads.pages, follower.history());
+        let pages = &follower.reads.pages;
+        let history = follower.history();
         self.acknowledged = self.acknowledged.max(acknowledged).max(history.last().begin);
         let until = if reads_ahead { self.acknowledged + AHEAD_MAX } else { self.acknowledged };
         loop {
@@ -99,7 +106,9 @@ impl Replay {
             let entry = history.since(self.next)[0];
             self.epoch = entry.epoch;
             if self.next <= entry.begin {
-                (self.next, self.resume, self.complete) = (entry.begin, entry.begin, entry.begin);
+                self.next = entry.begin;
+                self.resume = entry.begin;
+                self.complete = entry.begin;
             }
             if self.next == entry.end {
                 continue;
@@ -116,7 +125,9 @@ impl Replay {
             if let Some(end) = group.sum.cpl_end {
                 seeded_bug!(ShownBeforeProof: self.acknowledged = end;);
                 self.complete = end;
-                self.resume = if end <= self.acknowledged { self.next } else { self.resume };
+                if end <= self.acknowledged {
+                    self.resume = self.next;
+                }
             }
             self.next = self.next + group.sum.header.len;
             seeded_bug!(HalfMtrShown: self.complete = self.next;);
@@ -125,13 +136,17 @@ impl Replay {
 
     /// Applies the MTRs that are read and acknowledged, and shows the state.
     fn apply(&mut self, follower: &Follower) -> Result<(), ReadError> {
-        let (end, seen) = (self.complete.min(self.acknowledged), follower.seen());
+        let end = self.complete.min(self.acknowledged);
+        let seen = follower.seen();
         // Only existing views need old page versions, because any new view reads at `seen`.
-        let (pages, pins) = (&follower.reads.pages, follower.reads.views.lock().pins());
+        let pages = &follower.reads.pages;
+        let pins = follower.reads.views.lock().pins();
         // An old version stays cached until its successor has been built from it, and while a view reads it.
         let is_needless =
             |(old, new): &(Lsn, Lsn)| pages.is_cached(*new) && !pins.iter().any(|pin| old < pin && pin <= new);
-        self.replaced.drain(..).filter(is_needless).for_each(|(old, _)| pages.evict(old));
+        for (old, _) in self.replaced.drain(..).filter(is_needless) {
+            pages.evict(old);
+        }
         while let Some(change) = self.changes.get(self.applied).copied().filter(|change| change.end <= end) {
             if change.kind == RecordKind::Manifest {
                 self.take_up(pages, change)?;
@@ -142,13 +157,15 @@ impl Replay {
             }
             self.applied += 1;
         }
-        (self.state.lsn, self.state.epoch) = (end, self.epoch);
+        self.state.lsn = end;
+        self.state.epoch = self.epoch;
         if !self.has_skipped && end >= seen {
             follower.shown.lock().clone_from(&self.state);
         }
         Ok(())
     }
 
+    /// Begins a new page index from the manifest that `change` locates.
     fn take_up(&mut self, pages: &Pages, change: LoggedChange) -> Result<(), ReadError> {
         let mut manifest = decode_manifest(change.lsn, &pages.record(PageId::ROOT, change.lsn, 4096)?)?;
         if manifest.redo < self.from {
@@ -165,7 +182,9 @@ impl Replay {
         self.stamps = [self.stamps[1], self.stamps[2], NO_STAMPS];
         let past = manifest.past_at(change.lsn);
         self.state.rewound_at = self.state.rewound_at.max(past.last_rewind());
-        (self.state.index, self.state.past, self.has_skipped) = (Arc::new(index), Arc::new(past), false);
+        self.state.index = Arc::new(index);
+        self.state.past = Arc::new(past);
+        self.has_skipped = false;
         Ok(())
     }
 

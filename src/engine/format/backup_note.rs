@@ -14,8 +14,9 @@ pub struct BackupNote {
     pub bucket: String,
     /// The newest term in which this volume owned the backup.
     pub term: u64,
-    /// The end of the last log object. `shipped` is the newest state that can be restored.
+    /// The end of the last log object.
     pub position: Lsn,
+    /// The newest state that can be restored.
     pub shipped: Lsn,
     /// The end of the acknowledged commits, if the bucket's lineage uses synchronous commit. Otherwise 0.
     pub acknowledged: Lsn,
@@ -33,8 +34,9 @@ pub struct BackupNote {
     pub is_fenced: bool,
     /// So many small log objects follow the last manifest that a restore would be slow.
     pub wants_checkpoint: bool,
-    /// When the note was written, in microseconds since 1970. `proved` is when a restore test last passed, in seconds.
+    /// When the note was written, in microseconds since 1970.
     pub told_us: u64,
+    /// When a restore test last passed, in seconds since 1970.
     pub proved: u64,
     pub trouble: Option<String>,
 }
@@ -44,7 +46,9 @@ impl BackupNote {
     pub fn of(backup: &Backup, last: Option<&BackupNote>) -> BackupNote {
         let bucket = backup.bucket.name().to_string();
         let last = last.filter(|last| last.bucket == bucket).cloned().unwrap_or_default();
-        let (rpo, hold, late) = (backup.rpo, backup.hold, backup.late);
+        let rpo = backup.rpo;
+        let hold = backup.hold;
+        let late = backup.late;
         BackupNote {
             bucket,
             rpo,
@@ -64,9 +68,10 @@ impl BackupNote {
     }
 
     pub fn fenced(&self) -> RemoteError {
-        match self.is_switching() {
-            true => RemoteError::Switching { bucket: self.bucket.clone() },
-            false => RemoteError::Fenced { bucket: self.bucket.clone(), shipped: self.shipped },
+        if self.is_switching() {
+            RemoteError::Switching { bucket: self.bucket.clone() }
+        } else {
+            RemoteError::Fenced { bucket: self.bucket.clone(), shipped: self.shipped }
         }
     }
 
@@ -95,7 +100,10 @@ impl BackupNote {
             return None;
         };
         let [acknowledged, away] = rest.first_chunk().copied().unwrap_or_default();
-        (position.max(shipped).max(acknowledged) < crate::base::lsn::format::NUMBER_LIMIT).then(|| BackupNote {
+        if position.max(shipped).max(acknowledged) >= crate::base::lsn::format::NUMBER_LIMIT {
+            return None;
+        }
+        Some(BackupNote {
             bucket: bucket.into(),
             term,
             position: Lsn(position),
@@ -120,13 +128,17 @@ impl BackupNote {
         let text = self.encode();
         let mut bytes = format!("{:08x}\n{text}\n", crc32fast::hash(text.as_bytes())).into_bytes();
         bytes.resize(FILE_BYTES, b' ');
-        Undecodable::unless(BackupNote::of_file(&bytes).is_some(), "a backup status record").map(|()| bytes)
+        Undecodable::unless(BackupNote::of_file(&bytes).is_some(), "a backup status record")?;
+        Ok(bytes)
     }
 
     pub fn of_file(bytes: &[u8]) -> Option<BackupNote> {
         let (crc, rest) = str::from_utf8(bytes).ok()?.split_once('\n')?;
         let (text, _) = rest.rsplit_once('\n')?;
-        BackupNote::decode(text).filter(|_| u32::from_str_radix(crc, 16) == Ok(crc32fast::hash(text.as_bytes())))
+        if u32::from_str_radix(crc, 16) != Ok(crc32fast::hash(text.as_bytes())) {
+            return None;
+        }
+        BackupNote::decode(text)
     }
 }
 

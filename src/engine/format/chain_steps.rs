@@ -76,7 +76,9 @@ impl ChainSteps {
     pub fn decode(bytes: &[u8], count: usize, from: Lsn) -> Option<(ChainSteps, &[u8])> {
         let (raw, rest) = <[U32]>::ref_from_prefix_with_elems(bytes, count).ok()?;
         let mut steps = ChainSteps { count: count as u8, ..ChainSteps::NONE };
-        steps.steps.get_mut(..count)?.iter_mut().zip(raw).for_each(|(step, raw)| *step = raw.get());
+        for (step, raw) in steps.steps.get_mut(..count)?.iter_mut().zip(raw) {
+            *step = raw.get();
+        }
 
         let is_possible = count > 0 && raw.iter().all(|step| step.get() > 0) && steps.stay_in_log(from);
         is_possible.then_some((steps, rest))

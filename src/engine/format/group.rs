@@ -132,18 +132,22 @@ pub fn verify<'a>(
 
 /// The highest VDL in the valid records after the damaged record at `from`.
 fn vdl_behind(group: &[u8], from: usize, header: &GroupHeader, seed: u32) -> Lsn {
-    let (mut pos, mut vdl) = (from, Lsn::NONE);
+    let mut pos = from;
+    let mut vdl = Lsn::NONE;
     while pos + record::HEADER <= group.len() {
         let here = header.lsn + pos as u64;
         // This loop tries every 8 bytes, so compute a checksum only if the header holds its own address.
-        let record = (record::claimed_lsn(&group[pos..]) == Some(here))
-            .then(|| record::decode(&group[pos..], here, seed).ok())
-            .flatten()
-            .filter(|r| r.epoch == header.epoch);
-        if let Some(cpl) = record.and_then(|r| r.cpl) {
-            vdl = vdl.max(cpl.vdl);
+        if record::claimed_lsn(&group[pos..]) == Some(here)
+            && let Ok(record) = record::decode(&group[pos..], here, seed)
+            && record.epoch == header.epoch
+        {
+            if let Some(cpl) = record.cpl {
+                vdl = vdl.max(cpl.vdl);
+            }
+            pos += record.len as usize;
+        } else {
+            pos += 8;
         }
-        pos += record.map_or(8, |r| r.len as usize);
     }
     vdl
 }

@@ -98,7 +98,8 @@ impl MemberMessage {
     pub fn decode(message: &str) -> Option<MemberMessage> {
         let (line, text) = message.split_once('\n').unwrap_or((message, ""));
         let mut words = line.split(' ');
-        let (word, numbers) = (words.next()?, words.map(|n| n.parse().ok()).collect::<Option<Vec<u64>>>()?);
+        let word = words.next()?;
+        let numbers = words.map(|n| n.parse().ok()).collect::<Option<Vec<u64>>>()?;
         Some(match (word, &numbers[..]) {
             ("hello", &[VERSION, high, low, tier]) if text.len() <= crate::config::options::ADDRESS_MAX => {
                 let tier = u8::try_from(tier).ok().filter(|tier| *tier != u8::MAX);

@@ -34,7 +34,9 @@ pub fn without_zeros(plain: &[u8]) -> Option<Bytes> {
         return None;
     }
     // The first zero is a literal, and a match at distance 1 repeats it. LZ4 stores a match's length minus 4.
-    let (before, repeated, after) = (&plain[..=zeros.start], zeros.len() - 1 - 4, &plain[zeros.end..]);
+    let before = &plain[..=zeros.start];
+    let repeated = zeros.len() - 1 - 4;
+    let after = &plain[zeros.end..];
     let mut packed = Vec::with_capacity(plain.len() - zeros.len() + plain.len() / 255 + 16);
     packed.extend((plain.len() as u32).to_le_bytes());
     packed.push((before.len().min(15) << 4 | 15) as u8);
@@ -56,7 +58,8 @@ pub fn saves_more_than_zeros(plain: &[u8], packed: &[u8]) -> bool {
 
 /// The longest run of zeros, in steps of [`STEP`] bytes.
 fn longest_zeros(bytes: &[u8]) -> Range<usize> {
-    let (mut longest, mut from) = (0..0, 0);
+    let mut longest = 0..0;
+    let mut from = 0;
     for (i, step) in bytes.as_chunks::<STEP>().0.iter().enumerate() {
         let end = (i + 1) * STEP;
         if *step != [0; STEP] {
@@ -97,7 +100,10 @@ fn take_length(block: &mut &[u8], short: u8) -> Option<usize> {
 fn with_zeros(mut block: &[u8], len: usize) -> Option<Vec<u8>> {
     let token = *block.split_off_first()?;
     let before = take_length(&mut block, token >> 4).and_then(|len| block.split_off(..len))?;
-    block = block.strip_prefix(&[1, 0]).filter(|_| before.ends_with(&[0]))?;
+    block = block.strip_prefix(&[1, 0])?;
+    if !before.ends_with(&[0]) {
+        return None;
+    }
     let zeros = take_length(&mut block, token & 15)? + 4;
     let token = *block.split_off_first()?;
     if take_length(&mut block, token >> 4)? != block.len() || before.len() + zeros + block.len() != len {

@@ -46,7 +46,8 @@ impl Patch {
 
     /// A patch of ranges in ascending order, each with its offset in the page. Empty ones are left out.
     pub fn several(page_size: u32, ranges: &[(u32, &[u8])]) -> Result<Patch, WrongRanges> {
-        let (mut end, mut len) = (0, 0);
+        let mut end = 0;
+        let mut len = 0;
         for (offset, bytes) in ranges {
             if *offset as usize + bytes.len() > page_size as usize {
                 return Err(WrongRanges::Outside(*offset, bytes.len()));
@@ -60,14 +61,17 @@ impl Patch {
         let ranges = || ranges.iter().filter(|(_, bytes)| !bytes.is_empty());
         let count = ranges().count();
         if count < 2 {
-            return Ok(ranges().next().map_or_else(Patch::default, |(offset, bytes)| Patch::one(*offset, bytes)));
+            let Some((offset, bytes)) = ranges().next() else { return Ok(Patch::default()) };
+            return Ok(Patch::one(*offset, bytes));
         }
         let mut payload = BytesMut::with_capacity(count * RANGE + len);
         for (offset, bytes) in ranges() {
             payload.put_u16_le(*offset as u16);
             payload.put_u16_le(bytes.len() as u16);
         }
-        ranges().for_each(|(_, bytes)| payload.put_slice(bytes));
+        for (_, bytes) in ranges() {
+            payload.put_slice(bytes);
+        }
         Ok(Patch { offset: 0, ranges: count as u32, payload: payload.freeze() })
     }
 
@@ -88,7 +92,11 @@ impl Patch {
     pub fn each_range(&self, mut each: impl FnMut(std::ops::Range<usize>)) {
         match table(self.ranges, &self.payload) {
             None => each(self.offset as usize..self.end()),
-            Some((ranges, _)) => ranges.iter().for_each(|range| each(range.offset.get() as usize..range.end())),
+            Some((ranges, _)) => {
+                for range in ranges {
+                    each(range.offset.get() as usize..range.end());
+                }
+            }
         }
     }
 
@@ -122,7 +130,10 @@ pub fn is_valid(ranges: u32, payload: &[u8]) -> bool {
 
 /// The table of several ranges, and their bytes; none for a single range, and if the payload is too short.
 fn table(ranges: u32, payload: &[u8]) -> Option<(&[RawPatchRange], &[u8])> {
-    (ranges > 0).then(|| <[RawPatchRange]>::ref_from_prefix_with_elems(payload, ranges as usize).ok()).flatten()
+    if ranges == 0 {
+        return None;
+    }
+    <[RawPatchRange]>::ref_from_prefix_with_elems(payload, ranges as usize).ok()
 }
 
 impl RawPatchRange {

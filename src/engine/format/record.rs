@@ -315,8 +315,10 @@ pub fn decode_checked(record: &[u8]) -> Result<Record<'_>, RecordFault> {
     let mut steps = ChainSteps::NONE;
     if raw.flags & FLAG_STEPS != 0 {
         let count = usize::from(raw.depth).saturating_sub(1);
-        let decoded = ChainSteps::decode(body, count, Lsn(raw.prev.get())).filter(|_| kind == RecordKind::Delta);
-        (steps, body) = decoded.ok_or(RecordFault::Chain)?;
+        if kind != RecordKind::Delta {
+            return Err(RecordFault::Chain);
+        }
+        (steps, body) = ChainSteps::decode(body, count, Lsn(raw.prev.get())).ok_or(RecordFault::Chain)?;
     }
     let payload = body.get(..raw.payload_len.get() as usize).ok_or(RecordFault::Length)?;
     let ranges = raw.ranges.get();

@@ -10,7 +10,9 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 /// Encryption makes a record longer by this many bytes.
 pub const OVERHEAD: usize = 40;
 /// The kind bytes of an encrypted record without a preamble, and with one.
-pub const KINDS: [u8; 2] = [7, 8];
+pub const KINDS: [u8; 2] = [KIND_WITHOUT_PREAMBLE, KIND_WITH_PREAMBLE];
+const KIND_WITHOUT_PREAMBLE: u8 = 7;
+const KIND_WITH_PREAMBLE: u8 = 8;
 /// The range of header bytes that the authentication tag covers.
 const ASSOCIATED: std::ops::Range<usize> = 4..48;
 
@@ -52,7 +54,10 @@ impl<'a> SealedParts<'a> {
     pub fn of(record: &'a [u8]) -> Result<SealedParts<'a>, RecordFault> {
         let (header, body) = RawSealed::ref_from_prefix(record).map_err(|_| RecordFault::Short)?;
         // A preamble begins with its length.
-        let len = body.first_chunk().filter(|_| header.kind == KINDS[1]).map_or(0, |len| u32::from_le_bytes(*len));
+        let len = match body.first_chunk() {
+            Some(len) if header.kind == KIND_WITH_PREAMBLE => u32::from_le_bytes(*len),
+            _ => 0,
+        };
         let parts = body.split_at_checked(len as usize).filter(|(_, text)| text.len() >= OVERHEAD);
         let (preamble, text) = parts.ok_or(RecordFault::Length)?;
         let run = Run { key: header.key.get(), drawn: header.drawn, epoch: header.epoch.get() };
@@ -83,7 +88,7 @@ pub fn encode<'t>(
         len: U32::new(out.len() as u32),
         lsn: U64::new(lsn.0),
         epoch: U64::new(run.epoch),
-        kind: KINDS[usize::from(!preamble.is_empty())],
+        kind: if preamble.is_empty() { KIND_WITHOUT_PREAMBLE } else { KIND_WITH_PREAMBLE },
         ends_mtr: cpl.is_some().into(),
         reserved: [0; 2],
         key: U32::new(run.key),
@@ -115,9 +120,12 @@ pub fn decode(record: &[u8]) -> Result<Record<'_>, RecordFault> {
 
 /// Turns an encrypted manifest into a manifest record that has only its preamble. Other records are returned unchanged.
 pub fn without_key<'a>(record: &Record<'a>) -> Record<'a> {
-    let parts = (record.fields.kind == RecordKind::Sealed).then(|| SealedParts::of(record.payload).ok()).flatten();
-    let Some(payload) = parts.map(|parts| parts.preamble).filter(|preamble| !preamble.is_empty()) else {
+    if record.fields.kind != RecordKind::Sealed {
         return *record;
+    }
+    let payload = match SealedParts::of(record.payload) {
+        Ok(parts) if !parts.preamble.is_empty() => parts.preamble,
+        _ => return *record,
     };
     let fields = RecordFields { kind: RecordKind::Manifest, offset: payload.len() as u32, ..record.fields };
     Record { fields, payload, ..*record }

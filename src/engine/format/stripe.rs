@@ -186,7 +186,9 @@ impl<const BLOCKS: usize> SizedHeader<BLOCKS> {
         self.condense(input, &mut dense);
         Slot::ALL.map(|slot| {
             let mut cells = vec![ZEROS; 1 + self.columns];
-            cells.iter_mut().enumerate().for_each(|(number, cell)| self.encode_cell(slot, number, &dense, cell));
+            for (number, cell) in cells.iter_mut().enumerate() {
+                self.encode_cell(slot, number, &dense, cell);
+            }
             cells.concat()
         })
     }

@@ -171,7 +171,8 @@ impl Superblock {
         if raw.lal.get() != format::LAL {
             return Err(SuperFault::Lal(raw.lal.get()));
         }
-        let (entries, gaps) = (raw.entries.get() as usize, raw.gaps.get() as usize);
+        let entries = raw.entries.get() as usize;
+        let gaps = raw.gaps.get() as usize;
         if entries > ENTRIES_MAX || gaps > ALL_GAPS_MAX || raw.slot as usize >= SLOTS {
             return Err(SuperFault::Damaged);
         }
@@ -408,12 +409,15 @@ fn in_range(number: U64) -> bool {
 }
 
 fn decode_upstream(mut bytes: &[u8], follows: bool) -> Result<Option<Upstream>, SuperFault> {
-    let (term, len) = (bytes.get_u64_le(), usize::from(bytes.get_u16_le()));
+    let term = bytes.get_u64_le();
+    let len = usize::from(bytes.get_u16_le());
     if term == 0 && !follows {
         return Ok(None);
     }
-    let url = bytes.get(..len).filter(|_| len <= URL_MAX).and_then(|url| str::from_utf8(url).ok());
-    let url = url.filter(|_| (1..format::NUMBER_LIMIT).contains(&term)).ok_or(SuperFault::Damaged)?;
+    if len > URL_MAX || !(1..format::NUMBER_LIMIT).contains(&term) {
+        return Err(SuperFault::Damaged);
+    }
+    let url = bytes.get(..len).and_then(|url| str::from_utf8(url).ok()).ok_or(SuperFault::Damaged)?;
     Ok(Some(Upstream { url: url.into(), follows, trouble: None, term }))
 }
 

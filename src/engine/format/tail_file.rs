@@ -54,10 +54,13 @@ pub fn encode(volume: uuid::Uuid, groups: &[(Lsn, impl AsRef<[u8]>)]) -> Result<
     out.resize(head, 0);
     let crc = checksum(&out);
     out[8..12].copy_from_slice(U32::new(crc).as_bytes());
-    groups.iter().for_each(|(_, bytes)| out.extend_from_slice(bytes.as_ref()));
+    for (_, bytes) in groups {
+        out.extend_from_slice(bytes.as_ref());
+    }
     let read = decode(&out[..out.len().min(BYTES_MAX)], volume);
     let is_same = read.is_some_and(|read| read.into_iter().eq(groups.iter().map(|(at, bytes)| (*at, bytes.as_ref()))));
-    Undecodable::unless(is_same, "a tail file").map(|()| out)
+    Undecodable::unless(is_same, "a tail file")?;
+    Ok(out)
 }
 
 /// The groups of a tail file, without verifying them. None if the header does not verify.

@@ -83,7 +83,8 @@ impl Board {
 
     /// Appends log at or after the end of the shared log tail. The address and the length are multiples of 8.
     pub fn append(&self, at: Lsn, bytes: &[u8]) {
-        let (words, end) = (self.words(), at + bytes.len() as u64);
+        let words = self.words();
+        let end = at + bytes.len() as u64;
         let oldest = Lsn(end.0.saturating_sub((words.len() - HEADER_WORDS) as u64 * 8));
         let from = if self.load(TO) == at { self.load(FROM) } else { at }.max(oldest);
         words[FROM].store(from.0, Relaxed);
@@ -91,7 +92,9 @@ impl Board {
         let first = from.max(at);
         let mut new = bytes[(first - at) as usize..].as_chunks().0;
         for part in self.ring(first, new.len() * 8) {
-            part.iter().zip(new).for_each(|(word, bytes)| word.store(u64::from_le_bytes(*bytes), Relaxed));
+            for (word, bytes) in part.iter().zip(new) {
+                word.store(u64::from_le_bytes(*bytes), Relaxed);
+            }
             new = &new[part.len()..];
         }
         words[TO].store(end.0, Release);

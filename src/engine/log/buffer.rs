@@ -409,9 +409,11 @@ impl AppendGuard<'_> {
 
     /// [`LogBuffer::close_group`] with the append lock already held. Afterwards the tail is at the start of a block.
     pub fn close_group(&mut self) -> bool {
-        let (log, state) = (self.log, &mut *self.state);
+        let log = self.log;
+        let state = &mut *self.state;
         let Some(group) = state.group else { return false };
-        let (filler_at, end) = (state.tail, state.tail.ceil(state.padded_to));
+        let filler_at = state.tail;
+        let end = state.tail.ceil(state.padded_to);
         log.close_group_at(state, group, filler_at, end);
         state.tail = end;
         log.published.store(state.filled_to().0, Ordering::Release);
@@ -445,7 +447,8 @@ impl AppendGuard<'_> {
     /// nothing in the log.
     pub fn reserve_below(&mut self, lengths: &[u64], headroom: Headroom) -> Result<Reservation, ReserveError> {
         let frames = self.frames_for(lengths, headroom)?;
-        let (log, block) = (self.log, self.log.block);
+        let log = self.log;
+        let block = self.log.block;
         let state = &mut *self.state;
         let mut layout = Layout::of(state);
         let mut records = Vec::with_capacity(lengths.len());
@@ -477,7 +480,9 @@ impl AppendGuard<'_> {
 
     /// Checks that an MTR with records of these lengths fits, and returns the frames in which it will lie.
     fn frames_for(&self, lengths: &[u64], headroom: Headroom) -> Result<ReservedFrames, ReserveError> {
-        let (log, state, block) = (self.log, &*self.state, self.log.block);
+        let log = self.log;
+        let state = &*self.state;
+        let block = self.log.block;
         if state.shut {
             return Err(ReserveError::Shut);
         }

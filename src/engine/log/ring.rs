@@ -203,8 +203,13 @@ pub mod kept {
 
     pub(super) fn keep(map: MmapRaw) {
         // `try_with` fails while the thread is exiting, and the map is then freed.
-        let _ =
-            KEPT.try_with(|kept| kept.borrow_mut().as_mut().filter(|kept| kept.len() < MAPS_MAX).map(|k| k.push(map)));
+        let _ = KEPT.try_with(|kept| {
+            if let Some(kept) = kept.borrow_mut().as_mut()
+                && kept.len() < MAPS_MAX
+            {
+                kept.push(map);
+            }
+        });
     }
 
     pub(super) fn reuse() -> Option<MmapRaw> {

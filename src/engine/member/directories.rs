@@ -39,15 +39,19 @@ impl Directories {
     /// Whether a file was created or removed, or a lock file was closed, since the last call.
     pub fn have_changed(&self) -> bool {
         let mut has_changed = false;
-        self.events.iter().for_each(|events| events.read(|_| has_changed = true));
+        if let Some(events) = &self.events {
+            events.read(|_| has_changed = true);
+        }
         has_changed
     }
 
     /// Finds the highest claim and the writer. Each directory is watched before it is read, so that no change is
     /// missed.
     pub fn check(&self, m: &Membership) -> (u64, Option<FoundWriter>) {
-        let (events, turns, paths, slots) =
-            (self.events.clone(), self.turns.clone(), m.azs.paths.clone(), m.azs.slots());
+        let events = self.events.clone();
+        let turns = self.turns.clone();
+        let paths = m.azs.paths.clone();
+        let slots = m.azs.slots();
         let is_ours = |az: usize| m.follower.claimable.iter().any(|slot| slot.az() == az);
         let free = [0, 1, 2].map(|az| (is_ours(az) && !turns[az].is_locked()).then_some(&m.azs.paths[az]));
         let in_az = move |az: &Path| {
@@ -56,7 +60,9 @@ impl Directories {
             let of_slots = slots[2 * i..2 * i + 2].iter().map(|slot| (slot.as_path(), Interest::Entries));
             for (path, interest) in [(az, Interest::EntriesAndWrites)].into_iter().chain(of_slots) {
                 // If a directory is missing, a later check adds its watch.
-                let _ = events.as_ref().map(|events| events.add(path, interest));
+                if let Some(events) = &events {
+                    let _ = events.add(path, interest);
+                }
             }
             highest_in(az).map(|(epoch, text)| (epoch, text, az.to_path_buf()))
         };

@@ -73,18 +73,24 @@ pub(super) struct Link {
 
 impl Link {
     pub fn connect(m: &Membership, writer: &FoundWriter) -> io::Result<(Arc<Link>, EpochHistory)> {
-        let knock = |before: io::Result<_>, az: &std::path::PathBuf| {
-            before.or_else(|_| control_socket::connect(az, writer.epoch, WELCOME_MAX))
-        };
-        let socket = writer.azs.iter().fold(Err(io::ErrorKind::NotFound.into()), knock)?;
-        let (volume, address) = (m.follower.reads.pages.reader.volume(), m.options.address.clone());
+        let mut connected = Err(io::ErrorKind::NotFound.into());
+        for az in &writer.azs {
+            connected = control_socket::connect(az, writer.epoch, WELCOME_MAX);
+            if connected.is_ok() {
+                break;
+            }
+        }
+        let socket = connected?;
+        let volume = m.follower.reads.pages.reader.volume();
+        let address = m.options.address.clone();
         send(&socket, Kind::Member, &MemberMessage::Hello { volume, tier: m.options.tier, address }.encode(), None)?;
         let (_, text, memory) = receive(&socket, true)?;
         let (Some(MemberMessage::Welcome(history)), Some(memory)) = (MemberMessage::decode(&text), memory) else {
             return Err(io::Error::other(text));
         };
         let board = Arc::new(Board::over(SharedMemory::open(&memory, BOARD_BYTES)?));
-        let (epoch, address) = (history.last().epoch, writer.address.clone());
+        let epoch = history.last().epoch;
+        let address = writer.address.clone();
         let link = Link {
             epoch,
             address,
@@ -112,14 +118,18 @@ impl Link {
 
     /// Starts the threads that follow the log and detect the writer's exit. They run until [`Link::end`].
     pub fn start(self: &Arc<Self>, m: &Arc<Membership>) -> io::Result<()> {
-        let (link, member) = (self.clone(), m.clone());
+        let link = self.clone();
+        let member = m.clone();
         start_thread("quorate-follow", 512 << 10, PATIENCE, move || member.or_give_up(|| link.follow(&member)))?;
-        let (link, alarm) = (self.clone(), m.alarm.clone());
+        let link = self.clone();
+        let alarm = m.alarm.clone();
         start_thread("quorate-heart", 64 << 10, PATIENCE, move || {
             let liveness_futex = link.board.liveness_futex();
-            while let Some(seen) =
-                Some(liveness_futex.load(Relaxed)).filter(|seen| !has_stopped(*seen) && !link.has_ended.load(SeqCst))
-            {
+            loop {
+                let seen = liveness_futex.load(Relaxed);
+                if has_stopped(seen) || link.has_ended.load(SeqCst) {
+                    break;
+                }
                 link.sleep_on(liveness_futex, seen, NEVER);
             }
             alarm.ring();
@@ -168,7 +178,9 @@ impl Link {
 
     /// Keeps up with the log, and tells the writer which page tables this member still reads.
     fn follow(&self, m: &Membership) {
-        let (mut said, mut said_at, mut last_bell) = (None, clock::now(), self.bell());
+        let mut said = None;
+        let mut said_at = clock::now();
+        let mut last_bell = self.bell();
         let mut structure = FollowedStructure::default();
         while !self.has_ended.load(SeqCst) {
             let bell = self.bell();
@@ -179,15 +191,22 @@ impl Link {
             let (redo, newest) = m.follower.hold();
             let stuck = m.stuck();
             let redo = if stuck.is_some() { Lsn::MAX } else { redo };
-            let pause = |said| match said == Some((redo, seen)) && seen >= self.board.vdl() && !m.is_failing() {
-                true if redo == newest => NEVER,
-                true => HOLD_TIME / 10,
-                false if said == Some((Lsn::MAX, seen)) => STUCK_REPORT,
-                false => REPORT,
+            let pause = |said| {
+                let is_up_to_date = said == Some((redo, seen)) && seen >= self.board.vdl() && !m.is_failing();
+                if is_up_to_date && redo == newest {
+                    NEVER
+                } else if is_up_to_date {
+                    HOLD_TIME / 10
+                } else if said == Some((Lsn::MAX, seen)) {
+                    STUCK_REPORT
+                } else {
+                    REPORT
+                }
             };
             if said.is_none() || clock::since(said_at) >= pause(said) {
                 send_message(&self.socket, &MemberMessage::Hold { redo, seen, stuck });
-                (said, said_at) = (Some((redo, seen)), clock::now());
+                said = Some((redo, seen));
+                said_at = clock::now();
             }
             let turn = m.progress.turn();
             let structure_due = structure.step(m, seen);

@@ -4,6 +4,7 @@
 
 mod directories;
 mod failure;
+mod health;
 mod link;
 mod silence;
 mod supervisor;
@@ -36,9 +37,6 @@ use crate::engine::writer::lifecycle::locking::{BY_FORCE, OpenMode};
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::engine::writer::wake::Progress;
 use crate::error::{CloseError, ErrorKind, FollowError, NotHere, OpenError, ReadError, Stuck};
-use crate::health::condition::{Condition, in_order};
-use crate::health::facts::Facts;
-use crate::health::members::{MemberHealth, Via};
 use crate::health::panics;
 use crate::os::shared_memory::was_killed;
 use std::collections::BTreeMap;
@@ -97,7 +95,9 @@ struct Status {
     expects_board: bool,
     /// The last epoch whose slots were read after its writer was killed.
     read_after_kill: Option<u64>,
-    trouble: Option<String>,
+
+    /// Why the supervisor last failed to get the shared log tail, or to become the writer.
+    error: Option<String>,
     failure: Option<FollowFailure>,
 }
 
@@ -145,12 +145,17 @@ impl Membership {
         let options = options.clone().caretaker(false);
         let azs = Azs::open(&at, options.allow_volatile, options.allow_remote)?;
         let workers = start(&azs, &options)?;
-        known.inspect(|known| workers.key_store.copy_keys(known));
+        if let Some(known) = known {
+            workers.key_store.copy_keys(known);
+        }
         let follow = || Follower::new(&*workers, &recover(&*workers)?, &options);
-        let follower = (1..TRIES).fold(follow(), |result, _| match result {
-            Ok(_) | Err(FollowError::Open(OpenError::Key(_))) => result,
-            Err(_) => follow(),
-        });
+        let mut follower = follow();
+        for _ in 1..TRIES {
+            if matches!(follower, Ok(_) | Err(FollowError::Open(OpenError::Key(_)))) {
+                break;
+            }
+            follower = follow();
+        }
         let follower = follower.map_err(|e| match e {
             FollowError::Open(e) => explain(e, &azs, &options),
             FollowError::Read(e) => e.into(),
@@ -164,12 +169,13 @@ impl Membership {
             directories::check_writable(&azs)?;
         }
         workers.finish_open();
-        let (joined, alarm) = (clock::now(), Arc::new(Alarm::new().map_err(OpenError::no_thread)?));
+        let joined = clock::now();
+        let alarm = Arc::new(Alarm::new().map_err(OpenError::no_thread)?);
         let woken = alarm.clone();
         follower.reads.pages.reader.source.on_bad_copy(move || woken.ring());
         let expects_board = options.door && !follower.is_of_standby();
         let role = Role::Vacant(joined);
-        let status = Status { role, expects_board, read_after_kill: None, trouble: None, failure: None };
+        let status = Status { role, expects_board, read_after_kill: None, error: None, failure: None };
         let member = Arc::new(Membership {
             supervisor: Mutex::new(Supervisor::new(&options)),
             status: Mutex::new(status),
@@ -267,12 +273,15 @@ impl Membership {
 
     /// Fails while the member is stuck.
     pub fn check_not_stuck(&self) -> Result<(), ReadError> {
-        self.stuck().map_or(Ok(()), |stuck| Err(ReadError::Stuck(Box::new(stuck))))
+        let Some(stuck) = self.stuck() else { return Ok(()) };
+        Err(ReadError::Stuck(Box::new(stuck)))
     }
 
     /// Fails while the member cannot follow the log, with `Diverged` if it has shown a state that the log lacks.
     fn check_following(&self) -> Result<(), FollowError> {
-        self.check_not_stuck().or_else(|e| self.check_not_diverged().and(Err(e.into())))
+        let Err(stuck) = self.check_not_stuck() else { return Ok(()) };
+        self.check_not_diverged()?;
+        Err(stuck.into())
     }
 
     /// Waits until a follower's error has cleared or become persistent, for at most `most` after it first occurred.
@@ -331,14 +340,16 @@ impl Membership {
 
     /// Applies the log up to the shared log tail's VDL.
     fn catch_up(&self) {
-        if let Some(vdl) = self.follower.board_vdl().filter(|_| !self.is_failing()) {
+        if let Some(vdl) = self.follower.board_vdl()
+            && !self.is_failing()
+        {
             self.note(self.follower.reach(vdl, APPLYING));
         }
     }
 
     /// The `SharedStructure` to keep up to date, if this member is a failover candidate and has loaded one.
     fn structure_to_follow(&self) -> Option<Arc<dyn SharedStructure>> {
-        self.options.tier.and_then(|_| self.follower.reads.structure.lock().clone())
+        if self.options.tier.is_some() { self.follower.reads.structure.lock().clone() } else { None }
     }
 
     /// Preloads what a failover candidate's first commit would need. On failure returns false, and the next read tells
@@ -349,12 +360,14 @@ impl Membership {
 
     /// Advances the follower to the last state that this member committed as the writer of `volume`.
     fn follow_own(&self, volume: &OpenVolume) -> Result<(), FollowError> {
-        let (w, follower) = (&volume.writer, &self.follower);
+        let w = &volume.writer;
+        let follower = &self.follower;
         if follower.seen() < w.tickets.vdl() || follower.history().last().epoch < w.epoch {
             self.workers.key_store.copy_keys(w.key_store());
             follower.attach(w.reads.pages.reader.history(), None)?;
             self.refresh()?;
-            let (seen, history) = (w.tickets.vdl(), follower.history());
+            let seen = w.tickets.vdl();
+            let history = follower.history();
             if let Some(own) = history.entries().iter().find(|entry| entry.epoch == w.epoch && entry.end < seen) {
                 return Err(FollowError::Diverged { seen, end: own.end });
             }
@@ -398,11 +411,17 @@ impl Membership {
     }
 
     fn view_in(&self, source: Option<&OpenVolume>) -> ReadPoint {
-        source.map_or_else(|| self.follower.view(self.now()), |volume| volume.writer.view())
+        match source {
+            Some(volume) => volume.writer.view(),
+            None => self.follower.view(self.now()),
+        }
     }
 
     fn seen(&self) -> Lsn {
-        self.source().map_or_else(|| self.follower.seen(), |volume| volume.writer.tickets.vdl())
+        match self.source() {
+            Some(volume) => volume.writer.tickets.vdl(),
+            None => self.follower.seen(),
+        }
     }
 
     /// The address of the newest state, if that is at least `lsn`.
@@ -418,9 +437,10 @@ impl Membership {
     pub fn known(&self) -> Result<Lsn, FollowError> {
         self.check_open()?;
         self.check_following()?;
-        Ok(self
-            .own_writer()
-            .map_or_else(|| self.follower.seen(), |writer| writer.tickets.vdl().max(self.follower.seen())))
+        match self.own_writer() {
+            Some(writer) => Ok(writer.tickets.vdl().max(self.follower.seen())),
+            None => Ok(self.follower.seen()),
+        }
     }
 
     /// The `Writer`, if that is this member's role. It may have ended. Dropping the result does not close the volume.
@@ -432,15 +452,16 @@ impl Membership {
     }
 
     fn check_open(&self) -> Result<(), FollowError> {
-        self.follower
-            .reads
-            .check_open()
-            .map_err(|e| if let ReadError::Closed = e { FollowError::Closed } else { e.into() })
+        match self.follower.reads.check_open() {
+            Err(ReadError::Closed) => Err(FollowError::Closed),
+            other => Ok(other?),
+        }
     }
 
     fn check_not_diverged(&self) -> Result<(), FollowError> {
         let diverged = self.status.lock().failure.as_ref().and_then(|failure| failure.diverged);
-        diverged.map_or(Ok(()), |(seen, end)| Err(FollowError::Diverged { seen, end }))
+        let Some((seen, end)) = diverged else { return Ok(()) };
+        Err(FollowError::Diverged { seen, end })
     }
 
     /// Calls `check` whenever the state or the role has changed, until it has a result.
@@ -451,7 +472,8 @@ impl Membership {
     ) -> Result<T, FollowError> {
         let begun = clock::now();
         loop {
-            let (turn, role) = (self.progress.turn(), self.role());
+            let turn = self.progress.turn();
+            let role = self.role();
             let own_turn = match &role {
                 Role::Linked(link) => link.bell(),
                 Role::Writer(volume) => volume.writer.progress.turn(),
@@ -493,16 +515,18 @@ impl Membership {
     /// An address above all commits that were acknowledged before this call. None while a new writer is opening.
     pub fn fresh(&self) -> Result<Option<Lsn>, FollowError> {
         self.check_following()?;
-        let own = self.writer().ok();
-        let epoch = own.as_ref().map_or_else(|| self.follower.history().last().epoch, |volume| volume.writer.epoch);
-        let vdl = own.map_or_else(|| self.follower.board_vdl(), |volume| Some(volume.writer.tickets.vdl()));
+        let (epoch, vdl) = match self.writer().ok() {
+            Some(volume) => (volume.writer.epoch, Some(volume.writer.tickets.vdl())),
+            None => (self.follower.history().last().epoch, self.follower.board_vdl()),
+        };
         let vdl = vdl.or_else(|| self.follower.closed_at(epoch));
         if vdl.is_none() && !self.status.lock().expects_board {
             return Err(FollowError::NoBoard);
         }
         match with_short_timeout(|| fence_check(&*self.workers, epoch, self.follower.claimable)) {
             Err(OpenError::Outbid { .. }) => Ok(None),
-            other => Ok(other.map(|()| vdl)?),
+            Err(e) => Err(e.into()),
+            Ok(()) => Ok(vdl),
         }
     }
 
@@ -510,7 +534,7 @@ impl Membership {
     fn killed_epoch(&self) -> Option<u64> {
         let epoch = self.follower.history().last().epoch;
         let board = self.follower.reads.pages.board.load();
-        board.as_ref().filter(|board| was_killed(board.liveness_futex().load(Ordering::Acquire))).map(|_| epoch)
+        was_killed(board.as_ref()?.liveness_futex().load(Ordering::Acquire)).then_some(epoch)
     }
 
     /// True if the writer was killed and this member has not read the slots since. The slots may have a commit that the
@@ -585,7 +609,8 @@ impl Membership {
     pub fn wait_writer(&self, most: Duration) -> Result<Arc<OpenVolume>, NotHere> {
         let begun = clock::now();
         loop {
-            let (turn, left) = (self.progress.turn(), most.min(NEVER).saturating_sub(clock::since(begun)));
+            let turn = self.progress.turn();
+            let left = most.min(NEVER).saturating_sub(clock::since(begun));
             match self.writer() {
                 Err(_) if !left.is_zero() && self.check_open().is_ok() => self.progress.wait(turn, left),
                 result => return result,
@@ -599,7 +624,10 @@ impl Membership {
         self.follower.reads.check_open()?;
         self.check_not_diverged().map_err(|e| OpenError::failed("the member cannot become the writer", e))?;
         self.alarm.ring();
-        self.writer().or_else(|_| supervisor.promote(self, BY_FORCE, None))
+        match self.writer() {
+            Ok(volume) => Ok(volume),
+            Err(_) => supervisor.promote(self, BY_FORCE, None),
+        }
     }
 
     /// Makes this member the writer of `volume`, a standby that this process has promoted. Returns false if the member
@@ -616,67 +644,19 @@ impl Membership {
     fn or_give_up(&self, work: impl FnOnce()) {
         if let Err(why) = panics::caught(work) {
             self.note(Err(OpenError::panicked(why).into()));
-            self.status.lock().failure.iter_mut().for_each(|failure| failure.give_up());
+            if let Some(failure) = &mut self.status.lock().failure {
+                failure.give_up();
+            }
             self.announce(Lsn::MAX);
         }
-    }
-
-    /// The member's own conditions.
-    fn conditions(&self) -> Vec<Condition> {
-        let members_stuck = self.stuck().map(|stuck| (std::process::id(), stuck)).into_iter().collect();
-        let found = Facts { members_stuck, ..Facts::default() }.conditions(std::time::SystemTime::now());
-        found.into_iter().chain(panics::first()).collect()
-    }
-
-    pub fn health(&self) -> MemberHealth {
-        let mut health = MemberHealth {
-            via: Via::Files,
-            epoch: 0,
-            seen: Lsn::NONE,
-            bytes_behind: 0,
-            bytes_held: 0,
-            memory_bytes: 0,
-            trouble: None,
-            stuck: None,
-            conditions: Vec::new(),
-        };
-        if let Err(e) = self.check_open() {
-            return MemberHealth { trouble: Some(e.to_string()), ..health };
-        }
-        health.stuck = self.stuck();
-        health.conditions = in_order(self.conditions());
-        health.trouble = health.stuck.as_ref().map(Stuck::to_string).or_else(|| {
-            let status = self.status.lock();
-            status.failure.as_ref().map(|failure| failure.cause().into()).or_else(|| status.trouble.clone())
-        });
-        if let Some(unsettled) = self.unsettled().filter(|_| health.trouble.is_none()) {
-            health.trouble = Some(format!("{unsettled}; the member excludes them, and `view_visible` shows them"));
-        }
-        let via = match self.role() {
-            Role::Writer(v) => {
-                return MemberHealth {
-                    conditions: in_order(v.conditions().into_iter().chain(self.conditions())),
-                    via: Via::Itself,
-                    epoch: v.writer.epoch,
-                    seen: v.writer.tickets.vdl(),
-                    memory_bytes: v.writer.memory().0,
-                    ..health
-                };
-            }
-            Role::Linked(link) if link.is_attached() => Via::Board,
-            _ => Via::Files,
-        };
-        let (shown, (oldest, newest)) = (self.follower.shown(), self.follower.hold());
-        let bytes_behind = self.follower.board_vdl().map_or(0, |vdl| vdl.0.saturating_sub(shown.lsn.0));
-        health.memory_bytes = self.follower.reads.memory();
-        MemberHealth { via, epoch: shown.epoch, seen: shown.lsn, bytes_behind, bytes_held: newest - oldest, ..health }
     }
 
     /// Ends the membership. Returns the volume if this member writes it.
     pub fn detach(&self) -> Option<Arc<OpenVolume>> {
         self.follower.reads.check_here().ok()?;
         // Do not lock on the supervisor's own thread, which may hold the lock while a callback drops the last handle.
-        let _supervisor = (self.thread.get() != Some(&std::thread::current().id())).then(|| self.supervisor.lock());
+        let is_supervisor = self.thread.get() == Some(&std::thread::current().id());
+        let _supervisor = if is_supervisor { None } else { Some(self.supervisor.lock()) };
         self.follower.reads.closed.store(true, Ordering::SeqCst);
         let volume = self.writer().ok();
         self.set_role(Role::Vacant(clock::now()));
@@ -686,7 +666,8 @@ impl Membership {
     }
 
     pub fn leave(&self) -> Result<(), CloseError> {
-        self.detach().map_or(Ok(()), |volume| volume.close(self.options.stall_max))
+        let Some(volume) = self.detach() else { return Ok(()) };
+        volume.close(self.options.stall_max)
     }
 }
 

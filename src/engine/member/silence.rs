@@ -12,19 +12,27 @@ pub(super) const DOUBLED_MAX: Duration = Duration::from_secs(10);
 
 pub(super) struct Silence {
     usual: Duration,
-    /// The doubled timeout for a silent writer, and the time at which the timeout reverts to `usual`.
-    doubled: (Duration, Duration),
+    /// The timeout after a failover for silence.
+    doubled: Duration,
+    /// The time at which the timeout reverts from `doubled` to `usual`.
+    doubled_until: Duration,
     pub next_turn: Duration,
     unanswered: u32,
 }
 
 impl Silence {
     pub fn new(usual: Duration) -> Silence {
-        Silence { usual, doubled: Default::default(), next_turn: Duration::ZERO, unanswered: 0 }
+        Silence {
+            usual,
+            doubled: Duration::ZERO,
+            doubled_until: Duration::ZERO,
+            next_turn: Duration::ZERO,
+            unanswered: 0,
+        }
     }
 
     fn limit(&self, now: Duration) -> Duration {
-        if now < self.doubled.1 { self.doubled.0 } else { self.usual }
+        if now < self.doubled_until { self.doubled } else { self.usual }
     }
 
     /// Resets the count of unanswered pings, because the writer has answered or is a new one.
@@ -50,7 +58,8 @@ impl Silence {
     /// enough to count as silent, because another failover candidate may have acted first.
     pub fn replaced(&mut self, now: Duration) {
         if std::mem::take(&mut self.unanswered) > 1 {
-            self.doubled = ((self.limit(now) * 2).min(DOUBLED_MAX).max(self.usual), now + DOUBLED_FOR);
+            self.doubled = (self.limit(now) * 2).min(DOUBLED_MAX).max(self.usual);
+            self.doubled_until = now + DOUBLED_FOR;
         }
     }
 }

@@ -102,9 +102,12 @@ fn supervise(m: &Arc<Membership>) {
             supervisor.unreached = None;
             return m.set_role(Role::Vacant(clock::now()));
         }
-        let (next, events) = (supervisor.step(m), supervisor.directories.events.clone());
+        let next = supervisor.step(m);
+        let events = supervisor.directories.events.clone();
         drop(supervisor);
-        conditions.update(m.conditions()).into_iter().for_each(|event| m.options.deliver(event));
+        for event in conditions.update(m.conditions()) {
+            m.options.deliver(event);
+        }
         let link = if let Role::Linked(link) = m.role() { Some(link) } else { None };
         let watched =
             events.iter().filter_map(|events| events.descriptor()).chain(link.iter().map(|link| link.socket.as_fd()));
@@ -154,7 +157,10 @@ impl Supervisor {
             }
             return Duration::ZERO;
         }
-        let attempt = self.attempt.as_ref().filter(|_| !is_stuck).map_or(NEVER, |attempt| attempt.at);
+        let attempt = match &self.attempt {
+            Some(attempt) if !is_stuck => attempt.at,
+            _ => NEVER,
+        };
         next.min(self.refresh_if_needed(m)).min(self.check.at).min(attempt)
     }
 
@@ -170,7 +176,9 @@ impl Supervisor {
             if self.check.at <= m.now() {
                 let is_claimed = self.directories.check(m).0 > w.epoch;
                 self.check.at = m.now() + if is_claimed { POLL_MAX } else { self.calm() };
-                is_claimed.then(|| w.replication.check_fence());
+                if is_claimed {
+                    w.replication.check_fence();
+                }
             }
             return self.check.at;
         }
@@ -202,12 +210,17 @@ impl Supervisor {
         }
         // A member that has stopped being stuck reconnects to get the shared log tail.
         if link.is_writer_gone() || is_claimed || !is_connected || !link.is_attached() && !m.is_failing() {
-            self.gone = if link.is_writer_gone() { link.epoch } else { self.gone };
+            if link.is_writer_gone() {
+                self.gone = link.epoch;
+            }
             self.lose_writer(m);
             return Duration::ZERO;
         }
-        let (vdl, bad) = (link.board.vdl(), m.follower.reads.pages.reader.source.take_bad_copies());
-        if let Some(lsn) = bad.into_iter().find(|lsn| is_on_all_slots(*lsn, vdl)).filter(|_| self.poll.at <= m.now()) {
+        let vdl = link.board.vdl();
+        let bad = m.follower.reads.pages.reader.source.take_bad_copies();
+        if let Some(lsn) = bad.into_iter().find(|lsn| is_on_all_slots(*lsn, vdl))
+            && self.poll.at <= m.now()
+        {
             send_message(&link.socket, &MemberMessage::BadCopy(lsn));
             self.poll.at = m.now() + 10 * MILLISECOND;
         }
@@ -250,13 +263,19 @@ impl Supervisor {
         m.catch_up();
         m.set_role(Role::Vacant(clock::now()));
         self.silence.replaced(m.now());
-        (self.check, self.attempt, self.found_at) = (Retry::at(Duration::ZERO), None, m.now());
+        self.check = Retry::at(Duration::ZERO);
+        self.attempt = None;
+        self.found_at = m.now();
         self.refresh = Retry::at(m.now() + HEIR_FIRST);
     }
 
     fn want_volume(&mut self, m: &Membership, wants: bool) {
-        let tier = m.options.tier.filter(|_| wants);
-        self.attempt = tier.map(|tier| self.attempt.take().unwrap_or_else(|| attempt_of(m, tier)));
+        match m.options.tier {
+            Some(tier) if wants => {
+                self.attempt.get_or_insert_with(|| attempt_of(m, tier));
+            }
+            _ => self.attempt = None,
+        }
     }
 
     fn without_link(&mut self, m: &Arc<Membership>) -> Duration {
@@ -285,7 +304,9 @@ impl Supervisor {
         let (claim, writer) = self.directories.check(m);
         // Never ignore the process that runs a standby: it is not replaced, and its epochs may be below a former
         // primary's.
-        self.gone = if m.follower.is_of_standby() { 0 } else { self.gone };
+        if m.follower.is_of_standby() {
+            self.gone = 0;
+        }
         let writer = writer.filter(|writer| writer.epoch > self.gone);
         let found = (claim, writer.as_ref().map(|writer| writer.epoch));
         if std::mem::replace(&mut self.found, found) != found {
@@ -336,16 +357,18 @@ impl Supervisor {
         let is_overdue = |most| m.now() > self.found_at + most;
         let mut status = m.status.lock();
         status.expects_board = is_mute || has_no_socket && !(works && is_overdue(OPENER_MAX));
-        status.trouble = Some(match is_mute {
-            true => "the writer is not sharing its log tail: it is not responding".into(),
-            false => format!("the writer is not sharing its log tail: {why}"),
+        status.error = Some(if is_mute {
+            "the writer is not sharing its log tail: it is not responding".into()
+        } else {
+            format!("the writer is not sharing its log tail: {why}")
         });
         drop(status);
         m.progress.moved();
         let for_bucket = if m.follower.is_synchronous() { BUCKET_MAX } else { Duration::ZERO };
         let may_overrule = !works && m.options.tier.is_some() && !m.follower.is_of_standby();
         if may_overrule && is_overdue(self.opener_max.max(m.options.silent_after) + for_bucket) {
-            (self.gone, self.opener_max) = (epoch, (self.opener_max * 2).min(MINUTE));
+            self.gone = epoch;
+            self.opener_max = (self.opener_max * 2).min(MINUTE);
             self.check = Retry::at(Duration::ZERO);
         }
     }
@@ -361,7 +384,11 @@ impl Supervisor {
         let attach = || m.follower.attach(history.clone(), Some(link.board.clone()));
         // A stuck member keeps the connection without using the shared log tail, so that the writer knows about it.
         if m.stuck().is_none() {
-            match attach().and_then(|done| Ok(done || m.refresh().and_then(|()| attach())?)) {
+            let attached = match attach() {
+                Ok(false) => m.refresh().and_then(|()| attach()),
+                other => other,
+            };
+            match attached {
                 Ok(true) => link.set_attached(),
                 failed => _ = m.note(failed.map(drop)),
             }
@@ -370,8 +397,12 @@ impl Supervisor {
             link.end();
             return Err(io::Error::other("its history does not match the copies on disk"));
         }
-        link.start(m).inspect_err(|_| link.end())?;
-        (self.opener_max, self.refresh) = (OPENER_MAX, Retry::at(Duration::ZERO));
+        if let Err(e) = link.start(m) {
+            link.end();
+            return Err(e);
+        }
+        self.opener_max = OPENER_MAX;
+        self.refresh = Retry::at(Duration::ZERO);
         self.knows_doors = true;
         self.silence.heard();
         settle(m, Role::Linked(link));
@@ -441,13 +472,15 @@ impl Supervisor {
         let inherit = |opened: &OpenVolume| opened.writer.reads.inherit_structure(&m.follower.reads);
         let open = || (m.opener.open)(&m.at, &m.options, mode).inspect(inherit).map(m.opener.publish);
         seeded_bug!(ShortTimeoutOnce: return with_short_timeout(open));
-        let opened = match m.follower.board_vdl().map(|_| with_short_timeout(open)) {
+        let first_attempt = if m.follower.board_vdl().is_some() { Some(with_short_timeout(open)) } else { None };
+        let opened = match first_attempt {
             Some(result @ (Ok(_) | Err(OpenError::Locked { .. } | OpenError::Outbid { .. }))) => result,
             _ => open(),
         };
-        let volume =
-            opened.inspect_err(|e| m.status.lock().trouble = Some(format!("it cannot become the writer: {e}")))?;
-        self.write(m, volume)
+        if let Err(e) = &opened {
+            m.status.lock().error = Some(format!("it cannot become the writer: {e}"));
+        }
+        self.write(m, opened?)
     }
 
     /// Makes the member the writer of a volume that this process has opened.
@@ -480,7 +513,8 @@ pub(super) fn is_on_all_slots(lsn: Lsn, vdl: Lsn) -> bool {
 /// Sets a role in which the member has a shared log tail or needs none, and clears its last error.
 fn settle(m: &Membership, role: Role) {
     let mut status = m.status.lock();
-    (status.expects_board, status.trouble) = (true, None);
+    status.expects_board = true;
+    status.error = None;
     drop(status);
     m.set_role(role);
 }

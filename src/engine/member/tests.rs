@@ -5,6 +5,7 @@ use crate::engine::disk::connection::{receive, send_message};
 use crate::engine::disk::control_socket;
 use crate::engine::format::member_message::MemberMessage;
 use crate::engine::log::board::{BOARD_BYTES, Board};
+use crate::health::members::Via;
 use crate::os::shared_memory::{SharedMemory, wake_all};
 use crate::{Cold, ColdError, PageId, Volume, WriteError};
 

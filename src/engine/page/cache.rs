@@ -215,7 +215,10 @@ impl Pages {
     /// parts that changed. `is_cold` is true if the version was not cached.
     #[cfg(feature = "mount")]
     pub fn keep_digest(&self, page: PageId, head: PageHead, is_cold: bool) -> Result<Bytes, ReadError> {
-        let cached = self.cached(head.lsn).map_or_else(|| self.put_together(page, head, &mut Vec::new()), Ok)?;
+        let cached = match self.cached(head.lsn) {
+            Some(cached) => cached,
+            None => self.put_together(page, head, &mut Vec::new())?,
+        };
         let bytes = cached.contents.clone().into_bytes();
         let (digest, folds_left) = match self.summaries.get(head.lsn).map(|known| known.contents) {
             Some(PageSummary::Digest { digest, folds_left }) => (Some(digest), folds_left),
@@ -231,7 +234,10 @@ impl Pages {
     /// What is known in memory about the chain of records of the page version at `lsn`, from the cache or from a
     /// summary.
     pub fn known_chain(&self, lsn: Lsn) -> Option<KnownChain> {
-        self.cached(lsn).map(|page| page.with(())).or_else(|| Some(self.summaries.get(lsn)?.with(())))
+        match self.cached(lsn) {
+            Some(page) => Some(page.with(())),
+            None => Some(self.summaries.get(lsn)?.with(())),
+        }
     }
 
     /// Caches a version of a page under the address of its record.
@@ -245,7 +251,9 @@ impl Pages {
 
     /// Moves all cached versions to another handle of the same log.
     pub fn move_cache(&self, to: &Pages) {
-        self.cache.drain().for_each(|(lsn, cached)| to.keep(lsn, cached));
+        for (lsn, cached) in self.cache.drain() {
+            to.keep(lsn, cached);
+        }
     }
 
     /// Caches a node of the page table under the address of its record.
@@ -260,10 +268,12 @@ impl Pages {
     /// Completes `head` with its image's address and its exact number of deltas, if those are missing and known in
     /// memory.
     pub fn with_cached_depth(&self, head: PageHead) -> PageHead {
-        match (head.deeper || head.base.is_none()).then(|| self.known_chain(head.lsn)).flatten() {
-            Some(CachedPage { base, depth, .. }) => PageHead { base, depth, deeper: false, ..head },
-            None => head,
+        if (head.deeper || head.base.is_none())
+            && let Some(CachedPage { base, depth, .. }) = self.known_chain(head.lsn)
+        {
+            return PageHead { base, depth, deeper: false, ..head };
         }
+        head
     }
 
     /// Drops up to `most` cached versions whose successors are durable, except those that are `needed` by a view.
@@ -296,10 +306,9 @@ impl Pages {
         if let Some(v) = layers.into_iter().flatten().find_map(|l| l.below(page, &at)) {
             return Ok(head_of(v));
         }
-        let cached = map.entry_cache.get(page).filter(|_| self.from_slots.load(Ordering::Relaxed) == 0);
-        let entry = match cached {
-            Some(raw) => PageEntry::from_raw(raw),
-            None => {
+        let entry = match map.entry_cache.get(page) {
+            Some(raw) if self.from_slots.load(Ordering::Relaxed) == 0 => PageEntry::from_raw(raw),
+            _ => {
                 let entry = self.table_entry(&map.root, page)?;
                 map.entry_cache.keep(page, entry.raw());
                 entry
@@ -354,7 +363,8 @@ impl Pages {
 
     /// The log buffer, if the record at `lsn` may be read from it.
     fn buffer(&self, lsn: Lsn) -> Option<&Arc<LogBuffer>> {
-        self.log_buffer.as_ref().filter(|_| lsn.0 >= self.from_slots.load(Ordering::Relaxed))
+        let buffer = self.log_buffer.as_ref()?;
+        (lsn.0 >= self.from_slots.load(Ordering::Relaxed)).then_some(buffer)
     }
 
     /// One record, from the log buffer if that still holds it, else from the slots. `hint` is the number of bytes that
@@ -364,16 +374,15 @@ impl Pages {
     /// [`ReadError::ReadPointGone`] if a newer manifest has freed the address, [`ReadError::Lost`] if no slot has a
     /// good copy.
     pub fn record(&self, page: PageId, lsn: Lsn, hint: usize) -> Result<OwnedRecord, ReadError> {
-        if let Some(Ok(record)) = self
-            .buffer(lsn)
-            .and_then(|buffer| buffer.with_record(lsn, |r| OwnedRecord::open(r, &self.reader.key_store)))
+        if let Some(buffer) = self.buffer(lsn)
+            && let Some(Ok(record)) = buffer.with_record(lsn, |r| OwnedRecord::open(r, &self.reader.key_store))
         {
             return Ok(record);
         }
-        let posted =
-            |board: &Arc<Board>| board.read(lsn, record::claimed_len(&board.read(lsn, record::HEADER)?)? as usize);
-        if let Some(Ok(record)) =
-            self.board.load().as_ref().and_then(posted).map(|bytes| self.reader.check(&bytes, lsn))
+        if let Some(board) = &*self.board.load()
+            && let Some(len) = board.read(lsn, record::HEADER).and_then(|header| record::claimed_len(&header))
+            && let Some(bytes) = board.read(lsn, len as usize)
+            && let Ok(record) = self.reader.check(&bytes, lsn)
         {
             return Ok(record);
         }
@@ -392,7 +401,8 @@ impl Pages {
     /// Updates the size estimate for images after one of `len` bytes was read. The estimate falls slowly, because a
     /// second read costs more than a longer one.
     fn note_image(&self, len: u64) {
-        let (guess, most) = (self.probable_len(0) as u64, u64::from(self.reader.page_size()) + BESIDE_PAYLOAD);
+        let guess = self.probable_len(0) as u64;
+        let most = u64::from(self.reader.page_size()) + BESIDE_PAYLOAD;
         self.image_len.store((len + len / 8).max(guess - guess / 512).min(most), Ordering::Relaxed);
     }
 
@@ -453,8 +463,11 @@ impl Pages {
         let mut chain = Vec::new();
         let mut at = head.lsn;
         while !at.is_none() && chain.len() <= CHAIN_MAX {
-            let near = (!self.is_in_buffer(at)).then(|| window.record(&self.reader, at)).flatten();
-            let record = near.map_or_else(|| self.record(page, at, DELTA), Ok)?;
+            let in_window = if self.is_in_buffer(at) { None } else { window.record(&self.reader, at) };
+            let record = match in_window {
+                Some(record) => record,
+                None => self.record(page, at, DELTA)?,
+            };
             let below = if record.fields.kind == RecordKind::Delta { record.fields.prev } else { Lsn::NONE };
             chain.push((std::mem::replace(&mut at, below), record));
         }
@@ -468,7 +481,10 @@ impl Pages {
         head: PageHead,
         mut at_hand: Vec<(Lsn, OwnedRecord)>,
     ) -> Result<Bytes, ReadError> {
-        let version = self.cached(head.lsn).map_or_else(|| self.apply_chain(page, head, &mut at_hand), Ok)?;
+        let version = match self.cached(head.lsn) {
+            Some(cached) => cached,
+            None => self.apply_chain(page, head, &mut at_hand)?,
+        };
         Ok(version.contents.into_bytes())
     }
 
@@ -483,7 +499,9 @@ impl Pages {
         if head.depth == 1 && ahead.is_empty() && is_on_disks(head.base) && is_on_disks(head.lsn) {
             *ahead = self.reader.records(&[(head.lsn, self.probable_len(1)), (head.base, self.probable_len(0))]);
         }
-        self.apply_chain(page, head, ahead).inspect(|made| self.keep(head.lsn, made.clone()))
+        let version = self.apply_chain(page, head, ahead)?;
+        self.keep(head.lsn, version.clone());
+        Ok(version)
     }
 
     /// Rebuilds a page from its chain. `ahead` holds prefetched records, which are used only if the chain leads to
@@ -496,10 +514,14 @@ impl Pages {
     ) -> Result<CachedPage, ReadError> {
         let page_size = self.reader.page_size() as usize;
         let corrupt = |lsn, what| ReadError::Corrupt { page, lsn, what };
-        let (mut deltas, mut original_lsn) = (Vec::<(Lsn, Patch)>::new(), Lsn::NONE);
-        let (mut at, mut depth) = (head.lsn, head.depth);
+        let mut deltas = Vec::<(Lsn, Patch)>::new();
+        let mut original_lsn = Lsn::NONE;
+        let mut at = head.lsn;
+        let mut depth = head.depth;
         let mut made = loop {
-            if let Some(cached) = (at != head.lsn).then(|| self.cached(at)).flatten() {
+            if at != head.lsn
+                && let Some(cached) = self.cached(at)
+            {
                 break cached;
             }
             let OwnedRecord { fields, payload, len } = match ahead.iter().position(|(lsn, _)| *lsn == at) {
@@ -529,10 +551,13 @@ impl Pages {
             deltas.push((at, patch));
             if ahead.is_empty() {
                 // Prefetch the rest of the chain only if it has several records. The next iteration reads a single one.
-                let below = Some(self.below(&fields)).filter(|below| below.len() > 1);
-                *ahead = below.map_or_else(Vec::new, |below| self.reader.records(&below));
+                let below = self.below(&fields);
+                if below.len() > 1 {
+                    *ahead = self.reader.records(&below);
+                }
             }
-            (at, depth) = (fields.prev, fields.depth.saturating_sub(1));
+            at = fields.prev;
+            depth = fields.depth.saturating_sub(1);
         };
         let mut bytes = made.contents.into_bytes();
         if bytes.len() != page_size {
@@ -544,7 +569,8 @@ impl Pages {
                 delta.apply(&mut page);
                 made.changed.add(delta, page_size);
                 made.steps = made.steps.above(made.depth.into(), *lsn - at);
-                (made.depth, at) = (made.depth.saturating_add(1), *lsn);
+                made.depth = made.depth.saturating_add(1);
+                at = *lsn;
             }
             bytes = page.freeze();
         }

@@ -76,7 +76,9 @@ struct Unapplied {
 
 impl Unapplied {
     fn apply(&self, page: &mut [u8]) {
-        self.before.iter().for_each(|before| before.apply(page));
+        if let Some(before) = &self.before {
+            before.apply(page);
+        }
         self.patch.apply(page);
     }
 }
@@ -123,7 +125,9 @@ impl ChangedParts {
         let shift = (page_size / PARTS).trailing_zeros();
         patch.each_range(|range| {
             let parts = range.start >> shift..(range.end + (1 << shift) - 1) >> shift;
-            parts.for_each(|part| self.0[part / 64] |= 1 << (part % 64));
+            for part in parts {
+                self.0[part / 64] |= 1 << (part % 64);
+            }
         });
     }
 
@@ -134,7 +138,8 @@ impl ChangedParts {
 
     /// One patch that turns the image into `page`.
     pub fn patch(&self, page: &[u8]) -> Option<Patch> {
-        let (size, mut ranges) = (page.len() / PARTS, Vec::<(u32, &[u8])>::new());
+        let size = page.len() / PARTS;
+        let mut ranges = Vec::<(u32, &[u8])>::new();
         for from in (0..PARTS).filter(|part| self.0[part / 64] >> (part % 64) & 1 == 1).map(|part| part * size) {
             match ranges.last_mut().filter(|(at, bytes)| *at as usize + bytes.len() == from) {
                 Some((at, bytes)) => *bytes = &page[*at as usize..from + size],

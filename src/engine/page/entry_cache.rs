@@ -46,7 +46,8 @@ impl EntryCache {
     pub fn get(&self, page: PageId) -> Option<u64> {
         let slot = self.slot(page);
         let sequence = slot.sequence.load(Ordering::Acquire);
-        let (cached_page, entry) = (slot.page.load(Ordering::Relaxed), slot.entry.load(Ordering::Relaxed));
+        let cached_page = slot.page.load(Ordering::Relaxed);
+        let entry = slot.entry.load(Ordering::Relaxed);
         // The two values belong together if no thread has begun to write since the first load of `sequence`.
         fence(Ordering::Acquire);
         let whole = sequence.is_multiple_of(2) && slot.sequence.load(Ordering::Relaxed) == sequence;

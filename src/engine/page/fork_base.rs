@@ -118,7 +118,10 @@ impl Reads {
         match self.base() {
             Some(base) if base.shows(page, read)? => base.read(page),
             Some(_) => Err(ReadError::NoSuchPage(page)),
-            None => self.check_not_detached().and(Err(ReadError::NoSuchPage(page))),
+            None => {
+                self.check_not_detached()?;
+                Err(ReadError::NoSuchPage(page))
+            }
         }
     }
 
@@ -130,7 +133,11 @@ impl Reads {
     /// The parent state that this fork reads from; `None` if the volume is not a fork. Fails if the fork is closed.
     pub fn needed_base(&self) -> Result<Option<Arc<ForkBase>>, ReadError> {
         self.pages.reader.key_store.check_key()?;
-        self.base().map_or_else(|| self.check_not_detached().map(|()| None), |base| Ok(Some(base)))
+        let base = self.base();
+        if base.is_none() {
+            self.check_not_detached()?;
+        }
+        Ok(base)
     }
 }
 
@@ -205,12 +212,16 @@ impl ReadPoint {
         let Some(base) = self.reads().needed_base()? else { return self.each_own_page(each) };
         let mut own = Vec::new();
         self.each_own_page(|page| {
-            own.extend(Some(page).filter(|page| !base.marks().contains(&page.0)));
+            if !base.marks().contains(&page.0) {
+                own.push(page);
+            }
             Ok(())
         })?;
         let mut own = own.into_iter().peekable();
         base.state.each_with_inherited(&mut |page| {
-            std::iter::from_fn(|| own.next_if(|own| *own < page)).try_for_each(&mut *each)?;
+            while let Some(lower) = own.next_if(|own| *own < page) {
+                each(lower)?;
+            }
             let exists = own.next_if_eq(&page).is_some() || base.shows(page, |marks| self.read(marks))?;
             if exists { each(page) } else { Ok(()) }
         })?;

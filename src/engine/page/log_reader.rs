@@ -54,9 +54,12 @@ impl OwnedRecord {
 
     fn of(r: &record::Record<'_>, buffer: Option<&Bytes>) -> Result<OwnedRecord, RecordFault> {
         let is_valid = |plain: &Bytes| patch::is_valid(r.fields.ranges, plain);
-        let payload = match r.fields.packed {
-            true => pack::unpack(r.payload).filter(is_valid).ok_or(RecordFault::Packed)?,
-            false => buffer.map_or_else(|| Bytes::copy_from_slice(r.payload), |buffer| buffer.slice_ref(r.payload)),
+        let payload = if r.fields.packed {
+            pack::unpack(r.payload).filter(is_valid).ok_or(RecordFault::Packed)?
+        } else if let Some(buffer) = buffer {
+            buffer.slice_ref(r.payload)
+        } else {
+            Bytes::copy_from_slice(r.payload)
         };
         Ok(OwnedRecord { len: r.len, fields: r.fields, payload })
     }
@@ -187,7 +190,9 @@ impl LogReader {
     pub fn only_source_of(&self, lsn: Lsn) -> Option<&Arc<BucketFallback>> {
         let lookup = self.source.lookup();
         let may_lack = self.is_restoring() || self.source.dirs.iter().all(Option::is_none);
-        self.fallback.as_ref().filter(|_| may_lack && lookup.find(lsn, &|place| self.record_in(place, lsn, 0)).is_err())
+        let fallback = self.fallback.as_ref()?;
+        let is_only_in_bucket = may_lack && lookup.find(lsn, &|place| self.record_in(place, lsn, 0)).is_err();
+        is_only_in_bucket.then_some(fallback)
     }
 
     fn record_by(&self, lookup: &LogLookup<'_>, lsn: Lsn, hint: usize) -> Result<OwnedRecord, ReadFaults> {
@@ -202,7 +207,8 @@ impl LogReader {
         };
         let in_group = |begin: Lsn, group: &[u8]| {
             let bytes = group.get(lsn.0.checked_sub(begin.0)? as usize..).filter(|bytes| !bytes.is_empty())?;
-            group::verify(group, begin, self.seed, |_| ()).ok().and_then(|_| self.check(bytes, lsn).ok())
+            group::verify(group, begin, self.seed, |_| ()).ok()?;
+            self.check(bytes, lsn).ok()
         };
         if let Some(record) = self.source.in_tail_files(in_group) {
             self.source.bad_copies.fetch_add(faults.len() as u64, Ordering::Relaxed);
@@ -309,7 +315,9 @@ impl LogReader {
     }
 
     fn part_of(&self, bytes: Arc<Vec<u8>>, from: Lsn, to: Lsn) -> Result<ReadPart, SlotFault> {
-        let (mut at, mut pos, mut records) = (from, 0, Vec::new());
+        let mut at = from;
+        let mut pos = 0;
+        let mut records = Vec::new();
         while at < to {
             let brief = |r: &record::Record<'_>| records.push(RecordBrief::of(r));
             let sum = self
@@ -338,14 +346,20 @@ impl LogReader {
             let to = to.min(from + groups.len() as u64);
             self.part_of(groups.into(), from, to).ok().map(|part| (part.records, to))
         };
-        self.find_groups(from, to, &opened).map_or_else(|| self.in_bucket(from, to, until, faults, &opened), Ok)
+        match self.find_groups(from, to, &opened) {
+            Some(found) => Ok(found),
+            None => self.in_bucket(from, to, until, faults, &opened),
+        }
     }
 
     /// The raw bytes of whole groups from `from` on: at least one, and none that begins at or above `to` or in the next
     /// frame. No key is needed.
     #[cfg(feature = "backup")]
     pub fn groups(&self, from: Lsn, to: Lsn) -> Result<Vec<u8>, ReadFaults> {
-        self.own_groups(from, to).or_else(|faults| self.in_bucket(from, to, to, faults, &Some))
+        match self.own_groups(from, to) {
+            Ok(groups) => Ok(groups),
+            Err(faults) => self.in_bucket(from, to, to, faults, &Some),
+        }
     }
 
     /// Like `groups`, but reads only the slots and never a bucket.
@@ -371,9 +385,11 @@ impl LogReader {
         let attempt = |place: &LogPlace<'_>| {
             self.groups_in(place, from, to).map_err(SlotFault::Io)?.and_then(accept).ok_or(SlotFault::NoCopy)
         };
-        let in_tail = |at: Lsn, group: &[u8]| accept((at == from).then(|| self.valid_groups(group, from, to))??);
-        let found = self.source.lookup().find(from, &attempt).ok();
-        found.map(|(found, _)| found).or_else(|| self.source.in_tail_files(in_tail))
+        if let Ok((found, _)) = self.source.lookup().find(from, &attempt) {
+            return Some(found);
+        }
+        self.source
+            .in_tail_files(|at, group| if at == from { accept(self.valid_groups(group, from, to)?) } else { None })
     }
 
     /// Reads the valid groups at `from` from one place. Fails only if the disk hangs.
@@ -407,9 +423,16 @@ impl LogReader {
         mut faults: ReadFaults,
         accept: &dyn Fn(Vec<u8>) -> Option<T>,
     ) -> Result<T, ReadFaults> {
-        let frame = self.fallback.as_ref().map_or(Ok(None), |fallback| fallback.frame(from, to, until));
-        let frame = frame.map_err(|e| faults.push((Slot(0), SlotFault::Bucket(e)))).ok().flatten();
-        let groups = frame.and_then(|frame| self.valid_groups(&frame[(from.0 % format::FRAME) as usize..], from, to));
+        let Some(fallback) = &self.fallback else { return Err(faults) };
+        let frame = match fallback.frame(from, to, until) {
+            Ok(Some(frame)) => frame,
+            Ok(None) => return Err(faults),
+            Err(e) => {
+                faults.push((Slot(0), SlotFault::Bucket(e)));
+                return Err(faults);
+            }
+        };
+        let groups = self.valid_groups(&frame[(from.0 % format::FRAME) as usize..], from, to);
         groups.and_then(accept).ok_or(faults)
     }
 
@@ -419,11 +442,14 @@ impl LogReader {
         let table = |lsn: Lsn, hint| {
             let page = PageId::ROOT;
             let record = self.record(lsn, hint).map_err(|faults| self.unreadable(page, lsn, faults))?;
-            let what = "it is not a record of the page table";
-            (record.fields.kind == RecordKind::Table).then_some(record).ok_or(ReadError::Corrupt { page, lsn, what })
+            if record.fields.kind != RecordKind::Table {
+                return Err(ReadError::Corrupt { page, lsn, what: "it is not a record of the page table" });
+            }
+            Ok(record)
         };
         let mut leaf_at = |leaf: u64| -> Result<Lsn, ReadError> {
-            let (upper, first) = (leaf / page_table::FANOUT, PageId(leaf * page_table::FANOUT));
+            let upper = leaf / page_table::FANOUT;
+            let first = PageId(leaf * page_table::FANOUT);
             if let std::collections::hash_map::Entry::Vacant(entry) = uppers.entry(upper) {
                 let node = root.upper(first).map(|lsn| table(lsn, NODE)).transpose()?;
                 entry.insert(node.map_or(Vec::new(), |node| page_table::numbers(&node.payload)));
@@ -433,9 +459,10 @@ impl LogReader {
         let mut pending = PendingChanges::default();
         for lsn in &root.runs {
             let record = table(*lsn, 64 << 10)?;
-            let changes = pending::decode(&record.payload).filter(|_| record.fields.depth == page_table::RUN_LEVEL);
-            let what = "it is not a run of the page table";
-            let changes = changes.ok_or(ReadError::Corrupt { page: PageId::ROOT, lsn: *lsn, what })?;
+            let (Some(changes), page_table::RUN_LEVEL) = (pending::decode(&record.payload), record.fields.depth) else {
+                let what = "it is not a run of the page table";
+                return Err(ReadError::Corrupt { page: PageId::ROOT, lsn: *lsn, what });
+            };
             pending.load(*lsn, &changes, &mut leaf_at)?;
         }
         Ok(pending)
@@ -451,7 +478,8 @@ impl LogReader {
         let mut len = hint.clamp(record::HEADER, frame_rest);
         let mut is_guess = true;
         loop {
-            let (mut claimed, mut found) = (0, Err(SlotFault::NoCopy));
+            let mut claimed = 0;
+            let mut found = Err(SlotFault::NoCopy);
             let read = place.read_with(len, &mut |bytes| {
                 claimed = record::claimed_len(bytes).map_or(0, |l| l as usize);
                 if !bytes.is_empty() && (claimed <= len || claimed > frame_rest) {
@@ -463,7 +491,8 @@ impl LogReader {
                 // The guessed length may reach into an unreadable sector after the record. Read only the header to get
                 // the true length.
                 Err(e) if is_guess && len > record::HEADER && e.kind() != io::ErrorKind::TimedOut => {
-                    (len, is_guess) = (record::HEADER, false);
+                    len = record::HEADER;
+                    is_guess = false;
                 }
                 Err(e) => return Err(SlotFault::Io(e)),
                 // The record is longer than the guess, so read it again in full.

@@ -255,11 +255,16 @@ impl LogLookup<'_> {
             Err(faults) => faults,
         };
         seeded_bug!(FormsAskedOnce: return self.in_fragments(at, attempt).ok_or(faults));
-        if let Some(found) = self.in_fragments(at, attempt).or_else(|| self.in_copies(at, attempt).ok()) {
+        if let Some(found) = self.in_fragments(at, attempt) {
+            return Ok(found);
+        }
+        if let Ok(found) = self.in_copies(at, attempt) {
             return Ok(found);
         }
         // A fragment file that this process has open may have been deleted and recreated.
-        self.slots.slots().flat_map(|slot| &self.source.dirs[slot.index()]).for_each(|dir| dir.forget_fragments());
+        for dir in self.slots.slots().flat_map(|slot| &self.source.dirs[slot.index()]) {
+            dir.forget_fragments();
+        }
         if let Some(found) = self.in_fragments(at, attempt) {
             return Ok(found);
         }

@@ -45,19 +45,25 @@ impl LogWindow {
             self.frames.push_front(KeptFrame { at, bytes, was_fetched: false });
         }
         let frame = self.frames.iter_mut().find(|frame| frame.at == at)?;
-        frame.record(reader, lsn).or_else(|| {
-            let buckets = (!frame.was_fetched).then(|| reader.only_source_of(lsn))??;
-            frame.was_fetched = true;
-            let end = at + format::FRAME;
-            // Ignore errors: the caller's read of the single record will report them.
-            frame.bytes = self.buckets.insert(buckets.clone()).frame(at, end, end).ok()??;
-            frame.record(reader, lsn)
-        })
+        if let Some(record) = frame.record(reader, lsn) {
+            return Some(record);
+        }
+        if frame.was_fetched {
+            return None;
+        }
+        let buckets = reader.only_source_of(lsn)?;
+        frame.was_fetched = true;
+        let end = at + format::FRAME;
+        // Ignore errors: the caller's read of the single record will report them.
+        frame.bytes = self.buckets.insert(buckets.clone()).frame(at, end, end).ok()??;
+        frame.record(reader, lsn)
     }
 }
 
 impl Drop for LogWindow {
     fn drop(&mut self) {
-        self.buckets.iter().for_each(|buckets| buckets.rest());
+        if let Some(buckets) = &self.buckets {
+            buckets.rest();
+        }
     }
 }

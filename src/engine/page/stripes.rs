@@ -123,9 +123,15 @@ impl FragmentReads<'_> {
     }
 
     fn read(&self, slot: Slot, part: FilePart, f: &mut dyn FnMut(&[u8])) -> io::Result<()> {
-        let dir = self.dirs[slot.index()].as_ref().filter(|_| !self.silent.get().contains(slot));
-        let read = dir.ok_or(io::ErrorKind::NotFound)?.read_with(part.name, part.offset, part.len, f);
-        read.inspect_err(|e| self.failed(slot, e))
+        let dir = match &self.dirs[slot.index()] {
+            Some(dir) if !self.silent.get().contains(slot) => dir,
+            _ => return Err(io::ErrorKind::NotFound.into()),
+        };
+        let read = dir.read_with(part.name, part.offset, part.len, f);
+        if let Err(e) = &read {
+            self.failed(slot, e);
+        }
+        read
     }
 
     /// The header of the slot's fragment of the stripe that holds `at`.

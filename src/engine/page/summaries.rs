@@ -66,7 +66,10 @@ impl Summaries {
     }
 
     pub fn get(&self, lsn: Lsn) -> Option<Entry> {
-        (self.memory() > 0).then(|| self.entries.lock().by_lsn.get(&lsn).map(|(_, entry)| Entry::clone(entry)))?
+        if self.memory() == 0 {
+            return None;
+        }
+        self.entries.lock().by_lsn.get(&lsn).map(|(_, entry)| Entry::clone(entry))
     }
 
     pub fn insert(&self, lsn: Lsn, entry: Entry) {

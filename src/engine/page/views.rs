@@ -299,7 +299,8 @@ impl ReadPoint {
     /// The page's newest record in the volume's own log.
     pub(super) fn own_head(&self, page: PageId) -> Result<Option<PageHead>, ReadError> {
         let head = self.0.reads.pages.head(&*self.map()?, page, || self.0.lsn)?;
-        self.check_not_revoked().map(|()| head)
+        self.check_not_revoked()?;
+        Ok(head)
     }
 
     /// See [`View::prefetch`](crate::View::prefetch).
@@ -326,17 +327,25 @@ impl ReadPoint {
             None => self.read(*page).map(Page::into_bytes),
         };
         let all = wanted.iter().zip(heads).map(read).collect();
-        self.check_not_revoked().and(all)
+        self.check_not_revoked()?;
+        all
     }
 
     /// See [`View::start_prefetch`](crate::View::start_prefetch).
     pub fn start_prefetch(&self, pages: &[PageId]) -> usize {
-        let start = |some: &&[PageId]| {
-            let (state, some) = (self.clone(), some.to_vec());
-            self.0.reads.ahead.add(move || state.prefetch(&some))
-        };
-        let pages = if self.map().is_ok() { pages } else { &[] };
-        pages.chunks(PREFETCH_MAX).take_while(start).map(<[_]>::len).sum()
+        if self.map().is_err() {
+            return 0;
+        }
+        let mut queued = 0;
+        for batch in pages.chunks(PREFETCH_MAX) {
+            let state = self.clone();
+            let ids = batch.to_vec();
+            if !self.0.reads.ahead.add(move || state.prefetch(&ids)) {
+                break;
+            }
+            queued += batch.len();
+        }
+        queued
     }
 
     /// The read point: the view sees the records below it, and none at or above it.
@@ -360,14 +369,17 @@ impl ReadPoint {
         // Visit the newest overlay layer last, so that its versions replace the older ones.
         let layers = map.frozen.iter().chain([&map.current]);
         let changed = layers.flat_map(|l| l.sorted(self.0.lsn)).map(|(page, version)| (page, version.free)).collect();
-        self.check_not_revoked().map(|()| changed)
+        self.check_not_revoked()?;
+        Ok(changed)
     }
 
     /// The number of pages in this state, without those inherited from a parent. The manifest has the count for the
     /// page table's leaves, so only leaves with later changes are read.
     pub fn own_page_count(&self) -> Result<u64, ReadError> {
         let map = self.map()?;
-        let (pages, changed, pending) = (&self.0.reads.pages, self.changed(&map)?, &map.root.pending);
+        let pages = &self.0.reads.pages;
+        let changed = self.changed(&map)?;
+        let pending = &map.root.pending;
         let numbers = changed.keys().map(|page| page.0 / page_table::FANOUT).chain(pending.leaves(0, u64::MAX));
         let numbers: Vec<u64> = numbers.collect::<BTreeSet<_>>().into_iter().collect();
         let mut count = map.pages;
@@ -401,9 +413,10 @@ impl ReadPoint {
         for i in 0..uppers {
             let first = i * page_table::FANOUT * page_table::FANOUT;
             // Visit both the leaves that were written, and the leaves that so far exist only as pending changes.
-            let upper = map.root.upper(PageId(first));
-            let leaves = upper.map(|upper| pages.node(PageId(first), upper)).transpose()?;
-            let mut leaves = leaves.map_or(Vec::new(), |node| page_table::numbers(&node));
+            let mut leaves = match map.root.upper(PageId(first)) {
+                Some(upper) => page_table::numbers(&pages.node(PageId(first), upper)?),
+                None => Vec::new(),
+            };
             leaves.resize(page_table::FANOUT as usize, 0);
             let pending_leaves: BTreeSet<u64> =
                 pending.leaves(i * page_table::FANOUT, (i + 1) * page_table::FANOUT).collect();
@@ -420,8 +433,10 @@ impl ReadPoint {
                 }
                 let leaf = if leaf == 0 { Bytes::new() } else { pages.node(PageId(first), Lsn(leaf))? };
                 let changes: BTreeMap<usize, page_table::PageEntry> = pending.in_leaf(number).collect();
-                let is_free =
-                    |k: usize| changes.get(&k).map_or_else(|| page_table::entry(&leaf, k) == 0, |e| e.is_empty());
+                let is_free = |k: usize| match changes.get(&k) {
+                    Some(entry) => entry.is_empty(),
+                    None => page_table::entry(&leaf, k) == 0,
+                };
                 for k in 0..page_table::FANOUT {
                     let page = PageId(first + k);
                     let freed = changed.next_if(|(p, _)| *p == page).map(|(_, freed)| freed);
@@ -431,7 +446,10 @@ impl ReadPoint {
                 }
             }
         }
-        changed.filter(|(_, freed)| !freed).try_for_each(|(page, _)| each(page))
+        for (page, _) in changed.filter(|(_, freed)| !freed) {
+            each(page)?;
+        }
+        Ok(())
     }
 
     /// The index that the view reads; none once it is revoked.

@@ -206,7 +206,8 @@ impl QuorumState {
     /// The fourth highest value of the live slots; none if fewer than four are live.
     fn fourth_highest(&self, value: impl Fn(&SlotState) -> Lsn) -> Option<Lsn> {
         // Use an array and not a `Vec`, because this runs at each step of writing the log and must not allocate.
-        let (mut all, mut live) = ([Lsn::NONE; SLOTS], 0);
+        let mut all = [Lsn::NONE; SLOTS];
+        let mut live = 0;
         for slot in self.slots.iter().filter(|s| s.unavailable.is_none()) {
             all[live] = value(slot);
             live += 1;
@@ -289,7 +290,8 @@ impl QuorumState {
     /// Forgets the slot's allocated and zeroed space, because its directory was emptied or replaced.
     pub fn forget_space(&mut self, slot: Slot) {
         let s = &mut self.slots[slot.index()];
-        (s.allocated, s.zeroed) = (s.cursor, (s.cursor, s.cursor));
+        s.allocated = s.cursor;
+        s.zeroed = (s.cursor, s.cursor);
     }
 
     /// Returns `from..to` if that range can be zeroed on the slot now: its space is allocated, no closed group lies in
@@ -318,7 +320,10 @@ impl QuorumState {
     /// Records the end of the slot's zeroing, which succeeded if `done`.
     pub fn zeroed(&mut self, slot: Slot, done: bool) {
         let s = &mut self.slots[slot.index()];
-        if let Some((from, to)) = s.zeroing.take().filter(|_| done && s.unavailable.is_none()) {
+        if let Some((from, to)) = s.zeroing.take()
+            && done
+            && s.unavailable.is_none()
+        {
             s.zeroed = (if from == s.zeroed.1 { s.zeroed.0 } else { from }, to);
         }
     }

@@ -75,8 +75,11 @@ impl EpochHistory {
     /// Whether manifests may have dropped `epoch` from this history. They drop the oldest entries when there are more
     /// than `most`, and always keep the newest `most / 2`.
     pub fn may_have_forgotten(&self, epoch: u64, most: usize) -> bool {
-        let newest = self.0.len().checked_sub((most / 2).max(1)).filter(|_| self.0.len() >= most);
-        newest.is_some_and(|i| epoch < self.0[i].epoch) && !self.contains_epoch(epoch)
+        if self.0.len() < most {
+            return false;
+        }
+        let Some(first_kept) = self.0.len().checked_sub((most / 2).max(1)) else { return false };
+        epoch < self.0[first_kept].epoch && !self.contains_epoch(epoch)
     }
 
     /// The entry whose addresses hold `lsn`.
@@ -136,11 +139,13 @@ impl EpochHistory {
 /// The number of extents that hold log below `to`. `kept` lists the ranges that are not freed, in order and without
 /// overlap.
 pub fn extent_count(kept: &[EpochEntry], to: Lsn) -> u64 {
-    let (mut count, mut next) = (0, 0);
+    let mut count = 0;
+    let mut next = 0;
     for e in kept {
         let end = e.end.min(to);
         if e.begin < end {
-            let (first, behind) = ((e.begin.0 / format::EXTENT).max(next), end.0.div_ceil(format::EXTENT));
+            let first = (e.begin.0 / format::EXTENT).max(next);
+            let behind = end.0.div_ceil(format::EXTENT);
             count += behind.saturating_sub(first);
             next = behind;
         }

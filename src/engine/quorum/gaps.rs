@@ -70,7 +70,9 @@ impl Gaps {
 impl From<Vec<Gap>> for Gaps {
     fn from(gaps: Vec<Gap>) -> Gaps {
         let mut all = Gaps::default();
-        gaps.into_iter().for_each(|g| all.add(g));
+        for g in gaps {
+            all.add(g);
+        }
         all
     }
 }

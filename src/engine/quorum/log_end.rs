@@ -57,7 +57,8 @@ pub struct Lost {
 pub fn decide_log_end(open: EpochEntry, from: Lsn, found: &FoundGroups, proven_vdl: Lsn) -> Result<LogEnd, Lost> {
     let from = from.max(open.begin);
     let vdl_floor = found.values().map(|g| g.vdl).max().unwrap_or(Lsn::NONE).max(proven_vdl);
-    let (mut vcl, mut end) = (from, from);
+    let mut vcl = from;
+    let mut end = from;
     while let Some(group) = found.get(&vcl).filter(|g| g.whole.len() > 0) {
         end = group.cpl.unwrap_or(end);
         vcl = group.end;

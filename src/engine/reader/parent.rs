@@ -54,7 +54,9 @@ pub(crate) fn base_of(
     {
         return Err(refuse(format!("its name is {own:?}, not {asked:?}; spell it exactly")));
     }
-    if let Some(list) = volume.key_store().list().filter(|_| key_store.ring().is_none()) {
+    if let Some(list) = volume.key_store().list()
+        && key_store.ring().is_none()
+    {
         // The parent is encrypted but the fork is not, so a key change has yet to reach the fork. A fork that was
         // created after that change can never have been plain, and is refused.
         let was_plain = |lsn| list.older.iter().any(|(number, until)| *number == PLAIN && lsn < *until);
@@ -80,7 +82,10 @@ pub(crate) fn place_after_reset(at: &Placement, options: &Options) -> Result<Pla
     // An unreadable parent is ignored here, and reported when the fork is opened.
     let is_held = |id| open_holder(&parent, id, options).is_ok_and(|it| it.past.forks().any(|(pin, _)| pin.id == id));
     // If a disk fails, the open continues with the other disks. The open itself refuses a fork without a pin.
-    Ok(swap.place_to_read(is_held).map_or_else(|_| at.clone(), Placement::from))
+    match swap.place_to_read(is_held) {
+        Ok(azs) => Ok(Placement::from(azs)),
+        Err(_) => Ok(at.clone()),
+    }
 }
 
 /// Opens the parent. A rescue uses another branch of the parent if only that branch has the fork's pin.
@@ -91,8 +96,14 @@ fn open_holder(parent: &Placement, fork: Uuid, options: &Options) -> Result<Read
     if !options.rescue || in_work.as_ref().is_ok_and(holds) {
         return in_work;
     }
-    let mut all = branches(parent, &options)?.into_iter();
-    all.find_map(|branch| open(parent, &options.clone().branch(branch.epoch)).ok().filter(holds)).map_or(in_work, Ok)
+    for branch in branches(parent, &options)? {
+        if let Ok(volume) = open(parent, &options.clone().branch(branch.epoch))
+            && holds(&volume)
+        {
+            return Ok(volume);
+        }
+    }
+    in_work
 }
 
 impl ReadOnlyVolume {

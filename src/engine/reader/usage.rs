@@ -97,7 +97,7 @@ impl ReadOnlyVolume {
             .filter_map(|number| layout.sample(number))
             .filter_map(|range| Some((range, self.share_of_padding(range)?)))
             .collect();
-        let live = (!self.recovered.survey.key_store.is_locked()).then(|| self.live_bytes(&layout));
+        let live = if self.recovered.survey.key_store.is_locked() { None } else { Some(self.live_bytes(&layout)) };
         SpaceUsage {
             live,
             history: live.map(|live| self.bytes_of_past_states(&layout).min(layout.bytes().saturating_sub(live))),
@@ -139,8 +139,10 @@ impl ReadOnlyVolume {
 
     /// The bytes of log within the history window, plus older log that is retained for past states.
     fn bytes_of_past_states(&self, layout: &LogLayout) -> u64 {
-        let oldest = self.past.bases.first().filter(|_| self.past.window.time_us > 0);
-        let window = oldest.map_or(layout.end, |base| base.redo);
+        let window = match self.past.bases.first() {
+            Some(oldest) if self.past.window.time_us > 0 => oldest.redo,
+            _ => layout.end,
+        };
         let older = self.past.retained.iter().map(|r| bytes_in(&layout.kept, r.range.from, r.range.to.min(window)));
         older.sum::<u64>() + bytes_in(&layout.kept, window, layout.end)
     }
@@ -158,8 +160,13 @@ impl ReadOnlyVolume {
         let lookup = self.reads.pages.reader.source.lookup();
         // Try verified fragments first. `find` may guess a stripe's layout, and these bytes have no checksum that would
         // reveal a wrong guess.
-        let decoded = self.recovered.survey.cold().is_on().then(|| lookup.in_fragments(range.from, &attempt));
-        decoded.flatten().or_else(|| lookup.find(range.from, &attempt).ok()).map(|(share, _)| share)
+        if self.recovered.survey.cold().is_on()
+            && let Some((share, _)) = lookup.in_fragments(range.from, &attempt)
+        {
+            return Some(share);
+        }
+        let (share, _) = lookup.find(range.from, &attempt).ok()?;
+        Some(share)
     }
 }
 

@@ -31,7 +31,9 @@ pub fn each_with_last_space<F: Fleet>(
         // Ignore errors: a reserve that cannot be removed makes the retry fail.
         fleet.each(done.union(full), |_, dir| reserve::give_up(dir));
         let mut again = fleet.each(full, call);
-        full.iter().for_each(|slot| answers[slot.index()] = again[slot.index()].take());
+        for slot in full.iter() {
+            answers[slot.index()] = again[slot.index()].take();
+        }
     }
     answers
 }

@@ -76,7 +76,8 @@ impl<'a> Evidence<'a> {
         decisions: &BTreeMap<u64, EpochHistory>,
     ) -> [Option<SlotEvidence>; SLOTS] {
         let slots: SlotSet = Slot::ALL.into_iter().filter(|s| self.newest[s.index()].is_some()).collect();
-        let (newest, ends) = (self.newest.map(|s| s.cloned()), evidence::ends(decisions.values()));
+        let newest = self.newest.map(|s| s.cloned());
+        let ends = evidence::ends(decisions.values());
         let mut answers = fleet.each(slots, move |slot, dir| {
             Ok(newest[slot.index()].as_ref().map(|newest| evidence::read(dir, newest, &ends)))
         });

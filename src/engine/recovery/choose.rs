@@ -25,7 +25,9 @@ pub(crate) fn branches(at: &Placement, options: &Options) -> Result<Vec<Branch>,
     let workers = start(&azs, options)?;
     let survey = Survey::take_all(&*workers).map_err(|e| with_path(e, &azs))?;
     let mut all = survey.evidence(&*workers).list(&*workers);
-    all.iter_mut().for_each(|branch| branch.last_commit = last_commit(&azs, options, branch.epoch));
+    for branch in &mut all {
+        branch.last_commit = last_commit(&azs, options, branch.epoch);
+    }
     Ok(all)
 }
 
@@ -33,7 +35,9 @@ pub(crate) fn branches(at: &Placement, options: &Options) -> Result<Vec<Branch>,
 pub(crate) fn explain(e: OpenError, azs: &Azs, options: &Options) -> OpenError {
     match e {
         OpenError::Diverged(Branches(mut all)) => {
-            all.iter_mut().for_each(|branch| branch.last_commit = last_commit(azs, options, branch.epoch));
+            for branch in &mut all {
+                branch.last_commit = last_commit(azs, options, branch.epoch);
+            }
             OpenError::Diverged(Branches(all))
         }
         other => with_path(other, azs),
@@ -44,9 +48,12 @@ pub(crate) fn explain(e: OpenError, azs: &Azs, options: &Options) -> OpenError {
 fn last_commit(azs: &Azs, options: &Options, epoch: u64) -> Option<SystemTime> {
     let workers = start(azs, &options.clone().branch(epoch)).ok()?;
     let recovered = rescue(&*workers).ok()?;
-    let checkpoint = || recovered.newest().past().bases.last().map(|base| base.wall_us);
-    let stamp = Some(recovered.stamps.1).filter(|_| recovered.stamps != NO_STAMPS).or_else(checkpoint);
-    stamp.filter(|stamp| *stamp > 0).map(time_of)
+    let stamp = if recovered.stamps == NO_STAMPS {
+        recovered.newest().past().bases.last()?.wall_us
+    } else {
+        recovered.stamps.1
+    };
+    (stamp > 0).then(|| time_of(stamp))
 }
 
 /// Sets aside the slots that have diverged from the branch that `epoch` identifies. Returns the new paths of their
@@ -64,7 +71,8 @@ pub(crate) fn set_other_branches_aside(
         )));
     };
     if branch.slots.len() < READ_QUORUM {
-        let (has, epoch) = (branch.slots.len(), EpochNumber(epoch));
+        let has = branch.slots.len();
+        let epoch = EpochNumber(epoch);
         let what = format!(
             "only {has} slots have the branch {epoch}, but {READ_QUORUM} are needed to continue with it: copy what you need from it with `--branch {epoch}`"
         );

@@ -70,8 +70,10 @@ fn write_tail(dir: &dyn SlotDir, name: FileName, bytes: &[u8]) -> io::Result<()>
     let len = bytes.len() as u64;
     // Allocate in small steps, because a nearly full disk refuses large ones.
     let allocate = || {
-        let mut steps = (0..len).step_by(SPACE_LEAST as usize);
-        steps.try_for_each(|at| dir.allocate(name, at, SPACE_LEAST.min(len - at)))
+        for at in (0..len).step_by(SPACE_LEAST as usize) {
+            dir.allocate(name, at, SPACE_LEAST.min(len - at))?;
+        }
+        Ok(())
     };
     if let Err(e) = reserve::with_reserve_of_tails(dir, allocate) {
         dir.remove(name)?;
@@ -121,7 +123,8 @@ fn flush_copies(dir: &dyn SlotDir, files: &[FileName]) -> io::Result<()> {
 #[cfg(quorate_bugs)]
 fn fill_behind_end(group: bytes::Bytes, at: crate::base::lsn::Lsn, recovered: &Recovered) -> bytes::Bytes {
     use crate::engine::format::record;
-    let (end, epoch) = (recovered.log_end.end, recovered.history.last().epoch);
+    let end = recovered.log_end.end;
+    let epoch = recovered.history.last().epoch;
     let mut group: Vec<u8> = group.into();
     let from = end.max(at).0.saturating_sub(at.0) as usize;
     if from + record::HEADER <= group.len() && end > at {

@@ -24,7 +24,8 @@ pub fn write_decision<F: Fleet>(
     took_part: SlotSet,
     number: u64,
 ) -> Result<Opened, OpenError> {
-    let (log_end, geometry) = (&recovered.log_end, recovered.survey.geometry);
+    let log_end = &recovered.log_end;
+    let geometry = recovered.survey.geometry;
     let begin = log_end.next_begin;
     let sealer = recovered.survey.key_store.ring().map(|ring| Sealer::begin(&ring, number)).transpose()?;
     let history = recovered.history.succeed(log_end.end, number, begin);
@@ -55,7 +56,8 @@ fn superblocks(
     let join_point = recovered.log_end.vdl_floor.max(recovered.history.last().begin);
     let possible = possible_gaps(recovered, missing);
     let lacking: SlotSet = possible.gaps.iter().map(|(slot, _)| *slot).collect();
-    let upstream = recovered.survey.upstream().filter(|_| SLOTS - lacking.len() < WRITE_QUORUM);
+    let needs_bucket = SLOTS - lacking.len() < WRITE_QUORUM;
+    let upstream = if needs_bucket { recovered.survey.upstream() } else { None };
     let upstream = upstream.map(|upstream| {
         let moved = recovered.survey.fallback.as_ref().and_then(|fallback| fallback.moved_to(upstream));
         Upstream { follows: false, url: moved.unwrap_or_else(|| upstream.url.clone()), ..upstream.clone() }
@@ -86,7 +88,7 @@ fn superblocks(
             commit: CommitSetting { changes: 0, ..recovered.survey.commit() },
         })
     };
-    Slot::ALL.map(|s| took_part.contains(s).then(|| superblock(s)).flatten()).to_vec()
+    Slot::ALL.map(|slot| if took_part.contains(slot) { superblock(slot) } else { None }).to_vec()
 }
 
 /// Lists the gaps that each slot may have, judging by the superblocks, files and log that the opener has read.

@@ -32,7 +32,10 @@ impl CheckedFragments {
             bytes_read += bytes.len() as u64;
             has_header |= assembly.add_fragment(slot, bytes);
         }
-        let solved = has_header.then(|| assembly.solve(false))?.ok()?;
+        if !has_header {
+            return None;
+        }
+        let solved = assembly.solve(false).ok()?;
         let faults = Slot::ALL.map(|slot| fault_of(slot, &assembly, &solved));
         let whole = slots.iter().filter(|slot| faults[slot.index()].is_none()).collect();
         Some(CheckedFragments { solved, whole, faults, bytes_read })
@@ -71,7 +74,9 @@ fn fault_of(slot: Slot, assembly: &StripeAssembly, solved: &SolvedStripe) -> Opt
         return Some((DifferenceKind::Damaged, format!("its fragment fails verification in {bad} of {cells} cells")));
     }
     let mut wrong = WrongCells::default();
-    solved.coded.iter().for_each(|coded| coded.compare(slot, 0..cells, bytes, &mut wrong));
+    if let Some(coded) = &solved.coded {
+        coded.compare(slot, 0..cells, bytes, &mut wrong);
+    }
     let differs = wrong != WrongCells::default() || solved.spec.code.is_some_and(|code| code != header.code);
     differs.then(|| (DifferenceKind::Differs, "its fragment is valid, but does not match those of other slots".into()))
 }

@@ -26,11 +26,11 @@ pub fn find(copies: &[(Slot, &[u8])], at: Lsn, epoch: u64, seed: u32, block: u64
         // No slot has the group's header, so report the group's first record, if anything is left of it.
         None => {
             let first = at + group::HEADER as u64;
-            let page = copies
-                .iter()
-                .find_map(|(_, bytes)| valid_record(bytes, at, first, epoch, seed))
-                .map_or_else(|| claimed_page(copies, at, first, epoch), |r| page_of(&r));
-            (page.map_or(at, |_| first), page)
+            let page = match copies.iter().find_map(|(_, bytes)| valid_record(bytes, at, first, epoch, seed)) {
+                Some(record) => page_of(&record),
+                None => claimed_page(copies, at, first, epoch),
+            };
+            (if page.is_some() { first } else { at }, page)
         }
     };
     let len = len.unwrap_or(block) as usize;

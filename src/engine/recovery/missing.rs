@@ -9,7 +9,9 @@ use crate::health::Gap;
 /// The gaps of each of `slots`; `None` for a slot that did not answer. After a crash, the last epoch's log above the
 /// redo point is not examined, because the next writer compares it on all slots.
 pub fn missing<F: Fleet>(fleet: &F, recovered: &Recovered, slots: SlotSet) -> [Option<Vec<Gap>>; SLOTS] {
-    let (kept, geometry, end) = (recovered.kept(), recovered.survey.geometry, recovered.log_end.end);
+    let kept = recovered.kept();
+    let geometry = recovered.survey.geometry;
+    let end = recovered.log_end.end;
     let last_writes = recovered.named.1.max(recovered.history.last().begin);
     let end = if recovered.clean { end } else { end.min(last_writes) };
     let cold = recovered.survey.cold();

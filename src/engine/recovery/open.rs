@@ -51,10 +51,8 @@ impl Opened {
     /// The epoch below which claims and superblocks are obsolete. The previous decision is kept, unless a superblock
     /// has an older format.
     pub fn obsolete_below(&self) -> u64 {
-        match self.recovered.survey.has_older_format() {
-            true => self.number,
-            false => self.recovered.choice.decision.number,
-        }
+        let previous = self.recovered.choice.decision.number;
+        if self.recovered.survey.has_older_format() { self.number } else { previous }
     }
 }
 
@@ -124,7 +122,7 @@ fn open_any<F: VolumeAccess>(
     if fleet.key_store().is_some() {
         unlock::before_claim(fleet, &before)?;
     }
-    let synchronous = before.lease().and(before.newest_superblock()).cloned().map(Box::new);
+    let synchronous = if before.lease().is_some() { before.newest_superblock().cloned().map(Box::new) } else { None };
     lock(LockStep::Claim { epoch: number, slots: writable, synchronous })?;
     seeded_bug!(ClaimAfterReading: return claim_after_reading(fleet, &before, writable, number));
     let claimed = claim(fleet, &before, writable, number)?;
@@ -136,7 +134,10 @@ fn open_any<F: VolumeAccess>(
             OpenError::UnknownEpoch { epoch, .. } if epoch > number => OpenError::Outbid { epoch },
             other => other,
         });
-    let recovered = recovered.inspect_err(|_| take_back(fleet, claimed, number))?;
+    if recovered.is_err() {
+        take_back(fleet, claimed, number);
+    }
+    let recovered = recovered?;
     let previous = recovered.choice.decision.number;
     lock(LockStep::Decide { previous, whole: was_left_whole(&recovered) })?;
     let opened = begin_epoch(fleet, recovered, claimed, number)?;
@@ -158,8 +159,10 @@ fn begin_epoch<F: Fleet>(fleet: &F, recovered: Recovered, claimed: SlotSet, numb
     let took_part: SlotSet = claimed.iter().filter(|s| recovered.survey.files(*s).is_some()).collect();
     seeded_bug!(DecisionBeforeTail: return decision_before_tail(fleet, recovered, took_part, number));
     // Withdraw the claims only if the open fails before the decision. After that, another opener may build on it.
-    let prepared = prepare(fleet, &recovered, took_part, number);
-    prepared.inspect_err(|_| take_back(fleet, claimed, number))?;
+    if let Err(e) = prepare(fleet, &recovered, took_part, number) {
+        take_back(fleet, claimed, number);
+        return Err(e);
+    }
     let opened = write_decision(fleet, recovered, took_part, number)?;
     seeded_bug!(DecisionUnfenced: return Ok(opened));
     fence_check(fleet, number, opened.recovered.survey.claimable())?;
@@ -173,13 +176,13 @@ fn begin_epoch<F: Fleet>(fleet: &F, recovered: Recovered, claimed: SlotSet, numb
 fn remove_left_epochs<F: Fleet>(fleet: &F, opened: &Opened) {
     let has_many =
         |slot: &Slot| opened.recovered.survey.files(*slot).is_some_and(|f| f.superblocks.len() > EPOCHS_KEPT);
-    let (slots, below) = (opened.took_part.iter().filter(has_many).collect::<SlotSet>(), opened.obsolete_below());
+    let slots = opened.took_part.iter().filter(has_many).collect::<SlotSet>();
+    let below = opened.obsolete_below();
     if slots != SlotSet::NONE {
         // Ask all slots, because a failover candidate stops waiting for a slot only after four answers. If the removal
         // fails, the writer tries again later.
-        fleet.each(opened.took_part, move |slot, dir| match slots.contains(slot) {
-            true => superblock_io::remove_old_epochs(dir, below),
-            false => Ok(()),
+        fleet.each(opened.took_part, move |slot, dir| {
+            if slots.contains(slot) { superblock_io::remove_old_epochs(dir, below) } else { Ok(()) }
         });
     }
 }

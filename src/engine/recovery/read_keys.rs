@@ -68,7 +68,11 @@ fn unlock(at: &Placement, keys: Option<&Keys>, mut found: (Survey, SlotDirs)) ->
         let (own, dirs) = found;
         if let Some(choice) = newest_decision(&own.votes()) {
             let history = &choice.decision.history;
-            if named_manifests(&own, history).first().map_or(Ok(true), |lsn| by_manifest(&own, &dirs, history, *lsn))? {
+            let is_known = match named_manifests(&own, history).first() {
+                Some(lsn) => by_manifest(&own, &dirs, history, *lsn)?,
+                None => true,
+            };
+            if is_known {
                 return Ok(own.key_store);
             }
         }

@@ -360,11 +360,14 @@ fn scan_log<F: Fleet>(
     let witness = witness.filter(|witness| witness.epoch == history.last().epoch);
     seeded_bug!(WitnessForgotten: witness = None);
     let vdl_floor = witness.map_or(vdl_floor, |witness| witness.acknowledged.max(vdl_floor));
-    let (mut changes, mut from) = (Vec::new(), redo);
+    let mut changes = Vec::new();
+    let mut from = redo;
     let mut scanner = Scanner::new(fleet, survey);
     scanner.has_witness = witness.is_some();
     if let Some(known) = witness.and_then(|w| w.read.as_ref()).filter(|known| (known.from..=known.to).contains(&redo)) {
-        (changes, from, scanner.stamps) = (known.changes.clone(), known.to, known.stamps);
+        changes = known.changes.clone();
+        from = known.to;
+        scanner.stamps = known.stamps;
     }
     let mut closed_vdl = Lsn::NONE;
     for entry in history.since(from) {

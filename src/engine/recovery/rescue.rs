@@ -27,10 +27,16 @@ pub fn rescue<F: VolumeAccess>(fleet: &F) -> Result<Recovered, OpenError> {
     let history = &choice.decision.history;
     let mut newest_error = None;
     // If a manifest cannot be read, fall back to an older checkpoint. That only means scanning more log.
-    let named = recover::named_manifests(&survey, history).into_iter().find_map(|lsn| {
-        let read = recover::read_manifest(&survey, &dirs, history.clone(), lsn);
-        read.map_err(|e| newest_error.get_or_insert(e)).ok()
-    });
+    let mut named = None;
+    for lsn in recover::named_manifests(&survey, history) {
+        match recover::read_manifest(&survey, &dirs, history.clone(), lsn) {
+            Ok(manifest) => {
+                named = Some(manifest);
+                break;
+            }
+            Err(e) => newest_error = newest_error.or(Some(e)),
+        }
+    }
     let named = match (named, newest_error) {
         (Some(named), _) => named,
         (None, Some(error)) => return Err(error),
@@ -59,10 +65,13 @@ pub(super) fn newest_decision(votes: &Votes) -> Option<ChosenDecision> {
 
 /// Scans the log from the redo point to the first group that no slot has.
 fn scan<F: Fleet>(fleet: &F, survey: &Survey, named: &NamedManifest, proven_by_superblocks: Lsn) -> ScannedLog {
-    let (mut scanner, mut changes, mut seen) = (Scanner::new(fleet, survey), Vec::new(), FoundGroups::new());
+    let mut scanner = Scanner::new(fleet, survey);
+    let mut changes = Vec::new();
+    let mut seen = FoundGroups::new();
     let first = named.history.entries()[0].begin;
     let redo = named.manifest.redo.max(first);
-    let (mut vcl, mut end) = (redo, redo);
+    let mut vcl = redo;
+    let mut end = redo;
     for entry in named.history.since(redo) {
         let mut found = FoundGroups::new();
         vcl = scanner.scan_run(redo.max(entry.begin), entry.epoch, &mut found, &mut changes);
@@ -78,6 +87,7 @@ fn scan<F: Fleet>(fleet: &F, survey: &Survey, named: &NamedManifest, proven_by_s
     let proven = seen.values().map(|group| group.vdl).max().unwrap_or(Lsn::NONE);
     let vdl_floor = proven.max(named.end).max(proven_by_superblocks);
     let log_end = LogEnd { vdl_floor, vcl, end, tail: Vec::new(), next_begin: vcl };
-    let (bytes_read, stamps) = (scanner.bytes_read, scanner.stamps);
+    let bytes_read = scanner.bytes_read;
+    let stamps = scanner.stamps;
     ScannedLog { changes, closed_vdl: Lsn::NONE, log_end, seen, groups: Groups::new(), bytes_read, stamps }
 }

@@ -75,8 +75,11 @@ const FRAMES_CACHED: usize = 2;
 impl<'a, F: Fleet> Scanner<'a, F> {
     /// A scanner over the slots that take part. Reads their tail files.
     pub fn new(fleet: &'a F, survey: &Survey) -> Scanner<'a, F> {
-        let (geometry, slots, absent) = (survey.geometry, survey.ours(), survey.faults().0);
-        let (volume, seed) = (geometry.volume, geometry.seed());
+        let geometry = survey.geometry;
+        let slots = survey.ours();
+        let absent = survey.faults().0;
+        let volume = geometry.volume;
+        let seed = geometry.seed();
         let answers = fleet.each(slots, move |_, dir| read_tails(dir, volume, seed));
         let tails = answers.map(|a| a.and_then(Result::ok).unwrap_or_default());
         let last_source = slots.iter().next().unwrap_or(Slot(0));
@@ -203,7 +206,8 @@ impl<'a, F: Fleet> Scanner<'a, F> {
                         let copies = seen.entry(at).or_default();
                         copies.vdl = copies.vdl.max(sum.vdl);
                         if at > end {
-                            (copies.end, copies.cpl) = (at + sum.header.len, sum.cpl_end);
+                            copies.end = at + sum.header.len;
+                            copies.cpl = sum.cpl_end;
                             copies.whole.insert(slot);
                         }
                         step = sum.header.len;
@@ -223,7 +227,8 @@ impl<'a, F: Fleet> Scanner<'a, F> {
     /// Fails if a slot has a group of a newer epoch at one of `begins`, the addresses where that epoch would have
     /// started. Such an epoch has lost its decision, but not its log (I18: see the protocol page).
     pub fn check_no_successor<const N: usize>(&self, epoch: u64, begins: [Lsn; N]) -> Result<(), OpenError> {
-        let (geometry, seed) = (self.geometry, self.seed);
+        let geometry = self.geometry;
+        let seed = self.seed;
         let answers = self.fleet.each(self.slots, move |_, dir| {
             Ok(begins.into_iter().find_map(|at| {
                 let (name, offset) = FileName::segment_of(at, geometry.pg_size);
@@ -247,11 +252,12 @@ impl<'a, F: Fleet> Scanner<'a, F> {
         for &(begin, _) in &log_end.tail {
             let mut whole = SlotSet::NONE;
             for slot in self.slots.iter() {
-                let has_it = match groups.get(&begin) {
-                    Some(group) => self.has_group(slot, begin, epoch, group),
-                    None => self.group_bytes(slot, begin, epoch).map(|bytes| groups.insert(begin, bytes)).is_some(),
-                };
-                if has_it {
+                if let Some(group) = groups.get(&begin) {
+                    if self.has_group(slot, begin, epoch, group) {
+                        whole.insert(slot);
+                    }
+                } else if let Some(bytes) = self.group_bytes(slot, begin, epoch) {
+                    groups.insert(begin, bytes);
                     whole.insert(slot);
                 }
             }
@@ -268,7 +274,10 @@ impl<'a, F: Fleet> Scanner<'a, F> {
         let slots = self.slots;
         let mut order = [first].into_iter().chain(slots.without(first).iter()).filter(|slot| slots.contains(*slot));
         let in_copy = order.find_map(|slot| Some((slot, self.group_on(slot, at, epoch).ok()?)));
-        let (slot, mut found) = in_copy.or_else(|| Some((first, self.in_fragments(at, epoch)?)))?;
+        let (slot, mut found) = match in_copy {
+            Some(found) => found,
+            None => (first, self.in_fragments(at, epoch)?),
+        };
         self.last_source = slot;
         self.stamps = (self.stamps.0.min(found.stamps.0), self.stamps.1.max(found.stamps.1));
         changes.append(&mut found.changes);
@@ -294,7 +303,8 @@ impl<'a, F: Fleet> Scanner<'a, F> {
 
     /// The group of `epoch` at `at` on one slot, from a tail file or its segment.
     fn group_on(&mut self, slot: Slot, at: Lsn, epoch: u64) -> Result<ScannedGroup, GroupFault> {
-        let (seed, key_store) = (self.seed, self.key_store.clone());
+        let seed = self.seed;
+        let key_store = self.key_store.clone();
         if let Some(bytes) = self.tails[slot.index()].get(&at)
             && let Ok(found) = check(&key_store, bytes, at, seed, epoch)
         {
@@ -306,7 +316,8 @@ impl<'a, F: Fleet> Scanner<'a, F> {
 
     /// The bytes of the group of `epoch` at `at` on one slot, if it is whole there.
     fn group_bytes(&mut self, slot: Slot, at: Lsn, epoch: u64) -> Option<Bytes> {
-        let (seed, key_store) = (self.seed, self.key_store.clone());
+        let seed = self.seed;
+        let key_store = self.key_store.clone();
         if let Some(bytes) = self.tails[slot.index()].get(&at)
             && check(&key_store, bytes, at, seed, epoch).is_ok()
         {
@@ -321,7 +332,8 @@ impl<'a, F: Fleet> Scanner<'a, F> {
     /// Whether a slot has the group at `at` whole. `group` is another slot's copy: most copies are equal, and comparing
     /// them is cheaper than verifying.
     fn has_group(&mut self, slot: Slot, at: Lsn, epoch: u64, group: &[u8]) -> bool {
-        let (seed, key_store) = (self.seed, self.key_store.clone());
+        let seed = self.seed;
+        let key_store = self.key_store.clone();
         let is_whole =
             |bytes: &[u8]| bytes.get(..group.len()) == Some(group) || check(&key_store, bytes, at, seed, epoch).is_ok();
         if self.tails[slot.index()].get(&at).is_some_and(|bytes| is_whole(bytes)) {
@@ -386,7 +398,8 @@ pub struct ScannedGroup {
 
 /// The group at the start of `bytes`, if it is whole and of `epoch`.
 pub fn check(key_store: &KeyStore, bytes: &[u8], at: Lsn, seed: u32, epoch: u64) -> Result<ScannedGroup, GroupFault> {
-    let (mut changes, mut stamps) = (Vec::new(), NO_STAMPS);
+    let mut changes = Vec::new();
+    let mut stamps = NO_STAMPS;
     let sum = key_store.verify(bytes, at, seed, |r| {
         changes.extend(logged_change(r));
         stamps = r.cpl.map_or(stamps, |c| (stamps.0.min(c.wall_us), stamps.1.max(c.wall_us)));

@@ -69,7 +69,10 @@ impl Survey {
         // If a superblock cannot be read, take the slot's highest claim from the names of its files.
         let both = fleet.each(SlotSet::ALL, |_, dir| {
             let files = read_files(dir);
-            let claim = files.as_ref().map_or_else(|_| highest_claim(dir).unwrap_or(0), |files| files.claim);
+            let claim = match &files {
+                Ok(files) => files.claim,
+                Err(_) => highest_claim(dir).unwrap_or(0),
+            };
             Ok((claim, files))
         });
         let claims = both.each_ref().map(|both| both.as_ref().and_then(|b| b.as_ref().ok()).map_or(0, |both| both.0));
@@ -117,11 +120,13 @@ impl Survey {
             claims,
             mounts: [None; SLOTS],
             covering: SlotSet::NONE,
-            fork_azs: fleet.az_paths().filter(|_| ours.is_fork),
+            fork_azs: if ours.is_fork { fleet.az_paths() } else { None },
             key_store: fleet.key_store().unwrap_or_default(),
             fallback: fleet.fallback(),
         };
-        survey.fallback.iter().for_each(|fallback| fallback.set_upstream(survey.upstream(), ours.log));
+        if let Some(fallback) = &survey.fallback {
+            fallback.set_upstream(survey.upstream(), ours.log);
+        }
         survey.judge_mounts(&sites);
         Ok(survey)
     }
@@ -130,8 +135,10 @@ impl Survey {
     fn judge_mounts(&mut self, sites: &[SlotSite; SLOTS]) {
         let known = self.newest_superblock().map_or([None; SLOTS], |newest| newest.mounts);
         seeded_bug!(MountForgotten: known = [None; SLOTS]);
-        let is_there = |slot: Slot| self.files(slot).is_some();
-        self.mounts = Slot::ALL.map(|s| sites[s.index()].mount.filter(|_| is_there(s)).or(known[s.index()]));
+        self.mounts = Slot::ALL.map(|slot| match sites[slot.index()].mount {
+            Some(mount) if self.files(slot).is_some() => Some(mount),
+            _ => known[slot.index()],
+        });
         for slot in self.blank().iter() {
             let site = &sites[slot.index()];
             match judge_blank(slot, &self.mounts, site.mount, site.exists) {
@@ -187,7 +194,11 @@ impl Survey {
     fn dirs_but(&self, fleet: &impl Fleet, is_left_out: impl Fn(&SlotFault) -> bool) -> SlotDirs {
         let mut dirs = fleet.dirs();
         for (dir, status) in dirs.iter_mut().zip(&self.statuses) {
-            dir.take_if(|_| matches!(status, SlotStatus::Fault(fault) if is_left_out(fault)));
+            if let SlotStatus::Fault(fault) = status
+                && is_left_out(fault)
+            {
+                *dir = None;
+            }
         }
         dirs
     }
@@ -251,7 +262,8 @@ impl Survey {
 
     /// Like `lease`, but none on a standby. A synchronous primary's slots may hold log that never reaches the bucket.
     pub fn primary_lease(&self) -> Option<std::time::Duration> {
-        self.lease().filter(|_| !self.upstream().is_some_and(|upstream| upstream.follows))
+        let is_standby = self.upstream().is_some_and(|upstream| upstream.follows);
+        if is_standby { None } else { self.lease() }
     }
 
     /// The bucket that the newest superblock names.
@@ -363,9 +375,10 @@ pub fn clone_fault(fault: &SlotFault) -> SlotFault {
         SlotFault::Bucket(e) => SlotFault::Bucket(e.clone()),
         SlotFault::NotMounted(path) => SlotFault::NotMounted(path.clone()),
         SlotFault::TimedOut(t) => SlotFault::TimedOut(*t),
-        SlotFault::Io(e) => SlotFault::Io(
-            e.raw_os_error().map_or_else(|| io::Error::new(e.kind(), e.to_string()), io::Error::from_raw_os_error),
-        ),
+        SlotFault::Io(e) => SlotFault::Io(match e.raw_os_error() {
+            Some(code) => io::Error::from_raw_os_error(code),
+            None => io::Error::new(e.kind(), e.to_string()),
+        }),
         SlotFault::Blank => SlotFault::Blank,
         SlotFault::Foreign(id) => SlotFault::Foreign(*id),
         SlotFault::Swapped(s) => SlotFault::Swapped(*s),

@@ -22,9 +22,10 @@ const KEYLESS_EPOCHS_MAX: usize = 400;
 /// be read.
 pub fn by_manifest(survey: &Survey, dirs: &SlotDirs, history: &EpochHistory, lsn: Lsn) -> Result<bool, KeyError> {
     let has_keys = survey.key_store.user_keys.lock().is_some();
-    let (mut seen, mut result) = (Vec::new(), Ok(false));
+    let mut seen = Vec::new();
+    let mut result = Ok(false);
     for slot in Slot::ALL {
-        let alone = Slot::ALL.map(|other| dirs[other.index()].clone().filter(|_| other == slot));
+        let alone = Slot::ALL.map(|other| if other == slot { dirs[slot.index()].clone() } else { None });
         let Ok(record) = LogReader::new(survey.geometry, alone, history.clone()).record(lsn, 4096) else { continue };
         match preamble::keyring(&record.fields, &record.payload) {
             None if has_keys => result = result.map(|_| true),
@@ -68,7 +69,8 @@ fn root_keyring(survey: &Survey) -> Result<Option<Arc<Keyring>>, KeyError> {
 /// Tries the keys before anything is claimed. Other faults are left to the later steps of the open.
 pub fn before_claim<F: Fleet>(fleet: &F, survey: &Survey) -> Result<(), OpenError> {
     let Ok(choice) = vote::choose_decision(&survey.votes()) else { return Ok(()) };
-    let (history, dirs) = (&choice.decision.history, survey.answering_dirs(fleet));
+    let history = &choice.decision.history;
+    let dirs = survey.answering_dirs(fleet);
     let is_known = match named_manifests(survey, history).first() {
         Some(lsn) => by_manifest(survey, &dirs, history, *lsn)?,
         None => true,
@@ -85,5 +87,6 @@ pub fn check_sealed(survey: &Survey) -> Result<(), KeyError> {
     if !key_store.insists || key_store.ring().is_some() {
         return Ok(());
     }
-    root_keyring(survey)?.and_then(|root| root.data_key(PLAIN)).map(drop).ok_or(KeyError::NotSealed)
+    let root_was_plain = root_keyring(survey)?.is_some_and(|root| root.data_key(PLAIN).is_some());
+    if root_was_plain { Ok(()) } else { Err(KeyError::NotSealed) }
 }

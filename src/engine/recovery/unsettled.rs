@@ -23,7 +23,8 @@ pub struct LastChanges {
 
 impl LastChanges {
     pub fn of(recovered: &Recovered) -> LastChanges {
-        let (log_end, voters) = (&recovered.log_end, recovered.choice.voters);
+        let log_end = &recovered.log_end;
+        let voters = recovered.choice.voters;
         let last_below = |bound: Lsn| {
             let changes = recovered.changes.iter().map(|change| change.end);
             // Count manifests as changes, because a manifest may rewind the volume.
@@ -54,7 +55,7 @@ impl LastChanges {
     /// Like `above`, but `None` if none of these changes can have reached four slots, or if the volume uses synchronous
     /// commit. Both are normal for a running writer's newest commits.
     pub fn with_quorum_above(&self, shown: Lsn) -> Option<Unsettled> {
-        self.above(shown).filter(|_| shown < self.with_quorum && !self.is_synchronous)
+        if shown < self.with_quorum && !self.is_synchronous { self.above(shown) } else { None }
     }
 }
 

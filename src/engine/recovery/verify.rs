@@ -97,10 +97,18 @@ fn verify_superblocks<F: Fleet>(fleet: &F, slots: SlotSet, number: u64, is_unclo
         }
     };
     for (slot, answer) in Slot::ALL.into_iter().zip(fleet.each(slots, check)) {
-        let unread = |e: io::Error| {
-            vec![whole_file(slot, FileName::Epoch(number).to_string(), DifferenceKind::Missing, e.to_string())]
-        };
-        answer.into_iter().flat_map(|wrong| wrong.unwrap_or_else(unread)).for_each(|wrong| found.add(wrong));
+        match answer {
+            Some(Ok(differences)) => {
+                for difference in differences {
+                    found.add(difference);
+                }
+            }
+            Some(Err(e)) => {
+                let file = FileName::Epoch(number).to_string();
+                found.add(whole_file(slot, file, DifferenceKind::Missing, e.to_string()));
+            }
+            None => (),
+        }
     }
 }
 
@@ -108,7 +116,8 @@ fn verify_superblocks<F: Fleet>(fleet: &F, slots: SlotSet, number: u64, is_unclo
 fn superblock_faults(slot: Slot, dir: &dyn SlotDir, number: u64, is_unclosed: bool) -> io::Result<Vec<Difference>> {
     let mut wrong = Vec::new();
     let names = dir.list()?;
-    let (epoch, claim) = (FileName::Epoch(number), FileName::Claim(number));
+    let epoch = FileName::Epoch(number);
+    let claim = FileName::Claim(number);
     // Report nothing if a newer epoch has begun meanwhile, because its writer removes the files of this epoch.
     if names.iter().any(|n| matches!(n, FileName::Claim(n) | FileName::Epoch(n) if *n > number)) {
         return Ok(wrong);
@@ -187,7 +196,9 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
                 self.may_wait = false;
                 clock::sleep(RECHECK_DELAY);
             }
-            bad.iter().for_each(|s| self.walk.forget(s));
+            for s in bad.iter() {
+                self.walk.forget(s);
+            }
         }
         found.bytes += self.walk.load(slots, at);
         let fragments = self.walk.fragments(at);
@@ -206,12 +217,18 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
             found.groups += 1;
             let _ = group::verify(best, at, self.seed, |_| found.records += 1);
         }
-        if let Some(fragments) = fragments.filter(|_| best.is_none()) {
-            fragments.whole.iter().for_each(|slot| found.add(fragments.difference(slot, at, end)));
+        if let Some(fragments) = fragments
+            && best.is_none()
+        {
+            for slot in fragments.whole.iter() {
+                found.add(fragments.difference(slot, at, end));
+            }
         }
         let is_last_write = whole.len() >= WRITE_QUORUM && (self.last_writes.from..self.last_writes.to).contains(&at);
         for (slot, copy) in &copies {
-            if let Some(fragments) = fragments.filter(|_| copy.as_ref().is_err_and(|bad| !bad.damaged)) {
+            if let Some(fragments) = fragments
+                && copy.as_ref().is_err_and(|bad| !bad.damaged)
+            {
                 found.add(fragments.difference(*slot, at, end));
                 continue;
             }
@@ -220,7 +237,9 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
             if self.lagging.contains(*slot) && matches!(copy, Ok(WholeCopy { name: FileName::Segment(_), .. })) {
                 self.lagging = self.lagging.without(*slot);
                 let earlier = found.differences.iter_mut().filter(|d| d.slot == *slot && d.lsn >= entry.begin);
-                earlier.for_each(|d| mark_finished(d, self.torn.contains(&(d.slot, d.lsn))));
+                for d in earlier {
+                    mark_finished(d, self.torn.contains(&(d.slot, d.lsn)));
+                }
             }
             let is_part = || self.walk.bytes_from(*slot, at).zip(best).is_some_and(|(own, best)| is_part_of(own, best));
             let unfinished = copy.is_err() && is_last_write && is_part();
@@ -245,7 +264,8 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
                 }
             };
             // Unless the copy is missing, report the difference from the record that holds the first wrong byte.
-            let (mut lsn, mut page) = (from, None);
+            let mut lsn = from;
+            let mut page = None;
             if kind != DifferenceKind::Missing
                 && let Some(record) = best.and_then(|b| record_at(b, at, self.seed, from))
             {
@@ -347,7 +367,8 @@ pub(crate) fn drop_freed(found: &mut Verification, freed: &FreedRanges) {
     found.differences.retain_mut(|d| {
         let left = freed.trimmed(d.lsn, d.end);
         if let Some((from, to)) = left {
-            (d.lsn, d.end) = (from, to);
+            d.lsn = from;
+            d.end = to;
         }
         d.lsn.is_none() || left.is_some()
     });

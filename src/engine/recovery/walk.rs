@@ -79,7 +79,8 @@ impl<'a, F: Fleet> Walk<'a, F> {
     pub fn new(fleet: &'a F, recovered: &Recovered) -> Walk<'a, F> {
         let geometry = recovered.survey.geometry;
         let slots = recovered.survey.ours();
-        let (volume, seed) = (geometry.volume, geometry.seed());
+        let volume = geometry.volume;
+        let seed = geometry.seed();
         let answers = fleet.each(slots, move |_, dir| {
             let mut tails = TailGroups::new();
             for name in dir.list()?.into_iter().filter(|n| matches!(n, FileName::Tail(_))) {
@@ -125,7 +126,7 @@ impl<'a, F: Fleet> Walk<'a, F> {
 
     /// The fragments of the stripe that holds `at`, if they are loaded.
     pub fn fragments(&self, at: Lsn) -> Option<&CheckedFragments> {
-        self.fragments.as_ref().filter(|_| self.stripe.0 == at.floor(STRIPE))
+        if self.stripe.0 == at.floor(STRIPE) { self.fragments.as_ref() } else { None }
     }
 
     /// The slots that must have a copy at `at`, because they are not known to have an intact fragment.

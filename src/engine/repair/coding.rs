@@ -159,7 +159,9 @@ impl CodingPass {
             self.begin_again();
             self.begun_with = (facts.usable, facts.setting);
         }
-        if let Some(skipped) = self.skipped.as_ref().filter(|_| facts.now < self.rests_until) {
+        if let Some(skipped) = &self.skipped
+            && facts.now < self.rests_until
+        {
             return PassStep::Stuck(skipped.why.clone());
         }
         while let Some(&at) = self.queue.front() {
@@ -226,7 +228,9 @@ impl CodingPass {
                 0 => !facts.freed.touches(at, self.at),
                 _ => found().any(|(_, place)| place.has_copy),
             };
-            self.queue.extend(has_work.then_some(at));
+            if has_work {
+                self.queue.push_back(at);
+            }
         }
         gaps
     }
@@ -267,10 +271,8 @@ impl CodingPass {
 
     /// Retries stripes that a full disk or a view held up, because freed log was punched.
     pub fn has_space_again(&mut self) {
-        if self
-            .skipped
-            .as_ref()
-            .is_some_and(|skipped| matches!(skipped.why, CodingTrouble::Full(_) | CodingTrouble::Held(_)))
+        if let Some(skipped) = &self.skipped
+            && matches!(skipped.why, CodingTrouble::Full(_) | CodingTrouble::Held(_))
         {
             self.end_pause();
         }
@@ -280,7 +282,9 @@ impl CodingPass {
     pub fn end_pause(&mut self) {
         self.rests_until = Duration::ZERO;
         self.backoff.reset();
-        self.skipped.iter_mut().for_each(|skipped| skipped.retry_at = Duration::ZERO);
+        if let Some(skipped) = &mut self.skipped {
+            skipped.retry_at = Duration::ZERO;
+        }
     }
 
     /// When skipped stripes are retried. None if they wait for an unavailable slot, whose return starts a new pass.

@@ -34,7 +34,9 @@ impl KnownDamage {
     pub fn compared(&mut self, stretch: Gap, verdict: &Verdict, answers: usize, is_scrub: bool) {
         if answers >= ANSWERS_NEEDED || verdict.nowhere.is_empty() {
             forget(&mut self.no_copy, stretch);
-            verdict.nowhere.iter().for_each(|gap| add(&mut self.no_copy, *gap));
+            for gap in &verdict.nowhere {
+                add(&mut self.no_copy, *gap);
+            }
         } else {
             self.scrub_has_holes |= is_scrub;
         }
@@ -42,7 +44,9 @@ impl KnownDamage {
         if answers == SLOTS || is_scrub && answers >= ANSWERS_NEEDED {
             forget(&mut self.differing, stretch);
         }
-        verdict.differs.iter().for_each(|group| add(&mut self.differing, Gap { from: group.at, to: group.at + 1 }));
+        for group in &verdict.differs {
+            add(&mut self.differing, Gap { from: group.at, to: group.at + 1 });
+        }
     }
 
     /// Records that a scrub starts at the beginning of the log.

@@ -14,7 +14,8 @@ use bytes::Bytes;
 pub fn judge(part: &LogPart, copies: &[Option<SlotCopy>; SLOTS], limits: &[Lsn; SLOTS]) -> Verdict {
     let mut verdict = Verdict::default();
     for entry in part.entries.iter() {
-        let (mut at, to) = (part.from.max(entry.begin), part.to.min(entry.end));
+        let mut at = part.from.max(entry.begin);
+        let to = part.to.min(entry.end);
         while at < to {
             let here: [Option<&GroupCopy>; SLOTS] = std::array::from_fn(|i| {
                 let copy = copies[i].as_ref()?;

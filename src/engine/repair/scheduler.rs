@@ -187,7 +187,8 @@ impl RepairScheduler {
             None => self.next_gap(inputs, to, without_log).or_else(|| self.next_scrub(inputs, to))?,
         };
         let Choice { why, stretch, part, targets, read, keep } = choice;
-        let (begun, scrubs_requested) = (inputs.now, self.scrubs_requested);
+        let begun = inputs.now;
+        let scrubs_requested = self.scrubs_requested;
         Some(RepairJob { why, stretch, part, targets, read, keep, limits, begun, scrubs_requested })
     }
 
@@ -196,7 +197,9 @@ impl RepairScheduler {
         while let Some(base) = self.bad_copies.pop_front() {
             let Some(part) = part_at(inputs.history, base, (base + format::FRAME).min(to), 1) else { continue };
             let stretch = Gap { from: part.from, to: part.to };
-            let (targets, read, keep) = (inputs.able, inputs.able, SlotSet::ALL);
+            let targets = inputs.able;
+            let read = inputs.able;
+            let keep = SlotSet::ALL;
             return Some(Choice { why: RepairReason::BadCopy, stretch, part, targets, read, keep });
         }
         None
@@ -204,7 +207,8 @@ impl RepairScheduler {
 
     /// The next part of the unchecked stretch. If no log is left in it, the part is empty and no slot is read.
     fn next_unchecked(&self, inputs: &RepairInputs<'_>, to: Lsn) -> Choice {
-        let (why, end) = (RepairReason::Check, inputs.unchecked.to);
+        let why = RepairReason::Check;
+        let end = inputs.unchecked.to;
         let from = inputs.behind(why, inputs.unchecked.from);
         let (frames, survey) = self.width(from, inputs.now);
         let (part, slots, keep) = match part_at(inputs.history, from, end.min(to), frames) {
@@ -264,12 +268,17 @@ impl RepairScheduler {
         let why = RepairReason::Scrub;
         // A job of an earlier scrub must end first, because its part is read again.
         let of_earlier = |job: &RepairJob| job.why == why && job.scrubs_requested != self.scrubs_requested;
-        let round = self.scrub.filter(|_| !inputs.in_hand.is_some_and(of_earlier))?;
+        let round = self.scrub?;
+        if inputs.in_hand.is_some_and(of_earlier) {
+            return None;
+        }
         let end = round.burst.min(to);
         let from = inputs.behind(why, self.mark.at);
         let (frames, survey) = self.width(from, inputs.now);
         if let Some(part) = part_at(inputs.history, from, end, frames) {
-            let (targets, read, keep) = (inputs.able, inputs.able, kept_of_all(survey));
+            let targets = inputs.able;
+            let read = inputs.able;
+            let keep = kept_of_all(survey);
             return Some(Choice { why, stretch: Gap { from, to: part.to }, part, targets, read, keep });
         }
         // Advance the scrub to `end` only once the repairs of its previous job have been written.

@@ -26,7 +26,10 @@ pub fn open(key: &Secret, nonce: &Nonce, associated: &[u8], text: &mut [u8], tag
 pub fn derive(key: &Secret, salt: &[u8], purpose: &[&[u8]]) -> Secret {
     let mut derived = Secret::zeroed(32);
     let done = without_traces(|| portable::derive(key.bytes(), salt, purpose, derived.bytes_mut()));
-    done.map_or_else(|| unreachable!("HKDF gives 8,160 bytes, and no key exists without it"), |()| derived)
+    if done.is_none() {
+        unreachable!("HKDF gives 8,160 bytes, and no key exists without it");
+    }
+    derived
 }
 
 /// Fills `bytes` from the system's random source.
@@ -46,7 +49,8 @@ pub fn wrap(key: &Secret, associated: &[u8], mut keys: Secret) -> Vec<u8> {
 pub fn unwrap(key: &Secret, associated: &[u8], wrapped: &[u8], count: usize) -> Option<Secret> {
     let (text, tag) = wrapped.split_last_chunk().filter(|(text, _)| text.len() == 32 * count)?;
     let mut keys = Secret::copy(text);
-    open(key, &[0; 12], associated, keys.bytes_mut(), tag).map(|()| keys)
+    open(key, &[0; 12], associated, keys.bytes_mut(), tag)?;
+    Some(keys)
 }
 
 #[cfg(feature = "encrypt")]

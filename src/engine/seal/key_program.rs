@@ -115,10 +115,12 @@ impl KeyProgram {
         if let Some(failed) = self.failed.lock().as_ref().filter(is_recent) {
             return Err(failed.fault.clone());
         }
-        self.run("unwrap", wrapped).and_then(|answer| self.parse(&answer)).inspect_err(|fault| {
+        let key = self.run("unwrap", wrapped).and_then(|answer| self.parse(&answer));
+        if let Err(fault) = &key {
             let failed = FailedUnwrap { at: clock::now(), wrapped: wrapped.to_vec(), fault: fault.clone() };
             *self.failed.lock() = Some(failed);
-        })
+        }
+        key
     }
 
     fn parse(&self, answer: &Secret) -> Result<Arc<dyn KeyProvider>, KeyFault> {
@@ -136,15 +138,20 @@ impl KeyProvider for KeyProgram {
     }
 
     fn wrap(&self, of: &KeyUse, key: &[u8; 32]) -> Result<Vec<u8>, KeyFault> {
-        let intermediate = self.find(|known| known.number == of.number).map_or_else(|| self.draw(of.number), Ok)?;
+        let intermediate = match self.find(|known| known.number == of.number) {
+            Some(known) => known,
+            None => self.draw(of.number)?,
+        };
         let data_key = intermediate.key.wrap(of, key)?;
         assert_eq!(data_key.len(), DATA_KEY_BYTES);
         Ok([data_key, intermediate.wrapped].concat())
     }
 
     fn unwrap(&self, of: &KeyUse, stored: &[u8]) -> Result<Secret, KeyFault> {
-        let parts = stored.split_at_checked(DATA_KEY_BYTES).filter(|_| stored.len() <= WRAPPED_MAX);
-        let (data_key, wrapped) = parts.ok_or(KeyFault::Wrong)?;
+        if stored.len() > WRAPPED_MAX {
+            return Err(KeyFault::Wrong);
+        }
+        let (data_key, wrapped) = stored.split_at_checked(DATA_KEY_BYTES).ok_or(KeyFault::Wrong)?;
         if let Some(known) = self.find(|known| known.wrapped == wrapped) {
             return known.key.unwrap(of, data_key);
         }

@@ -78,7 +78,10 @@ impl KeyStore {
 
     /// The volume's key list. None for an unencrypted volume.
     pub fn list(&self) -> Option<KeyList> {
-        self.ring().map(|ring| ring.list.clone()).or_else(|| self.locked.get().cloned())
+        match self.ring() {
+            Some(ring) => Some(ring.list.clone()),
+            None => self.locked.get().cloned(),
+        }
     }
 
     /// The user keys of this handle that open the volume. None for an unencrypted volume.
@@ -139,7 +142,8 @@ impl KeyStore {
     /// Fails if the volume is encrypted, and this handle has no key.
     #[inline]
     pub fn check_key(&self) -> Result<(), KeyError> {
-        self.locked.get().map_or(Ok(()), |list| Err(KeyError::Missing { needed: list.ids() }))
+        let Some(list) = self.locked.get() else { return Ok(()) };
+        Err(KeyError::Missing { needed: list.ids() })
     }
 
     /// Unlocks and installs the keyring of a manifest. The user keys are used only if the data key is not known yet. A
@@ -163,7 +167,9 @@ impl KeyStore {
             None => Arc::new(list.unwrap(keys.as_ref())?),
         };
         let mut ring = Keyring::unlock(list, wrapped, newest)?;
-        before.iter().for_each(|before| ring.keep_retired(before));
+        if let Some(before) = &before {
+            ring.keep_retired(before);
+        }
         self.set_ring(Some(ring));
         Ok(())
     }
@@ -180,8 +186,8 @@ impl KeyStore {
         record: &Record<'_>,
         f: impl FnOnce(&Record<'_>, Option<&Bytes>) -> R,
     ) -> Result<R, RecordFault> {
-        let (ring, kind) = (self.ring.load(), record.fields.kind);
-        let ring = match (&*ring, kind) {
+        let ring = self.ring.load();
+        let ring = match (&*ring, record.fields.kind) {
             (Some(ring), RecordKind::Sealed) => ring,
             // An encrypted record but no keyring: the volume was encrypted after this handle read its manifest.
             (None, RecordKind::Sealed) if self.needs_key => return Err(RecordFault::Seal),
@@ -193,7 +199,8 @@ impl KeyStore {
         let key = ring.key_at(run.key, record.lsn).ok_or(RecordFault::Seal)?;
         let cached = self.runs.read().get(&run).cloned();
         let sealer = cached.unwrap_or_else(|| {
-            let (sealer, mut runs) = (Arc::new(Sealer::of(run, key, ring.list.newest.log)), self.runs.write());
+            let sealer = Arc::new(Sealer::of(run, key, ring.list.newest.log));
+            let mut runs = self.runs.write();
             if runs.len() >= RUNS_MAX {
                 runs.clear();
             }
@@ -212,9 +219,15 @@ impl KeyStore {
         mut each: impl FnMut(&Record<'_>),
     ) -> Result<GroupSummary, GroupFault> {
         let mut failed = None;
-        let sum =
-            group::verify(bytes, at, seed, |r| failed = failed.or(self.open(&r, &mut each).err().map(|e| (e, r.lsn))))?;
-        failed.map_or(Ok(sum), |(fault, at)| Err(GroupFault { fault, at, epoch: Some(sum.header.epoch), vdl: sum.vdl }))
+        let sum = group::verify(bytes, at, seed, |record| {
+            if let Err(fault) = self.open(&record, &mut each) {
+                failed.get_or_insert((fault, record.lsn));
+            }
+        })?;
+        match failed {
+            Some((fault, at)) => Err(GroupFault { fault, at, epoch: Some(sum.header.epoch), vdl: sum.vdl }),
+            None => Ok(sum),
+        }
     }
 }
 

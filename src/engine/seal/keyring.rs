@@ -55,10 +55,12 @@ impl KeyList {
     pub fn decode(log: Uuid, mut bytes: &[u8]) -> Option<(KeyList, &[u8])> {
         bytes.try_get_u16_le().ok().filter(|suite| *suite == SUITE)?;
         let users = bytes.try_get_u8().ok().filter(|count| usize::from(*count) <= USER_KEYS_MAX)?;
-        let (older, number) = (bytes.try_get_u8().ok()?, bytes.try_get_u32_le().ok()?);
+        let older = bytes.try_get_u8().ok()?;
+        let number = bytes.try_get_u32_le().ok()?;
         let mut list = KeyList { newest: KeyUse { log, number }, wrapped: Vec::new(), older: Vec::new() };
         for _ in 0..users {
-            let (id, wrapped) = (bytes.try_get_u8().ok()?, bytes.try_get_u16_le().ok()?);
+            let id = bytes.try_get_u8().ok()?;
+            let wrapped = bytes.try_get_u16_le().ok()?;
             let id = str::from_utf8(bytes.split_off(..usize::from(id))?).ok()?;
             list.wrapped.push((id.into(), bytes.split_off(..usize::from(wrapped))?.to_vec()));
         }
@@ -84,9 +86,16 @@ impl KeyList {
 
     /// Unwraps the newest data key with the first of `keys` that fits.
     pub fn unwrap(&self, keys: Option<&Keys>) -> Result<Secret, KeyError> {
-        let (mut unavailable, mut wrong) = (None, None);
+        let mut unavailable = None;
+        let mut wrong = None;
         for source in keys.iter().flat_map(|keys| &keys.0) {
-            let Ok(key) = source().map_err(|e| unavailable = Some(e)) else { continue };
+            let key = match source() {
+                Ok(key) => key,
+                Err(e) => {
+                    unavailable = Some(e);
+                    continue;
+                }
+            };
             let id = key.id();
             for (_, wrapped) in self.wrapped.iter().filter(|(named, wrapped)| *named == id && !wrapped.is_empty()) {
                 match key.unwrap(&self.newest, wrapped) {
@@ -118,8 +127,10 @@ impl Keyring {
         if keys.0.len() > USER_KEYS_MAX {
             return Err(KeyError::Limit("a volume can have at most 8 user keys"));
         }
-        let (mut secret, mut number) = (Secret::zeroed(32), [0; 4]);
-        cipher::draw(secret.bytes_mut()).and_then(|()| cipher::draw(&mut number))?;
+        let mut secret = Secret::zeroed(32);
+        let mut number = [0; 4];
+        cipher::draw(secret.bytes_mut())?;
+        cipher::draw(&mut number)?;
         let newest = KeyUse { log, number: u32::from_le_bytes(number).max(PLAIN + 1) };
         let mut list = KeyList { newest, wrapped: Vec::new(), older: Vec::new() };
         for source in &keys.0 {
@@ -162,7 +173,10 @@ impl Keyring {
 
     /// A data key of this volume, or of a fork of which it is the root.
     pub fn key_for(&self, of: KeyUse) -> Option<Arc<Secret>> {
-        let own = self.data_key(of.number).filter(|_| of.number != PLAIN)?;
+        if of.number == PLAIN {
+            return None;
+        }
+        let own = self.data_key(of.number)?;
         Some(if of.log == self.list.newest.log { own } else { Arc::new(derive_for_fork(&own, of.log)) })
     }
 
@@ -192,7 +206,9 @@ impl Keyring {
     /// The keyring after a writer has begun to use the newest data key at `from`.
     pub fn switched(&self, from: Lsn) -> Keyring {
         let mut ring = self.clone();
-        ring.list.older.iter_mut().for_each(|(_, until)| *until = from.min(*until));
+        for (_, until) in &mut ring.list.older {
+            *until = from.min(*until);
+        }
         ring
     }
 
@@ -234,12 +250,15 @@ impl Keyring {
         let (older, secrets): (_, Vec<_>) = self.needed(kept_from).unzip();
         let list = KeyList { older, ..self.list.clone() }.encode();
         let mut all = Secret::zeroed(32 * secrets.len());
-        all.bytes_mut().chunks_mut(32).zip(secrets).for_each(|(out, secret)| out.copy_from_slice(secret.key()));
+        for (out, secret) in all.bytes_mut().chunks_mut(32).zip(secrets) {
+            out.copy_from_slice(secret.key());
+        }
         let wrapped = cipher::wrap(&wrapping(&self.newest, self.list.newest.log), &list, all);
         let bytes = [list, wrapped].concat();
         let read = KeyList::decode(self.list.newest.log, &bytes);
         let unlocks = read.is_some_and(|(list, wrapped)| Keyring::unlock(list, wrapped, self.newest.clone()).is_ok());
-        Undecodable::unless(unlocks, "a keyring").map(|()| bytes)
+        Undecodable::unless(unlocks, "a keyring")?;
+        Ok(bytes)
     }
 
     /// Checks the list, and unwraps the older data keys.
@@ -274,5 +293,8 @@ fn derive_for_fork(of_root: &Secret, log: Uuid) -> Secret {
 }
 
 fn for_messages(present: Option<&Keyring>) -> Secret {
-    present.map_or_else(|| Secret::zeroed(32), |ring| cipher::derive(&ring.newest, &[], &[b"quorate rekey 1"]))
+    match present {
+        Some(ring) => cipher::derive(&ring.newest, &[], &[b"quorate rekey 1"]),
+        None => Secret::zeroed(32),
+    }
 }

@@ -103,7 +103,9 @@ impl Drop for ProcessGroup {
         let _ = kill_process_group(Pid::from_child(&self.leader), Signal::KILL);
         for child in self.program.iter_mut().chain([&mut self.leader]) {
             // The program may have left the group.
-            let _ = child.kill().and_then(|()| child.wait());
+            if child.kill().is_ok() {
+                let _ = child.wait();
+            }
         }
     }
 }

@@ -21,7 +21,9 @@ impl RawKey {
     pub fn draw_line() -> Result<Secret, KeyError> {
         let mut line = Secret::zeroed(65);
         cipher::draw(line.bytes_mut())?;
-        line.bytes_mut().iter_mut().for_each(|byte| *byte = b"0123456789abcdef"[usize::from(*byte % 16)]);
+        for byte in line.bytes_mut() {
+            *byte = b"0123456789abcdef"[usize::from(*byte % 16)];
+        }
         line.bytes_mut()[64] = b'\n';
         Ok(line)
     }
@@ -31,7 +33,8 @@ impl RawKey {
         if bytes.len() == 32 && !bytes.iter().all(|byte| byte.is_ascii_graphic() || byte.is_ascii_whitespace()) {
             return Ok(Arc::new(RawKey(Secret::copy(bytes))));
         }
-        let (digits, mut key) = (without_mark(bytes).trim_ascii(), Secret::zeroed(32));
+        let digits = without_mark(bytes).trim_ascii();
+        let mut key = Secret::zeroed(32);
         let wrong = "it is neither 64 hexadecimal digits nor 32 random bytes; `quorate key new` generates a key";
         for (i, digit) in <&[u8; 64]>::try_from(digits).map_err(|_| wrong)?.iter().enumerate() {
             key.bytes_mut()[i / 2] |= (char::from(*digit).to_digit(16).ok_or(wrong)? as u8) << (4 - i % 2 * 4);

@@ -71,7 +71,10 @@ impl Keys {
             // An existing key file takes precedence, because earlier releases accept file names that start with
             // `program:`.
             _ if name.is_file() => Keys::file(&name),
-            _ => behind(b"program:").map_or_else(|| Keys::file(&name), Keys::program),
+            _ => match behind(b"program:") {
+                Some(program) => Keys::program(program),
+                None => Keys::file(&name),
+            },
         }
     }
 
@@ -83,8 +86,10 @@ impl Keys {
         let path = path.as_ref();
         let line = RawKey::draw_line().map_err(io::Error::other)?;
         let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
-        let written = file.write_all(line.bytes()).and_then(|()| file.sync_all());
-        written.inspect_err(|_| drop(std::fs::remove_file(path)))?;
+        if let Err(e) = file.write_all(line.bytes()).and_then(|()| file.sync_all()) {
+            let _ = std::fs::remove_file(path);
+            return Err(e);
+        }
         File::open(path.with_file_name("."))?.sync_all()?;
         Ok(Keys::file(path))
     }
@@ -111,7 +116,9 @@ fn without_key(name: String) -> String {
 
 /// Reads a file without a copy in ordinary memory.
 fn read(path: &Path) -> io::Result<Secret> {
-    let (mut file, mut text, mut len) = (File::open(path)?, Secret::zeroed(FILE_MAX), 0);
+    let mut file = File::open(path)?;
+    let mut text = Secret::zeroed(FILE_MAX);
+    let mut len = 0;
     while len < FILE_MAX {
         match file.read(&mut text.bytes_mut()[len..]) {
             Ok(0) => return Ok(Secret::copy(&text.bytes()[..len])),
@@ -131,12 +138,14 @@ impl Passphrase {
     }
 
     fn stretched(&self, salt: &[u8]) -> Result<RawKey, KeyFault> {
-        let (mut key, (memory, passes, lanes)) = (Secret::zeroed(32), ARGON2);
+        let mut key = Secret::zeroed(32);
+        let (memory, passes, lanes) = ARGON2;
         let done = without_traces(|| {
             let argon2 = Argon2::new(Algorithm::Argon2id, Version::V0x13, Params::new(memory, passes, lanes, None)?);
             argon2.hash_password_into(self.0.bytes(), salt, key.bytes_mut())
         });
-        done.map(|()| RawKey(key)).map_err(|e| KeyFault::Unavailable(e.to_string()))
+        done.map_err(|e| KeyFault::Unavailable(e.to_string()))?;
+        Ok(RawKey(key))
     }
 }
 

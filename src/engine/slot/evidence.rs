@@ -42,11 +42,11 @@ pub fn read(dir: &dyn SlotDir, newest: &Superblock, ends: &EpochEnds) -> SlotEvi
         [entry.begin].into_iter().chain(inner).any(|at| has_group(entry, at))
     };
     SlotEvidence::new(newest.number, newest.history.clone(), dir.epochs_listed(), |entry| {
-        let known = match newest.clean.filter(|_| entry.end == Lsn::MAX) {
-            Some(end) => Some(end).filter(|end| *end > entry.begin),
+        let known = match newest.clean {
+            Some(end) if entry.end == Lsn::MAX => Some(end).filter(|end| *end > entry.begin),
             // A superblock references a manifest only after the VDL has passed it, so the log up to there was durable.
-            None if newest.manifest >= entry.begin => Some(newest.manifest),
-            None => wrote_something(entry).then_some(entry.begin),
+            _ if newest.manifest >= entry.begin => Some(newest.manifest),
+            _ => wrote_something(entry).then_some(entry.begin),
         };
         let end = ends.get(&entry.epoch);
         let beyond = end.map(|end| known_beyond(dir, &geometry, entry.epoch, *end)).filter(|vdl| !vdl.is_none());
@@ -64,17 +64,20 @@ pub fn apart(dir: &dyn SlotDir, newest: &Superblock, history: &EpochHistory) -> 
 /// The highest VDL recorded in the slot's groups of `epoch` beyond `end`. The search stops after one LAL plus one MTR,
 /// because the VDL in a record is never further below that record.
 fn known_beyond(dir: &dyn SlotDir, geometry: &Geometry, epoch: u64, end: Lsn) -> Lsn {
-    let (mut at, mut highest) = (end.ceil(geometry.group_alignment()), Lsn::NONE);
+    let mut at = end.ceil(geometry.group_alignment());
+    let mut highest = Lsn::NONE;
     let until = end.0.saturating_add(format::LAL + format::MTR_MAX);
     while at.0 < until {
         let (name, offset) = FileName::segment_of(at, geometry.pg_size);
         let frame_rest = (format::FRAME - at.0 % format::FRAME) as usize;
         let bytes = read_or_empty(dir, name, offset, frame_rest).unwrap_or_default();
-        let (mut pos, mut found) = (0, false);
+        let mut pos = 0;
+        let mut found = false;
         while pos < bytes.len() {
             match group::verify(&bytes[pos..], at + pos as u64, geometry.seed(), |_| ()) {
                 Ok(sum) if sum.header.epoch == epoch => {
-                    (found, highest) = (true, highest.max(sum.vdl));
+                    found = true;
+                    highest = highest.max(sum.vdl);
                     pos += sum.header.len as usize;
                 }
                 _ => pos += geometry.group_alignment() as usize,

@@ -40,7 +40,8 @@ pub fn read_by(
     find: Find<'_>,
 ) -> io::Result<SlotCopy> {
     let mut copy = SlotCopy::new();
-    let (mut complete, mut to_flush) = (true, Vec::new());
+    let mut complete = true;
+    let mut to_flush = Vec::new();
     let mut base = part.from.floor(format::FRAME);
     let mut ahead = if keep { read_ahead(dir, part, geometry) } else { Vec::new() }.into_iter();
     while base < part.to {
@@ -62,7 +63,9 @@ pub fn read_by(
         }
         base = base + format::FRAME;
     }
-    to_flush.into_iter().try_for_each(|name| dir.flush(name))?;
+    for name in to_flush {
+        dir.flush(name)?;
+    }
     if !complete {
         find_in_tail_files(dir, part, geometry, keep, &mut copy)?;
     }
@@ -122,7 +125,8 @@ fn find_in_frame(
 
 /// The part's groups in a frame from a bucket. They are marked as not being in any segment.
 pub fn from_bucket(frame: Vec<u8>, part: &LogPart, geometry: &Geometry) -> SlotCopy {
-    let (bytes, mut copy) = (Bytes::from(frame), SlotCopy::new());
+    let bytes = Bytes::from(frame);
+    let mut copy = SlotCopy::new();
     let find: Find<'_> = &|bytes, offset, at, epoch| {
         verified_group(bytes, offset, at, epoch, geometry.seed()).map(|group| GroupCopy { in_tail: true, ..group })
     };
@@ -162,7 +166,10 @@ fn find_in_tail_files(
         for (at, group) in tail_file::decode(&file, geometry.volume).unwrap_or_default() {
             let entry = part.entries.iter().find(|e| e.begin <= at && at < e.end);
             let known = copy.iter().any(|f| f.at == at);
-            let Some(entry) = entry.filter(|_| part.from <= at && at < part.to && !known) else { continue };
+            let Some(entry) = entry else { continue };
+            if known || !(part.from..part.to).contains(&at) {
+                continue;
+            }
             let found = verified_group(group, 0, at, entry.epoch, geometry.seed());
             // The group is copied, because a reference would keep the whole file in memory.
             let bytes = || keep.then(|| Bytes::copy_from_slice(group));
@@ -210,16 +217,19 @@ pub fn write(
         }
     }
     // Allocate before writing, so that a repair on a nearly full disk fails early and leaves the last space to new log.
-    if let Some(last) = pieces.last().filter(|_| !runs.is_empty()) {
+    if let Some(last) = pieces.last()
+        && !runs.is_empty()
+    {
         reserve::refill_if_possible(dir, last.at.0)?;
         if is_coded_later {
             reserve::refill_for_swaps(dir)?;
         }
     }
     for (name, offset, bytes) in &runs {
-        match is_coded_later {
-            true => reserve::allocate_for(SpaceNeed::Upkeep, dir, *name, *offset, bytes.len() as u64)?,
-            false => dir.allocate(*name, *offset, bytes.len() as u64)?,
+        if is_coded_later {
+            reserve::allocate_for(SpaceNeed::Upkeep, dir, *name, *offset, bytes.len() as u64)?
+        } else {
+            dir.allocate(*name, *offset, bytes.len() as u64)?
         }
     }
     for file in runs.chunk_by(|a, b| a.0 == b.0) {
@@ -230,7 +240,9 @@ pub fn write(
     // (C72). Segments that were just written are already flushed.
     to_flush.retain(|name| runs.iter().all(|run| run.0 != *name));
     seeded_bug!(RepairUnflushed: to_flush.clear());
-    to_flush.into_iter().try_for_each(|name| dir.flush(name))?;
+    for name in to_flush {
+        dir.flush(name)?;
+    }
     Ok(runs.iter().map(|(_, _, bytes)| bytes.len() as u64).sum())
 }
 
@@ -240,7 +252,8 @@ fn bad_runs(there: &[u8], bytes: &[u8], at: Lsn, seed: u32) -> Vec<Range<usize>>
     let mut runs: Vec<Range<usize>> = Vec::new();
     let mut pos = 0;
     loop {
-        let (source, lsn) = (bytes.get(pos..).unwrap_or_default(), at + pos as u64);
+        let source = bytes.get(pos..).unwrap_or_default();
+        let lsn = at + pos as u64;
         let header = group::decode_header(source, lsn, seed);
         seeded_bug!(RepairMisdirected: header = misdirected_header(source, lsn, seed));
         let Ok(group) = header else { break };

@@ -31,7 +31,7 @@ impl Fleet for MemorySlots {
         set: SlotSet,
         call: impl Fn(Slot, &dyn SlotDir) -> io::Result<T> + Send + Sync + 'static,
     ) -> [Option<io::Result<T>>; SLOTS] {
-        Slot::ALL.map(|slot| set.contains(slot).then(|| call(slot, &*self.files[slot.index()])))
+        Slot::ALL.map(|slot| if set.contains(slot) { Some(call(slot, &*self.files[slot.index()])) } else { None })
     }
 
     fn dirs(&self) -> SlotDirs {
@@ -84,8 +84,12 @@ impl MemoryDisk {
         let (queue, waiting) = channel();
         let own = slots.clone();
         let serve = move || {
-            waiting.into_iter().for_each(|work| own.completions.push(own.carry_out(work, pg_size)));
-            own.files.iter().for_each(|files| files.clear());
+            for work in waiting {
+                own.completions.push(own.carry_out(work, pg_size));
+            }
+            for files in &own.files {
+                files.clear();
+            }
         };
         let (guard, end) = WorkEnd::new();
         start_thread("quorate-memory", 256 << 10, PATIENCE, move || guard.run(serve))?;

@@ -183,7 +183,10 @@ fn carry_out(dir: &dyn SlotDir, job: Job, find: Option<frames::Find<'_>>) -> io:
             JobOutput::Merged
         }
         Job::Reserve { for_store } => {
-            for_store.map_or_else(|| reserve::refill_first(dir), |size| reserve::resize_for_store(dir, size))?;
+            match for_store {
+                Some(size) => reserve::resize_for_store(dir, size)?,
+                None => reserve::refill_first(dir)?,
+            }
             JobOutput::Reserved
         }
         Job::RemoveOldEpochs { below } => {
@@ -232,7 +235,10 @@ fn allocate(
     }
     let call = || {
         dir.check_quota(to - from, frees_space)?;
-        parts.clone().try_for_each(|(name, offset, len)| dir.allocate(name, offset, len))
+        for (name, offset, len) in parts.clone() {
+            dir.allocate(name, offset, len)?;
+        }
+        Ok(())
     };
     let call = || reserve::allocate_beside_removals(dir, need, reserved.removals, call);
     let call = || match reserved.fragments {
@@ -267,8 +273,12 @@ fn give_back(dir: &dyn SlotDir, (from, to): (Lsn, Lsn), pg_size: u64, epoch: u64
     if !names.contains(&FileName::Epoch(epoch)) {
         return Err(io::Error::new(io::ErrorKind::NotFound, "the slot has lost its superblock"));
     }
-    let there = in_segments(from, to, pg_size).filter(|(name, ..)| names.contains(name));
-    there.into_iter().try_for_each(|(name, offset, len)| dir.punch(name, offset, len))
+    for (name, offset, len) in in_segments(from, to, pg_size) {
+        if names.contains(&name) {
+            dir.punch(name, offset, len)?;
+        }
+    }
+    Ok(())
 }
 
 fn zero(dir: &dyn SlotDir, from: Lsn, to: Lsn, pg_size: u64, epoch: u64, mode: WriteMode) -> io::Result<()> {

@@ -28,7 +28,8 @@ pub(crate) fn may_be_cleared(slots: &[PathBuf; SLOTS], clone: bool) -> bool {
 
 /// Examines the slots' directories. None if they hold anything else, such as a volume or other files.
 pub(crate) fn examine(slots: &[PathBuf; SLOTS]) -> Option<LeftOver> {
-    let (mut found, mut has_log) = (LeftOver::Formatting, false);
+    let mut found = LeftOver::Formatting;
+    let mut has_log = false;
     let mut first_superblocks = 0;
     for slot in slots {
         // A link means that the slot was moved to another disk, so the volume has been in use. The exception is a fork,

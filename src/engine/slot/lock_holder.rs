@@ -57,9 +57,11 @@ impl LockText {
     pub fn decode(text: &str) -> Option<LockText> {
         let mut words = text.lines().next()?.split(' ');
         let pid = words.next()?.parse().ok()?;
-        let (boot, namespace) = (words.nth(1).unwrap_or_default(), words.next().unwrap_or_default());
+        let boot = words.nth(1).unwrap_or_default();
+        let namespace = words.next().unwrap_or_default();
         let words: Vec<&str> = words.collect();
-        let (takes_requests, quiet) = (words.contains(&TAKES_REQUESTS), words.contains(&QUIET));
+        let takes_requests = words.contains(&TAKES_REQUESTS);
+        let quiet = words.contains(&QUIET);
         let address = text.split_once('\n').and_then(|(_, rest)| rest.strip_suffix('\n')).unwrap_or_default().into();
         Some(LockText {
             pid,
@@ -74,10 +76,14 @@ impl LockText {
 
     /// Whether the PID belongs to the same boot and namespace as `own`, as far as the text shows.
     fn is_of(&self, own: &LockText) -> HolderOrigin {
-        match self.boot == own.boot {
-            true if self.namespace.is_empty() => HolderOrigin::Unknown,
-            true if self.namespace == own.namespace => HolderOrigin::Here,
-            _ => HolderOrigin::Elsewhere,
+        if self.boot != own.boot {
+            HolderOrigin::Elsewhere
+        } else if self.namespace.is_empty() {
+            HolderOrigin::Unknown
+        } else if self.namespace == own.namespace {
+            HolderOrigin::Here
+        } else {
+            HolderOrigin::Elsewhere
         }
     }
 }

@@ -61,7 +61,8 @@ impl Locks {
     /// Also returns the slots of the AZs that did not answer.
     pub fn take(azs: &Azs, epoch: u64, takes_requests: bool, address: &str) -> Result<(Locks, SlotSet), OpenError> {
         let mut text = LockText::own();
-        (text.takes_requests, text.address) = (takes_requests, address.into());
+        text.takes_requests = takes_requests;
+        text.address = address.into();
         let mut held = Vec::new();
         let line = text.encode(epoch);
         let (answers, silent) = each_az(azs.present(), move |az| take_in(az, epoch, &line));
@@ -97,11 +98,10 @@ impl Locks {
         // write fails, the next writer merely has to wait.
         let tell = move |az: &Path| {
             let write = || File::options().write(true).open(lock_path(az, epoch))?.write_all(line.as_bytes());
-            write().or_else(|e| {
-                // On a full disk, make space by removing earlier lock files, which are obsolete.
-                remove_unused(az, |number| number < epoch && is_out_of_space(&e));
-                write()
-            })
+            let Err(e) = write() else { return Ok(()) };
+            // On a full disk, make space by removing earlier lock files, which are obsolete.
+            remove_unused(az, |number| number < epoch && is_out_of_space(&e));
+            write()
         };
         each_az(paths.each_ref().map(Option::as_ref), tell);
     }
@@ -150,8 +150,11 @@ impl Locks {
     /// That of epoch `but` stays. Returns at once.
     pub fn remove_old(&mut self, epoch: u64, but: Option<u64>) {
         let azs = self.azs();
-        let remove =
-            move || azs.iter().for_each(|az| remove_unused(az, |number| number < epoch && Some(number) != but));
+        let remove = move || {
+            for az in &azs {
+                remove_unused(az, |number| number < epoch && Some(number) != but);
+            }
+        };
         let (guard, end) = WorkEnd::new();
         self.removal = Some(end);
         in_background(move || guard.run(remove));
@@ -172,9 +175,13 @@ impl Locks {
             // A forked child shares the locks: unlocking here would take them from its parent.
             return;
         }
-        held.iter().for_each(|held| drop(held.file.unlock()));
+        for lock in &held {
+            let _ = lock.file.unlock();
+        }
         if stay && self.text.quiet {
-            held.iter().filter_map(|held| held.writes.as_ref()).for_each(os::lock::unlock);
+            for file in held.iter().filter_map(|lock| lock.writes.as_ref()) {
+                os::lock::unlock(file);
+            }
             return;
         }
         // Remove the files in the background, because a hung disk must not block a close.
@@ -268,7 +275,7 @@ pub(crate) fn promised_socket(az: &Path, epoch: u64) -> Option<Duration> {
     let mut text = String::new();
     file.read_to_string(&mut text).ok()?;
     let taken = file.metadata().and_then(|file| file.modified()).ok()?;
-    LockText::decode(&text).filter(|text| text.takes_requests).and_then(|_| taken.elapsed().ok())
+    if LockText::decode(&text)?.takes_requests { taken.elapsed().ok() } else { None }
 }
 
 /// The process that holds the lock with the highest epoch in an AZ, among the epochs that `counts` accepts.
@@ -280,14 +287,15 @@ fn holder_in(az: &Path, counts: impl Fn(u64) -> bool) -> Option<Holder> {
             let mut text = String::new();
             let _ = file.read_to_string(&mut text);
             let is_higher = highest.is_none_or(|highest| epoch > highest.epoch);
-            highest = file
-                .metadata()
-                .ok()
-                .filter(|_| is_higher)
-                .map(|lock| lock_holder::parse_holder(epoch, &text, &lock))
+            if let Ok(lock) = file.metadata()
+                && is_higher
+            {
+                let holder = lock_holder::parse_holder(epoch, &text, &lock);
                 // The process may have ended or closed the volume while it was looked up.
-                .filter(|holder| !holder.inherited || file.try_lock_shared().is_err())
-                .or(highest);
+                if !holder.inherited || file.try_lock_shared().is_err() {
+                    highest = Some(holder);
+                }
+            }
         }
     }
     highest
@@ -334,7 +342,9 @@ fn take_in(az: &Path, epoch: u64, text: &str) -> Result<Option<HeldLock>, OpenEr
     };
     match locked {
         Ok(()) => {
-            let _ = file.set_len(0).and_then(|()| file.write_all(text.as_bytes()));
+            if file.set_len(0).is_ok() {
+                let _ = file.write_all(text.as_bytes());
+            }
             let writes = File::options().read(true).write(true).open(&path).ok().filter(os::lock::lock);
             Ok(Some(HeldLock { path, file, writes }))
         }

@@ -96,7 +96,10 @@ pub fn merge_tail_files(
         }
         _ => false,
     };
-    names.iter().copied().filter(has_possible_gap).try_for_each(drain).and(punched)
+    for name in names.iter().copied().filter(has_possible_gap) {
+        drain(name)?;
+    }
+    punched
 }
 
 /// The unused addresses below `to` between consecutive epochs. They may still hold preallocated space, because a

@@ -58,7 +58,9 @@ fn missing_copies(dir: &dyn SlotDir, kept: &[EpochEntry], end: Lsn, geometry: &G
     let parts = entries_by_segment(kept, end, geometry.pg_size);
     let mut names = dir.list()?;
     names.sort_unstable();
-    let (mut lacks, mut holes_left, mut frames_left) = (Gaps::default(), HOLES_MAX, FRAMES_MAX);
+    let mut lacks = Gaps::default();
+    let mut holes_left = HOLES_MAX;
+    let mut frames_left = FRAMES_MAX;
     for part in &parts {
         let (name, offset) = FileName::segment_of(part.begin, geometry.pg_size);
         let range = offset..offset + (part.end - part.begin);
@@ -80,7 +82,9 @@ fn missing_copies(dir: &dyn SlotDir, kept: &[EpochEntry], end: Lsn, geometry: &G
     // Holes do not reveal a segment of another volume, so read group headers.
     let is_same_segment = |a: &EpochEntry, b: &EpochEntry| segment(a, geometry) == segment(b, geometry);
     for parts in parts.chunk_by(is_same_segment).rev().take(SEGMENTS_MAX) {
-        foreign(dir, parts, geometry).into_iter().for_each(|gap| lacks.add(gap));
+        for gap in foreign(dir, parts, geometry) {
+            lacks.add(gap);
+        }
     }
     // An older copy of the newest segment may end in zeros that were written ahead of the log.
     if let Some(last) = parts.last() {
@@ -88,7 +92,9 @@ fn missing_copies(dir: &dyn SlotDir, kept: &[EpochEntry], end: Lsn, geometry: &G
     }
     let zeroed = zeroed_before(dir, lacks.as_slice(), &parts, geometry);
     seeded_bug!(ZerosUnseen: zeroed = Vec::new());
-    zeroed.into_iter().for_each(|gap| lacks.add(gap));
+    for gap in zeroed {
+        lacks.add(gap);
+    }
     seeded_bug!(LossUnseen: lacks = Gaps::default());
     Ok(lacks.as_slice().to_vec())
 }
@@ -126,7 +132,8 @@ fn zeroed_before(dir: &dyn SlotDir, gaps: &[Gap], parts: &[EpochEntry], geometry
 fn entries_by_segment(kept: &[EpochEntry], end: Lsn, pg_size: u64) -> Vec<EpochEntry> {
     let mut parts = Vec::new();
     for entry in kept {
-        let (mut at, to) = (entry.begin, entry.end.min(end));
+        let mut at = entry.begin;
+        let to = entry.end.min(end);
         while at < to {
             let part = EpochEntry { begin: at, end: to.min(at.floor(pg_size) + pg_size), ..*entry };
             at = part.end;
@@ -189,13 +196,15 @@ fn has_group(dir: &dyn SlotDir, at: Lsn, epoch: u64, geometry: &Geometry) -> boo
 /// empty if they all verify.
 fn unverified(dir: &dyn SlotDir, within: Gap, part: &EpochEntry, geometry: &Geometry) -> Gap {
     let base = within.from.floor(format::FRAME);
-    let (from, to) = (base.max(part.begin), part.end.min(base + format::FRAME));
+    let from = base.max(part.begin);
+    let to = part.end.min(base + format::FRAME);
     if verified_end(dir, from, to, geometry, part.epoch) >= to { Gap::NONE } else { widened(Gap { from, to }, part) }
 }
 
 /// The end of the slot's groups of `epoch` from `from` on that verify without a break, up to the one that holds `to`.
 pub fn verified_end(dir: &dyn SlotDir, from: Lsn, to: Lsn, geometry: &Geometry, epoch: u64) -> Lsn {
-    let (mut at, mut most) = (from, PIECE);
+    let mut at = from;
+    let mut most = PIECE;
     while at < to {
         let (name, offset) = FileName::segment_of(at, geometry.pg_size);
         let frame_rest = format::FRAME - at.0 % format::FRAME;

@@ -116,9 +116,15 @@ pub(crate) fn in_new_directory<R, E: From<OpenError>>(
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Err(OpenError::Missing(above.into()).into()),
         Err(e) => return Err(io_at(directory)(e).into()),
     }
-    let prepared = sync_name(directory).map_err(io_at(directory));
-    // On failure, remove the new directory. That succeeds only if it is empty.
-    prepared.map_err(E::from).and_then(|()| make()).inspect_err(|_| drop(fs::remove_dir(directory)))
+    let result = match sync_name(directory) {
+        Ok(()) => make(),
+        Err(e) => Err(io_at(directory)(e).into()),
+    };
+    if result.is_err() {
+        // Removing the new directory succeeds only if it is empty.
+        let _ = fs::remove_dir(directory);
+    }
+    result
 }
 
 fn open_directory(path: &Path) -> io::Result<File> {
@@ -158,7 +164,9 @@ impl CreationTurn {
 impl Drop for CreationTurn {
     fn drop(&mut self) {
         // Unlock explicitly, because a child between fork and exec has a copy of the descriptor.
-        self.0.iter().for_each(|directory| drop(directory.unlock()));
+        if let Some(directory) = &self.0 {
+            let _ = directory.unlock();
+        }
     }
 }
 

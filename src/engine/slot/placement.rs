@@ -100,7 +100,8 @@ impl Azs {
             let found = probe(path, allow_volatile, allow_remote)?;
             // Superblocks are written in units of `superblock::PLACE`, so direct I/O must not need a larger alignment.
             if found.direct.is_some_and(|block| block as usize > superblock::PLACE) {
-                let (path, kind) = (path.clone(), found.file_system);
+                let path = path.clone();
+                let kind = found.file_system;
                 let why = "its disk requires blocks larger than 16 KiB; choose a disk with smaller logical blocks";
                 return Err(OpenError::FileSystem { path, kind, why });
             }
@@ -125,7 +126,9 @@ impl Azs {
         };
         let refused = each_az(self.present(), is_refused).0;
         let writable = refused.iter().filter(|answer| **answer == Some(false)).count();
-        if let Some(az) = refused.iter().position(|answer| *answer == Some(true)).filter(|_| writable == 2) {
+        if writable == 2
+            && let Some(az) = refused.iter().position(|answer| *answer == Some(true))
+        {
             self.probes[az] = None;
         }
         self
@@ -158,7 +161,9 @@ impl Azs {
             Ok((probe, superblock_mode(path), Owner::of_slots_in(path), BackupFiles::load(path)))
         };
         let (answers, silent) = each_az(paths.each_ref().map(Some), check);
-        let (mut refused, mut modes, mut notes) = (None, Vec::new(), Vec::new());
+        let mut refused = None;
+        let mut modes = Vec::new();
+        let mut notes = Vec::new();
         let mut owners = Vec::new();
         for (found, answer) in probes.iter_mut().zip(answers) {
             match answer {
@@ -211,11 +216,16 @@ impl Azs {
         for slot in self.slots() {
             fs::remove_dir(&slot).map_err(|e| (slot, e))?;
         }
-        for az in self.paths.iter().filter(|_| placement.is_single()) {
+        if !placement.is_single() {
+            return Ok(());
+        }
+        for az in &self.paths {
             // An earlier creation that was killed may have left its lock, and its control socket.
             let left =
                 fs::read_dir(az).map_err(|e| (az.clone(), e))?.flatten().filter(|entry| is_left_over(entry, &[]));
-            left.for_each(|entry| drop(fs::remove_file(entry.path())));
+            for entry in left {
+                let _ = fs::remove_file(entry.path());
+            }
             fs::remove_dir(az).map_err(|e| (az.clone(), e))?;
         }
         Ok(())
@@ -225,7 +235,9 @@ impl Azs {
     pub fn only(&self, slots: SlotSet) -> Azs {
         let mut azs = self.clone();
         for (az, probe) in azs.probes.iter_mut().enumerate() {
-            probe.take_if(|_| !slots.iter().any(|s| s.az() == az));
+            if !slots.iter().any(|slot| slot.az() == az) {
+                *probe = None;
+            }
         }
         azs
     }
@@ -315,7 +327,8 @@ pub(crate) fn probe(path: &Path, allow_volatile: bool, allow_remote: bool) -> Re
     // there.
     let direct_io = direct_io_below(path).unwrap_or(DirectIo::Unknown);
     let block = if let DirectIo::Aligned(block) = direct_io { block } else { format::BLOCK_MIN as u32 };
-    let (disks, cached) = (os::file_system::disks(&dir).map_err(sys)?, direct_io == DirectIo::Cached);
+    let disks = os::file_system::disks(&dir).map_err(sys)?;
+    let cached = direct_io == DirectIo::Cached;
     let direct = (!volatile).then_some(block);
     let stack = StorageStack::below(&dir, direct_io);
     let no_small_blocks = stack.check_small_blocks().err();
@@ -386,7 +399,8 @@ fn must_be_empty(path: &Path, left_over: &[PathBuf]) -> Result<(), OpenError> {
 /// Whether a creation that was cut short left this behind: directories of AZs and slots without a slot's file, a list
 /// of forks, or a lock file. A lock file that is still held does no harm here, because taking the lock fails then.
 fn is_left_over(entry: &fs::DirEntry, left_over: &[PathBuf]) -> bool {
-    let (name, kind) = (entry.file_name(), entry.file_type());
+    let name = entry.file_name();
+    let kind = entry.file_type();
     let named = |with: &str| name.to_str().is_some_and(|name| name.starts_with(with));
     match kind {
         Ok(kind) if kind.is_file() || kind.is_socket() => named("lock-") || named(HAS_FORK),
@@ -464,8 +478,10 @@ pub(crate) fn cold_health(slots: impl IntoIterator<Item = PathBuf>, setting: Col
 
 /// Makes an error about the whole volume name the directory that the user gave, and not an AZ that was derived from it.
 pub(crate) fn with_path(e: OpenError, azs: &Azs) -> OpenError {
-    let path =
-        || azs.paths[0].parent().filter(|_| azs.paths[0].ends_with("az-0")).unwrap_or(&azs.paths[0]).to_path_buf();
+    let path = || match azs.paths[0].parent() {
+        Some(single) if azs.paths[0].ends_with("az-0") => single.to_path_buf(),
+        _ => azs.paths[0].clone(),
+    };
     match e {
         OpenError::NoVolume(_) => OpenError::NoVolume(path()),
         OpenError::UnfinishedClone(_) => OpenError::UnfinishedClone(path()),

@@ -61,7 +61,9 @@ impl GapEvidence<'_> {
                 (Some(own), _) => {
                     let stale = (own.number, own.manifest, own.clean) != (self.number, self.manifest, self.mark);
                     let own = of_slot(Some(own), slot, self.history, self.end, stale);
-                    own.iter().chain(&self.missing[slot.index()]).for_each(|gap| lacks.add(*gap));
+                    for gap in own.iter().chain(&self.missing[slot.index()]) {
+                        lacks.add(*gap);
+                    }
                 }
                 (None, true) => lacks.add(Gap { from: self.history.entries()[0].begin, to: self.end }),
                 // An unreadable slot misses the comparison of the unchecked range, so that range becomes its gap.

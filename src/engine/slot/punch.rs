@@ -62,5 +62,8 @@ fn whole_stripes(run: LogRange, all: &[LogRange]) -> LogRange {
 
 /// Punches the bytes `from` to `to` of a file, at most `piece` bytes in a call.
 pub fn punch(dir: &dyn SlotDir, name: FileName, from: u64, to: u64, piece: u64) -> io::Result<()> {
-    (from..to).step_by(piece as usize).try_for_each(|at| dir.punch(name, at, piece.min(to - at)))
+    for at in (from..to).step_by(piece as usize) {
+        dir.punch(name, at, piece.min(to - at))?;
+    }
+    Ok(())
 }

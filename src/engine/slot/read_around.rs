@@ -12,7 +12,9 @@ type Block = [u8; format::BLOCK_MIN as usize];
 /// The filler for a block of the log that cannot be read. Zeros would hide the damage, because they may be the correct
 /// bytes (C79, see the protocol page).
 const UNREADABLE: Block = {
-    let (text, mut block, mut i) = (b"this block cannot be read\n", [0; format::BLOCK_MIN as usize], 0);
+    let text = b"this block cannot be read\n";
+    let mut block = [0; format::BLOCK_MIN as usize];
+    let mut i = 0;
     while i < block.len() {
         block[i] = text[i % text.len()];
         i += 1;
@@ -59,7 +61,9 @@ fn read_filled(dir: &dyn SlotDir, name: FileName, offset: u64, most: usize, fill
     let is_small = dir.has_small_sectors(name) || !offset.is_multiple_of(format::BLOCK_MIN);
     let block = if is_small { format::SMALL_BLOCK } else { format::BLOCK_MIN } as usize;
     // `bad_end` is the end of the last block that could not be read.
-    let (mut bytes, mut any_read, mut bad_end) = (Vec::new(), false, 0);
+    let mut bytes = Vec::new();
+    let mut any_read = false;
+    let mut bad_end = 0;
     let fill_up = |bytes: &mut Vec<u8>, to: usize| {
         while bytes.len() < to {
             bytes.extend_from_slice(&fill[..block.min(to - bytes.len())]);

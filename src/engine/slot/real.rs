@@ -138,7 +138,8 @@ impl LogWrites {
         let mut senders = Vec::with_capacity(SLOTS);
         for slot in Slot::ALL {
             let (send, queue) = sync_channel::<LogWrite>(1);
-            let (dir, completions) = (workers.dir(slot).clone(), workers.completions.clone());
+            let dir = workers.dir(slot).clone();
+            let completions = workers.completions.clone();
             start_thread(&format!("quorate-w{slot}"), 256 << 10, PATIENCE, move || {
                 for write in queue {
                     let result = write_blocking(&dir, &write, pg_size);

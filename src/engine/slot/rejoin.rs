@@ -188,7 +188,8 @@ fn is_zero(block: Option<Arc<Vec<u8>>>) -> bool {
 /// each frame in it.
 pub fn frames_back(history: &EpochHistory, end: Lsn) -> impl Iterator<Item = (Lsn, u64)> {
     history.entries().iter().rev().flat_map(move |e| {
-        let (first, behind) = (e.begin.0 / format::FRAME, e.end.min(end).0.div_ceil(format::FRAME));
+        let first = e.begin.0 / format::FRAME;
+        let behind = e.end.min(end).0.div_ceil(format::FRAME);
         (first..behind).rev().map(|frame| (Lsn(frame * format::FRAME).max(e.begin), e.epoch))
     })
 }

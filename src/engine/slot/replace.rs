@@ -48,7 +48,8 @@ impl Azs {
         if !Slot::ALL.contains(&slot) {
             return Err(ReplaceError::NoSuchSlot(slot));
         }
-        let (place, az) = (self.slot(slot), &self.paths[slot.az()]);
+        let place = self.slot(slot);
+        let az = &self.paths[slot.az()];
         if !az.is_dir() {
             return Err(ReplaceError::NoAz { slot, az: az.clone() });
         }
@@ -78,8 +79,10 @@ impl Azs {
         // Put the slot in a subdirectory of a mount point, because the mount point would look like a blank slot without
         // its disk.
         let is_mount_point = fs::File::open(&target).is_ok_and(mount::is_mount_point);
-        let name = place.file_name().filter(|_| is_mount_point);
-        let target = name.map(|name| target.join(name)).unwrap_or(target);
+        let target = match place.file_name() {
+            Some(name) if is_mount_point => target.join(name),
+            _ => target,
+        };
         self.check_owner_can_reach(&target, az)?;
         Ok(Replacement { target, place, volume, file_mode: self.file_mode, owner: self.owner_at(az) })
     }
@@ -93,7 +96,8 @@ impl Azs {
         volume: Uuid,
     ) -> Result<Option<Replacement>, ReplaceError> {
         let slots = Slot::ALL.into_iter().filter(|slot| slot.az() == az);
-        let (place, target) = (self.paths[az].clone(), absolute(directory)?);
+        let place = self.paths[az].clone();
+        let target = absolute(directory)?;
         if fs::canonicalize(&place).is_ok_and(|old| old != target) && !fork_places::are_moved(&place, &target, az) {
             return Err(ReplaceError::HasForks(place));
         }
@@ -137,10 +141,12 @@ impl Azs {
             other => ReplaceError::Io { path: directory.to_path_buf(), source: io::Error::other(other.to_string()) },
         })?;
         if found.direct.is_none() && !self.buffered() {
-            let (kind, why) = (found.file_system, "the volume uses direct I/O, which is not supported there");
+            let kind = found.file_system;
+            let why = "the volume uses direct I/O, which is not supported there";
             return Err(ReplaceError::FileSystem { path: directory.to_path_buf(), kind, why });
         }
-        let (needs, block) = (found.direct.unwrap_or(0), self.block());
+        let needs = found.direct.unwrap_or(0);
+        let block = self.block();
         if needs > block {
             return Err(ReplaceError::Alignment { path: directory.to_path_buf(), needs, block });
         }
@@ -152,7 +158,8 @@ impl Replacement {
     /// Makes the new directory if it is missing, and puts it in the slot's place. Returns the new path of the old
     /// directory, if there was one.
     pub fn carry_out(&self) -> Result<Option<PathBuf>, ReplaceError> {
-        let (place, link) = (&self.place, beside(&self.place, "new"));
+        let place = &self.place;
+        let link = beside(&self.place, "new");
         let az = place.parent().unwrap_or(place);
         if self.target.is_dir() {
             self.owner.take_directory(&self.target).map_err(io_at(&self.target))?;
@@ -167,8 +174,10 @@ impl Replacement {
             fs::remove_file(&link).map_err(io_at(&link))?;
         }
         self.owner.make_link(&self.target, &link).map_err(io_at(&link))?;
-        let old = self.move_aside();
-        let put = old.and_then(|old| move_to(&link, place).map(|()| old).map_err(io_at(place)));
+        let put = self.move_aside().and_then(|old| {
+            move_to(&link, place).map_err(io_at(place))?;
+            Ok(old)
+        });
         if put.is_err() && place.symlink_metadata().is_ok() {
             // The old directory is still in place, and the link is of no use.
             let _ = fs::remove_file(&link);
@@ -213,7 +222,9 @@ fn move_directory(from: &Path, to: &Path) -> io::Result<()> {
     let mut files = fs::read_dir(from)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
     let is_superblock = |name: &OsString| matches!(name.to_str().and_then(FileName::parse), Some(FileName::Epoch(_)));
     files.sort_by_key(|name| !is_superblock(name));
-    files.iter().try_for_each(|name| fs::rename(from.join(name), to.join(name)))?;
+    for name in &files {
+        fs::rename(from.join(name), to.join(name))?;
+    }
     sync_dir(to)?;
     fs::remove_dir(from)
 }
@@ -234,8 +245,11 @@ fn absolute(directory: &Path) -> Result<PathBuf, ReplaceError> {
         other => return other.map_err(io_at(directory)),
     }
     let missing = || ReplaceError::Missing(directory.to_path_buf());
-    // A link whose target is missing points to a disk that is not mounted.
-    let Some(name) = directory.file_name().filter(|_| !directory.is_symlink()) else { return Err(missing()) };
+    let name = directory.file_name().ok_or_else(missing)?;
+    if directory.is_symlink() {
+        // A link whose target is missing points to a disk that is not mounted.
+        return Err(missing());
+    }
     let above = directory.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
     Ok(fs::canonicalize(above).map_err(|_| missing())?.join(name))
 }

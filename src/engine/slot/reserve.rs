@@ -165,8 +165,10 @@ fn refill_for_removals(dir: &dyn SlotDir, size: u64) -> io::Result<()> {
     if size == 0 || dir.allocate(FileName::Reserve, REMOVALS_AT, size).is_ok() {
         return Ok(());
     }
-    let mut steps = (REMOVALS_AT..REMOVALS_AT + size).step_by(REMOVALS_STEP as usize);
-    steps.try_for_each(|at| dir.allocate(FileName::Reserve, at, REMOVALS_STEP))
+    for at in (REMOVALS_AT..REMOVALS_AT + size).step_by(REMOVALS_STEP as usize) {
+        dir.allocate(FileName::Reserve, at, REMOVALS_STEP)?;
+    }
+    Ok(())
 }
 
 /// Allocates space for the log with `call`, in a volume whose reserve has `size` bytes for key removals. A commit gets
@@ -178,7 +180,10 @@ pub fn allocate_beside_removals(
     call: impl Fn() -> io::Result<()>,
 ) -> io::Result<()> {
     let kept = match need {
-        SpaceNeed::Commit => return refill_for_removals(dir, size).and_then(|()| call()),
+        SpaceNeed::Commit => {
+            refill_for_removals(dir, size)?;
+            return call();
+        }
         SpaceNeed::Merge => size,
         SpaceNeed::Removal => size / 4,
         SpaceNeed::Upkeep | SpaceNeed::Reclaim | SpaceNeed::Swap => 0,
@@ -207,7 +212,10 @@ pub fn full_size(written: u64) -> u64 {
 pub fn with_reserve<T>(dir: &dyn SlotDir, call: impl Fn() -> io::Result<T>) -> io::Result<T> {
     match with_all_above(dir, 0, &call) {
         // The file system may be unable to punch holes.
-        Err(e) if is_out_of_space(&e) => give_up(dir).and_then(|()| call()),
+        Err(e) if is_out_of_space(&e) => {
+            give_up(dir)?;
+            call()
+        }
         other => other,
     }
 }
@@ -261,7 +269,10 @@ pub fn allocate_beside(
     if urgent {
         // Run the call even if the reserve cannot be refilled: it needs no new space if the last writer has already
         // allocated this range.
-        return with_all_above(dir, FIRST, || unless_full(refill_first(dir)).and_then(|()| call()));
+        return with_all_above(dir, FIRST, || {
+            unless_full(refill_first(dir))?;
+            call()
+        });
     }
     refill(dir, written)?;
     call()
@@ -283,7 +294,11 @@ pub fn allocate_beside_fragments(
     if need <= SpaceNeed::Merge {
         return allocate_beside(dir, written, false, beside_kept);
     }
-    match with_cold_parts(dir, need, || unless_full(refill_first(dir)).and_then(|()| beside_kept())) {
+    let result = with_cold_parts(dir, need, || {
+        unless_full(refill_first(dir))?;
+        beside_kept()
+    });
+    match result {
         Err(e) if is_out_of_space(&e) => allocate_beside(dir, written, true, call),
         other => other,
     }
@@ -303,10 +318,10 @@ fn allocate_in_steps(dir: &dyn SlotDir, name: FileName, range: Range<u64>) -> io
         return Ok(());
     }
     // A nearly full disk refuses large allocations, so retry in small ones.
-    range
-        .clone()
-        .step_by(SPACE_LEAST as usize)
-        .try_for_each(|at| dir.allocate(name, at, SPACE_LEAST.min(range.end - at)))
+    for at in range.clone().step_by(SPACE_LEAST as usize) {
+        dir.allocate(name, at, SPACE_LEAST.min(range.end - at))?;
+    }
+    Ok(())
 }
 
 /// Allocates the first part of the reserve. The file's existence proves nothing, because a full disk may have left it
@@ -317,7 +332,10 @@ pub fn refill_first(dir: &dyn SlotDir) -> io::Result<()> {
 
 /// Ignores an error that is caused by a full disk.
 fn unless_full(result: io::Result<()>) -> io::Result<()> {
-    result.or_else(|e| if is_out_of_space(&e) { Ok(()) } else { Err(e) })
+    match result {
+        Err(e) if is_out_of_space(&e) => Ok(()),
+        other => other,
+    }
 }
 
 /// Whether the error means that the disk is full, or a quota is reached.

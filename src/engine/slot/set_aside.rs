@@ -18,7 +18,11 @@ pub fn set_aside(place: &Path) -> io::Result<PathBuf> {
             made => made?,
         }
         // Exchange the directories atomically if possible, so that a crash leaves no slot missing.
-        if !os::file::exchange(&aside, place).inspect_err(|_| drop(fs::remove_dir(&aside)))? {
+        let exchanged = os::file::exchange(&aside, place);
+        if exchanged.is_err() {
+            let _ = fs::remove_dir(&aside);
+        }
+        if !exchanged? {
             fs::remove_dir(&aside)?;
             fs::rename(place, &aside)?;
             owner::make_dir(place, &aside)?;

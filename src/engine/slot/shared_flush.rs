@@ -69,14 +69,18 @@ impl SharedFlushes {
     /// all of them, because a second flush might succeed without their data.
     pub fn flushed(&mut self, slot: Slot) -> SlotSet {
         let ended = self.covered_by(slot).with(slot);
-        ended.iter().for_each(|slot| self.0[slot.index()] = None);
+        for slot in ended.iter() {
+            self.0[slot.index()] = None;
+        }
         ended
     }
 
     /// Removes a slot whose write has failed, or becomes durable in another way. Slots that waited for its flush need
     /// another flush.
     pub fn leave(&mut self, slot: Slot) {
-        self.covered_by(slot).iter().for_each(|other| self.written(other));
+        for other in self.covered_by(slot).iter() {
+            self.written(other);
+        }
         self.0[slot.index()] = None;
     }
 
@@ -107,7 +111,9 @@ impl SharedFlushes {
     }
 
     fn set(&mut self, slot: Slot, stage: FlushStage) {
-        self.0[slot.index()].iter_mut().for_each(|(_, own)| *own = stage);
+        if let Some((_, own)) = &mut self.0[slot.index()] {
+            *own = stage;
+        }
     }
 }
 

@@ -65,7 +65,8 @@ pub fn after_change_of_code(dir: &dyn SlotDir, superblock: &Superblock) -> io::R
 /// Repairs a live slot's superblock and claim. True if one of them was missing or damaged.
 pub fn check_superblock(dir: &dyn SlotDir, superblock: Superblock) -> io::Result<bool> {
     let names = dir.list()?;
-    let (epoch, claim) = (FileName::Epoch(superblock.number), FileName::Claim(superblock.number));
+    let epoch = FileName::Epoch(superblock.number);
+    let claim = FileName::Claim(superblock.number);
     if !names.contains(&epoch) {
         return Err(io::Error::new(io::ErrorKind::NotFound, "the slot has lost its superblock"));
     }
@@ -140,8 +141,10 @@ pub fn remove_old_epochs(dir: &dyn SlotDir, below: u64) -> io::Result<()> {
 /// Whether the slot has a superblock of epoch `below` or later that verifies.
 fn has_newer(dir: &dyn SlotDir, names: &[FileName], below: u64) -> io::Result<bool> {
     let newest = names.iter().filter_map(|n| matches!(n, FileName::Epoch(e) if *e >= below).then_some(*n)).max();
-    let verifies = |name| read_super(dir, name).map(|copies| Superblock::newest_of(copies).is_ok());
-    let has_newer = newest.map_or(Ok(false), verifies)?;
+    let has_newer = match newest {
+        Some(name) => Superblock::newest_of(read_super(dir, name)?).is_ok(),
+        None => false,
+    };
     seeded_bug!(RemoveBlindly: has_newer = true);
     Ok(has_newer)
 }

@@ -115,7 +115,10 @@ impl TaskQueue {
         let pool = &self.handle.0;
         let mut state = pool.state.lock();
         let waiting = state.queues.get_mut(&self.number).filter(|queue| queue.running_in.is_none());
-        let is_waiting = waiting.map(|queue| queue.short_of_threads = Some(self.limits.clone())).is_some();
+        let is_waiting = waiting.is_some();
+        if let Some(queue) = waiting {
+            queue.short_of_threads = Some(self.limits.clone());
+        }
         drop(state);
         if !is_waiting {
             self.limits.over(Limit::Threads);
@@ -199,7 +202,9 @@ impl Pool {
                 limits.over(Limit::Threads);
             }
             // A panic becomes a condition, and the other volumes keep their thread.
-            drop(task.map(panics::caught));
+            if let Some(task) = task {
+                let _ = panics::caught(task);
+            }
         });
         state.busy -= 1;
         let queue = state.queues.entry(number).or_default();

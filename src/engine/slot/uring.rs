@@ -348,17 +348,22 @@ impl RingThread {
     fn forward(mut self) {
         self.shared.workers.limits().met(Limit::IoUring);
         for i in std::mem::take(&mut self.ring.queued) {
-            match i {
-                WOKEN => self.ring.reads_eventfd = false,
-                i => self.ring.take(i as usize).into_iter().for_each(|w| self.shared.write_plainly(w)),
+            if i == WOKEN {
+                self.ring.reads_eventfd = false;
+            } else if let Some(write) = self.ring.take(i as usize) {
+                self.shared.write_plainly(write);
             }
         }
         while !self.shared.closed.load(Ordering::SeqCst) {
-            self.shared.queue.take().into_iter().for_each(|write| self.shared.write_plainly(write));
+            for write in self.shared.queue.take() {
+                self.shared.write_plainly(write);
+            }
             // Writes that the kernel has already accepted still complete, and reaping them needs no system call.
             let (done, again) = self.ring.reap();
             for i in again {
-                self.ring.take(i).into_iter().for_each(|write| self.shared.write_plainly(write));
+                if let Some(write) = self.ring.take(i) {
+                    self.shared.write_plainly(write);
+                }
             }
             self.write_cancelled();
             if !done.is_empty() {
@@ -382,7 +387,8 @@ impl RingThread {
     fn wait(&mut self, busy: usize) -> io::Result<()> {
         let trailing = self.trailing();
         let needed = (self.shared.needed.load(Ordering::Relaxed) + trailing).clamp(1, busy.max(1));
-        let (idle, newest) = (busy == 0, self.ring.in_flight.iter().flatten().map(|f| f.begun).max());
+        let idle = busy == 0;
+        let newest = self.ring.in_flight.iter().flatten().map(|f| f.begun).max();
         let time = match trailing {
             _ if idle => IDLE_MAX,
             0 => newest.map_or(SEVERAL_MAX, |begun| clock::since(begun).clamp(SEVERAL_MIN, SEVERAL_MAX)),
@@ -392,9 +398,18 @@ impl RingThread {
         let (most, due) = self.ring.flushes.wake_after(now).unwrap_or((needed, None));
         let needed = needed.min(most);
         // A wait for one completion needs no limit, because a wake-up is a completion, too.
-        let time = Some(time).filter(|_| idle || needed > 1).into_iter().chain(due.map(|due| due - now)).min();
+        let has_limit = idle || needed > 1;
+        let time = match due {
+            Some(due) if has_limit => Some(time.min(due - now)),
+            Some(due) => Some(due - now),
+            None => has_limit.then_some(time),
+        };
         // Entries that the kernel did not take stay queued, and go with the next call.
-        self.ring.submit(needed, time).inspect_err(|_| clock::sleep(Duration::from_millis(1)))
+        let submitted = self.ring.submit(needed, time);
+        if submitted.is_err() {
+            clock::sleep(Duration::from_millis(1));
+        }
+        submitted
     }
 
     /// The number of writes in flight whose log is already on four other slots. They will probably end before the
@@ -460,7 +475,9 @@ impl WriteRing {
     /// Queues new writes.
     fn begin(&mut self, writes: Vec<RingWrite>) {
         let mut devices = [None; SLOTS];
-        writes.iter().for_each(|f| devices[f.write.slot.index()] = f.device.as_ref().map(|flush| flush.device));
+        for f in &writes {
+            devices[f.write.slot.index()] = f.device.as_ref().map(|flush| flush.device);
+        }
         self.flushes.begin(devices, clock::now());
         for write in writes {
             let i = write.write.slot.index();
@@ -490,7 +507,7 @@ impl WriteRing {
                 is_durable: !self.flushes.shares(f.write.slot),
             },
         };
-        // SAFETY: the kernel reads a range of the frame that is published and sealed, so that it is never written
+        // SAFETY: the kernel reads a range of the frame that is published and closed, so that it is never written
         // again. `in_flight` holds the frame and the descriptor until the call's completion is reaped, and the ring is
         // not dropped before (see `WriteRing`).
         let pushed = unsafe { self.ring.push(slot as u64, call) };
@@ -501,7 +518,8 @@ impl WriteRing {
     /// Collects the writes that have ended, and the slots that need another call: their write was short or interrupted, or
     /// their file is to be flushed.
     fn reap(&mut self) -> (Vec<Completion>, Vec<usize>) {
-        let (mut done, mut again) = (Vec::new(), Vec::new());
+        let mut done = Vec::new();
+        let mut again = Vec::new();
         for (tag, result) in self.ring.completions() {
             if tag == WOKEN {
                 self.reads_eventfd = false;
@@ -509,7 +527,8 @@ impl WriteRing {
             }
             let i = tag as usize;
             let Some(f) = &mut self.in_flight[i] else { continue };
-            let (slot, was_flush) = (f.write.slot, f.left() == 0);
+            let slot = f.write.slot;
+            let was_flush = f.left() == 0;
             f.done += result.max(0) as usize;
             let ended = match result {
                 e if -e == ECANCELED => {

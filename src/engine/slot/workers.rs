@@ -90,7 +90,8 @@ impl Workers {
             let tasks = TaskQueue::new(slot, file_system, reads.limits.clone())?;
             slots.push(Worker { dir: Arc::new(dir), tasks, hangs: Arc::default(), silent: AtomicBool::new(false) });
         }
-        let (completions, opened) = (Arc::new(Completions::default()), AtomicBool::new(false));
+        let completions = Arc::new(Completions::default());
+        let opened = AtomicBool::new(false);
         Ok(Workers {
             slots,
             completions,
@@ -107,13 +108,17 @@ impl Workers {
 
     /// Leaves slots out for the rest of the open, because their AZ did not answer in time.
     pub fn leave_out(&self, slots: SlotSet) {
-        slots.iter().for_each(|slot| self.slots[slot.index()].silent.store(true, Ordering::SeqCst));
+        for slot in slots.iter() {
+            self.slots[slot.index()].silent.store(true, Ordering::SeqCst);
+        }
     }
 
     /// Lets the slots wait indefinitely for a free file descriptor. Only a writer may do so: it reports the limit in an
     /// event, and failing the slot instead would cost the volume one of its copies.
     pub fn wait_for_descriptors(&self) {
-        self.slots.iter().for_each(|slot| slot.dir.patient.store(true, Ordering::Relaxed));
+        for slot in &self.slots {
+            slot.dir.patient.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Tells each slot's thread to close its files permanently, after its queued jobs. Waits until `deadline` at most,
@@ -132,8 +137,10 @@ impl Workers {
                 closing.push((worker, end));
             }
         }
-        for (worker, _) in closing.iter().filter(|(_, end)| !end.wait(deadline)) {
-            worker.hangs.store(true, Ordering::SeqCst);
+        for (worker, end) in &closing {
+            if !end.wait(deadline) {
+                worker.hangs.store(true, Ordering::SeqCst);
+            }
         }
     }
 
@@ -169,7 +176,8 @@ impl Workers {
 
     /// Hands a job to the slot's thread. Its result is reported in the completions.
     pub fn job(&self, slot: Slot, job: Job) {
-        let (completions, rejoined) = (self.completions.clone(), self.rejoined.clone());
+        let completions = self.completions.clone();
+        let rejoined = self.rejoined.clone();
         let kind = job.kind();
         let task: Task = Box::new(move |dir| {
             let output = job::run(&**dir, job);
@@ -195,7 +203,8 @@ impl Workers {
         let mut out: [SlotAnswer; SLOTS] = [const { None }; SLOTS];
         let mut waiting = 0;
         for slot in set.iter() {
-            let (call, send) = (call.clone(), send.clone());
+            let call = call.clone();
+            let send = send.clone();
             let task: Task = Box::new(move |dir| {
                 // Ignore a failed send, because the caller may have stopped waiting for the answer.
                 let _ = send.send((slot, call(slot, &**dir)));
@@ -233,7 +242,9 @@ impl Workers {
 
 impl Drop for Workers {
     fn drop(&mut self) {
-        self.slots.iter().for_each(|slot| slot.dir.patient.store(false, Ordering::Relaxed));
+        for slot in &self.slots {
+            slot.dir.patient.store(false, Ordering::Relaxed);
+        }
         if !self.opener.is_here() {
             // A thread of the parent may have held a queue's lock when this process was forked.
             std::mem::forget(std::mem::take(&mut self.slots));

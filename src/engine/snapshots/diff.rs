@@ -12,7 +12,8 @@ use std::sync::Arc;
 
 /// The pages that are not the same in two states, in order.
 pub fn changed_pages(one: &ReadPoint, other: &ReadPoint) -> Result<Vec<PageId>, ReadError> {
-    let (one_index, other_index) = (one.map()?, other.map()?);
+    let one_index = one.map()?;
+    let other_index = other.map()?;
     if one.reads().pages.reader.volume() != other.reads().pages.reader.volume() {
         return Err(ReadError::OtherVolume);
     }
@@ -67,7 +68,8 @@ fn pages_with_other_records(a: &DiffSide<'_>, b: &DiffSide<'_>) -> Result<Vec<Pa
     } else {
         a.changed_since(Lsn::NONE).chain(b.changed_since(Lsn::NONE)).collect()
     };
-    let (a_root, b_root) = (&a.index.root, &b.index.root);
+    let a_root = &a.index.root;
+    let b_root = &b.index.root;
     if !Arc::ptr_eq(a_root, b_root) {
         let differs = |page: &PageId| a_root.pending.get(*page) != b_root.pending.get(*page);
         candidates.extend(a_root.pending.all().chain(b_root.pending.all()).map(|(page, _)| page).filter(differs));
@@ -75,7 +77,8 @@ fn pages_with_other_records(a: &DiffSide<'_>, b: &DiffSide<'_>) -> Result<Vec<Pa
     }
     let mut changed = Vec::new();
     for page in candidates {
-        let (a_head, b_head) = (a.head(page)?, b.head(page)?);
+        let a_head = a.head(page)?;
+        let b_head = b.head(page)?;
         if a_head.map(|h| h.lsn) != b_head.map(|h| h.lsn) {
             changed.push(page);
         }
@@ -91,7 +94,8 @@ fn add_from_leaves(a: &DiffSide<'_>, b: &DiffSide<'_>, candidates: &mut BTreeSet
         if upper(a) == upper(b) {
             continue;
         }
-        let (a_upper, b_upper) = (a.node(first, upper(a))?, b.node(first, upper(b))?);
+        let a_upper = a.node(first, upper(a))?;
+        let b_upper = b.node(first, upper(b))?;
         for j in 0..FANOUT {
             let first = PageId(first.0 + j * FANOUT);
             let a_leaf = page_table::entry(&a_upper, j as usize);
@@ -99,7 +103,8 @@ fn add_from_leaves(a: &DiffSide<'_>, b: &DiffSide<'_>, candidates: &mut BTreeSet
             if a_leaf == b_leaf {
                 continue;
             }
-            let (a_leaf, b_leaf) = (a.node(first, Lsn(a_leaf))?, b.node(first, Lsn(b_leaf))?);
+            let a_leaf = a.node(first, Lsn(a_leaf))?;
+            let b_leaf = b.node(first, Lsn(b_leaf))?;
             let differs = |k: &u64| page_table::entry(&a_leaf, *k as usize) != page_table::entry(&b_leaf, *k as usize);
             candidates.extend((0..FANOUT).filter(differs).map(|k| PageId(first.0 + k)));
         }

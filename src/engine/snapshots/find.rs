@@ -55,10 +55,12 @@ impl StateFinder<'_> {
     /// The newest state at or below `at` that is reconstructed from the checkpoint `base`.
     pub fn below(&self, base: RestoreBase, at: Lsn) -> Result<FoundState, HistoryError> {
         let mut clock = ClockWatch::default();
-        let (mut lsn, mut wall_us) = (base.redo, base.wall_us);
+        let mut lsn = base.redo;
+        let mut wall_us = base.wall_us;
         self.each_commit(base.redo, at.min(self.past.end_of(&base)), |end, stamp| {
             clock.saw(end, stamp);
-            (lsn, wall_us) = (end, stamp);
+            lsn = end;
+            wall_us = stamp;
         })?;
         Ok(FoundState { moment: Moment { lsn, time: time_of(wall_us), clock: clock.anomaly }, base })
     }
@@ -140,10 +142,14 @@ impl StateFinder<'_> {
                 RecordKind::Filler | RecordKind::Table | RecordKind::Manifest | RecordKind::Sealed => (),
             }
             if r.stamp.is_some() {
-                mtr.drain(..).for_each(|r| push(&layer, &r));
+                for r in mtr.drain(..) {
+                    push(&layer, &r);
+                }
             }
         })?;
-        let (root, redo, pages) = (Arc::new(manifest.root), manifest.redo, manifest.pages);
+        let root = Arc::new(manifest.root);
+        let redo = manifest.redo;
+        let pages = manifest.pages;
         Ok(PageIndex {
             current: Arc::new(layer),
             frozen: None,
@@ -159,7 +165,8 @@ impl StateFinder<'_> {
         if base.lsn.is_none() {
             return Ok(Manifest::first(base.redo));
         }
-        let (page, lsn) = (PageId::ROOT, base.lsn);
+        let page = PageId::ROOT;
+        let lsn = base.lsn;
         let record = self.reader.record(lsn, 4096);
         let record = record.map_err(|faults| self.reader.lost_record(page, lsn, faults))?;
         let manifest = Manifest::of_record(&record.fields, &record.payload);
@@ -184,12 +191,15 @@ impl StateFinder<'_> {
     /// Calls `each` with the records in `[from, to)`. A group must begin at `from`.
     fn walk(&self, from: Lsn, to: Lsn, mut each: impl FnMut(&RecordBrief)) -> Result<(), ReadError> {
         for entry in self.history.since(from) {
-            let (mut at, end) = (from.max(entry.begin), to.min(entry.end));
+            let mut at = from.max(entry.begin);
+            let end = to.min(entry.end);
             while at < end {
                 let next = (at.floor(format::FRAME) + format::FRAME).min(end);
                 let found = self.reader.stretch(at, next, to);
                 let (records, read_to) = found.map_err(|faults| self.reader.lost_record(PageId::ROOT, at, faults))?;
-                records.iter().filter(|r| r.end() <= end).for_each(&mut each);
+                for record in records.iter().filter(|record| record.end() <= end) {
+                    each(record);
+                }
                 at = read_to;
             }
         }
@@ -218,7 +228,9 @@ impl ClockWatch {
     fn saw(&mut self, at: Lsn, stamp: u64) {
         let by = Duration::from_micros(self.highest.saturating_sub(stamp));
         self.highest = self.highest.max(stamp);
-        self.lowest = self.lowest.filter(|(_, lowest)| *lowest <= stamp).or(Some((at, stamp)));
+        if self.lowest.is_none_or(|(_, lowest)| stamp < lowest) {
+            self.lowest = Some((at, stamp));
+        }
         match self.anomaly {
             Clock::WentBack { by: before, .. } if before >= by => (),
             _ if by.is_zero() => (),

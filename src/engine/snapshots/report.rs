@@ -56,7 +56,8 @@ pub(crate) fn health(past: &Retention) -> HistoryHealth {
 /// unencrypted volume.
 pub fn sealing(key_store: &KeyStore, kept: &[EpochEntry], past: &Retention, tail: Lsn) -> Option<Sealing> {
     let list = key_store.list()?;
-    let (from, below) = (list.newest_from().min(tail), |end: Lsn| bytes_in(kept, Lsn::NONE, end.min(tail)));
+    let from = list.newest_from().min(tail);
+    let below = |end: Lsn| bytes_in(kept, Lsn::NONE, end.min(tail));
     let held = past.retained.iter().map(|r| bytes_in(kept, r.range.from.min(from), r.range.to.min(from)));
     let old = || past.retained.iter().filter(|r| r.range.from < from);
     let holds = |pin: &Pin| old().any(|r| pin.needs(r));

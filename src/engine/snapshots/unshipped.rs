@@ -37,7 +37,7 @@ pub fn age(reader: &LogReader, note: &BackupNote, durable: Lsn, wall_us: u64) ->
 /// Reports the health of a backup. `kept` is the history without the freed ranges.
 pub fn health(note: &BackupNote, lag: Duration, kept: &[EpochEntry], durable: Lsn) -> BackupHealth {
     let not_deleted = note.trouble.as_deref().and_then(older_releases::not_deleted);
-    let trouble = note.trouble.clone().filter(|_| not_deleted.is_none());
+    let error = if not_deleted.is_some() { None } else { note.trouble.clone() };
     BackupHealth {
         bucket: note.bucket.clone(),
         lag,
@@ -45,7 +45,7 @@ pub fn health(note: &BackupNote, lag: Duration, kept: &[EpochEntry], durable: Ls
         shipped: note.shipped,
         bytes_left: bytes_in(kept, note.position, durable),
         proved: (note.proved > 0).then(|| time_of(note.proved.saturating_mul(1_000_000))),
-        trouble: if note.is_fenced { Some(note.fenced().to_string()) } else { trouble },
+        trouble: if note.is_fenced { Some(note.fenced().to_string()) } else { error },
         not_deleted: not_deleted.map(Into::into),
         gap_below: Some(note.gap_below).filter(|lsn| !lsn.is_none()),
         is_role_unknown: false,

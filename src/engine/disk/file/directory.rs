@@ -55,7 +55,11 @@ impl FileDir {
             Err(e) if e.kind() == io::ErrorKind::NotFound => {
                 self.meter.count_writes(2, 0);
                 let above = self.above.lock().take();
-                self.hold(self.make_directory(above.map_or_else(|| self.open_above(), Ok)?)?)
+                let above = match above {
+                    Some(above) => above,
+                    None => self.open_above()?,
+                };
+                self.hold(self.make_directory(above)?)
             }
             other => other,
         }
@@ -80,8 +84,12 @@ impl FileDir {
     /// Opens the AZ that contains `forks`, if the fork's parent has this slot there. Otherwise the AZ's disk may not be
     /// mounted.
     fn open_parent_az(&self, forks: &Path) -> Option<OwnedFd> {
-        let az = open_dir(forks.parent().filter(|_| forks.ends_with(FORKS))?).ok()?;
-        rustix::fs::openat(&az, self.path.file_name()?, DIRECTORY, Mode::empty()).ok().map(|_| az)
+        if !forks.ends_with(FORKS) {
+            return None;
+        }
+        let az = open_dir(forks.parent()?).ok()?;
+        let has_slot = rustix::fs::openat(&az, self.path.file_name()?, DIRECTORY, Mode::empty()).is_ok();
+        has_slot.then_some(az)
     }
 
     /// Makes the slot's directory, durably, and the AZ's if it is missing.
@@ -89,8 +97,10 @@ impl FileDir {
         let mut dir = above.dir;
         let mut names: Vec<_> = self.path.iter().rev().take(above.names.into()).collect();
         while let Some(name) = names.pop() {
-            let owner =
-                self.owner.get().copied().filter(|owner| !owner.is_root()).map_or_else(|| Owner::of(&dir), Ok)?;
+            let owner = match self.owner.get() {
+                Some(owner) if !owner.is_root() => *owner,
+                _ => Owner::of(&dir)?,
+            };
             let new = match owner.create_directory(&dir, name) {
                 // The other slot's worker has made the AZ's directory.
                 Err(Errno::EXIST) if !names.is_empty() => {

@@ -68,7 +68,8 @@ impl OpenFiles {
     fn close_one(&mut self) -> bool {
         let unused = self.open.iter().filter(|(_, file)| Arc::strong_count(&file.fd) == 1);
         let oldest = unused.min_by_key(|(_, file)| file.last_used).map(|(name, _)| *name);
-        oldest.is_some_and(|name| self.open.remove(&name).is_some())
+        let Some(name) = oldest else { return false };
+        self.open.remove(&name).is_some()
     }
 
     /// Removes and returns all open files.
@@ -149,12 +150,14 @@ impl FileDir {
             return Ok(());
         }
         let mut flush = None;
-        if let Some(device) = os::file_system::flush_device(fd)?.filter(|_| !self.buffered)
+        if let Some(device) = os::file_system::flush_device(fd)?
+            && !self.buffered
             && let Some(superblock) = self.list()?.into_iter().rfind(|name| matches!(name, FileName::Epoch(_)))
         {
             let file = self.open(superblock, false)?;
-            flush = (rustix::fs::fstat(&file)?.st_dev == rustix::fs::fstat(fd)?.st_dev)
-                .then_some(DeviceFlush { device, file });
+            if rustix::fs::fstat(&file)?.st_dev == rustix::fs::fstat(fd)?.st_dev {
+                flush = Some(DeviceFlush { device, file });
+            }
         }
         self.shares_flushes.store(flush.is_some(), Ordering::Relaxed);
         if let Some(file) = self.files.lock().open.get_mut(&name).filter(|file| Arc::ptr_eq(&file.fd, fd)) {
@@ -167,7 +170,8 @@ impl FileDir {
     /// slot, it closes a file that is not in use, or waits.
     pub(super) fn with_descriptor<T>(&self, most: Duration, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
         os::standard_streams::reserve();
-        let (begun, mut result) = (clock::now(), open());
+        let begun = clock::now();
+        let mut result = open();
         if !result.as_ref().is_err_and(is_out_of_files) {
             self.reads.limits.over(Limit::Files);
             return result;

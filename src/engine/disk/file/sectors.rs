@@ -33,7 +33,10 @@ impl Sectors {
 impl FileDir {
     /// The storage stack below the file; `None` if the file does not support direct I/O in units of 512 bytes.
     fn stack_below(&self, fd: &OwnedFd) -> Option<StorageStack> {
-        (!self.buffered && os::file_system::direct_io(fd) == SMALL).then(|| StorageStack::below(fd, SMALL))
+        if self.buffered || os::file_system::direct_io(fd) != SMALL {
+            return None;
+        }
+        Some(StorageStack::below(fd, SMALL))
     }
 
     pub(super) fn lies_on_small_sectors(&self, fd: &OwnedFd) -> bool {
@@ -62,9 +65,10 @@ impl FileDir {
 
     /// Writes groups from the log buffer, durably.
     pub fn write_log(&self, fd: &OwnedFd, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        match self.splits_sector(offset, bytes.len()) {
-            true => self.write_sectors(fd, (offset, bytes), WriteMode::Durable, self.least_write(fd), Err),
-            false => write_whole(fd, bytes, offset, WriteMode::Durable),
+        if self.splits_sector(offset, bytes.len()) {
+            self.write_sectors(fd, (offset, bytes), WriteMode::Durable, self.least_write(fd), Err)
+        } else {
+            write_whole(fd, bytes, offset, WriteMode::Durable)
         }
     }
 

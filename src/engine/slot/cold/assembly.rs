@@ -157,8 +157,11 @@ impl CodedStripe {
             };
             self.header.encode_cell(slot, number, &self.dense, &mut expected);
             if *cell != expected {
-                let verifies = self.header.verifies(slot, number, cell);
-                (if verifies { &mut wrong.differing } else { &mut wrong.bad }).push(number);
+                if self.header.verifies(slot, number, cell) {
+                    wrong.differing.push(number);
+                } else {
+                    wrong.bad.push(number);
+                }
             }
         }
     }
@@ -249,7 +252,8 @@ impl StripeAssembly {
             // A cell may verify and still be wrong. So leave out each fragment in turn, until the digest matches.
             let read = Slot::ALL.into_iter().filter(|slot| self.fragment(*slot).is_some());
             let has_spare = read.clone().count() > header.code.data();
-            for left_out in [None].into_iter().chain(read.filter(|_| has_spare).map(Some)) {
+            let omissible = if has_spare { read.collect() } else { SlotSet::NONE };
+            for left_out in [None].into_iter().chain(omissible.iter().map(Some)) {
                 let solved = self.decode(&header, left_out)?;
                 if solved.rank() == (0, false) {
                     return Ok(solved);
@@ -261,7 +265,10 @@ impl StripeAssembly {
                 }
             }
         }
-        best.map_or_else(|| self.of_copies(may_encode), Ok)
+        match best {
+            Some(best) => Ok(best),
+            None => self.of_copies(may_encode),
+        }
     }
 
     /// The distinct fragment headers, the most frequent first. There are several only if an old directory was restored.
@@ -278,7 +285,7 @@ impl StripeAssembly {
     }
 
     fn decode(&self, header: &StripeHeader, left_out: Option<Slot>) -> io::Result<SolvedStripe> {
-        let fragments = Slot::ALL.map(|slot| self.fragment(slot).filter(|_| Some(slot) != left_out));
+        let fragments = Slot::ALL.map(|slot| if Some(slot) == left_out { None } else { self.fragment(slot) });
         let mut input = in_huge_pages(BUFFER)?;
         let lost = header.decode_all(&fragments, &mut input);
         let mut is_whole = header.is_of(&input);
@@ -311,16 +318,22 @@ impl StripeAssembly {
     fn of_copies(&mut self, may_encode: bool) -> io::Result<SolvedStripe> {
         let in_two_azs = |slots: SlotSet| slots.iter().map(Slot::az).min() < slots.iter().map(Slot::az).max();
         let is_agreed = self.groups.values().all(|(_, holders)| in_two_azs(*holders));
-        let input = self.copied.take().map_or_else(|| in_huge_pages(BUFFER), Ok)?;
+        let input = match self.copied.take() {
+            Some(copied) => copied,
+            None => in_huge_pages(BUFFER)?,
+        };
         let mut solved = self.solved(input);
-        match self.spec.code.filter(|_| may_encode && is_agreed && solved.is_complete()) {
-            Some(code) => {
-                let header = StripeHeader::of(self.spec.at, code, self.spec.geometry.seed(), &solved.input);
-                solved.coded = Some(CodedStripe::new(header, &solved.input, Vec::new())?);
-                self.groups.clear();
-            }
+        if let Some(code) = self.spec.code
+            && may_encode
+            && is_agreed
+            && solved.is_complete()
+        {
+            let header = StripeHeader::of(self.spec.at, code, self.spec.geometry.seed(), &solved.input);
+            solved.coded = Some(CodedStripe::new(header, &solved.input, Vec::new())?);
+            self.groups.clear();
+        } else {
             // Keep the groups, because more copies may be added.
-            None => self.copied.insert(in_huge_pages(BUFFER)?).copy_from_slice(&solved.input),
+            self.copied.insert(in_huge_pages(BUFFER)?).copy_from_slice(&solved.input);
         }
         Ok(solved)
     }

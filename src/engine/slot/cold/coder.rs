@@ -59,9 +59,10 @@ impl CodingTask {
                 if facts.gives_way {
                     spec.call_bytes = CALL_BESIDE_COMMITS;
                 }
-                let purpose = match facts.setting.goes_back() {
-                    true => SearchPurpose::ToCopies,
-                    false => SearchPurpose::ToFragments { is_intact: !facts.freed.touches(at, spec.end()) },
+                let purpose = if facts.setting.goes_back() {
+                    SearchPurpose::ToCopies
+                } else {
+                    SearchPurpose::ToFragments { is_intact: !facts.freed.touches(at, spec.end()) }
                 };
                 (at, CodingStage::Search(Box::new(StripeSearch::new(spec, purpose))))
             }
@@ -102,7 +103,7 @@ impl CodingTask {
                     SearchStep::NoFragments => None,
                 };
                 let goes_back = facts.setting.goes_back();
-                if let Some(slot) = SlotSet::ALL.minus(search.may_swap).iter().next().filter(|_| !goes_back) {
+                if !goes_back && let Some(slot) = SlotSet::ALL.minus(search.may_swap).iter().next() {
                     return TaskStep::OldSuperblock(slot);
                 }
                 let all = Gap { from: at, to: search.spec.end() };

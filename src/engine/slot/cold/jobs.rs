@@ -88,7 +88,10 @@ impl StripeJob {
                 let fragment = read_fragment(dir, &spec)?;
                 Ok(StripeAnswer::Fragment { has_header: into.lock().add_fragment(slot, fragment), may_swap })
             }
-            StripeJob::ReadCopy { spec, into } => read_copy(dir, slot, &spec, &into).map(|()| StripeAnswer::Done),
+            StripeJob::ReadCopy { spec, into } => {
+                read_copy(dir, slot, &spec, &into)?;
+                Ok(StripeAnswer::Done)
+            }
             StripeJob::Solve { of, fetched, may_encode } => {
                 let mut assembly = of.lock();
                 for group in fetched {
@@ -125,7 +128,10 @@ pub fn read_fragment(dir: &dyn SlotDir, spec: &StripeSpec) -> io::Result<Bytes> 
     }
     let len = len.next_multiple_of(spec.geometry.block()) as usize;
     let (name, offset) = FileName::fragment_of(spec.at, spec.geometry.pg_size);
-    dir.read_owned(name, offset, len).or_else(|_| read_or_empty(dir, name, offset, len).map(disk::owned))
+    match dir.read_owned(name, offset, len) {
+        Ok(bytes) => Ok(bytes),
+        Err(_) => read_or_empty(dir, name, offset, len).map(disk::owned),
+    }
 }
 
 /// Passes bytes from the disk, and not from a cache, to `f`. It reads around bad sectors, and a missing file is empty.
@@ -133,7 +139,10 @@ fn scan<T>(dir: &dyn SlotDir, (name, offset): (FileName, u64), len: usize, mut f
     let mut result = None;
     let scanned = dir.scan(name, offset, len, &mut |bytes| result = Some(f(bytes)));
     // No error is reported here: if the device is dead, the next write fails.
-    scanned.ok().and(result).unwrap_or_else(|| f(&read_or_empty(dir, name, offset, len).unwrap_or_default()))
+    match (scanned, result) {
+        (Ok(()), Some(result)) => result,
+        _ => f(&read_or_empty(dir, name, offset, len).unwrap_or_default()),
+    }
 }
 
 /// The first of `slots` whose file system cannot punch holes, which erasure coding needs. `None` if `wanted` is off.
@@ -215,9 +224,10 @@ fn write_cells(
     for piece in runs().flat_map(|run| run.chunks(spec.call_bytes / block_len)) {
         with_buffer(piece.len() * block_len, |buffer| {
             for (number, cell) in (piece[0] * per_block..).zip(buffer.as_chunks_mut().0) {
-                match coded.can_make(number) {
-                    true => coded.header.encode_cell(slot, number, &coded.dense, cell),
-                    false => cell.fill(0),
+                if coded.can_make(number) {
+                    coded.header.encode_cell(slot, number, &coded.dense, cell)
+                } else {
+                    cell.fill(0)
                 }
             }
             let at = offset + (piece[0] * block_len) as u64;
@@ -249,7 +259,7 @@ fn repair(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe, flush: bool) -> 
     let may_have_fragment = may_have_fragment(dir, slot, spec)?;
     let StripePlace { has_copy, fragment_bytes } = places::places(dir, spec.at, 1, pg_size)?[0];
     let pieces = stripe.pieces();
-    if let Some(coded) = stripe.coded.as_ref().filter(|_| may_have_fragment) {
+    if may_have_fragment && let Some(coded) = &stripe.coded {
         let wrong = wrong_cells(dir, slot, spec, coded);
         if !wrong.differing.is_empty() {
             return Ok(StripeAnswer::Differs);
@@ -273,7 +283,7 @@ fn repair(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe, flush: bool) -> 
     Ok(StripeAnswer::Repaired { bytes, has_copy: true })
 }
 
-/// K3: writes the fragment unless it verifies, flushes it, reads it back, and only then punches the copy.
+/// Writes the fragment unless it verifies, flushes it, reads it back, and only then punches the copy (K3).
 fn swap_to_fragment(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe) -> io::Result<StripeAnswer> {
     let spec = &stripe.spec;
     let pg_size = spec.geometry.pg_size;
@@ -329,11 +339,13 @@ fn swap_to_copy(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe) -> io::Res
     let pieces = stripe.pieces();
     unless_missing(dir.drain(FileName::segment_of(spec.at, pg_size).0))?;
     let written = frames::write(dir, &pieces, &spec.geometry, spec.epoch, false)?;
-    match has_whole_copy(dir, spec, &pieces) {
-        true => check_no_successor(dir, spec)?,
-        false if written == 0 => return Ok(StripeAnswer::Differs),
-        false => return Err(io::Error::other("a copy does not read back as it was written")),
+    if !has_whole_copy(dir, spec, &pieces) {
+        if written == 0 {
+            return Ok(StripeAnswer::Differs);
+        }
+        return Err(io::Error::other("a copy does not read back as it was written"));
     }
+    check_no_successor(dir, spec)?;
     let (name, offset) = FileName::fragment_of(spec.at, pg_size);
     dir.punch(name, offset, STRIPE)?;
     dir.flush(name)?;
@@ -343,14 +355,18 @@ fn swap_to_copy(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe) -> io::Res
 /// Fails if a successor has claimed the slot. The caller holds the [`EpochLock`], so a successor that claims later
 /// waits for this job.
 fn check_no_successor(dir: &dyn SlotDir, spec: &StripeSpec) -> io::Result<()> {
-    match superblock_io::highest_claim(dir)? > spec.epoch {
-        true => Err(io::Error::new(io::ErrorKind::Unsupported, "another process has claimed it")),
-        false => Ok(()),
+    if superblock_io::highest_claim(dir)? > spec.epoch {
+        Err(io::Error::new(io::ErrorKind::Unsupported, "another process has claimed it"))
+    } else {
+        Ok(())
     }
 }
 
 fn unless_missing(result: io::Result<()>) -> io::Result<()> {
-    result.or_else(|e| if e.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(e) })
+    match result {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
+    }
 }
 
 #[cfg(test)]

@@ -97,7 +97,9 @@ pub fn coded_ranges(dir: &dyn SlotDir, slot: Slot, end: Lsn, geometry: &Geometry
             continue;
         }
         fragments_left -= found.len().min(fragments_left);
-        found.into_iter().for_each(|(from, _)| coded.add(LogRange { from, to: from + STRIPE }));
+        for (from, _) in found {
+            coded.add(LogRange { from, to: from + STRIPE });
+        }
     }
     Ok(coded)
 }

@@ -70,10 +70,12 @@ impl StripeSearch {
         let needed = self.spec.code.map_or(SLOTS, |code| code.data());
         let has_too_few = self.with_header.len() < needed;
         let before_coding = matches!(self.purpose, SearchPurpose::ToFragments { .. });
-        let for_fragment = match self.asked_for_fragment == SlotSet::NONE && !before_coding {
-            true => self.in_order(able).take(needed).collect(),
-            false if has_too_few || self.solved.is_some() => able.minus(self.asked_for_fragment),
-            false => SlotSet::NONE,
+        let for_fragment = if self.asked_for_fragment == SlotSet::NONE && !before_coding {
+            self.in_order(able).take(needed).collect()
+        } else if has_too_few || self.solved.is_some() {
+            able.minus(self.asked_for_fragment)
+        } else {
+            SlotSet::NONE
         };
         let spec = self.spec.clone();
         let into = self.assembly.clone();
@@ -99,9 +101,10 @@ impl StripeSearch {
             self.solved = None;
             return SearchStep::Run(for_copy, StripeJob::ReadCopy { spec, into });
         }
-        let Some(slot) = self.in_order(able).next().filter(|_| self.solved.is_none()) else {
+        if self.solved.is_some() {
             return SearchStep::Found(self.solved.clone());
-        };
+        }
+        let Some(slot) = self.in_order(able).next() else { return SearchStep::Found(None) };
         let may_encode = self.purpose == SearchPurpose::ToFragments { is_intact: true };
         seeded_bug!(RepairCodes: may_encode = true);
         SearchStep::Run(

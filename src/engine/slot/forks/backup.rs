@@ -15,11 +15,17 @@ use std::sync::Arc;
 /// fork's writer then retains its log, and its lag is reported.
 pub(crate) fn inherit_note(azs: &mut Azs, geometry: &Geometry) {
     let id = geometry.log;
-    let Some(paths) = parent_of(&azs.paths).filter(|_| geometry.is_fork && !is_left_out(id)) else { return };
+    if !geometry.is_fork || is_left_out(id) {
+        return;
+    }
+    let Some(paths) = parent_of(&azs.paths) else { return };
     // Ignore errors here, because the open of the parent reports them.
     let open = || Azs::open(&Placement::from(paths), azs.allow_volatile, azs.allow_remote);
     let Ok(parent) = with_short_timeout(open) else { return };
-    let Some(note) = parent.backup.note.filter(|_| parent.backup.fence.is_none()) else { return };
+    if parent.backup.fence.is_some() {
+        return;
+    }
+    let Some(note) = parent.backup.note else { return };
     let bucket = name_of_fork(&note.bucket, parent_of(&parent.paths).is_some(), id);
     if azs.backup.note.as_ref().is_none_or(|own| own.bucket != bucket) {
         let told_us = created_us(id);

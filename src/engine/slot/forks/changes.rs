@@ -94,16 +94,20 @@ impl<'a> ForkChange<'a> {
         tree.check_owner(name, &pins.others)?;
         self.release_leftover()?;
         tree.delete(name, &pins.others)?;
-        let made = tree.make(name, name).map_err(ForkError::from).and_then(|()| {
-            let id = new.build(&tree.paths(name))?;
-            new.hold(id)
-        });
+        let made = self.build_and_pin(new);
         let is_refused = made.as_ref().is_err_and(|e| e.kind() != ErrorKind::OutcomeUnknown);
         if is_refused && self.pins().is_ok_and(|pins| pins.own.is_none()) {
             // Report the first error. The next creation or removal deletes anything that is left.
             let _ = tree.delete(name, &pins.others);
         }
         made
+    }
+
+    /// Makes the fork's directories and volume, and then has the parent pin its state.
+    fn build_and_pin(self, new: &mut dyn NewFork) -> Result<(), ForkError> {
+        self.tree.make(self.name, self.name)?;
+        let id = new.build(&self.tree.paths(self.name))?;
+        new.hold(id)
     }
 
     /// Refuses a creation while a disk is away. That disk may hold an earlier fork of this name, or the mark of its removal.
@@ -162,7 +166,10 @@ impl<'a> ForkChange<'a> {
         seeded_bug!(FilesBeforePin: tree.delete(name, &pins.others)?;);
         self.swap().announce_removal()?;
         match parent.release(id) {
-            Ok(()) => tree.delete(name, &pins.others).map(|_| Removed::All).map_err(ForkError::from),
+            Ok(()) => {
+                tree.delete(name, &pins.others)?;
+                Ok(Removed::All)
+            }
             Err(e) if is_given_up(&e) && tree.delete(name, &pins.others)? => Ok(Removed::Files),
             Err(e) => {
                 if is_unasked(&e) {
@@ -176,7 +183,11 @@ impl<'a> ForkChange<'a> {
 
     fn check_unused(self, pinned: Option<Uuid>) -> Result<(), ForkError> {
         let has_writer = !self.tree.existing(self.name)?.is_empty() && self.parent.has_writer(self.name)?;
-        if has_writer || pinned.map_or(Ok(false), |id| self.parent.is_used(id))? {
+        let is_in_use = match pinned {
+            Some(id) => has_writer || self.parent.is_used(id)?,
+            None => has_writer,
+        };
+        if is_in_use {
             return Err(ForkError::InUse(self.name.into()));
         }
         Ok(())
@@ -201,8 +212,11 @@ impl<'a> ForkChange<'a> {
         tree.unmark(name)?;
         new.inherit(old)?;
         let built = swap.make_new().map_err(ForkError::from).and_then(|azs| new.build(&azs));
-        // Report the first error. The fork's next writer deletes anything that is left.
-        let id = built.inspect_err(|_| drop(swap.delete_new()))?;
+        if built.is_err() {
+            // Report the first error. The fork's next writer deletes anything that is left.
+            let _ = swap.delete_new();
+        }
+        let id = built?;
         seeded_bug!(ResetInTwoSteps: self.parent.release(old)?;);
         seeded_bug!(RenameBeforePin: swap.finish()?;);
         let Err(e) = new.hold(id) else { return swap.finish().map_err(|e| unfinished(name, &e.into())) };

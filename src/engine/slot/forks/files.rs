@@ -68,6 +68,12 @@ impl dyn ForkFiles + '_ {
         self.kind(path).is_ok_and(|kind| kind == EntryKind::Link)
     }
 
+    /// The resolved target of a link. `None` if the path is not a link, or its target is missing.
+    pub fn link_target(&self, path: &Path) -> Option<PathBuf> {
+        let target = self.resolve(path).ok()?;
+        self.is_link(path).then_some(target)
+    }
+
     /// Whether the path is a directory, following links.
     pub fn is_dir(&self, path: &Path) -> bool {
         self.resolve(path).and_then(|real| self.kind(&real)).is_ok_and(|kind| kind == EntryKind::Directory)

@@ -23,7 +23,10 @@ fn first_found<T, E>(results: impl Iterator<Item = Result<Option<T>, E>>) -> Res
             Err(e) => failure = failure.or(Some(e)),
         }
     }
-    failure.map_or(Ok(None), Err)
+    match failure {
+        Some(e) => Err(e),
+        None => Ok(None),
+    }
 }
 
 fn is_absent(e: &io::Error) -> bool {

@@ -25,7 +25,7 @@ const NAMES_MAX: usize = 100;
 pub(super) fn make(tree: ForkTree<'_>, name: &str, own: &[PathBuf; 3]) -> Result<(), OpenError> {
     let files = tree.files;
     let former = tree.paths(name);
-    let moved_to = |slot: PathBuf| files.resolve(&slot).ok().filter(|_| files.is_link(&slot));
+    let moved_to = |slot: PathBuf| files.link_target(&slot);
     for slot in Slot::ALL {
         let link = slot_path(own, slot);
         let link_to = |target: &Path| files.make_link(target, &link, &own[slot.az()]).map_err(io_at(&link));
@@ -33,7 +33,8 @@ pub(super) fn make(tree: ForkTree<'_>, name: &str, own: &[PathBuf; 3]) -> Result
             let target = outer.join(INNER);
             link_to(&target)?;
             unless_missing(delete_slot(files, &target)).map_err(io_at(&target))?;
-            files.make_dir(&target, &outer).and_then(|()| files.sync_dir(&outer)).map_err(io_at(&target))?;
+            files.make_dir(&target, &outer).map_err(io_at(&target))?;
+            files.sync_dir(&outer).map_err(io_at(&target))?;
         } else if let Some(of_parent) = moved_to(slot_path(tree.azs, slot)) {
             let target = free_place(files, &of_parent.join(FORKS), name)?;
             link_to(&target)?;
@@ -68,7 +69,8 @@ pub(super) fn move_up(files: &dyn ForkFiles, az: &Path) -> Result<(), OpenError>
         let next = link.with_extension("new");
         unless_missing(files.remove_file(&next)).map_err(io_at(&next))?;
         files.make_link(outer, &next, az).map_err(io_at(&next))?;
-        files.rename(&next, &link).and_then(|()| files.sync_dir(az)).map_err(io_at(&link))?;
+        files.rename(&next, &link).map_err(io_at(&link))?;
+        files.sync_dir(az).map_err(io_at(&link))?;
         files.remove_dir(&inner).map_err(io_at(&inner))?;
     }
     Ok(())
@@ -84,8 +86,8 @@ fn move_files(files: &dyn ForkFiles, inner: &Path, outer: &Path) -> Result<(), O
     let mut names = files.names(inner).map_err(io_at(inner))?;
     names.sort_by_key(|name| !matches!(FileName::parse(name), Some(FileName::Epoch(_))));
     for name in names {
-        let moved = files.rename(&inner.join(&name), &outer.join(&name));
-        moved.and_then(|()| files.sync_dir(outer)).map_err(io_at(outer))?;
+        files.rename(&inner.join(&name), &outer.join(&name)).map_err(io_at(outer))?;
+        files.sync_dir(outer).map_err(io_at(outer))?;
     }
     files.sync_dir(inner).map_err(io_at(inner))
 }

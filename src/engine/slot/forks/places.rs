@@ -91,7 +91,8 @@ impl DirectoryLocks {
         try_lock: fn(&File) -> Result<(), TryLockError>,
         most: Duration,
     ) -> Result<DirectoryLocks, OpenError> {
-        let (mut locks, begun) = (DirectoryLocks::none(), clock::now());
+        let mut locks = DirectoryLocks::none();
+        let begun = clock::now();
         for az in parent.into_iter().flatten() {
             let directory = File::open(az).map_err(io_at(az))?;
             while let Err(e) = try_lock(&directory) {
@@ -115,7 +116,9 @@ impl Drop for DirectoryLocks {
         if self.process != std::process::id() {
             return;
         }
-        self.uses.drain(..).for_each(NumberLock::release);
+        for lock in self.uses.drain(..) {
+            lock.release();
+        }
         for directory in &self.directories {
             // An error is ignored, because closing the directory also unlocks it.
             let _ = directory.unlock();
@@ -171,9 +174,8 @@ pub(crate) fn make_in(parent: &Path, own: &Path) -> Result<(), OpenError> {
 
 /// Creates the directory that a fork lacks in one AZ of its parent, because that disk was replaced.
 pub(crate) fn make_missing(fork: &Placement) {
-    let Some((own, parent)) = az_paths(fork).ok().and_then(|own| parent_of(&own).map(|parent| (own, parent))) else {
-        return;
-    };
+    let Ok(own) = az_paths(fork) else { return };
+    let Some(parent) = parent_of(&own) else { return };
     let (exists, _) = each_az(own.each_ref().map(Some), Path::is_dir);
     let Some(az) = exists.iter().position(|exists| *exists == Some(false)) else { return };
     // An AZ without the parent's slots may be a mount point whose disk is not mounted.

@@ -66,13 +66,12 @@ impl ForkTree<'_> {
         for az in self.in_reach() {
             let forks = az.join(FORKS);
             if !self.files.is_dir(&forks) {
-                self.files.make_dir(&forks, az).and_then(|()| self.files.sync_dir(az)).map_err(io_at(&forks))?;
+                self.files.make_dir(&forks, az).map_err(io_at(&forks))?;
+                self.files.sync_dir(az).map_err(io_at(&forks))?;
             }
             if !self.files.exists(&forks.join(&mark)) {
-                self.files
-                    .make_file(&forks, &mark)
-                    .and_then(|()| self.files.sync_dir(&forks))
-                    .map_err(io_at(&forks))?;
+                self.files.make_file(&forks, &mark).map_err(io_at(&forks))?;
+                self.files.sync_dir(&forks).map_err(io_at(&forks))?;
             }
         }
         Ok(())
@@ -106,19 +105,28 @@ impl ForkTree<'_> {
         for (name, directory) in self.superseded()? {
             self.delete_superseded(&name, &directory)?;
         }
-        self.partly_removed()?.iter().try_for_each(|name| self.delete(name, &[]).map(drop))
+        for name in &self.partly_removed()? {
+            self.delete(name, &[])?;
+        }
+        Ok(())
     }
 }
 
 pub(super) fn sync_above(files: &dyn ForkFiles, path: &Path) -> Result<(), OpenError> {
-    path.parent().map_or(Ok(()), |above| files.sync_dir(above).map_err(io_at(above)))
+    let Some(above) = path.parent() else { return Ok(()) };
+    files.sync_dir(above).map_err(io_at(above))
 }
 
 /// Deletes the AZs of one fork. Its moved slots go first, while the other slots still show the fork's identity.
 pub(super) fn delete_directories(files: &dyn ForkFiles, directories: &[PathBuf]) -> Result<(), OpenError> {
     let fork = identity::of_fork(files, directories)?.filter(|found| found.is_fork);
-    directories.iter().try_for_each(|own| delete_moved_slots(files, own, fork))?;
-    directories.iter().try_for_each(|own| unless_missing(files.remove_tree(own)).map(drop).map_err(io_at(own)))
+    for own in directories {
+        delete_moved_slots(files, own, fork)?;
+    }
+    for own in directories {
+        unless_missing(files.remove_tree(own)).map(drop).map_err(io_at(own))?;
+    }
+    Ok(())
 }
 
 /// Deletes the slots to which the links in a fork's AZ lead, unless another volume lies there now.
@@ -126,7 +134,7 @@ fn delete_moved_slots(files: &dyn ForkFiles, own: &Path, fork: Option<Geometry>)
     let names = unless_missing(files.names(own)).map_err(io_at(own))?.unwrap_or_default();
     for link in names.iter().filter(|name| name.starts_with("slot-")).map(|name| own.join(name)) {
         // A link without a target leads to a disk that is lost, or not mounted.
-        let Some(target) = files.resolve(&link).ok().filter(|_| files.is_link(&link)) else { continue };
+        let Some(target) = files.link_target(&link) else { continue };
         let is_own = match identity::of_slot(files, &target) {
             Ok(Some(found)) => Some(found) == fork,
             // A current slot may be blank, but an old link `slot-<s>.replaced-<n>` may lead to anything.
@@ -147,10 +155,16 @@ pub(super) fn delete_slot(files: &dyn ForkFiles, slot: &Path) -> io::Result<()> 
     let mut names = files.names(slot)?;
     names.retain(|name| FileName::parse(name).is_some() || name.trim_end_matches(".new") == SETTINGS);
     names.sort_by_key(|name| matches!(FileName::parse(name), Some(FileName::Epoch(_))));
-    names.iter().try_for_each(|name| files.remove_file(&slot.join(name)))?;
+    for name in &names {
+        files.remove_file(&slot.join(name))?;
+    }
     files.sync_dir(slot)?;
     // The directories stay if they have other files, or if this account may not delete them.
-    let forks = slot.parent().filter(|above| above.ends_with(FORKS));
-    [slot].into_iter().chain(forks).for_each(|directory| drop(files.remove_dir(directory)));
+    let _ = files.remove_dir(slot);
+    if let Some(forks) = slot.parent()
+        && forks.ends_with(FORKS)
+    {
+        let _ = files.remove_dir(forks);
+    }
     Ok(())
 }

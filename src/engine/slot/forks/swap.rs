@@ -42,7 +42,8 @@ pub(crate) fn pending(at: &Placement) -> Option<(Placement, String)> {
     let name = own[0].file_name()?.to_str().filter(|name| is_fork_name(name))?;
     let entries = [NEW, OLD].map(|prefix| format!("{prefix}{name}"));
     let has_one = move |az: &Path| entries.iter().any(|entry| az.join(FORKS).join(entry).exists());
-    each_az(parent.each_ref().map(Some), has_one).0.contains(&Some(true)).then(|| (parent.into(), name.into()))
+    let (answers, _) = each_az(parent.each_ref().map(Some), has_one);
+    answers.contains(&Some(true)).then(|| (parent.into(), name.into()))
 }
 
 /// Gains a little space on a full disk, by emptying the reserves in one AZ. They hold no data.
@@ -96,12 +97,16 @@ impl ForkSwap<'_> {
             // up.
             for az in own.ancestors().step_by(2).take(2) {
                 if matches!(made, Err(OpenError::OutOfSpace(_))) {
-                    made = give_up_reserves(files, az).and_then(|()| make());
+                    made = give_up_reserves(files, az);
+                    if made.is_ok() {
+                        made = make();
+                    }
                 }
             }
             match made {
                 Err(OpenError::Io { source, .. }) if source.kind() == io::ErrorKind::AlreadyExists => (),
-                made => made.and_then(|()| sync_above(files, &new))?,
+                Err(e) => return Err(e),
+                Ok(()) => sync_above(files, &new)?,
             }
         }
         Ok(())
@@ -148,7 +153,8 @@ impl ForkSwap<'_> {
         if !self.existing(OLD)?.is_empty() {
             return Ok(true);
         }
-        self.new_identity()?.map_or(Ok(false), |id| self.is_current(id))
+        let Some(id) = self.new_identity()? else { return Ok(false) };
+        self.is_current(id)
     }
 
     /// Refuses a reset while a disk is away, because that disk would keep the old fork.
@@ -220,7 +226,9 @@ impl ForkSwap<'_> {
     /// Deletes what is left of the old fork after the renames.
     pub(super) fn delete_old(self) -> Result<(), OpenError> {
         let files = self.tree.files;
-        self.existing(CURRENT)?.iter().try_for_each(|az| links::move_up(files, az))?;
+        for az in &self.existing(CURRENT)? {
+            links::move_up(files, az)?;
+        }
         // Remove the old fork's links first, because they lead to the new fork's slots after `move_up`.
         for link in self.existing(OLD)?.iter().flat_map(|az| slots_in(az)).filter(|slot| files.is_link(slot)) {
             files.remove_file(&link).map_err(io_at(&link))?;
@@ -237,6 +245,9 @@ impl ForkSwap<'_> {
     fn delete(self, prefix: &str) -> Result<(), OpenError> {
         let directories = self.existing(prefix)?;
         delete_directories(self.tree.files, &directories)?;
-        directories.iter().try_for_each(|own| sync_above(self.tree.files, own))
+        for own in &directories {
+            sync_above(self.tree.files, own)?;
+        }
+        Ok(())
     }
 }

@@ -88,7 +88,9 @@ impl<'a> ForkTree<'a> {
     }
 
     fn make_in_reach(self, entry: &str, name: &str) -> Result<(), OpenError> {
-        self.in_reach().try_for_each(|az| make_in(self.files, az, &az.join(FORKS).join(entry)))?;
+        for az in self.in_reach() {
+            make_in(self.files, az, &az.join(FORKS).join(entry))?;
+        }
         links::make(self, name, &self.paths(entry))
     }
 
@@ -154,7 +156,8 @@ impl<'a> ForkTree<'a> {
         let (marked, unmarked) = self.by_mark(name)?;
         let [missed] = &unmarked[..] else { return Ok(None) };
         let is_copied = identity::of_fork(self.files, &marked)?.is_some_and(|found| found.log == id);
-        Ok((is_copied && identity::has_only_other_forks(self.files, missed, id)?).then(|| missed.clone()))
+        let is_superseded = is_copied && identity::has_only_other_forks(self.files, missed, id)?;
+        Ok(is_superseded.then(|| missed.clone()))
     }
 
     /// Finds the directories of removed forks whose names newer forks have taken (see `superseded_by`). Both AZs with
@@ -206,7 +209,8 @@ pub(super) fn make_in(files: &dyn ForkFiles, az: &Path, own: &Path) -> Result<()
     let forks = az.join(FORKS);
     let make = |directory: &Path, above: &Path| match files.make_dir(directory, above) {
         Err(e) if e.kind() == io::ErrorKind::AlreadyExists => Ok(false),
-        made => made.map(|()| true).map_err(io_at(directory)),
+        Err(e) => Err(io_at(directory)(e)),
+        Ok(()) => Ok(true),
     };
     make(&forks, az)?;
     files.sync_dir(az).map_err(io_at(az))?;

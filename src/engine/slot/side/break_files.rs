@@ -58,7 +58,11 @@ impl SideFile for BreakFiles {
     /// Stores the breaks in one directory, but never lowers a number.
     fn store(&self, dir: &dyn SideDir, breaks: &Breaks) -> io::Result<()> {
         for ((prefix, old), new) in self.prefixes().into_iter().zip(self.list(dir)?).zip(*breaks) {
-            let Some(name) = new.filter(|_| new > old).map(|number| format!("{prefix}{number}")) else { continue };
+            let Some(number) = new else { continue };
+            if new <= old {
+                continue;
+            }
+            let name = format!("{prefix}{number}");
             match old {
                 Some(old) => dir.rename(&format!("{prefix}{old}"), &name)?,
                 None => dir.write(&name, &[], Access::Mode(self.mode), WriteMode::New)?,

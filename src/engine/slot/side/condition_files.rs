@@ -113,7 +113,8 @@ impl SideFile for ConditionFile {
     }
 
     fn choose(&self, copies: &[SideCopy<Recorded>]) -> Option<Recorded> {
-        in_half(copies).filter(|_| !copies.iter().filter_map(SideCopy::good).any(|copy| copy.is_locked)).cloned()
+        let is_locked = copies.iter().filter_map(SideCopy::good).any(|copy| copy.is_locked);
+        if is_locked { None } else { in_half(copies).cloned() }
     }
 }
 
@@ -153,8 +154,12 @@ pub(super) fn fill(from: &SideDirs, to: &SideDirs, mode: u32) -> Result<(), Side
     for (file, copies) in files.iter().zip(copies_of(from, &files)) {
         let lacking = to.only(|az| matches!(copies[az], SideCopy::Absent));
         // Do not copy the file of a stopped process, because only that process may write it.
-        let holds = file.choose(&copies).filter(|recorded| !recorded.is_of_process && lacking.count() > 0);
-        holds.map_or(Ok(()), |recorded| file.write(&lacking, recorded))?;
+        if let Some(recorded) = file.choose(&copies)
+            && !recorded.is_of_process
+            && lacking.count() > 0
+        {
+            file.write(&lacking, recorded)?;
+        }
     }
     Ok(())
 }
@@ -175,7 +180,13 @@ pub(crate) fn set(azs: &Azs, kind: ConditionKind, cause: Option<String>) -> Resu
 #[cfg(feature = "backup")]
 pub(crate) fn clear(azs: &Azs) -> Result<(), OpenError> {
     let names = KEPT.map(|kind| ConditionFile { kind, mode: azs.file_mode }.name());
-    Ok(azs.side_dirs().change(move |dir| names.iter().try_for_each(|name| dir.remove(name))).map(drop)?)
+    azs.side_dirs().change(move |dir| {
+        for name in &names {
+            dir.remove(name)?;
+        }
+        Ok(())
+    })?;
+    Ok(())
 }
 
 /// A condition that is written in advance, and takes effect when this value is dropped or its process dies. It does not

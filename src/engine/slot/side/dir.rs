@@ -107,7 +107,8 @@ impl DiskDir {
     }
 
     fn check_no_successor(&self) -> io::Result<()> {
-        self.writer.as_ref().map_or(Ok(()), |check| check.run(&self.path))
+        let Some(check) = &self.writer else { return Ok(()) };
+        check.run(&self.path)
     }
 
     /// Overwrites a file that a replaced writer may be about to overwrite, too.
@@ -117,7 +118,7 @@ impl DiskDir {
     fn overwrite_or_replace(&self, name: &str, bytes: &[u8], access: Access) -> io::Result<()> {
         let (file, _) = self.open_to_write(name, access, WriteMode::Unflushed)?;
         // On a file system without locks, the check for a successor is the only protection.
-        let is_shared = os::lock::share(&file).and_then(|()| os::lock::is_only_sharer(&file)).is_ok_and(|alone| !alone);
+        let is_shared = os::lock::share(&file).is_ok() && matches!(os::lock::is_only_sharer(&file), Ok(false));
         self.check_no_successor()?;
         if !is_shared {
             return self.overwrite(&file, bytes, file.metadata()?.len() == 0);
@@ -153,7 +154,8 @@ impl DiskDir {
         self.unlink(name)?;
         let Err(replaced) = self.check_no_successor() else { return Ok(()) };
         self.open_to_write(name, Access::Mode(mode), WriteMode::InPlace)?;
-        self.flush().and(Err(replaced))
+        self.flush()?;
+        Err(replaced)
     }
 
     fn unlink(&self, name: &str) -> io::Result<()> {
@@ -210,7 +212,8 @@ impl DiskDir {
     fn has(&self, name: &str) -> io::Result<bool> {
         match rustix::fs::statat(&self.directory, name, AtFlags::SYMLINK_NOFOLLOW) {
             Err(Errno::NOENT) => Ok(false),
-            found => Ok(found.map(|_| true)?),
+            Err(e) => Err(e.into()),
+            Ok(_) => Ok(true),
         }
     }
 }

@@ -103,7 +103,12 @@ impl SideDirs {
 
     /// A set with only the directories whose index `is_kept` accepts.
     pub fn only(&self, is_kept: impl Fn(usize) -> bool) -> SideDirs {
-        let places = self.places.iter().enumerate().map(|(i, place)| place.clone().filter(|_| is_kept(i))).collect();
+        let mut places = self.places.clone();
+        for (i, place) in places.iter_mut().enumerate() {
+            if place.is_some() && !is_kept(i) {
+                *place = None;
+            }
+        }
         SideDirs { places, writer: self.writer.clone(), ..*self }
     }
 
@@ -145,10 +150,12 @@ impl SideDirs {
         change: impl Fn(&Arc<dyn SideDir>) -> io::Result<T> + Send + Sync + 'static,
     ) -> Result<Vec<Option<T>>, SideError> {
         let needs_slots = self.needs_slots;
-        let answers = self.each(move |dir| match needs_slots && !dir.has_slots() {
-            true => Err(io::ErrorKind::NotFound.into()),
-            false => change(dir),
-        });
+        let answers =
+            self.each(
+                move |dir| {
+                    if needs_slots && !dir.has_slots() { Err(io::ErrorKind::NotFound.into()) } else { change(dir) }
+                },
+            );
         if answers.iter().flatten().count() >= self.needed {
             return Ok(answers.into_iter().map(Result::ok).collect());
         }
@@ -167,7 +174,10 @@ impl SideDirs {
         &self,
         change: impl Fn(&dyn SideDir) -> io::Result<()> + Send + Sync + 'static,
     ) -> Result<SideDirs, SideError> {
-        let changed = self.change(move |dir| change(&**dir).map(|()| Place::Open(dir.clone())))?;
+        let changed = self.change(move |dir| {
+            change(&**dir)?;
+            Ok(Place::Open(dir.clone()))
+        })?;
         Ok(SideDirs { places: changed, writer: self.writer.clone(), ..*self })
     }
 }

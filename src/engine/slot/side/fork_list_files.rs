@@ -54,9 +54,13 @@ impl SideFile for ForkListFiles {
     fn store(&self, dir: &dyn SideDir, forks: &ForkSet) -> io::Result<()> {
         let (old, has_marker) = list(dir)?;
         let file = |(id, name): &(Uuid, String)| format!("{HAS_FORK}{name}-{id}");
-        old.difference(forks).try_for_each(|fork| dir.remove(&file(fork)))?;
+        for fork in old.difference(forks) {
+            dir.remove(&file(fork))?;
+        }
         let access = Access::Mode(self.mode);
-        forks.difference(&old).try_for_each(|fork| dir.write(&file(fork), &[], access, WriteMode::InPlace))?;
+        for fork in forks.difference(&old) {
+            dir.write(&file(fork), &[], access, WriteMode::InPlace)?;
+        }
         if has_marker { Ok(()) } else { dir.write(MARKER, &[], access, WriteMode::InPlace) }
     }
 

@@ -34,8 +34,13 @@ impl SideFile for LeftOutFiles {
     fn store(&self, dir: &dyn SideDir, forks: &Self::Value) -> io::Result<()> {
         let old = list(dir)?;
         let name = |id: &Uuid| format!("{LEFT_OUT}{id}");
-        old.difference(forks).try_for_each(|id| dir.remove(&name(id)))?;
-        forks.difference(&old).try_for_each(|id| dir.write(&name(id), &[], Access::Mode(self.mode), WriteMode::New))
+        for id in old.difference(forks) {
+            dir.remove(&name(id))?;
+        }
+        for id in forks.difference(&old) {
+            dir.write(&name(id), &[], Access::Mode(self.mode), WriteMode::New)?;
+        }
+        Ok(())
     }
 
     fn choose(&self, copies: &[SideCopy<Self::Value>]) -> Option<Self::Value> {

@@ -65,7 +65,7 @@ impl<T> SideCopy<T> {
 fn in_half<T>(copies: &[SideCopy<T>]) -> Option<&T> {
     let answers = copies.iter().filter(|copy| !copy.is_away()).count();
     let good = || copies.iter().filter_map(SideCopy::good);
-    good().next().filter(|_| 2 * good().count() >= answers)
+    if 2 * good().count() >= answers { good().next() } else { None }
 }
 
 /// One kind of side file. An implementation defines its format and how to choose among its copies.
@@ -105,16 +105,19 @@ pub(crate) trait SideFile: Clone + Send + Sync + 'static {
     fn fill(&self, from: &SideDirs, to: &SideDirs) -> Result<(), SideError> {
         let Some(value) = self.read(from) else { return Ok(()) };
         let file = self.clone();
-        let filled = to.change(move |dir| match file.is_lacking(&file.load(&**dir), &value) {
-            true => file.store(&**dir, &value),
-            false => Ok(()),
-        });
+        let filled =
+            to.change(
+                move |dir| {
+                    if file.is_lacking(&file.load(&**dir), &value) { file.store(&**dir, &value) } else { Ok(()) }
+                },
+            );
         filled.map(drop)
     }
 
     /// Copies this side file from a directory to the directory that replaces it.
     fn carry_over(&self, old: &dyn SideDir, new: &dyn SideDir) -> io::Result<()> {
-        self.load(old).good().map_or(Ok(()), |value| self.store(new, value))
+        let SideCopy::Good(value) = self.load(old) else { return Ok(()) };
+        self.store(new, &value)
     }
 }
 

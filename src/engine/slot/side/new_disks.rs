@@ -54,9 +54,14 @@ pub(crate) fn carry_over(old: &Path, new: &Path, volume: Uuid, mode: u32) -> io:
     // If the old disk has failed, there is nothing to copy.
     let Ok(old) = DiskDir::open(old) else { return Ok(()) };
     let new = DiskDir::open(new)?;
-    NoteFile::both(mode).iter().try_for_each(|file| file.carry_over(&old, &new))?;
+    for file in NoteFile::both(mode) {
+        file.carry_over(&old, &new)?;
+    }
     BreakFiles { volume, mode }.carry_over(&old, &new)?;
     LeftOutFiles { mode }.carry_over(&old, &new)?;
     ForkListFiles { mode }.carry_over(&old, &new)?;
-    ConditionFile::all(mode).iter().try_for_each(|file| file.carry_over(&old, &new))
+    for file in ConditionFile::all(mode) {
+        file.carry_over(&old, &new)?;
+    }
+    Ok(())
 }

@@ -66,7 +66,7 @@ impl SideFile for SettingsFile {
 pub(crate) fn agreed(copies: &[SettingsCopy]) -> Option<&SettingsCopy> {
     let present: Vec<&SettingsCopy> = copies.iter().filter(|copy| !copy.is_away()).collect();
     let is_agreed = present.len() >= READ_MIN && present.iter().all(|copy| *copy == present[0]);
-    is_agreed.then(|| present[0]).filter(|copy| **copy != SideCopy::Damaged)
+    if is_agreed && *present[0] != SideCopy::Damaged { Some(present[0]) } else { None }
 }
 
 impl SettingsFile {

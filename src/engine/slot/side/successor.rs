@@ -40,7 +40,11 @@ impl SuccessorCheck {
                 Ok(claim) => has_own_claim |= claim == own,
                 // Assume that a slot which cannot be read has no successor's claim, unless this writer has closed its
                 // files.
-                Err(_) => dir.on_files().map_or(Ok(()), |files| files.check_not_closed())?,
+                Err(_) => {
+                    if let Some(files) = dir.on_files() {
+                        files.check_not_closed()?;
+                    }
+                }
             }
         }
         // A successor that has dropped this epoch from its history looks like a diverged slot (I64). So a higher claim is
