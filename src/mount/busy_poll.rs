@@ -11,10 +11,10 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 /// The longest time that a thread stays awake for the next request.
-const AWAKE_MAX: Duration = Duration::from_micros(100);
-/// After this many waits in a row that were in vain, a thread waits only after one answer in [`RARELY`].
+const POLL_TIMEOUT: Duration = Duration::from_micros(100);
+/// After this many waits in a row that were in vain, a thread waits only after one answer in [`ANSWERS_PER_RETRY`].
 const MISSES_MAX: u32 = 4;
-const RARELY: u32 = 32;
+const ANSWERS_PER_RETRY: u32 = 32;
 
 /// Lets threads wait for the next request without going to sleep.
 #[derive(Default)]
@@ -32,17 +32,17 @@ struct Misses(u32);
 impl Misses {
     /// Counts an answer, and calls `wait` if that is worth it. `wait` returns whether a request came.
     fn after_answer(&mut self, wait: impl FnOnce() -> bool) {
-        let is_worth_it = self.0 < MISSES_MAX || self.0.is_multiple_of(RARELY);
-        self.0 = if is_worth_it && wait() { 0 } else { self.0.wrapping_add(1) };
+        let should_poll = self.0 < MISSES_MAX || self.0.is_multiple_of(ANSWERS_PER_RETRY);
+        self.0 = if should_poll && wait() { 0 } else { self.0.wrapping_add(1) };
     }
 }
 
 impl BusyPoll {
-    /// Returns when there is a request, or after [`AWAKE_MAX`]. Returns at once if another thread waits.
+    /// Returns when there is a request, or after [`POLL_TIMEOUT`]. Returns at once if another thread waits.
     pub fn after_answer(&self) {
         let (Some(device), Some(mut misses)) = (self.device.get(), self.misses.try_lock()) else { return };
         misses.after_answer(|| {
-            let end = clock::now() + AWAKE_MAX;
+            let end = clock::now() + POLL_TIMEOUT;
             // An error shows again when the request is read.
             while poll(&mut [PollFd::new(device, PollFlags::IN)], Some(&Timespec::default())) == Ok(0) {
                 if clock::now() >= end {
@@ -73,7 +73,7 @@ mod tests {
             waits
         };
         assert_eq!(waits_in(100, true), 100);
-        assert_eq!(waits_in(10 * RARELY, false), MISSES_MAX + 9);
+        assert_eq!(waits_in(10 * ANSWERS_PER_RETRY, false), MISSES_MAX + 9);
         assert_eq!(waits_in(100, true), 100);
     }
 }

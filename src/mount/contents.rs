@@ -50,7 +50,7 @@ impl FileSystem {
         let left = len_after(&queued, number, file.map().len()).saturating_sub(offset);
         let mut bytes = vec![0; left.min(len as u64) as usize];
         let volume = self.store.volume();
-        let ahead = self.sequences.after(number, offset..offset + bytes.len() as u64, volume.page_size() as u64);
+        let ahead = self.read_ahead.after(number, offset..offset + bytes.len() as u64, volume.page_size() as u64);
         // The simulator knows no threads.
         if !volume.is_driven() {
             file.start_prefetch(ahead);
@@ -62,7 +62,7 @@ impl FileSystem {
             file.read_at(offset, &mut bytes)?;
         }
         for write in &queued {
-            write.lay_over(offset, &mut bytes);
+            write.copy_into(offset, &mut bytes);
         }
         Ok(bytes)
     }
@@ -70,7 +70,7 @@ impl FileSystem {
     /// Appends one commit behind the queue.
     fn change(&self, number: u64, change: FileChange<'_>) -> Result<(), CallError> {
         let changes = [(number, change)];
-        let commit = self.behind_queue(|| self.raw.append(&changes))?;
+        let commit = self.after_queue(|| self.raw.append(&changes))?;
         self.send_if_due(&commit);
         Ok(())
     }

@@ -106,7 +106,7 @@ impl MountNotices {
         MountNotices { notify: Box::new(notify), last: Default::default() }
     }
 
-    pub fn tell(&self, notice: Notice) {
+    pub fn report(&self, notice: Notice) {
         let [calls, queue, parts] = &self.last;
         let mut last = match notice {
             Notice::Failed(_) => calls.lock(),

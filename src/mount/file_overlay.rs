@@ -46,16 +46,16 @@ impl FileOverlay {
     pub fn list(&self, from: Name<'_>, mut each: impl FnMut(&str, Inode) -> bool) -> Result<(), CallError> {
         let Some(tree) = self.temporary.get() else { return self.stored.list(from, each) };
         let mut next = tree.next(from.0, Bound::Included(from.1));
-        let mut goes_on = true;
+        let mut should_continue = true;
         let mut list_up_to = |stored: Option<(&str, Inode)>| {
             while let Some((name, inode)) =
-                next.take_if(|(name, _)| goes_on && stored.is_none_or(|(end, _)| name.as_str() < end))
+                next.take_if(|(name, _)| should_continue && stored.is_none_or(|(end, _)| name.as_str() < end))
             {
-                goes_on = each(&name, inode);
+                should_continue = each(&name, inode);
                 next = tree.next(from.0, Bound::Excluded(&name));
             }
-            goes_on = goes_on && stored.is_some_and(|(name, inode)| each(name, inode));
-            goes_on
+            should_continue = should_continue && stored.is_some_and(|(name, inode)| each(name, inode));
+            should_continue
         };
         self.stored.list(from, |name, inode| list_up_to(Some((name, inode))))?;
         list_up_to(None);

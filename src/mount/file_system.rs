@@ -29,7 +29,7 @@ pub(crate) struct FileSystem {
     pub(super) raw: RawFiles,
     pub(super) quota: Quota,
     pub(super) queue: WriteQueue,
-    pub(super) sequences: ReadAhead,
+    pub(super) read_ahead: ReadAhead,
     pub(crate) redo_logs: RedoLogs,
     /// As they are stored: without queued writes, and without the times in `written`.
     inodes: LookupCache<Inode>,
@@ -39,7 +39,7 @@ pub(crate) struct FileSystem {
     /// The address up to which writes to the disks have been started.
     pub(super) sent: AtomicU64,
     /// Owner and times of files that no mount has given attributes.
-    plain: Attributes,
+    default_attributes: Attributes,
     /// The bits that the modes of such files lack.
     pub(super) umask: AtomicU32,
 }
@@ -77,19 +77,19 @@ impl FileSystem {
         }
         let uid = rustix::process::geteuid().as_raw();
         let gid = rustix::process::getegid().as_raw();
-        let plain = Attributes::of(([0, uid, gid, 1, 0], [nanos(store.volume().now()); 3]));
+        let default_attributes = Attributes::of(([0, uid, gid, 1, 0], [nanos(store.volume().now()); 3]));
         let files = FileSystem {
             store: store.clone(),
             raw,
             quota,
             queue: WriteQueue::default(),
-            sequences: ReadAhead::default(),
+            read_ahead: ReadAhead::default(),
             redo_logs: RedoLogs::default(),
             inodes: LookupCache::new(),
             block_maps: LookupCache::new(),
             written: Mutex::default(),
             sent: AtomicU64::new(0),
-            plain,
+            default_attributes,
             umask: AtomicU32::new(0),
         };
         let (orphans, _) = store.update(|txn| {
@@ -132,7 +132,7 @@ impl FileSystem {
                 }
             })
         };
-        let done = self.behind_queue(|| self.store.update(|txn| transaction(txn)));
+        let done = self.after_queue(|| self.store.update(|txn| transaction(txn)));
         match (done, refused) {
             (Ok((result, _)), _) => Ok(result),
             (Err(_), Some(errno)) => Err(CallError::Refused(errno)),
@@ -152,8 +152,8 @@ impl FileSystem {
     fn complete(&self, number: u64, stored: StoredInode) -> Inode {
         let mode = if stored.len.is_some() && number != TOP { libc::S_IFREG | 0o644 } else { libc::S_IFDIR | 0o755 };
         let umask = if number == TOP { 0 } else { self.umask.load(Ordering::Relaxed) };
-        let plain = Attributes { mode: mode & !umask, ..self.plain };
-        Inode { number, len: stored.len.unwrap_or(0), attributes: stored.attributes.unwrap_or(plain) }
+        let default_attributes = Attributes { mode: mode & !umask, ..self.default_attributes };
+        Inode { number, len: stored.len.unwrap_or(0), attributes: stored.attributes.unwrap_or(default_attributes) }
     }
 
     /// Gives a stored inode the time of its last write, and the length that queued writes give it.
@@ -179,7 +179,7 @@ impl FileSystem {
 
     /// The kernel forgets a file's length with each write, so a program that appends may ask as often.
     pub fn stat(&self, number: u64) -> Result<Inode, CallError> {
-        let (state, queued_len) = self.queue.len_behind(self.store.volume(), number);
+        let (state, queued_len) = self.queue.queued_len(self.store.volume(), number);
         if let Some(inode) = self.inodes.get(number, state) {
             self.check_running()?;
             return Ok(self.after_writes(inode, queued_len));

@@ -35,7 +35,7 @@ const TTL: Duration = Duration::from_secs(1);
 /// The file system as the kernel sees it.
 pub(super) struct Fuse {
     files: Arc<FileOverlay>,
-    linger: Arc<BusyPoll>,
+    busy_poll: Arc<BusyPoll>,
     listeners: Arc<Listeners>,
     cache: Arc<KernelCache>,
     notices: Arc<MountNotices>,
@@ -111,25 +111,25 @@ macro_rules! answer {
         answer!($fuse, $reply, $call, () => $reply.ok())
     };
     ($fuse:ident, $reply:ident, $call:expr, $value:pat => $ok:expr) => {{
-        let (result, rests) = $fuse.listeners.work(|| $fuse.run(|| $call));
+        let (result, should_park) = $fuse.listeners.work(|| $fuse.run(|| $call));
         match result {
             Ok($value) => $ok,
             Err(errno) => $reply.error(errno),
         }
-        if rests { $fuse.listeners.rest() } else { $fuse.linger.after_answer() }
+        if should_park { $fuse.listeners.park() } else { $fuse.busy_poll.after_answer() }
     }};
 }
 
 impl Fuse {
     pub fn new(
         files: Arc<FileOverlay>,
-        linger: Arc<BusyPoll>,
+        busy_poll: Arc<BusyPoll>,
         cache: Arc<KernelCache>,
         notices: Arc<MountNotices>,
     ) -> Fuse {
         let (listeners, references, positions, handles) = Default::default();
         let [postgres, mariadb, split] = [const { Once::new() }; 3];
-        Fuse { files, linger, listeners, cache, notices, references, positions, handles, postgres, mariadb, split }
+        Fuse { files, busy_poll, listeners, cache, notices, references, positions, handles, postgres, mariadb, split }
     }
 
     fn run<R>(&self, call: impl FnOnce() -> Result<R, CallError>) -> Result<R, Errno> {
@@ -140,7 +140,7 @@ impl Fuse {
             CallError::Store(StoreError::TooLong { .. }) => Errno::EFBIG,
             CallError::Store(StoreError::FileIsGone) => Errno::ESTALE,
             CallError::Store(e) => {
-                self.notices.tell(Notice::Failed(e));
+                self.notices.report(Notice::Failed(e));
                 Errno::EIO
             }
         })
@@ -157,7 +157,7 @@ impl Fuse {
             self.files.stored.redo_logs.forget(number);
             // After an error the next mount removes the file.
             if let Err(e) = self.files.forget(number) {
-                self.notices.tell(Notice::Failed(e));
+                self.notices.report(Notice::Failed(e));
             }
         }
     }
@@ -209,7 +209,7 @@ impl Fuse {
             Resume::At(name) => (name, 0),
             Resume::Skipping(count) => ("".into(), count),
         };
-        let least = FIRST + skipped;
+        let position_min = FIRST + skipped;
         // An entry carries the position of the next one, so it waits until that is known.
         let mut waiting = (position < FIRST).then(|| (directory, FileType::Directory, String::from("..")));
         self.files.list((number(directory), &from), |name, inode| {
@@ -217,7 +217,7 @@ impl Fuse {
                 skipped -= 1;
                 return true;
             }
-            let next = self.positions.lock().of(handle, name, least);
+            let next = self.positions.lock().of(handle, name, position_min);
             let is_full = waiting.take().is_some_and(|(ino, kind, name)| reply.add(ino, next, kind, name));
             let FileAttr { ino, kind, .. } = attr(inode);
             waiting = (!is_full).then(|| (ino, kind, name.into()));
@@ -245,7 +245,7 @@ impl Fuse {
     /// Fails if the part of a page is lost.
     fn check_pages(&self, is_lost: bool) -> Result<(), CallError> {
         if is_lost {
-            self.notices.tell(Notice::PartOfPage);
+            self.notices.report(Notice::PartOfPage);
             return Err(Errno::EIO.into());
         }
         Ok(())
@@ -262,18 +262,18 @@ impl fuser::Filesystem for Fuse {
                 .map_err(|flags| io::Error::other(format!("{flags:?}")))?;
         }
         let set = config.set_max_write(WRITE_MAX as u32);
-        set.map(drop).map_err(|most| io::Error::other(format!("writes are limited to {most} bytes")))
+        set.map(drop).map_err(|write_max| io::Error::other(format!("writes are limited to {write_max} bytes")))
     }
 
     fn destroy(&self) {
-        self.notices.tell(Notice::Unmounted);
+        self.notices.report(Notice::Unmounted);
     }
 
     fn lookup(&self, _: &Request, directory: INodeNo, name: &OsStr, reply: ReplyEntry) {
         self.entry(reply, (directory, name), |name| {
             match name.1 {
-                "PG_VERSION" => self.postgres.call_once(|| self.notices.tell(Notice::PostgreSql)),
-                "ibdata1" => self.mariadb.call_once(|| self.notices.tell(Notice::MariaDb)),
+                "PG_VERSION" => self.postgres.call_once(|| self.notices.report(Notice::PostgreSql)),
+                "ibdata1" => self.mariadb.call_once(|| self.notices.report(Notice::MariaDb)),
                 _ => (),
             }
             self.files.look_up(name)
@@ -282,7 +282,7 @@ impl fuser::Filesystem for Fuse {
 
     fn forget(&self, _: &Request, inode: INodeNo, count: u64) {
         // The kernel forgets many inodes in one request, so this thread cannot rest now.
-        self.listeners.work_without_rest(|| self.drop_references(number(inode), count));
+        self.listeners.work_without_parking(|| self.drop_references(number(inode), count));
     }
 
     fn getattr(&self, _: &Request, inode: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
@@ -420,7 +420,7 @@ impl fuser::Filesystem for Fuse {
             let mut bytes = self.files.read(number(inode), offset, len as usize, may_overwrite)?;
             if let Some(part) = part {
                 bytes.resize(bytes.len().max(part.end().saturating_sub(offset).min(len.into()) as usize), 0);
-                part.lay_over(offset, &mut bytes);
+                part.copy_into(offset, &mut bytes);
             }
             Ok(bytes)
         };
@@ -459,7 +459,7 @@ impl fuser::Filesystem for Fuse {
                 );
             }
             if may_be_split(bytes.len()) && (self.postgres.is_completed() || self.mariadb.is_completed()) {
-                self.split.call_once(|| self.notices.tell(Notice::SplitWrite));
+                self.split.call_once(|| self.notices.report(Notice::SplitWrite));
             }
             self.cache.changes(file);
             write(offset, bytes)
@@ -496,7 +496,7 @@ impl fuser::Filesystem for Fuse {
     ) {
         let call = || {
             if handle.0 != DIRECT && self.cache.release(number(inode), handle.0) {
-                self.notices.tell(Notice::PartOfPage);
+                self.notices.report(Notice::PartOfPage);
             }
             self.files.close(number(inode))
         };

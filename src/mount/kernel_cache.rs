@@ -69,7 +69,7 @@ struct CachedFiles {
     files: HashMap<u64, CachedFile>,
     last_handle: u64,
     /// The handles that have lost the part of a page, and whether they were told.
-    losers: HashMap<u64, bool>,
+    handles_with_loss: HashMap<u64, bool>,
 }
 
 #[derive(Default)]
@@ -77,7 +77,7 @@ struct CachedFile {
     handles: u64,
     part: Option<PartOfPage>,
     /// The kernel's cache may have bytes that were dropped or refused.
-    is_spoiled: bool,
+    is_stale: bool,
     /// The open of this handle empties the kernel's cache. That is done once a request comes by it.
     emptied_by: Option<u64>,
 }
@@ -101,9 +101,9 @@ impl CachedFiles {
     fn drop_part(&mut self, number: u64, has_stopped: impl Fn(Caller) -> bool) -> bool {
         let Some(file) = self.files.get_mut(&number) else { return false };
         let Some(part) = file.part.take_if(|part| has_stopped(part.by)) else { return false };
-        file.is_spoiled = true;
+        file.is_stale = true;
         if !part.is_refused {
-            self.losers.insert(part.by.handle, false);
+            self.handles_with_loss.insert(part.by.handle, false);
         }
         !part.is_refused
     }
@@ -116,8 +116,8 @@ impl CachedFiles {
     }
 
     /// If the handle has lost a part, it counts as told from now on. Returns whether it was told before.
-    fn tell(&mut self, handle: u64) -> Option<bool> {
-        self.losers.get_mut(&handle).map(|is_told| std::mem::replace(is_told, true))
+    fn mark_reported(&mut self, handle: u64) -> Option<bool> {
+        self.handles_with_loss.get_mut(&handle).map(|is_reported| std::mem::replace(is_reported, true))
     }
 }
 
@@ -162,12 +162,12 @@ impl KernelCache {
         let file = all.files.entry(number).or_default();
         let is_as_postgres =
             flags & (libc::O_ACCMODE | libc::O_APPEND | libc::O_DSYNC | libc::O_DIRECT) == libc::O_RDWR;
-        if !is_relation || !is_as_postgres || file.is_spoiled && file.handles > 0 || file.emptied_by.is_some() {
+        if !is_relation || !is_as_postgres || file.is_stale && file.handles > 0 || file.emptied_by.is_some() {
             return (DIRECT, direct | FopenFlags::FOPEN_KEEP_CACHE);
         }
         file.handles += 1;
         all.last_handle += 1;
-        let must_empty = std::mem::take(&mut file.is_spoiled);
+        let must_empty = std::mem::take(&mut file.is_stale);
         file.emptied_by = must_empty.then_some(all.last_handle);
         (all.last_handle, if must_empty { FopenFlags::empty() } else { FopenFlags::FOPEN_KEEP_CACHE })
     }
@@ -199,8 +199,8 @@ impl KernelCache {
             _ => write(offset, pages),
         };
         let mut all = self.0.lock();
-        let CachedFile { part, is_spoiled, .. } = all.files.entry(number).or_default();
-        *is_spoiled |= result.is_err();
+        let CachedFile { part, is_stale, .. } = all.files.entry(number).or_default();
+        *is_stale |= result.is_err();
         match result {
             Ok(()) if rest.is_empty() => *part = None,
             Ok(()) => {
@@ -230,14 +230,14 @@ impl KernelCache {
     pub fn sync_fails(&self, number: u64, handle: u64) -> bool {
         let mut all = self.0.lock();
         let has_dropped = all.drop_part(number, |_| true);
-        all.tell(handle).is_some() || has_dropped
+        all.mark_reported(handle).is_some() || has_dropped
     }
 
     /// A thread closes the file. Returns whether its handle has lost the part of a page, and was not told yet.
     pub fn has_lost(&self, number: u64, by: Caller) -> bool {
         let mut all = self.0.lock();
         all.drop_part(number, |writer| writer == by);
-        all.tell(by.handle) == Some(false)
+        all.mark_reported(by.handle) == Some(false)
     }
 
     /// A handle of [`KernelCache::open`] is closed for good. Returns the same as [`KernelCache::has_lost`].
@@ -247,7 +247,7 @@ impl KernelCache {
         if let Some(file) = all.used(number, handle) {
             file.handles = file.handles.saturating_sub(1);
         }
-        all.losers.remove(&handle) == Some(false)
+        all.handles_with_loss.remove(&handle) == Some(false)
     }
 }
 

@@ -23,7 +23,7 @@ impl Drop for EndsWithThread {
     fn drop(&mut self) {
         let mut state = self.0.state.lock();
         state.has_ended = true;
-        for thread in state.resting.drain(..) {
+        for thread in state.parked.drain(..) {
             thread.unpark();
         }
     }
@@ -40,29 +40,29 @@ struct ListenerState {
     /// Threads that wait for the kernel, or are about to. One counts from its first answer on.
     listening: usize,
     /// The last one has worked last, and is woken first.
-    resting: Vec<Thread>,
+    parked: Vec<Thread>,
     has_ended: bool,
 }
 
 impl Listeners {
     /// Runs the work of a request. Another thread listens meanwhile, unless all have work. Returns whether the caller is to
-    /// [rest](Listeners::rest) after its answer.
+    /// [rest](Listeners::park) after its answer.
     pub fn work<R>(self: &Arc<Listeners>, work: impl FnOnce() -> R) -> (R, bool) {
         self.stop_listening();
         let result = work();
         // Before the answer, because the next request may come before this thread runs again.
         let mut state = self.state.lock();
-        let rests = state.listening >= LISTENERS && !state.has_ended;
-        if rests {
-            state.resting.push(std::thread::current());
+        let should_park = state.listening >= LISTENERS && !state.has_ended;
+        if should_park {
+            state.parked.push(std::thread::current());
         } else {
             state.listening += 1;
         }
-        (result, rests)
+        (result, should_park)
     }
 
     /// The same for a part of a request.
-    pub fn work_without_rest(self: &Arc<Listeners>, work: impl FnOnce()) {
+    pub fn work_without_parking(self: &Arc<Listeners>, work: impl FnOnce()) {
         self.stop_listening();
         work();
         self.state.lock().listening += 1;
@@ -74,7 +74,7 @@ impl Listeners {
         let mut state = self.state.lock();
         state.listening -= usize::from(was_counted);
         if state.listening == 0
-            && let Some(successor) = state.resting.pop()
+            && let Some(successor) = state.parked.pop()
         {
             state.listening = 1;
             drop(state);
@@ -83,9 +83,9 @@ impl Listeners {
     }
 
     /// Returns when this thread is to listen again.
-    pub fn rest(&self) {
+    pub fn park(&self) {
         let me = std::thread::current().id();
-        while self.state.lock().resting.iter().any(|thread| thread.id() == me) {
+        while self.state.lock().parked.iter().any(|thread| thread.id() == me) {
             std::thread::park();
         }
     }
@@ -104,14 +104,14 @@ mod tests {
     /// Has all threads work at the same time, and lets them go on.
     fn occupy_all(requests: &Sender<TestRequest>) {
         let (begins, begun) = unbounded();
-        let (goes_on, waits) = bounded::<()>(0);
+        let (should_continue, waits) = bounded::<()>(0);
         for _ in 0..THREADS {
             let begins = begins.clone();
             let waits = waits.clone();
             requests.send(Box::new(move || begins.send(()).map(|()| _ = waits.recv()).unwrap())).unwrap();
         }
         (0..THREADS).for_each(|_| begun.recv_timeout(LIMIT).expect("a request waits behind a slow one"));
-        drop(goes_on);
+        drop(should_continue);
     }
 
     #[test]
@@ -126,7 +126,7 @@ mod tests {
             std::thread::spawn(move || {
                 for request in kernel {
                     if listeners.work(request).1 {
-                        listeners.rest();
+                        listeners.park();
                     }
                 }
                 ends.send(()).unwrap();
@@ -135,7 +135,7 @@ mod tests {
         for _ in 0..20 {
             occupy_all(&requests);
             let end = Instant::now() + LIMIT;
-            while listeners.state.lock().resting.len() != THREADS - LISTENERS {
+            while listeners.state.lock().parked.len() != THREADS - LISTENERS {
                 assert!(Instant::now() < end, "more than two threads listen");
                 std::thread::yield_now();
             }

@@ -98,13 +98,13 @@ impl Mount {
         ];
         config.acl = if rustix::process::geteuid().is_root() { SessionACL::All } else { SessionACL::Owner };
         config.n_threads = Some(THREADS);
-        let linger = Arc::new(BusyPoll::default());
+        let busy_poll = Arc::new(BusyPoll::default());
         let cache = Arc::new(KernelCache::default());
         let notices = Arc::new(MountNotices::new(notify));
-        let fuse = fuse::Fuse::new(files.clone(), linger.clone(), cache.clone(), notices.clone());
+        let fuse = fuse::Fuse::new(files.clone(), busy_poll.clone(), cache.clone(), notices.clone());
         let session = Session::new(fuse, &path, &config).and_then(|session| {
             let device = session.as_fd().try_clone_to_owned()?;
-            linger.device.get_or_init(|| device);
+            busy_poll.device.get_or_init(|| device);
             session.spawn()
         });
         match session {

@@ -60,13 +60,13 @@ impl Positions {
         Ok(resume)
     }
 
-    /// The position of a name. If it has none yet, it gets one of `least` or more.
-    pub fn of(&mut self, handle: u64, name: &str, least: u64) -> u64 {
+    /// The position of a name. If it has none yet, it gets one of `position_min` or more.
+    pub fn of(&mut self, handle: u64, name: &str, position_min: u64) -> u64 {
         let listing = self.open.entry(handle).or_default();
         if let Some(known) = listing.positions.get(name) {
             return *known;
         }
-        listing.newest = least.max(listing.newest + 1);
+        listing.newest = position_min.max(listing.newest + 1);
         listing.newest += u64::from(listing.newest == END);
         let name = Arc::<str>::from(name);
         self.memory += OVERHEAD + name.len();

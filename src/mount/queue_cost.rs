@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::ops::{Add, Range, Sub};
 
 /// The least memory that a write counts for. So the number of queued writes has a bound, too.
-const WRITE_LEAST: u64 = 8 << 10;
+const WRITE_MEMORY_MIN: u64 = 8 << 10;
 /// The most other pages that a commit logs for the blocks below one map page: six levels of the map, and a leaf of the table of
 /// files that splits. The rest is for the ends of a frame and of a group.
-const BESIDE_BLOCKS: u64 = 12;
+const OTHER_PAGES_MAX: u64 = 12;
 
 /// The cost of some writes, in bytes.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
@@ -54,8 +54,8 @@ impl TouchedBlocks {
         let maps = blocks.start / fanout..blocks.end.div_ceil(fanout);
         let new_maps = maps.filter(|map| among(map * fanout, (map + 1) * fanout).next().is_none()).count() as u64;
         // An eighth of the smallest page holds the headers and the seals of its records.
-        let log = (new_blocks + new_maps * BESIDE_BLOCKS) * (page_size + page_size / 8);
-        QueueCost { pages: new_blocks * page_size, memory: WRITE_LEAST.max(len as u64), log }
+        let log = (new_blocks + new_maps * OTHER_PAGES_MAX) * (page_size + page_size / 8);
+        QueueCost { pages: new_blocks * page_size, memory: WRITE_MEMORY_MIN.max(len as u64), log }
     }
 
     pub fn insert(&mut self, file: u64, blocks: Range<u64>) {
@@ -80,8 +80,8 @@ mod tests {
             (1, 2047..2049, 2, 2),
         ];
         for (file, blocks, new_blocks, new_maps) in rows {
-            let log = (new_blocks + new_maps * BESIDE_BLOCKS) * 4608;
-            let cost = QueueCost { pages: new_blocks * 4096, memory: WRITE_LEAST, log };
+            let log = (new_blocks + new_maps * OTHER_PAGES_MAX) * 4608;
+            let cost = QueueCost { pages: new_blocks * 4096, memory: WRITE_MEMORY_MIN, log };
             assert_eq!(touched.cost(file, blocks.clone(), 2, 4096), cost, "{file} {blocks:?}");
             touched.insert(file, blocks);
         }

@@ -25,19 +25,21 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Bytes of one copy that are left to checkpoints and to the volume's reserve.
-const SPARE: u64 = 8 << 20;
+const SPARE_BYTES: u64 = 8 << 20;
 /// The disks are measured again after this many new pages, because other programs fill them, too.
-const MEASURED_EVERY: u64 = 1024;
+const MEASURE_INTERVAL_PAGES: u64 = 1024;
 /// The mount is full with less space than the longest write takes.
 const FULL_BELOW: u64 = 2 << 20;
 /// After a refused call it is full until there is space for that call, or for this many bytes.
 const WANTED_MAX: u64 = 64 << 20;
 /// The space that a database server may need for the files that it creates at startup.
 const START_BYTES: u64 = 32 << 20;
-/// The time between two measurements while the mount is full, and while it is nearly full or has a server.
-const MEASURE_AGAIN: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
+/// The time between two measurements of free space while the mount is full.
+const MEASURE_INTERVAL_IF_FULL: Duration = Duration::from_secs(1);
+/// The time between two measurements of free space while the mount is nearly full, or a database server uses it.
+const MEASURE_INTERVAL: Duration = Duration::from_secs(10);
 /// The longest wait for a measurement when the mount ends. A disk may hang.
-const END_MAX: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The pages that a volume has, and may have.
 pub(super) struct Quota {
@@ -80,7 +82,7 @@ pub(super) fn free_space(slots: &[(u64, u64)]) -> u64 {
 }
 
 /// The condition of a mount with these bytes, whose last refused call has `wanted` some.
-pub(super) fn lack(bytes: u64, free: u64, wanted: u64, has_server: bool) -> Option<ConditionKind> {
+pub(super) fn space_condition(bytes: u64, free: u64, wanted: u64, has_server: bool) -> Option<ConditionKind> {
     if free < wanted.clamp(FULL_BELOW, WANTED_MAX) {
         Some(ConditionKind::MountFull)
     } else {
@@ -99,7 +101,7 @@ pub fn lack_of_space(reader: &Reader, health: &Health) -> Result<Option<Conditio
     }
     let capacity = Capacity::of(health, reader.view().state().own_page_count()?, false);
     let [bytes, free] = [capacity.pages, capacity.free].map(|pages| pages * u64::from(health.page_size));
-    Ok(lack(bytes, free, 0, false).map(|kind| Condition::new(kind, capacity.cause(bytes, free))))
+    Ok(space_condition(bytes, free, 0, false).map(|kind| Condition::new(kind, capacity.cause(bytes, free))))
 }
 
 impl Capacity {
@@ -123,7 +125,7 @@ impl Capacity {
         let log = on_disks.min(health.log_bytes_max);
         let past = health.history.held_by_window + health.history.held_by_snapshots;
         // The log grows to 1.35 times the pages with their deltas.
-        let pages = log.saturating_sub(past + SPARE) / 3 * 2 / u64::from(health.page_size);
+        let pages = log.saturating_sub(past + SPARE_BYTES) / 3 * 2 / u64::from(health.page_size);
         Capacity { pages: pages.max(used), free: pages.saturating_sub(used), lacks_slot }
     }
 
@@ -149,26 +151,26 @@ impl SpaceWatch {
         let [bytes, free] = [capacity.pages, capacity.free].map(|pages| pages * volume.page_size() as u64);
         let mut wanted = self.wanted.lock();
         let has_server = self.has_server.load(Ordering::Relaxed);
-        let lack = lack(bytes, free, *wanted, has_server);
+        let space_condition = space_condition(bytes, free, *wanted, has_server);
         let cause = capacity.cause(bytes, free);
         for kind in [ConditionKind::MountFull, ConditionKind::MountNearlyFull] {
-            volume.report(kind, (lack == Some(kind)).then(|| cause.clone()));
+            volume.report(kind, (space_condition == Some(kind)).then(|| cause.clone()));
         }
-        if lack == Some(ConditionKind::MountFull) {
-            return Some(MEASURE_AGAIN.0);
+        if space_condition == Some(ConditionKind::MountFull) {
+            return Some(MEASURE_INTERVAL_IF_FULL);
         }
         *wanted = 0;
-        lack.map(|_| MEASURE_AGAIN.1)
+        space_condition.map(|_| MEASURE_INTERVAL)
     }
 
     /// Measures while space is short or a server needs it, and sleeps otherwise. It ends with the sender of `woken`.
     fn run(&self, volume: &Volume, woken: &Receiver<()>) {
-        let mut pause = MEASURE_AGAIN.0;
+        let mut pause = MEASURE_INTERVAL_IF_FULL;
         loop {
             pause = match woken.recv_timeout(pause) {
-                Ok(()) => MEASURE_AGAIN.0,
+                Ok(()) => MEASURE_INTERVAL_IF_FULL,
                 Err(RecvTimeoutError::Timeout) => {
-                    let usual = self.has_server.load(Ordering::Relaxed).then_some(MEASURE_AGAIN.1);
+                    let usual = self.has_server.load(Ordering::Relaxed).then_some(MEASURE_INTERVAL);
                     self.report(volume, &self.capacity(volume)).or(usual).unwrap_or(crate::base::time::NEVER)
                 }
                 Err(RecvTimeoutError::Disconnected) => return,
@@ -229,7 +231,7 @@ impl Quota {
     pub fn end(&self, volume: &Volume) {
         if let Some((wake, ended)) = self.thread.lock().take() {
             drop(wake);
-            let _ = ended.recv_timeout(END_MAX);
+            let _ = ended.recv_timeout(STOP_TIMEOUT);
         }
         volume.report(ConditionKind::MountFull, None);
         volume.report(ConditionKind::MountNearlyFull, None);
@@ -245,7 +247,7 @@ impl Quota {
         if self.take(pages) {
             return Ok(());
         }
-        self.granted.store(self.free_beyond(files, |_| pages)?.min(MEASURED_EVERY), Ordering::Relaxed);
+        self.granted.store(self.free_beyond(files, |_| pages)?.min(MEASURE_INTERVAL_PAGES), Ordering::Relaxed);
         Ok(())
     }
 
@@ -258,7 +260,7 @@ impl Quota {
         let page = files.volume().page_size() as u64;
         let left = self.free_beyond(files, |all| (all / 8).min(WANTED_MAX / page) + bytes.div_ceil(page))?;
         // The server's log and its replicas grow with the tables.
-        self.granted_to_tables.store((left / 4).min(MEASURED_EVERY) * page, Ordering::Relaxed);
+        self.granted_to_tables.store((left / 4).min(MEASURE_INTERVAL_PAGES) * page, Ordering::Relaxed);
         Ok(())
     }
 

@@ -49,8 +49,8 @@ mod tests {
 
     #[test]
     fn only_reads_in_a_row_are_read_ahead_and_each_block_once() {
-        let sequences = ReadAhead::default();
-        let read = |file, half: u64| sequences.after(file, half * 8..half * 8 + 8, 16);
+        let read_ahead = ReadAhead::default();
+        let read = |file, half: u64| read_ahead.after(file, half * 8..half * 8 + 8, 16);
         let mut ahead = Vec::new();
         for half in 0..2000 {
             ahead.extend(read(1, half));

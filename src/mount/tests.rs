@@ -285,10 +285,10 @@ fn a_queued_write_that_cannot_be_committed_is_told_and_fails_each_sync_until_it_
     let is_stuck = || store.volume().health().condition(crate::health::condition::ConditionKind::MountStuck).is_some();
     queue(&files, a, 0, b"kept");
     let in_the_way = store.write_exclusive().unwrap();
-    let (tell, told) = crossbeam_channel::unbounded();
+    let (sender, notices) = crossbeam_channel::unbounded();
     let _thread =
-        QueueThread::start(&files, Arc::new(MountNotices::new(move |notice| drop(tell.send(notice))))).unwrap();
-    assert!(matches!(told.recv_timeout(std::time::Duration::from_secs(120)), Ok(Notice::NotCommitted(_))));
+        QueueThread::start(&files, Arc::new(MountNotices::new(move |notice| drop(sender.send(notice))))).unwrap();
+    assert!(matches!(notices.recv_timeout(std::time::Duration::from_secs(120)), Ok(Notice::NotCommitted(_))));
     assert!(is_stuck() && files.sync().is_err());
     assert_eq!(files.read(a, 0, 9).unwrap(), b"kept");
     drop(in_the_way);
@@ -355,12 +355,12 @@ fn temporary_files_show_among_the_stored_ones_and_write_no_log() {
     let [first, _] = ["t1_1", "t3_1"].map(|name| files.make((database, name), FILE, b"row").unwrap().number);
     files.allocate(first, 0, 4).unwrap();
     assert_eq!(files.read(first, 1, 99, false).unwrap(), b"ow\0");
-    for (from, most, expected) in [("", 9, "t1_1 t2 t3_1"), ("", 1, "t1_1"), ("t1_1", 2, "t1_1 t2"), ("t3", 9, "t3_1")]
+    for (from, limit, expected) in [("", 9, "t1_1 t2 t3_1"), ("", 1, "t1_1"), ("t1_1", 2, "t1_1 t2"), ("t3", 9, "t3_1")]
     {
         let mut names = Vec::new();
         let add = |name: &str, _| {
             names.push(name.to_owned());
-            names.len() < most
+            names.len() < limit
         };
         files.list((database, from), add).unwrap();
         assert_eq!(names.join(" "), expected);

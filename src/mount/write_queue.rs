@@ -20,15 +20,15 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 /// The thread commits the queue when it has this [size](QueueCost::size).
-const BATCH: u64 = 512 << 10;
+const BATCH_BYTES: u64 = 512 << 10;
 /// The largest size of the queue.
 const QUEUED_MAX: u64 = 2 << 20;
 /// The most log that is set aside for it. That fits one MTR.
 const LOG_MAX: u64 = 6 << 20;
 /// The longest time that a write waits for others.
-const WAIT_MAX: Duration = Duration::from_millis(10);
+const BATCH_DELAY: Duration = Duration::from_millis(10);
 /// The pause after a commit has failed.
-const TRY_AGAIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Some bytes of a file.
 pub(super) struct PendingWrite {
@@ -43,7 +43,7 @@ impl PendingWrite {
     }
 
     /// Replaces its part of bytes that were read from `offset` on.
-    pub fn lay_over(&self, offset: u64, read: &mut [u8]) {
+    pub fn copy_into(&self, offset: u64, read: &mut [u8]) {
         let from = self.offset.max(offset);
         let to = self.end().min(offset.saturating_add(read.len() as u64));
         if from < to {
@@ -101,7 +101,7 @@ impl WriteQueue {
         state.writes.push(Arc::new(write));
         state.cost = cost;
         state.is_busy = true;
-        let must_wake = std::mem::take(&mut state.thread_sleeps) || cost.size() >= BATCH;
+        let must_wake = std::mem::take(&mut state.thread_sleeps) || cost.size() >= BATCH_BYTES;
         drop(state);
         if must_wake {
             self.wakes_thread.notify_one();
@@ -110,7 +110,7 @@ impl WriteQueue {
     }
 
     /// The end of the log, and the least length that the writes behind it give a file. The log may have the first of them.
-    pub fn len_behind(&self, volume: &Volume, file: u64) -> (Lsn, u64) {
+    pub fn queued_len(&self, volume: &Volume, file: u64) -> (Lsn, u64) {
         let state = self.state.lock();
         (volume.appended(), len_after(&state.writes, file, 0))
     }
@@ -129,9 +129,10 @@ impl WriteQueue {
             self.wakes_thread.wait(&mut state);
         }
         state.is_busy = false;
-        let pause = if state.is_stuck { TRY_AGAIN } else { WAIT_MAX };
-        let goes_on = |state: &mut WriteQueueState| state.is_open && (state.is_stuck || state.cost.size() < BATCH);
-        self.wakes_thread.wait_while_for(&mut state, goes_on, pause);
+        let pause = if state.is_stuck { RETRY_DELAY } else { BATCH_DELAY };
+        let should_continue =
+            |state: &mut WriteQueueState| state.is_open && (state.is_stuck || state.cost.size() < BATCH_BYTES);
+        self.wakes_thread.wait_while_for(&mut state, should_continue, pause);
         state.is_open
     }
 }
@@ -152,7 +153,7 @@ impl FileSystem {
 
     /// Makes a commit after that of the queue. Writes that were queued in between may have set aside the last space, and
     /// more than they need. So a commit that finds none is tried once more behind them.
-    pub(super) fn behind_queue<R>(&self, mut commit: impl FnMut() -> Result<R, StoreError>) -> Result<R, StoreError> {
+    pub(super) fn after_queue<R>(&self, mut commit: impl FnMut() -> Result<R, StoreError>) -> Result<R, StoreError> {
         self.commit_queue()?;
         match commit() {
             Err(e) if e.is_full() && !self.queue.state.lock().writes.is_empty() => {
@@ -168,7 +169,7 @@ impl FileSystem {
         if self.queue.state.lock().writes.is_empty() {
             return Ok(());
         }
-        let _alone = self.queue.committing.lock();
+        let _guard = self.queue.committing.lock();
         let mut state = self.queue.state.lock();
         let writes = state.writes.clone();
         let cost = state.cost;
@@ -231,12 +232,12 @@ fn run(files: &FileSystem, notices: &MountNotices) {
     loop {
         let is_open = files.queue.wait_until_due();
         let committed = files.commit_queue();
-        let is_hopeless = committed.is_err() && !volume.takes_writes();
+        let is_fatal = committed.is_err() && !volume.takes_writes();
         match committed {
             Ok(()) => volume.commit_nothing().send(),
-            Err(e) => notices.tell(Notice::NotCommitted(e)),
+            Err(e) => notices.report(Notice::NotCommitted(e)),
         }
-        if !is_open || is_hopeless {
+        if !is_open || is_fatal {
             return;
         }
     }

@@ -280,7 +280,7 @@ impl Database {
 
     /// Returns the number of bytes that there were.
     pub fn read_at(&mut self, offset: u64, out: &mut [u8]) -> Result<usize, SqliteError> {
-        if spoil_counter(&mut self.is_cache_stale, offset, out) {
+        if invalidate_change_counter(&mut self.is_cache_stale, offset, out) {
             return Ok(out.len());
         }
         let read = self.with(|transaction, _| transaction.read_at(offset, out))?;
@@ -311,11 +311,15 @@ impl Database {
     /// SQLite has written all pages, of a commit or of a rollback. If the change counter does not tell which, the changes
     /// wait for [`end_commit`](Database::end_commit), which no rollback calls.
     pub fn sync(&mut self, super_journal: Option<&[u8]>) -> Result<(), SqliteError> {
-        let is_counted = match &self.transaction {
-            Some(transaction) => is_counted(transaction).map_err(of_store)?,
+        let has_new_change_counter = match &self.transaction {
+            Some(transaction) => has_new_change_counter(transaction).map_err(of_store)?,
             None => true,
         };
-        if is_counted || self.is_aborted || super_journal.is_some() { self.commit(super_journal) } else { Ok(()) }
+        if has_new_change_counter || self.is_aborted || super_journal.is_some() {
+            self.commit(super_journal)
+        } else {
+            Ok(())
+        }
     }
 
     /// Commits the changes, and waits until they are durable. With a `super_journal` that is left to [`attached`].
@@ -333,7 +337,8 @@ impl Database {
             return Err(of_store(e));
         }
         let write_lock = self.write_lock.clone();
-        let held = HeldCommit { transaction: Some(transaction), file: self.file.again(), write_lock, version: None };
+        let held =
+            HeldCommit { transaction: Some(transaction), file: self.file.duplicate(), write_lock, version: None };
         let held = self.held.insert(Arc::new(Mutex::new(held)));
         if let Some(super_journal) = super_journal {
             return attached::add(super_journal, held);
@@ -390,7 +395,7 @@ pub fn check_no_journal(txn: &ReadTxn, path: &str) -> Result<(), SqliteError> {
 }
 
 /// Whether the change counter differs from that of the state. A rollback puts the old one back.
-fn is_counted(transaction: &FileTxn) -> Result<bool, StoreError> {
+fn has_new_change_counter(transaction: &FileTxn) -> Result<bool, StoreError> {
     let mut old = [0; 4];
     let mut new = [0; 4];
     transaction.base().read_at(24, &mut old)?;
@@ -412,23 +417,23 @@ fn cut_to_header(transaction: &mut FileTxn) -> Result<(), StoreError> {
 }
 
 /// Makes SQLite drop a stale cache when it reads the change counter. Returns whether this has answered the read.
-pub(super) fn spoil_counter(is_stale: &mut bool, offset: u64, out: &mut [u8]) -> bool {
-    let spoils = (offset..offset + out.len() as u64) == CHANGE_COUNTER && std::mem::take(is_stale);
-    if spoils {
+pub(super) fn invalidate_change_counter(is_stale: &mut bool, offset: u64, out: &mut [u8]) -> bool {
+    let invalidates = (offset..offset + out.len() as u64) == CHANGE_COUNTER && std::mem::take(is_stale);
+    if invalidates {
         // No header has these bytes, because they say that all pages are free.
         out.fill(0xfe);
     }
-    spoils
+    invalidates
 }
 
 pub(super) fn hide_wal(offset: u64, bytes: &mut [u8]) {
-    if says_wal(offset, bytes) {
+    if is_wal_header(offset, bytes) {
         bytes[VERSIONS].copy_from_slice(&ROLLBACK);
     }
 }
 
 /// Whether these bytes of a file are the header of a database in WAL mode.
-pub(super) fn says_wal(offset: u64, bytes: &[u8]) -> bool {
+pub(super) fn is_wal_header(offset: u64, bytes: &[u8]) -> bool {
     offset == 0 && bytes.starts_with(b"SQLite format 3\0") && bytes.get(VERSIONS) == Some(&WAL)
 }
 

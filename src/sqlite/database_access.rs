@@ -5,7 +5,7 @@
 use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::error::CommitId;
-use crate::sqlite::database::{Database, check_no_journal, hide_wal, spoil_counter};
+use crate::sqlite::database::{Database, check_no_journal, hide_wal, invalidate_change_counter};
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::message::SentMessage;
 use crate::sqlite::overrun;
@@ -23,7 +23,7 @@ use std::time::Duration;
 
 const HEADER_BYTES: usize = 100;
 /// A commit that has lost its writer searches this long for another one.
-const SEARCH_MAX: Duration = Duration::from_secs(5);
+const WRITER_SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct DatabaseAccess {
     writing: Option<Database>,
@@ -52,7 +52,7 @@ struct JoinedDatabase {
     is_marked: bool,
     is_cache_stale: bool,
     /// The write lock in another process, and the changes above `file` that will be sent there.
-    line: Option<WriterConnection>,
+    writer_connection: Option<WriterConnection>,
     changes: Option<UnsentChanges>,
     /// `file` lacks the connection's last commit.
     is_behind: bool,
@@ -73,7 +73,7 @@ impl JoinedDatabase {
             cached: FileVersion::NONE,
             is_marked: true,
             is_cache_stale: false,
-            line: None,
+            writer_connection: None,
             changes: None,
             is_behind: false,
             is_acknowledged: false,
@@ -89,7 +89,8 @@ impl JoinedDatabase {
 
     fn newest(&self) -> Result<(Option<ReadFile>, Lsn), SqliteError> {
         let member = self.member()?;
-        let is_settled = self.is_settled || member.member().unsettled().is_some_and(|it| it.is_synchronous);
+        let is_settled =
+            self.is_settled || member.member().unsettled().is_some_and(|unsettled| unsettled.is_synchronous);
         let state = if is_settled { member.read() } else { member.read_visible() }?;
         match state.file(&self.path) {
             Err(StoreError::NoSuchFile(_)) if self.may_create => Ok((None, state.lsn())),
@@ -177,7 +178,7 @@ impl JoinedDatabase {
     /// Takes the write lock, if the state that was read is still the database's newest one. That happens in the process
     /// that writes the volume if it `may_send` there, and otherwise this one becomes the writer.
     fn lock_at_writer(&mut self, writing: &mut Option<Database>, may_send: bool) -> Result<c_int, SqliteError> {
-        self.line = None;
+        self.writer_connection = None;
         let Sharing::Turns(connection) = &mut self.sharing else { return Err(SqliteError::NotWriter) };
         if may_send && writing.is_none() && self.is_marked && connection.may_send() && connection.use_store().is_none()
         {
@@ -185,8 +186,8 @@ impl JoinedDatabase {
             match WriterConnection::lock(connection.member()?.member(), &lock)? {
                 Some((_, CHANGED)) => return Ok(ffi::SQLITE_BUSY_SNAPSHOT),
                 Some((_, 1..)) => return Ok(ffi::SQLITE_BUSY),
-                Some((line, 0)) => {
-                    self.line = Some(line);
+                Some((writer_connection, 0)) => {
+                    self.writer_connection = Some(writer_connection);
                     return Ok(ffi::SQLITE_OK);
                 }
                 None => (),
@@ -253,7 +254,7 @@ impl JoinedDatabase {
     }
 
     /// Whether the changes have another change counter than the state. A rollback puts the old one back.
-    fn is_counted(&mut self) -> Result<bool, SqliteError> {
+    fn has_new_change_counter(&mut self) -> Result<bool, SqliteError> {
         let mut old = [0; 4];
         let mut new = [0; 4];
         let (changes, base) = self.changes()?;
@@ -272,7 +273,7 @@ impl JoinedDatabase {
         self.changes = None;
         self.is_acknowledged = sent.is_ok() && writing.is_none();
         let Err(e) = sent else { return Ok(()) };
-        self.line = None;
+        self.writer_connection = None;
         self.is_cache_stale = true;
         if in_doubt.is_some() {
             return Err(SqliteError::InDoubt(e.to_string()));
@@ -294,10 +295,10 @@ impl JoinedDatabase {
         let mut lost_at = None;
         loop {
             if may_send
-                && let Some(line) = &self.line
+                && let Some(writer_connection) = &self.writer_connection
                 && let Some(changes) = &mut self.changes
             {
-                match line.commit(changes)? {
+                match writer_connection.commit(changes)? {
                     SendOutcome::Committed(version) => {
                         self.cached = version;
                         self.is_behind = true;
@@ -305,11 +306,11 @@ impl JoinedDatabase {
                         drop(self.catch_up());
                         return Ok(());
                     }
-                    SendOutcome::InDoubt => *in_doubt = Some(line.epoch),
+                    SendOutcome::InDoubt => *in_doubt = Some(writer_connection.epoch),
                     SendOutcome::NotCommitted => (),
                 }
             }
-            let is_late = clock::since(*lost_at.get_or_insert_with(clock::now)) >= SEARCH_MAX;
+            let has_timed_out = clock::since(*lost_at.get_or_insert_with(clock::now)) >= WRITER_SEARCH_TIMEOUT;
             // A writer answers only when the earlier attempt has ended, there or with an earlier writer.
             match self.lock_at_writer(writing, may_send) {
                 Ok(ffi::SQLITE_OK) => {
@@ -322,10 +323,10 @@ impl JoinedDatabase {
                     let Some(epoch) = *in_doubt else { return Err(StoreError::Conflict.into()) };
                     return self.find_changes(epoch);
                 }
-                Err(e) if is_late || e.code() != Some(ffi::SQLITE_BUSY) => return Err(e),
+                Err(e) if has_timed_out || e.code() != Some(ffi::SQLITE_BUSY) => return Err(e),
                 _ => clock::sleep(Duration::from_millis(5)),
             }
-            if is_late {
+            if has_timed_out {
                 return Err(SqliteError::Writer { is_full: false, why: "it is busy or not responding".into() });
             }
         }
@@ -346,7 +347,7 @@ impl JoinedDatabase {
         }
         let lsn = file.as_ref().map(FileVersion::header_lsn).transpose()?.flatten().ok_or(StoreError::Conflict)?;
         let commit = CommitId { lsn: lsn + 1, epoch };
-        if !self.member()?.member().outcome(commit, SEARCH_MAX).map_err(StoreError::from)? {
+        if !self.member()?.member().outcome(commit, WRITER_SEARCH_TIMEOUT).map_err(StoreError::from)? {
             return Err(StoreError::Conflict.into());
         }
         self.file = file;
@@ -358,7 +359,7 @@ impl JoinedDatabase {
     fn lower(&mut self, level: c_int) {
         self.level = self.level.min(level);
         if level <= ffi::SQLITE_LOCK_SHARED {
-            self.line = None;
+            self.writer_connection = None;
             self.changes = None;
             self.is_acknowledged = false;
             self.is_behind &= level == ffi::SQLITE_LOCK_SHARED;
@@ -434,7 +435,8 @@ impl DatabaseAccess {
         if joined.level > ffi::SQLITE_LOCK_NONE {
             return Err(StoreError::from(crate::error::ReadError::Forked).into());
         }
-        let mut own = DatabaseAccess::share(connection.again()?, &joined.path, joined.may_create, joined.is_settled)?;
+        let mut own =
+            DatabaseAccess::share(connection.reconnect()?, &joined.path, joined.may_create, joined.is_settled)?;
         if let Some(own) = &mut own.joined {
             own.is_cache_stale = true;
             own.opened = joined.opened;
@@ -520,7 +522,8 @@ impl DatabaseAccess {
         {
             return self.read_unlocked(offset, out);
         }
-        if self.joined.as_mut().is_some_and(|joined| spoil_counter(&mut joined.is_cache_stale, offset, out)) {
+        if self.joined.as_mut().is_some_and(|joined| invalidate_change_counter(&mut joined.is_cache_stale, offset, out))
+        {
             return Ok(out.len());
         }
         let Some(joined) = self.following_mut() else { return self.writing()?.read_at(offset, out) };
@@ -561,7 +564,7 @@ impl DatabaseAccess {
 
     pub fn sync(&mut self, super_journal: Option<&[u8]>) -> Result<(), SqliteError> {
         if let Some(joined) = self.joined.as_mut().filter(|joined| joined.changes.is_some())
-            && (super_journal.is_some() || joined.is_counted()?)
+            && (super_journal.is_some() || joined.has_new_change_counter()?)
         {
             // Only the writer itself can commit several databases at once.
             joined.send(&mut self.writing, super_journal.is_none())?;

@@ -29,7 +29,7 @@ pub unsafe fn init_extension(api: *const *const c_void) -> c_int {
         unsafe { api.add(index).cast::<F>().read() }
     }
     // SAFETY: these are the places of the functions in sqlite3ext.h. SQLite only ever appends to that table.
-    let host = unsafe {
+    let sqlite = unsafe {
         SqliteApi {
             mprintf: function(api, 69),
             vfs_find: function(api, 141),
@@ -43,9 +43,9 @@ pub unsafe fn init_extension(api: *const *const c_void) -> c_int {
         libc::atexit(close_unused);
         libc::pthread_atfork(Some(close_unused), None, None);
     };
-    host.answer(ffi::SQLITE_ERROR, || {
-        vfs::register_by_uri(host)?;
-        ignored_uris::refuse(host);
+    sqlite.result_code(ffi::SQLITE_ERROR, || {
+        vfs::register_by_uri(sqlite)?;
+        ignored_uris::refuse(sqlite);
         HOOKS.call_once(add_hooks);
         Ok(ffi::SQLITE_OK_LOAD_PERMANENTLY)
     })

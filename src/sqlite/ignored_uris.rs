@@ -20,19 +20,19 @@ static CHECKS: [FullPathname; 8] =
 static CHECKED: [OnceLock<(FullPathname, SqliteApi)>; 8] = [const { OnceLock::new() }; 8];
 
 /// Makes the default VFS of this SQLite refuse the names that were meant as URIs of stored databases.
-pub(super) fn refuse(host: SqliteApi) {
+pub(super) fn refuse(sqlite: SqliteApi) {
     // SAFETY: a null name asks for the default VFS.
-    let vfs = unsafe { (host.vfs_find)(std::ptr::null()) };
+    let vfs = unsafe { (sqlite.vfs_find)(std::ptr::null()) };
     // SAFETY: a registered VFS is valid.
     let Some(current) = unsafe { vfs.as_ref() }.and_then(|vfs| vfs.xFullPathname) else { return };
     if CHECKS.iter().any(|check| std::ptr::fn_addr_eq(*check, current)) {
         return;
     }
-    match CHECKED.iter().position(|place| std::ptr::fn_addr_eq(place.get_or_init(|| (current, host)).0, current)) {
+    match CHECKED.iter().position(|place| std::ptr::fn_addr_eq(place.get_or_init(|| (current, sqlite)).0, current)) {
         // SAFETY: a registered VFS is writable, because SQLite links it into a list. This is one store of an aligned
         // word, as in SQLite's own `xSetSystemCall`. Another thread reads either function, and both are valid for ever.
         Some(at) => unsafe { (&raw mut (*vfs).xFullPathname).write_volatile(Some(CHECKS[at])) },
-        None => host.warn("the process has more than 8 copies of SQLite: this one may treat a URI as a file name"),
+        None => sqlite.warn("the process has more than 8 copies of SQLite: this one may treat a URI as a file name"),
     }
 }
 
@@ -42,12 +42,12 @@ unsafe extern "C" fn check<const AT: usize>(
     capacity: c_int,
     out: *mut c_char,
 ) -> c_int {
-    let (full_pathname, host) = CHECKED[AT].wait();
+    let (full_pathname, sqlite) = CHECKED[AT].wait();
     // SAFETY: SQLite passes a name that ends with a zero.
     let text = unsafe { CStr::from_ptr(name) }.to_string_lossy();
     // The name may be intended, and have nothing to do with a volume.
     if is_uri_without_query(&text) {
-        host.warn_user(&format!(
+        sqlite.warn_user(&format!(
             "{} is an ordinary file outside any volume: if it was meant as a URI, enable URIs in the driver (SQLAlchemy: \
              uri=true)",
             printable(&text)
@@ -56,7 +56,7 @@ unsafe extern "C" fn check<const AT: usize>(
     if names_this_vfs(&text) {
         // Other parameters may be secrets of the driver.
         let name = printable(text.split('?').next().unwrap_or_default());
-        host.warn(&format!(
+        sqlite.warn(&format!(
             "{name}?… was treated as an ordinary file: enable URIs in the driver, and start the name with `file:`"
         ));
         return ffi::SQLITE_CANTOPEN;

@@ -3,7 +3,7 @@
 #![allow(unsafe_code, reason = "SQLite is a C library")]
 
 use crate::sqlite::attached;
-use crate::sqlite::database::{hide_wal, says_wal};
+use crate::sqlite::database::{hide_wal, is_wal_header};
 use crate::sqlite::database_access::DatabaseAccess;
 use crate::sqlite::error::SqliteError;
 use crate::sqlite::fork_connections::VolumeChoice;
@@ -27,7 +27,7 @@ pub(super) enum SqliteFile {
 #[repr(C)]
 pub(super) struct Handle {
     base: sqlite3_file,
-    host: &'static SqliteApi,
+    sqlite: &'static SqliteApi,
     file: SqliteFile,
     pub choice: VolumeChoice,
 }
@@ -36,8 +36,8 @@ pub(super) struct Handle {
 const _: () = assert!(align_of::<Handle>() <= 8);
 
 impl Handle {
-    pub fn new(host: &'static SqliteApi, file: SqliteFile) -> Handle {
-        Handle { base: sqlite3_file { pMethods: &METHODS }, host, file, choice: VolumeChoice::default() }
+    pub fn new(sqlite: &'static SqliteApi, file: SqliteFile) -> Handle {
+        Handle { base: sqlite3_file { pMethods: &METHODS }, sqlite, file, choice: VolumeChoice::default() }
     }
 }
 
@@ -74,7 +74,7 @@ unsafe fn with(
 ) -> c_int {
     // SAFETY: the caller vouches for it.
     let handle = unsafe { &mut *file.cast::<Handle>() };
-    handle.host.answer(failed, || {
+    handle.sqlite.result_code(failed, || {
         handle.choice.check()?;
         if let SqliteFile::Database(db) = &mut handle.file {
             db.follow_fork()?;
@@ -100,8 +100,8 @@ unsafe fn with_database(
 
 unsafe extern "C" fn close(file: *mut sqlite3_file) -> c_int {
     // SAFETY: the file is an open handle, and SQLite does not use it again.
-    let Handle { host, file, .. } = unsafe { file.cast::<Handle>().read() };
-    host.answer(ffi::SQLITE_IOERR_CLOSE, || {
+    let Handle { sqlite, file, .. } = unsafe { file.cast::<Handle>().read() };
+    sqlite.result_code(ffi::SQLITE_IOERR_CLOSE, || {
         if let SqliteFile::Database(db) = file {
             db.close();
         }
@@ -132,16 +132,16 @@ const NO_WAL: &str = "a stored database has no WAL mode. After `PRAGMA journal_m
 
 unsafe extern "C" fn write(file: *mut sqlite3_file, bytes: *const c_void, len: c_int, offset: i64) -> c_int {
     // SAFETY: the file is an open handle.
-    let host = unsafe { (*file.cast::<Handle>()).host };
+    let sqlite = unsafe { (*file.cast::<Handle>()).sqlite };
     let call = |file: &mut SqliteFile| {
         // SAFETY: SQLite passes `len` bytes.
         let passed = || unsafe { std::slice::from_raw_parts(bytes.cast::<u8>(), len as usize) };
         // The backup API and a pragma for all attached databases write a header that says WAL. With exclusive locking SQLite never
         // reads it again, and would ask for a WAL from then on. So the header is corrected in SQLite's cache.
-        if matches!(file, SqliteFile::Database(_)) && says_wal(offset as u64, passed()) {
+        if matches!(file, SqliteFile::Database(_)) && is_wal_header(offset as u64, passed()) {
             // SAFETY: SQLite writes a database's header from a page that it has allocated, and waits for this call.
             hide_wal(0, unsafe { std::slice::from_raw_parts_mut(bytes.cast_mut().cast(), len as usize) });
-            host.warn(NO_WAL);
+            sqlite.warn(NO_WAL);
         }
         let bytes = passed();
         match file {
@@ -250,7 +250,7 @@ unsafe extern "C" fn file_control(file: *mut sqlite3_file, operation: c_int, arg
         },
         // SAFETY: the argument is a place for a string that SQLite frees. The file is an open handle.
         ffi::SQLITE_FCNTL_VFSNAME => unsafe {
-            argument.cast::<*mut c_char>().write(((*file.cast::<Handle>()).host.mprintf)(c"quorate".as_ptr()));
+            argument.cast::<*mut c_char>().write(((*file.cast::<Handle>()).sqlite.mprintf)(c"quorate".as_ptr()));
             ffi::SQLITE_OK
         },
         _ => ffi::SQLITE_NOTFOUND,

@@ -189,7 +189,7 @@ mod tests {
     fn refused(query: &str) -> Option<String> {
         let owned = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
         let owned: Vec<[CString; 2]> =
-            owned.map(|(name, value)| [name, value].map(|it| CString::new(it).unwrap())).collect();
+            owned.map(|(name, value)| [name, value].map(|text| CString::new(text).unwrap())).collect();
         let pairs: Vec<(&CStr, &CStr)> = owned.iter().map(|[name, value]| (&**name, &**value)).collect();
         match UriParameters::parse(&pairs) {
             Ok(_) => None,

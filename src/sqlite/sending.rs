@@ -29,8 +29,8 @@ const MEMORY_MAX: u64 = 16 << 20;
 /// A wait checks this often whether the writer is gone or stopped.
 const POLL_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 20_000_000 };
 /// The writer may take this long to answer for a lock, and this long for each step of a commit.
-const LOCK_MAX: Duration = Duration::from_secs(2);
-const STEP_MAX: Duration = Duration::from_secs(60);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Changes above one state of a file. A missing file is empty.
 pub(super) struct UnsentChanges {
@@ -112,27 +112,27 @@ impl UnsentChanges {
         &mut self,
         mut each: impl FnMut(SentMessage) -> Result<bool, SqliteError>,
     ) -> Result<bool, SqliteError> {
-        let mut goes_on = each(SentMessage::SetLen(self.kept))?;
+        let mut should_continue = each(SentMessage::SetLen(self.kept))?;
         let mut next = 0;
-        while goes_on && let Some(block) = self.blocks.range(next..).next().map(|(block, _)| *block) {
+        while should_continue && let Some(block) = self.blocks.range(next..).next().map(|(block, _)| *block) {
             let mut bytes = self.block(None, block)?;
             bytes.truncate((self.len - block * BLOCK).min(BLOCK) as usize);
-            goes_on = each(SentMessage::Write(block * BLOCK, bytes))?;
+            should_continue = each(SentMessage::Write(block * BLOCK, bytes))?;
             next = block + 1;
         }
-        Ok(goes_on && each(SentMessage::SetLen(self.len))?)
+        Ok(should_continue && each(SentMessage::SetLen(self.len))?)
     }
 
     /// Whether a file has all changed blocks. A commit may have cut off pages that are not in use.
     pub fn are_in(&mut self, file: &ReadFile) -> Result<bool, SqliteError> {
         let mut found = vec![0; BLOCK as usize];
         let fits = !self.blocks.is_empty() && (1..=self.len).contains(&file.len());
-        let is_there = |step| {
+        let is_present = |step| {
             let SentMessage::Write(offset, bytes) = step else { return Ok(true) };
             let len = file.read_at(offset, &mut found[..bytes.len()])?;
             Ok(found[..len] == bytes[..len])
         };
-        Ok(fits && self.replay(is_there)?)
+        Ok(fits && self.replay(is_present)?)
     }
 }
 
@@ -164,25 +164,29 @@ impl WriterConnection {
         if send(&socket, Kind::Request, &format!("{TRANSACTION}{name}"), None).is_err() {
             return Ok(None);
         }
-        let line = WriterConnection { socket, member: member.clone(), epoch };
-        if !line.send(lock) {
+        let connection = WriterConnection { socket, member: member.clone(), epoch };
+        if !connection.send(lock) {
             return Ok(None);
         }
-        match line.receive(LOCK_MAX) {
-            Some(SentMessage::Locked(code)) => Ok(Some((line, code))),
+        match connection.receive(LOCK_TIMEOUT) {
+            Some(SentMessage::Locked(code)) => Ok(Some((connection, code))),
             Some(SentMessage::Failed { is_full, why }) => Err(SqliteError::Writer { is_full, why }),
             _ => Ok(None),
         }
     }
 
-    /// False after `most`, and once the writer is gone or stopped. A child of the writer may keep its socket open.
-    fn wait(&self, flags: PollFlags, most: Duration) -> bool {
+    /// False after `timeout`, and once the writer is gone or stopped. A child of the writer may keep its socket open.
+    fn wait(&self, flags: PollFlags, timeout: Duration) -> bool {
         let begun = clock::now();
         while !rustix::event::poll(&mut [PollFd::new(&self.socket, flags)], Some(&POLL_INTERVAL))
             .is_ok_and(|ready| ready > 0)
         {
-            let is_there = matches!(self.member.writer(), Err(NotHere::Elsewhere { epoch, .. }) if epoch == self.epoch);
-            if !is_there || clock::since(begun) >= most || peer(&self.socket).is_ok_and(|peer| is_stopped(peer.pid)) {
+            let is_present =
+                matches!(self.member.writer(), Err(NotHere::Elsewhere { epoch, .. }) if epoch == self.epoch);
+            if !is_present
+                || clock::since(begun) >= timeout
+                || peer(&self.socket).is_ok_and(|peer| is_stopped(peer.pid))
+            {
                 return false;
             }
         }
@@ -192,14 +196,14 @@ impl WriterConnection {
     fn send(&self, message: &SentMessage) -> bool {
         loop {
             match message.send(&self.socket) {
-                Err(e) if e.kind() == io::ErrorKind::WouldBlock && self.wait(PollFlags::OUT, STEP_MAX) => (),
+                Err(e) if e.kind() == io::ErrorKind::WouldBlock && self.wait(PollFlags::OUT, STEP_TIMEOUT) => (),
                 sent => return sent.is_ok(),
             }
         }
     }
 
-    fn receive(&self, most: Duration) -> Option<SentMessage> {
-        if !self.wait(PollFlags::IN, most) {
+    fn receive(&self, timeout: Duration) -> Option<SentMessage> {
+        if !self.wait(PollFlags::IN, timeout) {
             // From here on the writer cannot send, and so begins no commit. All that it has sent can still be read.
             rustix::net::shutdown(&self.socket, Shutdown::Read).ok()?;
         }
@@ -211,7 +215,7 @@ impl WriterConnection {
         let is_sent = changes.replay(|step| Ok(self.send(&step)))? && self.send(&SentMessage::Commit);
         let mut outcome = SendOutcome::NotCommitted;
         loop {
-            match self.receive(if is_sent { STEP_MAX } else { Duration::ZERO }) {
+            match self.receive(if is_sent { STEP_TIMEOUT } else { Duration::ZERO }) {
                 Some(SentMessage::Begun) => outcome = SendOutcome::InDoubt,
                 Some(SentMessage::Committed(version)) => return Ok(SendOutcome::Committed(version)),
                 Some(SentMessage::Failed { is_full, why }) => return Err(SqliteError::Writer { is_full, why }),
@@ -225,7 +229,7 @@ impl Drop for WriterConnection {
     /// Waits until the writer has ended the lock and hung up, so that the next transaction does not meet that lock.
     fn drop(&mut self) {
         if rustix::net::shutdown(&self.socket, Shutdown::Write).is_ok() {
-            self.wait(PollFlags::IN, LOCK_MAX);
+            self.wait(PollFlags::IN, LOCK_TIMEOUT);
         }
     }
 }

@@ -29,7 +29,7 @@ const SERVED_MAX: usize = 256;
 /// A transaction that waits for its process checks this often whether that process and the store are still there.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A process that is silent this long amid its changes loses the lock. It asks again, and sends them anew.
-const SILENCE_MAX: Duration = Duration::from_secs(5);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The answer in place of `SQLITE_BUSY_SNAPSHOT`.
 pub(super) const CHANGED: u8 = u8::MAX;
@@ -153,24 +153,24 @@ fn serve_one(store: &WeakStore, socket: &OwnedFd) -> Result<(), SqliteError> {
     // A child of a killed process may keep its socket open.
     let process = peer(socket).ok().and_then(|peer| Pid::from_raw(peer.pid as i32));
     let is_gone = || process.is_some_and(|pid| test_kill_process(pid) == Err(rustix::io::Errno::SRCH));
-    let next = |most: Duration| {
+    let next = |timeout: Duration| {
         let begun = clock::now();
-        let goes_on = || clock::since(begun) < most && takes_writes(store) && !is_gone();
+        let should_continue = || clock::since(begun) < timeout && takes_writes(store) && !is_gone();
         loop {
             match SentMessage::receive(socket, true) {
-                Err(e) if e.kind() == std::io::ErrorKind::WouldBlock && goes_on() => (),
+                Err(e) if e.kind() == std::io::ErrorKind::WouldBlock && should_continue() => (),
                 message => return message.ok(),
             }
         }
     };
-    let Some(SentMessage::Lock { path, version, opened }) = next(SILENCE_MAX) else { return Ok(()) };
+    let Some(SentMessage::Lock { path, version, opened }) = next(IDLE_TIMEOUT) else { return Ok(()) };
     let mut transaction = ServedTransaction { store, path, version, opened: Lsn(opened), parked: None, changing: None };
     let code = transaction.lock()?;
     if SentMessage::Locked(code).send(socket).is_err() || transaction.parked.is_none() {
         return Ok(());
     }
     loop {
-        match next(if transaction.changing.is_some() { SILENCE_MAX } else { Duration::MAX }) {
+        match next(if transaction.changing.is_some() { IDLE_TIMEOUT } else { Duration::MAX }) {
             Some(SentMessage::SetLen(len)) => transaction.changing()?.set_len(len)?,
             Some(SentMessage::Write(offset, bytes)) => transaction.changing()?.write_at(offset, &bytes)?,
             // `Begun` fails once the other process has given up, which then knows that nothing was committed.

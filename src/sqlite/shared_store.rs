@@ -32,7 +32,7 @@ use std::thread::ThreadId;
 use std::time::{Duration, Instant};
 
 /// A process with the turn waits this long for an open or a close of another one. Then the database is busy.
-const CHANGE_MAX: Duration = Duration::from_secs(1);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) struct SharedStore {
     paths: Vec<PathBuf>,
@@ -71,7 +71,7 @@ pub(super) fn close_unused() {
 }
 
 /// See `Options::on_let_go`. An open draws 36 bits of its epoch, so that tells the volume, and also its copies apart.
-fn let_go(epoch: u64, only_if_idle: bool) -> bool {
+fn close_on_request(epoch: u64, only_if_idle: bool) -> bool {
     let all = locked(&volumes().open).clone();
     let is_asked = |state: &SharedStoreState| state.store.as_ref().is_some_and(|store| store.volume().epoch() == epoch);
     // The one that asks may be another of these, and holds its lock meanwhile.
@@ -126,16 +126,16 @@ thread_local! {
 }
 
 /// The pause of SQLite's busy handler. It ends early if the thread waits for a turn, and that has come.
-pub(super) fn pause(most: Duration) {
-    let most = overrun::shorten(most);
+pub(super) fn pause(timeout: Duration) {
+    let timeout = overrun::shorten(timeout);
     let refused = REFUSED.try_with(Cell::take).ok().flatten();
     let refused = refused.and_then(|(shared, wait)| Some((shared.upgrade()?, wait)));
-    let Some((shared, wait)) = refused else { return clock::sleep(most) };
+    let Some((shared, wait)) = refused else { return clock::sleep(timeout) };
     let begun = clock::now();
     // An attempt follows each pause, and ends the ticket.
     shared.files.queue(wait);
-    while clock::since(begun) < most && (!shared.files.is_free() || shared.files.is_behind(wait)) {
-        clock::sleep(Duration::from_millis(2).min(most));
+    while clock::since(begun) < timeout && (!shared.files.is_free() || shared.files.is_behind(wait)) {
+        clock::sleep(Duration::from_millis(2).min(timeout));
     }
 }
 
@@ -155,7 +155,7 @@ impl SharedStore {
         lingers: bool,
     ) -> Result<Arc<SharedStore>, SqliteError> {
         let at = Placement::new(paths.to_vec());
-        let options = Options { on_let_go: Some(let_go), ..options.clone().address(LETS_GO) };
+        let options = Options { on_let_go: Some(close_on_request), ..options.clone().address(LETS_GO) };
         let mut state = SharedStoreState { lingers, ..SharedStoreState::default() };
         match Volume::open_unless_held(&at, &options).map_err(StoreError::from).and_then(Store::over) {
             Err(e) if is_held_by_another(&e) => state.member = Some(Store::join(at, &options)?),
@@ -212,11 +212,11 @@ impl SharedStore {
         let begun = clock::now();
         loop {
             let opened = match ask_to_let_go(&at, &self.options, false) {
-                LetGo::Stays if self.files.are_enough() => Volume::take_over(at.clone(), &self.options),
+                LetGo::Stays if self.files.has_majority() => Volume::take_over(at.clone(), &self.options),
                 _ => Volume::open_unless_held(&at, &self.options),
             };
             match opened.map_err(StoreError::from).and_then(Store::over) {
-                Err(e) if is_held_by_another(&e) && clock::since(begun) < CHANGE_MAX => {
+                Err(e) if is_held_by_another(&e) && clock::since(begun) < HANDOVER_TIMEOUT => {
                     if ask_to_let_go(&at, &self.options, false) == LetGo::OtherProgram {
                         return Err(e);
                     }
@@ -240,7 +240,7 @@ impl SharedConnection {
         options: &Options,
         linger: Option<bool>,
     ) -> Result<SharedConnection, SqliteError> {
-        let _alone = locked(&volumes().opening);
+        let _guard = locked(&volumes().opening);
         let open = locked(&volumes().open).clone();
         for shared in open.iter().filter(|shared| shared.paths == paths) {
             let mut state = locked(&shared.state);
@@ -290,7 +290,7 @@ impl SharedConnection {
     }
 
     /// A connection of this process to the same volume.
-    pub fn again(&self) -> Result<SharedConnection, SqliteError> {
+    pub fn reconnect(&self) -> Result<SharedConnection, SqliteError> {
         SharedConnection::open(&self.shared.paths, &self.shared.settings, &self.shared.options, self.linger)
     }
 
@@ -348,7 +348,7 @@ impl SharedConnection {
 
     /// Whether this process may write the volume's directories, and its turn keeps all others out.
     pub fn may_send(&self) -> bool {
-        self.shared.files.are_enough()
+        self.shared.files.has_majority()
     }
 
     /// Makes this process the writer, unless it is. The connection has the turn.
@@ -372,7 +372,7 @@ impl SharedConnection {
             state.writers.swap_remove(own);
         }
         if state.writers.is_empty() {
-            self.shared.files.give_back();
+            self.shared.files.release();
         }
     }
 

@@ -28,7 +28,7 @@ impl SqliteApi {
 
     /// Writes a warning to SQLite's error log.
     pub fn warn(&self, text: &str) {
-        self.tell(ffi::SQLITE_WARNING, text);
+        self.log_message(ffi::SQLITE_WARNING, text);
     }
 
     /// Also writes the warning to standard error, because data is about to go to the wrong place.
@@ -48,7 +48,7 @@ impl SqliteApi {
         }
     }
 
-    fn tell(&self, code: c_int, text: &str) {
+    fn log_message(&self, code: c_int, text: &str) {
         if logs_to_stderr() {
             write_to_stderr(text);
         }
@@ -58,14 +58,14 @@ impl SqliteApi {
     }
 
     /// The result code of `call`. It is `failed` after a panic, or after an error that has no code of its own.
-    pub fn answer(&self, failed: c_int, call: impl FnOnce() -> Result<c_int, SqliteError>) -> c_int {
+    pub fn result_code(&self, failed: c_int, call: impl FnOnce() -> Result<c_int, SqliteError>) -> c_int {
         let e = match panics::caught(call) {
             Ok(Ok(code)) => return code,
             Ok(Err(e)) => e,
             Err(panic) => StoreError::Other(panic.into()).into(),
         };
         let code = e.code().unwrap_or(failed);
-        self.tell(code, &printable(&e));
+        self.log_message(code, &printable(&e));
         e.keep();
         code
     }

@@ -203,7 +203,7 @@ impl EncryptedFile {
 }
 
 /// Splits a range at block boundaries: each block's number, the offset within it, and the part of the range that it holds.
-fn pieces(offset: u64, len: usize) -> impl Iterator<Item = (u64, usize, std::ops::Range<usize>)> {
+fn split_at_blocks(offset: u64, len: usize) -> impl Iterator<Item = (u64, usize, std::ops::Range<usize>)> {
     let end = offset + len as u64;
     (offset / BLOCK as u64..end.div_ceil(BLOCK as u64)).map(move |block| {
         let from = offset.max(block * BLOCK as u64);
@@ -215,7 +215,7 @@ fn pieces(offset: u64, len: usize) -> impl Iterator<Item = (u64, usize, std::ops
 impl UnnamedFile for EncryptedFile {
     fn read(&mut self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         let mut buffer = [0; STORED_BLOCK];
-        for (block, within, part) in pieces(offset, out.len()) {
+        for (block, within, part) in split_at_blocks(offset, out.len()) {
             self.load(block, &mut buffer)?;
             out[part.clone()].copy_from_slice(&buffer[within..][..part.len()]);
         }
@@ -224,7 +224,7 @@ impl UnnamedFile for EncryptedFile {
 
     fn write(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let mut buffer = [0; STORED_BLOCK];
-        for (block, within, part) in pieces(offset, bytes.len()) {
+        for (block, within, part) in split_at_blocks(offset, bytes.len()) {
             if part.len() < BLOCK {
                 self.load(block, &mut buffer)?;
             }

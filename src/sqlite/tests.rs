@@ -165,8 +165,8 @@ fn wal_for_all_attached_databases_gives_a_warning() {
     let program = std::env::current_exe().unwrap();
     let mut test =
         crate::own_process::test_command(&program, &wal_for_all_attached_databases_leaves_a_stored_one_usable);
-    let said = String::from_utf8(test.env("QUORATE_LOG", "1").output().unwrap().stderr).unwrap();
-    assert!(said.contains("SQLite commits it separately"), "{said}");
+    let stderr = String::from_utf8(test.env("QUORATE_LOG", "1").output().unwrap().stderr).unwrap();
+    assert!(stderr.contains("SQLite commits it separately"), "{stderr}");
 }
 
 #[test]

@@ -27,7 +27,7 @@ const TURN: Range<i64> = 0..1;
 /// A ticket begins at its arrival in milliseconds, shifted by these bits. Its length is in milliseconds, too.
 const SHIFT: u32 = 20;
 /// A ticket counts this many milliseconds after the last attempt. SQLite's busy handler pauses for 100 at most.
-const LEASE: i64 = 150;
+const TICKET_LIFETIME_MS: i64 = 150;
 /// The most tickets that one poll reads.
 const TICKETS_MAX: usize = 256;
 /// A transaction checks for new AZs if the last check is this old.
@@ -37,7 +37,7 @@ pub(super) struct TurnFiles {
     azs: [Option<PathBuf>; 3],
     held: Mutex<HeldTurnFiles>,
     /// Set while a thread is in an AZ, so that threads do not pile up on a disk that hangs.
-    are_visited: Arc<[AtomicBool; 3]>,
+    busy_azs: Arc<[AtomicBool; 3]>,
 }
 
 struct HeldTurnFiles {
@@ -83,15 +83,16 @@ impl TurnWait {
         /// No two waits of a process arrive at once, because they would share a ticket.
         static LAST: AtomicI64 = AtomicI64::new(0);
         let attempt = now();
-        let goes_on = |wait: &TurnWait| {
-            (0..2 * LEASE).contains(&(attempt - wait.attempt)) && attempt - wait.arrival < 1 << (SHIFT - 1)
+        let should_continue = |wait: &TurnWait| {
+            (0..2 * TICKET_LIFETIME_MS).contains(&(attempt - wait.attempt)) && attempt - wait.arrival < 1 << (SHIFT - 1)
         };
         let new = || {
-            let next = |last: i64| if (attempt..attempt + LEASE).contains(&last) { last + 1 } else { attempt };
+            let next =
+                |last: i64| if (attempt..attempt + TICKET_LIFETIME_MS).contains(&last) { last + 1 } else { attempt };
             next(LAST.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(next(last))).unwrap_or(0))
         };
         let arrival = match before {
-            Some(wait) if goes_on(&wait) => wait.arrival,
+            Some(wait) if should_continue(&wait) => wait.arrival,
             _ => new(),
         };
         TurnWait { arrival, attempt }
@@ -112,7 +113,7 @@ impl TurnFiles {
         };
         let held =
             HeldTurnFiles { files: Default::default(), renewed: clock::now(), were_displaced: false, is_closed: false };
-        let files = TurnFiles { azs: [0, 1, 2].map(az), held: Mutex::new(held), are_visited: Arc::default() };
+        let files = TurnFiles { azs: [0, 1, 2].map(az), held: Mutex::new(held), busy_azs: Arc::default() };
         let opened = files.visit(|az, _| open_in(az));
         locked(&files.held).files = opened.map(Option::flatten);
         files
@@ -123,15 +124,15 @@ impl TurnFiles {
         let known = locked(&self.held).files.each_ref().map(|file| file.as_ref().map(|(identity, _)| *identity));
         let free = [0, 1, 2].map(|i| {
             let az = self.azs[i].as_ref()?;
-            let is_busy = self.are_visited[i].swap(true, Ordering::SeqCst);
+            let is_busy = self.busy_azs[i].swap(true, Ordering::SeqCst);
             if is_busy { None } else { Some(az) }
         });
         let azs = self.azs.clone();
-        let are_visited = self.are_visited.clone();
+        let busy_azs = self.busy_azs.clone();
         let visit = move |az: &Path| {
             let i = azs.iter().position(|other| other.as_deref() == Some(az))?;
             let answer = call(az, known[i].is_some() && known[i] == identity(az.join(NAME).metadata()));
-            are_visited[i].store(false, Ordering::SeqCst);
+            busy_azs[i].store(false, Ordering::SeqCst);
             Some(answer)
         };
         with_short_timeout(|| each_az(free, visit)).0.map(Option::flatten)
@@ -166,7 +167,7 @@ impl TurnFiles {
     }
 
     /// Whether every other process has one of these files, too.
-    pub fn are_enough(&self) -> bool {
+    pub fn has_majority(&self) -> bool {
         locked(&self.held).files.iter().flatten().count() >= 2
     }
 
@@ -188,12 +189,12 @@ impl TurnFiles {
     pub fn take(&self) -> bool {
         let is_taken = self.set(RangeLock::Sole, TURN);
         if !is_taken {
-            self.give_back();
+            self.release();
         }
         is_taken
     }
 
-    pub fn give_back(&self) {
+    pub fn release(&self) {
         self.set(RangeLock::Free, TURN);
     }
 
@@ -204,7 +205,7 @@ impl TurnFiles {
 
     pub fn queue(&self, wait: TurnWait) {
         let start = wait.arrival << SHIFT;
-        self.set(RangeLock::Shared, start..start + (wait.attempt - wait.arrival + LEASE).max(1));
+        self.set(RangeLock::Shared, start..start + (wait.attempt - wait.arrival + TICKET_LIFETIME_MS).max(1));
     }
 
     pub fn leave_queue(&self, wait: TurnWait) {
@@ -221,7 +222,7 @@ impl TurnFiles {
             let Some(ticket) = lock_in(file, range.clone()) else { continue };
             let expiry = (ticket.start >> SHIFT).saturating_add(ticket.end - ticket.start);
             // After the clock went back a ticket must not count for longer.
-            if (1..=LEASE).contains(&(expiry - now())) {
+            if (1..=TICKET_LIFETIME_MS).contains(&(expiry - now())) {
                 return true;
             }
             ranges.extend([range.start..ticket.start, ticket.end..range.end].into_iter().filter(|r| !r.is_empty()));

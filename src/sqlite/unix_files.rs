@@ -26,7 +26,7 @@ static HOOKED: [OnceLock<UnixVfs>; 8] = [const { OnceLock::new() }; 8];
 
 /// The `unix` VFS of one SQLite.
 pub(super) struct UnixVfs {
-    host: SqliteApi,
+    sqlite: SqliteApi,
     /// Its `xOpen` without the hook.
     open: Open,
     /// The temporary files that were open before the hook. They cannot be encrypted.
@@ -77,19 +77,19 @@ fn is_leaf_page(page: &[u8]) -> bool {
 
 impl UnixVfs {
     /// Installs the hook, once for each SQLite. The caller holds the lock for registering.
-    pub fn hook(host: SqliteApi) -> Result<&'static UnixVfs, SqliteError> {
+    pub fn hook(sqlite: SqliteApi) -> Result<&'static UnixVfs, SqliteError> {
         let mut known = HOOKED.iter().filter_map(OnceLock::get);
-        if let Some(unix) = known.find(|unix| std::ptr::fn_addr_eq(unix.host.vfs_find, host.vfs_find)) {
+        if let Some(unix) = known.find(|unix| std::ptr::fn_addr_eq(unix.sqlite.vfs_find, sqlite.vfs_find)) {
             return Ok(unix);
         }
         // SAFETY: the name ends with a zero.
-        let raw = unsafe { (host.vfs_find)(c"unix".as_ptr()) };
+        let raw = unsafe { (sqlite.vfs_find)(c"unix".as_ptr()) };
         // SAFETY: a registered VFS is valid.
         let unix = unsafe { raw.as_ref() }.filter(|unix| unix.szOsFile as usize >= size_of::<Handle>());
         let open = unix.and_then(|unix| unix.xOpen).ok_or(SqliteError::Register(ffi::SQLITE_ERROR))?;
         let at =
             HOOKED.iter().position(|place| place.get().is_none()).ok_or(SqliteError::Register(ffi::SQLITE_FULL))?;
-        let unix = HOOKED[at].get_or_init(|| UnixVfs { host, open, plain_files: temporary_files() });
+        let unix = HOOKED[at].get_or_init(|| UnixVfs { sqlite, open, plain_files: temporary_files() });
         // SAFETY: a registered VFS is writable, because SQLite links it into a list. This is one store of an aligned word.
         // Another thread reads either function, and both are valid for ever.
         unsafe { (&raw mut (*raw).xOpen).write_volatile(Some(HOOKS[at])) };
@@ -115,7 +115,7 @@ impl UnixVfs {
         let temporary = TemporaryFile::backed_by(0, Box::new(move || Ok(Box::new(UnixFile::open(self, flags)?))));
         // SAFETY: the caller vouches for both.
         unsafe {
-            file.cast::<Handle>().write(Handle::new(&self.host, SqliteFile::Temporary(Box::new(temporary))));
+            file.cast::<Handle>().write(Handle::new(&self.sqlite, SqliteFile::Temporary(Box::new(temporary))));
             if let Some(out_flags) = out_flags.as_mut() {
                 *out_flags = flags;
             }
@@ -156,7 +156,7 @@ fn checked(code: Option<c_int>) -> io::Result<()> {
 impl UnixFile {
     fn open(unix: &UnixVfs, flags: c_int) -> io::Result<UnixFile> {
         // SAFETY: the name ends with a zero.
-        let vfs = unsafe { (unix.host.vfs_find)(c"unix".as_ptr()) };
+        let vfs = unsafe { (unix.sqlite.vfs_find)(c"unix".as_ptr()) };
         // SAFETY: a registered VFS is valid.
         let size = unsafe { vfs.as_ref() }.ok_or(io::ErrorKind::NotFound)?.szOsFile as usize;
         let mut file = UnixFile(vec![0; size.div_ceil(8)].into());

@@ -25,7 +25,7 @@ const JOURNAL_MAX: u64 = 64 << 20;
 /// A registered VFS. It is never freed, because SQLite may use it at any time.
 struct Vfs {
     name: &'static str,
-    host: SqliteApi,
+    sqlite: SqliteApi,
     unix: &'static UnixVfs,
     /// None in the extension, where URIs name the stores.
     store: Option<ArcSwap<WeakDatabaseSource>>,
@@ -39,8 +39,8 @@ fn registered() -> Vec<&'static Vfs> {
 }
 
 /// See [`register`](super::register).
-pub(super) fn register_store(host: SqliteApi, store: &DatabaseSource) -> Result<&'static str, SqliteError> {
-    let _alone = locked(&volumes().registering);
+pub(super) fn register_store(sqlite: SqliteApi, store: &DatabaseSource) -> Result<&'static str, SqliteError> {
+    let _guard = locked(&volumes().registering);
     let mut free = None;
     for (name, place) in registered().into_iter().filter_map(|vfs| Some((vfs.name, vfs.store.as_ref()?))) {
         let other = place.load_full();
@@ -51,23 +51,24 @@ pub(super) fn register_store(host: SqliteApi, store: &DatabaseSource) -> Result<
             free = Some((name, place));
         }
     }
-    let Some((name, place)) = free else { return add(host, Some(WeakDatabaseSource::of(store))) };
+    let Some((name, place)) = free else { return add(sqlite, Some(WeakDatabaseSource::of(store))) };
     place.store(Arc::new(WeakDatabaseSource::of(store)));
     Ok(name)
 }
 
 /// Registers the VFS of the extension, once in each SQLite of the process.
-pub(super) fn register_by_uri(host: SqliteApi) -> Result<(), SqliteError> {
-    let _alone = locked(&volumes().registering);
-    let has_it = |vfs: &&Vfs| std::ptr::fn_addr_eq(vfs.host.vfs_register, host.vfs_register);
-    if registered().iter().any(has_it) { Ok(()) } else { add(host, None).map(drop) }
+pub(super) fn register_by_uri(sqlite: SqliteApi) -> Result<(), SqliteError> {
+    let _guard = locked(&volumes().registering);
+    let is_registered = |vfs: &&Vfs| std::ptr::fn_addr_eq(vfs.sqlite.vfs_register, sqlite.vfs_register);
+    if registered().iter().any(is_registered) { Ok(()) } else { add(sqlite, None).map(drop) }
 }
 
-fn add(host: SqliteApi, store: Option<WeakDatabaseSource>) -> Result<&'static str, SqliteError> {
+fn add(sqlite: SqliteApi, store: Option<WeakDatabaseSource>) -> Result<&'static str, SqliteError> {
     let mut registered = registered();
-    let hooked = UnixVfs::hook(host)?;
+    let hooked = UnixVfs::hook(sqlite)?;
     // SAFETY: the result is null or SQLite's own VFS, which is static.
-    let unix = unsafe { (host.vfs_find)(c"unix".as_ptr()).as_ref() }.ok_or(SqliteError::Register(ffi::SQLITE_ERROR))?;
+    let unix =
+        unsafe { (sqlite.vfs_find)(c"unix".as_ptr()).as_ref() }.ok_or(SqliteError::Register(ffi::SQLITE_ERROR))?;
     let c_name = if registered.is_empty() || store.is_none() {
         "quorate\0"
     } else {
@@ -75,7 +76,7 @@ fn add(host: SqliteApi, store: Option<WeakDatabaseSource>) -> Result<&'static st
     };
     let name = c_name.trim_end_matches('\0');
     let store = store.map(ArcSwap::from_pointee);
-    let vfs: &Vfs = Box::leak(Box::new(Vfs { name, host, unix: hooked, store }));
+    let vfs: &Vfs = Box::leak(Box::new(Vfs { name, sqlite, unix: hooked, store }));
     // The functions that stay those of `unix` do not look at their VFS.
     let raw = sqlite3_vfs {
         iVersion: 2,
@@ -91,7 +92,7 @@ fn add(host: SqliteApi, store: Option<WeakDatabaseSource>) -> Result<&'static st
         ..*unix
     };
     // SAFETY: the VFS and all that it points to live for ever.
-    match unsafe { (host.vfs_register)(Box::into_raw(Box::new(raw)), 0) } {
+    match unsafe { (sqlite.vfs_register)(Box::into_raw(Box::new(raw)), 0) } {
         ffi::SQLITE_OK => registered.push(vfs),
         code => return Err(SqliteError::Register(code)),
     }
@@ -168,7 +169,7 @@ impl Vfs {
                     } else {
                         "included, and settled=1 leaves them out"
                     };
-                    self.host.warn(&format!("{unsettled}; they are {how}"));
+                    self.sqlite.warn(&format!("{unsettled}; they are {how}"));
                 }
                 Ok(DatabaseAccess::join(member, path, may_create)?.settled(is_settled))
             }
@@ -191,7 +192,7 @@ unsafe extern "C" fn open(
         if name.is_null() {
             return vfs.unix.open_temporary(file, flags, out_flags);
         }
-        vfs.host.answer(ffi::SQLITE_CANTOPEN, || {
+        vfs.sqlite.result_code(ffi::SQLITE_CANTOPEN, || {
             let mut choice = VolumeChoice::default();
             let opened = if flags & ffi::SQLITE_OPEN_MAIN_DB != 0 {
                 let uri = vfs.parameters(name)?;
@@ -209,7 +210,7 @@ unsafe extern "C" fn open(
             } else {
                 return Err(SqliteError::Wal);
             };
-            let mut handle = Handle::new(&vfs.host, opened);
+            let mut handle = Handle::new(&vfs.sqlite, opened);
             handle.choice = choice;
             file.cast::<Handle>().write(handle);
             if let Some(out_flags) = out_flags.as_mut() {
@@ -230,7 +231,7 @@ unsafe extern "C" fn sleep(_: *mut sqlite3_vfs, micros: c_int) -> c_int {
 unsafe extern "C" fn delete(raw: *mut sqlite3_vfs, name: *const c_char, _: c_int) -> c_int {
     // SAFETY: `raw` was made by `add`, and `name` ends with a zero.
     let (vfs, name) = unsafe { (&*(*raw).pAppData.cast::<Vfs>(), CStr::from_ptr(name)) };
-    vfs.host.answer(ffi::SQLITE_IOERR_FSYNC, || attached::delete(name.to_bytes()).map(|()| ffi::SQLITE_OK))
+    vfs.sqlite.result_code(ffi::SQLITE_IOERR_FSYNC, || attached::delete(name.to_bytes()).map(|()| ffi::SQLITE_OK))
 }
 
 /// SQLite asks whether a journal was left behind, and none ever is. It also asks whether a directory for temporary
@@ -255,7 +256,7 @@ unsafe extern "C" fn full_pathname(
     // opens. That ends with a zero, and has its parameters behind it.
     unsafe {
         let vfs: &Vfs = &*(*raw).pAppData.cast();
-        vfs.host.answer(ffi::SQLITE_CANTOPEN, || {
+        vfs.sqlite.result_code(ffi::SQLITE_CANTOPEN, || {
             // A connection that finds its name in the shared cache opens no file, so its URI is checked here.
             let uri = vfs.parameters(name)?;
             let path = CStr::from_ptr(name).to_bytes_with_nul();

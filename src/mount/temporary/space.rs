@@ -114,11 +114,11 @@ impl TemporarySpace {
             &mut [&mut text[..], &mut nonce, &mut tag].map(io::IoSliceMut::new),
             offset,
         )?;
-        let is_whole = match &self.key {
+        let is_intact = match &self.key {
             Some(key) => cipher::open(key, &nonce, &offset.to_le_bytes(), &mut text, &tag).is_some(),
             None => checksum(offset, &text) == tag,
         };
-        if is_whole { Ok(text) } else { Err(io::Error::other("its disk returned different bytes than were written")) }
+        if is_intact { Ok(text) } else { Err(io::Error::other("its disk returned different bytes than were written")) }
     }
 }
 

@@ -4,7 +4,7 @@ use crate::store::api::Store;
 use crate::store::api::write::WriteTable;
 use crate::store::error::StoreError;
 use crate::store::transaction::addition::Addition;
-use crate::store::types::{AsValue, Key, Table, Value, decode_value, key_bytes, own_value};
+use crate::store::types::{AsValue, Key, Table, Value, decode_value, internal_value, key_bytes};
 use crate::volume::commit::Commit;
 
 /// The integer types, which [`WriteTable::add`] can increment and decrement.
@@ -20,7 +20,7 @@ macro_rules! countable {
             fn add_to(old: Option<&[u8]>, amount: i128) -> Result<Option<Vec<u8>>, StoreError> {
                 let old = old.map_or(Ok(0), decode_value::<$integer>)?;
                 let sum = <$wide>::from(old).$add(amount).and_then(|sum| <$integer>::try_from(sum).ok());
-                Ok(sum.map(|sum| own_value::<$integer>(&sum)))
+                Ok(sum.map(|sum| internal_value::<$integer>(&sum)))
             }
         }
     )*};

@@ -468,7 +468,7 @@ fn a_cached_value_of_up_to_a_page_is_not_copied() {
 fn a_visit_gives_the_entries_of_the_iterator() {
     const TEXTS: Table<u64, String> = Table::new("texts");
     let same = |table: &read::ReadTable<u64, String>| {
-        for (keys, most) in [(0..9999, usize::MAX), (77..1500, usize::MAX), (5..5, 9), (300..900, 250)] {
+        for (keys, limit) in [(0..9999, usize::MAX), (77..1500, usize::MAX), (5..5, 9), (300..900, 250)] {
             let range = || {
                 let mut range = table.range(keys.clone());
                 range.next();
@@ -478,10 +478,10 @@ fn a_visit_gives_the_entries_of_the_iterator() {
             let mut visited = Vec::new();
             let each = |key, value| {
                 visited.push((key, value));
-                visited.len() < most
+                visited.len() < limit
             };
             range().visit(each).unwrap();
-            let held = range().take(most).map(Result::unwrap);
+            let held = range().take(limit).map(Result::unwrap);
             assert_eq!(visited, held.map(|(key, value)| (key.value(), value.value())).collect::<Vec<_>>());
         }
     };

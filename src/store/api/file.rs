@@ -15,7 +15,7 @@ use crate::store::tree::Stored;
 use crate::store::tree::blocks::{Blocks, pages_of};
 use crate::store::tree::pages::ReadPages;
 use crate::store::tree::rescue::{self, OnLoss};
-use crate::store::types::{decode_key, decode_value, own_key};
+use crate::store::types::{decode_key, decode_value, internal_key};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, SeekFrom};
@@ -25,7 +25,7 @@ type NamesTable = ReadTable<(u64, &'static str), u64>;
 type ContentsTable = ReadTable<u64, &'static [u8]>;
 
 /// File contents shorter than this are written with the commit, instead of being staged ahead of it.
-pub(super) const SHORT: u64 = 64 << 10;
+pub(super) const SHORT_FILE_BYTES: u64 = 64 << 10;
 
 /// A file's path and length.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,9 +40,9 @@ pub struct FileInfo {
 /// Returns the number of a path's parent directory, and the path's last component. The number is `None` if that
 /// directory does not exist.
 fn find_directory<'p>(names: &NamesTable, path: &'p str) -> Result<(Option<u64>, &'p str), StoreError> {
-    let (above, name) = path.rsplit_once('/').map_or((None, path), |(above, name)| (Some(above), name));
+    let (parent, name) = path.rsplit_once('/').map_or((None, path), |(parent, name)| (Some(parent), name));
     let mut number = TOP;
-    for name in above.into_iter().flat_map(|above| above.split('/')) {
+    for name in parent.into_iter().flat_map(|parent| parent.split('/')) {
         match names.get((number, name))? {
             Some(next) => number = next.value(),
             None => return Ok((None, name)),
@@ -67,14 +67,14 @@ fn list(
     let mut all = Vec::new();
     let mut directories = vec![(TOP, String::new())];
     let mut listed = BTreeSet::new();
-    while let Some((directory, above)) = directories.pop() {
+    while let Some((directory, parent)) = directories.pop() {
         let entries = names(directory)?;
         // In a damaged store a directory may contain itself: see `StoreError::SameFile`.
         if entries.is_empty() || !listed.insert(directory) {
             continue;
         }
         for (name, number) in entries {
-            let path = above.clone() + &name;
+            let path = parent.clone() + &name;
             if let Some(len) = len(number)? {
                 all.push(FileInfo { path: path.clone(), len });
             }
@@ -90,7 +90,7 @@ fn list_tables(names: &NamesTable, contents: &ContentsTable) -> Result<Vec<FileI
         let entries = names.prefix((directory,));
         entries.map(|entry| entry.map(|(key, number)| (key.value().1.into(), number.value()))).collect()
     };
-    list(below, |number| Ok(contents.get_stored(&own_key::<u64>(&number))?.map(|stored| blocks_of(stored).len)))
+    list(below, |number| Ok(contents.get_stored(&internal_key::<u64>(&number))?.map(|stored| blocks_of(stored).len)))
 }
 
 /// The entries of a file table, except those in unreadable pages, whose errors are passed to `lost`.
@@ -100,7 +100,7 @@ fn readable_entries<K, V>(table: &ReadTable<K, V>, lost: OnLoss<'_>) -> Result<V
 }
 
 /// Like `list_tables`, but skips entries in unreadable pages, and passes their errors to `lost`.
-fn list_left(names: &NamesTable, contents: &ContentsTable, lost: OnLoss<'_>) -> Result<Vec<FileInfo>, StoreError> {
+fn list_readable(names: &NamesTable, contents: &ContentsTable, lost: OnLoss<'_>) -> Result<Vec<FileInfo>, StoreError> {
     let mut below = BTreeMap::<u64, Vec<(String, u64)>>::new();
     for (key, number) in readable_entries(names, lost)? {
         let (directory, name) = decode_key::<(u64, String)>(&key)?;
@@ -178,7 +178,7 @@ impl ReadTxn {
             Ok(())
         };
         match self.file_tables()? {
-            Some((names, contents)) => list_left(&names, &contents, lost),
+            Some((names, contents)) => list_readable(&names, &contents, lost),
             None => self.old_files(lost),
         }
     }
@@ -199,7 +199,7 @@ impl ReadTxn {
             return Ok(ReadFile { pages: self.snapshot().clone(), bytes: FileBytes::Old(file), position: 0 });
         };
         let number = find(&names, path)?.ok_or_else(missing)?;
-        let stored = contents.get_stored(&own_key::<u64>(&number))?.ok_or_else(missing)?;
+        let stored = contents.get_stored(&internal_key::<u64>(&number))?.ok_or_else(missing)?;
         Ok(ReadFile { pages: contents.pages.clone(), bytes: FileBytes::Blocks(blocks_of(stored)), position: 0 })
     }
 }
@@ -288,7 +288,7 @@ impl io::Read for ReadFile {
 }
 
 /// Computes the position after a seek in a file of `len` bytes.
-pub(super) fn sought(position: u64, len: u64, to: SeekFrom) -> io::Result<u64> {
+pub(super) fn seek_position(position: u64, len: u64, to: SeekFrom) -> io::Result<u64> {
     let position = match to {
         SeekFrom::Start(at) => Some(at),
         SeekFrom::End(by) => len.checked_add_signed(by),
@@ -299,7 +299,7 @@ pub(super) fn sought(position: u64, len: u64, to: SeekFrom) -> io::Result<u64> {
 
 impl io::Seek for ReadFile {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
-        self.position = sought(self.position, self.len(), to)?;
+        self.position = seek_position(self.position, self.len(), to)?;
         Ok(self.position)
     }
 }
@@ -338,7 +338,7 @@ impl WriteTxn {
         for name in path.split('/') {
             let next = names.get((number, name))?.map(|next| next.value());
             // Here `number` is still the parent of `name`.
-            if self.attributes(number)?.is_some_and(|above| !above.is_directory() && !above.is_file()) {
+            if self.attributes(number)?.is_some_and(|parent| !parent.is_directory() && !parent.is_file()) {
                 return Err(StoreError::NotAFile(path.into()));
             }
             number = match next {
@@ -358,7 +358,7 @@ impl WriteTxn {
     /// # Errors
     /// [`StoreError::FileIsOpen`], [`StoreError::NotAFile`], or the files cannot be read.
     pub fn file(&self, path: &str) -> Result<WriteFile<'_>, StoreError> {
-        let _alone = self.naming.lock();
+        let _guard = self.names_lock.lock();
         let number = self.make_path(path)?;
         if self.attributes(number)?.is_some_and(|attributes| !attributes.is_file()) {
             return Err(StoreError::NotAFile(path.into()));
@@ -373,7 +373,7 @@ impl WriteTxn {
         let changes = match changes {
             Some(None) => return Err(StoreError::FileIsOpen(path.into())),
             Some(Some(changes)) => changes,
-            None => match contents.get_stored(&own_key::<u64>(&number))? {
+            None => match contents.get_stored(&internal_key::<u64>(&number))? {
                 Some(stored) => FileChanges::new(blocks_of(stored)),
                 None => {
                     contents.insert(number, &[][..])?;
@@ -390,7 +390,7 @@ impl WriteTxn {
     /// # Errors
     /// [`StoreError::FileIsOpen`], or the files cannot be read.
     pub fn remove_file(&self, path: &str) -> Result<bool, StoreError> {
-        let _alone = self.naming.lock();
+        let _guard = self.names_lock.lock();
         let mut names = self.names()?;
         let (Some(directory), name) = find_directory(&names, path)? else { return Ok(false) };
         let Some(number) = names.get((directory, name))?.map(|number| number.value()) else { return Ok(false) };
@@ -404,8 +404,8 @@ impl WriteTxn {
         if self.remove_link(number)? {
             names.remove((directory, name))?;
             drop((names, contents));
-            if let Some((above, _)) = path.rsplit_once('/') {
-                self.remove_names(above)?;
+            if let Some((parent, _)) = path.rsplit_once('/') {
+                self.remove_names(parent)?;
             }
             return Ok(true);
         }
@@ -435,8 +435,8 @@ impl WriteTxn {
                 return Ok(());
             }
             names.remove((directory, name))?;
-            let Some((above, _)) = path.rsplit_once('/') else { return Ok(()) };
-            path = above;
+            let Some((parent, _)) = path.rsplit_once('/') else { return Ok(()) };
+            path = parent;
         }
     }
 
@@ -446,7 +446,7 @@ impl WriteTxn {
     /// [`StoreError::NoSuchFile`], [`StoreError::FileIsOpen`], [`StoreError::DirectoryExists`], or
     /// [`StoreError::WithinItself`] if a directory would be moved into itself.
     pub fn rename_file(&self, from: &str, to: &str) -> Result<(), StoreError> {
-        let _alone = self.naming.lock();
+        let _guard = self.names_lock.lock();
         if from == to && find(&*self.names()?, from)?.is_some() {
             return Ok(());
         }
@@ -472,12 +472,12 @@ impl WriteTxn {
         self.remove_file(to)?;
         self.make_path(to)?;
         let mut names = self.names()?;
-        let (Some(above), last) = find_directory(&names, to)? else { return Err(StoreError::NoSuchFile(to.into())) };
-        names.insert((above, last), number)?;
+        let (Some(parent), last) = find_directory(&names, to)? else { return Err(StoreError::NoSuchFile(to.into())) };
+        names.insert((parent, last), number)?;
         names.remove((directory, name))?;
         drop(names);
-        if let Some((above, _)) = from.rsplit_once('/') {
-            self.remove_names(above)?;
+        if let Some((parent, _)) = from.rsplit_once('/') {
+            self.remove_names(parent)?;
         }
         Ok(())
     }
@@ -487,7 +487,7 @@ impl WriteTxn {
     /// # Errors
     /// The files cannot be read.
     pub fn files(&self) -> Result<Vec<FileInfo>, StoreError> {
-        let _alone = self.naming.lock();
+        let _guard = self.names_lock.lock();
         let names = self.names()?;
         let contents = self.contents()?;
         let mut all = list_tables(&names, &contents)?;
@@ -562,8 +562,8 @@ impl WriteFile<'_> {
 
     fn replace_by(&mut self, mut from: impl io::Read) -> Result<u64, StoreError> {
         let mut begin = Vec::new();
-        from.by_ref().take(SHORT).read_to_end(&mut begin).map_err(StoreError::of_source)?;
-        if (begin.len() as u64) < SHORT {
+        from.by_ref().take(SHORT_FILE_BYTES).read_to_end(&mut begin).map_err(StoreError::of_source)?;
+        if (begin.len() as u64) < SHORT_FILE_BYTES {
             self.set_len(0)?;
             self.write_at(0, &begin)?;
             return Ok(self.len());

@@ -1,7 +1,7 @@
 //! A file outside of a transaction: each write is a commit.
 
 use crate::store::api::Store;
-use crate::store::api::file::{ReadFile, SHORT, sought};
+use crate::store::api::file::{ReadFile, SHORT_FILE_BYTES, seek_position};
 use crate::store::api::write::WriteTxn;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalog::Catalog;
@@ -20,7 +20,7 @@ use std::time::Duration;
 /// The maximum number of bytes that one call of [`io::Write::write`] accepts.
 const WRITE_MAX: usize = 4 << 20;
 /// How long other commits to files wait, at most, for `replace_file` to commit its staged contents.
-const RESERVED: Duration = Duration::from_secs(10);
+const RESERVATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A file, for reading and writing outside a transaction. It reads the newest state, and each write is a commit.
 ///
@@ -77,8 +77,8 @@ impl Store {
     /// [`StoreError::Other`] if `from` fails, or the volume cannot be written.
     pub fn replace_file(&self, path: &str, mut from: impl io::Read) -> Result<(u64, Commit), StoreError> {
         let mut begin = Vec::new();
-        from.by_ref().take(SHORT).read_to_end(&mut begin).map_err(StoreError::of_source)?;
-        if (begin.len() as u64) < SHORT {
+        from.by_ref().take(SHORT_FILE_BYTES).read_to_end(&mut begin).map_err(StoreError::of_source)?;
+        if (begin.len() as u64) < SHORT_FILE_BYTES {
             return self.update(|txn| txn.file(path)?.replace(&begin[..]));
         }
         let inner = &self.inner;
@@ -88,7 +88,7 @@ impl Store {
         let contents = staged.contents(begin.as_slice().chain(from))?;
         // Reserve the file tables, because a conflict would mean writing the contents again.
         let tables = TableScope::of([NAMES.name(), CONTENTS.name(), ATTRIBUTES.name()]);
-        let txn = WriteTxn::begin(self, Some(inner.locks.take_turn(tables, TurnKind::Reserved(RESERVED))?))?;
+        let txn = WriteTxn::begin(self, Some(inner.locks.take_turn(tables, TurnKind::Reserved(RESERVATION_TIMEOUT))?))?;
         txn.keep(staged);
         txn.file(path)?.changes.replace(contents);
         Ok((contents.len, txn.commit()?))
@@ -135,7 +135,7 @@ impl File {
         let inner = &self.store.inner;
         let catalog = inner.catalog()?;
         let apply = |edit: &mut Edit| change(&catalog, edit, self.number, &with);
-        Ok(inner.committer.sent(inner.committer.change_files(
+        Ok(inner.committer.send(inner.committer.change_files(
             (catalog, &inner.volume.begin()),
             &BTreeMap::new(),
             apply,
@@ -204,7 +204,7 @@ impl io::Write for File {
 impl io::Seek for File {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
         let len = if let SeekFrom::End(_) = to { self.len()? } else { 0 };
-        self.position = sought(self.position, len, to)?;
+        self.position = seek_position(self.position, len, to)?;
         Ok(self.position)
     }
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use uuid::Uuid;
 
 /// How many numbers are tried for one new file. Even a second try is hardly ever needed.
-const TRIES: usize = 64;
+const ATTEMPTS_MAX: usize = 64;
 
 /// Chooses the numbers of new files and directories. It draws no random numbers, so that a simulated run can be repeated.
 pub(crate) struct FileNumbers {
@@ -26,7 +26,7 @@ impl FileNumbers {
 
     /// Returns a file number that `state` does not use. Concurrent transactions get different numbers.
     pub fn unused_in(&self, state: &ReadTxn) -> Result<u64, StoreError> {
-        for _ in 0..TRIES {
+        for _ in 0..ATTEMPTS_MAX {
             let count = self.count.fetch_add(1, Ordering::Relaxed);
             let number = mix(self.salt ^ state.lsn().0 ^ count.rotate_left(40));
             if !is_used(state, number)? {

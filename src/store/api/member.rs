@@ -93,16 +93,16 @@ impl StoreMember {
     ///
     /// # Errors
     /// [`StoreError::Follow`].
-    pub fn read_at_least(&self, lsn: Lsn, most: Duration) -> Result<ReadTxn, StoreError> {
-        ReadTxn::of(self.member().view_at_least(lsn, most)?)
+    pub fn read_at_least(&self, lsn: Lsn, timeout: Duration) -> Result<ReadTxn, StoreError> {
+        ReadTxn::of(self.member().view_at_least(lsn, timeout)?)
     }
 
     /// Begins a read transaction on [`Member::view_fresh`].
     ///
     /// # Errors
     /// [`StoreError::Follow`].
-    pub fn read_fresh(&self, most: Duration) -> Result<ReadTxn, StoreError> {
-        ReadTxn::of(self.member().view_fresh(most)?)
+    pub fn read_fresh(&self, timeout: Duration) -> Result<ReadTxn, StoreError> {
+        ReadTxn::of(self.member().view_fresh(timeout)?)
     }
 
     /// Returns the store for writing, if this member is the writer.
@@ -116,9 +116,9 @@ impl StoreMember {
     /// Waits until this member is the writer, and returns the store.
     ///
     /// # Errors
-    /// [`StoreError::NotHere`] once the timeout `most` has passed.
-    pub fn wait_writer(&self, most: Duration) -> Result<Store, StoreError> {
-        let volume = match self.member().wait_writer(most) {
+    /// [`StoreError::NotHere`] once the timeout `timeout` has passed.
+    pub fn wait_writer(&self, timeout: Duration) -> Result<Store, StoreError> {
+        let volume = match self.member().wait_writer(timeout) {
             Ok(volume) => volume,
             Err(e) => {
                 // Do not wait for the lock, because in a forked child process it may be held forever.

@@ -110,7 +110,7 @@ impl Store {
         let inner = &store.inner;
         let catalog = inner.catalog()?;
         // A store with a damaged catalog still opens.
-        if inner.volume.may_pack() && matches!(catalog.packs(&TxnSnapshot::new(inner.volume.newest())), Ok(true)) {
+        if inner.volume.may_pack() && matches!(catalog.compresses(&TxnSnapshot::new(inner.volume.newest())), Ok(true)) {
             inner.volume.pack_by_default();
         }
         // Create the buffer registry, which the volume's health report asks for the debt.
@@ -245,7 +245,7 @@ impl Store {
         &self,
         transaction: impl FnMut(&WriteTxn) -> Result<R, StoreError>,
     ) -> Result<(R, Commit), StoreError> {
-        self.run_again_on_conflict(transaction, |e| matches!(e, StoreError::Conflict))
+        self.retry_on_conflict(transaction, |e| matches!(e, StoreError::Conflict))
     }
 
     /// Like [`update`](Store::update), for a closure that fails with an error type of your own. `Box<dyn Error>` and
@@ -271,10 +271,10 @@ impl Store {
         &self,
         transaction: impl FnMut(&WriteTxn) -> Result<R, E>,
     ) -> Result<(R, Commit), E> {
-        self.run_again_on_conflict(transaction, |_| false)
+        self.retry_on_conflict(transaction, |_| false)
     }
 
-    fn run_again_on_conflict<R, E: From<StoreError>>(
+    fn retry_on_conflict<R, E: From<StoreError>>(
         &self,
         mut transaction: impl FnMut(&WriteTxn) -> Result<R, E>,
         is_conflict: impl Fn(&E) -> bool,

@@ -18,7 +18,7 @@ use crate::store::catalog::{Catalog, old_files};
 use crate::store::commit::StoreCommitter;
 use crate::store::error::StoreError;
 use crate::store::locks::StoreLocks;
-use crate::store::transaction::staged::{BATCH, Stager};
+use crate::store::transaction::staged::{BATCH_BYTES, Stager};
 use crate::store::tree::edit::{Edit, of_commit};
 use crate::volume::Volume;
 use crossbeam_channel::Receiver;
@@ -26,7 +26,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// How long dropping a store waits for its background threads to finish their current step.
-const END_MAX: Duration = Duration::from_secs(1);
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The parts that all handles of a store share. Each part holds only the other parts that it needs, and none can reach
 /// this struct.
@@ -127,7 +127,7 @@ impl OpenStore {
         }
         let mut edit = Edit::new(&self.volume, self.volume.begin());
         if old_files::root(&edit)?.is_some() {
-            return old_files::move_over(&self.volume, BATCH);
+            return old_files::migrate(&self.volume, BATCH_BYTES);
         }
         let mut has_other_pages = false;
         self.volume.newest().state().each_page(|page| {
@@ -141,7 +141,7 @@ impl OpenStore {
         let catalog = Catalog::make(&mut edit)?;
         catalog.take_first_page(&mut edit)?;
         if self.volume.may_pack() {
-            catalog.set_packs(&mut edit)?;
+            catalog.set_compresses(&mut edit)?;
         }
         // No need to wait: any commit that depends on the new catalog comes later in the log.
         drop(edit.finish().commit().map_err(of_commit)?);
@@ -161,7 +161,7 @@ impl Handles {
 impl Drop for Handles {
     fn drop(&mut self) {
         let Some(store) = self.0.upgrade().filter(|store| store.volume.is_here()) else { return };
-        let deadline = clock::now() + END_MAX;
+        let deadline = clock::now() + STOP_TIMEOUT;
         // A thread that misses the deadline closes the volume itself when it ends.
         let wait = |ended: Option<Receiver<()>>| {
             if let Some(ended) = ended {

@@ -21,14 +21,14 @@ use std::sync::Arc;
 pub(super) struct EntryCursor {
     entries: TxnCursor,
     /// The error from creating the cursor, until the iterator has returned it.
-    refused: Option<Box<StoreError>>,
+    error: Option<Box<StoreError>>,
 }
 
 impl EntryCursor {
     pub fn new<K: Key, V: Value>(table: &ReadTable<K, V>, bounds: Result<EncodedBounds, EncodeError>) -> EntryCursor {
         match bounds.map_err(StoreError::from).and_then(|bounds| table.cursor(key_range(bounds))) {
-            Ok(entries) => EntryCursor { entries, refused: None },
-            Err(e) => EntryCursor { entries: TxnCursor::default(), refused: Some(e.into()) },
+            Ok(entries) => EntryCursor { entries, error: None },
+            Err(e) => EntryCursor { entries: TxnCursor::default(), error: Some(e.into()) },
         }
     }
 
@@ -48,7 +48,7 @@ impl EntryCursor {
         read: impl FnOnce(SharedEntry) -> Result<T, StoreError>,
     ) -> Option<Result<T, StoreError>> {
         let found = self.entries.next(end, pages, changes);
-        let Some(found) = found.transpose() else { return self.refused.take().map(|e| Err(*e)) };
+        let Some(found) = found.transpose() else { return self.error.take().map(|e| Err(*e)) };
         let result = found.and_then(read);
         if result.is_err() {
             self.stop();
@@ -140,8 +140,8 @@ impl<'t, K: Key, V: Value> Range<'t, K, V> {
     /// # Errors
     /// The table cannot be read, or an entry does not match its types.
     pub fn visit(self, mut each: impl FnMut(K::SelfType<'_>, V::SelfType<'_>) -> bool) -> Result<(), StoreError> {
-        let EntryCursor { mut entries, refused } = self.cursor;
-        if let Some(e) = refused {
+        let EntryCursor { mut entries, error } = self.cursor;
+        if let Some(e) = error {
             return Err(*e);
         }
         let pages = &*self.pages;
@@ -154,7 +154,7 @@ impl<'t, K: Key, V: Value> Range<'t, K, V> {
             });
         }
         while let Some((key, value)) = entries.next(RangeEnd::Front, pages, changes)?
-            && each(&key, &fetch_beside(pages, self.staged.as_ref(), value)?)?
+            && each(&key, &fetch_with_staged(pages, self.staged.as_ref(), value)?)?
         {}
         Ok(())
     }
@@ -164,7 +164,9 @@ impl<'t, K: Key, V: Value> Range<'t, K, V> {
         let pages = &*self.pages;
         self.cursor.step(end, pages, self.changes.as_deref(), |entry| match &self.staged {
             None => hold(pages, entry),
-            staged => Ok((Held::of_key(entry.0)?, Held::of_bytes(fetch_beside(pages, staged.as_ref(), entry.1)?)?)),
+            staged => {
+                Ok((Held::of_key(entry.0)?, Held::of_bytes(fetch_with_staged(pages, staged.as_ref(), entry.1)?)?))
+            }
         })
     }
 
@@ -174,9 +176,9 @@ impl<'t, K: Key, V: Value> Range<'t, K, V> {
 }
 
 /// Reads a value's bytes. A staged value is read from the state `staged`, if one is given.
-fn fetch_beside(pages: &TxnSnapshot, staged: Option<&TxnSnapshot>, value: Stored) -> Result<Bytes, StoreError> {
+fn fetch_with_staged(pages: &TxnSnapshot, staged: Option<&TxnSnapshot>, value: Stored) -> Result<Bytes, StoreError> {
     match (value, staged) {
-        (Stored::Staged(value), Some(staged)) => value.blocks.read_whole(staged),
+        (Stored::Staged(value), Some(staged)) => value.blocks.read_all(staged),
         (value, _) => fetch(pages, value),
     }
 }
@@ -228,14 +230,14 @@ impl<K: Key, V: Value> FusedIterator for RangeKeys<'_, K, V> {}
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::transaction::staged::PART;
+    use crate::store::transaction::staged::PART_BYTES;
     use crate::{Store, Table};
 
     const BLOBS: Table<u64, Vec<u8>> = Table::new("blobs");
 
     /// A value that is written ahead of its commit.
     fn long(byte: u8) -> Vec<u8> {
-        vec![byte; PART + 1]
+        vec![byte; PART_BYTES + 1]
     }
 
     /// Iterators of a transaction that has committed a long value.

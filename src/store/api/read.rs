@@ -7,7 +7,7 @@ use crate::store::buffer::damaged_journal::readable_layer;
 use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::snapshot::{TxnSnapshot, fetch};
 use crate::store::buffer::stored_table::StoredTable;
-use crate::store::catalog::{check_name, is_users};
+use crate::store::catalog::{check_name, is_user_table};
 use crate::store::collections::ranges::{ALL_KEYS, ByteRange, RangeEnd};
 use crate::store::collections::small_bytes::SmallBytes;
 use crate::store::error::{StoreError, check_types};
@@ -55,7 +55,7 @@ pub struct TableInfo {
 impl TableInfo {
     /// Describes the given tables, leaving out the store's internal ones.
     pub(in crate::store) fn all(tables: impl IntoIterator<Item = (String, [String; 2])>) -> Vec<TableInfo> {
-        let users = tables.into_iter().filter(|(name, _)| is_users(name));
+        let users = tables.into_iter().filter(|(name, _)| is_user_table(name));
         users.map(|(name, [key_type, value_type])| TableInfo { name, key_type, value_type }).collect()
     }
 }

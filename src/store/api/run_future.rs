@@ -65,7 +65,7 @@ impl Store {
     /// # Errors
     /// The errors of `open`, and [`StoreError::NoThread`].
     pub fn open_async(at: impl Into<Placement>, options: &Options) -> RunFuture<Store> {
-        open_elsewhere(Store::open, at.into(), options.clone())
+        open_on_thread(Store::open, at.into(), options.clone())
     }
 
     /// Runs [`open_or_create`](Store::open_or_create) on its own thread, like [`open_async`](Store::open_async).
@@ -84,7 +84,7 @@ impl Store {
     /// # Errors
     /// The errors of `open_or_create`, and [`StoreError::NoThread`].
     pub fn open_or_create_async(at: impl Into<Placement>, options: &Options) -> RunFuture<Store> {
-        open_elsewhere(Store::open_or_create, at.into(), options.clone())
+        open_on_thread(Store::open_or_create, at.into(), options.clone())
     }
 
     /// Runs [`close`](Store::close) on its own thread, so that the task that awaits it never blocks.
@@ -99,7 +99,7 @@ impl Store {
     }
 }
 
-fn open_elsewhere(
+fn open_on_thread(
     open: impl FnOnce(Placement, &Options) -> Result<Store, StoreError> + Send + 'static,
     at: Placement,
     options: Options,

@@ -144,12 +144,12 @@ impl Comparison {
         Ok([self.old.table(name)?.map(Cow::into_owned), self.new.table(name)?.map(Cow::into_owned)])
     }
 
-    /// Finds the tables that may have changed. `None` if that would take more than `most` page reads, or if the states
+    /// Finds the tables that may have changed. `None` if that would take more than `reads_max` page reads, or if the states
     /// do not share a catalog.
-    pub fn changed_tables(&mut self, most: usize) -> Result<Option<ChangedTables>, StoreError> {
+    pub fn changed_tables(&mut self, reads_max: usize) -> Result<Option<ChangedTables>, StoreError> {
         let Some(catalog) = self.new.catalog()? else { return Ok(None) };
         let pages = self.pages()?;
-        if pages.len() > most || self.old.catalog()? != Some(catalog) {
+        if pages.len() > reads_max || self.old.catalog()? != Some(catalog) {
             return Ok(None);
         }
         let old = self.old.layers()?.unwrap_or_default();

@@ -7,7 +7,7 @@ use crate::store::api::file::ReadFile;
 use crate::store::api::read::ReadTable;
 use crate::store::api::write::WriteTable;
 use crate::store::error::StoreError;
-use crate::store::transaction::staged::{PART, StagedPages};
+use crate::store::transaction::staged::{PART_BYTES, StagedPages};
 use crate::store::tree::blocks::Blocks;
 use crate::store::tree::edit::Edit;
 use crate::store::tree::staged_value::{PageOwner, StagedPagesView};
@@ -182,9 +182,9 @@ impl<K: Key, V: StreamValue> ValueWriter<'_, '_, K, V> {
 
     /// The length of `part` without an incomplete character at its end. Fails if a text is not UTF-8.
     fn valid_len(&self) -> Result<usize, StoreError> {
-        let whole = whole_characters::<V>(&self.part);
-        decode_value::<V>(whole)?;
-        Ok(whole.len())
+        let complete = complete_characters::<V>(&self.part);
+        decode_value::<V>(complete)?;
+        Ok(complete.len())
     }
 
     /// Moves the valid bytes of `part` to staged pages.
@@ -200,10 +200,10 @@ impl<K: Key, V: StreamValue> ValueWriter<'_, '_, K, V> {
     }
 
     fn add(&mut self, bytes: &[u8]) -> Result<usize, StoreError> {
-        if self.part.len() == PART {
+        if self.part.len() == PART_BYTES {
             self.stage_part()?;
         }
-        let len = bytes.len().min(PART - self.part.len());
+        let len = bytes.len().min(PART_BYTES - self.part.len());
         self.part.extend_from_slice(&bytes[..len]);
         if let Some(unflushed) = &mut self.unflushed {
             unflushed.count += len as u64;
@@ -235,15 +235,15 @@ impl<K: Key, V: StreamValue> ValueWriter<'_, '_, K, V> {
         let Some(pages) = pages.upgrade() else { unreachable!("the borrowed table keeps the value") };
         // Publish the value after each append, so that the table owns all appended pages even after an error.
         if let Some((staged, later)) = self.staged.take() {
-            let mut buffer = vec![0; PART];
+            let mut buffer = vec![0; PART_BYTES];
             let mut offset = 0;
             while offset < later.len {
                 let read = later.read_at(&staged.pages(), offset, &mut buffer)?;
-                let whole = whole_characters::<V>(&buffer[..read]);
-                assert!(!whole.is_empty(), "only whole characters were staged");
-                pages.lock().append(&mut blocks, whole)?;
+                let complete = complete_characters::<V>(&buffer[..read]);
+                assert!(!complete.is_empty(), "only whole characters were staged");
+                pages.lock().append(&mut blocks, complete)?;
                 self.publish(&pages, blocks)?;
-                offset += whole.len() as u64;
+                offset += complete.len() as u64;
             }
         }
         if len > 0 {
@@ -281,7 +281,7 @@ impl<K: Key, V: StreamValue> ValueWriter<'_, '_, K, V> {
 }
 
 /// The bytes without an incomplete character at their end, if they are text.
-fn whole_characters<V: StreamValue>(bytes: &[u8]) -> &[u8] {
+fn complete_characters<V: StreamValue>(bytes: &[u8]) -> &[u8] {
     if V::IS_TEXT
         && let Err(e) = std::str::from_utf8(bytes)
         && e.error_len().is_none()

@@ -16,7 +16,7 @@ use crate::store::api::Store;
 use crate::store::api::read::{ReadTable, ReadTxn, TableInfo};
 use crate::store::buffer::snapshot::{SeenPages, TxnSnapshot};
 use crate::store::buffer::stored_table::StoredTable;
-use crate::store::catalog::{Catalog, Part, TableEntry, check_name, is_users};
+use crate::store::catalog::{Catalog, Part, TableEntry, check_name, is_user_table};
 use crate::store::commit::conflicts::OpenTxn;
 use crate::store::commit::direct::check_versions;
 use crate::store::commit::write_set::{CurrentTable, OpenedTable, WriteSet, reads_of};
@@ -74,9 +74,9 @@ pub struct WriteTxn {
     /// The changes of each opened file, by its number. `None` while a `WriteFile` holds them.
     pub(super) files: Mutex<BTreeMap<u64, Option<FileChanges>>>,
     /// Serializes access to the file tables among threads that share the transaction.
-    pub(super) naming: ReentrantMutex<()>,
+    pub(super) names_lock: ReentrantMutex<()>,
     /// The memory that the read set occupies.
-    noted: Arc<AtomicUsize>,
+    read_set_bytes: Arc<AtomicUsize>,
     /// Trees and long values that the commit makes unreachable, and that must then be freed.
     pub(super) unused: Mutex<Vec<Part>>,
     /// Pages that were written ahead of the commit. Each load has its own set, so a failed load leaves nothing behind.
@@ -122,8 +122,8 @@ impl WriteTxn {
             tables: Mutex::default(),
             listed: Mutex::default(),
             files: Mutex::default(),
-            naming: ReentrantMutex::default(),
-            noted: Arc::default(),
+            names_lock: ReentrantMutex::default(),
+            read_set_bytes: Arc::default(),
             unused: Mutex::default(),
             staged: Mutex::default(),
             loaded: Mutex::default(),
@@ -150,7 +150,7 @@ impl WriteTxn {
 
     fn look_up(&self, name: &str) -> Result<OpenedTable, StoreError> {
         let before = self.snapshot.lock().table(name)?.map(Cow::into_owned);
-        let reads = Arc::new(TableReads::new(&self.noted));
+        let reads = Arc::new(TableReads::new(&self.read_set_bytes));
         let now = match &before {
             Some(entry) => {
                 CurrentTable::Changed(Some(entry.clone()), entry.types.clone(), TableChanges::noting(&reads))
@@ -222,7 +222,7 @@ impl WriteTxn {
         })?;
         // A tree that the transaction has loaded is newer than the state that it reads.
         let loaded = changes.loaded.and_then(|_| self.loaded.lock().clone());
-        let is_buffered = loaded.is_none() && is_users(name);
+        let is_buffered = loaded.is_none() && is_user_table(name);
         let stored = entry.as_ref().map(|entry| StoredTable { is_buffered, ..StoredTable::of(name, entry) });
         let read = ReadTable::new(loaded.unwrap_or_else(|| self.snapshot()), stored, Some(changes));
         Ok(WriteTable { txn: self, name: name.into(), entry, types, read })
@@ -282,7 +282,7 @@ impl WriteTxn {
         for (name, table) in &*self.tables.lock() {
             match &table.now {
                 CurrentTable::Missing => drop(all.remove(name)),
-                CurrentTable::Open if is_users(name) => return Err(StoreError::TableIsOpen(name.clone())),
+                CurrentTable::Open if is_user_table(name) => return Err(StoreError::TableIsOpen(name.clone())),
                 // Another thread has an internal file table open.
                 CurrentTable::Open => (),
                 CurrentTable::Changed(_, types, _) => drop(all.insert(name.clone(), types.clone())),
@@ -385,7 +385,7 @@ impl WriteTxn {
     }
 
     /// Whether the catalog referred to the tree with this root when the transaction began.
-    fn is_named(&self, root: PageId) -> bool {
+    fn was_in_catalog(&self, root: PageId) -> bool {
         self.tables.lock().values().any(|table| table.before.as_ref().is_some_and(|entry| entry.root == root))
     }
 

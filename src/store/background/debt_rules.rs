@@ -76,11 +76,11 @@ impl PageTurnover {
 
 pub(super) fn payment(debt: DebtFacts, turnover: PageTurnover) -> Payment {
     let bound = ALLOWANCE / debt.page_size + debt.pages.saturating_sub(debt.unfreed) / UNFREED_SHARE;
-    let least_steps = if turnover.is_first { FIRST_PAYMENT.merge_steps } else { 1 };
+    let steps_min = if turnover.is_first { FIRST_PAYMENT.merge_steps } else { 1 };
     let merge_steps = if debt.journals > JOURNALS_MAX {
         u64::MAX
     } else if debt.journals > JOURNALS_USUAL || debt.has_excess_runs {
-        (turnover.allocated / ALLOCATED_PER_MERGE_STEP).max(least_steps)
+        (turnover.allocated / ALLOCATED_PER_MERGE_STEP).max(steps_min)
     } else {
         0
     };

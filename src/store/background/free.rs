@@ -27,11 +27,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 /// The maximum number of pages that one step frees.
-const STEP: usize = 512;
+const STEP_PAGES: usize = 512;
 /// The approximate bytes of log that one freeing step appends.
 const STEP_BYTES: usize = 16 << 10;
 /// The maximum number of freeing steps before a commit is retried on a full volume.
-const FREED: usize = 8;
+const FREE_STEPS_MAX: usize = 8;
 
 /// The detached parts that one step frees.
 #[derive(Default)]
@@ -54,27 +54,27 @@ impl FreeStep {
         let mut lost = Vec::new();
         let mut damage = None;
         for (entry, part) in parts {
-            if step.freed.len() >= STEP {
+            if step.freed.len() >= STEP_PAGES {
                 break;
             }
             step.entries.push(entry);
             step.left.push(part);
-            while step.freed.len() < STEP
+            while step.freed.len() < STEP_PAGES
                 && let Some(part) = step.left.pop()
             {
-                let (named, below) = match part.take_apart(pages) {
+                let (page_ids, below) = match part.expand(pages) {
                     Err(e) if e.is_damage() => {
                         lost.push(part);
                         damage = Some(e);
                         continue;
                     }
-                    apart => apart?,
+                    expanded => expanded?,
                 };
                 if let Part::Range { series, root } = part {
                     let page = check::below(root, &pages.read(root)?)?;
                     *step.counted.entry((page.table, series)).or_default() += page.entries;
                 }
-                step.freed.extend(named);
+                step.freed.extend(page_ids);
                 step.left.extend(below);
             }
         }
@@ -106,8 +106,8 @@ impl FreeStep {
 }
 
 /// Frees some pages of the most recently removed data as part of `edit`, so that a full volume accepts the commit.
-pub(crate) fn free_at_once(catalog: &Catalog, edit: &mut Edit) -> Result<(), StoreError> {
-    FreeStep::of(edit, catalog.detached(edit, STEP)?)?.free(catalog, edit)
+pub(crate) fn free_in_commit(catalog: &Catalog, edit: &mut Edit) -> Result<(), StoreError> {
+    FreeStep::of(edit, catalog.detached(edit, STEP_PAGES)?)?.free(catalog, edit)
 }
 
 /// Whether the error means that a page has no good copy, and not merely that disks are unavailable.
@@ -134,7 +134,7 @@ pub(crate) struct Freeing {
     /// appear twice: the owner of a set may outlive its commit, and a later set may get the same first page.
     staged: Mutex<Vec<PageId>>,
     /// Serializes freeing steps, because the catalog keys that identify parts are reused.
-    turn: Mutex<()>,
+    step_lock: Mutex<()>,
     pub lost: LostParts,
     pub reserve: RemovalReserve,
     /// The number of steps that have freed pages, plus those that have freed log by shrinking leaves.
@@ -143,7 +143,7 @@ pub(crate) struct Freeing {
     pages: AtomicU64,
     /// The end LSN of the last commit that freed detached pages itself because the volume was full. Changed under the
     /// tree lock.
-    at_once: AtomicU64,
+    freed_in_commit_at: AtomicU64,
     is_running: AtomicBool,
     /// In a simulated volume, whether parts wait to be freed.
     is_wanted: AtomicBool,
@@ -162,10 +162,10 @@ impl Freeing {
             locks,
             lifetime,
             staged: Mutex::default(),
-            turn: Mutex::default(),
+            step_lock: Mutex::default(),
             steps: AtomicU64::default(),
             pages: AtomicU64::default(),
-            at_once: AtomicU64::default(),
+            freed_in_commit_at: AtomicU64::default(),
             is_running: AtomicBool::default(),
             is_wanted: AtomicBool::default(),
             commits: AtomicU64::default(),
@@ -183,8 +183,8 @@ impl Freeing {
     }
 
     /// Records that the commit ending at `lsn` has freed detached pages itself. The caller holds the tree lock.
-    pub fn has_freed_at_once(&self, lsn: Lsn) {
-        self.at_once.store(lsn.0, Ordering::SeqCst);
+    pub fn note_freed_in_commit(&self, lsn: Lsn) {
+        self.freed_in_commit_at.store(lsn.0, Ordering::SeqCst);
     }
 
     /// Takes the channel that is disconnected when the freeing thread ends.
@@ -214,9 +214,9 @@ impl Freeing {
 
     /// Frees detached pages for a commit that found the volume full. Returns whether this call or another thread has
     /// freed any since the step counter was `steps`.
-    pub fn has_freed_space(&self, steps: u64) -> bool {
+    pub fn try_free_space(&self, steps: u64) -> bool {
         let mut freed_steps = 0;
-        while freed_steps < FREED && matches!(self.free_some(), Ok(true)) {
+        while freed_steps < FREE_STEPS_MAX && matches!(self.free_some(), Ok(true)) {
             freed_steps += 1;
         }
         freed_steps > 0 || self.steps() != steps
@@ -235,7 +235,7 @@ impl Freeing {
         let mut staged = catalog.staged_lists(&snapshot)?.into_iter();
         let parts = match staged.find(|list| listed_before.contains(list) && !in_use.contains(list)) {
             Some(list) => vec![(Catalog::staged_key(list), Part::Listed(list))],
-            None => catalog.detached(&snapshot, STEP)?,
+            None => catalog.detached(&snapshot, STEP_PAGES)?,
         };
         Ok((!parts.is_empty()).then_some(FreeParts { catalog, parts, snapshot }))
     }
@@ -247,13 +247,13 @@ impl Freeing {
 
     fn free_step(&self, pace: Pace) -> Result<bool, StoreError> {
         self.locks.check_here()?;
-        let _alone = self.turn.lock();
+        let _guard = self.step_lock.lock();
         let mtr = self.volume.begin();
         let freed = match self.next_step() {
             Ok(None) => return Ok(false),
             Ok(Some(prepared)) => self.free(prepared, pace),
             Err(e) if is_lost(&e) => match self.find_parts() {
-                Ok(Some(parts)) => self.lost.replace(parts, e, &mtr, &self.at_once),
+                Ok(Some(parts)) => self.lost.replace(parts, e, &mtr, &self.freed_in_commit_at),
                 Ok(None) => Ok(()),
                 Err(e) => Err(e),
             },
@@ -277,7 +277,7 @@ impl Freeing {
     fn free(&self, PreparedStep { mtr, catalog, step, at }: PreparedStep, pace: Pace) -> Result<(), StoreError> {
         let trees = self.locks.lock_trees()?;
         // A commit on a full volume may have freed the same parts, and their page ids may have been reused.
-        let are_gone = self.at_once.load(Ordering::SeqCst) > at.0;
+        let are_gone = self.freed_in_commit_at.load(Ordering::SeqCst) > at.0;
         seeded_bug!(FreedTwice: are_gone = false);
         if are_gone {
             return Ok(());
@@ -405,21 +405,21 @@ pub(crate) mod tests {
     pub fn parts_are_freed_once() {
         let (_dir, store) = store();
         let inner = &store.inner;
-        let alone = inner.freeing.turn.lock();
+        let guard = inner.freeing.step_lock.lock();
         remove_from_tree(&store);
         let prepared = inner.freeing.next_step().unwrap().unwrap();
         // Free the parts the way a commit does on a full volume.
         {
             let _trees = inner.locks.lock_trees().unwrap();
             let mut edit = Edit::new(&inner.volume, inner.volume.begin());
-            free_at_once(&prepared.catalog, &mut edit).unwrap();
+            free_in_commit(&prepared.catalog, &mut edit).unwrap();
             let commit = edit.finish().commit().unwrap();
-            inner.freeing.has_freed_at_once(commit.lsn());
+            inner.freeing.note_freed_in_commit(commit.lsn());
         }
         // The new value reuses the ids of the freed pages.
         store.insert(BLOBS, 2, &[2; 300_000][..]).unwrap().wait().unwrap();
         inner.freeing.free(prepared, Pace::FullSpeed).unwrap();
-        drop(alone);
+        drop(guard);
         check(&store);
         let read = store.read().unwrap().table(BLOBS).unwrap();
         assert!(read.get(2).unwrap().unwrap().value() == [2; 300_000]);
@@ -429,13 +429,13 @@ pub(crate) mod tests {
     fn freeing_goes_on_after_a_rewind() {
         let (_dir, store) = store();
         let inner = &store.inner;
-        let alone = inner.freeing.turn.lock();
+        let guard = inner.freeing.step_lock.lock();
         remove_from_tree(&store);
         store.volume().snapshot("removed").unwrap();
         let prepared = inner.freeing.next_step().unwrap().unwrap();
         store.volume().backtrack("removed").unwrap();
         assert!(matches!(inner.freeing.free(prepared, Pace::FullSpeed), Err(StoreError::Write(WriteError::Rewound))));
-        drop(alone);
+        drop(guard);
         store.wait_freed().unwrap();
         check(&store);
         assert!(store.volume().view().pages().unwrap().len() < 5);
@@ -483,12 +483,12 @@ pub(crate) mod tests {
         for (kind, change) in changes.into_iter().enumerate() {
             let store = Store::temporary().unwrap();
             store.inner.freeing.is_running.store(true, Ordering::SeqCst);
-            let mut most = 0;
+            let mut unfreed_max = 0;
             for _ in 0..24 {
                 change(&store).wait().unwrap();
-                most = most.max(store.read().unwrap().debt().unwrap().unfreed_bytes);
+                unfreed_max = unfreed_max.max(store.read().unwrap().debt().unwrap().unfreed_bytes);
             }
-            assert!((6 << 20..14 << 20).contains(&most), "{kind}: {most}");
+            assert!((6 << 20..14 << 20).contains(&unfreed_max), "{kind}: {unfreed_max}");
             check(&store);
         }
     }

@@ -23,7 +23,7 @@ use crate::store::buffer::runs;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::buffer::sorted::{KeyRun, SortedKey, head_of};
 use crate::store::catalog::runs::SortedRunId;
-use crate::store::catalog::{Catalog, is_users};
+use crate::store::catalog::{Catalog, is_user_table};
 use crate::store::error::StoreError;
 use crate::store::locks::StoreLocks;
 use crate::store::locks::journals::Journals;
@@ -48,10 +48,10 @@ const STEP_KEYS: usize = 2048;
 /// The number of entries prefetched into the CPU cache at once.
 const PREFETCHED: usize = 64;
 /// The maximum bytes of entries that are carried over to a newer journal because their leaves cannot be read.
-const LEFT_MAX: usize = 256 << 10;
+const CARRY_OVER_BYTES_MAX: usize = 256 << 10;
 /// The maximum bytes of entries that are moved to a newer journal because the volume is too full to merge them. The old
 /// journal must also be larger than these entries by this many bytes.
-const LEFT_IF_FULL: usize = 64 << 10;
+const CARRY_OVER_BYTES_IF_FULL: usize = 64 << 10;
 /// With less free space than this, freeing goes first. A merge step that waited for space would block it.
 const SPACE_FOR_STEP: u64 = 1 << 20;
 /// The number of entries sampled per table to estimate their typical length and the share of removals.
@@ -86,9 +86,9 @@ pub(crate) struct JournalMerge {
     /// Whether the table's removals go to the sorted run too.
     run_has_removals: bool,
     /// The keys to carry over to a newer journal, the bytes of their entries, and the latest reason.
-    left: Vec<SortedKey>,
-    left_bytes: usize,
-    damage: Option<String>,
+    carried_over: Vec<SortedKey>,
+    carried_over_bytes: usize,
+    carry_over_reason: Option<String>,
     /// The entries already checked for long values that they replace, while the volume was full.
     checked: BufferLayers,
     /// The commit of the previous step. The next step is prepared while it is written.
@@ -99,7 +99,7 @@ pub(crate) struct JournalMerge {
 pub(crate) enum MergeStep {
     /// There is no journal to merge.
     Idle,
-    Moved,
+    Progressed,
     /// A journal was removed. If entries were carried over to a newer journal, the string gives the reason.
     Ended(Option<String>),
 }
@@ -143,15 +143,17 @@ impl JournalMerge {
         if !is_within_bound {
             return Ok(());
         }
-        let Some(least) = self.rules.leaves_for_run(share, &own_runs) else { return Ok(()) };
+        let Some(leaves_min) = self.rules.leaves_for_run(share, &own_runs) else { return Ok(()) };
         let runs = self.catalog.all_runs(pages)?;
         let unmerged = runs.iter().map(|run| run.bytes).fold(self.layer.size().bytes.into(), u64::saturating_add);
         // Like a journal, a run needs spare space, because its merge takes space before it frees any.
         if (needs_reserve || volume.has_space_for(4 * unmerged.min(1 << 56)))
-            && self.leaves_of(pages, entry.tree, keys, least)?.1.len() >= least
+            && self.leaves_of(pages, entry.tree, keys, leaves_min)?.1.len() >= leaves_min
         {
             self.run_has_removals = match self.rules.leaves_for_removals(share) {
-                Some(least) => self.leaves_of(pages, entry.tree, &self.removals(keys).1, least)?.1.len() >= least,
+                Some(leaves_min) => {
+                    self.leaves_of(pages, entry.tree, &self.removals(keys).1, leaves_min)?.1.len() >= leaves_min
+                }
                 None => false,
             };
             self.run_step_keys = Some(pace::run_step_bytes(journal.limits) / usual_len + 1);
@@ -168,38 +170,38 @@ impl JournalMerge {
         fetched.flatten().copied().enumerate().filter(|(_, key)| removes(key)).unzip()
     }
 
-    /// Plans a step within one table that changes at most `most` leaves. Returns the number of keys, and the leaves.
-    fn plan(&self, pages: &TxnSnapshot, most: usize) -> Result<(usize, Vec<PageId>), StoreError> {
+    /// Plans a step within one table that changes at most `leaves_max` leaves. Returns the number of keys, and the leaves.
+    fn plan(&self, pages: &TxnSnapshot, leaves_max: usize) -> Result<(usize, Vec<PageId>), StoreError> {
         let of_table = self.of_table();
         let Some(entry) = self.catalog.tree_entry(pages, of_table[0].table())? else {
             return Ok((of_table.len(), Vec::new()));
         };
         let usual = pace::run_step_bytes(self.layer.buffer.journal.limits);
-        let most_keys = self.run_step_keys.map_or(STEP_KEYS, |keys| (keys * self.pace.limit(usual)).div_ceil(usual));
-        let keys = &of_table[..of_table.len().min(most_keys)];
+        let keys_max = self.run_step_keys.map_or(STEP_KEYS, |keys| (keys * self.pace.limit(usual)).div_ceil(usual));
+        let keys = &of_table[..of_table.len().min(keys_max)];
         if self.run_step_keys.is_none() {
-            return self.leaves_of(pages, entry.tree, keys, most);
+            return self.leaves_of(pages, entry.tree, keys, leaves_max);
         }
         if self.run_has_removals {
             return Ok((keys.len(), Vec::new()));
         }
         let (places, removals) = self.removals(keys);
-        let (count, leaves) = self.leaves_of(pages, entry.tree, &removals, most)?;
+        let (count, leaves) = self.leaves_of(pages, entry.tree, &removals, leaves_max)?;
         Ok((places.get(count).copied().unwrap_or(keys.len()), leaves))
     }
 
-    /// Returns how many leading `keys` fall into at most `most` leaves, and those leaves.
+    /// Returns how many leading `keys` fall into at most `leaves_max` leaves, and those leaves.
     fn leaves_of(
         &self,
         pages: &TxnSnapshot,
         tree: Tree,
         keys: &[SortedKey],
-        most: usize,
+        leaves_max: usize,
     ) -> Result<(usize, Vec<PageId>), StoreError> {
         let buffer = &self.layer.buffer;
         let mut count = 0;
         let mut leaves = Vec::new();
-        while count < keys.len() && leaves.len() < most {
+        while count < keys.len() && leaves.len() < leaves_max {
             let path = tree.path_to(pages, keys[count].bytes(buffer))?;
             let is_below = |key: &SortedKey, end: &[u8]| key.order(buffer, head_of(key.table(), end), || end).is_lt();
             count += keys[count..].partition_point(|key| path.end.as_deref().is_none_or(|end| is_below(key, end)));
@@ -259,31 +261,36 @@ impl JournalMerge {
             done += entry.tree.change_leaf(edit, &changes[done..], &mut effects)?;
         }
         self.catalog.note_effects(edit, table, entry, &effects)?;
-        let taken = for_run.partition_point(|(key, _)| changes.get(done).is_none_or(|(left, _)| key < left));
+        let taken = for_run.partition_point(|(key, _)| changes.get(done).is_none_or(|(unmerged, _)| key < unmerged));
         let id = SortedRunId { journal: journal.number, level: 0 };
         runs::append(&self.catalog, edit, (table, id), &for_run[..taken])?;
         Ok(places.get(done).copied().unwrap_or(end))
     }
 
-    /// Marks the next `count` keys to be carried over. Fails with `reason` if the total would exceed `LEFT_MAX`.
-    fn leave(&mut self, count: usize, reason: StoreError) -> Result<(), StoreError> {
+    /// Marks the next `count` keys to be carried over. Fails with `reason` if the total would exceed `CARRY_OVER_BYTES_MAX`.
+    fn carry_over(&mut self, count: usize, reason: StoreError) -> Result<(), StoreError> {
         let keys = &self.keys[self.done..][..count];
         let entries = keys.iter().filter_map(|key| self.layer.entry_in_cell(key.cell));
-        let bytes = self.left_bytes + entries.map(|entry| entry.len()).sum::<usize>();
-        if bytes > LEFT_MAX {
+        let bytes = self.carried_over_bytes + entries.map(|entry| entry.len()).sum::<usize>();
+        if bytes > CARRY_OVER_BYTES_MAX {
             return Err(reason);
         }
-        self.left.extend_from_slice(keys);
-        self.left_bytes = bytes;
-        self.damage = Some(reason.to_string());
+        self.carried_over.extend_from_slice(keys);
+        self.carried_over_bytes = bytes;
+        self.carry_over_reason = Some(reason.to_string());
         self.done += count;
         Ok(())
     }
 
     /// Marks all unmerged keys to be moved to a newer journal, so that a full volume can free this journal. Fails if
     /// that gains no space.
-    fn leave_rest(&mut self, pages: &TxnSnapshot, layers: &BufferLayers, reason: StoreError) -> Result<(), StoreError> {
-        let mut bytes = self.left_bytes;
+    fn carry_over_rest(
+        &mut self,
+        pages: &TxnSnapshot,
+        layers: &BufferLayers,
+        reason: StoreError,
+    ) -> Result<(), StoreError> {
+        let mut bytes = self.carried_over_bytes;
         let mut rest = Vec::new();
         let mut kept = Vec::new();
         for keys in self.keys[self.done..].chunk_by(|a, b| a.table() == b.table()) {
@@ -297,7 +304,7 @@ impl JournalMerge {
                 continue;
             }
             bytes += entry.len();
-            if bytes > LEFT_IF_FULL || bytes + LEFT_IF_FULL > self.layer.size().bytes as usize {
+            if bytes > CARRY_OVER_BYTES_IF_FULL || bytes + CARRY_OVER_BYTES_IF_FULL > self.layer.size().bytes as usize {
                 return Err(reason);
             }
             rest.push(*key);
@@ -305,9 +312,9 @@ impl JournalMerge {
         if self.done == self.keys.len() {
             return Err(reason);
         }
-        self.left.extend(rest);
-        self.left_bytes = bytes;
-        self.damage = Some(reason.to_string());
+        self.carried_over.extend(rest);
+        self.carried_over_bytes = bytes;
+        self.carry_over_reason = Some(reason.to_string());
         self.done = self.keys.len();
         Ok(())
     }
@@ -362,12 +369,12 @@ impl MergeWorker {
         merge.pace = pace;
         // Errors of freeing pages can be ignored here, because the code that frees them reports them.
         if !self.volume.has_space_for(SPACE_FOR_STEP) && matches!(self.freeing.free_some(), Ok(true)) {
-            return Ok(MergeStep::Moved);
+            return Ok(MergeStep::Progressed);
         }
         let steps = self.freeing.steps();
         let is_merged = merge.done >= merge.keys.len();
         seeded_bug!(JournalFreedEarly: is_merged = is_merged || merge.done > 0);
-        let step = match self.shrinker.go_on_below(SPACE_AFTER_SHRINKING) {
+        let step = match self.shrinker.continue_pass_below(SPACE_AFTER_SHRINKING) {
             Ok(false) if is_merged => self.end_merge(merge),
             Ok(false) => self.merge_keys(merge),
             shrunk => shrunk.map(|_| None),
@@ -381,14 +388,14 @@ impl MergeWorker {
                 if let Some(journals) = &self.locks.lock_newest().journals {
                     journals.release_merged(&self.volume);
                 }
-                Ok(MergeStep::Ended(ended.and_then(|merge| merge.damage)))
+                Ok(MergeStep::Ended(ended.and_then(|merge| merge.carry_over_reason)))
             }
-            Ok(None) => Ok(MergeStep::Moved),
+            Ok(None) => Ok(MergeStep::Progressed),
             // After a rewind, the next step starts a new merge.
-            Err(_) if merge.mtr.check_timeline().is_err() => Ok(MergeStep::Moved),
+            Err(_) if merge.mtr.check_timeline().is_err() => Ok(MergeStep::Progressed),
             Err(e) if e.is_full() => {
                 self.free_space_for(merge, steps, e)?;
-                Ok(MergeStep::Moved)
+                Ok(MergeStep::Progressed)
             }
             Err(e) => Err(e),
         }
@@ -427,13 +434,13 @@ impl MergeWorker {
     /// Frees space after a step found the volume full. Fails with the error `full` if nothing helps.
     fn free_space_for(&self, merge: &mut JournalMerge, steps: u64, full: StoreError) -> Result<(), StoreError> {
         let detached = self.detach_replaced_values((merge.catalog, &merge.mtr), &mut merge.checked);
-        if self.freeing.has_freed_space(steps) || self.shrinker.gain_space()? {
+        if self.freeing.try_free_space(steps) || self.shrinker.gain_space()? {
             return Ok(());
         }
         detached?;
         let layers = self.locks.lock_commits(&merge.mtr)?.journals(&self.volume)?.layers();
         let pages = TxnSnapshot::new(self.volume.newest());
-        merge.leave_rest(&pages, &layers, full)
+        merge.carry_over_rest(&pages, &layers, full)
     }
 
     /// Merges, out of key order, the journal entries that remove or replace long values, so that those values can be
@@ -502,7 +509,7 @@ impl MergeWorker {
         if state.journals.is_some() {
             return Ok(());
         }
-        if catalog.tables(&edit)?.iter().any(|(name, _)| is_users(name)) {
+        if catalog.tables(&edit)?.iter().any(|(name, _)| is_user_table(name)) {
             return Err(reason);
         }
         let mut broken = Vec::new();
@@ -565,9 +572,9 @@ impl MergeWorker {
             table: None,
             run_step_keys: None,
             run_has_removals: false,
-            left: Vec::new(),
-            left_bytes: 0,
-            damage: None,
+            carried_over: Vec::new(),
+            carried_over_bytes: 0,
+            carry_over_reason: None,
             checked: BufferLayers::default(),
             in_flight: None,
         }))
@@ -577,11 +584,11 @@ impl MergeWorker {
     /// leaf's keys to be moved to a newer journal.
     fn merge_keys(&self, merge: &mut JournalMerge) -> Result<Option<Commit>, StoreError> {
         let mut count = 1;
-        let mut merge_leaves = |merge: &mut JournalMerge, most| {
+        let mut merge_leaves = |merge: &mut JournalMerge, leaves_max| {
             let pages = TxnSnapshot::new(self.volume.newest());
             count = 1;
             merge.choose_target(&self.volume, &pages)?;
-            let (planned, leaves) = merge.plan(&pages, most)?;
+            let (planned, leaves) = merge.plan(&pages, leaves_max)?;
             count = planned;
             pages.prefetch(&leaves);
             // Drop the view, because it would keep a full volume from freeing space for this merge step.
@@ -598,7 +605,7 @@ impl MergeWorker {
             merged => merged,
         };
         match merged {
-            Err(e) if e.is_damage() => merge.leave(count, e)?,
+            Err(e) if e.is_damage() => merge.carry_over(count, e)?,
             Err(e) => return Err(e),
             Ok(commit) => commit.follow(&mut merge.in_flight, merge.pace)?,
         }
@@ -669,20 +676,20 @@ impl MergeWorker {
         let mut state = self.locks.lock_commits(&merge.mtr)?;
         let journals = state.journals(&self.volume)?;
         let layers = journals.layers();
-        let mut left = JournalBatch::default();
-        for entry in merge.left.iter().filter_map(|key| merge.entry(&layers, key)) {
-            left.push(entry);
+        let mut carried_over = JournalBatch::default();
+        for entry in merge.carried_over.iter().filter_map(|key| merge.entry(&layers, key)) {
+            carried_over.push(entry);
         }
-        if left.is_empty() {
-            merge.damage = None;
+        if carried_over.is_empty() {
+            merge.carry_over_reason = None;
         } else {
-            journals.ensure_capacity(&self.volume, (merge.catalog, &merge.mtr), left.size(), true)?;
+            journals.ensure_capacity(&self.volume, (merge.catalog, &merge.mtr), carried_over.size(), true)?;
         }
         let mut edit = Edit::new(&self.volume, merge.mtr.again());
         journals.has_runs = Catalog::has_runs(&edit)?;
         merge.catalog.remove_journal(&mut edit, &merge.layer.buffer.journal)?;
         edit.mtr().detaches();
-        let commit = journals.append(edit.finish(), self.volume.page_size(), &left).map_err(of_commit)?;
+        let commit = journals.append(edit.finish(), self.volume.page_size(), &carried_over).map_err(of_commit)?;
         journals.remove_oldest();
         self.freeing.free_soon();
         Ok(Some(commit))

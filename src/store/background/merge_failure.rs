@@ -19,23 +19,23 @@ pub(super) struct MergeFailure {
     failed: Option<String>,
     /// Why entries could not be merged and were moved to a newer journal, and an LSN before which that journal was
     /// created.
-    left: Option<(String, Lsn)>,
+    carried_over: Option<(String, Lsn)>,
     /// How many commits had removed tables or many buffered entries before the merge step that hit the error.
     removals: u64,
 }
 
 impl MergeFailure {
-    pub fn has_failed(&mut self, reason: String, removals: u64) {
+    pub fn note_failure(&mut self, reason: String, removals: u64) {
         self.failed = Some(reason);
         self.removals = removals;
     }
 
-    pub fn has_moved(&mut self) {
+    pub fn note_progress(&mut self) {
         self.failed = None;
     }
 
-    pub fn has_left(&mut self, reason: String, now: Lsn, removals: u64) {
-        self.left = Some((reason, now));
+    pub fn note_carried_over(&mut self, reason: String, now: Lsn, removals: u64) {
+        self.carried_over = Some((reason, now));
         self.removals = removals;
     }
 
@@ -48,21 +48,21 @@ impl MergeFailure {
         if !has_work {
             self.failed = None;
         }
-        self.left.take_if(|(_, below)| oldest.is_none_or(|oldest| oldest >= *below));
+        self.carried_over.take_if(|(_, below)| oldest.is_none_or(|oldest| oldest >= *below));
     }
 
-    pub fn holds(&self) -> bool {
-        self.failed.is_some() || self.left.is_some()
+    pub fn is_active(&self) -> bool {
+        self.failed.is_some() || self.carried_over.is_some()
     }
 
     /// Whether an error persists, and no commit has removed data since it occurred.
     pub fn is_unchanged(&self, removals: u64) -> bool {
-        self.holds() && self.removals == removals
+        self.is_active() && self.removals == removals
     }
 
     /// The cause to report for the `MergeStuck` condition.
     pub fn cause(&self) -> Option<String> {
-        match (&self.failed, &self.left) {
+        match (&self.failed, &self.carried_over) {
             (Some(reason), _) => Some(format!("the write buffer cannot be merged: {reason}")),
             (None, Some((reason, _))) => Some(format!("some entries remain in the write buffer: {reason}")),
             (None, None) => None,
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn trouble_ends_with_its_journal_or_a_rewind() {
+    fn a_failure_ends_with_its_journal_or_a_rewind() {
         // The rewinds and the journals, and whether a failure and entries that were left below 50 still count.
         let rows = [
             (0, None, true, true),
@@ -89,14 +89,14 @@ mod tests {
             (0, journals(0, false), false, false),
             (1, None, false, false),
         ];
-        for (row, (timeline, journals, failed, left)) in rows.into_iter().enumerate() {
-            let mut trouble = MergeFailure::default();
-            trouble.has_left("lost".into(), Lsn(50), 0);
-            trouble.has_failed("full".into(), 3);
-            trouble.follow(timeline, journals);
-            assert_eq!((trouble.failed.is_some(), trouble.is_unchanged(4)), (failed, false), "{row}");
-            trouble.has_moved();
-            assert_eq!(trouble.cause().is_some(), left, "{row}");
+        for (row, (timeline, journals, failed, carried_over)) in rows.into_iter().enumerate() {
+            let mut failure = MergeFailure::default();
+            failure.note_carried_over("lost".into(), Lsn(50), 0);
+            failure.note_failure("full".into(), 3);
+            failure.follow(timeline, journals);
+            assert_eq!((failure.failed.is_some(), failure.is_unchanged(4)), (failed, false), "{row}");
+            failure.note_progress();
+            assert_eq!(failure.cause().is_some(), carried_over, "{row}");
         }
     }
 }

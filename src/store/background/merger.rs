@@ -15,7 +15,7 @@ use crate::store::background::merge::{JournalMerge, MergeStep, MergeWorker};
 use crate::store::background::merge_failure::{JournalsLeft, MergeFailure};
 use crate::store::background::run_merge::RunMerger;
 use crate::store::background::run_rules::RunRules;
-use crate::store::buffer::pace::{AGE_MAX, IDLE};
+use crate::store::buffer::pace::{AGE_MAX, IDLE_TIMEOUT};
 use crate::store::error::StoreError;
 use crate::store::locks::StoreLocks;
 use crate::store::locks::state::CommitState;
@@ -25,10 +25,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-/// The first and the longest pause after a step that failed or carried entries over. Each such step doubles the pause.
-const AFTER_FAILURE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(30));
+/// The first pause after a merge step that failed or carried entries over. Each such step doubles the pause.
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(250);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
 /// The longest pause on a full volume, where a step fails at little cost.
-const AFTER_FULL_MAX: Duration = Duration::from_secs(4);
+const RETRY_DELAY_IF_FULL_MAX: Duration = Duration::from_secs(4);
 /// A commit that waits for the merge checks again after this time, even without a notification.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -55,9 +56,9 @@ impl MergeWork {
         let MergeWork { journal, runs, is_stuck } = self;
         runs.pace = pace;
         runs.rules = if merger.is_eager.load(Ordering::Relaxed) { RunRules::EAGER } else { RunRules::USUAL };
-        let with_runs = before.is_none() && merger.is_left.get().is_none();
+        let with_runs = before.is_none() && merger.leaves_journals.get().is_none();
         if with_runs && runs.is_behind() && runs.step(before)? {
-            return Ok(MergeStep::Moved);
+            return Ok(MergeStep::Progressed);
         }
         let done = journal.as_ref().map_or(0, |merge| merge.done);
         let is_newer = journal.as_ref().is_some_and(|merge| !before.is_none() && merge.made_at >= before);
@@ -69,8 +70,8 @@ impl MergeWork {
             _ => 0,
         };
         runs.owe(merged_keys);
-        let goes_on = matches!(step, MergeStep::Idle) && (with_runs || depth == MergeDepth::IntoTrees);
-        Ok(if goes_on && runs.step(before)? { MergeStep::Moved } else { step })
+        let should_continue = matches!(step, MergeStep::Idle) && (with_runs || depth == MergeDepth::IntoTrees);
+        Ok(if should_continue && runs.step(before)? { MergeStep::Progressed } else { step })
     }
 }
 
@@ -91,13 +92,13 @@ pub(crate) struct Merger {
     /// A channel that is disconnected when the merge thread ends.
     ended: Mutex<Option<Receiver<()>>>,
     /// The reason why the merge is stuck, if any. Locked after the commit lock.
-    trouble: Mutex<MergeFailure>,
+    failure: Mutex<MergeFailure>,
     /// The number of commits that have removed tables or many buffered entries.
     removals: AtomicU64,
     /// Whether keys were removed from a full volume since a commit last asked for space.
     has_removed_keys: AtomicBool,
     /// Once a close has begun: whether it leaves the journals to the next writer.
-    is_left: OnceLock<bool>,
+    leaves_journals: OnceLock<bool>,
     /// In a simulated volume: the number of commits.
     commits: AtomicU64,
 }
@@ -122,10 +123,10 @@ impl Merger {
             work: Mutex::new(MergeWork { journal: None, runs, is_stuck: false }),
             sleeper: Arc::new(Parked::new()),
             ended: Mutex::default(),
-            trouble: Mutex::default(),
+            failure: Mutex::default(),
             removals: AtomicU64::default(),
             has_removed_keys: AtomicBool::default(),
-            is_left: OnceLock::new(),
+            leaves_journals: OnceLock::new(),
             commits: AtomicU64::default(),
         }
     }
@@ -179,14 +180,14 @@ impl Merger {
             }
             self.moved.notify_all();
         }
-        drop(self.report_merge(&state, |trouble| match &step {
+        drop(self.report_merge(&state, |failure| match &step {
             Ok(MergeStep::Idle) => (),
             Ok(MergeStep::Ended(Some(reason))) => {
-                trouble.has_moved();
-                trouble.has_left(reason.clone(), self.volume.appended(), removals);
+                failure.note_progress();
+                failure.note_carried_over(reason.clone(), self.volume.appended(), removals);
             }
-            Ok(_) => trouble.has_moved(),
-            Err(e) => trouble.has_failed(e.to_string(), removals),
+            Ok(_) => failure.note_progress(),
+            Err(e) => failure.note_failure(e.to_string(), removals),
         }));
         drop(state);
         // Unlock fairly, so that the merge thread and a waiting caller take turns.
@@ -200,43 +201,43 @@ impl Merger {
         state: &CommitState,
         change: impl FnOnce(&mut MergeFailure),
     ) -> MutexGuard<'_, MergeFailure> {
-        let mut trouble = self.trouble.lock();
-        let has_held = trouble.holds();
+        let mut failure = self.failure.lock();
+        let was_active = failure.is_active();
         let journals = match &state.journals {
-            Some(journals) if has_held => Some(JournalsLeft {
+            Some(journals) if was_active => Some(JournalsLeft {
                 oldest: journals.layers().0.first().map(|layer| journals.made_at(&layer.buffer.journal)),
                 has_work: !journals.closed.is_empty() || journals.has_runs,
             }),
             _ => None,
         };
-        trouble.follow(self.volume.begin().timeline(), journals);
-        change(&mut trouble);
-        if has_held || trouble.holds() {
+        failure.follow(self.volume.begin().timeline(), journals);
+        change(&mut failure);
+        if was_active || failure.is_active() {
             // Clear `MergeStuck` if the writer has stopped, because a stopped writer reports a condition of its own.
             let is_watched = self.volume.takes_writes() && !self.lifetime.is_over();
-            let cause = if is_watched { trouble.cause() } else { None };
+            let cause = if is_watched { failure.cause() } else { None };
             self.volume.report(ConditionKind::MergeStuck, cause);
         }
-        trouble
+        failure
     }
 
     /// Gains space for a commit that has found the volume full: by freeing, by a merge that is not stuck, or by shrinking leaves.
-    pub fn has_freed_space_or_merged(&self, steps: u64) -> bool {
+    pub fn try_gain_space(&self, steps: u64) -> bool {
         self.freeing.reserve.resize_if_due();
-        if self.freeing.has_freed_space(steps) {
+        if self.freeing.try_free_space(steps) {
             return true;
         }
         let has_removed_keys = self.has_removed_keys.swap(false, Ordering::SeqCst);
-        let is_stuck = !has_removed_keys && self.trouble.lock().is_unchanged(self.removals());
+        let is_stuck = !has_removed_keys && self.failure.lock().is_unchanged(self.removals());
         let before = self.volume.appended();
         // Runs are merged only until pages are freed. An error is reported as the `MergeStuck` condition.
-        let mut goes_on = !is_stuck && self.merge_all(MergeDepth::OutOfJournals).is_ok();
-        while goes_on && self.freeing.steps() == steps {
+        let mut should_continue = !is_stuck && self.merge_all(MergeDepth::OutOfJournals).is_ok();
+        while should_continue && self.freeing.steps() == steps {
             let step = self.step_and_report(Pace::FullSpeed, before, MergeDepth::IntoTrees);
-            goes_on = matches!(step, Ok(MergeStep::Moved | MergeStep::Ended(_)));
+            should_continue = matches!(step, Ok(MergeStep::Progressed | MergeStep::Ended(_)));
         }
         // After an error the volume is still full, which the commit reports.
-        self.freeing.has_freed_space(steps)
+        self.freeing.try_free_space(steps)
             || matches!(self.worker.shrinker.gain_space(), Ok(true))
             || self.freeing.steps() != steps
     }
@@ -245,18 +246,18 @@ impl Merger {
     /// holds no lock.
     pub fn pay(&self, steps: u64, journals_left: usize) -> Result<(), StoreError> {
         // Leave a stuck merge to the merge thread, which retries after its pause.
-        if self.trouble.lock().is_unchanged(self.removals()) {
+        if self.failure.lock().is_unchanged(self.removals()) {
             return Ok(());
         }
         for _ in 0..steps {
-            let goes_on = match self.step_and_report(Pace::FullSpeed, Lsn::NONE, MergeDepth::OutOfJournals)? {
-                MergeStep::Moved => true,
+            let should_continue = match self.step_and_report(Pace::FullSpeed, Lsn::NONE, MergeDepth::OutOfJournals)? {
+                MergeStep::Progressed => true,
                 MergeStep::Ended(None) => {
                     self.locks.lock_newest().journals.as_ref().is_some_and(|all| all.layers().0.len() > journals_left)
                 }
                 MergeStep::Ended(Some(_)) | MergeStep::Idle => false,
             };
-            if !goes_on {
+            if !should_continue {
                 break;
             }
         }
@@ -270,7 +271,7 @@ impl Merger {
         loop {
             let steps = self.freeing.steps();
             match write() {
-                Err(e) if e.is_full() && self.has_freed_space_or_merged(steps) => (),
+                Err(e) if e.is_full() && self.try_gain_space(steps) => (),
                 written => return written,
             }
         }
@@ -280,22 +281,22 @@ impl Merger {
     /// progress. After an error the journals and parts stay in the catalog, and `Store::wait_freed` reports why.
     pub fn merge_or_free(&self, before: Lsn, purpose: FreeingFor) -> bool {
         let is_close = purpose == FreeingFor::Close;
-        let is_left = is_close && *self.is_left.get_or_init(|| self.worker.is_worth_leaving());
+        let leaves_journals = is_close && *self.leaves_journals.get_or_init(|| self.worker.is_worth_leaving());
         if is_close && self.locks.check_here().is_ok() {
             // Save the progress of the merges of sorted runs. If that fails, the next writer only repeats a few steps.
             drop(self.work.lock().runs.save_progress());
         }
         let depth = if is_close { MergeDepth::OutOfJournals } else { MergeDepth::IntoTrees };
-        let has_moved = !is_left
+        let has_progressed = !leaves_journals
             && matches!(
                 self.step_and_report(Pace::FullSpeed, before, depth),
-                Ok(MergeStep::Moved | MergeStep::Ended(_))
+                Ok(MergeStep::Progressed | MergeStep::Ended(_))
             )
             || matches!(self.freeing.free_some(), Ok(true));
-        if !has_moved {
+        if !has_progressed {
             self.freeing.reserve.resize_if_due();
         }
-        has_moved
+        has_progressed
     }
 
     /// Merges everything that was committed before the call.
@@ -324,12 +325,12 @@ impl Merger {
             let mut thread = MergerThread {
                 merger,
                 seen: (Lsn::NONE, 0, now),
-                backoff: Backoff::new(AFTER_FAILURE.0, AFTER_FAILURE.1),
+                backoff: Backoff::new(RETRY_DELAY_MIN, RETRY_DELAY_MAX),
                 paused_until: now,
                 has_failed: false,
                 has_ended: false,
             };
-            while let Some(pause) = thread.turn() {
+            while let Some(pause) = thread.run_once() {
                 if !pause.is_zero() {
                     sleeper.park(pause);
                 }
@@ -348,7 +349,7 @@ impl Merger {
         if !state.has_merger && self.volume.takes_writes() {
             self.merge_soon(&mut state);
         }
-        if state.has_merger && self.is_left.get() != Some(&true) {
+        if state.has_merger && self.leaves_journals.get() != Some(&true) {
             self.moved.wait_for(&mut state, POLL_INTERVAL);
         } else {
             drop(state);
@@ -385,34 +386,34 @@ struct MergerThread {
 }
 
 impl MergerThread {
-    fn pause_for(&mut self, most: Duration) {
-        self.paused_until = clock::now() + self.backoff.advance().min(most);
-        self.backoff.set_limit(most);
+    fn pause_for(&mut self, delay_max: Duration) {
+        self.paused_until = clock::now() + self.backoff.advance().min(delay_max);
+        self.backoff.set_limit(delay_max);
     }
 
     /// Does the work that is due. Returns the time until the next iteration, or None if the thread must end.
-    fn turn(&mut self) -> Option<Duration> {
+    fn run_once(&mut self) -> Option<Duration> {
         let merger = self.merger.pin()?;
         let now = clock::now();
         let mut state = merger.locks.lock_newest();
-        let trouble = merger.report_merge(&state, |_| ());
-        let waits = now < self.paused_until && trouble.is_unchanged(merger.removals());
-        if !trouble.holds() {
+        let failure = merger.report_merge(&state, |_| ());
+        let waits = now < self.paused_until && failure.is_unchanged(merger.removals());
+        if !failure.is_active() {
             self.backoff.reset();
         }
-        drop(trouble);
+        drop(failure);
         let is_over = merger.lifetime.is_over() || !merger.volume.takes_writes();
         if is_over || state.journals.as_ref().is_some_and(|journals| journals.is_empty()) {
             state.has_merger = false;
             self.has_ended = true;
             return None;
         }
-        if merger.is_left.get() == Some(&true) {
-            return Some(IDLE);
+        if merger.leaves_journals.get() == Some(&true) {
+            return Some(IDLE_TIMEOUT);
         }
         if waits && (self.has_failed || state.journals.as_ref().is_some_and(|journals| journals.closed.is_empty())) {
             // Poll, because a rewind does not wake this thread.
-            return Some(IDLE.min(self.paused_until - now));
+            return Some(IDLE_TIMEOUT.min(self.paused_until - now));
         }
         let mut before = Lsn::NONE;
         if let Some(journals) = state.journals.as_ref().filter(|journals| journals.closed.is_empty())
@@ -421,10 +422,10 @@ impl MergerThread {
             if (self.seen.0, self.seen.1) != (open.buffer.journal.made_at, open.buffer.len()) {
                 self.seen = (open.buffer.journal.made_at, open.buffer.len(), now);
             }
-            if now - self.seen.2 >= IDLE || now.saturating_duration_since(open.opened_at) >= AGE_MAX {
+            if now - self.seen.2 >= IDLE_TIMEOUT || now.saturating_duration_since(open.opened_at) >= AGE_MAX {
                 before = open.buffer.journal.made_at + 1;
             } else if !journals.has_runs {
-                return Some(IDLE / 4);
+                return Some(IDLE_TIMEOUT / 4);
             }
         }
         let has_runs = state.journals.as_ref().is_some_and(|journals| journals.has_runs);
@@ -436,16 +437,16 @@ impl MergerThread {
             return Some(PAUSE);
         }
         let step = merger.step_and_report(pace, before, MergeDepth::OutOfJournals);
-        if matches!(step, Ok(MergeStep::Moved)) {
+        if matches!(step, Ok(MergeStep::Progressed)) {
             merger.volume.note_step(pace, lag);
         }
         self.has_failed = step.is_err() && (may_be_empty || merger.work.lock().is_stuck);
         match step {
             // A state without a catalog has no journal.
             Ok(MergeStep::Idle) if may_be_empty => drop(merger.locks.lock_newest().journals(&merger.volume)),
-            Ok(MergeStep::Idle) if has_runs => return Some(IDLE / 4),
-            Err(e) if e.is_full() => self.pause_for(AFTER_FULL_MAX),
-            Ok(MergeStep::Ended(Some(_))) | Err(_) => self.pause_for(AFTER_FAILURE.1),
+            Ok(MergeStep::Idle) if has_runs => return Some(IDLE_TIMEOUT / 4),
+            Err(e) if e.is_full() => self.pause_for(RETRY_DELAY_IF_FULL_MAX),
+            Ok(MergeStep::Ended(Some(_))) | Err(_) => self.pause_for(RETRY_DELAY_MAX),
             Ok(_) => (),
         }
         Some(Duration::ZERO)

@@ -47,8 +47,8 @@ impl Reached {
     pub fn mark_part(&mut self, pages: &impl ReadPages, part: Part) -> Result<(), StoreError> {
         let mut parts = vec![part];
         while let Some(part) = parts.pop() {
-            let (named, below) = part.take_apart(pages)?;
-            for page in named {
+            let (page_ids, below) = part.expand(pages)?;
+            for page in page_ids {
                 self.mark(page)?;
             }
             parts.extend(below);

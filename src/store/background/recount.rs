@@ -8,7 +8,7 @@ use crate::engine::disk::limits::start_thread;
 use crate::store::background::lifetime::Lifetime;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalog::count::true_count;
-use crate::store::catalog::{Catalog, TreeEntry, is_users};
+use crate::store::catalog::{Catalog, TreeEntry, is_user_table};
 use crate::store::error::StoreError;
 use crate::store::locks::StoreLocks;
 use crate::store::tree::edit::{Edit, of_commit};
@@ -45,7 +45,7 @@ impl Recounter {
         let pages = TxnSnapshot::new(self.volume.newest());
         let tables = if Catalog::has_counts(&pages)? { catalog.tables(&pages)? } else { Vec::new() };
         drop(pages);
-        for (name, table) in tables.into_iter().filter(|(name, _)| is_users(name)) {
+        for (name, table) in tables.into_iter().filter(|(name, _)| is_user_table(name)) {
             self.change_count(catalog, self.volume.begin(), |edit| {
                 let is_same = catalog.table(edit, &name)?.is_some_and(|now| now == table);
                 let has_none = is_same && catalog.tree_entry(edit, table.number)?.is_none();

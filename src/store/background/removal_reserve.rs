@@ -13,15 +13,16 @@ use std::cmp::Reverse;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The reserve is resized after 1/n of the pages were allocated or freed. The fields are n and the minimum number of
-/// pages.
-const RESIZED_AFTER: (u64, u64) = (32, 256);
+/// The reserve is resized once the allocated and freed pages reach the volume's pages divided by this number.
+const RESIZE_DIVISOR: u64 = 32;
+/// The minimum number of allocated and freed pages between two resizes.
+const RESIZE_INTERVAL_PAGES_MIN: u64 = 256;
 /// Key lengths are sampled in this many of the largest trees. The smallest of them stands in for the rest.
 const SAMPLED_TABLES: usize = 16;
 /// The number of keys sampled at each end of a tree.
 const SAMPLED_KEYS: usize = 16;
 /// The fixed part of the reserve is enough for a table with fewer entries.
-const ENTRIES_LEAST: u64 = 1000;
+const ENTRIES_MIN: u64 = 1000;
 
 pub(crate) struct RemovalReserve {
     volume: Volume,
@@ -46,7 +47,7 @@ impl RemovalReserve {
         if self.volume.is_driven() || self.volume.is_in_memory() {
             return;
         }
-        let interval = (self.volume.cleaner().pages_at_most() / RESIZED_AFTER.0).max(RESIZED_AFTER.1);
+        let interval = (self.volume.cleaner().pages_at_most() / RESIZE_DIVISOR).max(RESIZE_INTERVAL_PAGES_MIN);
         self.due_at.store(self.volume.pages_turned_over() + interval, Ordering::Relaxed);
         let pages = TxnSnapshot::new(self.volume.newest());
         // If a journal or table cannot be read, the reserve keeps its size. Readers of that data get the error.
@@ -77,7 +78,7 @@ fn bytes_to_remove_all(pages: &TxnSnapshot) -> Result<u64, StoreError> {
     let Some(catalog) = pages.catalog()? else { return Ok(0) };
     let in_trees = catalog.tree_entries(pages)?.into_iter().map(|entry| (entry.tree, entry.entries().unwrap_or(0)));
     let in_runs = catalog.all_runs(pages)?.into_iter().map(|run| (run.tree, run.entries));
-    let mut trees: Vec<_> = in_trees.chain(in_runs).filter(|(_, entries)| *entries >= ENTRIES_LEAST).collect();
+    let mut trees: Vec<_> = in_trees.chain(in_runs).filter(|(_, entries)| *entries >= ENTRIES_MIN).collect();
     trees.sort_by_key(|(_, entries)| Reverse(*entries));
     let mut key_len = 0;
     let mut bytes = 0u64;

@@ -238,8 +238,8 @@ impl RunMerger {
         let next = self.schedule.merges.iter().rposition(|merge| before.is_none() || merge.is_awaited);
         let Some(at) = next else { return Ok(false) };
         let mut merge = self.schedule.merges.remove(at);
-        let goes_on = self.step_of(&mut merge, mtr);
-        match goes_on {
+        let should_continue = self.step_of(&mut merge, mtr);
+        match should_continue {
             Ok(true) => self.schedule.merges.insert(at, merge),
             Ok(false) if merge.plan.target.is_none() => {
                 BufferRegistry::of(&self.volume.newest()).run_waste.reset(merge.table)
@@ -247,7 +247,7 @@ impl RunMerger {
             Ok(false) => (),
             Err(_) => self.schedule.merges.insert(0, merge),
         }
-        goes_on.map(|_| true)
+        should_continue.map(|_| true)
     }
 
     /// Stops all merges and trims their sources, so that the next writer continues where they stopped.
@@ -271,10 +271,11 @@ impl RunMerger {
             return Ok(true);
         }
         let must_trim = if is_short { merge.steps > 0.0 } else { merge.steps >= self.rules.steps_to_trim.into() };
-        let goes_on = if must_trim { self.trim(merge, mtr, false).map(|()| true) } else { self.copy(merge, mtr) };
-        match goes_on {
-            Err(e) if e.is_full() && (self.freeing.has_freed_space(freed) || self.shrinker.gain_space()?) => Ok(true),
-            goes_on => goes_on,
+        let should_continue =
+            if must_trim { self.trim(merge, mtr, false).map(|()| true) } else { self.copy(merge, mtr) };
+        match should_continue {
+            Err(e) if e.is_full() && (self.freeing.try_free_space(freed) || self.shrinker.gain_space()?) => Ok(true),
+            should_continue => should_continue,
         }
     }
 
@@ -295,8 +296,8 @@ impl RunMerger {
         let usual = pace::run_step_bytes(pace::limits(self.volume.write_buffer_bytes()));
         // A step that writes to the tree is already limited to the prefetched leaves, so pacing need not limit it
         // again.
-        let most = if end.is_some() { usual } else { self.pace.limit(usual) };
-        while bytes < most
+        let bytes_max = if end.is_some() { usual } else { self.pace.limit(usual) };
+        while bytes < bytes_max
             && let Some((key, value)) = left.next_change(&edit)?
         {
             bytes += key.len() + value.as_ref().map_or(0, |value| value.as_value().size());

@@ -17,7 +17,7 @@ use crate::store::buffer::journal::JournalKind;
 use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::runs;
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::catalog::{Catalog, TreeEntry, is_users};
+use crate::store::catalog::{Catalog, TreeEntry, is_user_table};
 use crate::store::error::StoreError;
 use crate::store::locks::StoreLocks;
 use crate::store::tree::Tree;
@@ -33,12 +33,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// A pass of leaf shrinking ends after reading this much log in a row without freeing any. The next pass continues from
 /// there.
-const READ_IN_VAIN_MAX: u64 = 128 << 20;
+const READ_WITHOUT_GAIN_MAX: u64 = 128 << 20;
 /// The number of removed keys that are sampled. A pass of leaf shrinking starts with the ranges of log that hold the
 /// leaves of these keys.
 const SAMPLED_KEYS: usize = 32;
 /// After a pass of leaf shrinking that freed nothing, another pass is worthwhile once the log has grown by this much.
-const WORTH_A_PASS: u64 = 2 << 20;
+const LOG_GROWTH_PER_PASS: u64 = 2 << 20;
 /// The maximum bytes of log, and the maximum number of leaves, in one MTR.
 const MTR_BYTES: u64 = 1 << 20;
 const MTR_LEAVES: usize = 1024;
@@ -61,8 +61,8 @@ impl UnitCost {
     /// the cost of a checkpoint, and enough of the range must be dead for the cleaner to take it. A small gain is
     /// accepted only for removals, or a volume that only grows would be rewritten repeatedly before it is full.
     fn is_worth(self, frees: u64) -> bool {
-        let most = if self.removed >= frees / 64 { frees / 16 * 15 } else { frees / 4 * 3 };
-        self.leaves + self.others <= most && self.others <= frees / 4 * 3
+        let cost_max = if self.removed >= frees / 64 { frees / 16 * 15 } else { frees / 4 * 3 };
+        self.leaves + self.others <= cost_max && self.others <= frees / 4 * 3
     }
 
     /// Whether the leaves in a range of log can be rewritten without their removed keys at a small loss of space at
@@ -157,7 +157,7 @@ struct ShrinkPass {
     resumes_at: Lsn,
     /// The end of the log and the number of removed keys when this pass of leaf shrinking started. None if the pass
     /// freed space or was blocked.
-    in_vain_at: Option<(Lsn, u64)>,
+    no_gain_at: Option<(Lsn, u64)>,
     /// The number of buffered removals when [`Shrinker::apply_removals`] last found none that it could apply.
     unappliable: usize,
 }
@@ -202,14 +202,14 @@ impl Shrinker {
     /// holds no lock.
     pub fn gain_space(&self) -> Result<bool, StoreError> {
         let steps = self.freeing.steps();
-        if self.replaced.detach_some()? && self.freeing.has_freed_space(steps) {
+        if self.replaced.detach_some()? && self.freeing.try_free_space(steps) {
             return Ok(true);
         }
         let mut pass = self.pass.lock();
         if self.next_unit(&mut pass)? {
             return Ok(true);
         }
-        if !self.has_users_tables()? {
+        if !self.has_user_tables()? {
             return Ok(false);
         }
         if self.volume.cleaner().reclaim_newest() {
@@ -218,17 +218,17 @@ impl Shrinker {
         }
         let now = self.volume.appended();
         let removed = self.removed.load(Ordering::Relaxed);
-        if pass.in_vain_at.is_some_and(|(at, then)| now < at + WORTH_A_PASS && removed <= then + then / 16) {
+        if pass.no_gain_at.is_some_and(|(at, then)| now < at + LOG_GROWTH_PER_PASS && removed <= then + then / 16) {
             return Ok(false);
         }
         pass.left = self.units(std::mem::take(&mut pass.resumes_at))?;
-        pass.in_vain_at = self.volume.cleaner().holder().is_none().then_some((now, removed));
+        pass.no_gain_at = self.volume.cleaner().holder().is_none().then_some((now, removed));
         self.next_unit(&mut pass)
     }
 
     /// Frees the next range of log by shrinking its leaves, if a pass is in progress and less than `wanted` bytes are
     /// free. Returns whether it did.
-    pub fn go_on_below(&self, wanted: u64) -> Result<bool, StoreError> {
+    pub fn continue_pass_below(&self, wanted: u64) -> Result<bool, StoreError> {
         let mut pass = self.pass.lock();
         Ok(!pass.left.is_empty() && !self.volume.has_space_for(wanted) && self.next_unit(&mut pass)?)
     }
@@ -270,10 +270,10 @@ impl Shrinker {
         self.freeing.steps.fetch_add(1, Ordering::SeqCst);
     }
 
-    fn has_users_tables(&self) -> Result<bool, StoreError> {
+    fn has_user_tables(&self) -> Result<bool, StoreError> {
         let pages = TxnSnapshot::new(self.volume.newest());
         let Some(catalog) = pages.catalog()? else { return Ok(false) };
-        Ok(catalog.tables(&pages)?.iter().any(|(name, _)| is_users(name)))
+        Ok(catalog.tables(&pages)?.iter().any(|(name, _)| is_user_table(name)))
     }
 
     /// The ranges of log that a new pass tries to free. Those with sampled removed keys come first. Otherwise older
@@ -309,12 +309,12 @@ impl Shrinker {
         let mut left = std::mem::take(&mut pass.left);
         let mut read = 0;
         while let Some(run) = left.pop_front() {
-            if read >= READ_IN_VAIN_MAX {
+            if read >= READ_WITHOUT_GAIN_MAX {
                 pass.resumes_at = run.from;
                 break;
             }
             if !cleaner.is_ready_for_rewrite() {
-                pass.in_vain_at = None;
+                pass.no_gain_at = None;
                 break;
             }
             let Some(unit) = cleaner.contents_of(run) else { continue };
@@ -322,8 +322,8 @@ impl Shrinker {
             let Some(others) = unless_damaged(self.rewrite(&unit, UnitCost::is_worth))? else { continue };
             // Stop if this range of log was not freed: rewriting a second one would use up the remaining space.
             if !cleaner.free_unit(&unit, others) {
-                if pass.in_vain_at.is_some() && cleaner.holder().is_some() {
-                    pass.in_vain_at = None;
+                if pass.no_gain_at.is_some() && cleaner.holder().is_some() {
+                    pass.no_gain_at = None;
                 }
                 break;
             }

@@ -34,37 +34,37 @@ pub(crate) struct LostParts {
     locks: Arc<StoreLocks>,
     /// The detached parts for which the search for unused pages failed, because data in use is damaged too. The search
     /// reads all trees, so it is repeated only for other parts, or on request.
-    searched_in_vain: Mutex<Vec<Part>>,
+    failed_searches: Mutex<Vec<Part>>,
 }
 
 impl LostParts {
     pub fn new(volume: Volume, locks: Arc<StoreLocks>) -> LostParts {
-        LostParts { volume, locks, searched_in_vain: Mutex::default() }
+        LostParts { volume, locks, failed_searches: Mutex::default() }
     }
 
     /// Makes the next step search again, even if the search has failed before.
     pub fn search_again(&self) {
-        self.searched_in_vain.lock().clear();
+        self.failed_searches.lock().clear();
     }
 
     /// Replaces all detached parts in the catalog with lists of the pages that are not in use. The caller holds the
     /// lock for freeing steps, and `loss` is the error that its step hit. `begun` is an MTR begun before the state was
-    /// read, and `at_once` is the end of the last commit that freed detached pages itself.
+    /// read, and `freed_in_commit_at` is the end of the last commit that freed detached pages itself.
     pub(super) fn replace(
         &self,
         FreeParts { catalog, parts, snapshot }: FreeParts,
         loss: StoreError,
         begun: &Mtr,
-        at_once: &AtomicU64,
+        freed_in_commit_at: &AtomicU64,
     ) -> Result<(), StoreError> {
         let lost: Vec<Part> = parts.iter().map(|(_, part)| *part).collect();
-        if lost.iter().all(|part| self.searched_in_vain.lock().contains(part)) {
+        if lost.iter().all(|part| self.failed_searches.lock().contains(part)) {
             return Err(loss);
         }
         let found = match Unreached::find(&snapshot, catalog, &parts) {
             Ok(found) => found,
             Err(e) => {
-                *self.searched_in_vain.lock() = lost;
+                *self.failed_searches.lock() = lost;
                 return Err(e);
             }
         };
@@ -77,7 +77,7 @@ impl LostParts {
             begun.check_timeline()?;
             if number == 0 {
                 // A commit on a full volume may have freed some of these pages, and their ids may have been reused.
-                if at_once.load(Ordering::SeqCst) > snapshot.view.lsn().0 {
+                if freed_in_commit_at.load(Ordering::SeqCst) > snapshot.view.lsn().0 {
                     return Ok(());
                 }
                 found.forget_parts(&catalog, &mut edit)?;
@@ -165,9 +165,9 @@ pub(super) fn uncount(
 
 /// Writes the ids of `pages` into new pages, and adds these lists to the catalog for freeing in the background.
 fn detach_listed(catalog: &Catalog, edit: &mut Edit, pages: &[PageId]) -> Result<(), StoreError> {
-    for named in pages.chunks((edit.page_size() - IDS_AT) / size_of::<u64>()) {
+    for page_ids in pages.chunks((edit.page_size() - IDS_AT) / size_of::<u64>()) {
         let list = edit.alloc()?;
-        let ids: Vec<u8> = named.iter().flat_map(|page| page.0.to_le_bytes()).collect();
+        let ids: Vec<u8> = page_ids.iter().flat_map(|page| page.0.to_le_bytes()).collect();
         edit.edit(list)?[IDS_AT..][..ids.len()].copy_from_slice(&ids);
         catalog.detach(edit, Part::Listed(list))?;
     }

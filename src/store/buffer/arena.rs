@@ -42,7 +42,7 @@ impl ByteArena {
     #[must_use]
     #[allow(unsafe_code)]
     pub fn append(&self, first: &[u8], second: &[u8]) -> bool {
-        let _alone = self.appending.lock();
+        let _guard = self.appending.lock();
         let len = self.len.load(Ordering::Relaxed);
         let more = first.len() + second.len();
         if more > self.map.len() - len {

@@ -51,12 +51,12 @@ impl RunPart {
     }
 }
 
-/// The position of a key's entry. `counts` is true if the entry determines the key's value.
+/// The position of a key's entry. `is_effective` is true if the entry determines the key's value.
 #[derive(Clone, Copy)]
 struct PeekedVersion {
     layer: usize,
     place: u32,
-    counts: bool,
+    is_effective: bool,
 }
 
 /// A cursor over the buffered inserts and removals that determine the values of keys in a range.
@@ -100,7 +100,7 @@ impl BufferCursor {
     pub fn peek(&mut self, end: RangeEnd) -> Option<JournalEntry<'_>> {
         loop {
             let version = self.at_end(end)?;
-            if version.counts {
+            if version.is_effective {
                 return Some(self.entry(version));
             }
             self.pass(end);
@@ -111,7 +111,7 @@ impl BufferCursor {
     /// Like `peek`, but skips no key. The flag is true if the entry determines the key's value.
     #[inline]
     pub fn peek_any(&mut self, end: RangeEnd) -> Option<(JournalEntry<'_>, bool)> {
-        self.at_end(end).map(|version| (self.entry(version), version.counts))
+        self.at_end(end).map(|version| (self.entry(version), version.is_effective))
     }
 
     #[inline]
@@ -173,10 +173,10 @@ impl BufferCursor {
         }
         Some(match newest {
             Some((layer, version)) => {
-                PeekedVersion { layer, place: version.place, counts: self.layers.counts(layer, version) }
+                PeekedVersion { layer, place: version.place, is_effective: self.layers.is_effective(layer, version) }
             }
             // The key was added to the buffer after this state, so it does not count.
-            None => PeekedVersion { layer: next.0, place: next.1.first, counts: false },
+            None => PeekedVersion { layer: next.0, place: next.1.first, is_effective: false },
         })
     }
 }

@@ -32,7 +32,7 @@ impl ListedPages {
         let mut next = Some(journal.list);
         while let Some(list) = next.take() {
             match pages.read(list).map(|bytes| page_list::listed(&bytes)) {
-                Ok((Some(again), _)) if lists.contains(&again) => {
+                Ok((Some(repeated), _)) if lists.contains(&repeated) => {
                     listed.broken = Some((list, Damage("its journal's page list contains a cycle").at(list)));
                 }
                 Ok((after, ids)) => {

@@ -7,7 +7,7 @@
 use crate::base::lsn::{Lsn, PageId};
 use crate::store::buffer::layers::BufferLayers;
 use crate::store::catalog::journals::Journal;
-use crate::store::collections::bloom::{BYTES_A_KEY, BloomKey};
+use crate::store::collections::bloom::{BYTES_PER_KEY, BloomKey};
 use crate::store::tree::node::Node;
 use crate::volume::view::View;
 use quick_cache::Weighter;
@@ -39,7 +39,7 @@ pub(crate) struct LeafFilter {
 /// Builds the filter bits of a page. Returns None unless the page is an intact leaf of `table`.
 fn bits_of(page: &[u8], table: u32) -> Option<Vec<u8>> {
     let node = Node::open(page).ok().filter(|node| node.is_leaf() && node.place().table == table)?;
-    let mut bits = vec![0; node.len().max(1) * BYTES_A_KEY];
+    let mut bits = vec![0; node.len().max(1) * BYTES_PER_KEY];
     let mut key = node.prefix().to_vec();
     for index in 0..node.len() {
         key.truncate(node.prefix().len());

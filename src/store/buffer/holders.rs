@@ -46,9 +46,9 @@ impl BufferHolders {
         before
     }
 
-    /// Evicts buffers from the earliest states, until the buffers other than `newest` take at most `most` bytes. The
+    /// Evicts buffers from the earliest states, until the buffers other than `newest` take at most `bytes_max` bytes. The
     /// latest state that has such buffers always keeps them.
-    pub fn take_beyond(&mut self, newest: &[Arc<WriteBuffer>], most: u64) -> Vec<HeldBuffers> {
+    pub fn take_beyond(&mut self, newest: &[Arc<WriteBuffer>], bytes_max: u64) -> Vec<HeldBuffers> {
         let mut old: Vec<Arc<WriteBuffer>> = Vec::new();
         let mut taken = Vec::new();
         self.0.reverse();
@@ -61,7 +61,8 @@ impl BufferHolders {
                     old.push(buffer.clone());
                 }
             }
-            let fits = || old.len() <= OLD_BUFFERS_MAX && old.iter().map(|buffer| buffer.memory()).sum::<u64>() <= most;
+            let fits =
+                || old.len() <= OLD_BUFFERS_MAX && old.iter().map(|buffer| buffer.memory()).sum::<u64>() <= bytes_max;
             if counted > 0 && old.len() > counted && !fits() {
                 old.truncate(counted);
                 taken.extend(held.take());

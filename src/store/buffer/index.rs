@@ -223,10 +223,10 @@ impl WriteBuffer {
 
     /// The skip pointer for the version that follows `before`. Two consecutive jumps of equal length are combined.
     fn jump_after(&self, before: BufferedVersion<'_>) -> u32 {
-        let near = self.version(before.links.jump.get());
-        let far = self.version(near.links.jump.get());
-        let [a, b, c] = [before, near, far].map(|version| version.links.depth.get());
-        if a - b == b - c { far.place } else { before.place }
+        let first_jump = self.version(before.links.jump.get());
+        let second_jump = self.version(first_jump.links.jump.get());
+        let [a, b, c] = [before, first_jump, second_jump].map(|version| version.links.depth.get());
+        if a - b == b - c { second_jump.place } else { before.place }
     }
 
     /// Locks the buffer for adding entries.

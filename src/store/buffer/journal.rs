@@ -88,10 +88,10 @@ impl<'a> JournalEntry<'a> {
 
     /// Whether the entry fits in a leaf. Only such entries are written to a journal.
     pub fn fits(&self, page_size: usize) -> bool {
-        let most = node::key_max(page_size);
+        let key_len_max = node::key_max(page_size);
         let is_range = self.kind == JournalKind::HideRange;
-        self.key.len() <= most
-            && self.value.len() <= if is_range { most } else { node::inline_max(page_size, self.key.len()) }
+        self.key.len() <= key_len_max
+            && self.value.len() <= if is_range { key_len_max } else { node::inline_max(page_size, self.key.len()) }
     }
 }
 
@@ -184,10 +184,10 @@ impl JournalEnd {
         // reclaimed.
         let deltas_max = if mtr.reserve_use() == ReserveUse::Removal { DEPTH_MAX } else { DELTAS_MAX };
         if self.deltas < deltas_max {
-            let some = self.take(&mut left, page_size - self.used);
-            if !some.is_empty() {
-                mtr.patch(self.page, self.used as u32, some);
-                self.used += some.len();
+            let chunk = self.take(&mut left, page_size - self.used);
+            if !chunk.is_empty() {
+                mtr.patch(self.page, self.used as u32, chunk);
+                self.used += chunk.len();
                 self.deltas += 1;
             }
         }
@@ -227,9 +227,9 @@ impl JournalEnd {
                 self.list = next;
                 self.listed = IDS_AT;
             }
-            let some = ids.split_off(..ids.len().min(page_size - self.listed)).unwrap_or_default();
-            mtr.patch(self.list, self.listed as u32, some);
-            self.listed += some.len();
+            let chunk = ids.split_off(..ids.len().min(page_size - self.listed)).unwrap_or_default();
+            mtr.patch(self.list, self.listed as u32, chunk);
+            self.listed += chunk.len();
         }
         Ok(())
     }
@@ -249,8 +249,8 @@ impl<'a> JournalPage<'a> {
         let Some((&[MARK, a, b, c, d], rest)) = page.split_first_chunk::<PAGE_HEADER>() else {
             return Err(Damage("it should belong to a journal"));
         };
-        let whole = entries_in(rest).take_while(|(entry, _)| entry.fits(page.len()));
-        let (count, len) = whole.fold((0, 0), |(count, len), (entry, _)| (count + 1, len + entry.len()));
+        let valid = entries_in(rest).take_while(|(entry, _)| entry.fits(page.len()));
+        let (count, len) = valid.fold((0, 0), |(count, len), (entry, _)| (count + 1, len + entry.len()));
         if rest.get(len).is_some_and(|kind| *kind != 0) {
             return Err(Damage("an entry of its journal is malformed"));
         }
@@ -303,7 +303,7 @@ mod tests {
             batch.push(JournalEntry::change(1, &vec![0; key], None));
             batch.decoded(4096).is_ok()
         };
-        let most = node::key_max(4096);
-        assert_eq!([most, most + 1, 1 << 16].map(is_written), [true, false, false]);
+        let key_len_max = node::key_max(4096);
+        assert_eq!([key_len_max, key_len_max + 1, 1 << 16].map(is_written), [true, false, false]);
     }
 }

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 
 /// No space is reserved for merging fewer bytes of inserts than this. The reserve for removals suffices to remove all
 /// their keys.
-const RESERVED_FROM: u64 = 512 << 10;
+const RESERVE_BYTES_MIN: u64 = 512 << 10;
 /// The number of entries sampled to estimate a journal's share of inserts.
 const SAMPLED_ENTRIES: u32 = 16;
 
@@ -40,7 +40,7 @@ impl BufferLayer {
     /// their merge.
     pub fn inserts_to_reserve_for(&self) -> u64 {
         let bytes = u64::from(self.size().bytes);
-        if bytes < RESERVED_FROM {
+        if bytes < RESERVE_BYTES_MIN {
             return 0;
         }
         let mut sampled = 0;
@@ -52,7 +52,7 @@ impl BufferLayer {
             inserted += if entry.kind == JournalKind::Insert { entry.len() as u64 } else { 0 };
         }
         let insert_bytes = bytes * inserted / sampled;
-        if insert_bytes >= RESERVED_FROM { insert_bytes } else { 0 }
+        if insert_bytes >= RESERVE_BYTES_MIN { insert_bytes } else { 0 }
     }
 
     /// The newest entry of the key in index cell `cell`.
@@ -87,7 +87,7 @@ impl BufferLayers {
         let mut newest_first = self.0.iter().enumerate().rev().filter(|(_, layer)| layer.count > 0);
         let (number, version) =
             newest_first.find_map(|(number, layer)| Some((number, layer.buffer.find(table, key, layer.end)?)))?;
-        self.counts(number, version).then_some(version.entry)
+        self.is_effective(number, version).then_some(version.entry)
     }
 
     /// Prefetches what [`entry_of_oldest`](Self::entry_of_oldest) will read for these keys.
@@ -106,7 +106,7 @@ impl BufferLayers {
         let version = oldest.buffer.find_in_cell(key.cell, oldest.end)?;
         let JournalEntry { table, key, .. } = version.entry;
         let is_newest = newer.iter().all(|layer| layer.buffer.find(table, key, layer.end).is_none());
-        (is_newest && self.counts(0, version)).then_some(version.entry)
+        (is_newest && self.is_effective(0, version)).then_some(version.entry)
     }
 
     /// Whether no journal other than `journal` has an entry for the key.
@@ -119,7 +119,7 @@ impl BufferLayers {
     /// Whether a key's newest version, in layer `number`, determines its value: it is neither a `Hide` nor in a hidden
     /// range.
     #[inline]
-    pub(super) fn counts(&self, number: usize, version: BufferedVersion<'_>) -> bool {
+    pub(super) fn is_effective(&self, number: usize, version: BufferedVersion<'_>) -> bool {
         let is_in_range = self.0[number].hides(version.place, version.entry)
             || self.0[number + 1..].iter().any(|newer| newer.hides(0, version.entry));
         seeded_bug!(HiddenRangeShown: is_in_range = false);

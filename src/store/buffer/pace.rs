@@ -8,7 +8,7 @@ use std::time::Duration;
 /// limit if that is more. Reading the journal reads all of that log.
 const LOG_MAX: u64 = 64 << 20;
 /// A journal is merged after this time without a commit.
-pub(crate) const IDLE: Duration = Duration::from_secs(1);
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// A journal is merged at this age even under load, because the long values that it replaces take space until then.
 pub(crate) const AGE_MAX: Duration = Duration::from_secs(60);
 /// A larger commit changes the trees directly. An MTR holds twice as much.
@@ -41,7 +41,7 @@ pub(crate) fn run_step_bytes(limits: JournalSize) -> usize {
 
 /// The share of its limits that a journal has used.
 pub(crate) fn fill(size: JournalSize, limits: JournalSize) -> f64 {
-    let share = |used: u32, most: u32| f64::from(used) / f64::from(most.max(1));
+    let share = |used: u32, limit: u32| f64::from(used) / f64::from(limit.max(1));
     share(size.entries, limits.entries).max(share(size.bytes, limits.bytes))
 }
 

@@ -8,7 +8,7 @@ use crate::base::lsn::{Lsn, PageId};
 use crate::store::buffer::runs;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalog::runs::SortedRun;
-use crate::store::collections::bloom::{BYTES_A_KEY, BloomKey};
+use crate::store::collections::bloom::{BYTES_PER_KEY, BloomKey};
 use crate::store::collections::ranges::first_word;
 use crate::store::error::StoreError;
 use crate::store::tree::node::CellValue;
@@ -18,7 +18,7 @@ use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// One search in a filter tree takes longer than copying the filters of this many keys.
-const KEYS_A_SEARCH: u64 = 64;
+const KEYS_PER_SEARCH: u64 = 64;
 
 /// The version of a run's filters. None if they cannot be read.
 pub(crate) type FilterVersion = Option<Lsn>;
@@ -40,18 +40,18 @@ struct FilterCopy {
 }
 
 impl FilterCopy {
-    /// Copies a run's filters. Returns None if they take more than `most` bytes, or a page cannot be read.
-    fn read(pages: &TxnSnapshot, run: &SortedRun, most: u64) -> Option<FilterCopy> {
+    /// Copies a run's filters. Returns None if they take more than `bytes_max` bytes, or a page cannot be read.
+    fn read(pages: &TxnSnapshot, run: &SortedRun, bytes_max: u64) -> Option<FilterCopy> {
         let mut copy = FilterCopy::default();
         let read = TreeCursor::new(run.filters, Bound::Unbounded, Bound::Unbounded).visit(pages, |last, value| {
             // A filter without bits may have any key.
             copy.push(last, if let CellValue::Inline(bits) = value { bits } else { &[] });
-            Ok(copy.memory() <= most)
+            Ok(copy.memory() <= bytes_max)
         });
         copy.heads.shrink_to_fit();
         copy.places.shrink_to_fit();
         copy.bytes.shrink_to_fit();
-        (read.is_ok() && copy.memory() <= most).then_some(copy)
+        (read.is_ok() && copy.memory() <= bytes_max).then_some(copy)
     }
 
     fn push(&mut self, last: &[u8], bits: &[u8]) {
@@ -120,18 +120,18 @@ impl RunFilters {
     /// Counts a search, and copies the run's filters once searches have cost more than the copy will. A few reads
     /// therefore copy nothing.
     fn count_search(&self, pages: &TxnSnapshot, run: &SortedRun, version: FilterVersion) {
-        let most = pages.view.state().reads().pages.cache_max() / 4;
+        let bytes_max = pages.view.state().reads().pages.cache_max() / 4;
         if version.is_none()
-            || run.entries > most / BYTES_A_KEY as u64
-            || self.searches.fetch_add(1, Ordering::Relaxed) < run.entries / KEYS_A_SEARCH
+            || run.entries > bytes_max / BYTES_PER_KEY as u64
+            || self.searches.fetch_add(1, Ordering::Relaxed) < run.entries / KEYS_PER_SEARCH
         {
             return;
         }
         self.searches.store(0, Ordering::Relaxed);
-        let Some(copy) = FilterCopy::read(pages, run, most) else { return };
+        let Some(copy) = FilterCopy::read(pages, run, bytes_max) else { return };
         let mut copies = self.copies.write();
         // Many copies belong to runs that were merged since. Those still needed are copied again.
-        if copies.values().map(|(_, other)| other.memory()).sum::<u64>() + copy.memory() > most {
+        if copies.values().map(|(_, other)| other.memory()).sum::<u64>() + copy.memory() > bytes_max {
             copies.clear();
         }
         copies.insert(run.filters.root, (version, copy));

@@ -7,7 +7,7 @@
 
 use crate::store::catalog::runs::{SortedRun, SortedRunId};
 use crate::store::catalog::{Catalog, Part};
-use crate::store::collections::bloom::{BYTES_A_KEY, BloomKey};
+use crate::store::collections::bloom::{BYTES_PER_KEY, BloomKey};
 use crate::store::collections::ranges::ByteRange;
 use crate::store::error::StoreError;
 use crate::store::tree::Stored;
@@ -122,10 +122,10 @@ pub(crate) fn append(
         }
         insert_all(pages, removed, &removals)?;
     }
-    for some in changes.chunks(FILTER_KEYS) {
-        let (last, _) = some[some.len() - 1];
-        let mut filter = vec![0; node::inline_max(pages.page_size(), last.len()).min(some.len() * BYTES_A_KEY)];
-        for (key, _) in some {
+    for chunk in changes.chunks(FILTER_KEYS) {
+        let (last, _) = chunk[chunk.len() - 1];
+        let mut filter = vec![0; node::inline_max(pages.page_size(), last.len()).min(chunk.len() * BYTES_PER_KEY)];
+        for (key, _) in chunk {
             BloomKey::of(key).add_to(&mut filter);
         }
         run.filters.insert(pages, last, CellValue::Inline(&filter))?;

@@ -286,7 +286,7 @@ impl ReadPages for TxnSnapshot {
 pub(crate) fn fetch(pages: &impl ReadPages, value: Stored) -> Result<Bytes, StoreError> {
     match value {
         Stored::Inline(bytes) => Ok(bytes),
-        Stored::Overflow { len, root } => Blocks { len, root }.read_whole(pages),
-        Stored::Staged(staged) => staged.blocks.read_whole(&TxnSnapshot::of_staged(staged.owner.view())),
+        Stored::Overflow { len, root } => Blocks { len, root }.read_all(pages),
+        Stored::Staged(staged) => staged.blocks.read_all(&TxnSnapshot::of_staged(staged.owner.view())),
     }
 }

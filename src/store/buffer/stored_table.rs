@@ -7,7 +7,7 @@ use crate::store::buffer::registry::BufferRegistry;
 use crate::store::buffer::runs::{self, RunWaste};
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalog::runs::SortedRun;
-use crate::store::catalog::{TableEntry, is_users};
+use crate::store::catalog::{TableEntry, is_user_table};
 use crate::store::collections::ranges::{self, ByteRange, RangeEnd};
 use crate::store::collections::small_bytes::SmallBytes;
 use crate::store::error::StoreError;
@@ -40,7 +40,7 @@ pub(crate) fn value_of(entry: JournalEntry<'_>) -> Option<Stored> {
 
 impl StoredTable {
     pub fn of(name: &str, entry: &TableEntry) -> StoredTable {
-        StoredTable { number: entry.number, tree: entry.tree(), is_buffered: is_users(name) }
+        StoredTable { number: entry.number, tree: entry.tree(), is_buffered: is_user_table(name) }
     }
 
     #[inline]
@@ -198,8 +198,8 @@ impl TableCursor {
         let with_value = |entry: Option<SharedEntry>| Ok(entry.map(|(key, value)| (key, Some(value))));
         let old = self.peeked.take_or(end, of_tree)?;
         let Some(buffered) = &mut self.buffered else { return with_value(old) };
-        let Some((entry, counts)) = buffered.peek_any(end) else { return with_value(old) };
-        if !counts && old.as_ref().is_some_and(|(key, _)| **key == *entry.key) {
+        let Some((entry, is_effective)) = buffered.peek_any(end) else { return with_value(old) };
+        if !is_effective && old.as_ref().is_some_and(|(key, _)| **key == *entry.key) {
             buffered.pass(end);
             buffered.skipped += 1;
             return with_value(old);
@@ -207,7 +207,7 @@ impl TableCursor {
         if let Some(old) = self.peeked.if_before(end, old, entry.key) {
             return with_value(Some(old));
         }
-        let found = (SmallBytes::copy(entry.key), if counts { value_of(entry) } else { None });
+        let found = (SmallBytes::copy(entry.key), if is_effective { value_of(entry) } else { None });
         buffered.pass(end);
         buffered.skipped += u64::from(found.1.is_none());
         Ok(Some(found))
@@ -237,9 +237,9 @@ impl TableCursor {
         }
         let Some(mut tree) = self.tree else { return Ok(()) };
         let Some(mut buffered) = self.buffered else { return tree.visit(pages, each) };
-        let mut goes_on = true;
+        let mut should_continue = true;
         let mut skipped = 0;
-        let mut either = |key: &[u8], value: Option<CellValue<'_>>| {
+        let mut visit_entry = |key: &[u8], value: Option<CellValue<'_>>| {
             let Some(value) = value else {
                 skipped += 1;
                 return Ok(true);
@@ -249,17 +249,17 @@ impl TableCursor {
         tree.visit(pages, |key, value| {
             while let Some(entry) = buffered.peek(RangeEnd::Front).filter(|entry| entry.key <= key) {
                 let replaces = entry.key == key;
-                goes_on = either(entry.key, entry.written().map(CellValue::Inline))?;
+                should_continue = visit_entry(entry.key, entry.written().map(CellValue::Inline))?;
                 buffered.pass(RangeEnd::Front);
-                if replaces || !goes_on {
-                    return Ok(goes_on);
+                if replaces || !should_continue {
+                    return Ok(should_continue);
                 }
             }
-            goes_on = either(key, Some(value))?;
-            Ok(goes_on)
+            should_continue = visit_entry(key, Some(value))?;
+            Ok(should_continue)
         })?;
-        if goes_on {
-            buffered.visit(|entry| either(entry.key, entry.written().map(CellValue::Inline)))?;
+        if should_continue {
+            buffered.visit(|entry| visit_entry(entry.key, entry.written().map(CellValue::Inline)))?;
         }
         buffered.skipped += skipped;
         Ok(())

@@ -42,12 +42,12 @@ fn extrapolate(pages: &impl ReadPages, mut level: Vec<Part>) -> Result<f64, Stor
         weight *= level.len() as f64 / count as f64;
         let mut next = Vec::new();
         for place in 0..count {
-            let (named, below) = match level[(2 * place + 1) * level.len() / (2 * count)].take_apart(pages) {
+            let (page_ids, below) = match level[(2 * place + 1) * level.len() / (2 * count)].expand(pages) {
                 // Skip a lost page. Freeing finds the pages below it.
                 Err(e) if e.is_damage() => continue,
-                apart => apart?,
+                expanded => expanded?,
             };
-            total += weight * named.len() as f64;
+            total += weight * page_ids.len() as f64;
             next.extend(below);
         }
         read += count;

@@ -11,7 +11,7 @@ use crate::store::tree::blocks::{Blocks, Detached};
 use crate::store::tree::edit::Edit;
 use crate::store::tree::node::CellValue;
 use crate::store::tree::pages::ReadPages;
-use crate::store::types::{Table, own_key};
+use crate::store::types::{Table, internal_key};
 
 pub(crate) const NAMES: Table<'static, (u64, &str), u64> = Table::new("\0names");
 pub(crate) const CONTENTS: Table<'static, u64, &[u8]> = Table::new("\0contents");
@@ -31,7 +31,7 @@ pub(crate) fn contents_of(
     number: u64,
 ) -> Result<(TableEntry, Blocks), StoreError> {
     let table = catalog.table(pages, CONTENTS.name())?.ok_or(StoreError::FileIsGone)?;
-    let stored = table.tree().get(pages, &own_key::<u64>(&number))?.ok_or(StoreError::FileIsGone)?;
+    let stored = table.tree().get(pages, &internal_key::<u64>(&number))?.ok_or(StoreError::FileIsGone)?;
     Ok((table, blocks_of(stored)))
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn change(
         catalog.detach(edit, Part::Blocks { level: part.level, root: part.root })?;
     }
     if blocks != before {
-        let key = own_key::<u64>(&number);
+        let key = internal_key::<u64>(&number);
         table.tree().insert(edit, &key, CellValue::Overflow { len: blocks.len, root: blocks.root })?;
         edit.written.add_key(table.number, &key);
     }

@@ -5,7 +5,7 @@ use crate::base::lsn::{Lsn, PageId};
 use crate::store::error::StoreError;
 use crate::store::tree::node::Damage;
 use crate::store::tree::pages::{PagesMut, ReadPages};
-use crate::store::types::{decode_key, decode_value, own_key, own_value};
+use crate::store::types::{decode_key, decode_value, internal_key, internal_value};
 
 /// A journal's entry in the catalog. No two journals of a volume have equal entries, even after a rewind.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,7 +44,7 @@ impl JournalSize {
 type JournalFields = (u64, u64, u32, u32);
 
 fn key(journal: &Journal) -> Vec<u8> {
-    own_key::<(u8, u64)>(&(JOURNAL, journal.number))
+    internal_key::<(u8, u64)>(&(JOURNAL, journal.number))
 }
 
 impl Catalog {
@@ -75,14 +75,19 @@ impl Catalog {
         made_at: Lsn,
         limits: JournalSize,
     ) -> Result<Journal, StoreError> {
-        let journal = Journal { number: self.count(pages, JOURNALS)?, made_at, list: pages.alloc()?, limits };
+        let journal =
+            Journal { number: self.increment_counter(pages, JOURNALS)?, made_at, list: pages.alloc()?, limits };
         self.set_journal(pages, &journal)?;
         Ok(journal)
     }
 
     pub fn set_journal(&self, pages: &mut impl PagesMut, journal: &Journal) -> Result<(), StoreError> {
         let Journal { made_at, list, limits, .. } = journal;
-        self.put(pages, &key(journal), &own_value::<JournalFields>(&(made_at.0, list.0, limits.entries, limits.bytes)))
+        self.put(
+            pages,
+            &key(journal),
+            &internal_value::<JournalFields>(&(made_at.0, list.0, limits.entries, limits.bytes)),
+        )
     }
 
     /// Removes a journal. Its entries cease to apply, and its pages are freed in the background.

@@ -25,7 +25,9 @@ use crate::store::tree::node::{self, CellValue, Damage};
 use crate::store::tree::pages::{PagesMut, ReadPages, is_zero};
 use crate::store::tree::range::TreeCursor;
 use crate::store::tree::{Stored, Tree, check};
-use crate::store::types::{DecodeError, decode_key, decode_value, own_key, own_prefix, own_value, prefix_end};
+use crate::store::types::{
+    DecodeError, decode_key, decode_value, internal_key, internal_prefix, internal_value, prefix_end,
+};
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -44,11 +46,11 @@ const FIRST_PAGE_USED: usize = 16;
 /// Kinds of entries, which are the first part of their keys.
 const COUNTER: u8 = 0;
 const TABLE: u8 = 1;
-const LIMBO: u8 = 2;
+const DETACHED: u8 = 2;
 const STAGED: u8 = 3;
 const JOURNAL: u8 = 4;
 const TREE: u8 = 5;
-const PACKS: u8 = 6;
+const COMPRESSION: u8 = 6;
 const RUN: u8 = 7;
 
 /// The counter of tables: the last number that was given to one.
@@ -65,13 +67,13 @@ fn marks_runs(first: &[u8]) -> bool {
 }
 
 /// Whether `name` belongs to a user table rather than one of the store's own.
-pub(crate) fn is_users(name: &str) -> bool {
+pub(crate) fn is_user_table(name: &str) -> bool {
     !name.starts_with(SYSTEM)
 }
 
 /// Refuses the names of the store's own tables.
 pub(crate) fn check_name(name: &str) -> Result<(), StoreError> {
-    if is_users(name) { Ok(()) } else { Err(StoreError::TableName(name.into())) }
+    if is_user_table(name) { Ok(()) } else { Err(StoreError::TableName(name.into())) }
 }
 
 /// A handle to a store's catalog.
@@ -115,7 +117,7 @@ pub(crate) enum Part {
 
 impl Part {
     fn encode(self) -> Vec<u8> {
-        own_value::<(u8, u32, u64)>(&match self {
+        internal_value::<(u8, u32, u64)>(&match self {
             Part::Tree(root) => (0, 0, root.0),
             Part::Blocks { level, root } => (1, level, root.0),
             Part::Listed(root) => (2, 0, root.0),
@@ -148,7 +150,7 @@ impl Part {
     }
 
     /// Reads one level of the part. Returns its own page and the pages that it lists, and then its child parts.
-    pub fn take_apart(self, pages: &impl ReadPages) -> Result<(Vec<PageId>, Vec<Part>), StoreError> {
+    pub fn expand(self, pages: &impl ReadPages) -> Result<(Vec<PageId>, Vec<Part>), StoreError> {
         Ok(match self {
             Part::Tree(root) | Part::Range { root, .. } => {
                 let below = check::below(root, &pages.read(root)?)?;
@@ -171,15 +173,15 @@ impl Part {
                 )
             }
             Part::Listed(root) => {
-                let (next, mut named) = page_list::listed(&pages.read(root)?);
-                named.push(root);
-                (named, next.map(Part::Listed).into_iter().collect())
+                let (next, mut page_ids) = page_list::listed(&pages.read(root)?);
+                page_ids.push(root);
+                (page_ids, next.map(Part::Listed).into_iter().collect())
             }
             Part::List(root) => {
                 let (next, _) = page_list::listed(&pages.read(root)?);
                 (vec![root], next.map(Part::List).into_iter().collect())
             }
-            Part::Old(part, root) => part.take_apart(pages, root)?,
+            Part::Old(part, root) => part.expand(pages, root)?,
         })
     }
 
@@ -191,7 +193,7 @@ impl Part {
 }
 
 fn table_key(name: &str) -> Vec<u8> {
-    own_key::<(u8, &str)>(&(TABLE, name))
+    internal_key::<(u8, &str)>(&(TABLE, name))
 }
 
 impl Catalog {
@@ -212,10 +214,10 @@ impl Catalog {
         let Some(first) = pages.first_page()? else { return Ok(None) };
         let has_runs = marks_runs(&first);
         let root = first[ROOT_AT..].first_chunk().map(|root| PageId(u64::from_le_bytes(*root)));
-        let is_ours = (has_runs || first.starts_with(MARK) || first.starts_with(BUFFERED_MARK))
+        let is_store = (has_runs || first.starts_with(MARK) || first.starts_with(BUFFERED_MARK))
             && is_zero(&first[FIRST_PAGE_USED..]);
         match root {
-            Some(root) if is_ours => Ok(Some((Catalog { tree: Tree { root } }, has_runs))),
+            Some(root) if is_store => Ok(Some((Catalog { tree: Tree { root } }, has_runs))),
             _ if is_zero(&first) || old_files::root(pages)?.is_some() => Ok(None),
             _ => Err(StoreError::NoStore),
         }
@@ -237,13 +239,13 @@ impl Catalog {
     }
 
     /// Records that the store compresses its pages by default. Releases that do not know this entry ignore it.
-    pub fn set_packs(&self, pages: &mut impl PagesMut) -> Result<(), StoreError> {
-        self.put(pages, &own_key::<(u8,)>(&(PACKS,)), &[])
+    pub fn set_compresses(&self, pages: &mut impl PagesMut) -> Result<(), StoreError> {
+        self.put(pages, &internal_key::<(u8,)>(&(COMPRESSION,)), &[])
     }
 
     /// Whether the store compresses its pages by default.
-    pub fn packs(&self, pages: &impl ReadPages) -> Result<bool, StoreError> {
-        Ok(self.get(pages, &own_key::<(u8,)>(&(PACKS,)))?.is_some())
+    pub fn compresses(&self, pages: &impl ReadPages) -> Result<bool, StoreError> {
+        Ok(self.get(pages, &internal_key::<(u8,)>(&(COMPRESSION,)))?.is_some())
     }
 
     fn get(&self, pages: &impl ReadPages, key: &[u8]) -> Result<Option<bytes::Bytes>, StoreError> {
@@ -261,9 +263,9 @@ impl Catalog {
 
     fn put(&self, pages: &mut impl PagesMut, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
         // The names of a table and of its types share the space of an entry.
-        let most = node::inline_max(pages.page_size(), value.len());
-        if key.len() > most {
-            return Err(StoreError::KeyTooLong { len: key.len(), most });
+        let limit = node::inline_max(pages.page_size(), value.len());
+        if key.len() > limit {
+            return Err(StoreError::KeyTooLong { len: key.len(), most: limit });
         }
         Undecodable::unless(self.decodes(key, value), "a catalog entry").map_err(WriteError::from)?;
         self.tree.insert(pages, key, CellValue::Inline(value)).map(drop)
@@ -273,32 +275,32 @@ impl Catalog {
     fn decodes(&self, key: &[u8], value: &[u8]) -> bool {
         match key.first().copied() {
             Some(TABLE) => decode_key::<(u8, String)>(key).is_ok() && TableEntry::decode(value).is_ok(),
-            Some(LIMBO) => decode_key::<(u8, u64)>(key).is_ok() && Part::decode(value).is_ok(),
+            Some(DETACHED) => decode_key::<(u8, u64)>(key).is_ok() && Part::decode(value).is_ok(),
             Some(STAGED) => decode_key::<(u8, u64)>(key).is_ok(),
             Some(COUNTER) => decode_value::<u64>(value).is_ok(),
             Some(JOURNAL) => self.decode_journal(key, value).is_ok(),
             Some(TREE) => TreeEntry::decode(value).is_ok(),
             Some(RUN) => self.decode_run(key, value).is_ok(),
-            Some(PACKS) => true,
+            Some(COMPRESSION) => true,
             _ => false,
         }
     }
 
     /// Increments a counter, and returns its new value.
-    fn count(&self, pages: &mut impl PagesMut, counter: u8) -> Result<u64, StoreError> {
-        let key = own_key::<(u8, u8)>(&(COUNTER, counter));
+    fn increment_counter(&self, pages: &mut impl PagesMut, counter: u8) -> Result<u64, StoreError> {
+        let key = internal_key::<(u8, u8)>(&(COUNTER, counter));
         let last = match self.get(pages, &key)? {
             Some(last) => decode_value::<u64>(&last)?,
             None => 0,
         };
         let next = last.checked_add(1).ok_or(Damage("a counter has run out of numbers").at(self.tree.root))?;
-        self.put(pages, &key, &own_value::<u64>(&next))?;
+        self.put(pages, &key, &internal_value::<u64>(&next))?;
         Ok(next)
     }
 
     /// The entries of one kind, in order of their keys.
     fn entries(&self, kind: u8) -> TreeCursor {
-        self.with_prefix(own_prefix::<(u8,)>(&(kind,)))
+        self.with_prefix(internal_prefix::<(u8,)>(&(kind,)))
     }
 
     fn with_prefix(&self, from: Vec<u8>) -> TreeCursor {
@@ -329,7 +331,7 @@ impl Catalog {
         new: &impl ReadPages,
         changed: Arc<BTreeSet<PageId>>,
     ) -> Result<Vec<String>, StoreError> {
-        let from = own_prefix::<(u8,)>(&(TABLE,));
+        let from = internal_prefix::<(u8,)>(&(TABLE,));
         let mut diff = Diff::within(self.tree, new, changed, &KeySpan { to: prefix_end(from.clone()), from })?;
         let mut names = Vec::new();
         while let Some(change) = diff.next(old, new)? {
@@ -340,7 +342,7 @@ impl Catalog {
 
     /// A number that no table ever had.
     pub fn new_number(&self, pages: &mut impl PagesMut) -> Result<u32, StoreError> {
-        u32::try_from(self.count(pages, TABLES)?).map_err(|_| StoreError::TooManyTables)
+        u32::try_from(self.increment_counter(pages, TABLES)?).map_err(|_| StoreError::TooManyTables)
     }
 
     /// Makes an empty table.
@@ -371,9 +373,10 @@ impl Catalog {
     /// Records in the catalog that a part of a tree, file or value is unreferenced and must be freed.
     pub fn detach(&self, pages: &mut impl PagesMut, part: Part) -> Result<(), StoreError> {
         pages.must_free();
-        let last = self.entries(LIMBO).next_back(pages)?.map(|(key, _)| decode_key::<(u8, u64)>(&key)).transpose()?;
+        let last =
+            self.entries(DETACHED).next_back(pages)?.map(|(key, _)| decode_key::<(u8, u64)>(&key)).transpose()?;
         let number = last.map_or(0, |(_, last)| last + 1);
-        self.put(pages, &own_key::<(u8, u64)>(&(LIMBO, number)), &part.encode())
+        self.put(pages, &internal_key::<(u8, u64)>(&(DETACHED, number)), &part.encode())
     }
 
     /// Records that the pages of a removed or replaced overflow value must be freed.
@@ -382,11 +385,11 @@ impl Catalog {
         self.detach(pages, part)
     }
 
-    /// Returns up to `most` of the most recently detached parts, with their catalog keys.
-    pub fn detached(&self, pages: &impl ReadPages, most: usize) -> Result<Vec<(Vec<u8>, Part)>, StoreError> {
-        let mut entries = self.entries(LIMBO);
+    /// Returns up to `limit` of the most recently detached parts, with their catalog keys.
+    pub fn detached(&self, pages: &impl ReadPages, limit: usize) -> Result<Vec<(Vec<u8>, Part)>, StoreError> {
+        let mut entries = self.entries(DETACHED);
         let mut all = Vec::new();
-        while all.len() < most
+        while all.len() < limit
             && let Some((key, value)) = entries.next_back(pages)?
         {
             let key = key.to_vec();
@@ -397,7 +400,7 @@ impl Catalog {
 
     /// The catalog key of a set of staged pages. `list` is the first page of the set's list of page ids.
     pub fn staged_key(list: PageId) -> Vec<u8> {
-        own_key::<(u8, u64)>(&(STAGED, list.0))
+        internal_key::<(u8, u64)>(&(STAGED, list.0))
     }
 
     /// Records a new set of staged pages. `list` is the first page of the set's list of page ids.
@@ -425,7 +428,7 @@ impl Catalog {
     /// The parts that are to be freed, and those that are written ahead of a commit.
     pub fn unused(&self, pages: &impl ReadPages) -> Result<Vec<Part>, StoreError> {
         let mut all = Vec::new();
-        let mut entries = self.entries(LIMBO);
+        let mut entries = self.entries(DETACHED);
         while let Some((_, value)) = entries.next(pages)? {
             all.push(Part::decode(&self.inline(value)?)?);
         }
@@ -446,7 +449,7 @@ impl TableEntry {
 
     fn encode(&self) -> Vec<u8> {
         let [key, value] = &self.types;
-        own_value::<(u32, u64, &str, &str)>(&(self.number, self.root.0, key, value))
+        internal_value::<(u32, u64, &str, &str)>(&(self.number, self.root.0, key, value))
     }
 
     fn decode(bytes: &[u8]) -> Result<TableEntry, StoreError> {
@@ -462,17 +465,17 @@ mod tests {
     #[test]
     fn an_entry_that_an_open_would_refuse_does_not_decode() {
         let catalog = Catalog { tree: Tree { root: PageId(1) } };
-        let journal = |entries| own_value::<(u64, u64, u32, u32)>(&(8, 2, entries, 100));
-        let part = |kind| own_value::<(u8, u32, u64)>(&(kind, 0, 2));
+        let journal = |entries| internal_value::<(u64, u64, u32, u32)>(&(8, 2, entries, 100));
+        let part = |kind| internal_value::<(u8, u32, u64)>(&(kind, 0, 2));
         for (kind, value, decodes) in [
             (JOURNAL, journal(100), true),
             (JOURNAL, journal(u32::MAX), false),
-            (LIMBO, part(0), true),
-            (LIMBO, part(200), false),
+            (DETACHED, part(0), true),
+            (DETACHED, part(200), false),
             (TREE, vec![1], false),
             (200, vec![], false),
         ] {
-            assert_eq!(catalog.decodes(&own_key::<(u8, u64)>(&(kind, 1)), &value), decodes, "{kind} {value:?}");
+            assert_eq!(catalog.decodes(&internal_key::<(u8, u64)>(&(kind, 1)), &value), decodes, "{kind} {value:?}");
         }
     }
 }

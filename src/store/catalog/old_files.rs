@@ -22,7 +22,7 @@ use crate::store::tree::edit::{Edit, of_commit};
 use crate::store::tree::node::CellValue;
 use crate::store::tree::pages::{PagesMut, ReadPages};
 use crate::store::tree::rescue::OnLoss;
-use crate::store::types::{decode_value, own_key, own_value};
+use crate::store::types::{decode_value, internal_key, internal_value};
 use crate::volume::Volume;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -226,7 +226,7 @@ pub(crate) enum OldPart {
 
 impl OldPart {
     /// Reads one level of the part. Returns its own page and the pages that it lists, and then its child parts.
-    pub fn take_apart(self, pages: &impl ReadPages, page: PageId) -> Result<(Vec<PageId>, Vec<Part>), StoreError> {
+    pub fn expand(self, pages: &impl ReadPages, page: PageId) -> Result<(Vec<PageId>, Vec<Part>), StoreError> {
         let part = |old| move |page| Part::Old(old, page);
         Ok(match self {
             OldPart::Root => {
@@ -245,9 +245,9 @@ impl OldPart {
             OldPart::Index | OldPart::Contents => {
                 let index = read(pages, page, INDEX)?;
                 let has_contents = self == OldPart::Contents && number(&index, LEVEL_AT) == 0;
-                let mut named = if has_contents { ids(&index) } else { Vec::new() };
-                named.push(page);
-                (named, page_at(&index, NEXT_AT).map(part(self)).into_iter().collect())
+                let mut page_ids = if has_contents { ids(&index) } else { Vec::new() };
+                page_ids.push(page);
+                (page_ids, page_at(&index, NEXT_AT).map(part(self)).into_iter().collect())
             }
         })
     }
@@ -259,7 +259,7 @@ fn free_chain(volume: &Volume, chain: usize) -> Result<(), StoreError> {
         let mut edit = Edit::new(volume, volume.begin());
         let Some(first) = page_at(&edit.read(PageId::ROOT)?, chain) else { return Ok(()) };
         let next = page_at(&read(&edit, first, INDEX)?, NEXT_AT).unwrap_or(PageId::ROOT);
-        let (freed, _) = OldPart::Contents.take_apart(&edit, first)?;
+        let (freed, _) = OldPart::Contents.expand(&edit, first)?;
         for page in freed {
             edit.free(page)?;
         }
@@ -282,14 +282,14 @@ impl PendingPages<'_> {
         let edit = &mut self.edit;
         let volume = self.volume;
         let new: Vec<PageId> = edit.new_and_changed().0.into_iter().collect();
-        for named in new.chunks(fanout(edit.page_size()) as usize) {
+        for page_ids in new.chunks(fanout(edit.page_size()) as usize) {
             let before = number(&edit.read(PageId::ROOT)?, PENDING_AT);
             let page = edit.alloc()?;
             let index = edit.edit(page)?;
             index[..8].copy_from_slice(INDEX);
             set_number(index, NEXT_AT, before);
-            for (i, named) in named.iter().enumerate() {
-                set_number(index, ITEMS_AT + 8 * i, named.0);
+            for (i, page_ids) in page_ids.iter().enumerate() {
+                set_number(index, ITEMS_AT + 8 * i, page_ids.0);
             }
             set_number(edit.edit(PageId::ROOT)?, PENDING_AT, page.0);
         }
@@ -311,7 +311,7 @@ impl PendingPages<'_> {
         map.grow(&mut self.edit, file.len)?;
         while block < file.len.div_ceil(self.edit.page_size() as u64) {
             let pages = file.blocks(&self.edit, block)?;
-            map.lead_to(&mut self.edit, block, &pages)?;
+            map.link_pages(&mut self.edit, block, &pages)?;
             block += pages.len() as u64;
             self.write_if_large()?;
         }
@@ -323,12 +323,12 @@ impl PendingPages<'_> {
 fn name(edit: &mut Edit, names: &TableEntry, path: &str, last: &mut u64) -> Result<u64, StoreError> {
     let mut above = TOP;
     for name in path.split('/') {
-        let key = own_key::<(u64, &str)>(&(above, name));
+        let key = internal_key::<(u64, &str)>(&(above, name));
         above = match names.tree().get(edit, &key)? {
             Some(Stored::Inline(number)) => decode_value::<u64>(&number)?,
             _ => {
                 *last += 1;
-                names.tree().insert(edit, &key, CellValue::Inline(&own_value::<u64>(last)))?;
+                names.tree().insert(edit, &key, CellValue::Inline(&internal_value::<u64>(last)))?;
                 *last
             }
         };
@@ -338,24 +338,28 @@ fn name(edit: &mut Edit, names: &TableEntry, path: &str, last: &mut u64) -> Resu
 
 /// Moves all files into tables of a new store, or none. An MTR has about `batch` bytes of changed pages. The caller
 /// holds the tree lock.
-pub(crate) fn move_over(volume: &Volume, batch: usize) -> Result<Catalog, StoreError> {
+pub(crate) fn migrate(volume: &Volume, batch: usize) -> Result<Catalog, StoreError> {
     for chain in [PENDING_AT, GARBAGE_AT] {
         free_chain(volume, chain)?;
     }
-    let mut ahead = PendingPages { volume, edit: Edit::new(volume, volume.begin()), batch };
-    let files = list(&ahead.edit, &mut Err)?;
-    let catalog = Catalog::make(&mut ahead.edit)?;
-    let names = catalog.make_table(&mut ahead.edit, NAMES.name(), NAMES.types())?;
-    let contents = catalog.make_table(&mut ahead.edit, CONTENTS.name(), CONTENTS.types())?;
+    let mut pending_pages = PendingPages { volume, edit: Edit::new(volume, volume.begin()), batch };
+    let files = list(&pending_pages.edit, &mut Err)?;
+    let catalog = Catalog::make(&mut pending_pages.edit)?;
+    let names = catalog.make_table(&mut pending_pages.edit, NAMES.name(), NAMES.types())?;
+    let contents = catalog.make_table(&mut pending_pages.edit, CONTENTS.name(), CONTENTS.types())?;
     let mut last = TOP;
     for (path, file) in files {
-        let Blocks { len, root } = ahead.map(file)?;
-        let number = name(&mut ahead.edit, &names, &path, &mut last)?;
-        contents.tree().insert(&mut ahead.edit, &own_key::<u64>(&number), CellValue::Overflow { len, root })?;
-        ahead.write_if_large()?;
+        let Blocks { len, root } = pending_pages.map(file)?;
+        let number = name(&mut pending_pages.edit, &names, &path, &mut last)?;
+        contents.tree().insert(
+            &mut pending_pages.edit,
+            &internal_key::<u64>(&number),
+            CellValue::Overflow { len, root },
+        )?;
+        pending_pages.write_if_large()?;
     }
-    ahead.write()?;
-    let mut edit = ahead.edit;
+    pending_pages.write()?;
+    let mut edit = pending_pages.edit;
     let root = edit.read(PageId::ROOT)?;
     let copy = edit.alloc()?;
     edit.edit(copy)?.copy_from_slice(&root);

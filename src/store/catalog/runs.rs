@@ -7,7 +7,7 @@ use crate::store::tree::Tree;
 use crate::store::tree::node::Damage;
 use crate::store::tree::pages::{PagesMut, ReadPages};
 use crate::store::tree::range::TreeCursor;
-use crate::store::types::{decode_key, decode_value, own_key, own_prefix, own_value};
+use crate::store::types::{decode_key, decode_value, internal_key, internal_prefix, internal_value};
 
 /// The highest level of a run.
 pub(crate) const RUN_LEVEL_MAX: u8 = 32;
@@ -64,7 +64,7 @@ type RunFields = (u64, u64, u64, u64);
 const FIELDS_LEN: usize = 32;
 
 fn key(table: u32, id: SortedRunId) -> Vec<u8> {
-    own_key::<RunKey>(&(RUN, table, id.journal, id.level))
+    internal_key::<RunKey>(&(RUN, table, id.journal, id.level))
 }
 
 impl Catalog {
@@ -78,7 +78,7 @@ impl Catalog {
         if !Catalog::has_runs(pages)? {
             return Ok(Vec::new());
         }
-        self.decode_runs(pages, self.with_prefix(own_prefix::<(u8, u32)>(&(RUN, table))))
+        self.decode_runs(pages, self.with_prefix(internal_prefix::<(u8, u32)>(&(RUN, table))))
     }
 
     /// The runs of all tables, in order of table number.
@@ -128,8 +128,8 @@ impl Catalog {
         if !is_marked {
             pages.edit(PageId::ROOT)?[..ROOT_AT].copy_from_slice(mark);
         }
-        let mut value = own_value::<RunFields>(&(run.tree.root.0, run.filters.root.0, run.entries, run.bytes));
-        value.extend(run.removed.iter().flat_map(|removed| own_value::<u64>(&removed.root.0)));
+        let mut value = internal_value::<RunFields>(&(run.tree.root.0, run.filters.root.0, run.entries, run.bytes));
+        value.extend(run.removed.iter().flat_map(|removed| internal_value::<u64>(&removed.root.0)));
         self.put(pages, &key(run.table, run.id), &value)
     }
 

@@ -7,7 +7,7 @@ use crate::store::error::StoreError;
 use crate::store::tree::Tree;
 use crate::store::tree::merge::TreeEffects;
 use crate::store::tree::pages::{PagesMut, ReadPages};
-use crate::store::types::{decode_value, own_key, own_value};
+use crate::store::types::{decode_value, internal_key, internal_value};
 
 /// The initial count of a format 2 tree. A count of at least half this value shows only how much the tree has grown.
 const UNCOUNTED: u64 = 1 << 63;
@@ -56,7 +56,7 @@ impl TreeEntry {
 }
 
 fn key(table: u32) -> Vec<u8> {
-    own_key::<(u8, u32)>(&(TREE, table))
+    internal_key::<(u8, u32)>(&(TREE, table))
 }
 
 impl Catalog {
@@ -87,7 +87,7 @@ impl Catalog {
             pages.edit(PageId::ROOT)?[..ROOT_AT].copy_from_slice(BUFFERED_MARK);
         }
         let fields = (entry.tree.root.0, entry.series, entry.count);
-        self.put(pages, &key(table), &own_value::<(u64, u32, u64)>(&fields))
+        self.put(pages, &key(table), &internal_value::<(u64, u32, u64)>(&fields))
     }
 
     /// Counts the entries that a table's tree has gained, and detaches the long values that it has lost.

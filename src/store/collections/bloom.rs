@@ -1,7 +1,7 @@
 //! Bloom filters. Sorted runs store them, so the bits of a key are part of the format.
 
 /// Filter bytes per key. This gives about one false positive in 400 lookups.
-pub(crate) const BYTES_A_KEY: usize = 2;
+pub(crate) const BYTES_PER_KEY: usize = 2;
 const PROBES: u64 = 4;
 
 /// The hash of a key, which determines the key's bits in a filter.
@@ -63,7 +63,7 @@ mod tests {
     #[test]
     fn a_filter_has_its_keys_and_few_others() {
         let key = |n: u32| BloomKey::of(&n.to_be_bytes());
-        let mut filter = [0; 256 * BYTES_A_KEY];
+        let mut filter = [0; 256 * BYTES_PER_KEY];
         (0..256).for_each(|n| key(n).add_to(&mut filter));
         assert!((0..256).all(|n| key(n).may_be_in(&filter)));
         assert!((256..10_256).filter(|n| key(*n).may_be_in(&filter)).count() < 50);

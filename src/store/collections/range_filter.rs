@@ -10,7 +10,7 @@ pub(super) struct RangeFilter {
     /// The first and the last `KeyNumber` of each span of keys that passes the filter, in order. No two spans overlap.
     spans: Vec<(KeyNumber, KeyNumber)>,
     /// The index in `spans` of the last search. The keys of a commit ascend, so the next result is often nearby.
-    near: usize,
+    last_index: usize,
 }
 
 impl RangeFilter {
@@ -18,7 +18,7 @@ impl RangeFilter {
     pub fn new(ranges: &[(&[u8], Option<&[u8]>)]) -> RangeFilter {
         let [first, last] = [ranges.first(), ranges.last()].map(|range| range.map_or(&[][..], |range| range.0));
         let prefix = first.iter().zip(last).take_while(|(a, b)| a == b).map(|(byte, _)| *byte).collect();
-        let mut filter = RangeFilter { prefix, spans: Vec::new(), near: 0 };
+        let mut filter = RangeFilter { prefix, spans: Vec::new(), last_index: 0 };
         for (from, to) in ranges {
             let span = filter.span(from, *to);
             match filter.spans.last_mut().filter(|before| span.0 <= before.1) {
@@ -46,9 +46,10 @@ impl RangeFilter {
     /// The last number of the span that contains `number`, if there is one.
     fn end_of_span(&mut self, number: KeyNumber) -> Option<KeyNumber> {
         let is_below = |at: usize| self.spans.get(at).is_some_and(|span| span.1 < number);
-        let near = (self.near..self.near + 2).find(|at| !is_below(*at) && (*at == 0 || is_below(at - 1)));
-        self.near = near.unwrap_or_else(|| self.spans.partition_point(|span| span.1 < number));
-        self.spans.get(self.near).filter(|span| span.0 <= number).map(|span| span.1)
+        let last_index =
+            (self.last_index..self.last_index + 2).find(|at| !is_below(*at) && (*at == 0 || is_below(at - 1)));
+        self.last_index = last_index.unwrap_or_else(|| self.spans.partition_point(|span| span.1 < number));
+        self.spans.get(self.last_index).filter(|span| span.0 <= number).map(|span| span.1)
     }
 
     pub fn may_have(&mut self, key: &[u8]) -> bool {

@@ -9,7 +9,7 @@ use std::hash::BuildHasher;
 use std::sync::Arc;
 
 /// One search of the tree costs about as much as adding this many ranges to a filter.
-const RANGES_A_SEARCH: usize = 8;
+const RANGES_PER_SEARCH: usize = 8;
 
 /// The exclusive end of a range.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -137,7 +137,7 @@ impl RangeIndex {
         }
         let found = self.search(key);
         self.misses += usize::from(found.is_none());
-        if self.misses > self.len / RANGES_A_SEARCH {
+        if self.misses > self.len / RANGES_PER_SEARCH {
             let mut ranges = Vec::with_capacity(self.len);
             list(&self.root, &mut ranges);
             self.filter = Some(RangeFilter::new(&ranges));
@@ -164,7 +164,7 @@ impl RangeIndex {
     }
 
     /// The smallest range that covers all ranges in the index. `None` if the index is empty.
-    pub fn around_all(&self) -> Option<ByteRange> {
+    pub fn covering_range(&self) -> Option<ByteRange> {
         let root = self.root.as_ref()?;
         let first = std::iter::successors(Some(root), |node| node.left.as_ref()).last()?;
         Some((first.from.clone(), root.reach.key().map(<[u8]>::to_vec)))
@@ -174,7 +174,7 @@ impl RangeIndex {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::collections::ranges::{around_both, contains, key_after};
+    use crate::store::collections::ranges::{contains, covering_range, key_after};
     use proptest::prelude::*;
     use std::collections::BTreeMap;
 
@@ -210,7 +210,7 @@ mod tests {
                     }
                     prop_assert!(!model.values().any(|range| contains(range, &[a])));
                 }
-                prop_assert_eq!(index.around_all(), model.values().cloned().reduce(around_both));
+                prop_assert_eq!(index.covering_range(), model.values().cloned().reduce(covering_range));
             }
         }
     }

@@ -43,7 +43,7 @@ pub(crate) fn contains((from, to): &ByteRange, key: &[u8]) -> bool {
 }
 
 /// The smallest range that covers two ranges.
-pub(crate) fn around_both((from, to): ByteRange, (a, b): ByteRange) -> ByteRange {
+pub(crate) fn covering_range((from, to): ByteRange, (a, b): ByteRange) -> ByteRange {
     (from.min(a), to.zip(b).map(|(to, b)| to.max(b)))
 }
 
@@ -103,7 +103,7 @@ impl RangeSet {
 
     /// The range that contains a key.
     #[inline]
-    pub fn around(&self, key: &[u8]) -> Option<RangeRef<'_>> {
+    pub fn containing(&self, key: &[u8]) -> Option<RangeRef<'_>> {
         if self.0.is_empty() {
             return None;
         }
@@ -113,7 +113,7 @@ impl RangeSet {
     /// The range in the set that covers the front or the back end of the given range.
     pub fn at_end_of(&self, end: RangeEnd, (from, to): &ByteRange) -> Option<RangeRef<'_>> {
         if end == RangeEnd::Front {
-            return self.around(from);
+            return self.containing(from);
         }
         let last = self.back_from(to.as_deref().map_or(Bound::Unbounded, Bound::Excluded)).next();
         last.filter(|(_, own)| own.as_ref().is_none_or(|own| to.as_ref().is_some_and(|to| to <= own)))
@@ -131,12 +131,12 @@ impl RangeSet {
         let before = self.back_from(to.as_deref().map_or(Bound::Unbounded, Bound::Included));
         let touching = before.take_while(|(_, own)| own.as_ref().is_none_or(|own| own >= from));
         let old: Vec<ByteRange> = touching.map(|(from, to)| (from.clone(), to.clone())).collect();
-        let joined = old.iter().cloned().fold(range.clone(), around_both);
+        let joined = old.iter().cloned().fold(range.clone(), covering_range);
         (old, joined)
     }
 
     /// The parts of a range that are not in the set.
-    pub fn lacks_of(&self, range: &ByteRange) -> Vec<ByteRange> {
+    pub fn uncovered_parts(&self, range: &ByteRange) -> Vec<ByteRange> {
         let mut from = Some(range.0.clone());
         let mut parts = Vec::new();
         for (begin, end) in self.joined(range).0.into_iter().rev() {
@@ -159,7 +159,7 @@ impl RangeSet {
 
     /// Removes one key from the set, splitting the range that contains it.
     pub fn remove(&mut self, key: &[u8]) {
-        let Some((from, to)) = self.around(key).map(|(from, to)| (from.clone(), to.clone())) else { return };
+        let Some((from, to)) = self.containing(key).map(|(from, to)| (from.clone(), to.clone())) else { return };
         self.0.remove(&from);
         let parts = [(from, Some(key.to_vec())), (key_after(key), to)];
         for part in parts {
@@ -201,7 +201,7 @@ mod tests {
                 let places = 2 * usize::from(a)..if b < 20 { 2 * usize::from(b) } else { 42 };
                 if !places.is_empty() {
                     prop_assert_eq!(set.overlaps(&range), model[places.clone()].contains(&true));
-                    let lacks = set.lacks_of(&range);
+                    let lacks = set.uncovered_parts(&range);
                     let is_lacking = |key: u8| lacks.iter().any(|part| contains(part, &[key]));
                     prop_assert!((0..20).all(|key| is_lacking(key) == (contains(&range, &[key]) && !model[2 * usize::from(key)])));
                     prop_assert_eq!(set.at_end_of(RangeEnd::Back, &range).is_some(), model[places.end - 1]);
@@ -213,7 +213,7 @@ mod tests {
                     set.remove(&[a]);
                     model[2 * usize::from(a)] = false;
                 }
-                prop_assert!((0..20).all(|key| set.around(&[key]).is_some() == model[2 * usize::from(key)]));
+                prop_assert!((0..20).all(|key| set.containing(&[key]).is_some() == model[2 * usize::from(key)]));
                 let ranges: Vec<_> = set.iter().collect();
                 prop_assert!(ranges.windows(2).all(|two| two[0].1.as_ref().is_some_and(|end| end < two[1].0)));
             }

@@ -8,7 +8,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 /// A node with this many entries is split. Nodes are never merged, only removed when they are empty.
-const FULL: usize = if cfg!(test) { 4 } else { 32 };
+const NODE_ENTRIES_MAX: usize = if cfg!(test) { 4 } else { 32 };
 
 type MapEntry<V> = (Vec<u8>, V);
 
@@ -71,13 +71,15 @@ impl<V> MapNode<V> {
     /// If the node is full, splits off its upper half and returns that with its first key.
     fn split(&mut self) -> Option<MapEntry<Arc<MapNode<V>>>> {
         match self {
-            _ if self.len() < FULL => None,
-            MapNode::Leaf(entries) => {
-                Some((entries[FULL / 2].0.clone(), Arc::new(MapNode::Leaf(entries.split_off(FULL / 2)))))
-            }
-            MapNode::Branch(children) => {
-                Some((children[FULL / 2].0.clone(), Arc::new(MapNode::Branch(children.split_off(FULL / 2)))))
-            }
+            _ if self.len() < NODE_ENTRIES_MAX => None,
+            MapNode::Leaf(entries) => Some((
+                entries[NODE_ENTRIES_MAX / 2].0.clone(),
+                Arc::new(MapNode::Leaf(entries.split_off(NODE_ENTRIES_MAX / 2))),
+            )),
+            MapNode::Branch(children) => Some((
+                children[NODE_ENTRIES_MAX / 2].0.clone(),
+                Arc::new(MapNode::Branch(children.split_off(NODE_ENTRIES_MAX / 2))),
+            )),
         }
     }
 }
@@ -168,14 +170,14 @@ impl<V> SharedMap<V> {
             Bound::Included(from) => key < from,
             Bound::Excluded(from) => key <= from,
         };
-        let is_not_behind = |key: &[u8]| match to {
+        let is_within_end = |key: &[u8]| match to {
             Bound::Unbounded => true,
             Bound::Included(to) => key <= to,
             Bound::Excluded(to) => key < to,
         };
         MapEntries(self.root.as_deref().and_then(|root| {
-            let front = root.above(&is_before).filter(|front| is_not_behind(&front[0].0))?;
-            Some(LeafEnds { root, front, back: root.below(&is_not_behind)? })
+            let front = root.above(&is_before).filter(|front| is_within_end(&front[0].0))?;
+            Some(LeafEnds { root, front, back: root.below(&is_within_end)? })
         }))
     }
 }

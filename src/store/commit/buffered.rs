@@ -48,15 +48,15 @@ impl StoreCommitter {
             check_types(&table, &known.entry.types)?;
             let number = known.entry.number;
             let written = || TableScope::of([table.name()]);
-            if !known.can_be_buffered || state.is_busy(written) || !self.locks.turns.lets(None, written) {
+            if !known.can_be_buffered || state.is_busy(written) || !self.locks.turns.allows(None, written) {
                 return Ok(None);
             }
             let batch = &mut JournalBatch::default();
             batch.push(JournalEntry::change(number, key, value));
             let commit = JournalCommit { batch, mtr: &mtr, seen: &BTreeMap::new(), txn: None };
             match self.append_entries(state, commit).map_err(|e| unless_rewound(e, &mtr))? {
-                CommitStep::Done(commit) => return Ok(Some(self.sent(commit))),
-                CommitStep::Again => (),
+                CommitStep::Done(commit) => return Ok(Some(self.send(commit))),
+                CommitStep::Retry => (),
                 _ => return Ok(None),
             }
         }
@@ -73,12 +73,12 @@ impl StoreCommitter {
         turn: Option<&HeldTurn>,
     ) -> Result<CommitStep, StoreError> {
         let mut state = self.locks.lock_commits(&set.mtr)?;
-        if !self.locks.turns.lets(turn, || set.written_tables()) {
+        if !self.locks.turns.allows(turn, || set.written_tables()) {
             return Ok(CommitStep::NeedsTurn);
         }
         if state.is_busy(|| set.written_tables()) {
             self.locks.wait_for_long_commit(state);
-            return Ok(CommitStep::Again);
+            return Ok(CommitStep::Retry);
         }
         self.check(&mut state, set)?;
         if !set.changed_tables().all(|(name, ..)| state.can_be_buffered(name)) {
@@ -109,7 +109,7 @@ impl StoreCommitter {
         let journals = state.journals(&self.volume)?;
         let admission = match needed {
             None => journals.admit(&self.volume, batch.size(), limits),
-            Some(needed) => journals.admit_beside(&self.volume, batch.size(), needed),
+            Some(needed) => journals.admit_during_long_commit(&self.volume, batch.size(), needed),
         };
         // Removals do not wait on a full volume: its merge may rewrite a whole table, and they can use the reserve.
         let admission = match admission {
@@ -149,15 +149,15 @@ impl StoreCommitter {
             }
             Admission::Open if needed.is_some() => {
                 self.locks.wait_for_long_commit(state);
-                Ok(CommitStep::Again)
+                Ok(CommitStep::Retry)
             }
             Admission::Open => {
                 drop(state);
-                self.open_journal(mtr, batch).map(|()| CommitStep::Again)
+                self.open_journal(mtr, batch).map(|()| CommitStep::Retry)
             }
             Admission::Wait => {
                 self.merger.wait_for_merge(state);
-                Ok(CommitStep::Again)
+                Ok(CommitStep::Retry)
             }
             Admission::Direct => {
                 self.merger.merge_soon(&mut state);

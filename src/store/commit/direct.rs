@@ -3,11 +3,11 @@
 use crate::base::lsn::{Lsn, PageId};
 use crate::engine::writer::append::content::ReserveUse;
 use crate::error::WriteError;
-use crate::store::background::free::free_at_once;
+use crate::store::background::free::free_in_commit;
 use crate::store::buffer::journal::JournalBatch;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalog::files::CONTENTS;
-use crate::store::catalog::{Catalog, is_users};
+use crate::store::catalog::{Catalog, is_user_table};
 use crate::store::collections::ranges::ALL_KEYS;
 use crate::store::collections::written_keys::WrittenKeys;
 use crate::store::commit::write_set::WriteSet;
@@ -26,10 +26,10 @@ use std::sync::{Arc, Weak};
 
 /// The maximum number of keys whose leaves are prefetched, before the locks are taken, by a commit that changes the
 /// trees directly. With more keys it is a [`LongCommit`].
-const READ_AHEAD: usize = 8;
+const READ_AHEAD_KEYS_MAX: usize = 8;
 /// A direct commit of this many keys first opens a journal, if none is open, so that commits to other tables can
 /// continue.
-const VERY_LONG: usize = 10_000;
+const VERY_LONG_COMMIT_KEYS: usize = 10_000;
 
 /// The trees that a commit has changed, by their tables' numbers.
 pub(crate) type ChangedTrees = BTreeMap<u32, Tree>;
@@ -59,7 +59,7 @@ impl StoreCommitter {
         loop {
             let steps = self.freeing.steps();
             let locks = (self.locks.lock_trees()?, self.locks.lock_commits(base.1)?);
-            if !self.locks.turns.lets(turn.as_ref(), files) {
+            if !self.locks.turns.allows(turn.as_ref(), files) {
                 drop(locks);
                 turn = Some(self.locks.take_turn(files(), TurnKind::Commit)?);
                 continue;
@@ -73,7 +73,7 @@ impl StoreCommitter {
                 }
                 Err(e) => {
                     drop(locks);
-                    if !e.is_full() || !self.merger.has_freed_space_or_merged(steps) {
+                    if !e.is_full() || !self.merger.try_gain_space(steps) {
                         return Err(unless_rewound(e, base.1));
                     }
                 }
@@ -86,13 +86,14 @@ impl StoreCommitter {
         self.read_leaves(set);
         let trees = self.locks.lock_trees()?;
         let mut state = self.locks.lock_commits(&set.mtr)?;
-        if !self.locks.turns.lets(turn, || set.written_tables()) {
+        if !self.locks.turns.allows(turn, || set.written_tables()) {
             return Ok(CommitStep::NeedsTurn);
         }
         self.check(&mut state, set)?;
         let Some(hiding) = self.prepare_journal(&mut state, set)? else { return Ok(CommitStep::NeedsMerge) };
         let tables = || set.used_tables().with(set.written_tables());
-        let long = (set.len() > READ_AHEAD).then(|| Arc::new(LongCommit { tables: tables(), hiding: hiding.size() }));
+        let long =
+            (set.len() > READ_AHEAD_KEYS_MAX).then(|| Arc::new(LongCommit { tables: tables(), hiding: hiding.size() }));
         state.long_commit = long.as_ref().map_or(Weak::new(), Arc::downgrade);
         let mut locked = Some(state);
         if long.is_some() {
@@ -126,7 +127,7 @@ impl StoreCommitter {
             self.merger.note_removal();
         }
         for (name, table) in &set.tables {
-            if table.changes_its_entry() || is_users(name) && !state.can_be_buffered(name) {
+            if table.changes_its_entry() || is_user_table(name) && !state.can_be_buffered(name) {
                 state.forget_table(name);
             }
         }
@@ -146,7 +147,7 @@ impl StoreCommitter {
     /// values of its keys, and makes space for them in the open journal. Returns None if there are too many.
     fn prepare_journal(&self, state: &mut CommitState, set: &mut WriteSet) -> Result<Option<JournalBatch>, StoreError> {
         // Creating a table also reads the journals, because with a lost journal the new table would be unreadable too.
-        if set.changed_tables().next().is_none() && !set.makes_users_table() {
+        if set.changed_tables().next().is_none() && !set.creates_user_table() {
             return Ok(Some(JournalBatch::default()));
         }
         if state.journals(&self.volume)?.close_if_due(&self.volume) {
@@ -155,8 +156,8 @@ impl StoreCommitter {
         let journals = state.journals(&self.volume)?;
         let layers = Arc::new(journals.layers());
         let Some(hiding) = set.hiding(&layers, HIDING_MAX) else { return Ok(None) };
-        set.frees_space |= set.spares_the_merge(&layers, self.volume.page_size());
-        let is_for_others = set.len() >= VERY_LONG
+        set.frees_space |= set.reduces_merge(&layers, self.volume.page_size());
+        let is_for_others = set.len() >= VERY_LONG_COMMIT_KEYS
             && journals.closed.len() <= 1
             && self.volume.write_buffer_bytes() > 0
             && journals.has_space_for_merge(&self.volume, hiding.size())
@@ -175,7 +176,7 @@ impl StoreCommitter {
         let keys = set
             .changed_tables()
             .flat_map(|(_, entry, changes)| changes.written(&ALL_KEYS).map(move |(key, _)| (entry, key)));
-        for (entry, key) in keys.take(READ_AHEAD) {
+        for (entry, key) in keys.take(READ_AHEAD_KEYS_MAX) {
             drop(entry.tree().get(&newest, key));
         }
     }
@@ -221,9 +222,9 @@ impl StoreCommitter {
             Err(WriteError::OutOfSpace { .. } | WriteError::VolumeFull { .. }) if must_free => {
                 let mut edit = Edit::new(&self.volume, mtr.again());
                 apply(&mut edit)?;
-                free_at_once(&catalog, &mut edit)?;
+                free_in_commit(&catalog, &mut edit)?;
                 let (commit, written) = finish(edit).map_err(of_commit)?;
-                self.freeing.has_freed_at_once(commit.lsn());
+                self.freeing.note_freed_in_commit(commit.lsn());
                 return Ok((commit, written));
             }
             result => return result.map_err(of_commit),

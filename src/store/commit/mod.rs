@@ -56,10 +56,12 @@ use std::time::Duration;
 /// The maximum bytes of `Hide` and `HideRange` entries with which a commit to the trees invalidates older buffered
 /// values. A commit that needs more first merges the journals.
 const HIDING_MAX: u32 = if cfg!(test) { 16 << 10 } else { 1 << 20 };
-/// How many merges a commit to the trees waits for, and how long it keeps other commits from its tables during each.
-const MERGES_MAX: (usize, Duration) = (4, Duration::from_secs(60));
+/// The maximum number of journal merges that a direct commit waits for.
+const MERGES_MAX: usize = 4;
+/// How long a direct commit keeps other commits from its tables during each merge that it waits for.
+const MERGE_RESERVATION: Duration = Duration::from_secs(60);
 /// The maximum number of retries of a commit on a full volume that is no emptier than at an earlier try.
-const TRIES_IN_VAIN: usize = 8;
+const RETRIES_WITHOUT_GAIN_MAX: usize = 8;
 
 /// Makes the commits of transactions and of files.
 pub(crate) struct StoreCommitter {
@@ -80,7 +82,7 @@ pub(crate) struct StoreCommitter {
 enum CommitStep {
     Done(Commit),
     /// The commit has waited, so everything must be checked again.
-    Again,
+    Retry,
     /// Another transaction has reserved a table.
     NeedsTurn,
     /// The commit cannot go to a journal.
@@ -94,18 +96,18 @@ enum CommitStep {
 #[derive(Default)]
 struct SpaceRetries {
     lowest_fill: Option<i64>,
-    in_vain: usize,
+    retries_without_gain: usize,
 }
 
 impl SpaceRetries {
     /// Returns whether to retry. `fill` is the current [`Shrinker::fill`].
-    fn go_on(&mut self, fill: i64) -> bool {
+    fn should_retry(&mut self, fill: i64) -> bool {
         if self.lowest_fill.is_none_or(|lowest| fill < lowest) {
             self.lowest_fill = Some(fill);
         } else {
-            self.in_vain += 1;
+            self.retries_without_gain += 1;
         }
-        self.in_vain <= TRIES_IN_VAIN
+        self.retries_without_gain <= RETRIES_WITHOUT_GAIN_MAX
     }
 }
 
@@ -137,12 +139,12 @@ impl StoreCommitter {
     pub fn commit(&self, set: &mut WriteSet, mut turn: Option<HeldTurn>) -> Result<Commit, StoreError> {
         // No more user code runs, so prolonging the reservation of the tables cannot cause a deadlock.
         if let Some(turn) = &turn {
-            turn.prolong(MERGES_MAX.1);
+            turn.extend(MERGE_RESERVATION);
         }
         let mut entries = set.as_entries(self.volume.page_size(), self.commit_max());
         let mut merges = 0;
         let mut reserved = None;
-        let mut tries = SpaceRetries::default();
+        let mut retries = SpaceRetries::default();
         loop {
             let steps = self.freeing.steps();
             let own = reserved.as_ref().or(turn.as_ref());
@@ -165,40 +167,41 @@ impl StoreCommitter {
             match step {
                 Ok(CommitStep::Done(commit)) => {
                     drop((turn, reserved));
-                    return Ok(self.sent(commit));
+                    return Ok(self.send(commit));
                 }
-                Ok(CommitStep::Again) => (),
+                Ok(CommitStep::Retry) => (),
                 Ok(CommitStep::NeedsTrees) => entries = None,
                 Ok(CommitStep::NeedsTurn) => {
                     drop((turn.take(), reserved.take()));
                     turn = Some(self.locks.take_turn(set.written_tables(), TurnKind::Commit)?);
                 }
-                Ok(CommitStep::NeedsMerge) if merges == MERGES_MAX.0 => {
+                Ok(CommitStep::NeedsMerge) if merges == MERGES_MAX => {
                     return Err(StoreError::TooLarge { most: HIDING_MAX.into() });
                 }
                 Ok(CommitStep::NeedsMerge) => {
                     // After the first merge, reserve the tables: other commits have written the same keys again
                     // meanwhile.
-                    if let Some(own) = own.filter(|own| own.keeps(&set.written_tables())) {
-                        own.prolong(MERGES_MAX.1);
+                    if let Some(own) = own.filter(|own| own.reserves(&set.written_tables())) {
+                        own.extend(MERGE_RESERVATION);
                     } else if merges > 0 {
                         drop((turn.take(), reserved.take()));
-                        reserved = Some(self.locks.take_turn(set.written_tables(), TurnKind::Reserved(MERGES_MAX.1))?);
+                        reserved =
+                            Some(self.locks.take_turn(set.written_tables(), TurnKind::Reserved(MERGE_RESERVATION))?);
                     }
                     merges += 1;
                     self.merger.merge_all(MergeDepth::OutOfJournals)?;
                 }
                 Err(e)
                     if e.is_full()
-                        && self.merger.has_freed_space_or_merged(steps)
-                        && tries.go_on(self.shrinker.fill()) => {}
+                        && self.merger.try_gain_space(steps)
+                        && retries.should_retry(self.shrinker.fill()) => {}
                 Err(e) if e.is_full() && set.is_removal() => {
                     // The last resort: once the buffered removals are applied, their journals can be freed.
                     if !self.shrinker.apply_removals()? {
                         return Err(removal::refuse_removal(&self.volume));
                     }
                     self.merger.note_removal();
-                    tries = SpaceRetries::default();
+                    retries = SpaceRetries::default();
                 }
                 Err(e) => return Err(unless_rewound(e, &set.mtr)),
             }
@@ -206,7 +209,7 @@ impl StoreCommitter {
     }
 
     /// Begins the write to the disks, and pays the commit's share of the debt. The caller holds no lock.
-    pub fn sent(&self, commit: Commit) -> Commit {
+    pub fn send(&self, commit: Commit) -> Commit {
         commit.send();
         if self.payer.is_due() {
             self.payer.pay_if_due();
@@ -239,7 +242,7 @@ impl StoreCommitter {
             }
         }
         if set.has_sums() {
-            set.add_again(&newest(), &state.journals(&self.volume)?.layers())?;
+            set.recompute_sums(&newest(), &state.journals(&self.volume)?.layers())?;
         }
         Ok(())
     }

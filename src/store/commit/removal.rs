@@ -33,7 +33,7 @@ impl StoreCommitter {
         self.merge_reserved(&set.mtr)?;
         let _trees = self.locks.lock_trees()?;
         let mut state = self.locks.lock_commits(&set.mtr)?;
-        if !self.locks.turns.lets(turn, || set.written_tables()) {
+        if !self.locks.turns.allows(turn, || set.written_tables()) {
             return Ok(CommitStep::NeedsTurn);
         }
         self.check(&mut state, set)?;
@@ -42,7 +42,7 @@ impl StoreCommitter {
         let Some(batch) = key_by_key(&self.volume, set)? else { return Err(full) };
         let mut mtr = set.mtr.again();
         mtr.uses_reserve(ReserveUse::Removal);
-        name_trees(&self.volume, &mut state, set, &mtr)?;
+        add_tree_entries(&self.volume, &mut state, set, &mtr)?;
         let journals = state.journals(&self.volume)?;
         let commit = journals.append_removal(&self.volume, (set.catalog, &mtr), &batch)?.ok_or(full)?;
         self.merger.merge_soon(&mut state);
@@ -88,7 +88,7 @@ fn key_by_key(volume: &Volume, set: &WriteSet) -> Result<Option<JournalBatch>, S
 }
 
 /// Adds the missing tree entries of format 2 tables to the catalog, so that a merge can find their trees.
-fn name_trees(volume: &Volume, state: &mut CommitState, set: &WriteSet, mtr: &Mtr) -> Result<(), StoreError> {
+fn add_tree_entries(volume: &Volume, state: &mut CommitState, set: &WriteSet, mtr: &Mtr) -> Result<(), StoreError> {
     for (name, table, _) in set.changed_tables() {
         let mut edit = Edit::new(volume, mtr.again());
         if !state.can_be_buffered(name) && set.catalog.tree_entry(&edit, table.number)?.is_none() {

@@ -4,9 +4,9 @@ use crate::store::locks::turns::TableScope;
 use std::time::Duration;
 
 /// After this many conflicts, a closure reserves the tables that it has used, so that other commits to them wait.
-const CONFLICTS: usize = 3;
+const CONFLICTS_BEFORE_RESERVATION: usize = 3;
 /// A closure that runs this long reserves its tables after the first conflict.
-const SLOW: Duration = Duration::from_millis(20);
+const SLOW_RUN: Duration = Duration::from_millis(20);
 /// After this many conflicts, a closure reserves all tables, since it evidently uses different ones each time.
 const CONFLICTS_FOR_ALL: usize = 10;
 /// Beyond this many conflicts, a closure fails. Only commits from its own thread, and from other closures with
@@ -41,7 +41,7 @@ impl Retries {
             Some(earlier) => used.with(earlier),
             None => used,
         };
-        if self.conflicts >= CONFLICTS || self.longest >= SLOW {
+        if self.conflicts >= CONFLICTS_BEFORE_RESERVATION || self.longest >= SLOW_RUN {
             self.reservation = Some((used.clone(), RESERVED_MIN.max(4 * self.longest) * (1 << self.expired)));
         }
         self.used = Some(used);
@@ -57,8 +57,8 @@ mod tests {
     fn reserved(runs: impl IntoIterator<Item = u64>) -> Vec<u64> {
         let mut retries = Retries::default();
         let after = |took| {
-            let goes_on = retries.after_conflict(Duration::from_millis(took), TableScope::of(["a"]));
-            goes_on.then(|| retries.reservation.as_ref().map_or(0, |(_, time)| time.as_secs()))
+            let should_continue = retries.after_conflict(Duration::from_millis(took), TableScope::of(["a"]));
+            should_continue.then(|| retries.reservation.as_ref().map_or(0, |(_, time)| time.as_secs()))
         };
         runs.into_iter().map_while(after).collect()
     }

@@ -10,7 +10,7 @@ use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::buffer::stored_table::{StoredTable, value_of};
 use crate::store::catalog::files::{self, CONTENTS};
 use crate::store::catalog::journals::JournalSize;
-use crate::store::catalog::{Catalog, Part, TableEntry, is_users};
+use crate::store::catalog::{Catalog, Part, TableEntry, is_user_table};
 use crate::store::collections::ranges::{ALL_KEYS, ByteRange, RangeEnd};
 use crate::store::collections::written_keys::WrittenKeys;
 use crate::store::commit::apply;
@@ -32,9 +32,10 @@ use std::sync::Arc;
 /// read, so they are kept rare.
 const HIDDEN_ONE_BY_ONE: usize = 64;
 
-/// The bytes of keys and values that a commit may write and still count as a removal: per removed key or range, and in
-/// total.
-const BESIDE_REMOVAL: (usize, usize) = (32, 1024);
+/// The bytes of keys and values that a commit may write per removed key or range, and still count as a removal.
+const WRITTEN_BYTES_PER_REMOVAL: usize = 32;
+/// The total bytes of keys and values that a commit may write, and still count as a removal.
+const REMOVAL_WRITTEN_BYTES_MAX: usize = 1024;
 
 /// The pseudo-name under which the list of tables is reserved. No table has this name.
 const LIST_OF_TABLES: &str = "\0";
@@ -174,7 +175,7 @@ impl WriteSet {
             .tables
             .iter()
             .filter_map(|(name, table)| table.stored().map(|(entry, changes)| (&name[..], entry, changes)));
-        stored.filter(|(name, _, changes)| is_users(name) && (!changes.is_empty() || changes.loaded.is_some()))
+        stored.filter(|(name, _, changes)| is_user_table(name) && (!changes.is_empty() || changes.loaded.is_some()))
     }
 
     /// The number of keys and ranges that the commit writes.
@@ -186,8 +187,8 @@ impl WriteSet {
         lens.sum()
     }
 
-    pub fn makes_users_table(&self) -> bool {
-        self.tables.iter().any(|(name, table)| is_users(name) && table.is_made())
+    pub fn creates_user_table(&self) -> bool {
+        self.tables.iter().any(|(name, table)| is_user_table(name) && table.is_made())
     }
 
     /// Whether the commit changes only entries of existing user tables. Range removals are allowed if `by_ranges` is
@@ -197,17 +198,17 @@ impl WriteSet {
             let keeps_tree = |(entry, changes): (&TableEntry, &TableChanges)| {
                 table.before.as_ref() == Some(entry) && (by_ranges || changes.removed().is_empty())
             };
-            table.is_unchanged() || is_users(name) && table.stored().is_some_and(keeps_tree)
+            table.is_unchanged() || is_user_table(name) && table.stored().is_some_and(keeps_tree)
         };
         self.tables.iter().all(is_plain) && !self.changes_files() && self.unused.is_empty() && self.staged.is_empty()
     }
 
-    /// Converts the commit to journal entries. Returns None if it is larger than `most`, or must change the trees.
-    pub fn as_entries(&self, page_size: usize, most: JournalSize) -> Option<JournalBatch> {
+    /// Converts the commit to journal entries. Returns None if it is larger than `limit`, or must change the trees.
+    pub fn as_entries(&self, page_size: usize, limit: JournalSize) -> Option<JournalBatch> {
         if !self.changes_only_entries(false) {
             return None;
         }
-        self.with_written(JournalBatch::default(), page_size, |batch| batch.size().fits(most))
+        self.with_written(JournalBatch::default(), page_size, |batch| batch.size().fits(limit))
     }
 
     /// Whether the commit removes keys or ranges, and otherwise writes at most a few short values, such as a count.
@@ -219,13 +220,15 @@ impl WriteSet {
             for (key, value) in changes.written(&ALL_KEYS) {
                 match value {
                     None => removed += 1,
-                    Some(Stored::Inline(value)) if written <= BESIDE_REMOVAL.1 => written += key.len() + value.len(),
+                    Some(Stored::Inline(value)) if written <= REMOVAL_WRITTEN_BYTES_MAX => {
+                        written += key.len() + value.len()
+                    }
                     Some(_) => return false,
                 }
             }
         }
-        let most = (removed * BESIDE_REMOVAL.0).min(BESIDE_REMOVAL.1);
-        removed > 0 && written <= most && self.changes_only_entries(true)
+        let limit = (removed * WRITTEN_BYTES_PER_REMOVAL).min(REMOVAL_WRITTEN_BYTES_MAX);
+        removed > 0 && written <= limit && self.changes_only_entries(true)
     }
 
     /// Adds an entry to `batch` for each written key. Returns None if a value is too long for a journal, or `fits`
@@ -261,11 +264,11 @@ impl WriteSet {
     }
 
     /// Recomputes the transaction's additions from the values in the newest state.
-    pub fn add_again(&mut self, pages: &TxnSnapshot, layers: &BufferLayers) -> Result<(), StoreError> {
+    pub fn recompute_sums(&mut self, pages: &TxnSnapshot, layers: &BufferLayers) -> Result<(), StoreError> {
         seeded_bug!(StaleSum: return Ok(()));
         for (name, table) in &mut self.tables {
             let CurrentTable::Changed(Some(entry), _, changes) = &mut table.now else { continue };
-            changes.add_again(|key, addition| {
+            changes.recompute_sums(|key, addition| {
                 let old = match layers.find(entry.number, key) {
                     Some(buffered) => value_of(buffered),
                     None => StoredTable::of(name, entry).get_unbuffered(pages, key)?,
@@ -277,8 +280,8 @@ impl WriteSet {
     }
 
     /// The `Hide` and `HideRange` entries that invalidate the buffered values of all keys that the commit changes in
-    /// the trees. None if they exceed `most` bytes.
-    pub fn hiding(&self, layers: &Arc<BufferLayers>, most: u32) -> Option<JournalBatch> {
+    /// the trees. None if they exceed `limit` bytes.
+    pub fn hiding(&self, layers: &Arc<BufferLayers>, limit: u32) -> Option<JournalBatch> {
         let mut batch = JournalBatch::default();
         seeded_bug!(BufferedKeyStays: return Some(batch));
         for (_, entry, changes) in self.changed_tables() {
@@ -290,22 +293,24 @@ impl WriteSet {
             for (from, to) in changes.removed().iter() {
                 hide_range(&mut batch, layers, table, &(from.clone(), to.clone()));
             }
-            let keys =
-                changes.written(&ALL_KEYS).map(|(key, _)| key).filter(|key| changes.removed().around(key).is_none());
+            let keys = changes
+                .written(&ALL_KEYS)
+                .map(|(key, _)| key)
+                .filter(|key| changes.removed().containing(key).is_none());
             for key in keys.filter(|key| layers.find(table, key).is_some()) {
                 batch.push(JournalEntry { kind: JournalKind::Hide, table, key, value: &[] });
-                if batch.size().bytes > most {
+                if batch.size().bytes > limit {
                     return None;
                 }
             }
         }
-        (batch.size().bytes <= most).then_some(batch)
+        (batch.size().bytes <= limit).then_some(batch)
     }
 
     /// Whether the commit removes ranges with a page's worth of buffered entries, or all buffered entries of a table.
     /// The merge then needs less space, so a full volume should accept the commit. Accepting smaller removals would use
     /// up the space that is kept for such commits.
-    pub fn spares_the_merge(&self, layers: &Arc<BufferLayers>, page_size: usize) -> bool {
+    pub fn reduces_merge(&self, layers: &Arc<BufferLayers>, page_size: usize) -> bool {
         let mut bytes = 0;
         let mut is_enough = |table, range: ByteRange| {
             let Some(mut cursor) = BufferCursor::new(layers, table, &range) else { return false };
@@ -368,7 +373,7 @@ impl WriteSet {
                     (entry.clone(), changes)
                 }
             };
-            apply::apply(catalog, edit, &entry, is_users(name), changes)?;
+            apply::apply(catalog, edit, &entry, is_user_table(name), changes)?;
             trees.insert(entry.number, entry.tree());
         }
         if self.frees_space {

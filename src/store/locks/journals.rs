@@ -28,7 +28,7 @@ const CLOSED_MAX: usize = 4;
 /// The minimum write buffer size that is assumed when sizing a journal for removals from a full volume.
 const REMOVAL_MEMORY: u64 = 32 << 20;
 /// The bytes of log after which the space for a merge is checked again.
-const SPACE_CHECKED_FOR: u64 = 256 << 10;
+const SPACE_CHECK_INTERVAL: u64 = 256 << 10;
 
 /// The journal that takes commits.
 pub(crate) struct OpenJournal {
@@ -201,11 +201,11 @@ impl Journals {
         }
         let sizes = self.closed.iter().map(BufferLayer::size).chain(self.open.as_ref().map(|open| open.end.size));
         let buffered: u64 = sizes.chain([more]).map(|size| u64::from(size.bytes)).sum();
-        let has_space = volume.has_space_for(4 * (buffered + SPACE_CHECKED_FOR));
-        self.has_space_until = if has_space { now + SPACE_CHECKED_FOR } else { Lsn::NONE };
+        let has_space = volume.has_space_for(4 * (buffered + SPACE_CHECK_INTERVAL));
+        self.has_space_until = if has_space { now + SPACE_CHECK_INTERVAL } else { Lsn::NONE };
         if has_space {
             let more_bytes = u64::from(more.bytes);
-            let incoming = if more_bytes >= SPACE_CHECKED_FOR { more_bytes } else { 0 };
+            let incoming = if more_bytes >= SPACE_CHECK_INTERVAL { more_bytes } else { 0 };
             volume.reserve_for_merges(self.layers().inserts_to_reserve_for() + incoming);
         }
         has_space
@@ -213,7 +213,7 @@ impl Journals {
 
     /// Decides what happens to a commit of `size`, and closes the open journal if that is due.
     pub fn admit(&mut self, volume: &Volume, size: JournalSize, limits: JournalSize) -> Admission {
-        let held_up = if self.is_stuck { Admission::Direct } else { Admission::Wait };
+        let blocked = if self.is_stuck { Admission::Direct } else { Admission::Wait };
         let had_space = !self.has_space_until.is_none();
         if !self.has_space_for_merge(volume, size) {
             // Close the journal only when space first runs short. Otherwise each commit that writes a `Hide` entry
@@ -222,10 +222,10 @@ impl Journals {
                 self.close();
             }
             // The remaining space is needed to merge the closed journals.
-            return if self.closed.is_empty() { Admission::Direct } else { held_up };
+            return if self.closed.is_empty() { Admission::Direct } else { blocked };
         }
         if self.closed.len() >= CLOSED_MAX {
-            return held_up;
+            return blocked;
         }
         let Some(open) = &self.open else { return Admission::Open };
         let own = open.buffer.journal.limits;
@@ -238,12 +238,12 @@ impl Journals {
             return if is_full || self.close_if_due(volume) { Admission::Open } else { Admission::Append };
         }
         let is_ahead = !self.is_stuck && pace::must_wait(pace::fill(used, own), self.unmerged(limits));
-        if is_full || is_ahead { held_up } else { Admission::Append }
+        if is_full || is_ahead { blocked } else { Admission::Append }
     }
 
     /// Like `admit`, while a long commit changes the trees and needs the space `needed` in the open journal. No merge
     /// runs meanwhile.
-    pub fn admit_beside(&mut self, volume: &Volume, size: JournalSize, needed: JournalSize) -> Admission {
+    pub fn admit_during_long_commit(&mut self, volume: &Volume, size: JournalSize, needed: JournalSize) -> Admission {
         let size = size.plus(needed);
         if self.has_capacity(size) && self.has_space_for_merge(volume, size) {
             Admission::Append

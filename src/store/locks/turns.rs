@@ -72,7 +72,7 @@ impl QueuedTurn {
         self.until.is_some_and(|until| until <= now)
     }
 
-    fn holds_up(&self, scope: &TableScope, kind: TurnKind, now: Instant) -> bool {
+    fn blocks(&self, scope: &TableScope, kind: TurnKind, now: Instant) -> bool {
         (self.kind, kind) != (TurnKind::Commit, TurnKind::Commit)
             && !self.has_expired(now)
             && self.scope.overlaps(scope)
@@ -92,12 +92,14 @@ fn may_begin(queue: &[QueuedTurn], place: usize, now: Instant) -> bool {
     if own.kind != TurnKind::Exclusive && queue.iter().any(|other| other.is_running_here(now)) {
         return true;
     }
-    let closures: Vec<_> = queue.iter().filter(|turn| turn.has_begun && turn.kind != TurnKind::Commit).collect();
-    let waits_for_closure = |turn: &QueuedTurn| {
-        closures.iter().any(|closure| closure.id < turn.id && closure.holds_up(&turn.scope, turn.kind, now))
+    let reservations: Vec<_> = queue.iter().filter(|turn| turn.has_begun && turn.kind != TurnKind::Commit).collect();
+    let waits_for_reservation = |turn: &QueuedTurn| {
+        reservations
+            .iter()
+            .any(|reservation| reservation.id < turn.id && reservation.blocks(&turn.scope, turn.kind, now))
     };
-    let goes_first = |other: &&QueuedTurn| other.has_begun || other.id < own.id && !waits_for_closure(other);
-    !queue.iter().filter(goes_first).any(|other| other.holds_up(&own.scope, own.kind, now))
+    let goes_first = |other: &&QueuedTurn| other.has_begun || other.id < own.id && !waits_for_reservation(other);
+    !queue.iter().filter(goes_first).any(|other| other.blocks(&own.scope, own.kind, now))
 }
 
 #[derive(Default)]
@@ -117,7 +119,7 @@ pub(crate) struct HeldTurn {
 
 impl Turns {
     /// Whether a commit that writes these tables may go on. The caller holds the commit lock.
-    pub fn lets(&self, own: Option<&HeldTurn>, writes: impl FnOnce() -> TableScope) -> bool {
+    pub fn allows(&self, own: Option<&HeldTurn>, writes: impl FnOnce() -> TableScope) -> bool {
         if !self.is_used.load(Ordering::SeqCst) {
             return true;
         }
@@ -126,12 +128,17 @@ impl Turns {
         let is_own = |turn: &QueuedTurn| own.is_some_and(|own| own.id == turn.id) && !turn.has_expired(now);
         let scope = writes();
         queue.iter().any(|turn| is_own(turn) || turn.is_running_here(now))
-            || !queue.iter().any(|turn| turn.has_begun && turn.holds_up(&scope, TurnKind::Commit, now))
+            || !queue.iter().any(|turn| turn.has_begun && turn.blocks(&scope, TurnKind::Commit, now))
     }
 
-    /// Queues a turn, and waits until it may begin. Fails with `Busy` if, for the time `most`, no earlier turn ends and
+    /// Queues a turn, and waits until it may begin. Fails with `Busy` if, for the time `timeout`, no earlier turn ends and
     /// no timed reservation is running.
-    pub fn wait(self: &Arc<Turns>, scope: TableScope, kind: TurnKind, most: Duration) -> Result<HeldTurn, StoreError> {
+    pub fn wait(
+        self: &Arc<Turns>,
+        scope: TableScope,
+        kind: TurnKind,
+        timeout: Duration,
+    ) -> Result<HeldTurn, StoreError> {
         // Declared before the guard, because dropping the turn takes the queue's lock.
         let mut turn = HeldTurn { turns: self.clone(), id: 0, opener: Opener::new() };
         let mut queue = self.queue.lock();
@@ -164,11 +171,11 @@ impl Turns {
             let next_end = queue.0.iter().filter_map(|other| other.until).filter(|until| now < *until).min();
             if place < progress.1 || next_end.is_some() {
                 progress = (next_end.unwrap_or(now), place);
-            } else if now.saturating_duration_since(progress.0) >= most {
-                return Err(StoreError::Busy { waited: most });
+            } else if now.saturating_duration_since(progress.0) >= timeout {
+                return Err(StoreError::Busy { waited: timeout });
             }
             progress.0 = progress.0.min(next_end.unwrap_or(now));
-            let left = most.saturating_sub(now.saturating_duration_since(progress.0));
+            let left = timeout.saturating_sub(now.saturating_duration_since(progress.0));
             self.moved.wait_for(&mut queue, next_end.map_or(left, |end| end - now).min(crate::base::time::NEVER));
         }
     }
@@ -176,7 +183,7 @@ impl Turns {
 
 impl HeldTurn {
     /// Extends an unexpired reservation to at least `time` from now.
-    pub fn prolong(&self, time: Duration) {
+    pub fn extend(&self, time: Duration) {
         let queue = &mut self.turns.queue.lock().0;
         // Read the time under the lock, because another turn may begin as soon as this one expires.
         let now = clock::now();
@@ -189,9 +196,9 @@ impl HeldTurn {
     }
 
     /// Whether this turn blocks other commits from all of `tables`.
-    pub fn keeps(&self, tables: &TableScope) -> bool {
-        let keeps = |turn: &QueuedTurn| turn.kind != TurnKind::Commit && !turn.has_expired(clock::now());
-        self.turns.queue.lock().0.iter().any(|turn| turn.id == self.id && keeps(turn) && turn.scope.covers(tables))
+    pub fn reserves(&self, tables: &TableScope) -> bool {
+        let reserves = |turn: &QueuedTurn| turn.kind != TurnKind::Commit && !turn.has_expired(clock::now());
+        self.turns.queue.lock().0.iter().any(|turn| turn.id == self.id && reserves(turn) && turn.scope.covers(tables))
     }
 }
 
@@ -221,7 +228,7 @@ mod tests {
     fn a_reservation_holds_up_the_commits_of_other_threads_to_its_tables() {
         let turns = Arc::new(Turns::default());
         let turn = turns.wait(TableScope::of(["a", "b"]), TurnKind::Reserved(LONG), LONG).unwrap();
-        let lets = |name| turns.lets(None, || TableScope::of([name]));
+        let lets = |name| turns.allows(None, || TableScope::of([name]));
         assert!(lets("a") && elsewhere(|| lets("c") && !lets("b")));
         drop(turn);
         assert!(elsewhere(|| lets("b")));
@@ -234,7 +241,7 @@ mod tests {
         std::thread::scope(|scope| {
             scope.spawn(|| turns.wait(TableScope::All, TurnKind::Exclusive, LONG).map(drop).unwrap());
             crate::waits::until(|| turns.queue.lock().0.len() >= 2);
-            let lets = elsewhere(|| turns.lets(None, || TableScope::of(["b"])));
+            let lets = elsewhere(|| turns.allows(None, || TableScope::of(["b"])));
             let later = elsewhere(|| turns.wait(TableScope::of(["b"]), TurnKind::Reserved(LONG), LONG).unwrap());
             drop(long);
             assert!(lets && !may_begin(&turns.queue.lock().0, 0, Instant::now()));
@@ -245,11 +252,14 @@ mod tests {
     #[test]
     fn a_reservation_is_prolonged_unless_it_has_ended() {
         let turns = Arc::new(Turns::default());
-        for (time, goes_on) in [(LONG, true), (Duration::ZERO, false)] {
+        for (time, should_continue) in [(LONG, true), (Duration::ZERO, false)] {
             let turn = turns.wait(TableScope::of(["a"]), TurnKind::Reserved(time), LONG).unwrap();
-            turn.prolong(3 * LONG);
-            assert_eq!(turns.queue.lock().0[0].has_expired(Instant::now() + 2 * LONG), !goes_on);
-            assert_eq!((turn.keeps(&TableScope::of(["a"])), turn.keeps(&TableScope::of(["a", "b"]))), (goes_on, false));
+            turn.extend(3 * LONG);
+            assert_eq!(turns.queue.lock().0[0].has_expired(Instant::now() + 2 * LONG), !should_continue);
+            assert_eq!(
+                (turn.reserves(&TableScope::of(["a"])), turn.reserves(&TableScope::of(["a", "b"]))),
+                (should_continue, false)
+            );
         }
     }
 
@@ -262,6 +272,6 @@ mod tests {
         commit().unwrap();
         let exclusive = turns.wait(TableScope::All, TurnKind::Exclusive, LONG).unwrap();
         assert!(matches!(commit(), Err(StoreError::Busy { .. })));
-        assert!(turns.lets(Some(&exclusive), || TableScope::All) && !turns.lets(None, || TableScope::of(["a"])));
+        assert!(turns.allows(Some(&exclusive), || TableScope::All) && !turns.allows(None, || TableScope::of(["a"])));
     }
 }

@@ -10,7 +10,7 @@ use crate::store::api::write::WriteTxn;
 use crate::store::catalog::attributes::{ATTRIBUTES, AttributeFields};
 use crate::store::catalog::files::{CONTENTS, NAMES, blocks_of};
 use crate::store::error::StoreError;
-use crate::store::types::{Table, own_key};
+use crate::store::types::{Table, internal_key};
 use crate::volume::view::View;
 use std::ops::Bound;
 
@@ -34,7 +34,7 @@ impl StoredInode {
         attributes: &ReadTable<u64, AttributeFields>,
         number: u64,
     ) -> Result<StoredInode, StoreError> {
-        let len = contents.get_stored(&own_key::<u64>(&number))?.map(|stored| blocks_of(stored).len);
+        let len = contents.get_stored(&internal_key::<u64>(&number))?.map(|stored| blocks_of(stored).len);
         let attributes = attributes.get(number)?.map(|record| Attributes::of(record.value()));
         Ok(StoredInode { len, attributes })
     }

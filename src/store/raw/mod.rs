@@ -214,7 +214,7 @@ impl RawFile {
         for (block, part) in self.existing(&(first..u64::MAX)).zip(out.chunks_exact_mut(size)) {
             wanted.extend(self.blocks.page(&self.state, block)?.map(|page| (page, part)));
         }
-        for batch in wanted.chunks_mut(crate::store::tree::blocks::BATCH as usize) {
+        for batch in wanted.chunks_mut(crate::store::tree::blocks::READ_BATCH_BLOCKS as usize) {
             let pages: Vec<_> = batch.iter().map(|(page, _)| *page).collect();
             let read = self.state.view.state().read_for_overwrite(&pages)?;
             for ((_, part), bytes) in batch.iter_mut().zip(read) {

@@ -111,7 +111,7 @@ impl VersionedFile {
     }
 
     /// Another handle of the file. It fails after any rewind since this handle was opened.
-    pub fn again(&self) -> VersionedFile {
+    pub fn duplicate(&self) -> VersionedFile {
         let RawFiles { store, catalog, opened } = &self.files;
         let files = RawFiles { store: store.clone(), catalog: *catalog, opened: opened.again() };
         VersionedFile { files, ..*self }
@@ -185,7 +185,7 @@ impl FileTxn {
     /// that was freed since it was taken.
     fn renew_view(&mut self, file: &VersionedFile) {
         // After an error the transaction keeps its view.
-        if let Ok(newest) = file.again().begin()
+        if let Ok(newest) = file.duplicate().begin()
             && let Ok(known) = self.version()
             && matches!(newest.is_changed_since(known), Ok(false))
         {
@@ -247,7 +247,7 @@ pub(crate) fn commit(
         }
         Ok(())
     })?;
-    let commit = committer.sent(commit);
+    let commit = committer.send(commit);
     let versions =
         after.into_iter().map(|(blocks, header)| FileVersion { lsn: commit.lsn(), blocks, header }).collect();
     Ok((commit, versions))

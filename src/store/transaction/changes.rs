@@ -80,7 +80,7 @@ impl TableChanges {
         let written = self.written.iter().take(1).chain(self.written.iter().next_back());
         let written = written.map(|(key, _)| (key.clone(), Some(ranges::key_after(key))));
         let removed = self.removed.iter().map(|(from, to)| (from.clone(), to.clone()));
-        let loaded_keys = written.chain(removed).chain(self.loaded_keys.clone()).fold(keys, ranges::around_both);
+        let loaded_keys = written.chain(removed).chain(self.loaded_keys.clone()).fold(keys, ranges::covering_range);
         TableChanges { loaded: Some(entries), loaded_keys: Some(loaded_keys), ..TableChanges::default() }
     }
 
@@ -107,12 +107,12 @@ impl TableChanges {
     /// it.
     pub fn get(&self, key: &[u8]) -> Option<Option<Stored>> {
         let written = self.written.get(key).cloned();
-        written.or_else(|| self.removed.around(key).map(|_| None))
+        written.or_else(|| self.removed.containing(key).map(|_| None))
     }
 
     /// Whether the key's value depends on the stored value.
     pub fn depends_on_stored(&self, key: &[u8]) -> bool {
-        self.added.get(key).is_some() || self.written.get(key).is_none() && self.removed.around(key).is_none()
+        self.added.get(key).is_some() || self.written.get(key).is_none() && self.removed.containing(key).is_none()
     }
 
     /// Writes a value, or removes the key. `take_memory` is called with the change in memory use, which may be
@@ -141,7 +141,7 @@ impl TableChanges {
     }
 
     /// Recomputes, with `sum`, the value of each key to which the transaction adds an amount.
-    pub fn add_again<E>(&mut self, mut sum: impl FnMut(&[u8], Addition) -> Result<Stored, E>) -> Result<(), E> {
+    pub fn recompute_sums<E>(&mut self, mut sum: impl FnMut(&[u8], Addition) -> Result<Stored, E>) -> Result<(), E> {
         for (key, addition) in self.added.iter() {
             self.written.insert(key.clone(), Some(sum(key, *addition)?));
         }

@@ -202,7 +202,7 @@ fn written_growth(
     let mut growth = 0;
     for (key, value) in changes.written(keys) {
         let was_there = match table {
-            Some(table) if changes.removed().around(key).is_none() => table.get(pages, key)?.is_some(),
+            Some(table) if changes.removed().containing(key).is_none() => table.get(pages, key)?.is_some(),
             _ => false,
         };
         growth += i64::from(value.is_some()) - i64::from(was_there);
@@ -218,7 +218,7 @@ pub(crate) fn within(
     changes: &TableChanges,
     keys: &ByteRange,
 ) -> Result<u64, StoreError> {
-    let parts = changes.removed().lacks_of(keys);
+    let parts = changes.removed().uncovered_parts(keys);
     let stored = parts.iter().filter_map(|part| Some(of_stored(pages, table?, part, changes.loaded)));
     Ok(stored.sum::<Result<u64, _>>()?.saturating_add_signed(written_growth(pages, table, changes, keys)?))
 }

@@ -41,7 +41,7 @@ impl StoredEntries {
     fn next(&mut self, end: RangeEnd, pages: &TxnSnapshot, changes: &TableChanges) -> NextKey {
         self.peeked.take_or(end, || {
             let Some((key, value)) = self.cursor.next_key(end, pages)? else { return Ok(None) };
-            let Some((from, to)) = changes.removed().around(&key) else { return Ok(Some((key, value))) };
+            let Some((from, to)) = changes.removed().containing(&key) else { return Ok(Some((key, value))) };
             let edge = if end == RangeEnd::Front { to.as_ref() } else { Some(from) };
             match edge {
                 Some(edge) => self.cursor.cut(end, edge)?,
@@ -142,12 +142,12 @@ impl TxnCursor {
         // The whole remaining range counts as read, unless `each` ends the visit early.
         let Some(mut left) = span.lock().left.take() else { return Ok(()) };
         self.stored.cursor.visit(pages, |key, value| {
-            let goes_on = each(key, value)?;
-            if !goes_on {
+            let should_continue = each(key, value)?;
+            if !should_continue {
                 pass(&mut left, RangeEnd::Front, key);
                 span.lock().left = Some(left.clone());
             }
-            Ok(goes_on)
+            Ok(should_continue)
         })
     }
 }

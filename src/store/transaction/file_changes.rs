@@ -140,8 +140,8 @@ impl FileChanges {
         // Read partly overwritten blocks first, since reading can fail. Only the first and last block can be partial.
         let mut old = BTreeMap::new();
         for block in [first, last] {
-            let is_whole = offset <= block * size && (block + 1) * size <= end;
-            if !is_whole && !self.written.contains_key(&block) && !old.contains_key(&block) {
+            let is_full_block = offset <= block * size && (block + 1) * size <= end;
+            if !is_full_block && !self.written.contains_key(&block) && !old.contains_key(&block) {
                 old.insert(block, self.block(pages, block)?);
             }
         }
@@ -152,8 +152,8 @@ impl FileChanges {
             let at = offset + done as u64;
             let within = (at % size) as usize;
             let part = &bytes[done..bytes.len().min(done + size as usize - within)];
-            let as_it_was = || old.remove(&(at / size)).unwrap_or_else(|| vec![0; size as usize]);
-            let block = self.written.entry(at / size).or_insert_with(as_it_was);
+            let old_block = || old.remove(&(at / size)).unwrap_or_else(|| vec![0; size as usize]);
+            let block = self.written.entry(at / size).or_insert_with(old_block);
             block[within..within + part.len()].copy_from_slice(part);
             done += part.len();
         }

@@ -8,7 +8,7 @@ use crate::base::lsn::PageId;
 use crate::store::catalog::Part;
 use crate::store::error::StoreError;
 use crate::store::transaction::scratch::{BLOCK, LoadScratch, RunReader, RunWriter, SpilledRun};
-use crate::store::transaction::staged::{PART, StagedPages};
+use crate::store::transaction::staged::{PART_BYTES, StagedPages};
 use crate::store::tree::batch::EntryBatch;
 use crate::store::tree::blocks::Blocks;
 use crate::store::tree::builder::Builder;
@@ -28,7 +28,7 @@ use std::ops::Bound;
 /// tests, so that small loads are merged too.
 pub(crate) const SORTED_MAX: usize = if cfg!(test) { 1 << 20 } else { 64 << 20 };
 /// The bytes of changed pages at which a load's MTR ends.
-const STEP: usize = 1 << 20;
+const STEP_BYTES: usize = 1 << 20;
 
 /// Entries that are being loaded.
 pub(crate) struct Load<'d> {
@@ -83,7 +83,11 @@ impl<'d> Load<'d> {
     /// Adds an entry. Of several with the same key, the last one wins.
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
         // A value that is too long for one MTR is staged separately.
-        if value.len() > PART { self.push_contents(key, value) } else { self.push_value(key, CellValue::Inline(value)) }
+        if value.len() > PART_BYTES {
+            self.push_contents(key, value)
+        } else {
+            self.push_value(key, CellValue::Inline(value))
+        }
     }
 
     /// Adds an entry whose value may be longer than memory.
@@ -93,9 +97,9 @@ impl<'d> Load<'d> {
     }
 
     fn push_value(&mut self, key: &[u8], value: CellValue<'_>) -> Result<(), StoreError> {
-        let most = node::key_max(self.staged.page_size());
-        if key.len() > most {
-            return Err(StoreError::KeyTooLong { len: key.len(), most });
+        let key_len_max = node::key_max(self.staged.page_size());
+        if key.len() > key_len_max {
+            return Err(StoreError::KeyTooLong { len: key.len(), most: key_len_max });
         }
         self.is_ascending = self.is_ascending && self.batch.iter().next_back().is_none_or(|(last, _)| last <= key);
         self.batch.push(key, value);
@@ -133,7 +137,7 @@ impl<'d> Load<'d> {
         let mut entries = self.batch.iter().peekable();
         while entries.peek().is_some() {
             self.staged.make(|edit| {
-                while edit.changed_bytes() < STEP
+                while edit.changed_bytes() < STEP_BYTES
                     && let Some((key, value)) = entries.next()
                 {
                     push(edit, builder, key, value)?;
@@ -196,7 +200,7 @@ impl<'d> Load<'d> {
         let mut builder = begin_tree(self.staged, self.table)?;
         while merge.first().is_some() {
             self.staged.make(|edit| {
-                while edit.changed_bytes() < STEP
+                while edit.changed_bytes() < STEP_BYTES
                     && let Some((key, value)) = merge.first()
                 {
                     push(edit, &mut builder, key, value)?;

@@ -59,7 +59,7 @@ impl KeysRead {
 
     pub fn has(&self, key: &[u8]) -> bool {
         seeded_bug!(ConflictByTable: return true);
-        self.keys.contains(key) || self.ranges.around(key).is_some()
+        self.keys.contains(key) || self.ranges.containing(key).is_some()
     }
 
     /// Whether any read key lies in `range`. Single keys are first converted to ranges, so that repeated calls are

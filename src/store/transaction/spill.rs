@@ -5,7 +5,7 @@
 
 use crate::store::error::StoreError;
 #[cfg(feature = "sqlite")]
-use crate::store::transaction::staged::PART;
+use crate::store::transaction::staged::PART_BYTES;
 use crate::store::transaction::staged::StagedPages;
 use crate::store::tree::blocks::{Blocks, Detached};
 use crate::store::tree::pages::PagesMut;
@@ -35,13 +35,13 @@ impl Spill {
     /// Writes whole blocks of a file that has `len` bytes.
     #[cfg(feature = "sqlite")]
     pub fn write(&mut self, written: BTreeMap<u64, Vec<u8>>, len: u64) -> Result<(), StoreError> {
-        let whole = self.layers.pop_if(|layer| layer.kept == layer.blocks.len);
-        let mut blocks = whole.map_or(Blocks::EMPTY, |layer| layer.blocks);
+        let untruncated = self.layers.pop_if(|layer| layer.kept == layer.blocks.len);
+        let mut blocks = untruncated.map_or(Blocks::EMPTY, |layer| layer.blocks);
         let size = self.staged.page_size() as u64;
         let mut written = written.into_iter();
         while written.len() > 0 {
             self.staged.make(|edit| {
-                while edit.changed_bytes() < PART
+                while edit.changed_bytes() < PART_BYTES
                     && let Some((block, bytes)) = written.next()
                 {
                     blocks.write_at(edit, block * size, &bytes[..(len - block * size).min(size) as usize])?;

@@ -26,14 +26,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Bytes of pages in one MTR.
-pub(crate) const BATCH: usize = 4 << 20;
+pub(crate) const BATCH_BYTES: usize = 4 << 20;
 /// The maximum bytes of a file or value in one MTR. Longer values are staged ahead of their commit.
-pub(crate) const PART: usize = BATCH / 2;
+pub(crate) const PART_BYTES: usize = BATCH_BYTES / 2;
 
 /// With less free space than this, dead log is reclaimed before a load or a stream.
 const SPACE_WANTED: u64 = 64 << 20;
 /// A log shorter than this has too little to reclaim.
-const LOG_LEAST: u64 = 2 << 20;
+const LOG_BYTES_MIN: u64 = 2 << 20;
 
 /// Creates `StagedPages`, and gives them access to the store.
 pub(crate) struct Stager {
@@ -73,7 +73,7 @@ impl Stager {
     /// If space is short, reclaims it before an unknown number of pages is staged. The transaction's view pins all log
     /// that is freed later, so `renew_view` should replace the view. The caller holds no lock.
     pub fn reclaim_if_short(&self, renew_view: impl FnMut()) {
-        if self.volume.appended().0 >= LOG_LEAST && !self.volume.has_space_for(SPACE_WANTED) {
+        if self.volume.appended().0 >= LOG_BYTES_MIN && !self.volume.has_space_for(SPACE_WANTED) {
             self.reclaim(renew_view);
         }
     }
@@ -85,8 +85,8 @@ impl Stager {
         // A merge error becomes the `MergeStuck` condition, and `Store::wait_freed` reports a freeing error.
         drop(self.merger.merge_all(MergeDepth::OutOfJournals));
         // Bound the loop, because other threads may keep detaching pages.
-        let most = self.freeing.pages() + self.volume.cleaner().pages_at_most();
-        while self.freeing.pages() < most && matches!(self.freeing.free_some(), Ok(true)) {}
+        let freed_max = self.freeing.pages() + self.volume.cleaner().pages_at_most();
+        while self.freeing.pages() < freed_max && matches!(self.freeing.free_some(), Ok(true)) {}
         let freed = Some(self.volume.pages_turned_over() - self.volume.pages_allocated());
         let is_new = *self.reclaimed_at.lock() != freed;
         if is_new && self.volume.cleaner().reclaim_all(renew_view) {
@@ -190,10 +190,10 @@ impl StagedPages {
 
     /// Writes all new pages of a commit ahead of it.
     pub fn write(&mut self, commit: &mut Edit) -> Result<(), StoreError> {
-        for batch in commit.take_new().chunks((BATCH / commit.page_size()).max(1)) {
+        for batch in commit.take_new().chunks((BATCH_BYTES / commit.page_size()).max(1)) {
             let mut edit = Edit::new(&self.stager.volume, commit.mtr().again());
             for (page, _) in batch {
-                self.name(&mut edit, *page)?;
+                self.add_to_list(&mut edit, *page)?;
             }
             let mut mtr = edit.finish();
             for (page, image) in batch {
@@ -205,7 +205,7 @@ impl StagedPages {
         Ok(())
     }
 
-    /// Makes new pages, or changes those that were made before, in an MTR of its own. `make` changes at most [`BATCH`]
+    /// Makes new pages, or changes those that were made before, in an MTR of its own. `make` changes at most [`BATCH_BYTES`]
     /// bytes of pages. The caller holds no lock.
     pub fn make<R>(&mut self, make: impl FnOnce(&mut Edit) -> Result<R, StoreError>) -> Result<R, StoreError> {
         self.mtr.check_timeline()?;
@@ -213,7 +213,7 @@ impl StagedPages {
         let made = make(&mut edit).map_err(|e| unless_rewound(e, &self.mtr))?;
         let (new, _) = edit.new_and_changed();
         for page in new {
-            self.name(&mut edit, page).map_err(|e| unless_rewound(e, &self.mtr))?;
+            self.add_to_list(&mut edit, page).map_err(|e| unless_rewound(e, &self.mtr))?;
         }
         self.stager.append(edit.finish())?;
         self.stager.payer.pay_if_due();
@@ -223,10 +223,10 @@ impl StagedPages {
     /// Writes contents of any length, in bounded memory.
     pub fn contents(&mut self, mut from: impl Read) -> Result<Blocks, StoreError> {
         let mut contents = Blocks::EMPTY;
-        let mut part = Vec::with_capacity(PART);
+        let mut part = Vec::with_capacity(PART_BYTES);
         loop {
             part.clear();
-            let read = from.by_ref().take(PART as u64).read_to_end(&mut part);
+            let read = from.by_ref().take(PART_BYTES as u64).read_to_end(&mut part);
             read.map_err(StoreError::of_source)?;
             if part.is_empty() {
                 return Ok(contents);
@@ -235,7 +235,7 @@ impl StagedPages {
         }
     }
 
-    /// Appends `part`, of at most [`PART`] bytes, to `contents`. The caller holds no lock.
+    /// Appends `part`, of at most [`PART_BYTES`] bytes, to `contents`. The caller holds no lock.
     pub fn append(&mut self, contents: &mut Blocks, part: &[u8]) -> Result<(), StoreError> {
         let before = (*contents, self.last, self.used);
         self.stager.merger.clone().retry_while_full(|| {
@@ -246,7 +246,7 @@ impl StagedPages {
     }
 
     /// Adds a page to the list of staged pages.
-    fn name(&mut self, edit: &mut Edit, page: PageId) -> Result<(), StoreError> {
+    fn add_to_list(&mut self, edit: &mut Edit, page: PageId) -> Result<(), StoreError> {
         if self.used == edit.page_size() {
             let next = edit.alloc()?;
             edit.edit(self.last)?[..IDS_AT].copy_from_slice(&next.0.to_le_bytes());

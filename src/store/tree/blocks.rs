@@ -12,7 +12,7 @@ use bytes::Bytes;
 use std::ops::Range;
 
 /// The number of blocks that are read at once. Even the smallest cache holds that many.
-pub(crate) const BATCH: u64 = 16;
+pub(crate) const READ_BATCH_BLOCKS: u64 = 16;
 
 /// The page id that stands for a hole. Page 0 is never a block.
 const HOLE: PageId = PageId(0);
@@ -119,8 +119,8 @@ impl Blocks {
         let size = pages.page_size() as u64;
         let end = offset.saturating_add(out.len() as u64).min(self.len);
         read_blocks(pages.page_size(), self.len, offset, out, |block| {
-            if (block - offset / size).is_multiple_of(BATCH) {
-                self.prefetch(pages, block..end.div_ceil(size).min(block + BATCH))?;
+            if (block - offset / size).is_multiple_of(READ_BATCH_BLOCKS) {
+                self.prefetch(pages, block..end.div_ceil(size).min(block + READ_BATCH_BLOCKS))?;
             }
             self.block(pages, block)
         })
@@ -141,7 +141,7 @@ impl Blocks {
     }
 
     /// Reads all bytes. A single block is not copied.
-    pub fn read_whole(self, pages: &impl ReadPages) -> Result<Bytes, StoreError> {
+    pub fn read_all(self, pages: &impl ReadPages) -> Result<Bytes, StoreError> {
         let size = pages.page_size() as u64;
         let mut bytes = Vec::new();
         if self.len <= size && self.root != HOLE {
@@ -211,7 +211,7 @@ impl Blocks {
     }
 
     /// Fills the holes from `block` on with the existing pages `blocks`. The contents must already be long enough.
-    pub fn lead_to(
+    pub fn link_pages(
         &mut self,
         pages: &mut impl PagesMut,
         mut block: u64,
@@ -223,7 +223,7 @@ impl Blocks {
             return Ok(());
         }
         while !blocks.is_empty() {
-            let (map, _) = self.page_above(pages, block, 1)?;
+            let (map, _) = self.page_at_level(pages, block, 1)?;
             let from = block % fanout(size);
             let (now, later) = blocks.split_at(blocks.len().min((fanout(size) - from) as usize));
             let map = pages.edit(map)?;
@@ -237,7 +237,7 @@ impl Blocks {
 
     /// Returns the page at level `lowest` on the path to `block`, with its parent map page and index there. Allocates
     /// pages for holes on the way.
-    fn page_above(
+    fn page_at_level(
         &mut self,
         pages: &mut impl PagesMut,
         block: u64,
@@ -264,7 +264,7 @@ impl Blocks {
 
     /// The page of a block, made if it was a hole.
     pub fn block_to_write(&mut self, pages: &mut impl PagesMut, block: u64) -> Result<PageId, StoreError> {
-        let (id, parent) = self.page_above(pages, block, 0)?;
+        let (id, parent) = self.page_at_level(pages, block, 0)?;
         if !pages.must_move(id) {
             return Ok(id);
         }
@@ -316,11 +316,11 @@ impl Blocks {
             }
             let map = pages.read(id)?;
             let i = last / blocks_below(size, level - 1) % fanout(size);
-            let behind = (i as usize + 1) * 8;
-            if map[behind..].iter().any(|byte| *byte != 0) {
+            let tail_start = (i as usize + 1) * 8;
+            if map[tail_start..].iter().any(|byte| *byte != 0) {
                 let other = pages.alloc()?;
-                pages.edit(other)?[behind..].copy_from_slice(&map[behind..]);
-                pages.edit(id)?[behind..].fill(0);
+                pages.edit(other)?[tail_start..].copy_from_slice(&map[tail_start..]);
+                pages.edit(id)?[tail_start..].fill(0);
                 detached.push(Detached { level, root: other });
             }
             id = id_at(&map, i);
@@ -434,7 +434,7 @@ mod tests {
                 if len < 1 << 22 {
                     let mut right = vec![99; len as usize];
                     blocks.read_at(&pages, 0, &mut right).unwrap();
-                    prop_assert!(blocks.read_whole(&pages).unwrap() == right);
+                    prop_assert!(blocks.read_all(&pages).unwrap() == right);
                 }
                 let size = SIZE as u64;
                 let ends = [2 * size - 100, 512 * size - 100, size << 18, len.saturating_sub(100)];
@@ -463,7 +463,7 @@ mod tests {
         assert!(blocks.write_at(&mut pages, u64::MAX, &[1, 2]).is_err());
         assert!(blocks.grow(&mut pages, LEN_MAX + 1).is_err());
         blocks.write_at(&mut pages, LEN_MAX - 1, &[7]).unwrap();
-        assert!(matches!(blocks.read_whole(&pages), Err(StoreError::NoMemory { len: LEN_MAX })));
+        assert!(matches!(blocks.read_all(&pages), Err(StoreError::NoMemory { len: LEN_MAX })));
         let mut read = [1; 4];
         assert_eq!(blocks.read_at(&pages, LEN_MAX - 1, &mut read).unwrap(), 1);
         assert_eq!(read[0], 7);

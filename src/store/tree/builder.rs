@@ -38,9 +38,9 @@ impl Builder {
 
     /// Adds an entry. Its key must be above the last one.
     pub fn push(&mut self, pages: &mut impl PagesMut, key: &[u8], value: CellValue<'_>) -> Result<(), StoreError> {
-        let most = node::key_max(pages.page_size());
-        if key.len() > most {
-            return Err(StoreError::KeyTooLong { len: key.len(), most });
+        let key_len_max = node::key_max(pages.page_size());
+        if key.len() > key_len_max {
+            return Err(StoreError::KeyTooLong { len: key.len(), most: key_len_max });
         }
         let leaf = &self.levels[0];
         let last = leaf.entries.iter().next_back();

@@ -20,17 +20,17 @@ impl Tree {
         to: Bound<&[u8]>,
     ) -> Result<PageChildren, StoreError> {
         let (from, to) = KeyBoundary::range(from, to);
-        let mut loose = PageChildren::default();
+        let mut detached = PageChildren::default();
         if to.as_ref().is_some_and(|to| *to <= from) {
-            return Ok(loose);
+            return Ok(detached);
         }
-        detach(pages, self.root, None, [Some(&from), to.as_ref()], &mut loose)?;
+        detach(pages, self.root, None, [Some(&from), to.as_ref()], &mut detached)?;
         self.move_up(pages)?;
         for edge in [Some(from), to].into_iter().flatten() {
             let (path, leaf) = self.descend(pages, &edge.key)?;
-            self.settle(pages, path, leaf)?;
+            self.rebalance(pages, path, leaf)?;
         }
-        Ok(loose)
+        Ok(detached)
     }
 }
 
@@ -40,7 +40,7 @@ fn detach(
     page: PageId,
     above: Option<u8>,
     [from, to]: [Option<&KeyBoundary>; 2],
-    loose: &mut PageChildren,
+    detached: &mut PageChildren,
 ) -> Result<bool, StoreError> {
     let damaged = |damage: Damage| damage.at(page);
     let bytes = pages.read(page)?;
@@ -50,8 +50,8 @@ fn detach(
     if node.is_leaf() {
         let start = from.map_or(Ok(0), |from| node.before(&from.key, from.after)).map_err(damaged)?;
         let range = start..end.max(start);
-        loose.overflow.extend(overflow(&node, range.clone()).map_err(damaged)?);
-        loose.entries += range.len() as u64;
+        detached.overflow.extend(overflow(&node, range.clone()).map_err(damaged)?);
+        detached.entries += range.len() as u64;
         drop(bytes);
         if !range.is_empty() {
             node::remove(pages.edit(page)?, range.clone()).map_err(damaged)?;
@@ -63,30 +63,30 @@ fn detach(
     let children = (start..=end).map(|child| node.child(child)).collect::<Result<Vec<_>, _>>().map_err(damaged)?;
     drop(bytes);
     // The children to remove: all between the two at the range's edges, and each of those two if it becomes empty.
-    let mut gone = start + 1..end;
+    let mut removed_children = start + 1..end;
     match children[..] {
         [] => return Err(node::OUT_OF_ORDER.at(page)),
         [only] => {
-            if !detach(pages, only, level, [from, to], loose)? {
+            if !detach(pages, only, level, [from, to], detached)? {
                 return Ok(false);
             }
             pages.free(only)?;
-            gone = start..end + 1;
+            removed_children = start..end + 1;
         }
         [first, ref between @ .., last] => {
-            loose.pages.extend(between);
-            if detach(pages, first, level, [from, None], loose)? {
+            detached.pages.extend(between);
+            if detach(pages, first, level, [from, None], detached)? {
                 pages.free(first)?;
-                gone.start = start;
+                removed_children.start = start;
             }
-            if detach(pages, last, level, [None, to], loose)? {
+            if detach(pages, last, level, [None, to], detached)? {
                 pages.free(last)?;
-                gone.end = end + 1;
+                removed_children.end = end + 1;
             }
         }
     }
-    if !gone.is_empty() {
-        node::remove_children(pages.edit(page)?, gone.clone()).map_err(damaged)?;
+    if !removed_children.is_empty() {
+        node::remove_children(pages.edit(page)?, removed_children.clone()).map_err(damaged)?;
     }
-    Ok(gone.len() == len + 1)
+    Ok(removed_children.len() == len + 1)
 }

@@ -182,12 +182,12 @@ fn branches_above(
     Ok(above)
 }
 
-/// The branches that cover part of `keys`. None if they number more than `most` plus one per level.
+/// The branches that cover part of `keys`. None if they number more than `branches_max` plus one per level.
 fn branches_over(
     tree: Tree,
     pages: &impl ReadPages,
     keys: &KeySpan,
-    most: usize,
+    branches_max: usize,
 ) -> Result<Option<BTreeSet<PageId>>, StoreError> {
     let height = open(&pages.read(tree.root)?, tree.root, None)?.place().level;
     let mut left = if height > 0 { vec![(tree.root, None)] } else { Vec::new() };
@@ -205,7 +205,7 @@ fn branches_over(
         let first = node.before(&keys.from, true).map_err(damaged)?;
         let last = keys.to.as_ref().map_or(Ok(node.len()), |to| node.before(to, false)).map_err(damaged)?;
         count += (first..=last).count();
-        if count > most + usize::from(height) {
+        if count > branches_max + usize::from(height) {
             return Ok(None);
         }
         for child in first..=last {

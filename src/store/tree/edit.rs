@@ -122,9 +122,9 @@ impl Edit {
         self.check_memory()?;
         match self.changed.entry(page).or_insert(PageChange::Unread { offset: at, bytes: Vec::new(), is_last: false }) {
             PageChange::Unread { offset, bytes, .. } if (*offset..=*offset + bytes.len()).contains(&at) => {
-                let (over, behind) = new.split_at(new.len().min(*offset + bytes.len() - at));
-                bytes[at - *offset..][..over.len()].copy_from_slice(over);
-                bytes.extend_from_slice(behind);
+                let (overlap, appended) = new.split_at(new.len().min(*offset + bytes.len() - at));
+                bytes[at - *offset..][..overlap.len()].copy_from_slice(overlap);
+                bytes.extend_from_slice(appended);
             }
             _ => self.write(page, at, new)?,
         }

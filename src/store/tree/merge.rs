@@ -93,7 +93,7 @@ impl Tree {
         if done < changes.len() {
             self.split_for(pages, &path, &changes[done..], effects)?;
         } else if effects.growth < growth || changes.iter().any(|(_, value)| value.is_none()) {
-            self.settle(pages, path.steps, path.leaf)?;
+            self.rebalance(pages, path.steps, path.leaf)?;
         }
         Ok(changes.len())
     }

@@ -191,9 +191,9 @@ impl Tree {
         key: &[u8],
         value: CellValue<'_>,
     ) -> Result<Option<Stored>, StoreError> {
-        let most = node::key_max(pages.page_size());
-        if key.len() > most {
-            return Err(StoreError::KeyTooLong { len: key.len(), most });
+        let key_len_max = node::key_max(pages.page_size());
+        if key.len() > key_len_max {
+            return Err(StoreError::KeyTooLong { len: key.len(), most: key_len_max });
         }
         debug_assert!(node::fits(pages.page_size(), key, value), "a longer value has overflow pages");
         let (path, leaf) = self.descend(pages, key)?;
@@ -226,7 +226,7 @@ impl Tree {
             (index, Stored::copy(node.entry(index).map_err(damaged)?.value))
         };
         node::remove(pages.edit(leaf)?, index..index + 1).map_err(damaged)?;
-        self.settle(pages, path, leaf)?;
+        self.rebalance(pages, path, leaf)?;
         Ok(Some(old))
     }
 
@@ -268,7 +268,7 @@ impl Tree {
     }
 
     /// Frees a page if it is empty, or merges it into a sibling if it is nearly empty. Repeats this for its ancestors.
-    fn settle(&self, pages: &mut impl PagesMut, mut path: Vec<Descent>, mut page: PageId) -> Result<(), StoreError> {
+    fn rebalance(&self, pages: &mut impl PagesMut, mut path: Vec<Descent>, mut page: PageId) -> Result<(), StoreError> {
         while let Some(step) = path.pop() {
             let bytes = pages.read(page)?;
             let node = open(&bytes, page, None)?;
@@ -379,14 +379,14 @@ fn merge(pages: &mut impl PagesMut, step: Descent, page: PageId, node: Node<'_>)
     let parent = pages.read(step.branch)?;
     let parent = open(&parent, step.branch, None)?;
     let damaged = |damage: Damage| damage.at(step.branch);
-    for neighbour in [step.child.wrapping_sub(1), step.child + 1].into_iter().filter(|at| *at <= parent.len()) {
-        let is_left = neighbour < step.child;
-        let separator = parent.entry(neighbour.min(step.child)).map_err(damaged)?.key();
-        let neighbour = parent.child(neighbour).map_err(damaged)?;
-        let damaged = |damage: Damage| damage.at(neighbour);
+    for neighbor in [step.child.wrapping_sub(1), step.child + 1].into_iter().filter(|at| *at <= parent.len()) {
+        let is_left = neighbor < step.child;
+        let separator = parent.entry(neighbor.min(step.child)).map_err(damaged)?.key();
+        let neighbor = parent.child(neighbor).map_err(damaged)?;
+        let damaged = |damage: Damage| damage.at(neighbor);
         let (len, first) = {
-            let bytes = pages.read(neighbour)?;
-            let other = open(&bytes, neighbour, parent.place().level.into())?;
+            let bytes = pages.read(neighbor)?;
+            let other = open(&bytes, neighbor, parent.place().level.into())?;
             if other.used_with(&node, separator.len()) > pages.page_size() / 4 * 3 {
                 continue;
             }
@@ -400,10 +400,10 @@ fn merge(pages: &mut impl PagesMut, step: Descent, page: PageId, node: Node<'_>)
         if !node.is_leaf() {
             entries.insert(if is_left { 0 } else { entries.len() }, (separator, CellValue::Inline(&between)));
         }
-        let to = pages.edit(neighbour)?;
+        let to = pages.edit(neighbor)?;
         for (key, value) in entries.iter().rev() {
             if !node::insert(to, if is_left { len } else { 0 }, key, *value).map_err(damaged)? {
-                return Err(Damage("it has less free space than its header says").at(neighbour));
+                return Err(Damage("it has less free space than its header says").at(neighbor));
             }
         }
         node::set_first(to, left_first).map_err(damaged)?;
@@ -411,7 +411,7 @@ fn merge(pages: &mut impl PagesMut, step: Descent, page: PageId, node: Node<'_>)
             return Ok(Some(step.child));
         }
         // The right neighbor takes over the page's own separator.
-        node::set_child(pages.edit(step.branch)?, step.child, neighbour).map_err(|damage| damage.at(step.branch))?;
+        node::set_child(pages.edit(step.branch)?, step.child, neighbor).map_err(|damage| damage.at(step.branch))?;
         return Ok(Some(step.child + 1));
     }
     Ok(None)

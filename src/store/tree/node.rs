@@ -203,15 +203,15 @@ pub(crate) struct Node<'a> {
 impl<'a> Node<'a> {
     #[inline]
     pub fn open(page: &'a [u8]) -> Result<Node<'a>, Damage> {
-        let (header, behind) = Header::ref_from_prefix(page).map_err(|_| Damage("it is shorter than its header"))?;
+        let (header, tail) = Header::ref_from_prefix(page).map_err(|_| Damage("it is shorter than its header"))?;
         if header.kind != KIND || header.level > LEVEL_MAX {
             return Err(Damage("it should belong to a tree"));
         }
-        let (slots, behind) = <[CellSlot]>::ref_from_prefix_with_elems(behind, header.entries.get().into())
+        let (slots, tail) = <[CellSlot]>::ref_from_prefix_with_elems(tail, header.entries.get().into())
             .map_err(|_| Damage("it has more entries than fit"))?;
         let prefix = usize::from(header.prefix.get());
         let cells = usize::from(header.cells.get());
-        if cells > behind.len() || prefix + usize::from(header.holes.get()) > cells {
+        if cells > tail.len() || prefix + usize::from(header.holes.get()) > cells {
             return Err(OVERLAP);
         }
         Ok(Node { page, header, slots, prefix: &page[page.len() - prefix..] })

@@ -21,16 +21,16 @@ pub(super) struct KeyBoundary {
 impl KeyBoundary {
     /// Converts the bounds of a range to positions between keys. None is the end of the tree.
     pub fn range(from: Bound<&[u8]>, to: Bound<&[u8]>) -> (KeyBoundary, Option<KeyBoundary>) {
-        let cut = |key: &[u8], after| KeyBoundary { key: key.to_vec(), after };
+        let boundary = |key: &[u8], after| KeyBoundary { key: key.to_vec(), after };
         let from = match from {
             Bound::Unbounded => KeyBoundary::default(),
-            Bound::Included(key) => cut(key, false),
-            Bound::Excluded(key) => cut(key, true),
+            Bound::Included(key) => boundary(key, false),
+            Bound::Excluded(key) => boundary(key, true),
         };
         let to = match to {
             Bound::Unbounded => None,
-            Bound::Included(key) => Some(cut(key, true)),
-            Bound::Excluded(key) => Some(cut(key, false)),
+            Bound::Included(key) => Some(boundary(key, true)),
+            Bound::Excluded(key) => Some(boundary(key, false)),
         };
         (from, to)
     }
@@ -58,7 +58,7 @@ struct Leaf {
     to: usize,
     /// The index in this leaf of the cursor's bound, on the side that is being read. The bound is moved past the
     /// returned entries only when it is needed.
-    cut: usize,
+    boundary: usize,
     /// Whether the leaf was loaded for reading forward rather than backward.
     forward: bool,
     /// The boundary to the next leaf in the direction of reading, if there is one.
@@ -137,7 +137,7 @@ impl TreeCursor {
         let mut is_next = false;
         loop {
             if self.leaf.as_ref().is_none_or(|leaf| !leaf.forward) {
-                self.move_cut()?;
+                self.move_boundary()?;
                 let leaf = self.tree.leaf(pages, &self.from, self.to.as_ref(), true)?;
                 self.leaf = Some(Leaf { is_next, ..leaf });
             }
@@ -159,7 +159,7 @@ impl TreeCursor {
         let mut is_next = false;
         loop {
             if self.leaf.as_ref().is_none_or(|leaf| leaf.forward) {
-                self.move_cut()?;
+                self.move_boundary()?;
                 let leaf = self.tree.leaf(pages, &self.from, self.to.as_ref(), false)?;
                 seeded_bug!(LeafEndMissed: leaf = Leaf { to: leaf.to - usize::from(is_next), ..leaf });
                 self.leaf = Some(Leaf { is_next, ..leaf });
@@ -179,21 +179,21 @@ impl TreeCursor {
     }
 
     /// Moves the cursor's bound past the last entry that was returned.
-    fn move_cut(&mut self) -> Result<(), StoreError> {
+    fn move_boundary(&mut self) -> Result<(), StoreError> {
         let Some(leaf) = &mut self.leaf else { return Ok(()) };
-        if leaf.forward && leaf.from > leaf.cut {
+        if leaf.forward && leaf.from > leaf.boundary {
             self.from = KeyBoundary { key: leaf.read(leaf.from - 1)?.0.to_vec(), after: true };
-            leaf.cut = leaf.from;
-        } else if !leaf.forward && leaf.to < leaf.cut {
+            leaf.boundary = leaf.from;
+        } else if !leaf.forward && leaf.to < leaf.boundary {
             self.to = Some(KeyBoundary { key: leaf.read(leaf.to)?.0.to_vec(), after: false });
-            leaf.cut = leaf.to;
+            leaf.boundary = leaf.to;
         }
         Ok(())
     }
 
     /// Leaves out all entries below the key.
     pub fn seek(&mut self, key: &[u8]) -> Result<(), StoreError> {
-        self.move_cut()?;
+        self.move_boundary()?;
         let from = KeyBoundary { key: key.to_vec(), after: false };
         if from <= self.from {
             return Ok(());
@@ -204,7 +204,7 @@ impl TreeCursor {
                 let node = open(&leaf.bytes, leaf.page, None)?;
                 leaf.from = leaf.from.max(node.before(key, false).map_err(|damage| damage.at(leaf.page))?);
                 if leaf.forward {
-                    leaf.cut = leaf.from;
+                    leaf.boundary = leaf.from;
                 }
             }
             _ => self.leaf = None,
@@ -214,7 +214,7 @@ impl TreeCursor {
 
     /// Leaves out all entries from the key on.
     pub fn seek_back(&mut self, key: &[u8]) -> Result<(), StoreError> {
-        self.move_cut()?;
+        self.move_boundary()?;
         let to = KeyBoundary { key: key.to_vec(), after: false };
         if self.to.as_ref().is_none_or(|own| to < *own) {
             self.to = Some(to);
@@ -274,9 +274,9 @@ impl Tree {
         let (page, bytes) = self.leaf_of(pages, |node| {
             let child = if forward { node.before(&from.key, true) } else { end(&node) }?;
             // The separator that follows the child in the direction of reading.
-            let beside = if forward { Some(child).filter(|at| *at < node.len()) } else { child.checked_sub(1) };
-            if let Some(beside) = beside {
-                let separator = KeyBoundary { key: node.entry(beside)?.key(), after: false };
+            let adjacent = if forward { Some(child).filter(|at| *at < node.len()) } else { child.checked_sub(1) };
+            if let Some(adjacent) = adjacent {
+                let separator = KeyBoundary { key: node.entry(adjacent)?.key(), after: false };
                 let is_further = if forward { separator > *from } else { to.is_none_or(|to| separator < *to) };
                 if !is_further {
                     return Err(OUT_OF_ORDER);
@@ -288,7 +288,7 @@ impl Tree {
         let node = open(&bytes, page, None)?;
         let from = node.before(&from.key, from.after).map_err(|damage| damage.at(page))?;
         let to = end(&node).map_err(|damage| damage.at(page))?;
-        let cut = if forward { from } else { to };
-        Ok(Leaf { page, bytes, from, to, cut, forward, border, is_next: false })
+        let boundary = if forward { from } else { to };
+        Ok(Leaf { page, bytes, from, to, boundary, forward, border, is_next: false })
     }
 }

@@ -95,14 +95,14 @@ fn key() -> impl Strategy<Value = Key> {
 
 impl Key {
     fn bytes(&self, size: usize) -> Vec<u8> {
-        let most = key_max(size);
+        let key_len_max = key_max(size);
         match *self {
             Key::Empty => Vec::new(),
             Key::Short(n) => n.to_be_bytes().to_vec(),
             Key::Same(byte, len) => vec![byte; len.into()],
-            Key::Half(kind, n) => [&vec![kind; most / 2][..], &[n]].concat(),
-            Key::Longest(true, n) => [&vec![9; most - 1][..], &[n]].concat(),
-            Key::Longest(false, n) => [&[n], &vec![9; most - 1][..]].concat(),
+            Key::Half(kind, n) => [&vec![kind; key_len_max / 2][..], &[n]].concat(),
+            Key::Longest(true, n) => [&vec![9; key_len_max - 1][..], &[n]].concat(),
+            Key::Longest(false, n) => [&[n], &vec![9; key_len_max - 1][..]].concat(),
         }
     }
 }
@@ -418,9 +418,9 @@ fn values_of_other_lengths_do_not_rewrite_a_page_each_time() {
 fn pages_are_filled_by_keys_that_come_in_order() {
     let entry = 8 + 100 + 8;
     for size in [4 << 10, 16 << 10, 64 << 10] {
-        let least = 10_000 * entry / size;
+        let pages_min = 10_000 * entry / size;
         let built = numbers(size, 10_000).0.pages.len();
-        assert!(built < least * 5 / 4 + 3, "{built} pages, at least {least}");
+        assert!(built < pages_min * 5 / 4 + 3, "{built} pages, at least {pages_min}");
         for descending in [false, true] {
             let (mut pages, tree) = new(size);
             for n in 0..10_000_u64 {
@@ -428,7 +428,7 @@ fn pages_are_filled_by_keys_that_come_in_order() {
                 tree.insert(&mut pages, &key.to_be_bytes(), CellValue::Inline(&[1; 100])).unwrap();
             }
             let count = pages.pages.len();
-            assert!(count < least * 5 / 4 + 3, "{count} pages, at least {least}");
+            assert!(count < pages_min * 5 / 4 + 3, "{count} pages, at least {pages_min}");
         }
     }
 }
@@ -436,12 +436,12 @@ fn pages_are_filled_by_keys_that_come_in_order() {
 #[test]
 fn wrong_input_is_refused() {
     let (mut pages, tree) = new(4096);
-    let most = key_max(4096);
-    let error = tree.insert(&mut pages, &vec![0; most + 1], CellValue::Inline(b"")).unwrap_err();
-    assert!(matches!(error, StoreError::KeyTooLong { len, most: m } if len == most + 1 && m == most));
+    let key_len_max = key_max(4096);
+    let error = tree.insert(&mut pages, &vec![0; key_len_max + 1], CellValue::Inline(b"")).unwrap_err();
+    assert!(matches!(error, StoreError::KeyTooLong { len, most: m } if len == key_len_max + 1 && m == key_len_max));
     let mut builder = Builder::new(tree, TABLE);
     assert!(matches!(
-        builder.push(&mut pages, &vec![0; most + 1], CellValue::Inline(b"")),
+        builder.push(&mut pages, &vec![0; key_len_max + 1], CellValue::Inline(b"")),
         Err(StoreError::KeyTooLong { .. })
     ));
     builder.push(&mut pages, b"b", CellValue::Inline(b"")).unwrap();
@@ -491,10 +491,10 @@ fn use_damaged(pages: &mut MemoryPages, tree: Tree, random: &mut Random) {
 #[test]
 fn damaged_pages_cause_errors_alone() {
     let mut random = Random::new(2);
-    let (whole, tree) = numbers(4096, 600);
-    let ids: Vec<_> = whole.pages.keys().copied().collect();
+    let (intact, tree) = numbers(4096, 600);
+    let ids: Vec<_> = intact.pages.keys().copied().collect();
     for _ in 0..100 {
-        let mut pages = whole.clone();
+        let mut pages = intact.clone();
         for _ in 0..=random.index(4) {
             // Branches are few, and headers small: they are damaged as often as the rest.
             let page = if random.index(2) == 0 { tree.root } else { ids[random.index(ids.len())] };

@@ -128,10 +128,10 @@ fn decode_time(bytes: [u8; 12]) -> Result<SystemTime, DecodeError> {
     let [a, b, c, d, e, f, g, h, nanos @ ..] = bytes;
     let seconds = i64::from_be_bytes([a, b, c, d, e, f, g, h]) ^ i64::MIN;
     let nanos = Some(u32::from_be_bytes(nanos)).filter(|&nanos| i128::from(nanos) < NANOS);
-    let whole = Duration::from_secs(seconds.unsigned_abs());
+    let whole_seconds = Duration::from_secs(seconds.unsigned_abs());
     let time = match seconds {
-        0.. => SystemTime::UNIX_EPOCH.checked_add(whole),
-        _ => SystemTime::UNIX_EPOCH.checked_sub(whole),
+        0.. => SystemTime::UNIX_EPOCH.checked_add(whole_seconds),
+        _ => SystemTime::UNIX_EPOCH.checked_sub(whole_seconds),
     };
     let time = time.zip(nanos).and_then(|(time, nanos)| time.checked_add(Duration::from_nanos(nanos.into())));
     time.ok_or(DecodeError::new("the time is out of range"))

@@ -1,6 +1,6 @@
 //! Options, arrays, lists and tuples.
 
-use super::{DecodeError, Decoder, EncodeError, Encoder, Key, KeyPrefix, Value, encode_prefix, own_prefix};
+use super::{DecodeError, Decoder, EncodeError, Encoder, Key, KeyPrefix, Value, encode_prefix, internal_prefix};
 use std::borrow::Cow;
 
 /// An `Option` is stored as a 0 for `None`, or as a 1 and the value for `Some`.
@@ -108,7 +108,7 @@ macro_rules! tuple_prefix {
             for ($($first::SelfType<'a>,)*)
         {
             fn encode(&self) -> Vec<u8> {
-                own_prefix::<($($first,)*)>(self)
+                internal_prefix::<($($first,)*)>(self)
             }
 
             fn try_encode(&self) -> Result<Vec<u8>, EncodeError> {

@@ -93,7 +93,7 @@ impl Encoder<'_> {
         if self.last && originals.is_empty() {
             bytes.extend_from_slice(plain);
         } else if *is_key {
-            bytes.extend(replaced(plain));
+            bytes.extend(escaped(plain));
             bytes.push(0);
             if plain.iter().any(|&b| b <= 1) {
                 originals.splice(..0, plain.iter().copied());
@@ -137,7 +137,7 @@ fn write_length(to: &mut Vec<u8>, mut len: usize) {
 }
 
 /// Escapes the bytes 0 and 1, so that the result contains no 0 and keeps its sort order.
-fn replaced(plain: &[u8]) -> impl Iterator<Item = u8> {
+fn escaped(plain: &[u8]) -> impl Iterator<Item = u8> {
     plain.iter().flat_map(|&byte| {
         let (first, second) = if byte <= 1 { (1, Some(byte + 1)) } else { (byte, None) };
         std::iter::once(first).chain(second)
@@ -206,7 +206,7 @@ impl<'a> Decoder<'_, 'a> {
         }
         let (rest, original) = rest.len().checked_sub(len).map(|at| rest.split_at(at)).ok_or(ENDS_EARLY)?;
         *bytes = rest;
-        if !replaced(original).eq(part.iter().copied()) {
+        if !escaped(original).eq(part.iter().copied()) {
             return Err(DecodeError::new("a string and its copy differ"));
         }
         Ok(original)
@@ -342,17 +342,17 @@ pub(crate) fn encode_pair<A: Key, B: Key>(a: &A::SelfType<'_>, b: &B::SelfType<'
 }
 
 /// Encodes a key of the store's internal tables. Such keys consist of numbers and text, so this cannot fail.
-pub(crate) fn own_key<K: Key>(key: &K::SelfType<'_>) -> Vec<u8> {
+pub(crate) fn internal_key<K: Key>(key: &K::SelfType<'_>) -> Vec<u8> {
     write_all(true, true, |to| K::encode(key, to)).0
 }
 
-/// Like `own_key`, for a value.
-pub(crate) fn own_value<V: Value>(value: &V::SelfType<'_>) -> Vec<u8> {
+/// Like `internal_key`, for a value.
+pub(crate) fn internal_value<V: Value>(value: &V::SelfType<'_>) -> Vec<u8> {
     write_all(false, true, |to| V::encode(value, to)).0
 }
 
-/// Like `own_key`, for the leading elements of a tuple key.
-pub(crate) fn own_prefix<P: Key>(parts: &P::SelfType<'_>) -> Vec<u8> {
+/// Like `internal_key`, for the leading elements of a tuple key.
+pub(crate) fn internal_prefix<P: Key>(parts: &P::SelfType<'_>) -> Vec<u8> {
     write_all(true, false, |to| P::encode(parts, to)).0
 }
 

@@ -17,7 +17,8 @@ pub(crate) use arguments::{EncodedBounds, key_bytes, table_key_bytes, table_valu
 pub(crate) use encoding::encode_pair;
 pub use encoding::{DecodeError, Decoder, EncodeError, Encoder};
 pub(crate) use encoding::{
-    decode, decode_key, decode_value, encode_prefix, encode_value_by, own_key, own_prefix, own_value, prefix_end,
+    decode, decode_key, decode_value, encode_prefix, encode_value_by, internal_key, internal_prefix, internal_value,
+    prefix_end,
 };
 
 use std::borrow::Cow;

@@ -153,9 +153,9 @@ fn parse(name: &str) -> Option<(TypeNode, &str)> {
     if let Some(mut rest) = name.strip_prefix('(') {
         let mut parts = Vec::new();
         while !rest.starts_with(')') {
-            let (node, behind) = parse(rest)?;
+            let (node, tail) = parse(rest)?;
             parts.push(node);
-            rest = behind.strip_prefix(", ").or(behind.strip_prefix(',')).unwrap_or(behind);
+            rest = tail.strip_prefix(", ").or(tail.strip_prefix(',')).unwrap_or(tail);
         }
         return Some((TypeNode::Tuple(parts), &rest[1..]));
     }
@@ -163,13 +163,13 @@ fn parse(name: &str) -> Option<(TypeNode, &str)> {
         && !name.starts_with("[u8]")
     {
         let (item, rest) = parse(rest)?;
-        if let Some(behind) = rest.strip_prefix(']') {
-            return Some((TypeNode::List(item.into()), behind));
+        if let Some(tail) = rest.strip_prefix(']') {
+            return Some((TypeNode::List(item.into()), tail));
         }
-        let (len, behind) = rest.strip_prefix("; ")?.split_once(']')?;
+        let (len, tail) = rest.strip_prefix("; ")?.split_once(']')?;
         let len = len.parse().ok().filter(|len| *len <= ARRAY_MAX)?;
         let is_bytes = name.starts_with("[u8; ");
-        return Some((if is_bytes { TypeNode::Bytes(len) } else { TypeNode::Array(item.into(), len) }, behind));
+        return Some((if is_bytes { TypeNode::Bytes(len) } else { TypeNode::Array(item.into(), len) }, tail));
     }
     let end = if name.starts_with("[u8]") { 4 } else { name.find([',', ')', '>', ';', ']']).unwrap_or(name.len()) };
     let (name, rest) = name.split_at(end);

@@ -102,8 +102,9 @@ impl SerdeFormat {
         // Take the fingerprint first, because it rejects nesting that would overflow the stack.
         let before = fingerprint::of(value, self)?;
         let bytes = self.write(value)?;
-        let again: T = self.read(&bytes).map_err(|why| format!("it cannot be read back: {why}; {}", self.remedy()))?;
-        if fingerprint::of(&again, self)? == before {
+        let decoded: T =
+            self.read(&bytes).map_err(|why| format!("it cannot be read back: {why}; {}", self.remedy()))?;
+        if fingerprint::of(&decoded, self)? == before {
             return Ok(bytes);
         }
         Err(match self {

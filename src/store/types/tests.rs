@@ -7,7 +7,8 @@ use uuid::Uuid;
 
 /// The bytes of a value, as a key and as a value, in hexadecimal digits.
 fn bytes<T: Key>(value: T::SelfType<'_>) -> [String; 2] {
-    [own_key::<T>(&value), own_value::<T>(&value)].map(|bytes| bytes.iter().map(|b| format!("{b:02x}")).collect())
+    [internal_key::<T>(&value), internal_value::<T>(&value)]
+        .map(|bytes| bytes.iter().map(|b| format!("{b:02x}")).collect())
 }
 
 /// These bytes are on disks: a type whose encoding changes needs another name.
@@ -60,7 +61,7 @@ fn encodings_stay_as_they_are() {
     ] {
         assert_eq!(found, expected);
     }
-    assert_eq!(own_value::<(&[u8], ())>(&(&[7; 200], ()))[..3], [0xc8, 1, 7]);
+    assert_eq!(internal_value::<(&[u8], ())>(&(&[7; 200], ()))[..3], [0xc8, 1, 7]);
 }
 
 #[test]
@@ -79,11 +80,11 @@ fn check<'v, T: Key>(a: T::SelfType<'v>, b: T::SelfType<'v>)
 where
     for<'a> T::SelfType<'a>: PartialOrd + Debug,
 {
-    let keys = [own_key::<T>(&a), own_key::<T>(&b)];
+    let keys = [internal_key::<T>(&a), internal_key::<T>(&b)];
     assert_eq!(keys[0].partial_cmp(&keys[1]), a.partial_cmp(&b), "{a:?} and {b:?} are {keys:02x?}");
     let text = format!("{a:?}");
     assert_eq!(format!("{:?}", decode_key::<T>(&keys[0]).unwrap()), text);
-    assert_eq!(format!("{:?}", decode_value::<T>(&own_value::<T>(&a)).unwrap()), text);
+    assert_eq!(format!("{:?}", decode_value::<T>(&internal_value::<T>(&a)).unwrap()), text);
 }
 
 /// Short texts that begin alike, of the bytes that the encoding treats in a special way and their neighbours.
@@ -92,8 +93,8 @@ fn texts() -> impl Strategy<Value = Vec<String>> {
     prop::collection::vec(prop::collection::vec(chars, 0..4).prop_map(String::from_iter), 6)
 }
 
-fn short_bytes(alphabet: &[u8], most: usize) -> impl Strategy<Value = Vec<u8>> + use<> {
-    prop::collection::vec(prop::sample::select(alphabet.to_vec()), 0..most)
+fn short_bytes(alphabet: &[u8], limit: usize) -> impl Strategy<Value = Vec<u8>> + use<> {
+    prop::collection::vec(prop::sample::select(alphabet.to_vec()), 0..limit)
 }
 
 proptest! {
@@ -111,11 +112,11 @@ proptest! {
         check::<[i8; 4]>((a.0 as u32).to_le_bytes().map(|b| b as i8), (b.0 as u32).to_le_bytes().map(|b| b as i8));
         check::<Uuid>(Uuid::from_u128(a.2 as u128), Uuid::from_u128(b.2 as u128));
         let [x, y] = bits.map(f64::from_bits);
-        prop_assert_eq!(own_key::<f64>(&x).cmp(&own_key::<f64>(&y)), x.total_cmp(&y));
-        prop_assert_eq!(decode_key::<f64>(&own_key::<f64>(&x)).unwrap().to_bits(), bits[0]);
+        prop_assert_eq!(internal_key::<f64>(&x).cmp(&internal_key::<f64>(&y)), x.total_cmp(&y));
+        prop_assert_eq!(decode_key::<f64>(&internal_key::<f64>(&x)).unwrap().to_bits(), bits[0]);
         let [x, y] = bits.map(|bits| f32::from_bits(bits as u32));
-        prop_assert_eq!(own_key::<f32>(&x).cmp(&own_key::<f32>(&y)), x.total_cmp(&y));
-        prop_assert_eq!(decode_key::<f32>(&own_key::<f32>(&x)).unwrap().to_bits(), bits[0] as u32);
+        prop_assert_eq!(internal_key::<f32>(&x).cmp(&internal_key::<f32>(&y)), x.total_cmp(&y));
+        prop_assert_eq!(decode_key::<f32>(&internal_key::<f32>(&x)).unwrap().to_bits(), bits[0] as u32);
     }
 
     #[test]
@@ -150,9 +151,9 @@ proptest! {
 
     #[test]
     fn a_prefix_begins_exactly_its_keys(t in texts(), n: u8) {
-        let key = own_key::<(&str, &str, u8)>(&(&t[0], &t[1], n));
-        prop_assert_eq!(key.starts_with(&own_prefix::<(&str,)>(&(&t[2],))), t[0] == t[2]);
-        let prefix = own_prefix::<(&str, &str)>(&(&t[2], &t[3]));
+        let key = internal_key::<(&str, &str, u8)>(&(&t[0], &t[1], n));
+        prop_assert_eq!(key.starts_with(&internal_prefix::<(&str,)>(&(&t[2],))), t[0] == t[2]);
+        let prefix = internal_prefix::<(&str, &str)>(&(&t[2], &t[3]));
         prop_assert_eq!(key.starts_with(&prefix), (&t[0], &t[1]) == (&t[2], &t[3]));
     }
 
@@ -170,7 +171,7 @@ proptest! {
     fn bytes_that_are_no_key_are_an_error(bytes in short_bytes(&[0, 1, 2, b'a', 255], 20)) {
         fn either<T: Key>(bytes: &[u8]) {
             if let Ok(key) = decode_key::<T>(bytes) {
-                assert_eq!(own_key::<T>(&key), bytes);
+                assert_eq!(internal_key::<T>(&key), bytes);
             }
             let _ = decode_value::<T>(bytes);
         }
@@ -225,7 +226,7 @@ fn tables_infer_the_types_of_arguments() {
         key: impl Borrow<K::SelfType<'k>>,
         value: impl Borrow<V::SelfType<'v>>,
     ) -> (Vec<u8>, Vec<u8>) {
-        (own_key::<K>(key.borrow()), own_value::<V>(value.borrow()))
+        (internal_key::<K>(key.borrow()), internal_value::<V>(value.borrow()))
     }
     const USERS: Table<u64, &str> = Table::new("users");
     const GROUPS: Table<(&str, u8), ()> = Table::new("groups");
@@ -251,7 +252,7 @@ mod named {
     /// The same bytes as those of the type itself, and the same JSON again.
     fn check<T: Key>(value: T::SelfType<'_>, json: &str) {
         let named = NamedType::new(&T::type_name()).unwrap();
-        for (bytes, is_key) in [(own_key::<T>(&value), true), (own_value::<T>(&value), false)] {
+        for (bytes, is_key) in [(internal_key::<T>(&value), true), (internal_value::<T>(&value), false)] {
             assert_eq!(named.from_json(json, is_key).as_ref(), Ok(&bytes), "{json}");
             assert_eq!(named.to_json(&bytes, is_key).unwrap(), json);
         }

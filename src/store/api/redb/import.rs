@@ -56,9 +56,9 @@ impl WriteTxn {
         V: FromRedb<OldV>,
     {
         let name = from.name();
-        let table = database.open_table(from).map_err(|e| unread(name, e))?;
-        let entries = table.iter().map_err(|e| unread(name, e))?.map(|entry| {
-            let (key, value) = entry.map_err(|e| unread(name, e))?;
+        let table = database.open_table(from).map_err(|e| read_error(name, e))?;
+        let entries = table.iter().map_err(|e| read_error(name, e))?.map(|entry| {
+            let (key, value) = entry.map_err(|e| read_error(name, e))?;
             Ok((key_bytes::<K, _, _>(&K::of(&key.value()))?, value_bytes::<V, _, _>(&V::of(&value.value()))?))
         });
         self.import(name, to, entries)
@@ -82,15 +82,15 @@ impl WriteTxn {
         V: Key + FromRedb<OldV>,
     {
         let name = from.name();
-        let table = database.open_multimap_table(from).map_err(|e| unread(name, e))?;
-        let entries = table.iter().map_err(|e| unread(name, e))?.flat_map(|entry| {
+        let table = database.open_multimap_table(from).map_err(|e| read_error(name, e))?;
+        let entries = table.iter().map_err(|e| read_error(name, e))?.flat_map(|entry| {
             let (entry, error) = match entry {
                 Ok(entry) => (Some(entry), None),
-                Err(e) => (None, Some(Err(unread(name, e)))),
+                Err(e) => (None, Some(Err(read_error(name, e)))),
             };
             let pairs = entry.into_iter().flat_map(|(key, values)| {
                 values.map(move |value| {
-                    let value = value.map_err(|e| unread(name, e))?;
+                    let value = value.map_err(|e| read_error(name, e))?;
                     Ok((encode_pair::<K, V>(K::of(&key.value()), V::of(&value.value()))?, Vec::new()))
                 })
             });
@@ -118,11 +118,11 @@ impl WriteTxn {
         let error = match read.and(loaded) {
             Ok(None) => return Ok(()),
             Ok(Some(_)) => {
-                unfit(from, format!("two keys are equal as `{key_type}`: choose a type that tells them apart"))
+                import_error(from, format!("two keys are equal as `{key_type}`: choose a type that tells them apart"))
             }
-            Err(StoreError::Encode(e)) => unfit(from, e),
+            Err(StoreError::Encode(e)) => import_error(from, e),
             Err(e @ StoreError::KeyTooLong { .. }) => {
-                unfit(from, format!("{e}; copy it with `Store::load`, and shorten or hash its keys"))
+                import_error(from, format!("{e}; copy it with `Store::load`, and shorten or hash its keys"))
             }
             Err(e) => e,
         };
@@ -140,10 +140,10 @@ struct RedbError {
     cause: redb::Error,
 }
 
-fn unread(table: &str, cause: impl Into<redb::Error>) -> StoreError {
+fn read_error(table: &str, cause: impl Into<redb::Error>) -> StoreError {
     StoreError::Other(Box::new(RedbError { table: table.into(), cause: cause.into() }))
 }
 
-fn unfit(table: &str, why: impl std::fmt::Display) -> StoreError {
+fn import_error(table: &str, why: impl std::fmt::Display) -> StoreError {
     EncodeError::new(format!("redb's table {table:?} cannot be imported: {why}")).into()
 }

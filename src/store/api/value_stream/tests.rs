@@ -41,7 +41,7 @@ fn write(store: &Store, key: u64, text: &str) {
 #[test]
 fn a_value_is_written_and_read_as_a_stream() {
     let (_dir, store) = store();
-    for (key, len) in [(1, 0), (2, 300), (3, 30_000), (4, 2 * PART + 1000)] {
+    for (key, len) in [(1, 0), (2, 300), (3, 30_000), (4, 2 * PART_BYTES + 1000)] {
         let text = text(len);
         write(&store, key, &text);
         let table = store.read().unwrap().table(TEXTS).unwrap();
@@ -64,7 +64,7 @@ fn a_value_is_written_and_read_as_a_stream() {
 #[test]
 fn a_writer_that_is_not_finished_or_a_value_that_is_replaced_leaves_nothing() {
     let (_dir, store) = store();
-    let long = text(PART + 1000);
+    let long = text(PART_BYTES + 1000);
     store.insert(TEXTS, 1, "old").unwrap().wait().unwrap();
     let txn = store.write().unwrap();
     let mut texts = txn.table(TEXTS).unwrap();
@@ -87,7 +87,7 @@ fn a_writer_that_is_not_finished_or_a_value_that_is_replaced_leaves_nothing() {
 #[test]
 fn a_load_keeps_long_values_of_its_transaction() {
     let (_dir, store) = store();
-    let long = text(PART + 1000);
+    let long = text(PART_BYTES + 1000);
     store.insert(TEXTS, 1, &*long).unwrap().wait().unwrap();
     let txn = store.write().unwrap();
     let mut texts = txn.table(TEXTS).unwrap();
@@ -111,11 +111,11 @@ fn bytes_that_are_no_text_are_refused() {
     writer.write_all(b"half a character: \xe2\x82").unwrap();
     assert!(matches!(writer.finish(), Err(StoreError::Decode(_))));
     let mut writer = texts.writer(1).unwrap();
-    let error = writer.write_all(&vec![0xff; PART + 1]).unwrap_err();
+    let error = writer.write_all(&vec![0xff; PART_BYTES + 1]).unwrap_err();
     assert!(error.to_string().contains("UTF-8"), "{error}");
     assert!(writer.finish().is_err());
     let mut writer = texts.writer(1).unwrap();
-    writer.write_all(&[text(PART).as_bytes(), b"12\xe2"].concat()).unwrap();
+    writer.write_all(&[text(PART_BYTES).as_bytes(), b"12\xe2"].concat()).unwrap();
     assert!(matches!(writer.finish(), Err(StoreError::Decode(_))));
     assert!(texts.is_empty().unwrap());
     drop(texts);
@@ -142,7 +142,7 @@ fn value(store: &Store, key: u64) -> Option<String> {
 #[test]
 fn a_closure_stores_all_of_its_value_or_nothing() {
     let (store, discarded) = watched_store();
-    for (key, text) in [(1, text(300)), (2, text(PART + 1000))] {
+    for (key, text) in [(1, text(300)), (2, text(PART_BYTES + 1000))] {
         let txn = store.write().unwrap();
         let mut texts = txn.table(TEXTS).unwrap();
         // The buffer is written when it is dropped.
@@ -154,7 +154,7 @@ fn a_closure_stores_all_of_its_value_or_nothing() {
         });
         assert!(failed.unwrap_err().to_string().contains("broke off"));
         // The closure ignores the error of its write, as the drop of a `BufWriter` does.
-        let ignored = texts.insert_with(key, |out| Ok(out.write_all(&vec![0xff; PART + 1]).is_err()));
+        let ignored = texts.insert_with(key, |out| Ok(out.write_all(&vec![0xff; PART_BYTES + 1]).is_err()));
         assert!(ignored.is_err());
         drop(texts);
         txn.commit().unwrap().wait().unwrap();
@@ -167,7 +167,7 @@ fn a_closure_stores_all_of_its_value_or_nothing() {
 #[test]
 #[ignore = "slow: .ci/tests runs it"]
 fn a_dropped_stream_keeps_what_was_flushed_and_reports_the_rest() {
-    const LONG: usize = PART + 1000;
+    const LONG: usize = PART_BYTES + 1000;
     let (store, discarded) = watched_store();
     // The writes that are each followed by a flush, and the write after the last flush.
     let table: [(&[usize], usize); 9] = [
@@ -203,7 +203,7 @@ fn a_dropped_stream_keeps_what_was_flushed_and_reports_the_rest() {
 #[test]
 fn a_flushed_stream_may_outlive_the_commit() {
     let (store, discarded) = watched_store();
-    for (key, text) in [(1, text(30)), (2, text(PART + 1000))] {
+    for (key, text) in [(1, text(30)), (2, text(PART_BYTES + 1000))] {
         let txn = store.write().unwrap();
         let mut texts = txn.table(TEXTS).unwrap();
         let mut writer = texts.writer(key).unwrap();
@@ -227,7 +227,7 @@ fn an_error_that_the_caller_ignores_is_the_cause_of_the_next_one() {
     let mut first = None;
     let ignoring = txn.table(TEXTS).unwrap().insert_with(1, |text| {
         store.clone().close().unwrap();
-        first = text.write_all(&vec![b'a'; PART + 1]).err();
+        first = text.write_all(&vec![b'a'; PART_BYTES + 1]).err();
         Ok(())
     });
     let first = first.unwrap();

@@ -27,11 +27,11 @@ use std::task::{Poll, Wake, Waker};
 use std::time::Duration;
 
 /// The pause before the next round, if a newer state was durable and could not be read yet, as during a rewind.
-const AGAIN: Duration = Duration::from_millis(5);
+const RETRY_DELAY: Duration = Duration::from_millis(5);
 /// After a round, the thread sleeps as long as the round took, up to this limit, to leave the CPU to commits.
-const REST_MAX: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_millis(20);
 /// After a round that affected no watch, the thread sleeps for this multiple of the round's duration.
-const REST_IF_IDLE: u32 = 16;
+const IDLE_PAUSE_FACTOR: u32 = 16;
 
 /// Lets a thread sleep until a waker wakes it.
 pub(super) struct ThreadWaker(pub Parked);
@@ -189,16 +189,16 @@ impl WatchHub {
     fn run(&self) {
         let waker = Waker::from(self.sleeper.clone());
         // Wake up in time for a round to give the watches a new view, before the old one is revoked for its age.
-        let sleep_max = (self.feed.view_time() / 4).clamp(AGAIN, NEVER);
+        let sleep_max = (self.feed.view_time() / 4).clamp(RETRY_DELAY, NEVER);
         let mut last = None;
         let mut has_slept = true;
         while self.keeps_thread() {
             let begun = clock::now();
             let RoundEnd { seen, was_idle } = self.round();
-            let is_held_up = !has_slept && seen.is_some() && seen == last;
+            let is_stalled = !has_slept && seen.is_some() && seen == last;
             last = seen;
-            let rest = clock::since(begun) * if was_idle { REST_IF_IDLE } else { 1 };
-            clock::sleep(if is_held_up { AGAIN } else { rest.min(REST_MAX) });
+            let pause = clock::since(begun) * if was_idle { IDLE_PAUSE_FACTOR } else { 1 };
+            clock::sleep(if is_stalled { RETRY_DELAY } else { pause.min(PAUSE_MAX) });
             has_slept = match seen {
                 Some(seen) => self.feed.sleep(seen, &waker, || self.sleeper.0.park(sleep_max)),
                 None => {
@@ -221,7 +221,7 @@ impl WatchHub {
         }
         self.move_group(&mut group, &mut round);
         let single: Vec<_> = self.state.lock().single.values().cloned().collect();
-        let mut any_goes_on = !group.is_empty();
+        let mut any_can_advance = !group.is_empty();
         for watch in single.iter().filter_map(Weak::upgrade) {
             #[cfg(test)]
             {
@@ -229,31 +229,31 @@ impl WatchHub {
             }
             let step = || {
                 let mut position = watch.position.lock();
-                let goes_on = watch.advance(&mut position, &mut round);
-                if goes_on {
+                let should_continue = watch.advance(&mut position, &mut round);
+                if should_continue {
                     watch.join(&mut position, &mut group);
                 }
-                goes_on
+                should_continue
             };
             match panics::caught(step) {
-                Ok(goes_on) => any_goes_on |= goes_on,
+                Ok(should_continue) => any_can_advance |= should_continue,
                 Err(why) => watch.deliver(|inbox| inbox.fail(StoreError::Other(why.into()))),
             }
         }
-        RoundEnd { seen: any_goes_on.then_some(seen), was_idle: single.is_empty() }
+        RoundEnd { seen: any_can_advance.then_some(seen), was_idle: single.is_empty() }
     }
 
     /// Advances the group to the round's state. The affected watches stay behind, and get their own positions.
     fn move_group(&self, group: &mut WatchGroup<Weak<WatchSubscription>>, round: &mut WatchRound<'_>) {
         let Some(old) = self.group_state.lock().clone() else { return };
-        let mut concerned = Vec::new();
+        let mut affected = Vec::new();
         let compare = || {
             if let Some(e) = round.feed_end() {
                 return Err(e);
             }
             let new = round.newest()?;
             if new.lsn() > old.lsn() && !group.is_empty() {
-                group.take_concerned(round.comparison(&old, &new), &mut concerned)?;
+                group.take_affected(round.comparison(&old, &new), &mut affected)?;
             }
             // Switch to the new view even if nothing has changed, because a view is revoked at a certain age.
             Ok::<_, StoreError>(if new.lsn() < old.lsn() { old.clone() } else { new })
@@ -262,9 +262,9 @@ impl WatchHub {
         if new.is_none() {
             // Take all watches out of the group. Each then hits the error by itself, and recovers from it or reports
             // it.
-            group.take_all(&mut concerned);
+            group.take_all(&mut affected);
         }
-        for watch in concerned.iter().filter_map(Weak::upgrade) {
+        for watch in affected.iter().filter_map(Weak::upgrade) {
             watch.leave_group(&mut watch.position.lock());
         }
         self.set_group_state(if group.is_empty() { None } else { new });
@@ -357,9 +357,9 @@ impl WatchSubscription {
             drop(inbox);
             let was_within_step = position.is_within_step();
             let step = position.step(round, free_space);
-            let is_level = !was_within_step && !position.is_within_step();
+            let is_caught_up = !was_within_step && !position.is_within_step();
             // If the store has ended, deliver its last changes before the error.
-            let end = if is_level { round.feed_end() } else { None };
+            let end = if is_caught_up { round.feed_end() } else { None };
             self.deliver(|inbox| match step {
                 Ok(step) => {
                     inbox.unread.add(step.changes, step.reached);
@@ -369,7 +369,7 @@ impl WatchSubscription {
                 }
                 Err(e) => inbox.fail(end.unwrap_or(e)),
             });
-            if is_level {
+            if is_caught_up {
                 return !self.inbox.lock().is_paused;
             }
         }

@@ -71,7 +71,7 @@ pub struct ChangeBatch<K: Value, V: Value> {
 }
 
 /// Defines the methods that create a watch, for `Store` and `StoreMember`.
-macro_rules! makers {
+macro_rules! watch_constructors {
     () => {
         /// Watches a table from now on. A table that does not exist counts as empty.
         ///
@@ -109,7 +109,7 @@ macro_rules! makers {
 }
 
 impl Store {
-    makers!();
+    watch_constructors!();
 
     fn watches(&self) -> &Arc<WatchHub> {
         &self.inner.watches
@@ -117,7 +117,7 @@ impl Store {
 }
 
 impl StoreMember {
-    makers!();
+    watch_constructors!();
 
     fn watches(&self) -> &Arc<WatchHub> {
         &self.0.watches
@@ -186,12 +186,12 @@ impl<K: Key, V: Value> Watch<K, V> {
         }
     }
 
-    /// Waits for changes, for at most `most`. Even a timeout of zero finds the changes that [`Store::read`] showed
+    /// Waits for changes, for at most `timeout`. Even a timeout of zero finds the changes that [`Store::read`] showed
     /// before the call.
     ///
     /// # Errors
     /// The errors of [`Watch::wait`].
-    pub fn wait_for(&mut self, most: Duration) -> Result<Option<ChangeBatch<K, V>>, StoreError> {
+    pub fn wait_for(&mut self, timeout: Duration) -> Result<Option<ChangeBatch<K, V>>, StoreError> {
         let begun = clock::now();
         self.subscription.hub.feed.check_here()?;
         if self.subscription.resume() {
@@ -204,7 +204,7 @@ impl<K: Key, V: Value> Watch<K, V> {
             if let Poll::Ready(batch) = self.poll(&waker) {
                 return batch.map(Some);
             }
-            let left = most.min(NEVER).saturating_sub(clock::since(begun));
+            let left = timeout.min(NEVER).saturating_sub(clock::since(begun));
             if left.is_zero() {
                 return Ok(None);
             }

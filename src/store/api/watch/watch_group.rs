@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 /// Above this many changed keys per watch of a table, it is cheaper for each watch to compare its own range.
-const KEYS_A_WATCH: usize = 64;
+const KEYS_PER_WATCH: usize = 64;
 
 /// The watches on one table name.
 struct WatchedTable {
@@ -84,7 +84,7 @@ impl<H> WatchGroup<H> {
     }
 
     /// Moves the watches that may be affected by a newer state into `taken`. After an error, any watch may be affected.
-    pub fn take_concerned(&mut self, comparison: &mut Comparison, taken: &mut Vec<H>) -> Result<(), StoreError> {
+    pub fn take_affected(&mut self, comparison: &mut Comparison, taken: &mut Vec<H>) -> Result<(), StoreError> {
         let names: BTreeSet<String> = match comparison.changed_tables(self.tables.len())? {
             Some((numbers, names)) => {
                 numbers.iter().filter_map(|number| self.names.get(number).cloned()).chain(names).collect()
@@ -110,8 +110,8 @@ impl<H> WatchGroup<H> {
         taken: &mut Vec<H>,
     ) -> Result<ControlFlow<()>, StoreError> {
         let Some(table) = self.tables.get_mut(name) else { return Ok(ControlFlow::Continue(())) };
-        let Some((from, to)) = table.ranges.around_all() else { return Ok(ControlFlow::Continue(())) };
-        let mut keys_left = KEYS_A_WATCH * table.watches.len();
+        let Some((from, to)) = table.ranges.covering_range() else { return Ok(ControlFlow::Continue(())) };
+        let mut keys_left = KEYS_PER_WATCH * table.watches.len();
         #[cfg(test)]
         {
             self.lookups += 1;

@@ -13,7 +13,7 @@ use crate::store::error::StoreError;
 use crate::store::transaction::changes::TableChanges;
 use crate::store::transaction::count;
 use crate::store::transaction::load::{Load, Loaded};
-use crate::store::transaction::staged::{PART, StagedPages};
+use crate::store::transaction::staged::{PART_BYTES, StagedPages};
 use crate::store::tree::blocks::Blocks;
 use crate::store::tree::pages::ReadPages;
 use crate::store::tree::staged_value::{PageOwner, StagedValue};
@@ -84,8 +84,8 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     }
 
     pub(in crate::store) fn check_key(&self, key: &[u8]) -> Result<(), StoreError> {
-        let most = node::key_max(self.read.pages.page_size());
-        if key.len() > most { Err(StoreError::KeyTooLong { len: key.len(), most }) } else { Ok(()) }
+        let key_len_max = node::key_max(self.read.pages.page_size());
+        if key.len() > key_len_max { Err(StoreError::KeyTooLong { len: key.len(), most: key_len_max }) } else { Ok(()) }
     }
 
     pub(in crate::store) fn set(&mut self, key: Vec<u8>, value: Option<Stored>) -> Result<(), StoreError> {
@@ -117,7 +117,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     /// Sets a key to an encoded value. A long value is staged ahead of the commit, so it occupies no memory.
     pub(in crate::store) fn put(&mut self, key: Vec<u8>, value: Bytes) -> Result<(), StoreError> {
         self.check_key(&key)?;
-        if value.len() <= PART {
+        if value.len() <= PART_BYTES {
             return self.set(key, Some(Stored::Inline(value)));
         }
         let written = self.txn.begin_staging().and_then(|mut staged| Ok((staged.contents(&value[..])?, staged)));
@@ -403,15 +403,15 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
                 }
             }
         }
-        let mut outermost: Option<(Vec<u8>, Vec<u8>)> = None;
+        let mut key_bounds: Option<(Vec<u8>, Vec<u8>)> = None;
         for entry in entries {
             let (key, value) = entry?;
             load.push(&key, &value)?;
-            match &mut outermost {
+            match &mut key_bounds {
                 Some((_, last)) if key > *last => *last = key,
                 Some((first, _)) if key < *first => *first = key,
                 Some(_) => (),
-                None => outermost = Some((key.clone(), key)),
+                None => key_bounds = Some((key.clone(), key)),
             }
             if must_be_distinct && load.repeated.is_some() {
                 return Ok(load.repeated);
@@ -431,10 +431,10 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
 
         // The commit frees the old tree if the catalog refers to it. Otherwise, or if the tree's long values live on in
         // the new tree, add it to the transaction's unused parts here.
-        let is_named = self.entry.as_ref().is_some_and(|entry| self.txn.is_named(entry.root));
+        let was_in_catalog = self.entry.as_ref().is_some_and(|entry| self.txn.was_in_catalog(entry.root));
         let replaced = match self.stored {
             Some(table) if is_unchanged => Some(Part::TreeAlone(table.tree.root)),
-            Some(table) if !is_named => Some(Part::Tree(table.tree.root)),
+            Some(table) if !was_in_catalog => Some(Part::Tree(table.tree.root)),
             _ => None,
         };
         self.txn.unused.lock().extend(unused.into_iter().chain(replaced));
@@ -442,7 +442,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         self.entry = Some(TableEntry { number, root: tree.root, types: self.types.clone() });
         let stored = StoredTable { number, tree, is_buffered: false };
         // Even an empty load gives the table a new tree, so it must conflict with other loads.
-        let keys = outermost.map_or(ALL_KEYS, |(first, last)| (first, Some(key_after(&last))));
+        let keys = key_bounds.map_or(ALL_KEYS, |(first, last)| (first, Some(key_after(&last))));
         let changes = self.changes_mut().after_load(entries, keys);
         self.read = ReadTable::new(pages, Some(stored), Some(changes));
         Ok(None)

@@ -134,7 +134,7 @@ fn files_move_whole_or_not_at_all_and_no_page_is_lost() {
     check_contents(&old, &files);
     let (from, many) = (volume.view().lsn(), volume.view().pages().unwrap().len());
     let store = Store::unopened(volume);
-    move_over(store.volume(), STEP).unwrap();
+    migrate(store.volume(), STEP).unwrap();
     store.volume().sync().wait().unwrap();
     let moved = store.read().unwrap();
     assert!(check(&moved, &files));

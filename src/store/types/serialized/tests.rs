@@ -189,8 +189,8 @@ proptest! {
     fn finite_floats_come_back_from_json_bit_by_bit(bits: u64) {
         let pair = (f64::from_bits(bits), f32::from_bits(bits as u32));
         if pair.0.is_finite() && pair.1.is_finite() {
-            let again = as_json::<(f64, f32)>(pair).unwrap();
-            prop_assert_eq!((again.0.to_bits(), again.1.to_bits()), (bits, bits as u32));
+            let decoded = as_json::<(f64, f32)>(pair).unwrap();
+            prop_assert_eq!((decoded.0.to_bits(), decoded.1.to_bits()), (bits, bits as u32));
         }
     }
 
